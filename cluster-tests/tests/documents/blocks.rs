@@ -36,8 +36,8 @@ impl Fate {
     }
 }
 
-/// Returns the code blocks in `text`. A block that is only indented, without a fence, counts as a
-/// shell command without a marker.
+/// Returns the code blocks in `text`. An indented code block without a fence is treated as a shell
+/// block that has no marker.
 pub(crate) fn blocks(document: &str, text: &str) -> Vec<Block> {
     let mut found = Vec::new();
     let (mut before, mut lines) = ("", (1..).zip(text.lines()));

@@ -1,4 +1,5 @@
-//! Builds the Go and Java callers as their pages describe, and tests their outcomes and retries.
+//! Builds the Go and Java callers as their documentation describes, and tests their outcomes and
+//! retries.
 
 use std::{
     fs,
@@ -19,7 +20,8 @@ use crate::{
     to_run,
 };
 
-/// The markers that these tests handle. All blocks of a language run in order in one directory.
+/// The `<!-- run: … -->` markers of the code blocks that these tests run. All blocks of a language
+/// run in order in one directory.
 pub(crate) const MARKERS: [&str; 4] = ["go", "go by TLS", "java", "java by TLS"];
 
 /// An action and payload that keep a handler running until it is cancelled.

@@ -25,7 +25,7 @@ use tokio::process::Command;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const README: &str = "README.md";
-/// Directories of pages.
+/// Documentation directories, relative to the repository root.
 const CALLING: &str = "docs/calling";
 const DEVICES: &str = "docs/devices";
 const REFERENCE: &str = "docs/reference";

@@ -1,4 +1,5 @@
-//! Runs the commands of the pages for operators.
+//! Runs the commands in the operator documentation. A `<!-- run: … -->` marker before each code
+//! block selects the cluster state in which the block runs.
 
 mod production;
 
@@ -17,15 +18,15 @@ use crate::{
 const OPERATING: &str = "docs/operating";
 const UPGRADING: &str = "docs/kubernetes/operations.md";
 
-/// The block starts its own nodes.
+/// Marks a block that starts its own nodes.
 const OWN_NODES: &str = "own nodes";
-/// Node n3 is down and has lost its disk.
+/// Marks a block that runs while node n3 is down and has lost its disk.
 const WITHOUT_N3: &str = "without n3";
-/// All nodes are down. The block gets a backup and an empty data directory.
+/// Marks a block that runs while all nodes are down, with a backup and an empty data directory.
 const FROM_A_BACKUP: &str = "from a backup";
-/// All nodes are down. The block gets a copy of one node's data directory.
+/// Marks a block that runs while all nodes are down, with a copy of one node's data directory.
 const ON_A_SURVIVOR: &str = "on a survivor";
-/// All blocks of the page run in one shell, against five nodes that stand in for pods.
+/// Marks blocks that run together in one shell, against five nodes that stand in for pods.
 const IN_KUBERNETES: &str = "in Kubernetes";
 
 /// The `<!-- run: … -->` markers that these tests handle, by page or directory.

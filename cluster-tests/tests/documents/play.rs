@@ -1,4 +1,4 @@
-//! Runs a block of a document as its reader would, in a scratch directory.
+//! Runs a code block from the documentation in a scratch directory, as a reader would.
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,4 @@
-//! Reads the corpora of `cluster-tests/fuzz`, which has one directory per target.
+//! Reads the fuzzing corpora in `cluster-tests/fuzz/corpus`, which has one directory per target.
 //!
 //! Seeds have descriptive file names. All other files are inputs that the fuzzer found. Every run
 //! of the smoke test replays both kinds.

@@ -38,7 +38,7 @@ const STREAMS: usize = 60;
 const REQUESTS: usize = 64;
 const AT_ONCE: usize = 16;
 
-/// Scales a number of attempts. `.ci/long` runs five times as many.
+/// Returns `tries`, multiplied by five if `ROLLCALL_LONG` is set, as it is by `.ci/long`.
 fn times(tries: usize) -> usize {
     if std::env::var_os("ROLLCALL_LONG").is_some() { 5 * tries } else { tries }
 }

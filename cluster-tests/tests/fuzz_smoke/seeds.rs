@@ -196,7 +196,7 @@ pub(crate) fn peer_frames() -> Vec<Vec<u8>> {
     [link_packets(), raft_messages()].concat()
 }
 
-/// Returns packets that an origin sends to a holder.
+/// Returns packets that a node sends when it forwards a call to the node that holds the device.
 pub(crate) fn link_packets() -> Vec<Vec<u8>> {
     use peer::call_frame::Kind;
     let call = peer::ForwardCall {

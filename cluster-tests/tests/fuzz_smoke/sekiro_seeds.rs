@@ -1,4 +1,5 @@
-//! Valid inputs for the parsers of the Sekiro listener. Replies belong to calls 2 and 3.
+//! Valid inputs for the parsers of the Sekiro listener. Each reply seed exists twice, for the call
+//! sequence numbers 2 and 3.
 
 /// `{"b":1,"a":2}`, compressed with gzip.
 const GZIP: &[u8] = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x02\x03\xab\x56\x4a\x52\xb2\x32\xd4\x51\x4a\x54\

@@ -3,7 +3,7 @@
 //! A scenario starts a cluster and injects a fault, such as a killed node, a partition or a failing
 //! disk. It passes if the fault had an effect and no invariant was violated. A run is repeated, up
 //! to `MAX_ATTEMPTS` attempts, if the fault had no effect or a measured stall of the machine
-//! explains the failure. Recovery times are checked by `torture`, not here.
+//! explains the failure. Recovery times are checked by the `torture` binary, not here.
 
 use std::io::Write;
 
@@ -88,12 +88,12 @@ async fn once_on(scenario: &Scenario, environment: Environment) -> anyhow::Resul
         match outcome.validity {
             Validity::Valid => return testbeds.finish().await,
             Validity::Inconclusive(why) => {
-                report_retry(format_args!("no invariant broke, but the fault had no effect: {why}"));
+                report_retry(format_args!("no invariant was violated, but the fault had no effect: {why}"));
                 last = why;
             }
         }
     }
-    bail!("none of {MAX_ATTEMPTS} runs of scenario {number} was valid and undisturbed; the last one: {last}")
+    bail!("none of {MAX_ATTEMPTS} runs of scenario {number} was conclusive; last result: {last}")
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,8 +1,9 @@
 //! Runs the production guide from top to bottom in one shell, followed by the rolling upgrade.
 //!
 //! The nodes, the agent, OpenSSL and curl are real. Each machine is a loopback address and a
-//! directory, and the scripts in `stand-ins/` replace `ssh`, `systemctl`, the CA and so on. systemd
-//! does not run: the unit's commands are executed directly, and `systemd-analyze` checks its syntax.
+//! directory, and the scripts in `stand-ins/` replace `ssh`, `systemctl`, the CA and so on. There
+//! is no systemd: the unit's commands are executed directly, and `systemd-analyze` checks its
+//! syntax.
 
 use std::{fs, os::unix::fs::symlink, path::Path};
 

@@ -108,7 +108,7 @@ async fn node_kills_cause_no_duplicate_executions_or_wrong_outcomes() -> anyhow:
     for (request_id, result) in &ended {
         let executed = executions.of(request_id);
         let said = match result {
-            Ok(_) => "answered".to_owned(),
+            Ok(_) => "replied".to_owned(),
             Err(error) => format!("{} {}", error.outcome.as_str_name(), error.reason_name),
         };
         ensure!(executed <= 1, "{request_id} ran {executed} times: {result:?}");
@@ -125,7 +125,7 @@ async fn node_kills_cause_no_duplicate_executions_or_wrong_outcomes() -> anyhow:
         *counts.entry(said).or_default() += 1;
     }
     println!("{} calls: {counts:?}", ended.len());
-    let answered = counts.get("answered").copied().unwrap_or_default() as usize;
+    let answered = counts.get("replied").copied().unwrap_or_default() as usize;
     ensure!(answered > ended.len() / 2, "only {answered} of {} calls got a reply: {counts:?}", ended.len());
     ensure!(counts.values().sum::<u32>() as usize == ended.len(), "{counts:?}");
     wait_until("no call is in flight", SPREAD_TIMEOUT, async || {

@@ -22,8 +22,8 @@ fn to_group(group: &str, action: &str, payload: &str) -> BroadcastRequest {
     BroadcastRequest { group: group.into(), action: action.into(), payload, ..Default::default() }
 }
 
-/// Attaches `each` devices to every node, named `<group>-n1-1` and so on, and waits for
-/// replication.
+/// Attaches `each` devices to every node, named `<group>-n1-1` and so on, and waits until their
+/// sessions are replicated to all nodes.
 async fn devices_on_each_node(
     cluster: &SharedClusterGuard,
     group: &str,

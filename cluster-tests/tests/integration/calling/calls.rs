@@ -15,7 +15,8 @@ use tonic::Code;
 
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
 
-/// Attaches one device to each node, named `<group>-n1` and so on, and waits for replication.
+/// Attaches one device to each node, named `<group>-n1` and so on, and waits until their sessions
+/// are replicated to all nodes.
 async fn one_device_a_node(cluster: &SharedClusterGuard, group: &str) -> anyhow::Result<Vec<TestDevice>> {
     let mut devices = Vec::new();
     for node in &cluster.nodes {

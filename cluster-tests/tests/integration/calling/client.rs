@@ -1,5 +1,5 @@
 //! Tests the Rust client: which calls it retries after losing a node, which it never retries, and
-//! its streams.
+//! how its call streams behave.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Tests deadlines: which timeout applies, that devices receive the remaining time, and that
+//! Tests call deadlines: the correct timeout applies, devices receive the remaining time, and
 //! expired calls do not stay pending.
 
 use std::time::Duration;
@@ -15,7 +15,7 @@ use rollcall_proto::{
 use tokio::time::Instant;
 use tonic::Code;
 
-/// The nodes' timeouts, shorter than the defaults to keep the tests fast.
+/// The nodes' default and maximum call timeouts, shortened to keep the tests fast.
 const DEFAULT: Duration = Duration::from_millis(800);
 const MAXIMUM: Duration = Duration::from_secs(2);
 
@@ -110,8 +110,9 @@ async fn limit(node: &Node, group: &str, default_ms: Option<u64>, max_ms: Option
     Ok(())
 }
 
-/// Returns the remaining time that `device` receives with `request`. Retries if the call expires,
-/// which can happen on a loaded machine even though the device replies immediately.
+/// Sends `request` through `node`, and returns the remaining time in the call that `device`
+/// receives. Retries if the call expires, which can happen on a loaded machine even though the
+/// device replies immediately.
 async fn time_given(node: &Node, device: &mut RawDevice, request: InvokeRequest) -> anyhow::Result<Duration> {
     loop {
         let asked = node.start_call(request.clone())?;
@@ -170,8 +171,8 @@ async fn tell_how_much_time_is_left() -> anyhow::Result<()> {
         "{at_first:?}"
     );
     let least = Duration::from_millis(1_900).saturating_sub(waited);
-    // On a loaded machine the call may reach the node late, so the upper bound requires only part
-    // of the wait to be deducted.
+    // On a loaded machine, the call may reach the node late and spend less time in the queue. The
+    // upper bound therefore assumes only 200 ms of queueing rather than the full 800 ms.
     ensure!(
         later <= Duration::from_millis(1_700) && later >= least,
         "unexpected remaining time {later:?} after waiting {waited:?}"
@@ -192,8 +193,9 @@ async fn call_that_expires_in_queue_is_never_delivered() -> anyhow::Result<()> {
         let waiting = InvokeRequest { timeout: millis(300), ..call("queued", "echo") };
         let (late, _) = refused(through, waiting).await?;
         ensure!(late.code == Code::DeadlineExceeded && late.reason == "DEADLINE", "{late:?}");
-        // Require the stage only if the origin is the holder. On a loaded machine, another origin
-        // may receive the holder's stage report after the deadline.
+        // Require the error to name the `queue` stage only if the caller's node also holds the
+        // device. On a loaded machine, another node may receive the holder's report of that stage
+        // only after the deadline.
         let said = late.outcome == "NOT_EXECUTED" && late.metadata["stage"] == "queue";
         ensure!(said || through.name != holder.name, "{late:?}");
         device.send(1, result_of(&given))?;

@@ -143,8 +143,9 @@ async fn exceed_a_deadline() -> anyhow::Result<()> {
         let refused = refusal(node.api()?.call(slow).await)?;
         let took = begun.elapsed();
         ensure!(refused.brief() == (Code::DeadlineExceeded, "DEADLINE", "UNKNOWN"), "{refused:?}");
-        // If the origin is not the holder, also accept `forward`. On a loaded machine, the holder's
-        // stage report may arrive too late.
+        // The error names the stage at which the call timed out. If the call was forwarded to the
+        // device's node, also accept `forward`: on a loaded machine, that node's report that the
+        // call reached the device may arrive after the deadline.
         let stages = if node.name == "n1" { &["device"][..] } else { &["device", "forward"] };
         ensure!(refused.metadata.get("stage").is_some_and(|stage| stages.contains(&&**stage)), "{refused:?}");
         ensure!(

@@ -12,7 +12,9 @@ use rollcall_proto::api::InvokeRequest;
 use tokio::time::Instant;
 use tonic::Code;
 
-/// Routes users that match `a*` to the new app. The group `empty` has no devices.
+/// Policies that route calls in the group `steered` to devices labelled `version=2` if the `user`
+/// metadata matches `a*`, and to the other devices otherwise. Calls to a group without devices,
+/// such as `empty`, get a fallback reply.
 const RULES: &str = r#"
 [[policies]]
 rules = [{ name = "nobody", fallback = { reasons = ["NO_DEVICE"], answer = { text = "later" } } }]
@@ -135,8 +137,8 @@ async fn apply_rules_and_lose_the_leader() -> anyhow::Result<()> {
             .await?;
     ensure!(acted == 2.0, "expected the deny rule to apply 2 times, got {acted}");
 
-    // Kill the leader and change the rules. The surviving nodes enforce them, and so does the third
-    // after its restart.
+    // Kill the leader and change the rules. The surviving nodes enforce them, and so does the
+    // killed node after it restarts.
     leader.kill9()?;
     is_steered(&cluster).await?;
     let swapped = RULES.replace("\"a*\"", "\"z*\"");

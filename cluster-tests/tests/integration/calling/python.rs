@@ -76,7 +76,8 @@ async fn a_lost_node_makes_no_call_run_twice(
     Ok(())
 }
 
-/// Waits until the devices have executed 100 more calls of each kind.
+/// Waits until the devices have executed 100 more non-idempotent (`once`) calls and 100 more
+/// idempotent calls.
 async fn hundred_more(journal: &Journal) -> anyhow::Result<()> {
     for kind in ["once", "idempotent"] {
         let wanted = executions(journal, kind).len() + 100;
@@ -90,7 +91,7 @@ async fn hundred_more(journal: &Journal) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the executions of calls whose names start with `kind`.
+/// Returns the executions of calls whose request IDs start with `kind`.
 fn executions(journal: &Journal, kind: &str) -> Vec<Execution> {
     let all = journal.executions().into_iter();
     all.filter(|execution| execution.request_id.starts_with(kind)).collect()
@@ -103,7 +104,7 @@ fn caller(python: &Path, nodes: &str, kind: &[&str]) -> anyhow::Result<Child> {
     Ok(caller.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?)
 }
 
-/// Waits for `caller` to exit, and returns its output.
+/// Closes the standard input of `caller`, waits for it to exit, and returns its output.
 async fn said(mut caller: Child) -> anyhow::Result<String> {
     drop(caller.stdin.take());
     let ended = tokio::time::timeout(2 * HEAL_TIMEOUT, caller.wait_with_output()).await;

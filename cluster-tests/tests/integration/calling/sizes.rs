@@ -1,4 +1,5 @@
-//! Tests that requests too large for the Raft log are rejected with a reason, and stop no node.
+//! Tests that requests too large for the Raft log are rejected with a reason and do not crash any
+//! node.
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
@@ -13,11 +14,12 @@ use rollcall_proto::{
 };
 use rollcall_registry::model::feature_level::FeatureLevel;
 
-/// Above the maximum size of a Raft entry, but below that of a message between nodes.
+/// A size in bytes that exceeds the limit for a Raft entry, but still fits in a message between
+/// nodes.
 const LARGE: usize = 3 * 1024 * 1024 / 2;
 
-/// Returns both forms in which a member forwards a command: for the leader to encode, and already
-/// encoded.
+/// Returns the two requests with which a node can forward a Raft command to the leader: one
+/// contains the command as a structured message, and the other contains it as pre-encoded bytes.
 fn requests(kind: Kind) -> [ProposeRequest; 2] {
     let command = Command { kind: Some(kind) };
     let encoded = command.encode_to_vec().into();
@@ -31,7 +33,8 @@ fn name(device_id: &str) -> DeviceName {
     DeviceName { namespace: "default".into(), device_id: device_id.into() }
 }
 
-/// Returns commands that exceed the size limit in different ways.
+/// Returns Raft commands that exceed the entry size limit in different ways, each with a
+/// description.
 fn large_commands() -> Vec<(&'static str, Kind)> {
     let long = "x".repeat(LARGE);
     let labels = AssignedLabels { labels: vec![Label { key: "k".to_owned(), value: long.clone() }] };
@@ -55,16 +58,16 @@ fn large_commands() -> Vec<(&'static str, Kind)> {
         ..Default::default()
     };
     vec![
-        ("a record with an endless label", Kind::PutDevice(record)),
+        ("a record with an oversized label", Kind::PutDevice(record)),
         (
-            "a batch of too many changes",
+            "a batch with too many changes",
             Kind::Batch(Batch { node_id: 1, changes: many, ..Default::default() }),
         ),
         (
-            "a batch with one endless change",
+            "a batch with one oversized change",
             Kind::Batch(Batch { node_id: 1, changes: vec![close(long)], ..Default::default() }),
         ),
-        ("a registration with an endless address", Kind::NodeUp(up)),
+        ("a node registration with an oversized address", Kind::NodeUp(up)),
     ]
 }
 
@@ -76,7 +79,7 @@ async fn oversized_raft_entry_is_rejected_without_stopping_nodes() -> anyhow::Re
     for (what, kind) in large_commands() {
         for node in &cluster.nodes {
             for request in requests(kind.clone()) {
-                let way = if request.command.is_some() { "as it is" } else { "encoded" };
+                let way = if request.command.is_some() { "structured" } else { "pre-encoded" };
                 let answer = propose(&cluster, node, request).await.with_context(|| what.to_owned())?;
                 match answer {
                     propose_response::Result::TooLarge(large) => {

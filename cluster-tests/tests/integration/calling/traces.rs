@@ -214,7 +214,8 @@ async fn trace_propagates_from_caller_to_device() -> anyhow::Result<()> {
         "device received the wrong traceparent {told}"
     );
 
-    // The span of a failed call has the reason. A call that its caller did not sample has no span.
+    // The span of a failed call records the failure reason. A call that its caller did not sample
+    // has no span.
     let mut failing = Request::new(call("nobody", "echo"));
     failing.metadata_mut().insert("traceparent", format!("00-{:032x}-{CALLERS_SPAN}-01", 7).parse()?);
     let reason = refusal(entry.api()?.invoke.invoke(failing).await)?.reason;

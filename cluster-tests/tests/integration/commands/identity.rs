@@ -1,5 +1,5 @@
-//! Tests that a key identifies one payload, and that a new cluster does not reuse the command IDs
-//! of its predecessor.
+//! Tests that the idempotency key of a device command cannot be reused with a different payload,
+//! and that a newly created cluster does not reuse the command IDs of an earlier one.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{Cluster, CommandClient, DeviceBuilder, command_to, refusal};

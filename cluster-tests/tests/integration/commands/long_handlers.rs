@@ -1,5 +1,6 @@
-//! Tests command timeouts: a requested timeout is either granted or rejected, and the next attempt
-//! joins a handler that outlasts it.
+//! Tests the timeouts of device commands. A requested timeout is either granted or rejected. If a
+//! handler runs past the timeout, the next attempt waits for that handler instead of starting it
+//! again.
 
 use std::path::Path;
 
@@ -110,7 +111,8 @@ async fn next_attempt_joins_running_rust_handler() -> anyhow::Result<()> {
     cluster.finish().await
 }
 
-/// Runs the test on a device process whose `sleep` action replies with the number of times it has
+/// Starts `program` as a device, and checks that its handler starts only once although the command
+/// takes several attempts. The device's `sleep` action must reply with the number of times it has
 /// started.
 async fn joins_in(name: &str, program: &Path, arguments: &[&str]) -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;

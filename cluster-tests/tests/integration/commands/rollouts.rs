@@ -1,4 +1,5 @@
-//! Tests that rollouts can be counted, staged and stopped by their key.
+//! Tests rollouts, which send a device command to a group in waves. The commands of a rollout share
+//! a key, by which they can be counted and cancelled.
 
 use std::sync::{
     Arc,

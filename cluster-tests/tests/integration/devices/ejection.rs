@@ -1,5 +1,6 @@
-//! Tests that slow and frozen devices are ejected and later readmitted, and that identical devices
-//! receive equal shares of calls.
+//! Tests that a frozen device is ejected (excluded from routing) and later readmitted, that a
+//! device that is merely slow is not ejected, and that identical devices receive equal shares of
+//! calls.
 
 use std::{collections::BTreeMap, time::Duration};
 

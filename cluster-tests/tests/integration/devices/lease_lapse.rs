@@ -15,11 +15,12 @@ use rollcall_proto::{
 };
 use rollcall_registry::limits::{LEASE_HEARTBEAT, LEASE_TTL};
 
-/// The number of devices of each kind.
+/// The number of devices that stay on the paused node, and also the number that move to another.
 const DEVICES: usize = 5;
 /// Much longer than the intervals between heartbeats and between lease checks.
 const MOMENT: Duration = Duration::from_millis(500);
-/// Pauses shorter than the remaining lease, even if a renewal was due when the pause began.
+/// Pause durations that end before the lease expires, even if a renewal was due when the pause
+/// began.
 const WITHIN_A_LEASE: [Duration; 2] =
     [Duration::from_secs(1), LEASE_TTL.saturating_sub(LEASE_HEARTBEAT).saturating_sub(LEASE_HEARTBEAT)];
 /// A pause longer than any lease.
@@ -102,7 +103,7 @@ async fn paused_node_resumes_only_sessions_that_did_not_move() -> anyhow::Result
             other => bail!("{} expected an Attached frame, got {other:?}", profile.device_id),
         }
     }
-    let what = "the agent's stream goes on under a newer epoch";
+    let what = "the agent's session continues with a newer epoch";
     let epoch = wait_until(what, HEAL_TIMEOUT, async || {
         let (_, epoch) = agent.attached(SPREAD_TIMEOUT).await?;
         ensure!(epoch > before, "epoch is still {epoch}");
@@ -143,9 +144,9 @@ async fn pause_fences_node_only_after_lease_expires() -> anyhow::Result<()> {
     let (_, before) = device.attached(SPREAD_TIMEOUT).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     for length in WITHIN_A_LEASE {
-        // Wait for the link to recover. After a pause, it accepts no calls until the next
-        // heartbeat.
-        let again = "calls reach the node that slept";
+        // Wait for the link between the nodes to recover. After a pause, it accepts no calls until
+        // the next heartbeat.
+        let again = "calls reach the previously paused node";
         wait_until(again, HEAL_TIMEOUT, async || awake.api()?.echo("lapse", "sleeps").await).await?;
         let api = awake.api()?;
         let begun = device.started();

@@ -1,4 +1,4 @@
-//! Tests that rebalancing moves devices from a crowded node to nodes with fewer devices.
+//! Tests that rebalancing moves devices from a node with too many devices to nodes with fewer.
 
 use std::collections::BTreeMap;
 
@@ -103,7 +103,8 @@ fn column(answer: &Value, name: &str) -> Vec<u64> {
     nodes.iter().map(|node| node[name].as_u64().unwrap_or_default()).collect()
 }
 
-/// Waits until all devices are connected and no node holds more than 1.2 times its share.
+/// Waits until all devices are connected and no node holds more than 1.2 times the average number
+/// of devices.
 async fn even(node: &Node, devices: u64) -> anyhow::Result<()> {
     wait_until("all devices are connected and evenly distributed", 2 * HEAL_TIMEOUT, async || {
         let nodes = node.api()?.nodes().await?;

@@ -15,7 +15,8 @@ use rollcall_proto::{
 use tokio::time::Instant;
 use tonic::Code;
 
-/// Uses short heartbeats to detect stalls quickly. They require a resume window of at least 3.2 s.
+/// Returns a cluster plan with a short heartbeat interval, so that stalled connections are detected
+/// quickly. This interval requires a resume window of at least 3.2 s.
 fn plan() -> ClusterPlan {
     with_window("10s")
 }
@@ -155,7 +156,8 @@ async fn calls_survive_killed_holder() -> anyhow::Result<()> {
         calls.push((through.start_call(sleep_for("orphan", 5_000))?, "5000"));
     }
     device.starts(6).await?;
-    // For a group call that takes long enough, the holder reports the chosen device to the origin.
+    // For a long-running call to a group, the holder reports which device it picked to the origin
+    // (the node that received the call).
     wait_until("each origin has been notified of the picked device", SPREAD_TIMEOUT, async || {
         for origin in [&leader, &heir] {
             let told = metric(origin, "rollcall_picked_devices_total").await?;
@@ -218,8 +220,8 @@ async fn reconnect_to_another_node_after_window_starts_new_session() -> anyhow::
     let calls =
         [sleep_call(&cluster.nodes[0], "late", 5_000)?, sleep_call(&cluster.nodes[1], "late", 5_000)?];
     device.runs(2).await?;
-    // Cut both paths for longer than the callers' timeout, so that the replies exist but are never
-    // delivered.
+    // Block both of the device's connections until the calls have failed, so that the device
+    // computes the replies but never delivers them.
     late.set(ProxyMode::Reset);
     proxy.set(ProxyMode::Reset);
     for call in calls {
@@ -336,7 +338,7 @@ async fn stolen_token_cannot_resume_session() -> anyhow::Result<()> {
         Some((1, Down::Call(call))) => call,
         other => bail!("expected a Call frame, got {other:?}"),
     };
-    // Another process presents the victim's token and claims to have its call.
+    // Another process presents the victim's resume token and claims to have finished its call.
     let thief =
         RawProfile { instance: victim.instance.wrapping_add(1), ..victim.clone() }.returning(&session);
     let (claimed, stolen) = RawDevice::attached(&url, &thief.finished(&taken.token)).await?;

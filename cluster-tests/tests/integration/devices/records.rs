@@ -33,12 +33,12 @@ fn delete(device_id: &str, etag: &str) -> DeleteDeviceRequest {
     DeleteDeviceRequest { device_id: device_id.into(), etag: etag.into(), ..Default::default() }
 }
 
-/// Waits until the device satisfies `is` on every running node.
+/// Waits until the device's record satisfies `predicate` on every running node.
 async fn everywhere(
     cluster: &Cluster,
     device_id: &str,
     what: &str,
-    is: impl Fn(&Device) -> bool,
+    predicate: impl Fn(&Device) -> bool,
 ) -> anyhow::Result<()> {
     wait_until(
         &format!("every node reports {device_id} in the expected state ({what})"),
@@ -46,7 +46,7 @@ async fn everywhere(
         async || {
             for node in cluster.running() {
                 let device = node.api()?.device(device_id).await?;
-                ensure!(is(&device), "{} reports {device:?}", node.name);
+                ensure!(predicate(&device), "{} reports {device:?}", node.name);
             }
             Ok(())
         },
@@ -169,7 +169,7 @@ async fn disable_a_device() -> anyhow::Result<()> {
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let (_raw, _) =
         RawDevice::attached(&cluster.node("n3")?.device_url(), &RawProfile::new("rogue", "rogues")).await?;
-    everywhere(&cluster, "rogue", "back", |rogue| rogue.enabled && rogue.session.is_some()).await?;
+    everywhere(&cluster, "rogue", "reconnected", |rogue| rogue.enabled && rogue.session.is_some()).await?;
     cluster.finish().await
 }
 
@@ -228,9 +228,9 @@ async fn unused_self_registered_record_expires() -> anyhow::Result<()> {
     let stays = DeviceBuilder::new("stays", "some").attach(&[cluster.node("n2")?.device_url()]).await?;
     let leaves = DeviceBuilder::new("leaves", "some").attach(&[cluster.node("n2")?.device_url()]).await?;
     leaves.shutdown().await;
-    everywhere(&cluster, "leaves", "to expire", |device| device.expire_time.is_some()).await?;
+    everywhere(&cluster, "leaves", "scheduled to expire", |device| device.expire_time.is_some()).await?;
     nowhere(&cluster, "leaves", HEAL_TIMEOUT).await?;
-    everywhere(&cluster, "kept", "still", |device| device.registered).await?;
+    everywhere(&cluster, "kept", "still registered", |device| device.registered).await?;
     everywhere(&cluster, "stays", "connected", |device| device.session.is_some()).await?;
     stays.shutdown().await;
     cluster.finish().await

@@ -206,7 +206,8 @@ async fn duplicate_device_id_takeovers_are_damped_and_calls_continue() -> anyhow
         Ok(())
     })
     .await?;
-    // Without damping, the two agents would take over the session several times a second.
+    // Nodes damp repeated takeovers by temporarily refusing attaches. Without damping, the two
+    // agents would take the session from each other several times a second.
     let (flaps, seconds) =
         (total(&cluster, "rollcall_device_flaps_total").await?, begun.elapsed().as_secs_f64());
     ensure!(flaps >= 1.0 && flaps <= 4.0 + seconds / 2.0, "unexpected takeover rate: {flaps} in {seconds} s");
@@ -236,8 +237,8 @@ async fn repeatedly_restarting_device_is_always_admitted() -> anyhow::Result<()>
     for node in &cluster.nodes[..2] {
         proxies.push(Proxy::to(node.device_socket())?);
     }
-    // Restart eight times. If the restarts were damped as takeovers between two devices, the eighth
-    // would cause a lockout of more than 30 seconds.
+    // Restart eight times. If the node mistook the restarts for two devices competing for one ID,
+    // it would refuse the eighth attach for more than 30 seconds.
     let mut dead = Vec::new();
     for life in 0..8 {
         let way = &proxies[life % 2];

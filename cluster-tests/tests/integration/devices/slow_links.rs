@@ -9,8 +9,8 @@ use rollcall_cluster_tests::{
 };
 use rollcall_proto::{api::InvokeRequest, device::attach_response::Frame as Down};
 
-/// The time for the node to fill all buffers. If it is too short, fewer chunks are queued and the
-/// test still passes.
+/// How long to wait for the node to fill all buffers on the stalled connection. If it is too short,
+/// fewer chunks are queued and the test still passes.
 const FILLING: Duration = Duration::from_millis(500);
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,8 +13,8 @@ use tokio::time::sleep;
 
 const GROUP: &str = "counted";
 
-/// Emits `0`, `1` and so on, below the device's rate limit, until `end` resolves. Returns the
-/// payloads.
+/// Emits events with the payloads `0`, `1` and so on until `end` resolves, staying below the
+/// device's rate limit. Returns the emitted payloads.
 async fn emit_until(
     device: &TestDevice,
     end: impl Future<Output = anyhow::Result<()>>,
@@ -110,7 +110,7 @@ async fn cli_watchers_reconnect_without_gaps_or_duplicates() -> anyhow::Result<(
         devices.push(DeviceBuilder::new(&name, GROUP).attach(&[node.device_url()]).await?);
         sleep(Duration::from_millis(100)).await;
     }
-    // Long enough for the first stream of each CLI command to end.
+    // Emit for long enough that each CLI command reaches the maximum connection age and reconnects.
     let emitted = emit_until(&devices[0], sleep(Duration::from_secs(5)).map(Ok)).await?;
     let last = DeviceBuilder::new("last", GROUP).attach(&[node.device_url()]).await?;
     wait_until("both CLI commands have printed each event once", HEAL_TIMEOUT, async || {

@@ -43,8 +43,9 @@ async fn connects_and_disconnects_are_published_with_reason() -> anyhow::Result<
     for subscriber in &mut subscribers {
         told.push(subscriber.take(3).await?);
     }
-    // Subscribers may receive the event before the agent receives its new session, and an agent can
-    // detach only from a session that it has.
+    // Wait for the agent to reattach before shutting it down. Subscribers may receive the connect
+    // event before the agent receives its new session, and until then the agent cannot detach
+    // cleanly.
     wait_until("the device has reattached", SPREAD_TIMEOUT, async || {
         ensure!(device.attached(SPREAD_TIMEOUT).await?.1 > first, "device still has its first session");
         Ok(())
@@ -102,8 +103,8 @@ async fn disconnects_are_published_when_node_and_successor_both_fail() -> anyhow
     let cluster = Cluster::start(5).await?;
     let mut nodes = cluster.nodes[0].api()?.nodes().await?;
     nodes.sort_by_key(|node| node.node_id);
-    // A lost node's successor publishes its disconnect events. Fail the two nodes with the lowest
-    // IDs, because they are each other's successor.
+    // When a node is lost, another node (its successor) publishes the disconnect events of its
+    // devices. Kill the two nodes with the lowest IDs, because each is the other's successor.
     let lost = [cluster.node(&nodes[0].name)?, cluster.node(&nodes[1].name)?];
     let mut devices = Vec::new();
     for node in &lost {

@@ -121,8 +121,8 @@ async fn queue_distributes_events_among_subscribers_across_nodes() -> anyhow::Re
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_slow_subscriber_loses_events_and_is_notified() -> anyhow::Result<()> {
-    /// Together, the devices emit more than is buffered for one subscriber on its node and in
-    /// transit.
+    /// Enough devices that their events overflow both the node's buffer for one subscriber and the
+    /// transport buffers.
     const DEVICES: usize = 10;
     /// A device's burst limit for events of this size.
     const EVENTS: usize = 55;

@@ -68,7 +68,8 @@ impl Posted {
     }
 }
 
-/// The statuses for the next requests. Once the queue is empty, requests succeed.
+/// The HTTP statuses with which the server responds to the next requests. Once the queue is empty,
+/// requests succeed.
 type ReplyStatuses = Mutex<VecDeque<StatusCode>>;
 
 /// A local server that receives webhook requests.
@@ -95,8 +96,8 @@ impl Receiver {
         next.context("timed out waiting for a webhook request")?.context("webhook receiver has stopped")
     }
 
-    /// Emits events until one is posted, which shows that the holder has applied the policy, then
-    /// consumes all of those events.
+    /// Emits events until one is posted, which shows that the device's node has applied the policy,
+    /// then consumes all of those events.
     async fn await_posting(&mut self, device: &TestDevice) -> anyhow::Result<()> {
         while self.posted.is_empty() {
             device.emit("door", "probe".to_owned())?;

@@ -5,8 +5,9 @@ mod python;
 
 use rollcall_cluster_tests::{cluster::secured_cluster::OPERATOR_ROLE, tokens::sha256};
 
-/// Returns the access rules for the examples in `docs/calling` and `docs/devices`: the board may
-/// attach, and the shop may call it. The token of `NAME` is `the-token-of-NAME`.
+/// Returns the access rules for the examples in `docs/calling` and `docs/devices`: the device
+/// `board-1` may attach, and the caller `shop` may call it. The token of `NAME` is
+/// `the-token-of-NAME`.
 fn rules() -> String {
     let token = |name: &str| {
         format!("[[tokens]]\nname = \"{name}\"\nsha256 = \"{}\"\n", sha256(&format!("the-token-of-{name}")))

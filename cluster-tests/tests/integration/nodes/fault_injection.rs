@@ -25,7 +25,7 @@ fn marks() -> [&'static str; 5] {
 }
 
 #[tokio::test]
-#[ignore = "it builds the shipped program"]
+#[ignore = "builds the release binary"]
 async fn shipped_binary_contains_no_failpoints() -> anyhow::Result<()> {
     let (shipped, with_faults) = (shipped_node()?, &binaries_with_faults().await?.rollcall);
     for mark in marks() {

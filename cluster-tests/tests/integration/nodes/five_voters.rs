@@ -14,8 +14,8 @@ async fn partially_partitioned_leader_does_not_block_election() -> anyhow::Resul
     let leader = cluster.leader(HEAL_TIMEOUT).await?;
     let others: Vec<_> = cluster.running().into_iter().filter(|node| node.name != leader.name).collect();
     let host = |node: &Node| node.addresses.host;
-    // `three[0]` still receives the leader's heartbeats, which must not make it refuse to vote for
-    // a new leader. The fifth voter is isolated.
+    // The voters in `three` can reach each other. Only `three[0]` still receives the leader's
+    // heartbeats, and it must vote for a new leader regardless. The fifth voter is isolated.
     let (three, fifth) = (&others[..3], &others[3]);
     network.part(&[host(&leader)], &[host(&three[1]), host(&three[2]), host(fifth)])?;
     network.part(&[host(fifth)], &[host(&three[0]), host(&three[1]), host(&three[2])])?;

@@ -1,5 +1,5 @@
 //! Tests the `isolation` setting, which selects the calls that a node serves when it is cut off
-//! from Raft but its links still work.
+//! from Raft but can still exchange forwarded calls with other nodes.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{
@@ -8,15 +8,16 @@ use rollcall_cluster_tests::{
 use rollcall_proto::api::InvokeRequest;
 use rollcall_registry::faults::Failpoint;
 
-/// The calls that an isolated node serves.
+/// Whether an isolated node serves a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Served {
     Yes,
     No,
 }
 
-/// Cuts a holder and an origin off from Raft, and waits until the holder treats local calls as
-/// `own` and forwarded calls as `forwarded`.
+/// Cuts two nodes off from Raft: one that holds a device, and one that forwards calls to it. Once
+/// the holder's lease has expired, checks that it serves calls from its own callers according to
+/// `own`, and forwarded calls according to `forwarded`.
 async fn serves(isolation: &str, own: Served, forwarded: Served) -> anyhow::Result<()> {
     let plan = ClusterPlan::of(3).with_faults().flag("heartbeat-interval", "3s").flag("isolation", isolation);
     let cluster = plan.start().await?;

@@ -14,8 +14,8 @@ fn said(node: &Node, what: &str) -> anyhow::Result<usize> {
     Ok(node.output()?.matches(what).count())
 }
 
-/// Stops and restarts the leader. Returns `None` if leadership was transferred, and otherwise the
-/// evidence that it was not.
+/// Stops and restarts the leader. Returns `None` if leadership was transferred, or otherwise a
+/// description of the check that failed.
 async fn stop_the_leader(cluster: &Cluster) -> anyhow::Result<Option<String>> {
     let (leader, one, two) = cluster.leader_and_two_others().await?;
     let before = leader.api()?.cluster().await?;
@@ -30,11 +30,11 @@ async fn stop_the_leader(cluster: &Cluster) -> anyhow::Result<Option<String>> {
     cluster.settled(FORM_TIMEOUT).await?;
     let voted_now = said(&one, LETS_GO)? + said(&two, LETS_GO)? + by_leader;
     Ok(if after.term != before.term + 1 {
-        Some(format!("term {} after {}", after.term, before.term))
+        Some(format!("term changed from {} to {}", before.term, after.term))
     } else if said(&successor, TAKES_OVER)? == asked[at] {
-        Some(format!("{} was not asked to lead", successor.name))
+        Some(format!("{} received no leadership transfer request", successor.name))
     } else if voted_now == voted {
-        Some("nobody was asked for its vote in a hand-over".to_owned())
+        Some("no node logged a vote for the chosen successor".to_owned())
     } else {
         None
     })

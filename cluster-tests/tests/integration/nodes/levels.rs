@@ -74,8 +74,9 @@ async fn works(cluster: &Cluster, when: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Proposes a packed batch from an old incarnation. The leader rejects it either before appending
-/// it to the log or when applying it.
+/// Proposes a `PackedBatch`, a Raft entry format that feature level 0 does not support. At that
+/// level, the leader rejects the entry before appending it to the log. At the newest level, the
+/// entry is appended, but is rejected when applied because it names an old incarnation of its node.
 async fn packed_batch(cluster: &Cluster) -> anyhow::Result<propose_response::Result> {
     let leader = cluster.leader(HEAL_TIMEOUT).await?;
     let batch = PackedBatch { node_id: 1, incarnation: 1, number: 1, ..Default::default() };
@@ -83,7 +84,7 @@ async fn packed_batch(cluster: &Cluster) -> anyhow::Result<propose_response::Res
     propose(cluster, &leader, ProposeRequest { command: None, encoded }).await
 }
 
-/// Checks that setting a policy fails with an error that explains what blocks it.
+/// Checks that setting a policy fails with an error that names the required feature level.
 async fn policies_are_refused(through: &Node) -> anyhow::Result<()> {
     let policy = GroupPolicy {
         group: "levels".into(),

@@ -81,7 +81,7 @@ async fn stops_as_removed(node: &Node) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the archives that a removal left in the node's data directory.
+/// Returns the names of the directories in which the node archived its data after being removed.
 fn archives(node: &Node) -> anyhow::Result<Vec<String>> {
     let names = std::fs::read_dir(&node.data_dir)?.map(|entry| entry.map(|entry| entry.file_name()));
     let names = names.collect::<Result<Vec<_>, _>>()?;
@@ -368,8 +368,8 @@ async fn restore_old_disks() -> anyhow::Result<()> {
     let (leader, set_back, other) = cluster.leader_and_two_others().await?;
     let copies = cluster.scratch().folder("copies")?;
 
-    // Copy the disk without restarting the node. The copy then has the current start count, so only
-    // its shorter log reveals the rollback.
+    // Copy the disk without restarting the node. The disk records how many times the node has
+    // started, and this copy has the current count, so only its shorter log reveals the rollback.
     set_back.pause()?;
     set_back.copy_disk(&copies.join("within"))?;
     set_back.resume()?;
@@ -443,7 +443,7 @@ async fn leader_and_another_founder(cluster: &Cluster) -> anyhow::Result<(Arc<No
             return Ok((leader, cluster.node(name)?));
         }
     }
-    bail!("no founder other than the leader")
+    bail!("no founding member other than the leader")
 }
 
 /// Makes every node acknowledge a few more Raft entries.

@@ -8,8 +8,8 @@ use rollcall_cluster_tests::{
 };
 use rollcall_registry::faults::Failpoint;
 
-/// Checks that the mutation's test passes with all safeguards enabled, and violates the invariant
-/// listed in the mutation table when `switch` is set.
+/// Runs the test that [`MUTATIONS`] lists for the failpoint `switch`. The test must pass without
+/// the failpoint, and must violate the listed invariant with it.
 async fn caught(switch: Failpoint) -> anyhow::Result<()> {
     all_caught(&[switch]).await
 }

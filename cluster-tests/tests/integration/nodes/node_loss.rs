@@ -152,7 +152,7 @@ async fn call_without_the_leader() -> anyhow::Result<()> {
         ensure!(answer.node == holder.name, "{answer:?}");
         ensure!(begun.elapsed() < Duration::from_millis(500), "call was too slow: {:?}", begun.elapsed());
     }
-    // Calls to the dead leader's devices fail promptly with the right error instead of hanging.
+    // Calls to the paused leader's devices fail promptly with the right error instead of hanging.
     let request = InvokeRequest { device_id: format!("d-{}", leader.name), ..call("movable", "echo") };
     let begun = Instant::now();
     let answer =
@@ -234,8 +234,8 @@ async fn stale_close_from_resumed_node_is_ignored() -> anyhow::Result<()> {
         old.send(1, Up::Detach(Detach { reason: "over".into() }))?;
         sleeper.resume()?;
         cluster.caught_up(SPREAD_TIMEOUT).await?;
-        // Use an entry from the same node as a barrier: it follows any close that the node
-        // proposed.
+        // Attach another device to the same node as a barrier: its Raft entry follows any session
+        // close that the node proposed.
         DeviceBuilder::new("marker", "marker").attach(&[sleeper.device_url()]).await?.shutdown().await;
         cluster.caught_up(SPREAD_TIMEOUT).await?;
         for node in cluster.running() {

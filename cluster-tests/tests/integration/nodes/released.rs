@@ -15,7 +15,7 @@ use rollcall_proto::{
 };
 use rollcall_registry::model::feature_level::FeatureLevel;
 
-/// The oldest commit that counts as released.
+/// The commit of the first release, which is the oldest version that must remain compatible.
 const FIRST_RELEASE: &str = "e50a214";
 /// The feature level of [`FIRST_RELEASE`].
 const FIRST_LEVEL: u32 = 3;
@@ -24,7 +24,7 @@ const RELEASE_VARIABLE: &str = "CLUSTER_TESTS_RELEASE";
 const GROUP: &str = "mixed";
 /// A device that is registered but never connects.
 const REGISTERED: &str = "in-stock";
-/// One payload that fits in a frame, and one that is sent in chunks.
+/// Payload sizes: one that fits in a single frame, and one that is sent in chunks.
 const PAYLOAD_BYTES: [usize; 2] = [100, 3_000_000];
 
 /// Starts an agent that has only the address of `node`.
@@ -140,7 +140,7 @@ async fn all_answer(cluster: &Cluster, devices: &[(String, Process)]) -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "it builds a released commit"]
+#[ignore = "builds the binaries of a released commit"]
 async fn rolling_upgrade_stays_compatible_with_released_nodes_and_agents() -> anyhow::Result<()> {
     let release = std::env::var(RELEASE_VARIABLE).unwrap_or_else(|_| FIRST_RELEASE.to_owned());
     let (old, new) = (&binaries_of(&release)?, binaries().await?);

@@ -64,8 +64,8 @@ async fn replicas_agree_after_all_nodes_crash_during_writes() -> anyhow::Result<
         })
         .await?;
     }
-    // The nodes loaded the members from disk before their own identity was established. None may
-    // have opened a link to itself.
+    // On restart, a node loads the member list from disk before its own identity is established.
+    // Check that no node mistook itself for a peer and opened a link to itself.
     for node in &cluster.nodes {
         let metrics = node.metrics().await?;
         let itself = format!("rollcall_link_up{{peer=\"{}\"}}", node.name);
@@ -107,8 +107,8 @@ async fn acknowledged_attaches_survive_crash_of_all_nodes() -> anyhow::Result<()
         }
     });
     let opened = try_join_all(opening).await?;
-    // Killing a process does not discard the kernel's page cache, so this does not test fsync. The
-    // mutation test that skips fsync does.
+    // Killing a process does not discard the kernel's page cache, so this does not test fsync.
+    // `mutations::missing_fsync_is_caught` covers that.
     cluster.nodes.iter().try_for_each(|node| node.kill9())?;
     let opened = opened.into_iter().flat_map(|(_, profiles)| profiles);
     let acknowledged: BTreeSet<_> = opened.map(|profile| profile.device_id).collect();

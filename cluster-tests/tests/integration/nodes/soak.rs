@@ -14,7 +14,8 @@ async fn resource_usage_does_not_grow_under_churn() -> anyhow::Result<()> {
     let soaked = Soak::brief(seed, scratch.path().join("progress.tsv")).run(cluster_plan()).await?;
     eprintln!("{}", report(&soaked));
     ensure!(soaked.grown().is_empty(), "{}", soaked.verdict());
-    // Do not require `Moved` events. Short-lived devices may spread evenly without rebalancing.
+    // Do not require `Moved` events, because short-lived devices may spread evenly across the nodes
+    // without rebalancing having to move any.
     let missing: Vec<_> = soaked.missing().into_iter().filter(|what| *what != ChurnEvent::Moved).collect();
     ensure!(missing.is_empty(), "churn events never occurred: {missing:?}");
     scratch.discard()

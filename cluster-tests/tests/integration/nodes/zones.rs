@@ -7,7 +7,8 @@ use rollcall_cluster_tests::{
     sleep_for, wait_until,
 };
 
-/// Enough consecutive calls to the same one of two devices to rule out chance.
+/// The number of consecutive calls that must reach the local device, large enough to rule out a
+/// random choice between the two devices.
 const IN_A_ROW: usize = 20;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -299,8 +299,8 @@ async fn recovery_after_quorum_loss_creates_joinable_cluster() -> anyhow::Result
         api.echo(GROUP, &name).await?;
     }
 
-    // An abandoned node is rejected if it returns with its data. With an empty data directory, it
-    // joins under a new ID.
+    // A member of the old cluster is rejected if it returns with its data. With an empty data
+    // directory, it joins under a new ID.
     let returning = cluster.node("n1")?;
     let refused = run_with_join(&cli, &returning, &survivor.peer_addr()).await?;
     ensure!(refused.code == Some(1) && refused.stderr.contains(&before.cluster_id), "{refused:?}");

@@ -65,7 +65,7 @@ async fn simulated_devices_reply_and_reconnect() -> anyhow::Result<()> {
     let scratch = Scratch::new("load")?;
     let page = scratch.path().join("report.html").display().to_string();
     let servers = ["--device-addr", &cluster.device_urls().join(",")];
-    // This rate requires `--yes` on any cluster other than a trial cluster.
+    // This rate requires `--yes` on any cluster other than a local development cluster.
     let bench = ["bench", "simulated", "show", "--rate", "1100", "--duration", "2s", "--output", "json"];
     let devices =
         ["--devices", "40", "--capacity", "1000", "--service-time", "1ms..5ms", "--reply-size", "100B"];

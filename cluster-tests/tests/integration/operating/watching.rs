@@ -7,8 +7,8 @@ use rollcall_cluster_tests::{Cluster, DeviceBuilder, HEAL_TIMEOUT, Node, SPREAD_
 use rollcall_proto::api::{DeviceEventKind, WatchCursor, WatchDevicesRequest, WatchDevicesResponse};
 use tonic::Streaming;
 
-/// The number of devices, which fit in one page. Paging is invisible to a watcher, and the
-/// registry's tests cover multiple pages.
+/// The number of devices, small enough that the registry returns their changes in one page. Paging
+/// is invisible to a watcher, and the registry's own tests cover multiple pages.
 const DEVICES: usize = 40;
 
 async fn watch(

@@ -140,15 +140,15 @@ async fn group_admin_can_change_only_that_groups_devices() -> anyhow::Result<()>
     update("phone-3", "groups", &["sign"]).await?;
     disconnect("phone-1").await?;
     let denied = [
-        ("one that may say any group", create("phone-4", &[]).await),
-        ("a group of others", create("phone-4", &["sign", "bank"]).await),
-        ("out of the group", update("phone-3", "groups", &["bank"]).await),
-        ("back to what it says", update("phone-3", "groups", &[]).await),
-        ("into the group", update("phone-2", "groups", &["sign"]).await),
-        ("another group's device", update("phone-2", "enabled", &[]).await),
-        ("another group's session", disconnect("phone-2").await),
-        ("nobody", update("phone-9", "enabled", &[]).await),
-        ("nobody's session", disconnect("phone-9").await),
+        ("creating a device with no assigned groups", create("phone-4", &[]).await),
+        ("creating a device in another group", create("phone-4", &["sign", "bank"]).await),
+        ("moving a device out of the group", update("phone-3", "groups", &["bank"]).await),
+        ("clearing a device's assigned groups", update("phone-3", "groups", &[]).await),
+        ("moving another group's device into the group", update("phone-2", "groups", &["sign"]).await),
+        ("updating another group's device", update("phone-2", "enabled", &[]).await),
+        ("disconnecting another group's device", disconnect("phone-2").await),
+        ("updating an unknown device", update("phone-9", "enabled", &[]).await),
+        ("disconnecting an unknown device", disconnect("phone-9").await),
     ];
     let said = denied.iter().map(|(what, answer)| refused(answer, Code::PermissionDenied).context(*what));
     let mut words = said.collect::<anyhow::Result<Vec<_>>>()?;
@@ -164,7 +164,7 @@ async fn device_identity_must_match_its_credentials() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let own = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
     for (what, device_id, group) in
-        [("another's id", "phone-2", "sign"), ("a group of others", "phone-1", "bank")]
+        [("another device's ID", "phone-2", "sign"), ("a forbidden group", "phone-1", "bank")]
     {
         let impostor = secured.device_builder(device_id, group, "phone-1")?.start(&secured.devices());
         is_refused(&impostor, CloseCode::Forbidden).await.context(what)?;

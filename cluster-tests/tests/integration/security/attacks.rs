@@ -19,8 +19,8 @@ use tokio::{
 
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(1));
 
-/// Longer than every timeout that applies to an attacker: first request, keepalive interval and
-/// keepalive response.
+/// Longer than all of the node's timeouts that can end an attacker's connection: the timeout for
+/// the first request, the keepalive interval and the keepalive response timeout.
 const TIMEOUT: Duration = Duration::from_secs(120);
 const INVOKE: &str = "/rollcall.v1.InvokeService/Invoke";
 const STREAM: &str = "/rollcall.v1.InvokeService/InvokeStream";
@@ -223,8 +223,8 @@ async fn trickled_messages_time_out() -> anyhow::Result<()> {
     .await
 }
 
-/// Opens connections that never finish their handshake: `each` per source address, to both the API
-/// and the device listener.
+/// Opens connections that never finish their TLS handshake. For each `N` in `addresses`, opens
+/// `each` connections from 127.0.0.N to the API listener, and as many to the device listener.
 async fn half_open(node: &Node, addresses: Range<u8>, each: usize) -> anyhow::Result<Vec<TcpStream>> {
     let mut half_open = Vec::new();
     for address in addresses {

@@ -96,8 +96,8 @@ async fn enrolment_token_binds_one_key_to_one_device() -> anyhow::Result<()> {
     let device = DeviceBuilder::new("phone-1", "sign").access(own.clone()).attach(&urls).await?;
     secured.cluster.nodes[0].api()?.call(call("sign", "echo")).await?;
     let session = device.attached(SPREAD_TIMEOUT).await?;
-    // The permission to attach as any device does not cover enrolled devices. A key is valid only
-    // for its device and that device's groups.
+    // A client that may attach as any device still cannot attach as an enrolled device. An enrolled
+    // key is valid only for its own device ID and groups.
     let anybody = secured.cluster.certificates()?.access(Some("harness"))?;
     for (id, group, access) in
         [("phone-1", "sign", &anybody), ("phone-2", "sign", &own), ("phone-1", "bank", &own)]

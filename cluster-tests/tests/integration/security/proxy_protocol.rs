@@ -18,7 +18,7 @@ const SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 /// The source address of the load balancer. All other clients connect from 127.0.0.1.
 const BALANCER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
-/// The harness may read everything, and no device may attach.
+/// Access rules that let the test harness read and administer everything, and let no device attach.
 const RULES: &str = r#"
 [[roles]]
 name = "harness"

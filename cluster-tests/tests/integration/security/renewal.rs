@@ -95,8 +95,8 @@ async fn replace_authorities(cluster: &Cluster, new: &Certificates, names: &[&st
             fs::rename(new.file(&file), ours.file(&file))?;
         }
     }
-    // Wait for three connections: the current one, one opened before the caller reloads its files,
-    // and one after.
+    // Wait for three caller connections to be replaced: the current one, one opened before the
+    // caller reloads its certificate files, and one opened afterwards.
     try_join(taken_over(cluster, 2.0, false), callers_came_again(cluster, 3.0))
         .await
         .context("failed to switch to the new certificates")?;

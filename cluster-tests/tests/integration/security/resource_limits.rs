@@ -84,7 +84,7 @@ async fn connection_rate_is_limited_per_address() -> anyhow::Result<()> {
     cluster.finish().await
 }
 
-/// Returns clients for two identities other than the harness: `name`, and `name` with an `x`.
+/// Returns API clients for two new identities, `{name}` and `{name}x`.
 fn two_callers(cluster: &Cluster, name: &str) -> anyhow::Result<[Api; 2]> {
     let certificates = cluster.certificates()?;
     let api = |name: &str| {
@@ -252,8 +252,8 @@ fn for_a_megabyte() -> InvokeRequest {
     InvokeRequest { payload: Bytes::from(MEGABYTE.to_string()), ..call("large", "blob") }
 }
 
-/// Returns the HTTP/2 frames that send [`for_a_megabyte`] as unary request `number` of a
-/// connection.
+/// Returns the HTTP/2 frames of a unary call that requests a one-megabyte reply. `number` is the
+/// index of the request on its connection, and determines the stream ID.
 fn asked_by_itself(number: u32) -> Vec<u8> {
     let stream = 2 * number + 1;
     let begin = frame(Kind::Headers, END_HEADERS, stream, &headers(INVOKE));

@@ -19,7 +19,7 @@ use rollcall_proto::{
 use tokio::time::Instant;
 use tonic::Code;
 
-/// Returns rules that allow operators everything, and allow the token to call the groups in
+/// Returns rules that give operators full access, and allow the `shop` token to call the group
 /// `callable`.
 fn rules(callable: &str) -> String {
     format!(
@@ -46,7 +46,8 @@ fn rules_file(cluster: &Cluster, text: &str) -> anyhow::Result<String> {
     Ok(path.display().to_string())
 }
 
-/// Waits until every node allows or denies calls with the token, according to `may`.
+/// Waits until every node allows calls with the `shop` token if `may` is true, or denies them
+/// otherwise.
 async fn shop_may_call(cluster: &Cluster, may: bool) -> anyhow::Result<()> {
     let token = cluster.scratch().path().join("shop.token");
     fs::write(&token, SHOP)?;
@@ -128,7 +129,8 @@ async fn node_without_access_control_refuses_to_store_rules() -> anyhow::Result<
     cluster.finish().await
 }
 
-/// Returns rules that allow everyone everything, but restrict calls and devices to `group`.
+/// Returns rules that let anyone read and administer everything, but call and attach only in
+/// `group`.
 fn for_anybody(group: &str) -> String {
     format!(
         r#"
@@ -167,7 +169,8 @@ async fn new_rules_apply_on_every_node_within_one_second() -> anyhow::Result<()>
         let stored = Instant::now();
         wait_until("every node enforces the new rules", HEAL_TIMEOUT, async || {
             for api in &apis {
-                // No device is connected, but only an authorized caller receives that error.
+                // The call always fails because no device is connected, but only an unauthorized
+                // caller receives `PermissionDenied`.
                 let answer = api.call(call("sign", "echo")).await;
                 let is_denied = answer.is_err_and(|status| status.code() == Code::PermissionDenied);
                 ensure!(is_denied != may, "{} still enforces the previous rules", api.node);

@@ -113,10 +113,10 @@ async fn peer_port_refuses_non_members() -> anyhow::Result<()> {
     let failed = r#"rollcall_tls_handshakes_total{listener="peers",result="failed"}"#;
     let before = metric(node, failed).await?;
     for (who, identity) in [
-        ("nobody in particular", None),
+        ("a client without a certificate", None),
         ("a node of another cluster", Some(theirs.identity("n1"))),
         ("a device", Some(ours.identity("harness"))),
-        ("a device of the nodes' own authority", Some(careless)),
+        ("a device with a certificate from the node CA", Some(careless)),
     ] {
         let refused = describe(node, &ca, identity, None).await;
         ensure!(refused.is_err(), "{who} was admitted: {refused:?}");

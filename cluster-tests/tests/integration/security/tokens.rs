@@ -32,14 +32,14 @@ fn tokens_by(issuer: &TokenIssuer, algorithm: Algorithm) -> anyhow::Result<(Toke
     let token = |change: Value| issuer.sign_by(algorithm, &claims_with(change));
     let own = token(json!({}))?;
     let good = vec![
-        ("as it should be", own.clone()),
-        ("by a clock that is a little behind", token(json!({"exp": seconds_from_now(-10)}))?),
-        ("by a clock that is a little ahead", token(json!({"nbf": seconds_from_now(10)}))?),
+        ("a valid token", own.clone()),
+        ("`exp` in the past, within the clock skew", token(json!({"exp": seconds_from_now(-10)}))?),
+        ("`nbf` in the future, within the clock skew", token(json!({"nbf": seconds_from_now(10)}))?),
     ];
     let bad = vec![
         ("another token's signature", with_signature_of(&own, &token(json!({"sub": "bob"}))?)?),
-        ("an expired one", token(json!({"exp": seconds_from_now(-60)}))?),
-        ("one for later", token(json!({"nbf": seconds_from_now(300)}))?),
+        ("an expired token", token(json!({"exp": seconds_from_now(-60)}))?),
+        ("a token that is not valid yet", token(json!({"nbf": seconds_from_now(300)}))?),
         ("another audience", token(json!({"aud": "elsewhere"}))?),
         ("another issuer", token(json!({"iss": "https://elsewhere.test"}))?),
     ];
@@ -59,27 +59,30 @@ async fn invalid_token_is_refused_like_a_missing_one() -> anyhow::Result<()> {
     };
     let keyed = |alg: &str, key| unsigned(&json!({"alg": alg, "kid": issuer.key_name(key)}), &claims());
     let mut all = vec![(
-        "of no algorithm",
+        "algorithm-independent",
         vec![
             ("a static token", SHOP.to_owned()),
-            ("a role of the token", issuer.sign(&claims_with(json!({"sub": "bob", "roles": ["callers"]})))),
+            (
+                "a role from the `roles` claim",
+                issuer.sign(&claims_with(json!({"sub": "bob", "roles": ["callers"]}))),
+            ),
         ],
         vec![
-            ("nonsense", "nonsense".to_owned()),
-            ("an almost right static token", format!("{SHOP}!")),
-            ("a stranger's signature", stranger.sign(&claims())),
+            ("a malformed token", "nonsense".to_owned()),
+            ("a static token with an extra character", format!("{SHOP}!")),
+            ("an unknown issuer's signature", stranger.sign(&claims())),
             ("alg=none", format!("{}.", unsigned(&json!({"alg": "none"}), &claims()))),
             ("HMAC with the public key", by_hmac(&keyed("HS256", Algorithm::EdDsa), issuer.public_key())),
             (
-                "a key that is for another algorithm",
+                "a key for a different algorithm",
                 with_signature_of(
                     &format!("{}.", keyed("RS256", Algorithm::EdDsa)),
                     &issuer.sign(&claims()),
                 )?,
             ),
-            ("one without an end", without("exp")),
-            ("one without an audience", without("aud")),
-            ("an end that is no number", issuer.sign(&claims_with(json!({"exp": "never"})))),
+            ("a token without `exp`", without("exp")),
+            ("a token without `aud`", without("aud")),
+            ("a non-numeric `exp`", issuer.sign(&claims_with(json!({"exp": "never"})))),
         ],
     )];
     for algorithm in Algorithm::ALL {
@@ -133,9 +136,10 @@ async fn streams_end_when_their_token_expires_unless_renewed() -> anyhow::Result
     let access = secured.token("alice", &short("alice"))?;
     let watch = WatchDevicesRequest { group: "sign".into(), ..Default::default() };
     let mut watch = secured.api(&access)?.registry.clone().watch_devices(watch).await?.into_inner();
-    // The first device finds a new token in its file when the node requests one.
+    // Renew the first device's token file, which its agent reads when the node requests a new
+    // token.
     secured.token("phone-1", &secured.issuer.sign(&claims_with(json!({"sub": "phone-1"}))))?;
-    // The third device finds a token that does not permit its group.
+    // Give the third device a new token that does not permit its group.
     secured.token("phone-3", &secured.issuer.sign(&claims_with(json!({"sub": "phone-3"}))))?;
     let ended = tokio::time::timeout(Duration::from_secs(60), async {
         loop {
@@ -279,8 +283,9 @@ async fn unknown_key_id_triggers_key_set_refetch() -> anyhow::Result<()> {
     secured.cluster.finish().await
 }
 
-/// Returns the number of rejected tokens in `log`, verified or not, and the number reported as
-/// suppressed.
+/// Returns the number of lines in `log` that record a rejected token, and the total number of such
+/// lines that the log reports as suppressed. Includes tokens that were rejected without
+/// verification because of the rate limit.
 fn noted(log: &str) -> (u64, u64) {
     let is_one = |line: &&str| {
         [r#"why="bad token""#, r#"why="too many bad ones""#].iter().any(|why| line.contains(why))

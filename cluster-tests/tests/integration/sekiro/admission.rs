@@ -1,5 +1,5 @@
-//! Tests that Sekiro clients are subject to the normal access rules, and may connect without TLS
-//! only if the operator allows it.
+//! Tests that clients of Sekiro, an RPC gateway whose protocol Rollcall supports, are subject to
+//! the normal access rules, and may connect without TLS only if the operator allows it.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{

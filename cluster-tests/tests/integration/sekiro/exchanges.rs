@@ -47,7 +47,7 @@ async fn run_every_exchange() -> anyhow::Result<()> {
     // Devices and callers connect to different nodes.
     let (there, here) = (address(&cluster.nodes[0])?, address(&cluster.nodes[1])?);
     let here = here.as_str();
-    is("nobody", &get(here, "/business/invoke?group=demo&action=a").await?, NOBODY)?;
+    is("empty group", &get(here, "/business/invoke?group=demo&action=a").await?, NOBODY)?;
     is("unescaped JSON", &get(here, r#"/business/invoke?group=demo&action=a&b={"c":"<d>"}"#).await?, NOBODY)?;
     let ghost = r#"{"message":"no device found for clientId:ghost","ok":false,"seq":0,"status":-1}"#;
     is("no such client", &get(here, "/business/invoke?group=demo&action=a&bind_client=ghost").await?, ghost)?;
@@ -76,8 +76,8 @@ async fn run_every_exchange() -> anyhow::Result<()> {
     );
     ensure!(called? == hex(CALL), "call packet differs from Sekiro's");
     let answered = answered?;
-    is("an answer", &answered.text(), r#"{"clientId":"phone-1","message":null,"status":0,"data":"hi"}"#)?;
-    is("its type", answered.header("content-type"), "application/json;charset=utf8;")?;
+    is("reply body", &answered.text(), r#"{"clientId":"phone-1","message":null,"status":0,"data":"hi"}"#)?;
+    is("reply content type", answered.header("content-type"), "application/json;charset=utf8;")?;
 
     let json = "POST /business-demo/invoke\r\ncontent-type: application/json";
     let (called, failed) = tokio::join!(
@@ -89,23 +89,23 @@ async fn run_every_exchange() -> anyhow::Result<()> {
         http(here, json, r#"{"group":"demo","action":"fail"}"#),
     );
     let called = called?;
-    is("the caller's order", &called.parameters, r#"{"group":"demo","action":"fail"}"#)?;
+    is("parameter order", &called.parameters, r#"{"group":"demo","action":"fail"}"#)?;
     ensure!(called.number == 3, "{called:?}");
     is(
-        "a failure",
+        "failure body",
         &failed?.text(),
         r#"{"clientId":"phone-1","message":"it failed","status":-1,"data":null}"#,
     )?;
 
-    // The timeout is long enough for the holder to report which device it chose, unless the machine
-    // stalls.
+    // The timeout is long enough for the device's node to report which device it chose, unless the
+    // machine stalls.
     let path = "/business/invoke?group=demo&action=a&invoke_timeout=1500";
     let late = get(here, path).await?;
-    is("silence", &late, r#"{"clientId":"phone-1","message":"timeout","ok":false,"seq":4,"status":-1}"#)?;
+    is("timeout", &late, r#"{"clientId":"phone-1","message":"timeout","ok":false,"seq":4,"status":-1}"#)?;
     ensure!(phone.called().await?.number == 4, "unexpected sequence number");
     let text = http(here, "POST /business/invoke\r\ncontent-type: text/plain", "group=demo").await?;
     let only = "sekiro framework only support contentType:application/x-www-form-urlencoded | application/json, now is: text/plain";
-    is("another type", &text.text(), only)?;
+    is("unsupported content type", &text.text(), only)?;
     ensure!(text.status == 400 && text.header("content-type") == "text/html; charset=utf-8", "{text:?}");
 
     let mut caller = Phone::connect(here).await?;
@@ -125,7 +125,11 @@ async fn run_every_exchange() -> anyhow::Result<()> {
     phone.heartbeat().await?;
     phone.send(&hex(OFFLINE)).await?;
     clients_are(here, "demo", &[]).await?;
-    is("it has left", &get(here, "/business/invoke?group=demo&action=a").await?, NOBODY)?;
+    is(
+        "call after the device disconnected",
+        &get(here, "/business/invoke?group=demo&action=a").await?,
+        NOBODY,
+    )?;
     cluster.finish().await
 }
 
@@ -141,8 +145,8 @@ async fn pages(there: &str, here: &str) -> anyhow::Result<()> {
         http(here, "GET /business/invoke?action=testAction&group=web&param=testparm", ""),
     );
     let call = r#"{"__sekiro_seq__":2,"action":"testAction","group":"web","param":"testparm"}"#;
-    is("a page's call", &called?, call)?;
+    is("WebSocket call", &called?, call)?;
     let answered = answered?;
-    is("a page's answer", &answered.text(), r#"{"clientId":"tab-1","data":"ok","status":0}"#)?;
-    is("its type", answered.header("content-type"), "application/json;charset=utf8")
+    is("WebSocket reply body", &answered.text(), r#"{"clientId":"tab-1","data":"ok","status":0}"#)?;
+    is("WebSocket reply content type", answered.header("content-type"), "application/json;charset=utf8")
 }

@@ -1,5 +1,6 @@
-//! Tests that Sekiro callers reach Rollcall devices and vice versa, through any node, and covers
-//! Sekiro's features beyond plain calls.
+//! Tests that Sekiro callers can reach Rollcall devices, and Rollcall callers Sekiro devices,
+//! through any node. Also covers streamed, compressed and fragmented replies, duplicate client IDs,
+//! and the browser client.
 
 use std::{process::Stdio, time::Duration};
 
@@ -179,7 +180,8 @@ async fn parts(addresses: &[String]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Replies to the page's next call with `who`.
+/// Replies to the next call that the WebSocket device `page` receives, identifying the device as
+/// `who`.
 async fn answer_as(page: &mut Page, who: &str) -> anyhow::Result<()> {
     let (number, _) = page.called().await?;
     page.send(json!({"__sekiro_seq__": number, "who": who}).to_string()).await
@@ -251,7 +253,8 @@ async fn one_at_a_time(addresses: &[String]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Downloads the web client from the URL that pages use, and registers a device with it.
+/// Downloads the Sekiro browser client from the node, as a web page would, and registers a device
+/// with it.
 async fn the_web_client(addresses: &[String]) -> anyhow::Result<()> {
     // Node.js 20 needs this flag for WebSocket support.
     const SOCKETS: &str = "--experimental-websocket";

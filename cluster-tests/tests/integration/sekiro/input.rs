@@ -1,5 +1,5 @@
-//! Tests that oversized input and other charsets are either handled correctly or rejected with the
-//! cause.
+//! Tests that the Sekiro listener either handles oversized and non-UTF-8 input correctly, or
+//! rejects it with an error that names the cause.
 
 use anyhow::ensure;
 use futures::future::join_all;
@@ -89,7 +89,7 @@ async fn oversized_packets(here: &str, phone: &mut Phone) -> anyhow::Result<()> 
     {
         caller.send(&call(500_000)).await?;
         let called = phone.called().await?;
-        ensure!(called.parameters.len() > 500_000, "the call is incomplete");
+        ensure!(called.parameters.len() > 500_000, "the device received truncated parameters");
         phone.answer(called.number, &reply).await?;
         let answered = next_text(&mut caller).await?;
         ensure!(answered.contains(expected), "{answered}");

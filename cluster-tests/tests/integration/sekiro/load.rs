@@ -16,7 +16,8 @@ use tokio::task::JoinSet;
 
 use super::{CLUSTER, address, get, page::Page, phone::Phone};
 
-/// The number of devices of each kind, and the call rate of each kind of caller.
+/// The numbers of Sekiro binary-protocol devices, Sekiro WebSocket devices and Rollcall agents, and
+/// the call rate of each kind of caller.
 const PHONES: usize = 100;
 const PAGES: usize = 50;
 const AGENTS: usize = 50;
@@ -29,7 +30,7 @@ async fn replies_are_not_lost_or_misrouted_under_load() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "it takes a minute"]
+#[ignore = "takes a minute"]
 async fn replies_are_not_lost_or_misrouted_under_sustained_load() -> anyhow::Result<()> {
     retry_if_stalled(async || call_for(Duration::from_secs(60)).await).await
 }
@@ -56,10 +57,11 @@ async fn old_call(addresses: Arc<[String]>, number: usize) -> anyhow::Result<()>
     let path = format!("/business/invoke?group={GROUP}&action=echo&mark={mark}");
     let answered = get(&addresses[number % addresses.len()], &path).await?;
     let answered: Value = serde_json::from_str(&answered).with_context(|| answered.clone())?;
-    // Pages reply with the bare parameters.
+    // WebSocket devices reply with the parameters directly, without a `data` wrapper.
     let echoed = answered.get("data").unwrap_or(&answered);
     ensure!(echoed["mark"].is_string(), "call {mark} received an unexpected reply: {answered}");
-    // Panic to prevent a retry, because a stall cannot explain a reply to the wrong call.
+    // Panic so that `retry_if_stalled` does not rerun the test: a stalled machine cannot explain a
+    // misrouted reply.
     assert_eq!(echoed["mark"], mark.as_str(), "{answered}");
     Ok(())
 }

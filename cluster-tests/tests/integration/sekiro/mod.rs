@@ -1,5 +1,5 @@
-//! Tests of the Sekiro listener (`sekiro_addr`). Minimal clients on plain sockets stand in for
-//! Sekiro's callers and devices.
+//! Tests of the Sekiro listener (`sekiro_addr`), which serves clients of the Sekiro RPC gateway.
+//! Minimal clients on plain sockets stand in for Sekiro's callers and devices.
 
 mod admission;
 mod exchanges;

@@ -122,7 +122,7 @@ async fn call_through_nginx() -> anyhow::Result<()> {
     cluster.finish().await
 }
 
-/// Checks metadata and streams behind an nginx that has nothing but `proxy_pass`.
+/// Checks metadata and streams behind an nginx server that is configured with only `proxy_pass`.
 async fn works_with_default_settings(url: &str) -> anyhow::Result<()> {
     let list = ["-H", "rollcall-metadata: a_b=1,c.d=1,userId=1,%C3%B6=1"];
     let names = curl::call(url, "behind/names?device_id=web-behind", &list).await?;
@@ -153,7 +153,7 @@ async fn works_with_default_settings(url: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the nginx `server` block from the page about load balancers.
+/// Returns the nginx `server` block from `docs/operating/install.md`.
 fn documented() -> anyhow::Result<&'static str> {
     let block = INSTALL.split_once("```nginx\n").and_then(|(_, rest)| rest.split_once("```"));
     Ok(block.context("install.md should contain an nginx configuration block")?.0)

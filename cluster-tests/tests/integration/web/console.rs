@@ -19,7 +19,7 @@ const PAYLOAD: &str = r#"{"it's": ["$HOME", "<b>", null]}"#;
 /// A device ID that runs a script if the page renders it as HTML.
 const HOSTILE: &str = "<img src=x onerror=\"document.title='hacked'\">";
 
-/// Returns rules that allow anyone to read and attach, and allow the token [`OPERATOR`] everything.
+/// Returns rules that allow anyone to read and attach, and give the token [`OPERATOR`] full access.
 fn rules() -> String {
     format!(
         r#"

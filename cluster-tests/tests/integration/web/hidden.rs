@@ -19,7 +19,7 @@ async fn hidden_tab_stays_callable() -> anyhow::Result<()> {
 /// Runs for ten minutes, because after five minutes Chromium runs the timers of a hidden page only
 /// once a minute.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "it takes ten minutes"]
+#[ignore = "takes ten minutes"]
 async fn hidden_tab_stays_callable_for_ten_minutes() -> anyhow::Result<()> {
     retry_if_stalled(async || stays_callable("long-hidden-tab", 40).await).await
 }

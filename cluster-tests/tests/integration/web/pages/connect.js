@@ -16,14 +16,14 @@ export async function play(transport, descriptors) {
   const protos = createFileRegistry(fromBinary(FileDescriptorSetSchema, descriptors));
   const service = protos.getService('rollcall.v1.InvokeService');
   const errorInfo = protos.getMessage('google.rpc.ErrorInfo');
-  if (!service || !errorInfo) throw new Error('the descriptors lack a type');
+  if (!service || !errorInfo) throw new Error('a required type is missing from the descriptors');
   // Without generated code, the client's methods are untyped.
   const client = /** @type {Record<string, Function>} */ (createClient(service, transport));
   const call = { group: 'connect', action: 'echo', payload: new TextEncoder().encode('hello') };
 
   const answer = await client.invoke(call);
 
-  const error = await client.invoke({ ...call, action: 'fail' }).then(() => new ConnectError('it did not fail'), ConnectError.from);
+  const error = await client.invoke({ ...call, action: 'fail' }).then(() => new ConnectError('expected the call to fail'), ConnectError.from);
   const [info] = error.findDetails(errorInfo);
 
   const stream = [];
