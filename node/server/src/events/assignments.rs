@@ -1,9 +1,10 @@
-//! Tracks which node must publish the disconnect events of which sessions, so that another node can
-//! take over if the chosen publisher has also failed.
+//! Tracks which node must publish the disconnect events for the sessions of a failed or draining
+//! node, so that another node can take over if the chosen publisher has also failed.
 //!
-//! The log shows a failed node as up until its lease expires or it restarts, so it can be chosen as
-//! a publisher. Every node therefore keeps the recent assignments. If a publisher goes down soon
-//! after an assignment, other than by a graceful stop, its successor publishes the events again.
+//! The Raft log shows a failed node as up until its lease expires or it restarts, so it can be
+//! chosen as a publisher. Every node therefore keeps the recent assignments. If a publisher goes
+//! down soon after an assignment, other than by a graceful stop, its successor publishes the events
+//! again.
 //!
 //! Timestamps come from the log, so a node that replays old entries after a restart does not
 //! mistake old assignments for recent ones.
@@ -12,8 +13,9 @@ use std::collections::VecDeque;
 
 use rollcall_registry::model::ids::{NodeId, UnixMillis};
 
-/// A publisher that is still up after this time was alive when it was chosen. The value is several
-/// times the duration of an election plus a lease.
+/// How long a publisher must stay up for its assignment to be confirmed, which proves that the
+/// publisher had not already failed when it was chosen. The value is several times the duration of
+/// an election plus a lease.
 const CONFIRMED_AFTER_MS: u64 = 20_000;
 /// The maximum number of assignments. The oldest are evicted first.
 const KEPT: usize = 16_384;
@@ -43,7 +45,7 @@ impl<T> Assignments<T> {
         Self { recent: VecDeque::new() }
     }
 
-    /// Records that `publisher` has a duty since `at`.
+    /// Records that `duty` was assigned to `publisher` at the time `at`.
     pub(super) fn assign(&mut self, duty: T, publisher: Option<NodeId>, at: UnixMillis) {
         while self.recent.len() >= KEPT || self.recent.front().is_some_and(|oldest| oldest.is_confirmed(at)) {
             self.recent.pop_front();
@@ -58,7 +60,7 @@ impl<T> Assignments<T> {
         own.map(|assignment| assignment.duty).collect()
     }
 
-    /// Removes and returns the duties for which no node was up.
+    /// Removes and returns the duties that have no publisher, because no node was up at the time.
     pub(super) fn take_unassigned(&mut self) -> Vec<T> {
         self.take(None).map(|assignment| assignment.duty).collect()
     }

@@ -1,7 +1,8 @@
 //! Divides the memory for buffered events among namespaces.
 //!
-//! Every mailbox may hold [`SUBSCRIBER_SHARE_BYTES`](crate::limits::SUBSCRIBER_SHARE_BYTES). Only
-//! bytes beyond that are charged here, so subscribers that keep up touch no shared counter.
+//! Each subscriber's buffer (its mailbox) may always hold
+//! [`SUBSCRIBER_SHARE_BYTES`](crate::limits::SUBSCRIBER_SHARE_BYTES). Only bytes beyond that are
+//! charged here, so subscribers that keep up touch no shared counter.
 
 use std::{
     collections::BTreeMap,
@@ -31,7 +32,7 @@ impl Budget {
         Arc::clone(self.accounts.entry(namespace.into()).or_insert_with(new))
     }
 
-    /// The charged bytes of each namespace that has any.
+    /// Returns the bytes charged to each namespace, omitting namespaces without a charge.
     pub(super) fn usage(&self) -> Vec<(CompactString, u64)> {
         let all = self.accounts.iter().map(|(name, account)| (name.clone(), account.used.load(Relaxed)));
         all.filter(|(_, used)| *used > 0).collect()

@@ -60,7 +60,8 @@ pub(super) struct Subscribers {
 }
 
 impl Subscribers {
-    /// `turn` is the initial round-robin position of a queue.
+    /// Creates a set of subscribers. If they form a queue, `turn` is its initial round-robin
+    /// position.
     pub(super) fn new(share: bool, mailboxes: Vec<Arc<Mailbox>>, turn: u32) -> Self {
         Self { share, mailboxes, turn: AtomicUsize::new(turn as usize) }
     }
@@ -86,7 +87,8 @@ impl Subscribers {
         lost
     }
 
-    /// Reports `events` lost events to the subscribers, and returns the total over all of them.
+    /// Reports `events` lost events to each subscriber, or to one member of a queue. Returns the
+    /// sum of the reported losses.
     pub(super) fn lose(&self, events: u64) -> u64 {
         if self.share {
             self.by_turns().take(1).for_each(|mailbox| mailbox.lose(events));

@@ -31,8 +31,8 @@ use crate::{
     telemetry::metric_names::{EVENTS_LOST, EVENTS_SENT},
 };
 
-/// The minimum interval between updates of queue member availability. Each update rebuilds the
-/// directory and is sent to all nodes.
+/// The minimum interval between updates of which queue members can accept more events. Each update
+/// rebuilds the directory and is sent to all nodes.
 const AVAILABILITY_INTERVAL: Duration = Duration::from_millis(20);
 /// How often a stopping node checks whether its events have been flushed.
 const STOP_CHECK: Duration = Duration::from_millis(10);
@@ -109,8 +109,9 @@ impl EventHub {
         tokio::join!(self.inner.wakeups.run(), update_queues);
     }
 
-    /// Subscribes to future events from all nodes; see [`Subscription::in_force`]. `quota` is the
-    /// namespace's `quotas.subscribers`.
+    /// Subscribes to future events from all nodes. Use [`Subscription::in_force`] to wait until the
+    /// other nodes have acknowledged the subscription. `quota` is the namespace's
+    /// `quotas.subscribers`.
     ///
     /// # Errors
     /// Fails if the node or the namespace has too many subscribers.
@@ -203,7 +204,7 @@ impl EventHub {
         self.publish_of(event, &self.inner.node);
     }
 
-    /// Like [`Self::publish`], for a device whose holder was `node`.
+    /// Like [`Self::publish`], for a device that is or was attached to the node named `node`.
     pub(super) fn publish_of(&self, event: Occurrence, node: &str) {
         let directory = self.inner.directory.load();
         let is_backlogged = |node| directory.is_backlogged(node);
@@ -282,7 +283,7 @@ impl EventHub {
         Arc::clone(&self.inner.publishers)
     }
 
-    /// Resolves once no task has events to publish.
+    /// Resolves once no task has events left to publish.
     pub(crate) async fn published(&self) {
         while Arc::strong_count(&self.inner.publishers) > 1 {
             sleep(STOP_CHECK).await;

@@ -7,8 +7,8 @@ use rollcall_registry::model::profile::Profile;
 
 use super::presence::{CONNECTED, DISCONNECTED};
 
-/// Selects the events of a subscriber. Subscribers with equal interests and a `queue` share the
-/// events among them.
+/// Selects the events of a subscriber. If `queue` is set, each event goes to only one of the
+/// subscribers with an equal interest.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Interest {
     /// The namespace of the devices.

@@ -27,13 +27,14 @@ pub(super) struct Mailbox {
     contents: Mutex<Contents>,
     links: HubHandles,
     /// Set when the mailbox is half full, and cleared when it is empty. The remaining capacity
-    /// absorbs the events that other nodes send before they learn that this subscriber is behind.
+    /// absorbs the events that other nodes send before they learn that this subscriber is not
+    /// keeping up.
     is_behind: AtomicBool,
     /// The subscriber's stream is about to end.
     is_leaving: AtomicBool,
 }
 
-/// The state that a mailbox shares with its hub.
+/// The state that a mailbox shares with the event hub.
 #[derive(Debug, Default)]
 pub(super) struct HubHandles {
     pub(super) account: Arc<Account>,
@@ -116,12 +117,13 @@ impl Mailbox {
         Poll::Pending
     }
 
-    /// Returns whether a queue should give this member its share of events.
+    /// Returns whether this subscriber is keeping up and is not about to disconnect. A queue, which
+    /// delivers each event to only one of its members, prefers the available ones.
     pub(super) fn is_available(&self) -> bool {
         !self.is_behind.load(Relaxed) && !self.is_leaving.load(Relaxed)
     }
 
-    /// Makes a queue prefer its other members from now on.
+    /// Marks this subscriber as about to disconnect, so that its queue prefers other members.
     pub(super) fn leave_queue(&self) {
         self.is_leaving.store(true, Relaxed);
         self.announce_availability();

@@ -1,9 +1,10 @@
 //! Routing and buffering of device events, independent of any transport.
 //!
-//! An event enters the cluster at the holder of its device. Every node sends the interests of its
-//! subscribers to all other nodes (`api/grpc/events/relay`, `lifecycle/event_followers`), so the
-//! holder can match the event locally. It encodes the event once, adds it to the mailbox of each
-//! matching local subscriber, and sends one copy to each other node that has a match.
+//! An event enters the cluster at its device's holder, the node that the device is attached to.
+//! Every node sends the filters of its subscribers, called interests, to all other nodes
+//! (`api/grpc/events/relay`, `lifecycle/event_followers`), so the holder can match the event
+//! locally. It encodes the event once, adds it to the buffer (mailbox) of each matching local
+//! subscriber, and sends one copy to each other node that has a match.
 //!
 //! Subscribers that name the same queue share the events: each event goes to one member, chosen
 //! round-robin across the cluster.

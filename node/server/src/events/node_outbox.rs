@@ -1,4 +1,7 @@
-//! Buffers the events to relay to another node, and counts those that its subscribers lose.
+//! Buffers the events to relay to another node, and counts the events that are dropped instead.
+//!
+//! An interest is a subscription filter of that node's subscribers. Losses are counted per
+//! interest, so that the node can report them to the affected subscribers.
 
 use std::{
     collections::BTreeMap,
@@ -27,7 +30,7 @@ struct Contents {
     events: Buffer<Waiting>,
     /// The events lost since the last buffered one.
     lost: Losses,
-    /// Wakes the stream to the node.
+    /// Wakes the task that relays the events to the node.
     waker: Option<Waker>,
 }
 
@@ -100,8 +103,11 @@ impl NodeOutbox {
         }
     }
 
-    /// Returns whether this outbox is so full that queues should prefer other nodes. The threshold
-    /// roughly matches the one at which a mailbox counts as behind.
+    /// Returns whether this outbox is at least one eighth full. An event that needs to reach only
+    /// one subscriber of a shared queue is then routed to another node if possible.
+    ///
+    /// The threshold is about the same backlog at which a local subscriber is skipped: half of that
+    /// subscriber's smaller buffer.
     pub(super) fn is_backlogged(&self) -> bool {
         self.contents.lock().events.is_filled_to(8)
     }
@@ -112,8 +118,8 @@ impl NodeOutbox {
         contents.events.first().is_none() && contents.lost.is_empty()
     }
 
-    /// Polls for as many events as fit in one message. A batch ends at a loss, which the next batch
-    /// reports.
+    /// Polls for as many events as fit in one message. If events were lost between two buffered
+    /// ones, the message ends before the gap, and the next message reports the loss.
     pub(crate) fn poll_next(&self, cx: &Context<'_>) -> Poll<Relayed> {
         let mut contents = self.contents.lock();
         let (mut relayed, mut bytes) = (Relayed::default(), 0);

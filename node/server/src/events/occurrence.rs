@@ -38,8 +38,9 @@ impl From<DeviceEvent> for Occurrence {
 }
 
 impl Occurrence {
-    /// Encodes the event once for all subscribers. `node` is the device's holder. Encoding copies
-    /// the payload, which would otherwise keep its whole receive buffer alive.
+    /// Encodes the event once for all subscribers. `node` names the node that the device is
+    /// attached to. Encoding copies the payload, which would otherwise keep its whole receive
+    /// buffer alive.
     pub(super) fn encode(self, node: &str) -> Bytes {
         self.encode_at(node, wall_clock().into())
     }

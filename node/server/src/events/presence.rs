@@ -1,8 +1,8 @@
 //! Publishes the `rollcall.connected` and `rollcall.disconnected` events, once per cluster.
 //!
-//! A session's holder publishes both events. If the holder is down or draining, the remaining node
-//! with the lowest ID publishes `rollcall.disconnected`. If that node has also failed, the node
-//! with the next ID takes over; see `Assignments`.
+//! The node that a device is attached to, called its holder, publishes both events. If the holder
+//! is down or draining, the remaining node with the lowest ID publishes `rollcall.disconnected`. If
+//! that node has also failed, the node with the next ID takes over; see `Assignments`.
 
 use std::{
     sync::{Arc, Weak},
@@ -31,13 +31,14 @@ use tokio::{
 use super::{EventHub, assignments::Assignments, occurrence::Occurrence};
 use crate::limits::{LOST_SESSIONS_AT_ONCE, LOST_SESSIONS_PAUSE};
 
-/// How long a newly registered node waits before it publishes lost sessions. This gives its
-/// webhooks time to start, and other nodes time to send their interests.
+/// How long a newly registered node waits before it publishes disconnect events for the sessions of
+/// nodes that went down. This gives its webhooks time to start, and other nodes time to send their
+/// subscription filters.
 const STARTUP_DELAY: Duration = Duration::from_secs(2);
 
-/// The topic of a device's new session.
+/// The topic of the event that is published when a device opens a new session.
 pub const CONNECTED: &str = "rollcall.connected";
-/// The topic of a session's end.
+/// The topic of the event that is published when a session ends.
 pub const DISCONNECTED: &str = "rollcall.disconnected";
 
 /// Publishes presence events until it is dropped.
@@ -52,7 +53,7 @@ pub(crate) struct Presence {
     registered: Mutex<Option<(Incarnation, Instant)>>,
 }
 
-/// Ended sessions that one node has to publish.
+/// Ended sessions whose disconnect events one node has to publish.
 #[derive(Debug, Clone)]
 enum Ends {
     /// All sessions of the node that `entry` marked as down.
@@ -65,7 +66,7 @@ enum Ends {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Timing {
     Prompt,
-    /// Seconds later. Devices that have reconnected by then are skipped, because
+    /// Several seconds after the entry. Devices that have reconnected by then are skipped, because
     /// `rollcall.disconnected` would follow their new `rollcall.connected`.
     Late,
 }
@@ -96,8 +97,8 @@ impl Presence {
         view.node(self.cluster.node()).is_some_and(|me| me.up && me.incarnation == incarnation)
     }
 
-    /// Handles the end of a single session. `proposer` is the node whose batch closed it, if a
-    /// batch did.
+    /// Handles the end of a single session. If the session was closed by a batch of session
+    /// changes, `proposer` is the node that proposed the batch.
     fn closed(
         &self,
         (device, session, profile): (&DeviceKey, &SessionRef, &Arc<Profile>),
@@ -179,8 +180,9 @@ impl Presence {
         }
     }
 
-    /// Publishes the end of all sessions that `entry` closed along with their node. The events are
-    /// paced, because a burst of them would overflow many subscribers.
+    /// Publishes a disconnect event for each session that `entry` closed by marking its node as
+    /// down. The events are paced, because a burst of them would overflow the buffers of many
+    /// subscribers.
     async fn tell_lost(&self, entry: LogIndex, sessions: u64, reason: DisconnectReason, timing: Timing) {
         let Some(cluster) = self.cluster.view().cluster_id() else { return };
         let before = Cursor { cluster, index: LogIndex(entry.0.saturating_sub(1)), position: u32::MAX };

@@ -1,4 +1,5 @@
-//! Tracks which version of this node's interest list each other node has acknowledged.
+//! Tracks which version of this node's interest list (the filters of its subscribers) each other
+//! node has acknowledged.
 
 use std::collections::HashMap;
 
@@ -9,7 +10,7 @@ use rollcall_registry::model::ids::NodeId;
 pub(crate) enum Acknowledged {
     /// The node has acknowledged this version. Versions start at 1, so 0 means none.
     Knows(u64),
-    /// The node is unreachable, or runs a version without events.
+    /// The node is unreachable, or runs a release that does not support events.
     Unreachable,
 }
 

@@ -1,5 +1,5 @@
-//! The mutable set of interests of local subscribers and other nodes, from which the routing
-//! directory is built.
+//! The interests (subscription filters) of local subscribers and of other nodes. The immutable
+//! [`Directory`] that routes events is rebuilt from them after each change.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -22,7 +22,7 @@ use crate::limits::SUBSCRIBERS;
 /// stop sending events for such a queue within a round trip.
 const DEPARTED_QUEUES: usize = 64;
 
-/// The node, or the namespace's share of it, has no capacity for another subscriber.
+/// The node or the namespace has reached its limit of subscribers.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum TooManySubscribers {
     /// All capacity is in use.
@@ -89,8 +89,8 @@ impl Registrations {
         Ok(())
     }
 
-    /// Replaces all taps. They are limited by the number of webhooks, and do not count as
-    /// subscribers.
+    /// Replaces all taps, the node-local subscriptions that feed webhooks. They are limited by the
+    /// number of webhooks, and do not count as subscribers.
     pub(super) fn set_taps(&mut self, taps: impl IntoIterator<Item = (Interest, Arc<Mailbox>)>) {
         self.here.retain(|interest, _| interest.scope != Scope::Node);
         for (interest, mailbox) in taps {
@@ -104,7 +104,7 @@ impl Registrations {
         subscribed.map(|(interest, (_, mailboxes))| (&interest.namespace, mailboxes.len() as u64))
     }
 
-    /// The queue that had this id until its last member on this node left.
+    /// Returns the queue that had the ID `id` until its last member on this node left.
     pub(super) fn departed_queue(&self, id: InterestId) -> Option<&Interest> {
         self.departed_queues.iter().find(|(known, _)| *known == id).map(|(_, queue)| queue)
     }
@@ -142,7 +142,7 @@ impl Registrations {
         }
     }
 
-    /// Returns the claims to send to other nodes.
+    /// Returns the interests to advertise to other nodes.
     pub(super) fn wanted(&self) -> Vec<Claim> {
         self.claims().filter(|claim| claim.interest.scope == Scope::Cluster).collect()
     }
@@ -156,7 +156,7 @@ impl Registrations {
         })
     }
 
-    /// Builds the current directory. Round-robin positions start at random, because every
+    /// Builds the current directory. Round-robin starts at a random position, because every
     /// subscription rebuilds the directory. If that happened more often than events arrive, a fixed
     /// start would give all events to a queue's first member.
     pub(super) fn directory(&self) -> Directory {

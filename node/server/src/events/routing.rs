@@ -1,4 +1,6 @@
-//! Matches events against interests, and selects the node that receives each event of a queue.
+//! Matches events against interests, which are the filters of subscribers. Subscribers that share a
+//! queue receive each event only once among them, so this module also selects one node for each
+//! event of a queue.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -14,7 +16,7 @@ use smallvec::SmallVec;
 
 use super::Interest;
 
-/// Identifies an interest within the node whose subscribers have it.
+/// Identifies an interest. Unique only within the node that registered the interest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct InterestId(pub(crate) u64);
 
@@ -119,8 +121,8 @@ impl RoutingTable {
     }
 
     /// Returns the interests that would have received the `dropped` events, each with its number of
-    /// lost events. Events whose topic was not recorded count for every topic filter that a
-    /// device's event can match.
+    /// lost events. Events whose topic was not recorded count as lost for every topic filter,
+    /// except for filters on the built-in topics, which devices cannot emit.
     pub(super) fn losers(
         &self,
         dropped: &DroppedEvents,
@@ -153,7 +155,7 @@ impl RoutingTable {
         Some((claimed.holder, claimed.id))
     }
 
-    /// The routes for a device's groups and for all groups.
+    /// Returns the routes for each of the device's groups, and the routes that match any group.
     fn routes<'a>(
         &'a self,
         namespace: &str,
@@ -175,7 +177,7 @@ impl Route {
     }
 
     /// Selects the next node by round-robin, weighted by its number of available members. If no
-    /// node has any, all have equal weight.
+    /// node has an available member, all nodes have equal weight.
     fn next_in_turn(&self, is_backlogged: impl Fn(NodeId) -> bool) -> Option<&Claimed> {
         let weight = |claimed: &Claimed| match claimed.holder {
             Holder::Node(node) if is_backlogged(node) => 0,

@@ -28,8 +28,8 @@ impl Delivery {
     }
 }
 
-/// The receiving end of a subscription to events that enter through this node; see
-/// [`EventHub::set_taps`].
+/// A handle to a subscription that receives only the events that enter the cluster through this
+/// node; see [`EventHub::set_taps`].
 #[derive(Debug, Clone)]
 pub(crate) struct Tap(pub(super) Arc<Mailbox>);
 
@@ -64,7 +64,7 @@ impl Subscription {
         }
     }
 
-    /// Makes the subscriber's queue, if it has one, prefer its other members.
+    /// If the subscriber shares a queue with others, routes further events to them where possible.
     pub(crate) fn leave_queue(&self) {
         self.mailbox.leave_queue();
     }

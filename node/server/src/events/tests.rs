@@ -214,7 +214,7 @@ enum Step {
     Join {
         node: usize,
     },
-    /// A member of the queue leaves without reading.
+    /// A member of the queue unsubscribes without reading its buffered events.
     Leave,
 }
 

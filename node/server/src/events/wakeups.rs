@@ -14,8 +14,8 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{sync::Notify, task::yield_now};
 
-/// Up to this many subscribers are woken directly: serving all of them takes well under a
-/// millisecond.
+/// If the node has at most this many subscribers, they are woken directly, because serving all of
+/// them takes well under a millisecond.
 const DIRECT_SUBSCRIBERS: usize = 16;
 /// The number of subscribers woken between two yields.
 const WAKEUPS_PER_TURN: usize = 4;
