@@ -31,7 +31,7 @@ pub(super) fn show_token(headers: &mut HeaderMap, token: Option<String>) {
 }
 
 /// Builds a synthetic request for authenticating a binary-protocol client. It has no `origin` or
-/// `host`, which is safe because browsers cannot open such connections.
+/// `host` header, which is safe because browsers cannot open such connections.
 pub(super) fn request_of(peer: &Peer, token: Option<String>) -> Request<()> {
     let mut request = Request::new(());
     *request.version_mut() = Version::HTTP_2;

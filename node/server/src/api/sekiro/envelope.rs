@@ -1,5 +1,5 @@
 //! The usual reply format of binary-protocol devices: a status, a message and JSON data. The
-//! numbers are field sizes in bytes.
+//! numbers below are field sizes in bytes.
 //!
 //! ```text
 //! status, 4 | length, 4, message | length, 4, JSON

@@ -30,8 +30,8 @@ pub fn request(bytes: &[u8]) -> bool {
     merged.is_ok()
 }
 
-/// Decodes the input as the packets of a device with calls 2 and 3 in flight, and renders the
-/// replies for callers.
+/// Decodes the input as the packets of a device that has two calls in flight, with the sequence
+/// numbers 2 and 3, and renders the replies for callers.
 pub fn packets(bytes: &[u8]) -> bool {
     let mut codec = PacketCodec::new(MESSAGE_BYTES);
     let mut buffer = BytesMut::from(bytes);
@@ -39,7 +39,7 @@ pub fn packets(bytes: &[u8]) -> bool {
     callers::render_replies(replay::packets(packets, MESSAGE_BYTES))
 }
 
-/// Like [`packets`], for a web page. Each line of the input is one message.
+/// Like [`packets`], but for a WebSocket device. Each line of the input is one message.
 pub fn page(bytes: &[u8]) -> bool {
     let Ok(text) = str::from_utf8(bytes) else { return false };
     callers::render_replies(replay::page(text.lines(), MESSAGE_BYTES))

@@ -1,7 +1,7 @@
 //! Decompresses gzip within a size limit.
 //!
-//! The last four bytes of gzip data declare the decompressed size. Decompression stops there, so
-//! the cost is known in advance even if the declaration is false.
+//! The last four bytes of gzip data declare the decompressed size. Decompression stops at that
+//! size, so its cost is known in advance even if the declared size is wrong.
 
 use std::io::Read;
 

@@ -1,7 +1,8 @@
-//! Marker metadata that the caller and device halves exchange, possibly across nodes.
+//! Metadata entries, called marks, that the caller side of the Sekiro listener exchanges with its
+//! device side, which may run on another node.
 //!
 //! When both the caller and the device use Sekiro's protocols, the marks let a reply pass through
-//! unchanged. Without them, each side treats the other as a native caller or agent.
+//! unchanged. Without them, each side treats the other as a native Rollcall caller or agent.
 
 use std::collections::HashMap;
 
@@ -79,7 +80,7 @@ impl CallMark {
 pub(super) enum ReplyForm {
     /// A binary-protocol packet. Its content type is in the reply's headers.
     Packet,
-    /// A JSON object from a web page.
+    /// A JSON object from a WebSocket device.
     Page,
 }
 
@@ -112,10 +113,10 @@ pub(super) fn has_more(headers: &Headers) -> bool {
     headers.get(MORE).is_some()
 }
 
-/// The message of Sekiro's server for a device that disconnects during a call.
+/// The error message that Sekiro's server returns if a device disconnects during a call.
 pub(super) const LOST: &str = "sekiro upstream lose connection";
 
-/// Formats [`LOST`] as a handler error that carries the call's sequence number to the caller half.
+/// Formats [`LOST`] as a handler error that carries the call's sequence number to the caller side.
 pub(super) fn lost(number: i32) -> String {
     format!("{LOST} (call {number})")
 }

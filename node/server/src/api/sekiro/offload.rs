@@ -1,4 +1,5 @@
-//! Keeps long parsing and compression off the runtime's threads, which also renew the node's lease.
+//! Moves expensive parsing and compression off the async runtime's threads. Blocking those threads
+//! would delay other tasks, including the renewal of the node's lease.
 
 use std::{future::pending, panic::resume_unwind, sync::LazyLock, thread::available_parallelism};
 
@@ -9,7 +10,8 @@ use tokio::{
 
 use crate::limits::JSON_AT_ONCE_BYTES;
 
-/// The size to pass for work that is long, or whose size is not known in advance.
+/// The size to pass to [`run`] for work that is always expensive, or whose size is not known in
+/// advance.
 pub(super) const LARGE: usize = usize::MAX;
 
 /// Limits concurrent jobs to half of the CPUs, which also bounds their working memory.

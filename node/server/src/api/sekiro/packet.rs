@@ -57,7 +57,8 @@ pub(super) mod header {
     pub(in crate::api::sekiro) const CLIENT_ID: &str = "SEKIRO_CLIENT_ID";
     /// The content type of a reply.
     pub(in crate::api::sekiro) const CONTENT_TYPE: &str = "PAYLOAD_CONTENT_TYPE";
-    /// The content type from a client that sets `CONTENT_TYPE` to that header's own name.
+    /// The real content type of a reply from one Sekiro client, which sends the name of the
+    /// `CONTENT_TYPE` header as that header's value.
     pub(in crate::api::sekiro) const PLAIN_CONTENT_TYPE: &str = "contentType";
     /// The compression of a reply.
     pub(in crate::api::sekiro) const COMPRESSION: &str = "COMPRESS_METHOD";
@@ -144,7 +145,8 @@ pub(super) struct Oversized {
     pub(super) bytes: usize,
 }
 
-/// Encodes and decodes packets. A packet above `limit` is buffered only on request.
+/// Encodes and decodes packets. A packet larger than `limit` is discarded, unless
+/// [`Self::accept_oversized`] is called.
 #[derive(Debug)]
 pub(super) struct PacketCodec {
     /// The largest length of a packet, including its headers.

@@ -1,5 +1,5 @@
 //! The parameters of a Sekiro call, as one flat JSON object. The caller's order is preserved,
-//! because some callers' signatures depend on it.
+//! because some callers compute request signatures that depend on it.
 
 use std::borrow::Cow;
 
@@ -33,7 +33,7 @@ pub(super) mod name {
     pub(in crate::api::sekiro) const TOKEN: &str = "sekiro_token";
     /// The caller's request ID, for logs.
     pub(in crate::api::sekiro) const TRACE: &str = "__invoke_trace_id";
-    /// The sequence number of a call in messages to and from a web page.
+    /// The sequence number of a call in messages to and from a WebSocket device.
     pub(in crate::api::sekiro) const NUMBER: &str = "__sekiro_seq__";
 }
 

@@ -1,8 +1,8 @@
 //! Accepts the unescaped characters in URLs that Sekiro's HTTP server tolerates and hyper refuses.
 //!
 //! Scripts put JSON into a query without escaping it. Only the first request of a connection is
-//! rewritten: that covers curl and Python's `urllib`, and clients that reuse connections escape
-//! URLs.
+//! rewritten: that covers curl and Python's `urllib`, whereas clients that reuse connections escape
+//! their URLs themselves.
 
 use percent_encoding::percent_encode_byte;
 use rollcall_transport::Connection;

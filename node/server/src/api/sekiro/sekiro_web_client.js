@@ -28,8 +28,9 @@
   }
 
   /**
-   * An object is the reply itself; anything else is its `data`. `code` and `status` are set as by
-   * Sekiro's client, because callers test them for success.
+   * Builds the reply for a handler's result. An object is sent as the reply, and any other value is
+   * wrapped in its `data` field. `code` and `status` are set as in Sekiro's own client, because
+   * callers test them for success.
    * @param {any} result
    * @returns {Record<string, any>}
    */

@@ -20,7 +20,7 @@ pub(super) enum CharsetError {
 pub(super) enum Charset {
     /// ISO-8859-1 proper. `encoding_rs` follows browsers and reads this label as windows-1252.
     Latin1,
-    /// UTF-16 whose label does not specify the byte order.
+    /// UTF-16 without a declared byte order.
     Utf16,
     Other(&'static Encoding),
 }
@@ -57,7 +57,8 @@ impl Charset {
         }
     }
 
-    /// Decodes a whole body. A byte-order mark takes precedence over the label, and is removed.
+    /// Decodes a whole body. A byte-order mark takes precedence over the declared charset, and is
+    /// removed.
     pub(super) fn decode(self, bytes: &[u8]) -> Result<Cow<'_, str>, CharsetError> {
         match Encoding::for_bom(bytes) {
             Some((encoding, mark)) => Self::Other(encoding).decode_exactly(&bytes[mark..]),
@@ -99,7 +100,8 @@ impl Charset {
     }
 }
 
-/// Decodes UTF-8 and writes invalid bytes as `\xNN`, for names and messages that cannot be refused.
+/// Decodes UTF-8 and writes invalid bytes as `\xNN`, for names and messages that must be accepted
+/// even if they are malformed.
 pub(super) fn escape_invalid(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -111,8 +113,8 @@ pub(super) fn escape_invalid(bytes: &[u8]) -> String {
 
 /// Decodes UTF-8 that may contain UTF-16 surrogates as three-byte sequences (WTF-8 or CESU-8).
 ///
-/// Adjacent halves are joined, and a lone one becomes the JSON escape `\udXXX`. Returns `None` for
-/// any other invalid byte.
+/// A surrogate pair is joined into one character, and a lone surrogate becomes the JSON escape
+/// `\udXXX`. Returns `None` for any other invalid byte.
 pub(super) fn from_wtf8(mut bytes: &[u8]) -> Option<String> {
     let mut text = String::with_capacity(bytes.len());
     loop {

@@ -17,9 +17,9 @@ use tracing::field::display;
 
 use crate::rate_limit::{Rate, nanoseconds};
 
-/// Lines per second, for the whole process.
+/// The maximum number of log lines per second, for the whole process.
 const RATE: u32 = 2;
-/// The burst allowance, as a duration at `RATE`.
+/// The burst allowance: up to `RATE` lines for each second of this duration.
 const BURST: Duration = Duration::from_secs(15);
 /// Device IDs are truncated to this length, because they are logged before validation.
 const LOGGED_ID_CHARS: usize = 160;
@@ -52,7 +52,7 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// A caller, or a device that has not registered.
+    /// Creates the context for a caller, or for a device that has not registered yet.
     pub(super) fn at(address: Option<SocketAddr>) -> Self {
         Self { address, device_id: None }
     }

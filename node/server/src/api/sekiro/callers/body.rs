@@ -1,4 +1,4 @@
-//! Decodes the body of an HTTP request, and refuses one that cannot be decoded exactly.
+//! Decodes the body of an HTTP request, and refuses a body that cannot be decoded without loss.
 
 use std::fmt::Display;
 
@@ -43,8 +43,8 @@ impl BodyFormat {
         }
         let charset = Charset::of(&content_type.unwrap_or_default())
             .map_err(|error| Refusal::invalid(StatusCode::UNSUPPORTED_MEDIA_TYPE, error))?;
-        // Reject only known unsupported compressions. Ignore any other value, as Sekiro does,
-        // because some callers put their charset into this header.
+        // Reject only the known compression formats that are not supported. Ignore any other value,
+        // as Sekiro does, because some callers put their charset into this header.
         let encoding = header(CONTENT_ENCODING).unwrap_or_default().to_ascii_lowercase();
         if matches!(encoding.as_str(), "br" | "compress" | "deflate" | "zstd") {
             let message = format!("the content encoding {encoding} is not supported: use gzip or none");

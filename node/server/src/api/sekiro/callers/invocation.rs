@@ -27,7 +27,8 @@ use crate::{
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// The shortest timeout that a caller may request.
 const LEAST_TIMEOUT: Duration = Duration::from_millis(500);
-/// The timeout for looking up the sequence number of a call that timed out.
+/// The timeout for looking up the sequence number of a call that timed out. Sekiro's error reply
+/// includes that number.
 const NUMBER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The parameters that the node interprets, and the payload for the device.
@@ -169,8 +170,8 @@ impl Invocation {
         Reply::of_failure(failure, &self.target, number)
     }
 
-    /// Looks up the sequence number under which the device received the call. Returns `None` for a
-    /// native agent, or if the lookup fails.
+    /// Looks up the sequence number under which the device received the call. Returns `None` if the
+    /// device is a native Rollcall agent, or if the lookup fails.
     async fn number(&self, device_id: &str) -> Option<i32> {
         if self.target.client_id(device_id) == device_id {
             return None;
@@ -184,7 +185,9 @@ impl Invocation {
         };
         match self.call(request).await {
             Ok(answered) => std::str::from_utf8(&answered.reply.payload).ok()?.parse().ok(),
-            // If the device's handlers may be hung, its session returns the number in a refusal.
+            // If the device's handlers appear to be hung, its session refuses the lookup and puts
+            // the number in the error message, so that the lookup does not count as a healthy
+            // reply.
             Err(refused) => refused.message.parse().ok(),
         }
     }

@@ -68,7 +68,8 @@ impl Callers {
         answer(list.await.into(), false).await
     }
 
-    /// Returns an error reply if the node is overloaded. Lists are the first requests to be shed.
+    /// Returns an error reply if the node is overloaded. List requests are the first to be shed
+    /// under load.
     fn overloaded(&self) -> Option<Reply> {
         let failure = self.router.admit_listing().err()?;
         Some(Reply::of_failure(&failure, &Target::default(), 0))

@@ -33,9 +33,9 @@ pub(super) struct Callers {
     pub(super) view: RegistryView,
     pub(super) admission: Admission,
     pub(super) max_payload_bytes: usize,
-    /// The largest packet of an authenticated caller.
+    /// The maximum size of a packet from an authenticated caller.
     pub(super) packet_bytes: usize,
-    /// The bytes that all unauthenticated connections together may buffer for large packets.
+    /// Limits the total bytes that unauthenticated connections may buffer for large packets.
     pub(super) unauthenticated_bytes: Arc<Semaphore>,
     /// The base timeout for receiving a request. Large requests get additional time.
     pub(super) request_timeout: Duration,

@@ -2,8 +2,9 @@
 //! to them by sequence number.
 //!
 //! The token is a parameter of each call, so a packet must be read before its sender is known.
-//! Until a connection has had a call admitted, its large packets therefore share a budget with all
-//! other unauthenticated connections. Before admission, a packet is only scanned for the token.
+//! Until one of a connection's calls has been authenticated, its large packets therefore share a
+//! memory budget with all other unauthenticated connections. Before admission, a packet is only
+//! scanned for the token.
 
 use std::time::Duration;
 

@@ -18,7 +18,8 @@ use crate::{
     },
 };
 
-/// The content types that Sekiro's server sends. The trailing `;` is intentional.
+/// The content types that Sekiro's server sends for the replies that it formats itself, and for
+/// those of WebSocket devices. The trailing `;` is intentional.
 const OF_SERVER: &str = "application/json;charset=utf8;";
 const OF_PAGE: &str = "application/json;charset=utf8";
 
@@ -49,7 +50,7 @@ enum ReplyBody {
     Server(ServerReply),
 }
 
-/// How much of a reply a device's result holds.
+/// Whether a device's result is a complete reply or one part of a streamed reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Extent {
     Whole,
@@ -226,8 +227,8 @@ impl Reply {
     }
 }
 
-/// Converts the reply of a native agent. JSON and text are wrapped in an envelope, like the replies
-/// of Sekiro devices.
+/// Converts the reply of a native Rollcall agent. JSON and text are wrapped in an envelope, like
+/// the replies of Sekiro devices.
 fn of_agent(content_type: &str, payload: Bytes) -> ReplyBody {
     let is_text = content_type.is_empty() || is_json(content_type) || content_type.starts_with("text/plain");
     let text = is_text.then(|| charset_of(content_type).decode(&payload).ok()).flatten();

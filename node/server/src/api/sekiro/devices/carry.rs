@@ -47,7 +47,7 @@ pub(super) trait Dialect: Copy + Send + 'static {
     /// The number of bytes that [`Self::read`] processes for `message`.
     fn cost(message: &Self::Inbound) -> usize;
 
-    /// True if the transport queues a response to `message` by itself.
+    /// Returns whether `message` is a ping, to which the transport queues a pong automatically.
     fn is_ping(_message: &Self::Inbound) -> bool {
         false
     }
@@ -83,7 +83,7 @@ pub(super) enum Fault {
 enum End {
     /// Logged as a warning, and reported to the device.
     Fault(Fault),
-    /// Logged for debugging only.
+    /// Logged at debug level only.
     Routine(String),
 }
 
@@ -162,8 +162,8 @@ where
                     Err(fault) => break End::Fault(fault),
                 }
             }
-            // Backpressure: take no frames while writes are pending, so that the node detects a
-            // device that does not read.
+            // Backpressure: take no frames from the node while writes are pending, so that the node
+            // can detect a device that has stopped reading.
             frame = frames.next(), if waiting.is_empty() => match frame {
                 Some(Ok(frame)) => {
                     let frame = frame.into_message();

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::api::sekiro::{marks::CallMark, packet::Inbound};
 
-/// The results that a binary device produces with these packets.
+/// Returns the call results that `packets` from a binary-protocol device produce.
 pub(in crate::api::sekiro) fn packets(
     packets: impl Iterator<Item = Inbound>,
     most: usize,
@@ -21,7 +21,7 @@ pub(in crate::api::sekiro) fn packets(
     replay(Packets { most }, packets, most)
 }
 
-/// The results that a web page produces with these messages.
+/// Returns the call results that the messages `texts` from a WebSocket device produce.
 pub(in crate::api::sekiro) fn page<'a>(
     texts: impl Iterator<Item = &'a str>,
     most: usize,

@@ -16,7 +16,7 @@ use crate::api::sekiro::{
 pub(super) enum DeviceReply {
     /// The decompressed data of a packet, and its content type.
     Packet { content_type: String, data: Bytes },
-    /// The JSON object from a web page.
+    /// The JSON object from a WebSocket device, typically a web page.
     Page(String),
 }
 
@@ -49,8 +49,8 @@ impl DeviceReply {
         }
     }
 
-    /// Like [`Self::into_result`], for one part of a streamed reply: an envelope without data is
-    /// empty.
+    /// Like [`Self::into_result`], but for one part of a streamed reply: an envelope without data
+    /// yields an empty payload instead of `null`.
     pub(super) fn into_part(self) -> Result<Content, String> {
         let is_envelope =
             matches!(&self, Self::Packet { content_type, .. } if content_type == envelope::CONTENT_TYPE);
@@ -61,7 +61,7 @@ impl DeviceReply {
         Ok(content)
     }
 
-    /// Returns the reply unchanged, with marker metadata, for a Sekiro caller.
+    /// Returns the reply unchanged for a Sekiro caller, with metadata that names its wire format.
     pub(super) fn into_written(self, has_more: bool) -> Content {
         match self {
             Self::Packet { content_type, data } => {
@@ -75,7 +75,7 @@ impl DeviceReply {
         }
     }
 
-    /// Unwraps the reply's data for a native caller.
+    /// Unwraps the reply's data for a caller that uses Rollcall's own API.
     ///
     /// # Errors
     /// Returns the error message if the device reports that its handler failed, or if the envelope
@@ -95,8 +95,8 @@ impl DeviceReply {
                 Ok(Content { payload: data, content_type, metadata: HashMap::new() })
             }
             Self::Page(text) => {
-                // This is how the web client reports a failed handler. Any other status is
-                // application data.
+                // Sekiro's browser client reports a failed handler as status -1 with a message. Any
+                // other status is application data.
                 if let Some([Some("-1"), Some(message)]) = json::pick(&text, ["status", "message"]) {
                     return Err(json::to_text(message));
                 }

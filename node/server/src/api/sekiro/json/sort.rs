@@ -1,8 +1,9 @@
-//! Rewrites an object with sorted keys at all depths, as Sekiro does with the replies of web pages.
+//! Rewrites an object with sorted keys at all depths, as Sekiro does with the replies of its
+//! WebSocket clients.
 //!
 //! Values are written to one buffer as they are read. When an object ends and its keys were out of
 //! order, its members are rearranged in that buffer. Each byte therefore moves at most twice per
-//! enclosing object, and only the members of open objects need memory.
+//! enclosing object, and only the members of objects that are still being read need extra memory.
 
 use std::{borrow::Cow, ops::Range};
 
@@ -36,7 +37,7 @@ pub(in crate::api::sekiro) fn sorted_object(text: &str, edit: &Edit<'_>) -> Opti
 struct Sorter<'a> {
     reader: Reader<'a>,
     output: String,
-    /// The number of members that the open objects track.
+    /// The number of members currently tracked across all open objects.
     tracked: usize,
 }
 

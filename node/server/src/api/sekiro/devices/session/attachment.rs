@@ -1,4 +1,5 @@
-//! Attaches a device, and handles refusals, takeovers and drains.
+//! Attaches a Sekiro device to the node, and handles refused attaches, takeovers of its device ID
+//! by a newer connection, and node drains.
 //!
 //! Sekiro's clients reconnect within seconds, indefinitely and without backoff. The connection of a
 //! refused device therefore stays open while the session retries the attach on its behalf. It is
@@ -16,8 +17,8 @@ use tokio::time::Instant;
 
 use super::{Effects, Session};
 
-/// How often a superseded connection checks whether its successor is gone. It matches the reconnect
-/// delay of a web page.
+/// How often a superseded connection checks whether the connection that took over its device ID has
+/// closed. This matches the reconnect delay of Sekiro's browser client.
 const LOOK: Duration = Duration::from_secs(2);
 /// How long a departing device may take to send its remaining replies.
 const LAST_ANSWERS: Duration = Duration::from_secs(15);
@@ -34,7 +35,7 @@ pub(super) struct Attachment {
     /// The number of consecutive refusals.
     refusals: u32,
     state: State,
-    /// Calls of older epochs are refused.
+    /// The epoch of the current session. Calls that were routed to an earlier session are refused.
     epoch: u64,
     /// When the device stops accepting calls.
     leaves_at: Option<Instant>,
@@ -89,7 +90,8 @@ impl Attachment {
         self.leaves_at.is_some_and(|at| at <= now)
     }
 
-    /// Returns whether it is time to attach again.
+    /// Returns whether it is time to attach again. `is_free` returns whether the device ID is no
+    /// longer in use by another connection.
     pub(super) fn is_due(&mut self, is_free: impl FnOnce() -> bool, now: Instant) -> bool {
         match self.state {
             State::Refused(until) => until <= now,
@@ -193,8 +195,8 @@ impl Session {
     }
 }
 
-/// Returns the warning to log when the node refuses or closes a session. Routine closes are
-/// omitted, as are rejected credentials, which the audit log records.
+/// Returns the warning to log when the node refuses or closes a session. Returns `None` for routine
+/// close codes, and for rejected credentials, which the audit log already records.
 fn problem(code: CloseCode, message: &str) -> Option<String> {
     use CloseCode::{Disconnected, Forbidden, GoingAway, Superseded, Unauthenticated};
     let is_routine = matches!(code, GoingAway | Superseded | Disconnected | Forbidden | Unauthenticated);

@@ -30,8 +30,8 @@ const HEALTH_ACTION: &str = "rollcall.health";
 const HEALTH_ANSWERED: Duration = Duration::from_secs(2);
 /// After this many consecutive cancelled calls, the device's handlers are suspected to be hung.
 const SILENT_CALLS: u32 = 2;
-/// How long a cancelled call keeps the slot of a device of capacity 1, since its handler may still
-/// be running.
+/// How long a device with capacity 1 counts as busy after its call is cancelled, because the
+/// handler may still be running.
 const LATE_ANSWER: Duration = Duration::from_secs(30);
 
 /// The fields that identify a call in the node's frames.
@@ -57,14 +57,14 @@ pub(super) struct RunningCall {
 pub(super) enum Kind {
     /// A Sekiro caller.
     Marked(CallMark),
-    /// A native caller. Holds the parts of a streamed reply received so far, and their content
-    /// type.
+    /// A caller that uses Rollcall's own API. Holds the parts of a streamed reply received so far,
+    /// and their content type.
     Plain(Option<(Vec<u8>, String)>),
     /// The node's health check, and when it started.
     Health(Instant),
 }
 
-/// A cancelled call from a Sekiro caller.
+/// A cancelled call from a Sekiro caller, kept so that the caller can look up its sequence number.
 pub(super) struct GivenUp {
     mark: String,
     number: i32,
@@ -202,7 +202,8 @@ impl Session {
         self.start(name, Kind::Health(now), &parameters, effects);
     }
 
-    /// Handles a Sekiro caller's follow-up query about an earlier call.
+    /// Handles a Sekiro caller's follow-up query about an earlier call, which asks for either the
+    /// next part of its reply or its sequence number.
     fn asked(
         &mut self,
         name: CallRef,

@@ -1,5 +1,5 @@
-//! Reassembles a reply that a 2020 or 2021 web client has split into messages of 5,120 UTF-16 code
-//! units.
+//! Reassembles fragmented replies. The 2020 and 2021 versions of Sekiro's browser client split a
+//! long reply into messages of 5,120 UTF-16 code units.
 //!
 //! A split can fall inside a surrogate pair, so fragments are stored as bytes and decoded only when
 //! all have arrived.

@@ -20,8 +20,8 @@ const ASKED: Duration = Duration::from_secs(30);
 /// The maximum number of unfinished streamed replies per device. They do not count against the
 /// device's capacity.
 pub(super) const MAX_STREAMS: usize = 1_024;
-/// The bytes charged for each queued part in addition to its data, so that the number of empty
-/// parts is bounded too.
+/// The bytes charged for each queued part in addition to its data, so that the byte limit also
+/// bounds the number of empty parts.
 const PART_OVERHEAD_BYTES: usize = 128;
 /// The error of a streamed reply that the device has aborted.
 pub(super) const GIVEN_UP: &str = "the device aborted its streamed reply";
@@ -46,7 +46,7 @@ struct PartialReply {
     asking: Option<CallRef>,
     /// When a part was last requested or delivered.
     used: Instant,
-    /// Why no further parts follow those in `arrived`.
+    /// The error that ended the stream. The caller receives it after the parts in `arrived`.
     error: Option<String>,
 }
 

@@ -31,7 +31,7 @@ impl Session {
         let Some(call) = self.calls.get_mut(&number) else {
             return self.parts.arrived(number, answer, has_more, now, effects);
         };
-        // Native callers receive a streamed reply in one piece.
+        // Callers that use Rollcall's own API receive a streamed reply in one piece.
         if let Kind::Plain(parts) = &mut call.kind
             && (has_more || parts.is_some())
         {
@@ -71,7 +71,8 @@ impl Session {
         }
     }
 
-    /// Handles a fragment of a web page's reply. The fragment is dropped if its call has ended.
+    /// Handles a fragment of a WebSocket device's reply. The fragment is dropped if its call has
+    /// ended.
     pub(super) fn fragment(&mut self, number: i32, fragment: Fragment, now: Instant, effects: &mut Effects) {
         let Some(call) = self.calls.get_mut(&number) else { return };
         match call.fragments.push(fragment, self.message_bytes) {

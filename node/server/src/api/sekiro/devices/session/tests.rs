@@ -50,7 +50,7 @@ impl Player {
         effects
     }
 
-    /// Sends a call. A `mark` makes it the call of a Sekiro caller.
+    /// Sends a call. If `mark` is set, the call appears to come from a Sekiro caller.
     fn call(&mut self, tag: u64, payload: &str, mark: Option<&CallMark>) -> Effects {
         let call = Call {
             tag,
