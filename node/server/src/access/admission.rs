@@ -61,8 +61,8 @@ pub enum AccessDenied {
     /// Covers every authentication failure, so that an attacker learns nothing by guessing.
     #[error("authentication failed: missing or invalid credentials")]
     Unauthenticated,
-    /// The device's key was revoked. Reported only to a device that proved it held the last
-    /// session, so that it stops retrying.
+    /// The device's key was revoked. Reported only if the device proves its identity with the
+    /// secret of its last session, so that it stops retrying.
     #[error("authentication failed: missing or invalid credentials")]
     KeyRevoked,
     /// The access rules deny the request. Does not reveal whether the target exists.
@@ -106,7 +106,8 @@ pub(super) const CREDENTIAL_ENDED: &str =
 struct Head<'a> {
     authorization: Option<&'a HeaderValue>,
     peer: Option<&'a Peer>,
-    /// If set, only a bearer token can authenticate the request, and this is the error without one.
+    /// Set if the request has an untrusted origin or host, in which case only a bearer token can
+    /// authenticate it. Holds the error to return if the request has no token.
     distrust: Option<AccessDenied>,
     method: &'a str,
     requirement: Requirement,

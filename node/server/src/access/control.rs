@@ -169,7 +169,7 @@ impl AccessControl {
         &self.inner.enrolled
     }
 
-    /// Subscribes to the version that signals when credentials must be checked again.
+    /// Subscribes to the version number, which changes whenever credentials must be checked again.
     pub(super) fn versions(&self) -> watch::Receiver<u64> {
         self.inner.version.subscribe()
     }

@@ -20,7 +20,7 @@ use crate::limits::{REAUTH_AGAIN, REAUTH_BEFORE, TOKEN_BYTES};
 pub struct DeviceAccess {
     credential: SessionCredential,
     address: Option<SocketAddr>,
-    /// The devices that passed the check, by slot.
+    /// The authorized devices, by slot (a device's number on the connection).
     devices: HashMap<u32, AttachedDevice>,
     /// The maximum number of devices on the connection.
     most: usize,

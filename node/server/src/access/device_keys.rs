@@ -57,7 +57,8 @@ impl KeyProof {
     }
 }
 
-/// Looks up enrolled keys in the registry. Empty until the node has opened its replica.
+/// Looks up enrolled keys in the registry. Empty until the node has opened its replica of the
+/// registry.
 #[derive(Debug, Default)]
 pub(super) struct DeviceKeys(OnceLock<RegistryView>);
 

@@ -1,8 +1,9 @@
 //! Fetches remote JSON Web Key Sets in the background.
 //!
 //! A fetch happens every `KEYS_INTERVAL`, when a token is signed by an unknown key, and when the
-//! configured URLs change. Successful rounds are at least `MIN_KEYS_INTERVAL` apart, so forged
-//! tokens cannot flood an issuer. Failed rounds are retried with exponential backoff.
+//! configured URLs change. Each round fetches all key sets. Successful rounds are at least
+//! `MIN_KEYS_INTERVAL` apart, so forged tokens cannot flood an issuer. Failed rounds are retried
+//! with exponential backoff.
 
 use std::time::Duration;
 

@@ -16,12 +16,12 @@ pub(super) enum Requirement {
     Nothing,
     /// Any valid credential.
     Identified,
-    /// The verb for at least one group. The service checks the specific group.
+    /// The given permission for at least one group. The service checks the specific group.
     Somewhere(Verb),
     /// `invoke` for at least one group, to manage device commands. Unlike calls, these requests
     /// count against the request rate limit.
     Storing,
-    /// The verb for all namespaces and groups.
+    /// The given permission for all namespaces and groups.
     Everywhere(Verb),
 }
 

@@ -40,7 +40,7 @@ impl Pattern {
         }
     }
 
-    /// Returns whether `name` matches, where `own` is the value of `{name}`.
+    /// Returns whether `name` matches, where `own` is the caller's name, which `{name}` expands to.
     pub(super) fn matches(&self, name: &str, own: &str) -> bool {
         match self {
             Self::Any => true,

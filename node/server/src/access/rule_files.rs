@@ -141,7 +141,8 @@ impl RuleFiles {
     }
 }
 
-/// Logs unmatchable entries. They are tolerated on load because earlier versions accepted them.
+/// Logs the entries that cannot match any credential. They are tolerated on load because earlier
+/// versions accepted them.
 fn warn_of(policy: &RuleSet) {
     for problem in &policy.problems {
         tracing::warn!(problem, "an entry of the access rules matches no credential");

@@ -21,7 +21,8 @@ pub(super) struct RuleSet {
     pub(super) problems: Vec<String>,
     /// Identity names that are rejected regardless of their roles.
     pub(super) revoked: Vec<Pattern>,
-    /// Revoked names that lack a valid prefix. To fail safe, they reject credentials of every kind.
+    /// Revoked names that lack a valid prefix such as `token:`. To fail safe, they reject
+    /// credentials of every kind.
     pub(super) revoked_names: Vec<Pattern>,
     pub(super) issuers: Vec<Issuer>,
     pub(super) tokens: Vec<StaticToken>,
@@ -86,8 +87,8 @@ impl CredentialError {
     }
 }
 
-/// An authenticated credential before its roles are resolved. `own` is the value of `{name}`, and
-/// `roles` holds the roles that the token itself claims.
+/// An authenticated credential before its roles are resolved. `own` is the name that the `{name}`
+/// pattern expands to, and `roles` holds the roles that the token itself claims.
 #[derive(Default)]
 struct Principal {
     name: String,

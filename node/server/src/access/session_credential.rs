@@ -76,8 +76,8 @@ impl SessionCredential {
         (identity.name == self.identity().name).then_some(identity)
     }
 
-    /// Returns whether `identity` may attach as `device`, considering only the device's enrolled
-    /// key.
+    /// Returns `false` if `device` has an enrolled key and `identity` did not authenticate with
+    /// that key. Does not check the access rules.
     pub(super) fn may_be(&self, identity: &Identity, device: &DeviceKey) -> bool {
         self.control.enrolled().may_be(identity, device)
     }

@@ -31,7 +31,7 @@ pub struct WhoAmI {
 /// An access rule in displayable form. All fields but `may` hold name patterns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Permission {
-    /// The granted verbs.
+    /// The permitted operations, such as `invoke` or `read`.
     pub may: Vec<&'static str>,
     pub namespaces: Vec<String>,
     pub groups: Vec<String>,
