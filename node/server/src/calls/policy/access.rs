@@ -42,7 +42,7 @@ impl AccessRules {
     }
 
     /// Returns the failure for a call in flight if a `deny` rule matches it. The call's metadata
-    /// and key are no longer available, so rules that depend on them never cancel a call.
+    /// and affinity key are no longer available, so rules that depend on them never cancel a call.
     pub(super) fn ends(
         &self,
         caller: &str,

@@ -1,9 +1,11 @@
-//! A bounded table of the state that limits and breakers keep per group, caller or action.
+//! A bounded table of accounts. An account is the state that a `limit` or `breaker` rule keeps for
+//! one group, caller or action.
 //!
 //! Callers choose group and action names, so they can create any number of accounts. Each namespace
-//! therefore gets a fair share of the table. Beyond it, the namespace's further names share one
-//! overflow account, so invented names neither evade a limit nor affect another namespace. Only
-//! namespaces with a policy have accounts, which bounds the number of overflow accounts.
+//! therefore gets a fair share of the table. Once a namespace has used up its share, all of its new
+//! names map to one overflow account, so invented names neither evade a limit nor affect another
+//! namespace. Only namespaces with a policy have accounts, which bounds the number of overflow
+//! accounts.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -16,7 +18,8 @@ use super::shares::Shares;
 /// has used up its share would scan the table under the write lock.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 
-/// State that can be dropped while it has no influence on decisions.
+/// The state of one account. It can be evicted while it is idle, that is, while it has no influence
+/// on decisions.
 pub(super) trait Account: Default {
     /// Returns whether the account can be evicted. `now` is relative to the same instant as in
     /// [`Accounts::get`].

@@ -117,7 +117,7 @@ enum Phase {
     HalfOpen { left: u32, answered: u32, since: Duration },
 }
 
-/// How a call passed a breaker.
+/// Whether a breaker admitted a call normally or as a probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Passage {
     /// The breaker was closed.

@@ -64,9 +64,9 @@ pub(super) trait ChainSource: Send + Sync {
 }
 
 impl Chain {
-    /// Compiles a group's `own` rules, plus the namespace's rules of each kind that the group
-    /// lacks. Returns `None` if there are no rules. `counter` creates a rule's metric, given the
-    /// policy that defines the rule.
+    /// Compiles a group's `own` rules, and inherits the namespace's rules of each kind for which
+    /// the group has no rule. Returns `None` if there are no rules. `counter` creates a rule's
+    /// metric, given the policy that defines the rule.
     ///
     /// Rules that this version does not support are logged and skipped.
     pub(super) fn read<'a>(

@@ -89,8 +89,8 @@ impl CommandRules {
     }
 
     /// Returns the name of the rule that blocks a queued command. Every node can evaluate `deny`
-    /// and `allow`. Other rules depend on the state of the device's holder, which records them in
-    /// the command.
+    /// and `allow`. Other rules depend on the state of the node that the device is attached to, so
+    /// that node records the name of the blocking rule in the command.
     pub(crate) fn held_by<'a>(&'a self, command: &'a DeviceCommand) -> Option<&'a str> {
         if command.state != DeviceCommandState::Queued {
             return None;
@@ -127,7 +127,8 @@ impl Policies {
         CommandRules { table: Arc::clone(&self.table()), states: Arc::clone(&self.inner.states) }
     }
 
-    /// Returns the timeout for a command whose sender set none: the default of its group's calls.
+    /// Returns the timeout for a command whose sender set none: the default call timeout of its
+    /// group.
     pub(crate) fn default_timeout(&self, request: &DeviceCommandRequest, node: &CallLimits) -> Duration {
         let rules = self.of(&request.namespace, &request.group);
         let limits = rules.map_or(*node, |rules| rules.limits_within(node));

@@ -82,7 +82,8 @@ pub(super) fn may_run_elsewhere(
     (idempotent || failure.outcome == Outcome::NotExecuted) && now < deadline
 }
 
-/// Builds a fixed reply, which has no device, node or epoch.
+/// Builds the fixed reply of a rule. No device produced it, so its device, node and epoch are
+/// empty.
 pub(super) fn stored_reply(payload: &Bytes, headers: &Headers, arrived: Instant, now: Instant) -> Reply {
     let total = Some(now.saturating_duration_since(arrived));
     Reply {

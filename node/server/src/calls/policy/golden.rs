@@ -13,12 +13,12 @@
 //!   `from:ADDRESS`, `device:ID`, `idempotent`, `timeout:TIME`, `label:KEY=VALUE` and metadata as
 //!   `KEY=VALUE`.
 //! - `TIME NAME answered` and `TIME NAME failed REASON OUTCOME [STAGE]` complete it.
-//! - `TIME NAME left` abandons it.
+//! - `TIME NAME abandoned` abandons it.
 //!
 //! Reports and samples:
 //!
-//! - `TIME heard CALLS PER_SECOND IN_FLIGHT ACCOUNT` receives a report from another node.
-//! - `TIME silence` expires old reports.
+//! - `TIME peer-report CALLS PER_SECOND IN_FLIGHT ACCOUNT` receives a report from another node.
+//! - `TIME expire-reports` expires old reports.
 //! - `TIME report` and `TIME samples` print this node's usage report and samples.
 
 use std::{collections::BTreeMap, fmt::Write, mem, sync::Arc, time::Duration};
@@ -96,11 +96,11 @@ impl Script {
                         for peer::Usage { name, calls, per_second, in_flight } in usages {
                             let name = name.replace('\0', "/");
                             self.say(format_args!(
-                                "{name}: {calls} of {per_second} a second, {in_flight} in flight"
+                                "{name}: {calls} started, limit {per_second}/s, {in_flight} in flight"
                             ));
                         }
                     }
-                    ["heard", calls, per_second, in_flight, name] => {
+                    ["peer-report", calls, per_second, in_flight, name] => {
                         let [calls, per_second, in_flight] = [calls, per_second, in_flight].map(number);
                         let usage =
                             peer::Usage { name: name.replace('/', "\0"), calls, per_second, in_flight };
@@ -121,18 +121,20 @@ impl Script {
                                 .err()
                                 .map_or("answered", |failure| failure.reason.as_str());
                             self.say(format_args!(
-                                "{name}: {end}, kept by {rule}, took {:?}",
+                                "{name}: {end}, sampled by {rule}, took {:?}",
                                 sample.elapsed
                             ));
                         }
                     }
-                    ["silence"] => self.peers.forget_silent(now),
+                    ["expire-reports"] => self.peers.forget_silent(now),
                     [name, "calls", caller, action, ref details @ ..] => {
                         self.call(name, caller, action, details, now)
                     }
-                    [name, "left"] => drop(self.calls.remove(name).expect("named call should be in flight")),
+                    [name, "abandoned"] => {
+                        drop(self.calls.remove(name).expect("named call should be in flight"))
+                    }
                     [name, "answered"] => {
-                        let reply = stored_reply(&"a device's".into(), &Headers::default(), now, now);
+                        let reply = stored_reply(&"device reply".into(), &Headers::default(), now, now);
                         self.ended(name, Ok(reply), now);
                     }
                     [name, "failed", reason, outcome, ref stage @ ..] => {
@@ -211,7 +213,7 @@ impl Script {
             None => {
                 let labels: Vec<String> =
                     call.labels.iter().map(|(key, value)| format!(" {key}={value}")).collect();
-                self.say(format_args!("{name}: made{}", labels.concat()));
+                self.say(format_args!("{name}: admitted{}", labels.concat()));
             }
         }
     }
@@ -220,7 +222,7 @@ impl Script {
         let mut ruled = self.calls.remove(name).expect("named call should be in flight");
         if let Next::Call(call) = ruled.ended(&mut result, now) {
             self.calls.insert(name.to_owned(), ruled);
-            return self.say(format_args!("{name}: made in the group {}", call.group));
+            return self.say(format_args!("{name}: redirected to the group {}", call.group));
         }
         drop(ruled);
         match result {
@@ -232,7 +234,7 @@ impl Script {
             Err(failure) => {
                 let Failure { reason, outcome, retry_after, .. } = failure;
                 let by = failure.rule().map(|rule| format!(", by {rule}")).unwrap_or_default();
-                let again = retry_after.map(|pause| format!(", again in {pause:?}")).unwrap_or_default();
+                let again = retry_after.map(|pause| format!(", retry after {pause:?}")).unwrap_or_default();
                 self.say(format_args!("{name}: {reason} {outcome}{by}{again}"));
             }
         }

@@ -1,7 +1,7 @@
 //! Applies `deny` and `allow` to a broadcast that selects devices by label and names no group.
 //!
-//! A device is excluded if any of its groups refuses the broadcast: an operator who closes a group
-//! expects that its devices are left alone.
+//! A device is excluded if any of its groups refuses the broadcast: an operator who denies calls to
+//! a group expects that no broadcast reaches its devices.
 
 use std::{fmt, net::IpAddr, sync::Arc};
 
@@ -27,8 +27,8 @@ struct LabelGate {
 }
 
 impl Policies {
-    /// Returns the gate for a broadcast without a group. It follows policy changes while the
-    /// broadcast runs.
+    /// Returns the per-device access check for a broadcast without a group. The check uses the
+    /// current policies, even if they change while the broadcast runs.
     pub(in crate::calls) fn label_gate(
         &self,
         broadcast: &Broadcast,

@@ -42,8 +42,9 @@ impl Limit {
         Ok(Self { per_second, in_flight, each_caller, each_action })
     }
 
-    /// Returns the burst that one node admits. The cluster's burst is divided among the nodes,
-    /// because all may be called at the same moment, but each node admits at least one call.
+    /// Returns the burst that one node admits, as a duration at the configured rate. The cluster's
+    /// burst is divided among the nodes, because all may be called at the same moment, but each
+    /// node admits at least one call.
     fn burst(&self, nodes: u32) -> Duration {
         let distance = Duration::from_secs(1).checked_div(self.per_second).unwrap_or_default();
         (RATE_BURST / nodes.max(1)).max(distance)
@@ -53,7 +54,8 @@ impl Limit {
         self.in_flight == 0 || here.saturating_add(elsewhere) < self.in_flight
     }
 
-    /// Returns the account name suffix that separates callers or actions, if the rule requires it.
+    /// Returns the pieces of the suffix for the name under which `call` is counted. The suffix
+    /// holds the caller or the action if the rule limits each of them separately.
     pub(super) fn apart<'a>(&self, call: &CallView<'a>) -> [&'a str; 4] {
         match (self.each_caller, self.each_action) {
             (false, false) => [""; 4],
@@ -100,7 +102,8 @@ pub(super) fn begin_all(limits: &[(Limit, Arc<Usage>)], nodes: u32, now_ns: u64)
     Ok(())
 }
 
-/// This node's estimate of the cluster-wide usage of one limit account.
+/// This node's estimate of the cluster-wide usage of one limit, or of one caller or action if the
+/// rule limits them separately.
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
     rate: Rate,

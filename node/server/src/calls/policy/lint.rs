@@ -1,7 +1,7 @@
 //! Refuses new rules that are well-formed but cannot have the effect that their author intends.
 //!
-//! These checks are separate from reading a rule, because stored rules must keep their meaning and
-//! must stay valid when the policy around them changes.
+//! These checks apply only to new rules, and are not part of parsing. Rules that are already stored
+//! must keep their meaning, and must stay valid when other parts of their policy are edited.
 
 use rollcall_proto::{
     api::{CallMatch, PolicyRule, SteerRule, fallback_rule::Source, policy_rule::Kind},

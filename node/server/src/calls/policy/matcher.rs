@@ -59,8 +59,8 @@ impl CallMatcher {
         })
     }
 
-    /// Returns whether `call` matches. If a metadata name has several spellings, any one may match,
-    /// so a caller cannot evade a rule by adding another.
+    /// Returns whether `call` matches. If the call has several metadata names that differ only in
+    /// case, one match is enough, so a caller cannot evade a rule by adding another spelling.
     pub(super) fn matches(&self, call: &CallView<'_>) -> bool {
         self.matches_with(call, Spellings::Any)
     }
@@ -80,7 +80,8 @@ impl CallMatcher {
             && self.share.as_ref().is_none_or(|share| share.has(call, spellings))
     }
 
-    /// Returns whether the rule depends only on the caller, address and action, and they match.
+    /// Like [`Self::matches`], for a call of which only the caller, address and action are known.
+    /// Returns `false` if the rule has any other condition.
     pub(super) fn matches_by_origin(&self, caller: &str, address: Option<IpAddr>, action: &str) -> bool {
         self.metadata.is_empty() && self.share.is_none() && self.matches_origin(caller, address, action)
     }
@@ -151,8 +152,8 @@ fn patterns(field: &str, texts: &[String]) -> Result<Vec<NamePattern>, InvalidFi
     texts.iter().enumerate().map(read).collect()
 }
 
-/// A `percent` condition. Calls are selected by hashing a key, so every node makes the same choice
-/// at any time.
+/// A `percent` condition. Calls are selected by hashing a key, so all nodes always make the same
+/// choice for the same key.
 #[derive(Debug, Clone, PartialEq)]
 struct Share {
     /// The fraction of keys to select, from 0 to 1.

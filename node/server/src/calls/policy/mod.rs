@@ -108,7 +108,8 @@ struct CountedRules {
 }
 
 impl Policies {
-    /// Follows the policies in `view`. `limits` supplies the node's default and maximum timeouts.
+    /// Creates a handle that tracks the policies in `view`. `limits` supplies the node's default
+    /// and maximum timeouts.
     pub fn new(view: RegistryView, limits: CallLimits) -> Self {
         let inner = Inner {
             view,
@@ -169,12 +170,12 @@ impl Policies {
         self.inner.states.copies.usage()
     }
 
-    /// Returns the number of limit accounts on this node, by namespace.
+    /// Returns the number of usage counters that `limit` rules keep on this node, by namespace.
     pub fn limit_account_usage(&self) -> Vec<(CompactString, u64)> {
         self.inner.states.usages.usage()
     }
 
-    /// Returns the number of breaker accounts on this node, by namespace.
+    /// Returns the number of circuit breakers that `breaker` rules keep on this node, by namespace.
     pub fn breaker_account_usage(&self) -> Vec<(CompactString, u64)> {
         self.inner.states.breakers.usage()
     }

@@ -1,5 +1,6 @@
-//! Exchanges the usage of `limit` rules between nodes. For each account, a report contains the
-//! calls started since the previous report and the calls currently in flight.
+//! Exchanges the usage of `limit` rules between nodes. Usage is counted in accounts: one per rule
+//! and group, or one per caller or action if the rule limits them separately. For each account, a
+//! report contains the calls started since the previous report and the calls currently in flight.
 
 use std::{collections::HashMap, sync::Arc};
 

@@ -90,8 +90,8 @@ impl Sample {
 
 /// The most recent samples of this node.
 ///
-/// Each namespace keeps up to [`SAMPLES`] of them, within its share of [`SAMPLES_BYTES`]. A new sample
-/// only ever evicts older ones of its own namespace.
+/// Each namespace keeps up to [`SAMPLES`] of them, within its share of [`SAMPLES_BYTES`]. A new
+/// sample only evicts older ones of its own namespace.
 #[derive(Debug)]
 pub(super) struct Samples(Mutex<Store>);
 

@@ -31,7 +31,8 @@ const FRAGMENTS: [&str; 22] = [
     "xsrf",
     "connectionstring",
 ];
-/// Word endings that mark a name as secret. HTTP delivers `signingKey` as the word `signingkey`.
+/// Word endings that mark a name as secret. Endings are matched because HTTP lowercases header
+/// names, which turns `signingKey` into the single word `signingkey`.
 const ENDINGS: [&str; 7] = ["key", "keys", "pass", "pin", "otp", "psk", "creds"];
 /// Whole words that mark a name as secret. As substrings, they would match many harmless names.
 const WORDS: [&str; 6] = ["pw", "sig", "sid", "sas", "cred", "dsn"];

@@ -85,7 +85,8 @@ pub(super) struct PolicyTable {
     /// The stored policies that the table was built from.
     stored: GroupPolicies,
     namespaces: HashMap<CompactString, Groups>,
-    /// The number of rebuilds after which any policy had a `deny` rule.
+    /// Incremented by each rebuild that may have changed the `deny` rules, so that calls in flight
+    /// are checked against them again.
     pub(super) deny_changes: u64,
 }
 
