@@ -1,10 +1,11 @@
-//! Runs one attempt of a device command: counts it in the registry, sends it when the scheduler
-//! releases it, times its handler, and records its end.
+//! Runs one attempt of a device command: records it in the registry, which counts it against
+//! `max_attempts`, sends it when the scheduler releases it, enforces its timeout, and records its
+//! result.
 //!
 //! The timeout starts when the device has a free slot and receives the call. If it expires while
-//! the handler is running, the handler is not stopped. Instead, the next attempt is counted and
-//! keeps waiting for the same call. The time limit sent to the device therefore covers all
-//! remaining attempts.
+//! the handler is running, the handler is not stopped. Instead, the registry counts a new attempt,
+//! which keeps waiting for the reply to the same call. The time limit sent to the device therefore
+//! covers all remaining attempts.
 
 use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
 
@@ -135,7 +136,8 @@ impl Attempts {
         is_counted.then_some(Counted { id: attempt.id, number: current.attempts })
     }
 
-    /// Calls the device. `attempt` advances each time that the handler outlasts the timeout.
+    /// Calls the device. Each time that the timeout expires while the handler is still running,
+    /// `attempt` is replaced by the next attempt.
     async fn call(
         &self,
         command: &DeviceCommand,
@@ -197,7 +199,8 @@ impl Attempts {
     }
 
     /// Ends an attempt whose handler is still running, and counts the next one. Returns `None` if
-    /// the command has ended or the device has moved. A reply to the call is accepted either way.
+    /// the command has ended or the device has moved to another node. A reply to the call is
+    /// accepted either way.
     async fn count_next(&self, command: &DeviceCommand, previous: Counted) -> Option<Counted> {
         let session = self.cluster.view().device(&command.device_key())?.session?;
         if session.node != self.cluster.node() {

@@ -20,7 +20,7 @@ use crate::{limits::COMMAND_CHANGES_KEPT, telemetry::metric_names::DEVICE_COMMAN
 pub(crate) struct CommandChanges {
     /// The current state of the commands that were stored or changed.
     pub(crate) changed: Vec<Arc<DeviceCommand>>,
-    /// Devices with open commands that attached to this node or updated their profile here.
+    /// Devices with unfinished commands that attached to this node or updated their profile here.
     pub(super) attached: Vec<DeviceKey>,
     /// A snapshot was installed, so any command may have changed.
     pub(crate) all: bool,
@@ -51,7 +51,7 @@ impl ChangeFeed {
         self.changes.subscribe()
     }
 
-    /// Returns whether `device` has open commands.
+    /// Returns whether `device` has unfinished commands.
     fn has_commands(&self, device: &DeviceKey) -> bool {
         !self.cluster.view().open_device_commands(device).is_empty()
     }

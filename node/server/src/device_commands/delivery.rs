@@ -1,5 +1,5 @@
-//! The I/O driver of the scheduler. It feeds the scheduler registry changes, and runs the resulting
-//! attempts as tasks.
+//! The I/O driver of the scheduler. It passes registry changes to the scheduler, and runs the
+//! resulting attempts as tasks.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -37,8 +37,9 @@ use crate::{
     limits::{COMMAND_RETRY, COMMAND_SCAN, COMMAND_SCAN_DEVICES},
 };
 
-/// The number of slots for attempts in flight on this node, of which a single group can use 4,500.
-/// Each attempt takes a few KiB in addition to its payload, which it shares with the registry.
+/// The number of slots for attempts in flight on this node. Fair sharing limits a single group to
+/// 4,500 of them. Each attempt takes a few KiB in addition to its payload, which it shares with the
+/// registry.
 pub(crate) const COMMANDS_IN_FLIGHT: u64 = 5_120;
 /// How often an idle node checks for changed policies and publishes its usage.
 const TICK: Duration = Duration::from_millis(500);
@@ -106,7 +107,8 @@ impl Delivery {
         }
     }
 
-    /// Runs until `draining`, and then until the last attempt has ended.
+    /// Delivers commands until `draining` is cancelled, and then waits for the remaining attempts
+    /// to end.
     pub(super) async fn run(
         mut self,
         mut changes: broadcast::Receiver<Arc<CommandChanges>>,
@@ -128,8 +130,8 @@ impl Delivery {
                 () = draining.cancelled() => break,
             }
         }
-        // Withdraw the attempts that have not been released, so that the device's next holder sends
-        // their commands.
+        // Withdraw the attempts that the scheduler has not yet released for sending. Their commands
+        // are sent by the next node that the device attaches to.
         self.running.clear();
         while self.tasks.join_next().await.is_some() {}
     }

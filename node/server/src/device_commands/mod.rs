@@ -5,7 +5,7 @@
 //! validates it, `store` commits it, and `rollout` counts and cancels the commands that share a
 //! key.
 //!
-//! The holder of a device's session delivers its commands:
+//! The node that a device is attached to delivers its commands:
 //!
 //! - `changes` broadcasts the registry's changes within the node.
 //! - `scheduler` decides which command is sent next. It does no I/O, and reads the node's state
@@ -81,7 +81,7 @@ impl DeviceCommands {
     }
 
     /// Spawns the task that delivers commands to this node's devices. Once `draining` is cancelled,
-    /// the task ends with its last attempt.
+    /// the task exits as soon as its remaining attempts have ended.
     pub fn deliver(
         &self,
         router: Router<Registry>,

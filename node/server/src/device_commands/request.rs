@@ -37,7 +37,7 @@ pub(crate) struct CommandRequest {
     pub(crate) labels: HashMap<String, String>,
     /// The sender's idempotency key. If absent, the node generates one.
     pub(crate) key: String,
-    /// The total time for waiting and running. Defaults to one day.
+    /// How long the command may be queued and running before it expires. Defaults to one day.
     pub(crate) ttl: Option<Duration>,
     /// The maximum number of attempts (0 means 10).
     pub(crate) max_attempts: u32,

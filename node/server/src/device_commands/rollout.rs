@@ -1,5 +1,5 @@
 //! Operations on a rollout, which is the set of commands that share a key: selecting the devices of
-//! a wave, counting the commands, and cancelling them.
+//! a wave (a percentage of the group), counting the commands, and cancelling them.
 
 use std::sync::Arc;
 
@@ -72,8 +72,8 @@ impl DeviceCommands {
         counts
     }
 
-    /// Cancels the open commands that `filter` selects and `may_cancel` permits, in batches of
-    /// thousands per Raft entry.
+    /// Cancels the unfinished commands that `filter` selects and `may_cancel` permits, in batches
+    /// of thousands per Raft entry.
     ///
     /// # Errors
     /// Fails like [`rollcall_registry::Registry::administer`]. Some commands may have been
@@ -112,7 +112,7 @@ fn selected(view: &RegistryView, filter: &DeviceCommandFilter<'_>) -> Vec<Arc<De
     view.device_commands_after(DeviceCommandId(0), filter, usize::MAX)
 }
 
-/// Returns whether a command is in flight, or is open and could be delivered now.
+/// Returns whether a command is in flight, or is unfinished and could be delivered now.
 fn is_active(view: &RegistryView, command: &DeviceCommand) -> bool {
     if command.state.has_ended() {
         return false;

@@ -139,7 +139,7 @@ impl DeviceCommands {
         })
     }
 
-    /// Removes the sender's address while the cluster has nodes that cannot store it.
+    /// Removes the sender's IP address if the cluster's feature level is too low to store it.
     ///
     /// # Errors
     /// Fails if dropping the address would change whether a rule denies the command.

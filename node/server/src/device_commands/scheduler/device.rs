@@ -1,4 +1,5 @@
-//! The attempts of one device: how many may be in flight, and the order in which they are released.
+//! The attempts of one device: how many may be in flight, and the order in which they are released,
+//! that is, sent to the device.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,8 +27,8 @@ const MAX_SESSION_POLL: Duration = Duration::from_millis(500);
 enum Phase {
     /// Waiting to be released.
     Waiting,
-    /// An earlier attempt has failed, so this attempt must be withdrawn to preserve the order of
-    /// commands.
+    /// An earlier attempt has failed, so this attempt must be withdrawn (ended without being sent)
+    /// to preserve the order of commands.
     Overtaking,
     Withdrawn,
     Released,
@@ -47,16 +48,17 @@ struct Attempt {
 /// The delivery state of one device.
 #[derive(Debug, Default)]
 pub(super) struct Device {
-    /// Whether the device is queued in a group's line.
+    /// Whether the device is waiting in a group's line, the rate-limited queue of devices that have
+    /// a command to send.
     pub(super) is_in_line: bool,
-    /// The throttled lines in which the device is queued.
+    /// The lines in which the device is waiting because a policy rule has throttled its commands.
     pub(super) throttled_in: Vec<ThrottleKey>,
-    /// Whether the device was dequeued from a throttled line, so that its next turn is that line's
-    /// retry.
+    /// Whether the device was just dequeued from a throttled line to check whether the rule now
+    /// admits its command. Another refusal then postpones the whole line.
     pub(super) is_retrying: bool,
     epoch: Epoch,
-    /// How often the window has doubled. It starts at one attempt, so that a device that has just
-    /// attached is not flooded.
+    /// How many times the window has doubled. The window starts at one attempt, so that a device
+    /// that has just attached is not flooded.
     doublings: u32,
     /// Oldest first.
     attempts: Vec<Attempt>,
@@ -109,7 +111,8 @@ impl Device {
             .take_while(|command| self.backoffs.iter().all(|(id, _)| *id != command.id))
     }
 
-    /// Backs `command` off because the session does not accept calls. Returns when to retry.
+    /// Delays `command` with exponential backoff, because the session does not accept calls.
+    /// Returns when to retry.
     pub(super) fn not_ready(&mut self, command: DeviceCommandId, now: Instant) -> Instant {
         self.session_poll = (self.session_poll * 2).clamp(MIN_SESSION_POLL, MAX_SESSION_POLL);
         self.backoffs.push((command, now + self.session_poll));
@@ -139,8 +142,8 @@ impl Device {
         let attempt = self.attempts.remove(at);
         let is_current = attempt.epoch == self.epoch;
         match end {
-            // Grow the window only if the agent reports starts. Other agents receive one command at
-            // a time anyway.
+            // Grow the window only if the agent reports when its handlers start. Other agents
+            // receive one command at a time anyway.
             End::Finished if is_current && attempt.has_started && attempt.phase == Phase::Replied => {
                 self.doublings = (self.doublings + 1).min(MAX_WINDOW.ilog2());
             }

@@ -13,8 +13,8 @@ use tokio::time::Instant;
 /// The interval between two commands of one line. At 1,000 per second, devices that reconnect
 /// together do not cause a second load spike.
 pub(super) const PACE: Duration = Duration::from_millis(1);
-/// The burst allowance of a line, as time at the rate of `PACE`. It compensates for the scheduling
-/// delay of a busy node.
+/// The burst allowance: a line may take up to `BURST / PACE` extra turns to catch up. This
+/// compensates for the scheduling delay of a busy node.
 pub(super) const BURST: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]

@@ -3,8 +3,8 @@
 //! The scheduler does no I/O and reads no clock. Its inputs are method calls, it reads the registry
 //! and the policies through a [`Context`], and its outputs are [`Effect`]s.
 //!
-//! Each device has one queue: its open commands, in the order in which they were stored. A command
-//! passes through these steps:
+//! Each device has one queue: its open (unfinished) commands, in the order in which they were
+//! stored. A command passes through these steps:
 //!
 //! 1. **Line.** A device that has a command to send waits in the line of that command's group.
 //!    Lines move at a fixed pace (`lines`), and only while the group has a free slot (`slots`).
@@ -47,7 +47,7 @@ const TURNS_PER_POLL: usize = 256;
 
 /// The scheduler's view of the registry, the sessions and the policies.
 pub(super) trait Context {
-    /// Counts an admitted command against the rules of its group until it is dropped.
+    /// A guard that counts an admitted command against the limits of its group until it is dropped.
     type Permit;
 
     /// The queue of a device; `None` unless this node holds its session.
@@ -88,9 +88,10 @@ pub(super) struct Refusal {
 /// An action that the scheduler's owner must perform.
 #[derive(Debug)]
 pub(super) enum Effect<P> {
-    /// Count an attempt, but do not send it yet. Report its end with [`Scheduler::ended`].
+    /// Record a new attempt in the registry, but do not send it yet. Report its end with
+    /// [`Scheduler::ended`].
     Begin { command: Arc<DeviceCommand>, epoch: Epoch, permit: P },
-    /// Send the attempt to the device once it is counted.
+    /// Send the attempt to the device once the registry has recorded it.
     Release(DeviceCommandId),
     /// End the attempt without sending it.
     Withdraw(DeviceCommandId),
@@ -107,8 +108,8 @@ pub(super) enum End {
     Retry(Duration),
 }
 
-/// The key of a throttled line. Rules can count by action and by caller, so each combination has
-/// its own line.
+/// The key of a throttled line. Rules can limit each action and each caller separately, so each
+/// combination has its own line.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct ThrottleKey {
     group: GroupKey,

@@ -1,4 +1,5 @@
-//! Divides a node's slots for attempts among namespaces, and within a namespace among its groups.
+//! Divides a node's slots among namespaces, and within a namespace among its groups. Each delivery
+//! attempt of a device command occupies one slot while it is in flight.
 //!
 //! A namespace is limited to its [`Share`]. Likewise, a group must leave a sixteenth of its
 //! available slots free for other groups. A group's first attempt may also use a reserve of 20%
@@ -26,7 +27,8 @@ impl Slots {
         Self { capacity, total_used: 0, namespaces: HashMap::new(), groups: HashMap::new() }
     }
 
-    /// Returns whether the group may take a slot. `quota` is that of its namespace.
+    /// Returns whether the group may take a slot. `quota` is its namespace's `commands_in_flight`
+    /// quota.
     pub(super) fn allows(&self, group: &GroupKey, quota: Option<u64>) -> bool {
         let used = self.namespaces.get(&group.namespace).copied().unwrap_or_default();
         let used_by_group = self.groups.get(group).copied().unwrap_or_default();

@@ -1,5 +1,5 @@
-//! Properties and examples of the scheduler, against a model of the registry, the rules and the
-//! devices.
+//! Property tests and unit tests of the scheduler, run against a model of the registry, the rules
+//! and the devices.
 
 use std::collections::BTreeMap;
 
@@ -247,7 +247,7 @@ impl Simulation {
         self.leave_counted(id, Stage::Released);
     }
 
-    /// Takes an attempt one step towards its success.
+    /// Advances the attempt at index `at` to its next stage, without failing it.
     fn advance(&mut self, at: usize) {
         let (command, stage) = self.attempts[at].clone();
         match stage {
