@@ -1,9 +1,9 @@
 //! Coordinates a safe shutdown for `rollcall drain` and `rollcall prestop`.
 //!
 //! A voter may stop only while the other voters are healthy and caught up, so that the cluster
-//! keeps its quorum. It polls them until they are, and then commits its drain to the registry. That
-//! commit is conditional, so if several voters try to stop at the same time, only one proceeds.
-//! Learners never have to wait.
+//! keeps its quorum. It polls the other voters until that is the case, and then records in the
+//! registry that it is draining. That write is conditional, so if several voters try to stop at the
+//! same time, only one proceeds. Learners never have to wait.
 
 use std::{
     sync::{
@@ -41,8 +41,8 @@ pub struct DrainControl {
     pub(crate) stop: CancellationToken,
     pub(crate) connector: Connector,
     pub(crate) requests: StopRequests,
-    /// No voter stops while the cluster has fewer voters than this. Nonzero if nodes lose their
-    /// disk when they stop, and so rejoin as learners.
+    /// The minimum number of voters that the cluster must have before a voter may stop. Nonzero if
+    /// nodes lose their disk when they stop, and so rejoin as learners.
     pub(crate) voters_least: usize,
     pub(crate) leave_on_stop: LeaveOnStop,
 }
@@ -93,13 +93,14 @@ impl DrainControl {
     }
 
     /// Like [`Self::wait_for_quorum`], for a node that its supervisor is terminating and may not
-    /// start again. In a StatefulSet this can release votes: see [`super::scale_down`].
+    /// start again. In a Kubernetes StatefulSet, this can release votes, that is, demote the voters
+    /// of removed pods to learners: see [`super::scale_down`].
     pub(crate) async fn wait_before_termination(&self, waiting: impl FnMut(&[String])) {
         self.wait(Some(ScaleDown::begin(self.cluster.clone())), waiting).await;
     }
 
-    /// Releases votes at shutdown, in case a scale-down stopped the node without waiting for the
-    /// pods to stop one at a time.
+    /// Demotes the voters of removed pods at shutdown. This is needed if a scale-down terminated
+    /// several pods together, instead of letting them stop one at a time.
     pub(crate) async fn release_votes(&self) {
         if self.leave_on_stop != LeaveOnStop::Always {
             ScaleDown::begin(self.cluster.clone()).finish().await;
@@ -176,9 +177,9 @@ impl DrainControl {
         }
         let mut reasons = waits_for(status.applied.0, &seen);
         if let Some(scale_down) = scale_down.filter(|scale_down| scale_down.applies()) {
-            // That all pods are terminating does not prove a cluster shutdown: a rollback can scale
-            // down and replace the remaining pods. So stop waiting early only if no voter responds,
-            // which means that an uninstall has cut off the network.
+            // Even if all pods are terminating, the cluster may not be shutting down: a rollback
+            // can remove some pods and replace the others. So assume a shutdown only if no voter
+            // responds, which happens when an uninstall has cut off the network.
             is_last &= seen.iter().all(|other| other.answer.is_none());
             let waiting = others.iter().zip(&seen).filter(|(_, seen)| seen.is_stop_requested());
             let waiting: Vec<_> = waiting.map(|(node, _)| node.id).collect();

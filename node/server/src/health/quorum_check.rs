@@ -40,8 +40,8 @@ pub fn waits_for(applied: u64, others: &[OtherVoter]) -> Vec<String> {
 }
 
 /// Returns whether all other voters are down or stopping, and at least one has already stopped or
-/// left. In that case, either a rolling restart will bring a voter back soon, or the whole cluster
-/// is shutting down.
+/// left the cluster. In that case, either a rolling restart will bring a voter back soon, or the
+/// whole cluster is shutting down.
 pub(super) fn nobody_stays(others: &[OtherVoter], has_one_left: bool) -> bool {
     let has_stopped = |other: &OtherVoter| !other.up || other.answer.is_none();
     let is_to_stop = |other: &OtherVoter| other.draining || other.is_stop_requested();

@@ -24,8 +24,9 @@ use crate::{
     telemetry::metric_names,
 };
 
-/// How long after joining a node waits for the feature level to rise. The bound lets a new cluster
-/// serve calls even if one of its initial nodes failed before it registered.
+/// How long a node that has just joined delays its readiness while the cluster's feature level (the
+/// set of formats that it may write) is about to rise. The bound lets a new cluster serve calls
+/// even if one of its initial nodes failed before it registered.
 const LEVEL_WAIT: Duration = Duration::from_secs(5);
 
 /// The node's readiness for calls. Each list holds human-readable reasons.
@@ -49,7 +50,8 @@ impl Readiness {
         }
     }
 
-    /// Returns whether the node becomes `Degraded`, rather than not ready, if no node has a leader.
+    /// Returns whether a cluster-wide loss of the leader moves this state to `Degraded` rather than
+    /// `NotReady`.
     fn may_degrade(&self) -> bool {
         match self {
             Self::NotReady(_) => false,
@@ -85,11 +87,13 @@ pub struct Observation {
     pub writing_for: Duration,
     /// A peer has a leader. Only queried when this node has none.
     pub peer_has_leader: bool,
-    /// The feature level is about to rise. Until then, the cluster may refuse policies and commands.
+    /// The feature level is about to rise. Until then, the cluster may refuse to store policies and
+    /// device commands.
     pub level_pending: bool,
 }
 
-/// Computes the next readiness state. Becoming ready is stricter than staying ready.
+/// Computes the next readiness state. The conditions for becoming ready are stricter than those for
+/// staying ready.
 ///
 /// A ready node that loses its leader stays ready unless a peer still has one. Otherwise, losing
 /// the quorum would take every node out of service, and stop calls that need no quorum. The first

@@ -1,4 +1,5 @@
-//! What a node can learn about its StatefulSet from DNS alone, without access to the Kubernetes API.
+//! Identifies the pods of a StatefulSet and detects removed ones through DNS, without access to the
+//! Kubernetes API.
 //!
 //! A pod of a StatefulSet is named `<set>-<ordinal>.<service>.<namespace>.svc.<domain>`. The name
 //! resolves while the pod has an IP address, provided that the Service publishes pods that are not

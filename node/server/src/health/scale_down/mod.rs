@@ -36,7 +36,8 @@ use super::stateful_set::{GONE_AFTER, MissingPods, Pod};
 /// How long a voter waits for pods with higher ordinals to begin terminating too. Their kubelets
 /// receive the deletions of one scale-down at slightly different times.
 const SETTLE: Duration = Duration::from_secs(2);
-/// The timeout of [`ScaleDown::finish`]. The Helm chart allows 15 s beyond the drain.
+/// The timeout of [`ScaleDown::finish`]. The Helm chart's termination grace period leaves 15 s
+/// after the drain.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before [`ScaleDown::finish`] checks the voters again.
 const FINISH_INTERVAL: Duration = Duration::from_millis(100);

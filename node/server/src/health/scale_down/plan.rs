@@ -1,4 +1,5 @@
-//! Decides the next step of a terminating voter, without I/O. The parent module explains the rules.
+//! Decides, without I/O, the next step of a Raft voter whose StatefulSet pod is terminating. The
+//! parent module explains the rules.
 
 /// The state of a voter, as the terminating voter sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -20,11 +21,11 @@ pub(super) enum Step {
     ReleaseVote(usize),
     /// Wait, because this voter stops first.
     WaitFor(usize),
-    /// Stop and remain a voter, as soon as all other voters are healthy.
+    /// Stop as soon as all other voters are healthy, and keep this node's vote.
     TakeTurn,
 }
 
-/// Chooses the next step of the voter at position `me`. `voters` is sorted by ordinal, and
+/// Chooses the next step of the voter at position `me`. `voters` is sorted by pod ordinal, and
 /// `is_overdue` is true once the voter has waited for longer than a healthy cluster would take.
 pub(super) fn next_step(voters: &[VoterState], me: usize, is_overdue: bool) -> Step {
     use VoterState::{Gone, Staying, Stopping};
