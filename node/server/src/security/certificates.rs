@@ -79,7 +79,8 @@ impl Certificates {
         Ok(Self { services, pages, peers, connector })
     }
 
-    /// Returns, for each listener, when its certificate or its last client CA expires.
+    /// Returns, for each listener, when its certificate or its longest-lived client CA expires,
+    /// whichever is earlier.
     pub(crate) fn ends(&self) -> impl Iterator<Item = (&'static str, SystemTime)> {
         self.all().map(|(listener, tls)| (listener, tls.current().expires()))
     }
@@ -150,7 +151,8 @@ fn refuse_plain(security: &SecuritySettings) -> Result<(), SecurityError> {
     Ok(())
 }
 
-/// Checks the node's peer certificate as other nodes will, so that a mistake fails at startup.
+/// Applies the checks that other nodes will apply to this node's peer certificate, so that a
+/// misconfiguration is detected at startup.
 fn check_own(own: &ServerTls, host: &str) -> Result<(), SecurityError> {
     let certificate = &own.current().certificate;
     if !certificate.is_for_servers {

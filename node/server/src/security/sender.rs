@@ -22,7 +22,8 @@ pub(crate) fn request_to_peer<T>(cluster: &Registry, message: T) -> Request<T> {
     request
 }
 
-/// Rejects a request from another cluster, which may have used this node's address before.
+/// Rejects a request from another cluster. Such requests can arrive if this node's address
+/// previously belonged to a node of that cluster.
 #[allow(clippy::result_large_err)]
 pub(crate) fn check_cluster(cluster: &Registry, metadata: &MetadataMap) -> Result<(), Status> {
     let theirs = metadata.get(CLUSTER_ID).and_then(|id| id.to_str().ok());
