@@ -21,7 +21,8 @@ pub struct TraceContext {
 }
 
 impl TraceContext {
-    /// Parses a `traceparent`. Returns `None` if it is invalid, and must then be treated as absent.
+    /// Parses a `traceparent`. Returns `None` if it is invalid, in which case the header must be
+    /// treated as absent.
     pub fn parse(text: &str) -> Option<Self> {
         let (version, rest) = hex(text, 2)?;
         let (trace, rest) = hex(rest.strip_prefix('-')?, 32)?;

@@ -1,9 +1,9 @@
 //! OpenTelemetry tracing of calls.
 //!
 //! A traced call produces a server span, a child span for its delivery and, if the delivery took
-//! several attempts, one span per attempt below that. The origin node builds all of them after the
-//! call has ended, from the holder and timings in the reply, so no spans travel between nodes. The
-//! device receives the delivery span as `traceparent` in the call's metadata.
+//! several attempts, one span per attempt below that. The node that received the call builds all of
+//! them after the call has ended, from the node name and timings in the reply, so no spans travel
+//! between nodes. The device receives the delivery span as `traceparent` in the call's metadata.
 //!
 //! A broadcast produces a single span, which all of its devices receive as their `traceparent`.
 

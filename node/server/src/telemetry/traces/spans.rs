@@ -72,9 +72,10 @@ pub(super) fn of(trace: &CallTrace, call: &CallMetadata, result: &Result<Reply, 
     spans
 }
 
-/// Estimates the timing of the last hop. The hop ends with the call, and its duration is the sum of
-/// the reply's timings. Earlier time was spent on this node, waiting for a device or trying stale
-/// routes. A failed call has no timings, so its whole duration is used.
+/// Estimates the timing of the last hop, which is the final attempt to deliver the call. The hop
+/// ends with the call, and its duration is the sum of the reply's timings. Earlier time was spent
+/// on this node, waiting for a device or trying stale routes. A failed call has no timings, so its
+/// whole duration is used.
 fn hop_of((began, took): SpanTiming, result: &Result<Reply, Failure>) -> SpanTiming {
     let Ok(reply) = result else { return (began, took) };
     let Timings { queue, forward, write, device, total: _ } = reply.timings;
@@ -99,7 +100,7 @@ pub(super) fn of_rpc(method: &Method, failure: Option<&Failure>) -> Vec<KeyValue
 
 /// Returns whether a failure marks the server span as an error. That applies to the statuses that
 /// the conventions list, and to `ABORTED`, which replaces `UNAVAILABLE` for calls that are unsafe
-/// to retry. Caller errors and load shedding never do.
+/// to retry. Caller errors and load shedding never mark the span as an error.
 pub(super) fn is_servers_fault(failure: &Failure) -> bool {
     match failure.reason {
         Reason::StaleRoute
