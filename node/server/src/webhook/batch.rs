@@ -42,7 +42,7 @@ pub(super) struct Batch {
     since: Option<Instant>,
     /// How many of the events are in the current request, if there is one.
     in_request: Option<usize>,
-    /// How often the current request has failed.
+    /// How many times the current request has failed.
     attempts: u32,
     /// No more events will arrive, so the batch is sent without delay.
     is_last: bool,

@@ -1,7 +1,7 @@
 //! Runs a [`Poster`] for each policy with a webhook, and applies policy changes.
 //!
-//! A poster and its queue live as long as the policy has any webhook. A new URL or secret is passed
-//! to the poster, and a new topic to the hub.
+//! A poster and its queue live as long as the policy has any webhook. A changed URL or secret is
+//! passed to the running poster, and a changed topic filter to the event hub.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -91,7 +91,8 @@ struct Posters {
     events: EventHub,
     running: BTreeMap<GroupKey, Running>,
     tasks: JoinSet<(GroupKey, u64)>,
-    /// The unreported losses of recently removed webhooks, to be reported by their replacements.
+    /// The numbers of lost events that recently removed webhooks could not report. The webhooks
+    /// that replace them report these losses instead.
     unreported: VecDeque<(GroupKey, u64)>,
 }
 
@@ -180,7 +181,7 @@ impl Posters {
 }
 
 /// Selects the webhooks to serve. Concurrent requests to different nodes can store more than
-/// [`WEBHOOKS`], in which case the excess is taken from the namespaces that have the most.
+/// [`WEBHOOKS`], in which case the namespaces with the most webhooks have some of theirs disabled.
 fn select(stored: &StoredWebhooks) -> Vec<(&GroupKey, &Webhook)> {
     let mut counts: BTreeMap<&CompactString, usize> = BTreeMap::new();
     let mut posting: Vec<_> = stored.iter().filter(|(_, webhook)| posts(webhook)).collect();
@@ -193,8 +194,8 @@ fn select(stored: &StoredWebhooks) -> Vec<(&GroupKey, &Webhook)> {
     posting
 }
 
-/// Returns the interest of a policy's webhook. A namespace-wide webhook excludes the groups that
-/// have their own.
+/// Returns the event filter of a policy's webhook. A namespace-wide webhook excludes the groups
+/// that have their own.
 fn interest(policy: &GroupKey, webhook: &Webhook, stored: &StoredWebhooks) -> Interest {
     let GroupKey { namespace, group } = policy.clone();
     let groups = stored.range(policy..).skip(1).map(|(other, _)| other);

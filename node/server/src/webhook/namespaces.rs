@@ -13,7 +13,7 @@ use crate::{config::AllowedAddresses, limits::WEBHOOK_PREFIXES};
 
 const SETTING: &str = "webhook_namespaces";
 
-/// The file, and the node's settings that its namespaces fall back on.
+/// The path of the file, and the node-wide settings that apply to a namespace by default.
 #[derive(Debug)]
 pub(super) struct NamespacesFile {
     pub(super) path: PathBuf,

@@ -91,7 +91,7 @@ impl Poster {
             }
             if let Some(deadline) = order.deadline {
                 // Do not delay shutdown just to report a loss count, or for a webhook that this
-                // node may not use.
+                // node's configuration does not allow.
                 let is_worthwhile =
                     batch.count() > 0 && self.targets.resolve(&self.policy.namespace, &order.webhook).is_ok();
                 let Some(due) = due.filter(|due| is_worthwhile && *due < deadline) else { return };
@@ -126,7 +126,7 @@ impl Poster {
         }
     }
 
-    /// Makes one attempt with the batch's current request.
+    /// Sends the batch's current request once, and records the result.
     async fn send(&self, webhook: &Webhook, batch: &mut Batch, id: &str, counters: &Counters) {
         let GroupKey { namespace, group } = &self.policy;
         let sent = match self.targets.resolve(namespace, webhook) {

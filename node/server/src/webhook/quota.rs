@@ -22,7 +22,8 @@ pub(crate) struct WebhookChange<'a> {
 /// counts, and `quota` returns a namespace's `quotas.webhooks` after the changes.
 ///
 /// # Errors
-/// Fails if a namespace would have too many. The error names its last policy that gains a webhook.
+/// Fails if a namespace would have too many. The error names the last policy in `changes` that adds
+/// a webhook to that namespace.
 pub(crate) fn check_count<'a>(
     usage: impl FnOnce() -> Vec<(CompactString, u64)>,
     quota: impl Fn(&str) -> Option<u64>,
@@ -64,8 +65,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns whether `red` may add `added` webhooks, remove `removed`, and disable its
-    /// namespace's webhook for one group.
+    /// Returns whether the namespace `red` may add `added` webhooks and remove `removed` in one
+    /// request. The request also has two changes that do not affect the count.
     fn allows(usage: &[(&str, u64)], quota: Option<u64>, added: usize, removed: usize) -> bool {
         let posting = Some(Webhook { url: "https://hooks.test/in".into(), ..Webhook::default() });
         let changes = iter::repeat_n([None, posting.clone()], added)

@@ -16,8 +16,8 @@ use crate::{
     limits::{WEBHOOK_ANSWER_BYTES, WEBHOOK_TIMEOUT},
 };
 
-/// How long a response's body is read so that its connection can be reused. After that, a new
-/// connection is cheaper than waiting.
+/// How long to spend draining a response body so that its connection can be reused. After that, a
+/// new connection is cheaper than waiting.
 const BODY_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Why a server has not accepted a batch.
