@@ -39,7 +39,7 @@ pub const HEAL_TIMEOUT: Duration = Duration::from_secs(30);
 pub const SPREAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a graceful shutdown.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// Timeout for acquiring a cluster slot.
+/// Timeout for acquiring one of the slots that limit the number of concurrent clusters.
 pub(crate) const SLOT_TIMEOUT: Duration = Duration::from_secs(600);
 /// A result within this time counts as immediate rather than caused by a timeout. A stall can
 /// exceed it; see [`crate::retry_if_stalled`].

@@ -7,10 +7,10 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::limits;
 
-/// Calls `look` until it succeeds, and returns its result.
+/// Calls `look` repeatedly until it succeeds, and returns its result.
 ///
 /// `look` should describe the observed state in its error. On timeout, the returned error includes
-/// the last one.
+/// `what` and the last error from `look`.
 pub async fn wait_until<T, L>(what: &str, max_wait: Duration, mut look: L) -> anyhow::Result<T>
 where
     L: AsyncFnMut() -> anyhow::Result<T>,
@@ -33,7 +33,7 @@ where
 }
 
 /// Waits until `fits(count())` holds. The timeout restarts whenever the count changes, because
-/// large counts take long on a slow machine.
+/// reaching a large count can take a long time on a slow machine.
 pub(crate) async fn wait_for_count(
     what: &str,
     count: impl Fn() -> usize,

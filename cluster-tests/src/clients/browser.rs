@@ -203,7 +203,7 @@ impl Page {
             "Runtime.exceptionThrown" => Some(event["params"]["exceptionDetails"].to_string()),
             _ => None,
         });
-        format!("its console: {}", lines.collect::<Vec<_>>().join("\n"))
+        format!("browser console: {}", lines.collect::<Vec<_>>().join("\n"))
     }
 
     async fn ask(&self, method: &str, params: Value) -> anyhow::Result<Value> {

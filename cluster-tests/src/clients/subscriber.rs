@@ -73,7 +73,8 @@ impl Subscriber {
         Ok(taken)
     }
 
-    /// Reads until delivered and lost events add up to `emitted`, and fails if they exceed it. Returns the delivered ones.
+    /// Reads until delivered and lost events add up to `emitted`, and fails if they exceed it.
+    /// Returns the delivered events.
     pub async fn account_for(&mut self, emitted: u64) -> anyhow::Result<Vec<Event>> {
         let (mut delivered, lost_before) = (Vec::new(), self.lost);
         loop {

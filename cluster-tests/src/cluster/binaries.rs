@@ -168,7 +168,7 @@ impl Binaries {
     /// Prints the build description. It applies to the whole run, so it bypasses libtest's per-test
     /// output capture.
     fn print(&self) {
-        let line = format!("testing {} of {}\n", self.rollcall.display(), self.origin);
+        let line = format!("testing {} from {}\n", self.rollcall.display(), self.origin);
         let _ = std::io::stderr().write_all(line.as_bytes());
     }
 }

@@ -102,8 +102,8 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Adds a node without starting it. Nodes beyond the founders join the cluster and never
-    /// bootstrap it.
+    /// Adds a node without starting it. The first `ClusterPlan::founders` nodes bootstrap the
+    /// cluster, and any further nodes join it.
     pub fn add_node(&mut self) -> anyhow::Result<Arc<Node>> {
         let number = u16::try_from(self.nodes.len())?;
         let name = format!("n{}", number + 1);
@@ -364,7 +364,7 @@ impl Cluster {
             let page = match timeout(limits::REQUEST_TIMEOUT, node.metrics()).await {
                 Ok(Ok(page)) => page,
                 Ok(Err(error)) => format!("{error:#}\n"),
-                Err(_) => "it does not answer\n".to_owned(),
+                Err(_) => "the metrics scrape timed out\n".to_owned(),
             };
             let file = self.scratch.path().join(format!("metrics-{}.txt", node.name));
             if let Err(error) = std::fs::write(&file, page) {

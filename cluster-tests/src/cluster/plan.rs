@@ -43,8 +43,8 @@ impl ClusterPlan {
         self
     }
 
-    /// Sets each node's zone, in node order. Nodes beyond the founders join, and become voters for
-    /// their zones without delay.
+    /// Sets each node's zone, in node order. If there are more zone entries than founders, the
+    /// additional nodes join the cluster and become voters for their zones without delay.
     #[must_use]
     pub fn zones(mut self, zones: &[&str]) -> Self {
         self.zones = zones.iter().map(|zone| (*zone).to_owned()).collect();
@@ -65,8 +65,9 @@ impl ClusterPlan {
         self
     }
 
-    /// Starts the cluster without acquiring a slot. Use this for a test's second cluster: waiting
-    /// for a slot while holding one could deadlock.
+    /// Starts the cluster without acquiring one of the slots that limit the number of concurrent
+    /// clusters. Use this for a test's second cluster: waiting for a slot while holding one could
+    /// deadlock.
     #[must_use]
     pub fn beside_another(mut self) -> Self {
         self.beside_another = true;

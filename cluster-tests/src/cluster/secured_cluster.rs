@@ -25,7 +25,8 @@ pub const OPERATOR_ROLE: &str = r#"
     allow = [{ may = ["invoke", "read", "watch", "administer", "attach"], namespaces = ["*"], groups = ["*"], actions = ["*"], devices = ["*"] }]
 "#;
 
-/// Access rules with [`OPERATOR_ROLE`], and a certificate `warden` that administers the group `bank`.
+/// Returns access rules that contain [`OPERATOR_ROLE`], and a role that allows the certificate
+/// `warden` to administer the group `bank`.
 pub fn rules_with_warden() -> String {
     format!(
         r#"{OPERATOR_ROLE}

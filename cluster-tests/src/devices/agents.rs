@@ -140,7 +140,7 @@ struct Running {
     ended: bool,
 }
 
-/// Records the agent's sessions and absences until the agent stops.
+/// Records the agent's sessions, and the periods without a session, until the agent stops.
 async fn note_sessions(journal: Arc<Journal>, device_id: String, mut state: watch::Receiver<AgentState>) {
     let (mut asked, mut newest, mut away_since) = (journal.now(), 0, None);
     journal.saw(&device_id, asked, Observation::MaybeOpened);
@@ -298,7 +298,8 @@ pub struct AgentProcess {
 }
 
 impl AgentProcess {
-    /// Starts `rollcall-agent` for a device of a group with these actions, each `NAME=HANDLER`.
+    /// Starts `rollcall-agent` for the device `device_id` in `group`. Each element of `actions` has
+    /// the form `NAME=HANDLER`.
     pub async fn start(
         scratch: &Scratch,
         servers: &[String],

@@ -38,7 +38,8 @@ pub struct Host {
 pub enum Loss {
     /// All packets from the first address to the second.
     OneWay(Ipv4Addr, Ipv4Addr),
-    /// Everything to and from this TCP port of a host, except packets from [`Network::bypass_address`].
+    /// All packets to and from this TCP port of a host, except packets from
+    /// [`Network::bypass_address`].
     Port(Ipv4Addr, u16),
     /// Each packet that enters a host, with this probability.
     Random(Ipv4Addr, f64),

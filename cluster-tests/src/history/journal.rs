@@ -107,7 +107,8 @@ impl Journal {
         self.processes.fetch_add(1, Relaxed)
     }
 
-    /// Records that a handler has started in a process. Returns its number for [`Journal::finished`].
+    /// Records that a handler has started in the agent instance `process`. Returns the execution's
+    /// index, to be passed to [`Journal::finished`].
     pub fn started(&self, device_id: &str, process: u64, request_id: &str, epoch: u64) -> usize {
         let mut executions = self.executions.lock();
         executions.push(Execution {

@@ -103,7 +103,7 @@ impl Process {
 
     /// Waits for the process to exit.
     pub async fn wait(&mut self, max_wait: Duration) -> anyhow::Result<ExitStatus> {
-        let what = format!("{} ends", self.name);
+        let what = format!("{} has exited", self.name);
         wait_until(&what, max_wait, async || match self.ended()? {
             Some(status) => Ok(status),
             None => bail!("process is still running\n{}", self.log_tail()),
@@ -129,7 +129,7 @@ impl Process {
         let output = self.output();
         let lines: Vec<_> = output.lines().collect();
         let tail = &lines[lines.len().saturating_sub(limits::LOG_TAIL_LINES)..];
-        format!("the end of {}:\n  {}", self.log.display(), tail.join("\n  "))
+        format!("last lines of {}:\n  {}", self.log.display(), tail.join("\n  "))
     }
 }
 

@@ -75,7 +75,7 @@ fn tell(line: &str) {
     static REAPER: OnceLock<Option<Mutex<ChildStdin>>> = OnceLock::new();
     match REAPER.get_or_init(start) {
         Some(pipe) if writeln!(pipe.lock(), "{line}").is_ok() => {}
-        Some(_) | None => eprintln!("no reaper runs: {line:?} is not done"),
+        Some(_) | None => eprintln!("the cleanup process is not running; ignoring {line:?}"),
     }
 }
 

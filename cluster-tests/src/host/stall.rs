@@ -110,7 +110,7 @@ fn measure_sleeps(longest: &Weak<Mutex<Delay>>) {
     loop {
         thread::sleep(SLEEP);
         let now = Instant::now();
-        if !record(longest, (now - last).saturating_sub(SLEEP), "a sleep ended late") {
+        if !record(longest, (now - last).saturating_sub(SLEEP), "late wakeup from a sleep") {
             return;
         }
         last = now;
@@ -129,7 +129,7 @@ fn measure_fsyncs(longest: &Weak<Mutex<Delay>>, mut fsync: impl FnMut() -> io::R
         thread::sleep(PERIOD);
         let began = Instant::now();
         let duration = fsync().map_or(Duration::ZERO, |()| began.elapsed());
-        if !record(longest, duration, "an fsync") {
+        if !record(longest, duration, "fsync latency") {
             return;
         }
     }
@@ -141,7 +141,7 @@ fn measure_cpu_waits(longest: &Weak<Mutex<Delay>>) {
         thread::sleep(PERIOD);
         let before = std::mem::replace(&mut waited, run_queue_waits());
         let waits = waited.iter().filter_map(|(thread, now)| now.checked_sub(*before.get(thread)?));
-        if !record(longest, waits.max().unwrap_or_default(), "a thread waited for a CPU") {
+        if !record(longest, waits.max().unwrap_or_default(), "run queue wait") {
             return;
         }
     }

@@ -18,7 +18,8 @@ pub fn acknowledged_opens_synced(
         let within = syncs.iter().filter(|sync| sync.at >= open.from && sync.at <= open.to);
         let by: BTreeSet<_> = within.map(|sync| sync.node.as_str()).collect();
         let opened = matches!(open.observation, Observation::Opened(_));
-        (opened && by.len() <= voters / 2).then(|| format!("{open:?} was made durable by {by:?} alone"))
+        (opened && by.len() <= voters / 2)
+            .then(|| format!("{open:?} was synced only by {by:?}, which is not a majority"))
     };
     owners.iter().filter_map(unsynced).map(|what| Violation::of(NAME, what)).collect()
 }

@@ -16,7 +16,7 @@ pub fn calls_accounted(calls: &[CallRecord]) -> Vec<Violation> {
     }
     let silent = calls.iter().filter(|call| call.ended.is_none()).map(|call| {
         let what = format!(
-            "{} to {:?} through {}, sent at {:?}, was never answered",
+            "{} to {:?} through {}, sent at {:?}, has no result",
             call.request_id, call.device_id, call.through, call.sent_at
         );
         Violation::of(NAME, what)

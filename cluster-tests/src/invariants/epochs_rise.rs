@@ -24,7 +24,10 @@ pub fn epochs_rise(owners: &[OwnershipRecord]) -> Vec<Violation> {
             higher && earlier.device_id == record.device_id && earlier.to <= record.from
         });
         if let Some(earlier) = fell {
-            found.push(Violation::of(NAME, format!("{record:?} came after {earlier:?}")));
+            found.push(Violation::of(
+                NAME,
+                format!("{record:?} has a lower epoch than the earlier {earlier:?}"),
+            ));
         }
     }
     found

@@ -29,7 +29,7 @@ fn wrong(call: &CallRecord, routes: &[&ReplicaRead]) -> Option<String> {
     let (ended_at, Ending::Replied { epoch, .. }) = call.ended.as_ref()? else { return None };
     let before = routes.iter().rfind(|observation| observation.to <= call.sent_at)?.epoch?;
     let after = routes.iter().find(|observation| observation.from >= *ended_at)?.epoch?;
-    (before == after && before != *epoch).then(|| format!("{call:?} was routed by {before}"))
+    (before == after && before != *epoch).then(|| format!("{call:?} was routed by epoch {before}"))
 }
 
 #[cfg(test)]

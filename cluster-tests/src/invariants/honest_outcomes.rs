@@ -22,10 +22,10 @@ pub fn honest_outcomes(calls: &[CallRecord], executions: &[Execution]) -> Vec<Vi
         let ran = ran.contains(call.request_id.as_str());
         match ending.known() {
             CallOutcome::NotExecuted if ran && !may_have_run.contains(call.request_id.as_str()) => {
-                Some(format!("{} ran, and ended {ending:?}", call.request_id))
+                Some(format!("{} was executed, but its result was {ending:?}", call.request_id))
             }
             CallOutcome::Executed if !ran => {
-                Some(format!("{} never ran, and ended {ending:?}", call.request_id))
+                Some(format!("{} was never executed, but its result was {ending:?}", call.request_id))
             }
             CallOutcome::NotExecuted | CallOutcome::Executed | CallOutcome::Unknown => None,
         }

@@ -25,7 +25,8 @@ pub fn no_old_epoch(executions: &[Execution], owners: &[OwnershipRecord]) -> Vec
         .iter()
         .filter_map(|execution| {
             let newest = newest_by(&execution.device_id, execution.started_at)?;
-            (execution.epoch < newest).then(|| format!("{execution:?}, after it was told of epoch {newest}"))
+            (execution.epoch < newest)
+                .then(|| format!("{execution:?} started after the device received epoch {newest}"))
         })
         .map(|what| Violation::of(NAME, what))
         .collect()

@@ -6,7 +6,8 @@ use super::{
 };
 use crate::history::Journal;
 
-/// Checks all invariants that need only a journal, for devices of this capacity. Call it when all callers have stopped.
+/// Checks all invariants that need only a journal. `capacity` is the number of calls that each
+/// device may run concurrently. Call this after all callers have stopped.
 pub fn of_history(journal: &Journal, capacity: usize) -> Vec<Violation> {
     let (calls, executions, owners) = (journal.calls(), journal.executions(), journal.owners());
     let replicas = journal.replicas();

@@ -20,7 +20,7 @@ pub fn one_voter_change_at_a_time(log: &[VotersRecord]) -> Vec<Violation> {
             .any(|sets| sets[0].difference(sets[1]).count() > 1 || sets[1].difference(sets[0]).count() > 1);
         let overlaps = in_force.len() > 1 && record.sets.len() > 1 && record.sets != in_force;
         if jumps || overlaps {
-            found.push(Violation::of(NAME, format!("{record:?} came after {in_force:?}")));
+            found.push(Violation::of(NAME, format!("invalid voter change from {in_force:?} to {record:?}")));
         }
         in_force = &record.sets;
     }

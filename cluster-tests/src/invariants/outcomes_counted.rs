@@ -17,7 +17,7 @@ const CALLS: &str = "rollcall_calls_total";
 pub fn outcomes_counted(node: &str, calls: &[CallRecord], before: &str, after: &str) -> Vec<Violation> {
     let mut told: BTreeMap<(&str, &str), i64> = BTreeMap::new();
     for call in calls.iter().filter(|call| call.through == node) {
-        *told.entry(call.ending().map_or(("", "no end"), end)).or_default() += 1;
+        *told.entry(call.ending().map_or(("", "no result"), end)).or_default() += 1;
     }
     let (was, mut counted) = (counts(before), counts(after));
     for (end, count) in was {
@@ -26,7 +26,9 @@ pub fn outcomes_counted(node: &str, calls: &[CallRecord], before: &str, after: &
     counted.retain(|_, count| *count != 0);
     let differ = counted != told;
     differ
-        .then(|| Violation::of(NAME, format!("{node} counts {counted:?}, callers {told:?}")))
+        .then(|| {
+            Violation::of(NAME, format!("{node} counted {counted:?}, but its callers received {told:?}"))
+        })
         .into_iter()
         .collect()
 }

@@ -73,15 +73,20 @@ fn check(device: &str, records: &[&OwnershipRecord]) -> Option<Violation> {
                 history.push(operation(from, read_by, Observation::Opened(epoch)))
             }
             Some(_) | None => {
-                let what = format!("{device}: epoch {epoch} was read, and nobody had asked for a session");
+                let what =
+                    format!("{device}: epoch {epoch} was observed, but no attach could have created it");
                 return Some(Violation::of(NAME, what));
             }
         }
     }
     match check_operations_timeout::<Owner>(&history, TIMEOUT) {
         CheckResult::Ok => None,
-        CheckResult::Illegal => Some(Violation::of(NAME, format!("{device}: no order explains {records:?}"))),
-        CheckResult::Unknown => Some(Violation::of(NAME, format!("{device}: not judged within {TIMEOUT:?}"))),
+        CheckResult::Illegal => {
+            Some(Violation::of(NAME, format!("{device}: history is not linearizable: {records:?}")))
+        }
+        CheckResult::Unknown => {
+            Some(Violation::of(NAME, format!("{device}: linearizability check timed out after {TIMEOUT:?}")))
+        }
     }
 }
 

@@ -21,7 +21,7 @@ pub fn reads_reach_their_index(observations: &[ReplicaRead]) -> Vec<Violation> {
             return Some(format!("{observation:?}"));
         }
         let (epoch, newest) = (observation.epoch?, newest(observation)?);
-        (epoch < newest).then(|| format!("{observation:?}, and epoch {newest} was open by then"))
+        (epoch < newest).then(|| format!("{observation:?} is stale: epoch {newest} was open at that index"))
     };
     observations.iter().filter_map(wrong).map(|what| Violation::of(NAME, what)).collect()
 }

@@ -26,8 +26,8 @@ pub fn ids_and_levels_rise(before: &State, after: &State) -> Vec<Violation> {
         let former = before.node(node.id);
         before.was_removed(node.id) || former.is_some_and(|former| former.storage != node.storage)
     });
-    let reused = reused
-        .map(|node| Violation::of(NAME, format!("the id {} was given again, to {}", node.id, node.name)));
+    let reused =
+        reused.map(|node| Violation::of(NAME, format!("node id {} was reused for {}", node.id, node.name)));
     fallen.into_iter().chain(reused).collect()
 }
 

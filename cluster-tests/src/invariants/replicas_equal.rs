@@ -23,7 +23,7 @@ pub fn replicas_equal(replicas: &[Replica]) -> Vec<Violation> {
     for replica in replicas {
         let before = *first.entry(replica.index).or_insert(replica);
         if before.hash != replica.hash {
-            found.push(Violation::of(NAME, format!("{before:?} and {replica:?}")));
+            found.push(Violation::of(NAME, format!("{before:?} differs from {replica:?}")));
         }
     }
     found

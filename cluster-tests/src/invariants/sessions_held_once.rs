@@ -18,7 +18,10 @@ pub fn sessions_held_once(pages: &[(String, String)]) -> Vec<Violation> {
     wrong
         .map(|(node, page)| {
             let registered = Series::sum(page, REGISTERED);
-            Violation::of(NAME, format!("{node} knows of {registered} sessions, and {all} are held"))
+            Violation::of(
+                NAME,
+                format!("{node} has {registered} sessions in its registry, but the nodes hold {all}"),
+            )
         })
         .collect()
 }

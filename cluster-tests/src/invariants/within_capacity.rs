@@ -29,7 +29,12 @@ pub fn within_capacity(executions: &[Execution], capacity: usize) -> Vec<Violati
         .into_iter()
         .map(|((device, _), edges)| (device, most(edges)))
         .filter(|(_, most)| usize::try_from(*most).is_ok_and(|most| most > capacity))
-        .map(|(device, most)| Violation::of(NAME, format!("{device} ran {most} at once, of {capacity}")))
+        .map(|(device, most)| {
+            Violation::of(
+                NAME,
+                format!("{device} ran {most} calls concurrently, but its capacity is {capacity}"),
+            )
+        })
         .collect()
 }
 

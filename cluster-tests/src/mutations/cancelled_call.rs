@@ -30,8 +30,5 @@ async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     leaving.abort();
     let left = leaving.await.is_err();
     let violations = testbed.check().await?;
-    Ok(RunReport::new(
-        Validity::when(left, || "the call had ended before its caller left".into()),
-        violations,
-    ))
+    Ok(RunReport::new(Validity::when(left, || "the call ended before it was cancelled".into()), violations))
 }

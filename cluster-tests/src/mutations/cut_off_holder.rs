@@ -62,7 +62,8 @@ async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     let late = calls.iter().filter(|call| call.sent_at >= from).filter_map(|call| call.ended.as_ref());
     let came = |ending: &Ending| ending.is_reply() || ending.reason() == Some("HOLDER_FENCED");
     let met = late.filter(|(at, ending)| *at <= until && came(ending)).count();
-    let validity = Validity::when(met > 0, || "no call came to the holder just after its lease".into());
+    let validity =
+        Validity::when(met > 0, || "no call reached the holder just after its lease expired".into());
     Ok(RunReport::new(validity, violations))
 }
 

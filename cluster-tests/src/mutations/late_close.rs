@@ -48,7 +48,7 @@ async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     let mut violations = testbed.check().await?;
     violations.extend(invariants::acknowledged_opens_kept(&testbed.seen(heir.epoch).await?));
     let validity = Validity::when(heir.epoch > device.epoch && probe.epoch > heir.epoch, || {
-        format!("epochs {}, {}, {}", device.epoch, heir.epoch, probe.epoch)
+        format!("epochs did not increase: {}, {}, {}", device.epoch, heir.epoch, probe.epoch)
     });
     Ok(RunReport::new(validity, violations))
 }

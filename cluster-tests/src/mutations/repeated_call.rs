@@ -33,5 +33,8 @@ async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     let calls = testbed.journal.calls();
     let answered = calls.iter().filter(|call| call.ending().is_some_and(|ending| ending.is_reply()));
     let answered = answered.count();
-    Ok(RunReport::new(Validity::when(answered == 2, || format!("{answered} of 2 were answered")), violations))
+    Ok(RunReport::new(
+        Validity::when(answered == 2, || format!("only {answered} of 2 calls got a reply")),
+        violations,
+    ))
 }

@@ -33,7 +33,10 @@ async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     let ending = calls.first().and_then(|call| call.ending());
     let met = ending.is_some_and(|ending| ending.is_reply() || ending.reason() == Some("STALE_ROUTE"));
     let validity = Validity::when(route == Some(former.epoch) && met, || {
-        format!("the route was {route:?}, the sessions {} and {}: {ending:?}", former.epoch, newer.epoch)
+        format!(
+            "route epoch {route:?}, session epochs {} and {}, result {ending:?}",
+            former.epoch, newer.epoch
+        )
     });
     Ok(RunReport::new(validity, violations))
 }

@@ -33,7 +33,8 @@ async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     let violations = testbed.check().await?;
     let (calls, runs) = (testbed.journal.calls(), testbed.journal.executions().len());
     let known = calls.first().and_then(|call| call.ending()).map(|ending| ending.known());
-    let validity =
-        Validity::when(known == Some(CallOutcome::Unknown) || runs > 1, || format!("it ended {calls:?}"));
+    let validity = Validity::when(known == Some(CallOutcome::Unknown) || runs > 1, || {
+        format!("the takeover did not interrupt the call: {calls:?}")
+    });
     Ok(RunReport::new(validity, violations))
 }

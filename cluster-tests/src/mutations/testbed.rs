@@ -1,4 +1,5 @@
-//! The test bed for mutations: three nodes with fault injection, naive devices and a journal.
+//! The test bed for mutations: three nodes with fault injection, a journal, and devices that run
+//! every call they receive, without the real agent's safeguards.
 
 use std::sync::{
     Arc,

@@ -49,7 +49,7 @@ async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     let owners = testbed.journal.owners();
     let mut violations = testbed.check().await?;
     violations.extend(invariants::acknowledged_opens_synced(&owners, &syncs, nodes.len()));
-    Ok(RunReport::new(Validity::when(!owners.is_empty(), || "nobody attached".into()), violations))
+    Ok(RunReport::new(Validity::when(!owners.is_empty(), || "no device attached".into()), violations))
 }
 
 /// Starts `strace` on a node and waits until it has attached.

@@ -71,7 +71,7 @@ impl Provenance {
 
     /// Renders the lines listed in `ORIGIN`.
     pub fn lines(&self) -> String {
-        let tree = if self.clean { "clean" } else { "CHANGED: these results are of no commit" };
+        let tree = if self.clean { "clean" } else { "DIRTY: these results include uncommitted changes" };
         let facts = [
             self.commit.clone(),
             tree.to_owned(),

@@ -92,7 +92,7 @@ impl RunStats {
         let scenario_stats = self.scenarios.entry(scenario.number).or_default();
         scenario_stats.runs += 1;
         scenario_stats.broken += 1;
-        push_limited(&mut scenario_stats.wrongs, format!("seed {seed}: the harness: {why}"));
+        push_limited(&mut scenario_stats.wrongs, format!("seed {seed}: harness error: {why}"));
     }
 
     /// Records that the scenario's environment is unavailable on this machine.
@@ -122,7 +122,8 @@ impl RunStats {
 }
 
 impl ScenarioStats {
-    /// Returns the name, count, p50, p99 (from 100 samples) and maximum of each kind of sample.
+    /// Returns the name, count, p50, p99 (if there are at least 100 samples) and maximum of each
+    /// kind of sample.
     pub fn spreads(&self) -> Vec<(&'static str, usize, Duration, Option<Duration>, Duration)> {
         let spread = |(name, samples): (&&'static str, &Vec<Duration>)| {
             let mut sorted = samples.clone();
@@ -161,7 +162,7 @@ impl ScenarioStats {
                 },
             };
             let Some(reached) = worst(target.sample) else { return Some(never(target.sample)) };
-            (reached > most).then(|| format!("{}: {reached:.1?} of {most:.1?}", target.sample))
+            (reached > most).then(|| format!("{}: {reached:.1?} exceeds {most:.1?}", target.sample))
         };
         scenario.targets.iter().filter_map(miss).collect()
     }
@@ -222,7 +223,7 @@ mod tests {
     fn missed_or_unmeasured_target_fails_the_session() -> anyhow::Result<()> {
         let scenario = scenario(2)?;
         for (wrong, missed) in [
-            (outcome(Validity::Valid, 9_000), "connect pause: 9.0s of 1.5s"),
+            (outcome(Validity::Valid, 9_000), "connect pause: 9.0s exceeds 1.5s"),
             (RunReport::new(Validity::Valid, Vec::new()), "connect pause: never measured"),
         ] {
             let mut run_stats = RunStats::default();

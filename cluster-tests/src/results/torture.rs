@@ -1,4 +1,5 @@
-//! The section of `bench/results.md` that `torture` writes. It shows failed and inconclusive runs too.
+//! The section of `bench/results.md` that `torture` writes. It also lists failed and inconclusive
+//! runs.
 
 use std::{fmt::Write, time::Duration};
 
@@ -78,13 +79,13 @@ pub fn section(run_stats: &RunStats, scenarios: &[&Scenario], from: &Provenance,
         .unwrap_or_default();
     let last = from.seed + u64::from(most.saturating_sub(1));
     let facts = [
-        format!("{} to {last}, each scenario from the first on", from.seed),
+        format!("{} to {last}; each scenario starts at the first seed", from.seed),
         format!("{:.1} minutes", took.as_secs_f64() / 60.0),
         runs.to_string(),
         verdict(run_stats, scenarios),
     ];
     let mut text = format!(
-        "What three nodes, their callers and devices go through under each fault of the failure matrix \
+        "The effect of each fault scenario on a three-node cluster, its callers and its devices \
          ([what the columns mean](../README.md#a-run-of-a-scenario)).\n\n{}",
         from.lines()
     );
@@ -110,7 +111,7 @@ pub fn verdict(run_stats: &RunStats, scenarios: &[&Scenario]) -> String {
             .then(|| format!("{} of {} valid runs", scenario_stats.valid, scenario.valid_runs_wanted));
         let missed = scenario_stats.missed(scenario).into_iter().map(|target| format!("missed {target}"));
         let all: Vec<_> =
-            [lacking, of(scenario_stats.failed, "failed"), of(scenario_stats.broken, "not played")]
+            [lacking, of(scenario_stats.failed, "failed"), of(scenario_stats.broken, "harness failed")]
                 .into_iter()
                 .flatten()
                 .chain(missed)
@@ -231,7 +232,7 @@ mod tests {
         let (with_target, without) = (scenario(11)?, scenario(1)?);
         let valid = || RunReport::new(Validity::Valid, Vec::new());
         let inconclusive = RunReport::new(Validity::Inconclusive("no".into()), Vec::new());
-        let broken = RunReport::new(Validity::Valid, vec![Violation::of("no_call_fails", "one did")]);
+        let broken = RunReport::new(Validity::Valid, vec![Violation::of("no_call_fails", "a call failed")]);
         for scenario in [with_target, without] {
             assert_eq!(says(scenario, &[]), "not measured");
             assert_eq!(says(scenario, std::slice::from_ref(&inconclusive)), "not measured");

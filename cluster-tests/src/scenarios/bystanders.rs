@@ -6,8 +6,8 @@ use std::{sync::Arc, time::Duration};
 use super::scenario_01_follower_killed::{ended_after, failures, moved};
 use crate::{Node, invariants::Violation, testbed::TestBed};
 
-/// Returns a violation for each failed call to `devices` via `through`, and for each of these
-/// devices that lost its session, after `since`.
+/// Returns a violation for each call to `devices` via the nodes in `through` that failed after
+/// `since`, and for each of these devices that lost its session after `since`.
 pub(super) fn disturbed(
     testbed: &TestBed,
     devices: &[String],

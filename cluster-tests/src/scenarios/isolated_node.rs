@@ -10,8 +10,8 @@ use crate::{
     testbed::{Environment, OpenLoopCalls, TestBed},
 };
 
-/// Keeps `node` isolated for `apart` after its devices have moved, and at least until `calls` have
-/// ended. Returns the interval in which it was fenced.
+/// Keeps `node` isolated for the duration `apart` after its devices have moved to other nodes, and
+/// at least until `calls` have ended. Returns the interval in which it was fenced.
 ///
 /// One device still has a stream to the node. With `isolation = serve_local`, the node may keep
 /// serving that device to local callers. With `isolation = fence`, this sends local calls after the

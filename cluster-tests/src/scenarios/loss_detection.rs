@@ -10,7 +10,9 @@ use crate::{
     testbed::{OpenLoopCalls, TestBed},
 };
 
+/// The name of the samples that measure how long a node takes to detect the loss.
 const KNOWN: &str = "loss known";
+/// The name of the samples that measure the latency of calls sent after the loss was detected.
 const ENDED_AFTER: &str = "then a new call ended after";
 /// How long open-loop calls are sent.
 const FRESH_FOR: Duration = Duration::from_secs(2);

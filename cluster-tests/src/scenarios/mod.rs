@@ -1,4 +1,4 @@
-//! The fault scenarios of the failure matrix, one per file. Tests and `torture` run the same code.
+//! The fault scenarios, one per file. The tests and the `torture` binary run the same code.
 //!
 //! A run starts load on a test bed (by default three nodes with attached devices), injects a fault,
 //! lets the cluster recover and checks the invariants, along with the scenario's specific

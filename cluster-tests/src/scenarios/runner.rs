@@ -64,7 +64,7 @@ pub async fn run_once(
     let outcome = match timeout(LONGEST, (scenario.run_once)(&mut testbed)).await {
         Ok(Ok(outcome)) => outcome,
         Ok(Err(error)) => unended(format!("{error:#}")),
-        Err(_) => unended(format!("it lasts longer than {LONGEST:?}")),
+        Err(_) => unended(format!("the run timed out after {LONGEST:?}")),
     };
     let slow = outcome.above(scenario.targets);
     if outcome.violations.is_empty() && slow.is_none() {
@@ -72,7 +72,7 @@ pub async fn run_once(
     } else {
         keep_journal(&testbed)?;
         if let Some(Sample { name, took }) = slow {
-            eprintln!("above its target: {name} {took:.1?}");
+            eprintln!("sample exceeds its target: {name} {took:.1?}");
         }
         eprintln!("{}", kept(&testbed, scenario, seed));
     }
@@ -81,14 +81,14 @@ pub async fn run_once(
 
 /// Builds the report of a run that did not complete.
 fn unended(what: String) -> RunReport {
-    let validity = Validity::Inconclusive("it did not come to its end".into());
+    let validity = Validity::Inconclusive("the run did not complete".into());
     RunReport::new(validity, vec![Violation::of("the_scenario_ends", what)])
 }
 
 /// Formats a message with the location of the logs and data, and the replay command.
 fn kept(testbed: &TestBed, scenario: &Scenario, seed: u64) -> String {
     format!(
-        "scenario {} with seed {seed}: logs, data, journal and metrics are kept in {}; again: {}",
+        "scenario {} with seed {seed}: logs, data, journal and metrics are kept in {}; to reproduce, run: {}",
         scenario.number,
         testbed.cluster.scratch().path().display(),
         replay_command(scenario, testbed.environment(), seed, testbed.is_unhurried)

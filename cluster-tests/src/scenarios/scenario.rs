@@ -7,10 +7,10 @@ use futures::future::LocalBoxFuture;
 use super::RunReport;
 use crate::testbed::{Environment, TestBed};
 
-/// A scenario of the failure matrix.
+/// A fault to inject into a cluster, with the checks and timing targets that apply to it.
 #[derive(Debug, Clone, Copy)]
 pub struct Scenario {
-    /// The scenario's number in the matrix.
+    /// The number that identifies the scenario in reports and on the command line.
     pub number: u8,
     /// A short description of the fault.
     pub event: &'static str,

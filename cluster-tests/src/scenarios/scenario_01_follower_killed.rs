@@ -49,10 +49,11 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     violations.extend(failures(&met));
     violations.extend(moved(testbed, &called, killed_at));
     if term_after != term {
-        violations.push(Violation::of("no_election", format!("term {term_after} after {term}")));
+        violations.push(Violation::of("no_election", format!("term changed from {term} to {term_after}")));
     }
     let without_it = met.iter().filter(|call| call.sent_at < until).count();
-    let validity = Validity::when(without_it >= 50, || format!("only {without_it} calls met the fault"));
+    let validity =
+        Validity::when(without_it >= 50, || format!("only {without_it} calls overlapped the fault"));
     let took = met.iter().filter_map(|call| call.took()).max();
     Ok(RunReport::new(validity, violations).measured("connect pause", [pause]).measured("longest call", took))
 }
@@ -71,5 +72,6 @@ pub(super) fn failures(calls: &[&CallRecord]) -> Vec<Violation> {
 /// Returns a violation for each device that had to open a new session after `since`.
 pub(super) fn moved(testbed: &TestBed, devices: &[String], since: Duration) -> Vec<Violation> {
     let lost = devices.iter().filter(|device| !testbed.back_after(&[(*device).clone()], since).is_empty());
-    lost.map(|device| Violation::of("no_session_is_lost", format!("{device} had to open another"))).collect()
+    lost.map(|device| Violation::of("no_session_is_lost", format!("{device} had to open a new session")))
+        .collect()
 }

@@ -58,7 +58,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     violations.extend(lost_records(testbed, &acknowledged).await?);
     let without_it = met.iter().filter(|call| call.sent_at < until).count();
     let validity = Validity::when(term > before.term && without_it >= 10, || {
-        format!("term {term} after {}, {without_it} calls met the fault", before.term)
+        format!("term changed from {} to {term}; {without_it} calls overlapped the fault", before.term)
     });
     Ok(RunReport::new(validity, violations).measured("connect pause", [pause]))
 }

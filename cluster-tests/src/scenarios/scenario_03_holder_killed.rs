@@ -83,7 +83,7 @@ pub(super) async fn kill_holder(
     violations.extend(lost_records(testbed, &acknowledged).await?);
     let met = in_flight(&calls, &lost, killed_at);
     let validity = Validity::when(met >= lost.len() && term_after >= term + elections, || {
-        format!("{met} calls were in flight, term {term_after} after {term}")
+        format!("{met} calls were in flight; term changed from {term} to {term_after}")
     });
     Ok(RunReport::new(validity, violations)
         .measured("connect pause", [pause])

@@ -31,8 +31,8 @@ pub(super) const SCENARIO: Scenario = Scenario {
     number: 5,
     event: "the holder in a minority partition",
     environments: &[Environment::OwnNetwork, Environment::OwnNetworkFenced, Environment::Faults],
-    // Two of the three environments partition the network, so about twenty of these runs are
-    // partitions.
+    // Only the first two environments partition the network. This count yields about twenty runs
+    // with a partition.
     valid_runs_wanted: 27,
     targets: &TARGETS,
     run_once: |testbed| run_once(testbed).boxed_local(),
@@ -62,7 +62,7 @@ async fn routed_by_an_old_row(testbed: &mut TestBed) -> anyhow::Result<RunReport
     violations
         .extend(answered.map(|ending| Violation::of("stale_forwards_are_refused", format!("{ending:?}"))));
     let refused = stale.iter().filter(|ending| ending.reason() == Some("STALE_ROUTE")).count();
-    let validity = Validity::when(refused > 0, || format!("none was refused as stale: {stale:?}"));
+    let validity = Validity::when(refused > 0, || format!("no call was refused as stale: {stale:?}"));
     Ok(RunReport::new(validity, violations).counted("stale forwards refused", refused, stale.len()))
 }
 
@@ -101,8 +101,8 @@ async fn cut_off(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         by_home.filter(|call| call.ending().and_then(Ending::reason) == Some("HOLDER_FENCED")).count();
     let has_met_all = by_minority > 0 && answered > 0 && (refused > 0 || !has_to_fence(testbed));
     let validity = Validity::when(has_met_all, || {
-        let by_others = format!("{answered} answered after the move");
-        format!("{by_minority} calls by the minority, {by_others}, {refused} refused by its fence")
+        let by_others = format!("{answered} replies after the devices moved");
+        format!("{by_minority} calls via the partitioned node, {by_others}, {refused} refused as fenced")
     });
     violations.extend(fenced_delivers_nothing(
         &background,

@@ -74,7 +74,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let after = others[0].api()?.cluster().await?.term;
     let elections = after.saturating_sub(before);
     if elections > needed + 1 {
-        let what = format!("{elections} elections, {needed} needed: term {before} became {after}");
+        let what = format!("{elections} elections, expected {needed}: term changed from {before} to {after}");
         violations.push(Violation::of("at_most_one_extra_election", what));
     }
     // Check the other nodes' devices only if there was no extra election. Those nodes' leases
@@ -102,8 +102,11 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let answered = later.iter().filter(|call| call.ending().is_some_and(Ending::is_reply)).count();
     let validity =
         Validity::when(!met.is_empty() && answered > 0 && (refused > 0 || !has_to_fence(testbed)), || {
-            let met = format!("{} calls met it, {answered} were answered after the move", met.len());
-            format!("{met}, {refused} of its own callers' were refused")
+            let met = format!(
+                "{} calls overlapped the fault, {answered} replies after the devices moved",
+                met.len()
+            );
+            format!("{met}, {refused} calls via the partitioned node were refused")
         });
     Ok(RunReport::new(validity, violations)
         .loss_detection(&calls, &others, &mute, &moving, silent_at)

@@ -105,7 +105,7 @@ async fn all_cut_off(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let late: Vec<_> = forwarded.iter().filter(|call| (fenced_from..until).contains(&call.sent_at)).collect();
     let refused = late.iter().filter(|call| is_fenced(call)).count();
     if refused == 0 {
-        let why = format!("no call came to a node after its lease, of {}", forwarded.len());
+        let why = format!("none of {} forwarded calls was refused after the lease expired", forwarded.len());
         return Ok(RunReport::new(Validity::Inconclusive(why), violations));
     }
     // Followers detect the loss of quorum only through their leases, because the previous leader
@@ -138,8 +138,8 @@ struct Leaderless {
 }
 
 impl Leaderless {
-    /// Waits until `nodes` report that there is no quorum. Then probes their readiness and attempts
-    /// connects in turn, until their leases have long expired.
+    /// Waits until `nodes` report that there is no quorum. Then tries to attach a device to each
+    /// node in turn and probes the node's readiness, until well after the leases have expired.
     async fn watch(nodes: &[Arc<Node>], lost_at: Duration) -> anyhow::Result<Self> {
         let since = Instant::now();
         wait_until("all nodes report that there is no quorum", HEAL_TIMEOUT, async || {
@@ -153,7 +153,7 @@ impl Leaderless {
         let mut seen = Self { known: since.elapsed(), connects: 0, violations: Vec::new() };
         // The first node to detect the loss of quorum is briefly not ready, because the peers that
         // it queried have not detected the loss yet. Wait until all nodes are ready.
-        wait_until("all nodes are ready endpoints", SPREAD_TIMEOUT, async || {
+        wait_until("all nodes report that they are ready", SPREAD_TIMEOUT, async || {
             for node in nodes {
                 is_endpoint(node).await?;
             }
@@ -205,7 +205,7 @@ async fn not_refused(node: &Node, name: &str) -> anyhow::Result<Option<Violation
         {
             return Ok(None);
         }
-        Ok(frame) => format!("it hears {frame:?}"),
+        Ok(frame) => format!("the device received {frame:?}"),
         Err(error) => format!("{error:#}"),
     };
     Ok(Some(Violation::of("connects_are_refused_with_retry_after", wrong)))

@@ -22,8 +22,8 @@ use crate::{
 };
 
 const LONG_CALL: Duration = Duration::from_millis(1_000);
-/// The pause in unhurried runs, longer than any lease, election, link or ping timeout. Other runs
-/// pause only until the lease has expired.
+/// The duration of the pause if `TestBed::is_unhurried` is set. It is longer than any lease,
+/// election, link or ping timeout. Other runs pause only until the lease has expired.
 const LONG: Duration = Duration::from_secs(60);
 /// How long the node is observed after resuming, while it registers again and reannounces its
 /// sessions.
@@ -92,7 +92,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     violations.extend(stolen.map(|device| {
         Violation::of(
             "no_session_is_stolen",
-            format!("{device} had to open again after {} woke", sleeper.name),
+            format!("{device} had to open a new session after {} resumed", sleeper.name),
         )
     }));
     let calls = testbed.journal.calls();
@@ -105,8 +105,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let caught = caught.filter(|call| ended_later(call)).count();
     let left_behind = testbed.background.left_behind();
     let validity = Validity::when(caught > 0 && left_behind > 0 && waiting > 0, || {
-        let waited = format!("{waiting} waited for {}", sleeper.name);
-        format!("{caught} calls were in flight, {left_behind} to a stream that was left, {waited}")
+        let waited = format!("{waiting} were queued at {}", sleeper.name);
+        format!("{caught} calls were in flight, {left_behind} were sent to an abandoned stream, {waited}")
     });
     Ok(RunReport::new(validity, violations)
         .loss_detection(&calls, &through, &sleeper, &moving, paused_at)

@@ -79,7 +79,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     .await?;
     let mut violations = Vec::new();
     if loser.started() > counted {
-        let what = format!("the loser ran {} calls after it was told", loser.started() - counted);
+        let what =
+            format!("the losing connection ran {} calls after it was superseded", loser.started() - counted);
         violations.push(Violation::of("only_the_winner_is_called", what));
     }
 
@@ -89,9 +90,11 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         .into_iter()
         .filter(|record| record.device_id == name && matches!(record.observation, Observation::Opened(_)))
         .collect();
-    let validity =
-        Validity::when(opened.len() >= 2, || format!("only {} of the two was ever let in", opened.len()));
-    // Measure from the later admission. A loser that never gets a session is refused immediately.
+    let validity = Validity::when(opened.len() >= 2, || {
+        format!("only {} of the two connections got a session", opened.len())
+    });
+    // Measure from the time at which the later session was opened. If the losing connection never
+    // gets a session, it is refused immediately.
     let both = opened.iter().map(|record| record.to).max().unwrap_or(begun_at);
     let (twins, told) = ([one, other], told_at.saturating_sub(both));
     let [first, second] = twins;

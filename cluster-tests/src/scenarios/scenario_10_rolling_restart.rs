@@ -20,7 +20,8 @@ use crate::{
     testbed::{Environment, LoadPlan, TestBed},
 };
 
-/// How long each device had no session: zero for devices that moved before their node stopped.
+/// The name of the samples that measure how long each device had no session. The value is zero for
+/// devices that moved before their node stopped.
 const WITHOUT_SESSION: &str = "device without session";
 pub(super) const MAKE_BEFORE_BREAK: Target =
     Target { sample: WITHOUT_SESSION, most: Limit::Of(Duration::ZERO) };
@@ -83,7 +84,7 @@ pub(super) fn report(
     let met = ended_after(&calls, during.start).into_iter().filter(|call| call.sent_at < during.end);
     let (repeatable, once): (Vec<_>, Vec<_>) = met.partition(|call| call.idempotent);
     let validity = Validity::when(repeatable.len() >= MET && once.len() >= MET, || {
-        format!("{} idempotent calls met it, {} others", repeatable.len(), once.len())
+        format!("{} idempotent and {} other calls overlapped the restarts", repeatable.len(), once.len())
     });
     RunReport::new(validity, violations)
         .measured("one node's restart", took)

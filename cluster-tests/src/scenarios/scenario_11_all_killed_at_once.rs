@@ -49,7 +49,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     for node in &nodes {
         let after = node.api()?.cluster().await?;
         if after.cluster_id != before.cluster_id {
-            violations.push(Violation::of("one_cluster", format!("{after:?} was {before:?}")));
+            violations
+                .push(Violation::of("one_cluster", format!("cluster changed from {before:?} to {after:?}")));
         }
     }
     violations.extend(lost_records(testbed, &records).await?);

@@ -64,11 +64,14 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     violations.extend(failures(&met));
     violations.extend(moved(testbed, &all, slow_at));
     if after != lives {
-        violations.push(Violation::of("no_lease_is_lost", format!("{after:?} after {lives:?}")));
+        violations.push(Violation::of(
+            "no_lease_is_lost",
+            format!("incarnations changed from {lives:?} to {after:?}"),
+        ));
     }
     let while_slow = met.iter().filter(|call| call.sent_at < until).count();
     let validity = Validity::when(slow_syncs > 0.0 && while_slow >= 50, || {
-        format!("{slow_syncs} slow fsyncs, {while_slow} calls met the fault")
+        format!("{slow_syncs} slow fsyncs, {while_slow} calls overlapped the fault")
     });
     Ok(RunReport::new(validity, violations).measured("connect", connects))
 }

@@ -21,9 +21,10 @@ use crate::{
 /// The number of reconnecting devices: more than the node admits per second, but few enough for
 /// frequent runs.
 const STORM: usize = 150;
-/// The target for all devices to return: 100 per second, plus two seconds for detecting the loss
-/// and for the last device.
+/// The target time for all devices to reattach: 1.5 s at the admission rate of 100 devices per
+/// second, plus two seconds for detecting the disconnect and for the last device to attach.
 const BACK: Duration = Duration::from_millis(3_500);
+/// The duration of the baseline phase before the first storm.
 const CALM: Duration = Duration::from_secs(2);
 /// The number of calls that must overlap a storm in a valid run. If the devices return sooner, they
 /// are disconnected again.
@@ -72,11 +73,15 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let mut violations = Vec::new();
     let after = leader.api()?.cluster().await?;
     if (after.term, &after.leader) != (before.term, &before.leader) {
-        violations.push(Violation::of("no_election", format!("{after:?} after {before:?}")));
+        violations
+            .push(Violation::of("no_election", format!("cluster changed from {before:?} to {after:?}")));
     }
     let now = self::incarnations(testbed).await?;
     if now != incarnations {
-        violations.push(Violation::of("no_lease_is_lost", format!("{now:?} after {incarnations:?}")));
+        violations.push(Violation::of(
+            "no_lease_is_lost",
+            format!("incarnations changed from {incarnations:?} to {now:?}"),
+        ));
     }
     futures::future::join_all(storm.into_iter().map(TestDevice::shutdown)).await;
     violations.extend(testbed.check(load).await);
@@ -88,7 +93,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         bail!("no calls before the storm");
     }
     let validity = Validity::when(stormy.len() >= CALLS_WANTED, || {
-        format!("{} calls met {} storms", stormy.len(), waves.len())
+        format!("{} calls overlapped {} storms", stormy.len(), waves.len())
     });
     let took = |calls: Vec<&CallRecord>| calls.into_iter().filter_map(CallRecord::took).collect::<Vec<_>>();
     Ok(RunReport::new(validity, violations)
@@ -127,7 +132,7 @@ fn quick_within(calls: &[CallRecord], from: Duration, to: Duration) -> Vec<&Call
     calls.iter().filter(|call| call.sent_at > from && call.sent_at < to && call.is_quick()).collect()
 }
 
-/// Returns the quick calls that were sent during any of `waves`.
+/// Returns the calls that were sent during any of `waves` and whose handlers reply immediately.
 fn met<'a>(calls: &'a [CallRecord], waves: &[Wave]) -> Vec<&'a CallRecord> {
     waves.iter().flat_map(|wave| quick_within(calls, wave.cut_at, wave.back_at)).collect()
 }

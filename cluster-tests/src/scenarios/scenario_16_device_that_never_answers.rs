@@ -102,7 +102,10 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let [calm, calm_again] =
         [(calm_from, calm_from + CALM / 2), (calm_from + CALM / 2, from)].map(|(from, to)| within(from, to));
     let validity = Validity::when(taken > 0 && given_up > 0.0 && met.len() >= 20, || {
-        format!("one took {taken} calls, {given_up} were given up, {} others met it", met.len())
+        format!(
+            "the slow device read {taken} calls, {given_up} sessions were lost, {} other calls overlapped",
+            met.len()
+        )
     });
     Ok(RunReport::new(validity, violations)
         .measured("call in calm", calm)
@@ -110,8 +113,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         .measured("call beside it", met))
 }
 
-/// Counts sessions whose connection broke. For a device that keeps sending, the only cause is that
-/// it did not read.
+/// The metric that counts sessions whose connection broke. A device that keeps sending loses its
+/// connection only if it stops reading.
 const LOST: &str = "rollcall_device_sessions_lost_total";
 
 /// Sends `CALLS` calls to each device in `names` and returns the results.
@@ -134,7 +137,10 @@ async fn call_in_vain(caller: &Node, names: &[String]) -> anyhow::Result<Vec<Res
 /// Returns a violation unless the call failed with a reason from the gateway.
 fn wrong(ended: &Result<(), Ending>) -> Option<Violation> {
     match ended {
-        Ok(()) => Some(Violation::of("only_answers_are_answers", "it never answered")),
+        Ok(()) => Some(Violation::of(
+            "only_answers_are_answers",
+            "a call succeeded although the device never replied",
+        )),
         Err(Ending::Refused { .. }) => None,
         Err(other) => Some(Violation::of("failures_are_typed", format!("{other:?}"))),
     }

@@ -28,13 +28,16 @@ use crate::{
 };
 
 const REPLY_BYTES: usize = 500_000;
-/// `LARGE` callers request large replies, while `LONG` long calls are in flight.
+/// The number of callers that request large replies.
 const LARGE: usize = 4;
+/// The number of long-running calls that are in flight at the same time.
 const LONG: usize = 50;
 /// The delay between one caller's large calls. It limits the total to about 50 MB/s, which leaves
 /// CPU for other calls on two cores.
 const PACE: Duration = Duration::from_millis(40);
+/// The duration of the baseline phase, which has only small calls.
 const CALM: Duration = Duration::from_secs(2);
+/// The duration of the phase in which all three kinds of call run concurrently.
 const BESIDE: Duration = Duration::from_secs(4);
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -106,7 +109,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     violations.extend(failures(&ended_after(&calls, from)));
     let carried = carried.load(Relaxed);
     let validity = Validity::when(carried >= 4 * REPLY_BYTES && long_ones >= LONG && met.len() >= 20, || {
-        format!("{carried} bytes, {long_ones} long calls, {} small ones", met.len())
+        format!("{carried} bytes of large replies, {long_ones} long-running calls, {} small calls", met.len())
     });
     Ok(RunReport::new(validity, violations)
         .measured("call in calm", took(&calm))

@@ -64,14 +64,14 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     violations.extend(failures(&met));
     let meanwhile = met.iter().filter(|call| call.sent_at < until).count();
     ensure!(!acknowledged.is_empty(), "no write was acknowledged while the disks were failing");
-    let validity = Validity::when(meanwhile >= 10, || format!("only {meanwhile} calls met the fault"));
+    let validity = Validity::when(meanwhile >= 10, || format!("only {meanwhile} calls overlapped the fault"));
     Ok(RunReport::new(validity, violations)
         .measured("full disk: stopped after", [stopped_full])
         .measured("EIO: stopped after", [stopped_failing]))
 }
 
-/// Attaches devices through `well` until `node` exits, and returns their ids and the elapsed time.
-/// Each attach appends a Raft entry, so the failing disk is soon written to.
+/// Attaches devices through the healthy node `well` until `node` exits, and returns their ids and
+/// the elapsed time. Each attach appends a Raft entry, so the failing disk is soon written to.
 async fn stops(
     testbed: &TestBed,
     node: &Node,

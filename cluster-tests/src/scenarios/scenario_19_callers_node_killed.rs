@@ -70,7 +70,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     violations.extend(unanswered.map(|call| Violation::of("the_repeat_is_answered", format!("{call:?}"))));
     let lost = first.iter().filter(|call| matches!(call.ending(), Some(Ending::Lost { .. }))).count();
     let validity = Validity::when(lost == sleep_calls.len() && lost > 0, || {
-        format!("{lost} of {} were cut off", sleep_calls.len())
+        format!("only {lost} of {} calls were interrupted", sleep_calls.len())
     });
     let answered = again.iter().filter_map(|call| call.took());
     Ok(RunReport::new(validity, violations).measured("repeat answered", answered))

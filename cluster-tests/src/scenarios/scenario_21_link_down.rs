@@ -65,14 +65,14 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     violations.extend(moved(testbed, &all, cut_at));
     let now = testbed.cluster.leader(HEAL_TIMEOUT).await?.api()?.cluster().await?.term;
     if now != term {
-        violations.push(Violation::of("no_election", format!("term {now} after {term}")));
+        violations.push(Violation::of("no_election", format!("term changed from {term} to {now}")));
     }
     let unreachable = |call: &&CallRecord| {
         call.sent_at > cut_at && call.ending().and_then(Ending::reason) == Some("HOLDER_UNREACHABLE")
     };
     let refused = calls.iter().filter(unreachable).count();
     let validity = Validity::when(refused > 0 && !group.is_empty(), || {
-        format!("{refused} calls found the link down, {} called the group", group.len())
+        format!("{refused} calls failed with HOLDER_UNREACHABLE, {} group calls were sent", group.len())
     });
     Ok(RunReport::new(validity, violations).loss_detection(&calls, &through, &holder, &cut_off, silent_at))
 }

@@ -85,11 +85,15 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         let session = node.api()?.device(&moves).await?.session;
         let at = session.map(|session| (session.node, session.epoch));
         if at != Some((heirs_node.clone(), heirs_epoch)) {
-            let what = format!("{} sees {moves} at {at:?}, not at {heirs_node} {heirs_epoch}", node.name);
+            let what = format!(
+                "{} reports {moves} at {at:?}, expected {heirs_node} with epoch {heirs_epoch}",
+                node.name
+            );
             violations.push(Violation::of("no_session_is_stolen", what));
         }
         if let Some(session) = node.api()?.device(&leaves).await?.session {
-            let what = format!("{} sees {leaves}, which has left, at {session:?}", node.name);
+            let what =
+                format!("{} reports a session for the detached device {leaves}: {session:?}", node.name);
             violations.push(Violation::of("only_live_streams_are_announced_again", what));
         }
     }

@@ -64,6 +64,6 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let cut_short: Vec<_> = sleep_calls.filter(|call| !call.ending().is_some_and(Ending::is_reply)).collect();
     violations
         .extend(cut_short.iter().map(|call| Violation::of("calls_in_flight_finish", format!("{call:?}"))));
-    let validity = Validity::when(!own.is_empty(), || "nothing was in flight".into());
+    let validity = Validity::when(!own.is_empty(), || "no call was in flight".into());
     Ok(RunReport::new(validity, violations).measured("exit", [took]))
 }

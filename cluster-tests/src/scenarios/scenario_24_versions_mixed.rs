@@ -62,7 +62,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     for node in &nodes {
         let now = level(node).await?;
         if now != LEVEL_BEFORE {
-            let what = format!("{} sees level {now}, which was {LEVEL_BEFORE}", node.name);
+            let what = format!("{} reports feature level {now}, expected {LEVEL_BEFORE}", node.name);
             violations.push(Violation::of("the_level_waits_for_all", what));
         }
     }

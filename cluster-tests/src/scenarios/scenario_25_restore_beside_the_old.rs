@@ -52,7 +52,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let ((_, old_epoch), (_, new_epoch)) =
         (here.attached(SPREAD_TIMEOUT).await?, there.attached(SPREAD_TIMEOUT).await?);
     if new_epoch <= old_epoch {
-        let what = format!("the new cluster gives {new_epoch}, the old one {old_epoch}");
+        let what = format!("the new cluster assigned epoch {new_epoch}, the original cluster {old_epoch}");
         violations.push(Violation::of("epochs_rise_over_a_restore", what));
     }
     testbed.cluster.caught_up(SPREAD_TIMEOUT).await?;
@@ -101,5 +101,5 @@ async fn taken_in(stranger: &Node, by: &Node) -> anyhow::Result<Option<Violation
     let nodes = by.api()?.nodes().await?;
     let refused = ran.code == Some(1) && nodes.len() == 1;
     Ok((!refused)
-        .then(|| Violation::of("the_old_is_refused", format!("{ran:?}; the new one lists {nodes:?}"))))
+        .then(|| Violation::of("the_old_is_refused", format!("{ran:?}; the new cluster lists {nodes:?}"))))
 }

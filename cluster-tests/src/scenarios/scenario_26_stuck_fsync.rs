@@ -79,11 +79,12 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         violations.push(Violation::of("stuck_disk_is_told", format!("{error:#}")));
     }
     if stuck.name != leader.name && now.term != before.term {
-        violations.push(Violation::of("no_election", format!("term {} after {}", now.term, before.term)));
+        violations
+            .push(Violation::of("no_election", format!("term changed from {} to {}", before.term, now.term)));
     }
     let while_stuck = met.iter().filter(|call| call.sent_at < until).count();
     let validity = Validity::when(behind > 0 && while_stuck >= 50, || {
-        format!("it is {behind} entries behind, {while_stuck} calls met the fault")
+        format!("the node lags by {behind} entries, {while_stuck} calls overlapped the fault")
     });
     Ok(RunReport::new(validity, violations).measured("connect pause", connects))
 }

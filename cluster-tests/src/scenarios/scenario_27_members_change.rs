@@ -117,7 +117,9 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     met.retain(|call| elsewhere.contains(&call.device_id));
     violations.extend(failures(&met));
     let meanwhile = met.iter().filter(|call| call.sent_at < until).count();
-    let validity = Validity::when(meanwhile >= MET, || format!("{}: {meanwhile} calls met it", step.name()));
+    let validity = Validity::when(meanwhile >= MET, || {
+        format!("{}: only {meanwhile} calls overlapped the operation", step.name())
+    });
     Ok(RunReport::new(validity, violations).measured(step.name(), [took]))
 }
 

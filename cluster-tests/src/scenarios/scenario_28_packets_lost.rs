@@ -65,7 +65,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let after = others[0].api()?.cluster().await?.term;
     let elections = after.saturating_sub(term);
     if elections > 1 {
-        let what = format!("term {term} became {after} with {} losing packets", lossy.name);
+        let what = format!("term changed from {term} to {after} during packet loss on {}", lossy.name);
         violations.push(Violation::of("at_most_one_election", what));
     }
     let calls = testbed.journal.calls();
@@ -76,7 +76,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     violations.extend(moved(testbed, &elsewhere, from));
     let failed = slowed.iter().filter(|call| !call.ending().is_some_and(Ending::is_reply)).count();
     let validity = Validity::when(dropped >= ENOUGH && !slowed.is_empty(), || {
-        format!("{dropped} packets were lost, {} calls went there", slowed.len())
+        format!("{dropped} packets were dropped, {} calls went to the affected node", slowed.len())
     });
     Ok(RunReport::new(validity, violations)
         .measured(

@@ -85,7 +85,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     violations.extend(out_of_order(&testbed.journal.executions()));
     violations.extend(disturbed(testbed, &elsewhere, &others, killed_at));
     let again = done.iter().filter(|command| command.attempts > 1).count();
-    let validity = Validity::when(again > 0, || "no command was asked for again".to_owned());
+    let validity = Validity::when(again > 0, || "no command was redelivered".to_owned());
     Ok(RunReport::new(validity, violations).measured("all commands done", [took]).counted(
         "sent again",
         again,
@@ -111,7 +111,7 @@ fn not_once(commands: &[Command], executions: &[Execution]) -> Vec<Violation> {
         commands.iter().filter(|command| command.state() != CommandState::Succeeded || runs_of(command) != 1);
     wrong
         .map(|command| {
-            let what = format!("it ran {} times: {command:?}", runs_of(command));
+            let what = format!("the command ran {} times: {command:?}", runs_of(command));
             Violation::of("commands_run_once_in_an_agent", what)
         })
         .collect()

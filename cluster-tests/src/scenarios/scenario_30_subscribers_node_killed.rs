@@ -19,7 +19,7 @@ const TOPIC: &str = "scenario-30";
 const EVENTS: usize = 200;
 /// Events per device before the node is killed.
 const BEFORE: usize = 20;
-/// The interval between events, for half of a device's permitted rate.
+/// The interval between events, which keeps each device at half of its rate limit.
 const PAUSE: Duration = Duration::from_millis(20);
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -54,7 +54,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         for device in testbed.devices.iter().filter(|device| emitting.contains(&device.device_id)) {
             let begun = Instant::now();
             if let Err(error) = device.emit(TOPIC, number.to_string()) {
-                let what = format!("{} could not emit {number}: {error}", device.device_id);
+                let what = format!("{} could not emit event {number}: {error}", device.device_id);
                 violations.push(Violation::of("no_device_is_held_up", what));
             }
             slowest = slowest.max(begun.elapsed());
@@ -64,7 +64,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         let events = subscriber.account_for((EVENTS * emitting.len()) as u64).await?;
         violations.extend(missing(&events, &emitting));
         if subscriber.lost() > 0 {
-            let what = format!("{subscriber:?} has lost {}", subscriber.lost());
+            let what = format!("{subscriber:?} lost {} events", subscriber.lost());
             violations.push(Violation::of("no_event_is_lost_elsewhere", what));
         }
     }
@@ -72,7 +72,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
 
     violations.extend(testbed.check(load).await);
     violations.extend(disturbed(testbed, &emitting, &others, killed_at));
-    let validity = Validity::when(!emitting.is_empty(), || "no device was elsewhere".to_owned());
+    let validity =
+        Validity::when(!emitting.is_empty(), || "no device was attached to a surviving node".to_owned());
     Ok(RunReport::new(validity, violations).measured("emit", [slowest]))
 }
 

@@ -45,9 +45,9 @@ impl<'a> Schedule<'a> {
 
     /// Returns the next run, or `None` if no scenario is expected to finish within `left`.
     ///
-    /// Scenarios that lack valid runs come first, starting with the one that has the smallest share
-    /// of its required runs. Within a round, the current environment is preferred. Scenarios that
-    /// cannot run on this machine are skipped.
+    /// Scenarios that lack valid runs come first, starting with the one that has completed the
+    /// smallest fraction of its required runs. Within a round, the current environment is
+    /// preferred. Scenarios that cannot run on this machine are skipped.
     pub fn next(&mut self, run_stats: &RunStats, left: Duration) -> Option<NextRun<'a>> {
         let playable = self
             .scenarios

@@ -1,4 +1,4 @@
-//! Writes the surviving node's resource usage to a TSV progress file.
+//! Writes the resource usage of the node that is never restarted to a TSV progress file.
 
 use std::{
     fs::File,
@@ -32,7 +32,7 @@ impl Progress {
     /// Starts a phase and discards earlier samples, so that trends cover only this phase.
     pub(super) fn head(&mut self, what: &str) -> anyhow::Result<()> {
         self.seen.clear();
-        let line = format!("# {what}, from {} s on", self.begun.elapsed().as_secs());
+        let line = format!("# {what}, started at {} s", self.begun.elapsed().as_secs());
         eprintln!("{line}");
         Ok(writeln!(self.file, "{line}")?)
     }

@@ -30,16 +30,16 @@ pub fn report(soaked: &SoakReport) -> String {
         let _ = match trend {
             Some(trend) => writeln!(
                 text,
-                "- {resource} of the node that was never restarted: at most {} in the second third of the time, {} in the last: {:+.1} %{}",
+                "- {resource} of the node that was never restarted: peak of {} in the second third of the run, {} in the last third: {:+.1} %{}",
                 resource.show(trend.before),
                 resource.show(trend.last),
                 trend.growth_percent(),
                 if trend.is_flat() { "" } else { " **GREW**" }
             ),
-            None => writeln!(text, "- {resource}: too short to tell whether it went on growing"),
+            None => writeln!(text, "- {resource}: the run was too short to determine a trend"),
         };
     }
-    text.push_str("\nMeanwhile:\n\n");
+    text.push_str("\nWorkload during the run:\n\n");
     for (what, times) in &soaked.happened {
         let _ = writeln!(text, "- {times} {what}");
     }
@@ -51,8 +51,9 @@ pub fn section(soaked: &SoakReport, from: &Provenance) -> String {
     let minutes = soaked.churn.as_secs_f64() / 60.0;
     let facts = [from.seed.to_string(), format!("{minutes:.1} minutes"), soaked.verdict()];
     let mut text = format!(
-        "What three nodes hold before and after devices, callers, administrators and nodes come and go for a while \
-         ([how](../README.md#the-soak)).\n\n{}",
+        "Resource usage of three nodes before and after sustained device churn, calls, \
+         administrative changes and node restarts \
+         ([method](../README.md#the-soak)).\n\n{}",
         from.lines()
     );
     for (fact, value) in FACTS.iter().zip(facts) {
@@ -60,7 +61,7 @@ pub fn section(soaked: &SoakReport, from: &Provenance) -> String {
     }
     let _ = write!(
         text,
-        "\nBefore and after, nobody is attached and nobody calls, and the same node leads.\n\n{}",
+        "\nBoth measurements are taken with no devices attached, no calls in flight and the same leader.\n\n{}",
         report(soaked)
     );
     text
@@ -115,8 +116,8 @@ mod tests {
 
     #[test]
     fn verdict_reports_growth_and_missing_churn_events() {
-        assert!(soaked(120).verdict().starts_with("everything returned"));
-        assert_eq!(soaked(121).verdict(), "n1: tasks: 100, then 121");
+        assert!(soaked(120).verdict().starts_with("all resources returned"));
+        assert_eq!(soaked(121).verdict(), "n1: tasks grew from 100 to 121");
         let mut idle = soaked(100);
         idle.happened.insert(ChurnEvent::Moved, 0);
         assert!(idle.verdict().contains("asked to move"), "{}", idle.verdict());

@@ -50,7 +50,7 @@ pub struct Soak {
     /// The maximum time between two churn events of one device.
     pub stay: Duration,
     pub calls_per_second: u32,
-    /// The interval between progress samples of the surviving node.
+    /// The interval between progress samples of the node that is never restarted.
     pub line: Duration,
     /// The path of the progress file.
     pub progress: PathBuf,
@@ -99,9 +99,11 @@ pub struct SoakReport {
     pub churn: Duration,
     /// Every node's resources before and after.
     pub compared: Vec<Comparison>,
-    /// What was still pending at the end, by node.
+    /// The gauges of pending work that were not zero at the end, each prefixed with its node's
+    /// name.
     pub pending: Vec<String>,
-    /// The surviving node's trends during the churn, or `None` if it was too short.
+    /// The resource trends of the node that is never restarted. A trend is `None` if the churn
+    /// phase was too short.
     pub trends: Vec<(Resource, Option<Trend>)>,
     /// The count of each kind of event.
     pub happened: BTreeMap<ChurnEvent, u64>,
@@ -112,12 +114,15 @@ impl SoakReport {
     pub fn grown(&self) -> Vec<String> {
         let compared = self.compared.iter().filter(|one| one.has_grown()).map(|one| {
             let Comparison { node, resource, before, after, .. } = one;
-            format!("{node}: {resource}: {}, then {}", resource.show(*before), resource.show(*after))
+            format!("{node}: {resource} grew from {} to {}", resource.show(*before), resource.show(*after))
         });
         let grows = |trend: &Trend| !trend.is_flat();
         let trends = self.trends.iter().filter_map(|(resource, trend)| {
             let trend = trend.filter(grows)?;
-            Some(format!("{resource} grew by {:.1} % from one third to the next", trend.growth_percent()))
+            Some(format!(
+                "{resource} grew by {:.1} % between the second and last thirds of the run",
+                trend.growth_percent()
+            ))
         });
         compared.chain(self.pending.iter().cloned()).chain(trends).collect()
     }
@@ -136,7 +141,7 @@ impl SoakReport {
     pub fn verdict(&self) -> String {
         let missing = self.missing().into_iter().map(|what| format!("there were no {what}"));
         match self.grown().into_iter().chain(missing).collect::<Vec<_>>() {
-            wrong if wrong.is_empty() => "everything returned to its base line".to_owned(),
+            wrong if wrong.is_empty() => "all resources returned to their baseline".to_owned(),
             wrong => wrong.join("; "),
         }
     }

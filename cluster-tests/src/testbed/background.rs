@@ -1,8 +1,12 @@
-//! Background traffic for every scenario, recorded in a separate journal: calls to naive devices,
-//! and one device that is repeatedly attached, read and disconnected.
+//! Background traffic that runs during every fault scenario and is recorded in a separate journal.
 //!
 //! A scenario's regular devices use the real agent, which rejects old epochs, deduplicates calls
-//! and enforces its capacity. Naive devices expose the gateway bugs that this would mask.
+//! and enforces its capacity. These safeguards would mask bugs in the gateway, so the background
+//! calls go to devices that have none and run every call they receive (see [`crate::NaiveDevice`]).
+//! There is one such device per node. The node to which it first attaches is its *home node*.
+//!
+//! One additional device is repeatedly attached, looked up and disconnected, to produce a history
+//! for the linearizability check.
 
 use std::{
     sync::{
@@ -38,20 +42,22 @@ use crate::{
 const GROUP: &str = "plain";
 /// The default capacity of a [`crate::RawProfile`].
 const CAPACITY: usize = 1;
-/// Callers per device. There are more callers than the device has capacity for.
+/// The number of callers per device, which deliberately exceeds `CAPACITY`.
 const CALLERS: usize = 3;
 /// One in this many calls is idempotent and is sent through two nodes concurrently.
 const TWICE_ONE_IN: u64 = 3;
 const TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 5, nanos: 0 };
 /// How long a caller waits beyond the call's deadline. The gateway must respond before then.
 const CALLER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay between one caller's consecutive calls.
 const PACE: Duration = Duration::from_millis(50);
-/// The handler duration of the calls tracked in `Late`, which queue behind each other.
+/// How long the handler of a long-running call takes, in milliseconds. The node queues these calls
+/// behind each other, because the device declares a capacity of one.
 const LATE_MS: u64 = 300;
-/// The timeout of the calls tracked in `Late`. It outlasts a node's isolation, so that calls queued
-/// on that node do not simply expire.
+/// The timeout of long-running calls. It is long enough that calls queued on an isolated node do
+/// not simply expire while the node is cut off.
 const LATE_TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 20, nanos: 0 };
-/// The time after which the origin has forwarded a call, if the device is attached.
+/// How long to wait for the entry node to forward a call to an attached device.
 const ON_ITS_WAY: Duration = Duration::from_millis(200);
 
 /// The background devices of a run, and their journal.
@@ -59,15 +65,18 @@ const ON_ITS_WAY: Duration = Duration::from_millis(200);
 pub struct BackgroundTraffic {
     pub journal: Arc<Journal>,
     devices: Vec<ReattachingDevice>,
+    /// The ID of the device that is used for the linearizability check.
     register: String,
+    /// The next call number, from which request IDs are derived.
     numbers: Arc<AtomicU64>,
     late: Mutex<Late>,
 }
 
-/// "Late" calls: background calls that may stay pending for the whole duration of a fault.
+/// Tracks long-running calls, which may stay pending for the whole duration of a fault.
 #[derive(Debug, Default)]
 struct Late {
-    /// Request ids of calls that were in flight to a stream when its device abandoned it.
+    /// The request IDs of calls that were in flight on a device's old stream when the device moved
+    /// to another node.
     left_behind: Vec<String>,
     calls: JoinSet<()>,
 }
@@ -85,13 +94,15 @@ impl BackgroundTraffic {
         Ok(Self { journal, devices, register: format!("register{run}"), ..Self::default() })
     }
 
-    /// Adds tasks to `load` that call, attach, disconnect and read through `nodes`.
+    /// Adds the background tasks to `load`: callers, readers of device sessions, and the loop that
+    /// attaches and disconnects the `register` device. All of them send their requests to `nodes`.
     pub(super) fn join(&self, load: &mut Load, nodes: &[Arc<Node>]) -> anyhow::Result<()> {
         let nodes: Vec<_> =
             nodes.iter().map(|node| Ok((node.clone(), node.api()?))).collect::<anyhow::Result<_>>()?;
         for device in &self.devices {
-            // Do not call through the device's home node. That node may not have detected that the
-            // device moved, and its local calls pass through no other node that could refuse them.
+            // Do not call through the device's home node. If the device has moved and the home node
+            // has not detected this yet, it would deliver the call on the old stream, and no second
+            // node would be involved that could refuse the call.
             let others = nodes.iter().filter(|(node, _)| node.name != device.home);
             let entry_points: Vec<_> = others.map(|(_, api)| api.clone()).collect();
             for first in 0..CALLERS {
@@ -110,11 +121,11 @@ impl BackgroundTraffic {
         Ok(())
     }
 
-    /// Sends more long calls to the device of `home` than its capacity allows, and waits until one
-    /// is running.
+    /// Overloads the device whose home node is `home`: sends it more long-running calls than its
+    /// capacity allows, via the node `through`. Waits until one of them is running.
     pub async fn crowds(&self, home: &Node, through: &Node) -> anyhow::Result<()> {
         let names = self.send_late(home, through.api()?)?;
-        wait_until("one of the long calls has started", SPREAD_TIMEOUT, async || {
+        wait_until("one of the long-running calls has started", SPREAD_TIMEOUT, async || {
             let executions = self.journal.executions();
             ensure!(
                 executions.iter().any(|execution| names.contains(&execution.request_id)),
@@ -125,8 +136,9 @@ impl BackgroundTraffic {
         .await
     }
 
-    /// Moves the device of the unreachable node `lost` to `to` while calls are in flight to its old
-    /// stream. That stream stays open, and any call that it delivers afterwards is stale.
+    /// Moves a device from its unreachable home node `lost` to the node `to`, while calls to the
+    /// device are in flight. The old stream stays open, so that the device records any stale call
+    /// that `lost` delivers on it afterwards.
     pub async fn leaves_behind(&self, lost: &Node, to: &Arc<Node>) -> anyhow::Result<()> {
         let device = self.device_of(lost)?;
         let names = self.send_late(lost, to.api()?)?;
@@ -138,8 +150,8 @@ impl BackgroundTraffic {
         self.opens_anew(lost, to).await
     }
 
-    /// Attaches the device of `home` to `to`, which may be the same node, and leaves its previous
-    /// stream open.
+    /// Opens a new session on the node `to` for the device whose home node is `home`, and leaves
+    /// the device's previous stream open. `to` and `home` may be the same node.
     pub async fn opens_anew(&self, home: &Node, to: &Arc<Node>) -> anyhow::Result<()> {
         let (device, since) = (self.device_of(home)?, self.journal.now());
         device.moves_to(to).await;
@@ -154,12 +166,13 @@ impl BackgroundTraffic {
         .await
     }
 
-    /// Sends late calls through `home` to its original device.
+    /// Sends long-running calls via the node `home` to the device that first attached to it.
     pub fn call_through_home(&self, home: &Node) -> anyhow::Result<()> {
         self.send_late(home, home.api_bypassing_faults()?).map(drop)
     }
 
-    /// Sends calls via `through` to the device of `home`, and returns their results.
+    /// Sends long-running calls via the node `through` to the device whose home node is `home`, and
+    /// returns their results.
     pub async fn call_for(&self, home: &Node, through: &Node) -> anyhow::Result<Vec<Ending>> {
         let names = self.send_late(home, through.api()?)?;
         wait_until("the device's calls have ended", HEAL_TIMEOUT, async || {
@@ -172,15 +185,15 @@ impl BackgroundTraffic {
         .await
     }
 
-    /// Counts the calls to an abandoned stream that ended with an unknown outcome.
+    /// Counts the calls sent by [`Self::leaves_behind`] that ended with an unknown outcome.
     pub fn left_behind(&self) -> usize {
         let (calls, late) = (self.journal.calls(), self.late.lock());
         let sent = calls.iter().filter(|call| late.left_behind.contains(&call.request_id));
         sent.filter(|call| call.ending().is_some_and(|ending| ending.known() == CallOutcome::Unknown)).count()
     }
 
-    /// Starts late calls and returns their request ids. [`BackgroundTraffic::check`] waits for
-    /// them.
+    /// Starts long-running calls and returns their request IDs. [`BackgroundTraffic::check`] waits
+    /// for them.
     fn send_late(&self, home: &Node, through: Api) -> anyhow::Result<Vec<String>> {
         let caller = Arc::new(self.caller(self.device_of(home)?, vec![through]));
         let mut late = self.late.lock();
@@ -198,7 +211,7 @@ impl BackgroundTraffic {
         Ok(names.collect())
     }
 
-    /// Waits for the late calls, and checks the invariants of the journal.
+    /// Waits for the long-running calls to end, and checks the journal against the invariants.
     pub(super) async fn check(&self) -> Vec<Violation> {
         let late = std::mem::take(&mut self.late.lock().calls);
         late.join_all().await;
@@ -216,7 +229,7 @@ impl BackgroundTraffic {
     }
 }
 
-/// Calls one device.
+/// Sends calls to one device and records them in the journal.
 struct Caller {
     entry_points: Vec<Api>,
     device_id: String,
@@ -259,7 +272,7 @@ impl Caller {
         let open = self.journal.sent(&request, &through.node);
         let max_wait = request.timeout.map_or(0, |timeout| timeout.seconds.unsigned_abs());
         let max_wait = Duration::from_secs(max_wait) + CALLER_TIMEOUT;
-        // A call that gets no result stays pending, which violates `calls_accounted`.
+        // A call that gets no result stays pending, which violates the `calls_accounted` invariant.
         if let Ok(answer) = timeout(max_wait, through.call(request)).await {
             self.journal.ended(open, ending(answer));
         }

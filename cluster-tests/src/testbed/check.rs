@@ -88,8 +88,9 @@ impl TestBed {
             Ok(())
         })
         .await;
-        let late =
-            level.err().map(|error| Violation::of("replicas_equal", format!("not compared: {error:#}")));
+        let late = level.err().map(|error| {
+            Violation::of("replicas_equal", format!("failed to compare the replicas: {error:#}"))
+        });
         invariants::replicas_equal(&all).into_iter().chain(late).collect()
     }
 }

@@ -1,4 +1,4 @@
-//! The load of a scenario: callers, and readers of sessions.
+//! The load of a scenario: tasks that call devices, and tasks that query the devices' sessions.
 
 use std::{
     sync::{

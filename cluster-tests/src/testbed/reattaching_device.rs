@@ -1,4 +1,4 @@
-//! A naive device that reattaches whenever its session ends.
+//! A wrapper around [`NaiveDevice`] that reattaches whenever the device's session ends.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,5 +1,5 @@
-//! Exercises one device as a register for the linearizability check: it attaches to each node in
-//! turn, is read on all nodes and is disconnected through the API.
+//! Exercises one device as a register for the linearizability check: the device attaches to each
+//! node in turn, its session is queried on all nodes, and it is then disconnected through the API.
 
 use std::{
     sync::{

@@ -21,7 +21,12 @@ impl TestBed {
     pub(super) async fn check_registry(&self) -> Vec<Violation> {
         let (node, state) = match self.registry().await {
             Ok(read) => read,
-            Err(error) => return vec![Violation::of("registry_is_sound", format!("not read: {error:#}"))],
+            Err(error) => {
+                return vec![Violation::of(
+                    "registry_is_sound",
+                    format!("failed to read the registry: {error:#}"),
+                )];
+            }
         };
         let mut former = self.former.lock();
         let risen = former.as_ref().map(|former| invariants::ids_and_levels_rise(former, &state));

@@ -117,7 +117,8 @@ impl TestBed {
         Ok(())
     }
 
-    /// Picks an element by the seed, so that consecutive seeds cycle through `of`.
+    /// Picks an element of the array based on the run's seed, so that consecutive seeds cycle
+    /// through all elements.
     pub fn in_turn<T: Copy, const N: usize>(&self, of: [T; N]) -> T {
         const { assert!(N > 0, "cannot pick from an empty array") };
         of[(self.seed % N as u64) as usize]

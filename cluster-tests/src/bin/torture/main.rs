@@ -111,7 +111,7 @@ async fn torture(cli: Cli) -> anyhow::Result<ExitCode> {
             Ok(played) => account(next_run, seed, played, &mut run_stats),
             Err(_) => {
                 eprintln!(
-                    "cut off; again: {}",
+                    "aborted at the time limit; to reproduce, run: {}",
                     replay_command(next_run.scenario, next_run.environment, seed, testbeds.is_unhurried)
                 );
                 cut_off(next_run, seed, at.elapsed(), schedule.typical(next_run.scenario), &mut run_stats)
@@ -121,7 +121,7 @@ async fn torture(cli: Cli) -> anyhow::Result<ExitCode> {
         let (scenario, scenario_stats) =
             (next_run.scenario, run_stats.scenario_stats(next_run.scenario.number));
         eprintln!(
-            "[{:5.0} s, {:.0} min to do] scenario {:2} seed {seed} ({}/{} valid, {:.1} s): {line}",
+            "[{:5.0} s, {:.0} min of work left] scenario {:2} seed {seed} ({}/{} valid, {:.1} s): {line}",
             (at - begun).as_secs_f64(),
             schedule.to_do(&run_stats).as_secs_f64() / 60.0,
             scenario.number,
@@ -175,12 +175,12 @@ fn account(
             format!("{validity}{broken}")
         }
         Ok(None) => {
-            run_stats.not_run(scenario, "its environment is not permitted here");
+            run_stats.not_run(scenario, "its environment is unavailable on this machine");
             "NOT RUN".to_owned()
         }
         Err(error) => {
             run_stats.broke(scenario, seed, &format!("{error:#}"));
-            format!("the harness could not play it: {error:#}")
+            format!("harness error: {error:#}")
         }
     }
 }
@@ -195,9 +195,9 @@ fn cut_off(
     run_stats: &mut RunStats,
 ) -> String {
     let hangs = took > HANGS * typical;
-    let what = format!("it was cut off after {took:.0?}, and takes {typical:.0?} else");
+    let what = format!("the run was aborted after {took:.0?}, but typically takes {typical:.0?}");
     let violations = hangs.then(|| Violation::of("the_scenario_ends", what));
-    let validity = Validity::Inconclusive("cut off, as the time was over".to_owned());
+    let validity = Validity::Inconclusive("aborted at the time limit".to_owned());
     account(next_run, seed, Ok(Some(RunReport::new(validity, violations.into_iter().collect()))), run_stats)
 }
 

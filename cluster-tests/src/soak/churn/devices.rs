@@ -20,7 +20,7 @@ const DEVICES_A_SITE: u32 = 10;
 const PROXIED_ONE_IN: u32 = 4;
 /// How long two instances of a device overlap during a takeover.
 const FIGHT: Duration = Duration::from_millis(500);
-/// The delay between one-time devices.
+/// The delay between the short-lived devices that `pass_by` starts.
 const PASS_EVERY: Duration = Duration::from_millis(500);
 /// The delay between resets, so that each node's proxy is reset about every ten seconds.
 const CUT_EVERY: Duration = Duration::from_secs(3);
@@ -83,7 +83,8 @@ fn start(targets: &Targets, device_id: &str, number: u32, rng: &mut StdRng) -> T
     builder.access(targets.access.clone()).start(&servers)
 }
 
-/// Starts one-time devices forever. Each has a separate group, is called once and never returns.
+/// Starts short-lived devices forever. Each has a separate group, is called once and never
+/// reconnects.
 pub(super) async fn pass_by(targets: Arc<Targets>, mut rng: StdRng) {
     for number in 0.. {
         let name = format!("guest-{:016x}", rng.random::<u64>());

@@ -6,8 +6,8 @@ use rollcall_proto::api::RebalanceNodeRequest;
 use super::{tally::ChurnEvent, targets::Targets};
 use crate::{Cluster, soak::TIMEOUT};
 
-/// Restarts a node other than the survivor, by SIGKILL or SIGTERM depending on `number`, and then
-/// asks all nodes to rebalance their devices.
+/// Restarts one node, by SIGKILL or SIGTERM depending on `number`, and then asks all nodes to
+/// rebalance their devices. The first node is never chosen, because it must run for the whole test.
 pub(in crate::soak) async fn restart_node(
     cluster: &Cluster,
     targets: &Targets,

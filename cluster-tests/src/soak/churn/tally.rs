@@ -1,4 +1,5 @@
-//! Counts churn events, to verify that a soak run exercised every kind.
+//! Counts the operations that the soak test's workload performs ("churn events"), to verify that a
+//! run exercised every kind of operation.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -9,13 +10,13 @@ use parking_lot::Mutex;
 pub enum ChurnEvent {
     /// A device was started.
     Came,
-    /// Another instance took over a device.
+    /// A second agent attached with the same device ID and took over the device.
     TakenOver,
     /// An operator ended a device's session.
     Disconnected,
-    /// A one-time device attached, was called and left.
+    /// A short-lived device attached, was called once and detached permanently.
     PassedBy,
-    /// All connections through one proxy were reset.
+    /// All device connections through one of the test's TCP proxies were reset.
     Cut,
     /// A device was asked to move to a less loaded node.
     Moved,

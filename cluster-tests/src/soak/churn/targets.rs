@@ -69,7 +69,8 @@ impl Targets {
     }
 
     /// Creates and deletes records to fill the nodes' watch histories with `changes` changes.
-    /// Otherwise the histories would keep growing for an hour.
+    /// Otherwise these bounded buffers would keep growing for an hour, which would look like a
+    /// leak.
     pub(in crate::soak) async fn fill_histories(&self, changes: usize) -> anyhow::Result<()> {
         let registry = self.survivor().api()?.registry;
         let record = |number: usize| {
