@@ -2,8 +2,8 @@
 //!
 //! - [`proxy`]: a TCP proxy that delays, throttles, stalls or resets connections.
 //! - [`device`]: a device that sends exactly the frames a test gives it, over gRPC or WebSocket.
-//! - [`load`]: closed and open loops of calls.
-//! - [`websocket`] and [`grpc_message`]: the framing, for tests that use a socket directly.
+//! - [`load`]: closed-loop and open-loop load generators.
+//! - [`websocket`] and [`grpc_message`]: framing helpers for tests that use a socket directly.
 //!
 //! This crate must not depend on the server or the CLI, or every change in them would recompile
 //! all tests.

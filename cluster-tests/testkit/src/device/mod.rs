@@ -139,7 +139,8 @@ impl RawDevice {
         }
     }
 
-    /// Attaches devices concurrently, on the slots from 1. Retries refusals that have `retry_after`.
+    /// Attaches devices concurrently, on consecutive slots starting at 1. Retries refusals that
+    /// have `retry_after`.
     pub async fn attach_all(&mut self, profiles: &[RawProfile]) -> anyhow::Result<()> {
         let mut waiting: Vec<_> = (1..).zip(profiles).collect();
         while !waiting.is_empty() {

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use rollcall_proto::device::{Attach, Attached, Profile};
 
-/// What a [`super::RawDevice`] sends to attach a device that offers the action `echo`.
+/// The parameters with which a [`super::RawDevice`] attaches a device. The device offers only the
+/// action `echo`.
 #[derive(Debug, Clone)]
 pub struct RawProfile {
     /// The device's ID, in the default namespace.
