@@ -18,7 +18,7 @@ use rollcall_registry::model::ids::{NodeId, UnixMillis};
 /// an election plus a lease.
 const CONFIRMED_AFTER_MS: u64 = 20_000;
 /// The maximum number of assignments. The oldest are evicted first.
-const KEPT: usize = 16_384;
+const MAX_ASSIGNMENTS: usize = 16_384;
 
 /// The recent assignments. A duty, of type `T`, describes events that a node must publish.
 #[derive(Debug)]
@@ -47,7 +47,9 @@ impl<T> Assignments<T> {
 
     /// Records that `duty` was assigned to `publisher` at the time `at`.
     pub(super) fn assign(&mut self, duty: T, publisher: Option<NodeId>, at: UnixMillis) {
-        while self.recent.len() >= KEPT || self.recent.front().is_some_and(|oldest| oldest.is_confirmed(at)) {
+        while self.recent.len() >= MAX_ASSIGNMENTS
+            || self.recent.front().is_some_and(|oldest| oldest.is_confirmed(at))
+        {
             self.recent.pop_front();
         }
         self.recent.push_back(Assignment { duty, publisher, at });

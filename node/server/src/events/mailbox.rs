@@ -25,7 +25,7 @@ use crate::limits::{SUBSCRIBER_BYTES, SUBSCRIBER_EVENTS, SUBSCRIBER_SHARE_BYTES}
 #[derive(Debug)]
 pub(super) struct Mailbox {
     contents: Mutex<Contents>,
-    links: HubHandles,
+    handles: HubHandles,
     /// Set when the mailbox is half full, and cleared when it is empty. The remaining capacity
     /// absorbs the events that other nodes send before they learn that this subscriber is not
     /// keeping up.
@@ -60,10 +60,10 @@ fn charged(bytes: usize) -> usize {
 }
 
 impl Mailbox {
-    pub(super) fn new(links: HubHandles) -> Self {
+    pub(super) fn new(handles: HubHandles) -> Self {
         let events = Buffer::new(Bounds { events: SUBSCRIBER_EVENTS, bytes: SUBSCRIBER_BYTES });
         let contents = Mutex::new(Contents { events, lost: 0, waker: None });
-        Self { contents, links, is_behind: AtomicBool::new(false), is_leaving: AtomicBool::new(false) }
+        Self { contents, handles, is_behind: AtomicBool::new(false), is_leaving: AtomicBool::new(false) }
     }
 
     /// Adds an event. Returns `false` if it does not fit.
@@ -73,7 +73,7 @@ impl Mailbox {
             let mut contents = self.contents.lock();
             let before = contents.events.bytes();
             if !contents.events.has_room(bytes)
-                || !self.links.account.try_charge(charged(before + bytes) - charged(before))
+                || !self.handles.account.try_charge(charged(before + bytes) - charged(before))
             {
                 self.set_behind(true);
                 return false;
@@ -104,7 +104,7 @@ impl Mailbox {
         let mut contents = self.contents.lock();
         let before = contents.events.bytes();
         if let Some((lost, event)) = contents.events.pop() {
-            self.links.account.release(charged(before) - charged(contents.events.bytes()));
+            self.handles.account.release(charged(before) - charged(contents.events.bytes()));
             if contents.events.first().is_none() {
                 self.set_behind(false);
             }
@@ -139,13 +139,13 @@ impl Mailbox {
     }
 
     fn announce_availability(&self) {
-        if let Some(availability) = &self.links.availability {
+        if let Some(availability) = &self.handles.availability {
             availability.notify_one();
         }
     }
 
     fn wake(&self, waker: Option<Waker>) {
-        match (waker, &self.links.wakeups) {
+        match (waker, &self.handles.wakeups) {
             (Some(waker), Some(wakeups)) => wakeups.wake(waker),
             (Some(waker), None) => waker.wake(),
             (None, _) => {}
@@ -155,7 +155,7 @@ impl Mailbox {
 
 impl Drop for Mailbox {
     fn drop(&mut self) {
-        self.links.account.release(charged(self.contents.get_mut().events.bytes()));
+        self.handles.account.release(charged(self.contents.get_mut().events.bytes()));
     }
 }
 
@@ -184,14 +184,14 @@ mod tests {
             (mailbox, bytes)
         };
         let budget = &mut Budget::default();
-        let hanging: Vec<_> =
+        let stalled: Vec<_> =
             (0..=SUBSCRIBERS_BYTES / SUBSCRIBER_BYTES).map(|_| fill(budget, "red")).collect();
-        assert_eq!(hanging[0].1, SUBSCRIBER_BYTES);
+        assert_eq!(stalled[0].1, SUBSCRIBER_BYTES);
         assert_eq!(fill(budget, "red").1, SUBSCRIBER_SHARE_BYTES);
         assert_eq!(budget.usage(), [("red".into(), SUBSCRIBERS_BYTES as u64 / 16 * 15)]);
         assert_eq!(fill(budget, "blue").1, SUBSCRIBER_BYTES);
-        while next(&hanging[0].0).is_some() {}
-        drop(hanging);
+        while next(&stalled[0].0).is_some() {}
+        drop(stalled);
         assert_eq!(budget.usage(), []);
     }
 

@@ -113,7 +113,7 @@ impl Presence {
             known.map_or_else(|| disconnect_reason(cause), |end| end.reason.to_proto())
         };
         if publisher == Some(self.cluster.node()) {
-            self.tell(DISCONNECTED, reason(), (device, session, profile));
+            self.publish_event(DISCONNECTED, reason(), (device, session, profile));
         } else if publisher != proposer {
             let (device, profile) = (device.clone(), Arc::clone(profile));
             let end = Ends::One { device, session: *session, profile, reason: reason() };
@@ -121,7 +121,7 @@ impl Presence {
         }
     }
 
-    fn tell(
+    fn publish_event(
         &self,
         topic: &str,
         disconnect_reason: DisconnectReason,
@@ -157,10 +157,10 @@ impl Presence {
             for ends in all.into_iter().filter(|_| presence.hub.wants_presence()) {
                 match ends {
                     Ends::OfNode { entry, sessions, reason } => {
-                        presence.tell_lost(entry, sessions, reason, timing).await;
+                        presence.publish_lost_sessions(entry, sessions, reason, timing).await;
                     }
                     Ends::One { device, session, profile, reason } => {
-                        presence.tell_end(reason, (&device, &session, &profile), timing);
+                        presence.publish_disconnect(reason, (&device, &session, &profile), timing);
                     }
                 }
             }
@@ -168,44 +168,51 @@ impl Presence {
         });
     }
 
-    fn tell_end(
+    fn publish_disconnect(
         &self,
         reason: DisconnectReason,
         (device, session, profile): (&DeviceKey, &SessionRef, &Arc<Profile>),
         timing: Timing,
     ) {
-        let is_back = || self.cluster.view().device(device).is_some_and(|known| known.session.is_some());
-        if timing == Timing::Prompt || !is_back() {
-            self.tell(DISCONNECTED, reason, (device, session, profile));
+        let has_reconnected =
+            || self.cluster.view().device(device).is_some_and(|known| known.session.is_some());
+        if timing == Timing::Prompt || !has_reconnected() {
+            self.publish_event(DISCONNECTED, reason, (device, session, profile));
         }
     }
 
     /// Publishes a disconnect event for each session that `entry` closed by marking its node as
     /// down. The events are paced, because a burst of them would overflow the buffers of many
     /// subscribers.
-    async fn tell_lost(&self, entry: LogIndex, sessions: u64, reason: DisconnectReason, timing: Timing) {
+    async fn publish_lost_sessions(
+        &self,
+        entry: LogIndex,
+        sessions: u64,
+        reason: DisconnectReason,
+        timing: Timing,
+    ) {
         let Some(cluster) = self.cluster.view().cluster_id() else { return };
         let before = Cursor { cluster, index: LogIndex(entry.0.saturating_sub(1)), position: u32::MAX };
-        let untold = move |told: u64, error: WatchError| {
-            let count = sessions - told;
+        let warn_unpublished = move |published: u64, error: WatchError| {
+            let count = sessions - published;
             tracing::warn!(%error, count, "failed to publish the disconnect events of a lost node");
         };
         let mut changes = match self.cluster.watch(Some(before)) {
             Ok(changes) => changes,
-            Err(error) => return untold(0, error),
+            Err(error) => return warn_unpublished(0, error),
         };
-        for told in 1..=sessions {
+        for published in 1..=sessions {
             let change = match changes.next().await {
                 Ok(change) => change,
-                Err(error) => return untold(told - 1, error),
+                Err(error) => return warn_unpublished(published - 1, error),
             };
             if change.cursor.index != entry {
                 return;
             }
             if let Event::Closed { device, session, profile, .. } = &change.event {
-                self.tell_end(reason, (device, session, profile), timing);
+                self.publish_disconnect(reason, (device, session, profile), timing);
             }
-            if told % LOST_SESSIONS_AT_ONCE == 0 {
+            if published % LOST_SESSIONS_AT_ONCE == 0 {
                 sleep(LOST_SESSIONS_PAUSE).await;
             }
         }
@@ -279,20 +286,20 @@ impl ApplyObserver for Observer {
     fn applied(&self, index: LogIndex, events: &[Event]) {
         let Some(presence) = self.0.upgrade() else { return };
         presence.note_registration(events);
-        let tells = presence.hub.wants_presence() && presence.is_up();
+        let should_publish = presence.hub.wants_presence() && presence.is_up();
         let proposer = events.iter().rev().find_map(|event| match event {
             Event::BatchApplied(batch) => Some(batch.node),
             _ => None,
         });
         for event in events {
             match event {
-                Event::Opened { device, session, profile, .. } if tells => {
+                Event::Opened { device, session, profile, .. } if should_publish => {
                     if session.node == presence.cluster.node() {
                         let reason = DisconnectReason::Unspecified;
-                        presence.tell(CONNECTED, reason, (device, session, profile));
+                        presence.publish_event(CONNECTED, reason, (device, session, profile));
                     }
                 }
-                Event::Closed { device, session, profile, cause } if tells => {
+                Event::Closed { device, session, profile, cause } if should_publish => {
                     presence.closed((device, session, profile), *cause, proposer);
                 }
                 &Event::NodeDown { node, incarnation, sessions, at, stopped } => {

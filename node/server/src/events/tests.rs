@@ -23,7 +23,7 @@ fn interest(topic: &str, queue: &str) -> Interest {
     Interest { namespace, group, topic, queue, ..Interest::default() }
 }
 
-fn say(hub: &EventHub, topic: &str) {
+fn emit_event(hub: &EventHub, topic: &str) {
     hub.event(DeviceEvent {
         device: DeviceKey::new("", "phone-1"),
         epoch: Epoch(7),
@@ -35,7 +35,7 @@ fn say(hub: &EventHub, topic: &str) {
 }
 
 /// Returns the events that a subscriber has received so far.
-fn heard(subscription: &mut Subscription) -> Vec<api::Event> {
+fn received(subscription: &mut Subscription) -> Vec<api::Event> {
     let mut events = Vec::new();
     while let Poll::Ready(delivery) = subscription.poll_next(&Context::from_waker(Waker::noop())) {
         assert_eq!(delivery.lost, 0);
@@ -52,13 +52,13 @@ struct Relay<'a> {
 }
 
 impl Relay<'_> {
-    fn tell(&self) {
+    fn sync_interests(&self) {
         let wanted = self.to.wanted().borrow().claims.clone();
         self.from.node_wants(NodeId(2), &self.outbox, wanted);
     }
 
     /// Relays the buffered events, and returns their number.
-    fn carry(&self) -> usize {
+    fn forward(&self) -> usize {
         let relayed = match self.outbox.poll_next(&Context::from_waker(Waker::noop())) {
             Poll::Ready(relayed) => relayed,
             Poll::Pending => Relayed::default(),
@@ -78,21 +78,21 @@ fn event_is_relayed_once_for_all_subscribers_of_node() {
     let subscribe = |topic| n2.subscribe(interest(topic, ""), None).expect("subscription should be accepted");
     let mut all = [subscribe("door"), subscribe("door"), subscribe("do*")];
     let mut other = subscribe("light");
-    relay.tell();
-    say(&n1, "door");
-    assert_eq!(relay.carry(), 1);
+    relay.sync_interests();
+    emit_event(&n1, "door");
+    assert_eq!(relay.forward(), 1);
     for subscription in &mut all {
-        let events = heard(subscription);
+        let events = received(subscription);
         let [event] = &events[..] else { panic!("{events:?}") };
         assert_eq!((event.device_id.as_str(), event.node.as_str(), event.epoch), ("phone-1", "n1", 7));
         assert_eq!((event.topic.as_str(), &event.payload[..]), ("door", &b"open"[..]));
         assert_eq!(event.groups, ["phones"]);
     }
-    assert!(heard(&mut other).is_empty());
+    assert!(received(&mut other).is_empty());
     drop((all, other));
-    relay.tell();
-    say(&n1, "door");
-    assert_eq!(relay.carry(), 0, "event without subscribers should not be relayed");
+    relay.sync_interests();
+    emit_event(&n1, "door");
+    assert_eq!(relay.forward(), 0, "event without subscribers should not be relayed");
 }
 
 #[test]
@@ -102,13 +102,13 @@ fn queue_across_two_nodes_receives_each_event_once() {
     let mut here = n1.subscribe(interest("door", "alarms"), None).expect("subscription should be accepted");
     let mut there = [(); 2]
         .map(|()| n2.subscribe(interest("door", "alarms"), None).expect("subscription should be accepted"));
-    relay.tell();
+    relay.sync_interests();
     for _ in 0..30 {
-        say(&n1, "door");
+        emit_event(&n1, "door");
     }
-    assert_eq!(relay.carry(), 20);
-    assert_eq!(heard(&mut here).len(), 10);
-    assert_eq!(there.each_mut().map(|subscription| heard(subscription).len()), [10, 10]);
+    assert_eq!(relay.forward(), 20);
+    assert_eq!(received(&mut here).len(), 10);
+    assert_eq!(there.each_mut().map(|subscription| received(subscription).len()), [10, 10]);
 }
 
 #[test]
@@ -116,10 +116,10 @@ fn ended_subscription_yields_only_buffered_events() {
     let hub = EventHub::new("n1");
     let mut subscription =
         hub.subscribe(interest("door", ""), None).expect("subscription should be accepted");
-    say(&hub, "door");
+    emit_event(&hub, "door");
     subscription.end();
-    say(&hub, "door");
-    assert_eq!(heard(&mut subscription).len(), 1);
+    emit_event(&hub, "door");
+    assert_eq!(received(&mut subscription).len(), 1);
 }
 
 #[test]
@@ -131,11 +131,11 @@ fn tap_receives_only_local_events() {
         hub.set_taps([(interest("", ""), tap)]);
         reader
     });
-    relay.tell();
-    say(&n1, "door");
-    say(&n2, "door");
-    assert_eq!(relay.carry(), 0);
-    assert_eq!(taps.each_mut().map(|tap| heard(tap).len()), [1, 1]);
+    relay.sync_interests();
+    emit_event(&n1, "door");
+    emit_event(&n2, "door");
+    assert_eq!(relay.forward(), 0);
+    assert_eq!(taps.each_mut().map(|tap| received(tap).len()), [1, 1]);
 }
 
 #[test]
@@ -146,10 +146,10 @@ fn tap_keeps_buffered_events_when_interest_changes() {
         Interest { group: "".into(), except_groups: ["phones".into()].into(), ..interest("", "") };
     for interest in [interest("door", ""), interest("light", ""), without_phones] {
         hub.set_taps([(interest, tap.clone())]);
-        say(&hub, "door");
-        say(&hub, "light");
+        emit_event(&hub, "door");
+        emit_event(&hub, "light");
     }
-    let topics: Vec<_> = heard(&mut reader).into_iter().map(|event| event.topic).collect();
+    let topics: Vec<_> = received(&mut reader).into_iter().map(|event| event.topic).collect();
     assert_eq!(topics, ["door", "light"]);
 }
 
@@ -158,7 +158,7 @@ fn event_is_converted_to_json_once_for_all_subscribers() {
     let hub = EventHub::new("n1");
     let subscriptions = ["door", "do*"]
         .map(|topic| hub.subscribe(interest(topic, ""), None).expect("subscription should be accepted"));
-    say(&hub, "door");
+    emit_event(&hub, "door");
     let [first, second] = subscriptions.map(|mut subscription| {
         let Poll::Ready(delivery) = subscription.poll_next(&Context::from_waker(Waker::noop())) else {
             panic!("delivery should be ready")
@@ -174,23 +174,23 @@ async fn stalled_queue_member_is_skipped_until_it_reads() {
     let relay = Relay { from: &n1, to: &n2, outbox: Arc::new(NodeOutbox::new()) };
     let background = n2.clone();
     tokio::spawn(async move { background.run().await });
-    let mut hanging = n2.subscribe(interest("door", "work"), None).expect("subscription should be accepted");
-    relay.tell();
+    let mut stalled = n2.subscribe(interest("door", "work"), None).expect("subscription should be accepted");
+    relay.sync_interests();
     let emit = |events| {
-        (0..events).for_each(|_| say(&n1, "door"));
-        while relay.carry() > 0 {}
+        (0..events).for_each(|_| emit_event(&n1, "door"));
+        while relay.forward() > 0 {}
     };
     let mut wanted = n2.wanted();
     emit(SUBSCRIBER_EVENTS / 2);
     wanted.changed().await.expect("hub should still be running");
-    relay.tell();
+    relay.sync_interests();
     let mut idle = n1.subscribe(interest("door", "work"), None).expect("subscription should be accepted");
     emit(10);
-    assert_eq!((heard(&mut idle).len(), heard(&mut hanging).len()), (10, SUBSCRIBER_EVENTS / 2));
+    assert_eq!((received(&mut idle).len(), received(&mut stalled).len()), (10, SUBSCRIBER_EVENTS / 2));
     wanted.changed().await.expect("hub should still be running");
-    relay.tell();
+    relay.sync_interests();
     emit(10);
-    assert_eq!((heard(&mut idle).len(), heard(&mut hanging).len()), (5, 5));
+    assert_eq!((received(&mut idle).len(), received(&mut stalled).len()), (5, 5));
 }
 
 /// One step of a two-node simulation.
@@ -205,10 +205,10 @@ enum Step {
         topic: &'static str,
         events: u64,
     },
-    Carry {
+    Forward {
         from: usize,
     },
-    Tell {
+    SyncInterests {
         from: usize,
     },
     Join {
@@ -223,8 +223,8 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         4 => (node(), topic()).prop_map(|(node, topic)| Step::Emit { node, topic }),
         1 => (node(), topic(), 1..9_u64).prop_map(|(node, topic, events)| Step::Drop { node, topic, events }),
-        1 => node().prop_map(|from| Step::Carry { from }),
-        1 => node().prop_map(|from| Step::Tell { from }),
+        1 => node().prop_map(|from| Step::Forward { from }),
+        1 => node().prop_map(|from| Step::SyncInterests { from }),
         1 => node().prop_map(|node| Step::Join { node }),
         1 => Just(Step::Leave),
     ]
@@ -238,12 +238,12 @@ proptest! {
         let subscribe = |node: usize, topic, queue| hubs[node].subscribe(interest(topic, queue), None).expect("subscription should be accepted");
         let (doors, all, presence) = (subscribe(0, "door", ""), subscribe(1, "", ""), subscribe(1, "rollcall.*", ""));
         let (staying, mut members) = (subscribe(0, "door", "work"), Vec::new());
-        relays.iter().for_each(Relay::tell);
+        relays.iter().for_each(Relay::sync_interests);
         let mut emitted = Vec::new();
         for step in steps {
             match step {
                 Step::Emit { node, topic } => {
-                    say(&hubs[node], topic);
+                    emit_event(&hubs[node], topic);
                     emitted.push((topic, 1));
                 }
                 Step::Drop { node, topic, events } => {
@@ -255,17 +255,17 @@ proptest! {
                     });
                     emitted.push((topic, events));
                 }
-                Step::Carry { from } => {
-                    relays[from].carry();
+                Step::Forward { from } => {
+                    relays[from].forward();
                 }
-                Step::Tell { from } => relays[from].tell(),
+                Step::SyncInterests { from } => relays[from].sync_interests(),
                 Step::Join { node } => members.push(subscribe(node, "door", "work")),
                 Step::Leave => drop(members.pop()),
             }
         }
-        relays.iter().for_each(Relay::tell);
+        relays.iter().for_each(Relay::sync_interests);
         while let Some(relay) = relays.iter().find(|relay| !relay.outbox.is_empty()) {
-            relay.carry();
+            relay.forward();
         }
         let count = |prefix| emitted.iter().filter(|(topic, _)| topic.starts_with(prefix)).map(|(_, events)| events).sum::<u64>();
         let queue: u64 = members.iter().chain([&staying]).map(Subscription::discard).sum();
