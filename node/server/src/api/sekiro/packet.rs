@@ -19,7 +19,7 @@ pub(super) const MAGIC: [u8; 8] = *b"sekiro01";
 /// The size of the magic and the length field.
 const PREFIX_BYTES: usize = MAGIC.len() + 4;
 /// The minimum packet length: the kind, the sequence number and the header count.
-const LEAST_BYTES: usize = 6;
+const MIN_BYTES: usize = 6;
 /// The longest header value to send. Clients read header lengths as signed bytes.
 const HEADER_BYTES: usize = 127;
 /// The sequence number of packets that belong to no call.
@@ -122,7 +122,7 @@ impl Packet {
 }
 
 /// The maximum combined size of the kind, the sequence number and the headers.
-pub(super) const HEAD_BYTES: usize = LEAST_BYTES + 255 * 2 * 256;
+pub(super) const HEAD_BYTES: usize = MIN_BYTES + 255 * 2 * 256;
 /// After a packet larger than this, the read buffer is replaced, so that idle connections do not
 /// retain a large buffer.
 const KEPT_BUFFER_BYTES: usize = 4 * WEBSOCKET_READ_BYTES;
@@ -179,7 +179,7 @@ impl PacketCodec {
         let mut head = from.get(MAGIC.len()..).unwrap_or_default();
         let Ok(length) = head.try_get_i32() else { return Ok(None) };
         let bytes = usize::try_from(length).unwrap_or_default();
-        if bytes < LEAST_BYTES {
+        if bytes < MIN_BYTES {
             return Err(PacketError::Length(length));
         }
         if bytes > self.limit && !self.accepts_oversized {
@@ -217,7 +217,7 @@ impl Encoder<Packet> for PacketCodec {
 
     fn encode(&mut self, packet: Packet, to: &mut BytesMut) -> Result<(), PacketError> {
         let headers: usize = packet.headers.iter().map(|(key, value)| key.len() + value.len() + 2).sum();
-        let bytes = LEAST_BYTES + headers + packet.data.len();
+        let bytes = MIN_BYTES + headers + packet.data.len();
         to.reserve(PREFIX_BYTES + bytes);
         to.put_slice(&MAGIC);
         to.put_i32(i32::try_from(bytes).map_err(|_| PacketError::Length(i32::MAX))?);
@@ -333,15 +333,15 @@ mod tests {
     /// Decodes `bytes` in chunks, and returns the peak number of buffered bytes.
     fn feed(codec: &mut PacketCodec, bytes: &[u8], mut receive: impl FnMut(Inbound)) -> usize {
         let mut buffer = BytesMut::new();
-        let mut most = 0;
+        let mut peak = 0;
         for piece in bytes.chunks(13) {
             buffer.extend_from_slice(piece);
-            most = most.max(buffer.len());
+            peak = peak.max(buffer.len());
             while let Some(inbound) = codec.decode(&mut buffer).unwrap() {
                 receive(inbound);
             }
         }
-        most
+        peak
     }
 
     #[test]

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// The accepted content types.
-const TAKEN: [&str; 2] = ["application/x-www-form-urlencoded", "application/json"];
+const ACCEPTED_TYPES: [&str; 2] = ["application/x-www-form-urlencoded", "application/json"];
 /// The gzip magic number. A body without it is not decompressed, even if it is labelled as gzip.
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
@@ -69,17 +69,21 @@ impl BodyFormat {
 }
 
 fn check_content_type(kind: Option<&str>, method: &Method) -> Result<(), Refusal> {
-    let is_taken = match kind {
-        Some(kind) => TAKEN.iter().any(|taken| kind.trim_start().to_ascii_lowercase().starts_with(taken)),
+    let is_accepted = match kind {
+        Some(kind) => {
+            ACCEPTED_TYPES.iter().any(|accepted| kind.trim_start().to_ascii_lowercase().starts_with(accepted))
+        }
         None => method != Method::POST,
     };
-    if is_taken {
+    if is_accepted {
         return Ok(());
     }
     // Escape the value, because the response is HTML.
     let kind = kind.unwrap_or("null").replace('&', "&amp;").replace('<', "&lt;");
-    let body =
-        format!("sekiro framework only support contentType:{} | {}, now is: {kind}", TAKEN[0], TAKEN[1]);
+    let body = format!(
+        "sekiro framework only support contentType:{} | {}, now is: {kind}",
+        ACCEPTED_TYPES[0], ACCEPTED_TYPES[1]
+    );
     Err(Refusal {
         body,
         content_type: "text/html; charset=utf-8",

@@ -23,10 +23,10 @@ use crate::{
     telemetry::traces::Method,
 };
 
-/// The call timeout if the caller sets none, or sets one below `LEAST_TIMEOUT`.
+/// The call timeout if the caller sets none, or sets one below `MIN_TIMEOUT`.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// The shortest timeout that a caller may request.
-const LEAST_TIMEOUT: Duration = Duration::from_millis(500);
+const MIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// The timeout for looking up the sequence number of a call that timed out. Sekiro's error reply
 /// includes that number.
 const NUMBER_TIMEOUT: Duration = Duration::from_millis(500);
@@ -48,7 +48,7 @@ impl From<Parameters> for Call {
         parameters.remove(name::TOKEN);
         parameters.remove(name::NUMBER);
         let timeout = parameters.any_text(name::TIMEOUT).and_then(|text| text.trim().parse().ok());
-        let timeout = timeout.map(Duration::from_millis).filter(|timeout| *timeout >= LEAST_TIMEOUT);
+        let timeout = timeout.map(Duration::from_millis).filter(|timeout| *timeout >= MIN_TIMEOUT);
         let is_name = |text: &String| text.len() <= NAME_BYTES && !has_control(text);
         Self {
             group: parameters.text(name::GROUP),
@@ -121,9 +121,9 @@ impl Callers {
     /// Maps a Sekiro client ID to a device ID. Sekiro devices are named `group/client_id`, whereas
     /// native agents are addressed by their plain ID.
     fn device_id(&self, group: &str, client_id: &str) -> String {
-        let own = format!("{group}/{client_id}");
-        let is_there = |device: &str| matches!(self.view.route("", device), Route::Held { .. });
-        if !is_there(&own) && is_there(client_id) { client_id.to_owned() } else { own }
+        let qualified = format!("{group}/{client_id}");
+        let is_connected = |device: &str| matches!(self.view.route("", device), Route::Held { .. });
+        if !is_connected(&qualified) && is_connected(client_id) { client_id.to_owned() } else { qualified }
     }
 }
 
@@ -162,9 +162,9 @@ impl Invocation {
     }
 
     async fn failed(&self, failure: &Failure) -> Reply {
-        let is_late = failure.reason == Reason::Deadline && failure.outcome != Outcome::NotExecuted;
+        let is_timeout = failure.reason == Reason::Deadline && failure.outcome != Outcome::NotExecuted;
         let number = match &failure.device_id {
-            Some(device_id) if is_late => self.number(device_id).await.unwrap_or_default(),
+            Some(device_id) if is_timeout => self.number(device_id).await.unwrap_or_default(),
             _ => 0,
         };
         Reply::of_failure(failure, &self.target, number)

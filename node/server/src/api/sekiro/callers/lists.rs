@@ -22,7 +22,7 @@ impl Callers {
     /// order.
     pub(in crate::api::sekiro) async fn groups_page(&self, request: Request) -> Response {
         let AdmittedRequest { caller, .. } = match self.read(request, LIST_GROUPS).await {
-            Ok(asked) => asked,
+            Ok(admitted) => admitted,
             Err(response) => return *response,
         };
         if let Some(overloaded) = self.overloaded() {
@@ -44,7 +44,7 @@ impl Callers {
     /// order.
     pub(in crate::api::sekiro) async fn clients_page(&self, request: Request) -> Response {
         let AdmittedRequest { caller, call, .. } = match self.read(request, LIST_DEVICES).await {
-            Ok(asked) => asked,
+            Ok(admitted) => admitted,
             Err(response) => return *response,
         };
         let Some(group) = call.group else {

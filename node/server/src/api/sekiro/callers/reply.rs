@@ -20,14 +20,14 @@ use crate::{
 
 /// The content types that Sekiro's server sends for the replies that it formats itself, and for
 /// those of WebSocket devices. The trailing `;` is intentional.
-const OF_SERVER: &str = "application/json;charset=utf8;";
-const OF_PAGE: &str = "application/json;charset=utf8";
+const SERVER_CONTENT_TYPE: &str = "application/json;charset=utf8;";
+const PAGE_CONTENT_TYPE: &str = "application/json;charset=utf8";
 
 /// Sekiro's failure status codes.
 const FAILED: i32 = -1;
 const BAD_REQUEST: i32 = -2;
-const LOG_IN: i32 = -4;
-const LOG_IN_ENDED: i32 = -5;
+const UNAUTHENTICATED: i32 = -4;
+const CREDENTIAL_EXPIRED: i32 = -5;
 const DENIED: i32 = -6;
 
 /// The result of a call, or one part of a streamed reply.
@@ -105,9 +105,11 @@ impl ServerReply {
 impl From<AccessDenied> for Reply {
     fn from(denied: AccessDenied) -> Self {
         let (status, reason) = match denied {
-            AccessDenied::Unauthenticated | AccessDenied::KeyRevoked => (LOG_IN, Reason::Unauthenticated),
+            AccessDenied::Unauthenticated | AccessDenied::KeyRevoked => {
+                (UNAUTHENTICATED, Reason::Unauthenticated)
+            }
             AccessDenied::CredentialEnded | AccessDenied::DeviceCredentialEnded => {
-                (LOG_IN_ENDED, Reason::Unauthenticated)
+                (CREDENTIAL_EXPIRED, Reason::Unauthenticated)
             }
             AccessDenied::NotPermitted | AccessDenied::ForeignPage | AccessDenied::UnknownHost => {
                 (DENIED, Reason::PermissionDenied)
@@ -145,7 +147,7 @@ impl Reply {
     pub(super) fn of_device(client_id: &str, headers: &Headers, payload: Bytes, extent: Extent) -> Self {
         let content_type = headers.content_type();
         let answer = match ReplyForm::of(headers) {
-            Some(ReplyForm::Page) => with_client_id(OF_PAGE, payload, client_id),
+            Some(ReplyForm::Page) => with_client_id(PAGE_CONTENT_TYPE, payload, client_id),
             Some(ReplyForm::Packet) if content_type == envelope::CONTENT_TYPE => {
                 let malformed = || Envelope::failed(FAILED, "the device sent a malformed reply");
                 ReplyBody::Envelope(Envelope::decode(payload).unwrap_or_else(malformed))
@@ -194,7 +196,9 @@ impl Reply {
             Reason::InvalidArgument | Reason::PayloadTooLarge => {
                 ReplyBody::Server(ServerReply::failed(BAD_REQUEST, &*failure.message))
             }
-            Reason::Unauthenticated => ReplyBody::Server(ServerReply::failed(LOG_IN, &*failure.message)),
+            Reason::Unauthenticated => {
+                ReplyBody::Server(ServerReply::failed(UNAUTHENTICATED, &*failure.message))
+            }
             Reason::PermissionDenied => ReplyBody::Server(ServerReply::failed(DENIED, &*failure.message)),
             _ => ReplyBody::Server(ServerReply::failed(FAILED, &*failure.message)),
         };
@@ -204,10 +208,10 @@ impl Reply {
     /// Returns the content type and body of the HTTP response.
     pub(super) fn into_http(self) -> (Cow<'static, str>, Bytes) {
         match self.answer {
-            ReplyBody::Envelope(envelope) => (OF_SERVER.into(), envelope.to_json(&self.client_id)),
+            ReplyBody::Envelope(envelope) => (SERVER_CONTENT_TYPE.into(), envelope.to_json(&self.client_id)),
             ReplyBody::Content(kind, data) => (kind.into(), data),
             ReplyBody::Server(answer) => {
-                (OF_SERVER.into(), serde_json::to_vec(&answer).unwrap_or_default().into())
+                (SERVER_CONTENT_TYPE.into(), serde_json::to_vec(&answer).unwrap_or_default().into())
             }
         }
     }
@@ -261,7 +265,7 @@ fn with_client_id(content_type: &str, payload: Bytes, client_id: &str) -> ReplyB
         Some(object) if charset == Charset::utf8() => {
             ReplyBody::Content(content_type.to_owned(), object.into())
         }
-        Some(object) => ReplyBody::Content(OF_PAGE.to_owned(), object.into()),
+        Some(object) => ReplyBody::Content(PAGE_CONTENT_TYPE.to_owned(), object.into()),
         None => ReplyBody::Content(content_type.to_owned(), payload),
     }
 }
@@ -316,7 +320,7 @@ mod tests {
             ),
         ] {
             let reply = Reply::of_failure(&failure, &target(client_id), 4);
-            assert_eq!(shown(reply), (OF_SERVER.to_owned(), expected.to_owned()));
+            assert_eq!(shown(reply), (SERVER_CONTENT_TYPE.to_owned(), expected.to_owned()));
         }
         let expected = r#"{"message":"the param {group} not presented","ok":false,"seq":0,"status":-1}"#;
         assert_eq!(shown(Reply::without_group()).1, expected);
@@ -337,7 +341,7 @@ mod tests {
                 r#"{"a":{"b":2,"c":1.0},"clientId":"tab-1","code":7}"#,
             ),
         ] {
-            assert_eq!(answered(page(), object), (OF_PAGE.to_owned(), expected.to_owned()));
+            assert_eq!(answered(page(), object), (PAGE_CONTENT_TYPE.to_owned(), expected.to_owned()));
         }
     }
 
@@ -353,7 +357,7 @@ mod tests {
             ),
             ("text/plain", "", r#"{"clientId":"tab-1","message":null,"status":0,"data":null}"#),
         ] {
-            assert_eq!(answered(of(kind), payload), (OF_SERVER.to_owned(), expected.to_owned()));
+            assert_eq!(answered(of(kind), payload), (SERVER_CONTENT_TYPE.to_owned(), expected.to_owned()));
         }
         assert_eq!(answered(of("text/html"), "<p>"), ("text/html".to_owned(), "<p>".to_owned()));
     }
@@ -376,7 +380,7 @@ mod tests {
         let gbk = "application/json; charset=GBK";
         let payload = || Bytes::from_static(b"{\"a\":\"\xd2\xbb\\u4e2d\"}");
         let of_phone = Headers::new(gbk.to_owned(), ReplyForm::Packet.metadata(false));
-        let expected = (OF_PAGE.to_owned(), r#"{"a":"一中","clientId":"c"}"#.to_owned());
+        let expected = (PAGE_CONTENT_TYPE.to_owned(), r#"{"a":"一中","clientId":"c"}"#.to_owned());
         assert_eq!(shown(Reply::of_device("c", &of_phone, payload(), Extent::Whole)), expected);
         let of_agent = Headers::new(gbk.to_owned(), HashMap::new());
         let (_, body) = shown(Reply::of_device("c", &of_agent, payload(), Extent::Whole));

@@ -54,7 +54,7 @@ pub(super) struct Devices {
     pub(super) message_bytes: usize,
 }
 
-const WHO: &str = "the registration URL must have `group` and `clientId` in its query";
+const MISSING_IDENTITY: &str = "the registration URL must have `group` and `clientId` in its query";
 
 impl Devices {
     /// Handles the WebSocket handshake with which a device registers.
@@ -149,7 +149,7 @@ impl Devices {
 /// Parses the registration and the token from the query of a WebSocket handshake.
 fn read_query(query: &str) -> Result<(Registration, Option<String>), String> {
     let parameters = Parameters::of_query(query).map_err(|error| format!("invalid query: {error}"))?;
-    let group = parameters.text(name::GROUP).ok_or(WHO)?;
-    let client_id = parameters.text("clientId").ok_or(WHO)?;
+    let group = parameters.text(name::GROUP).ok_or(MISSING_IDENTITY)?;
+    let client_id = parameters.text("clientId").ok_or(MISSING_IDENTITY)?;
     Ok((Registration { group, client_id }, parameters.text(name::TOKEN)))
 }

@@ -19,9 +19,9 @@ use super::{Effects, Session};
 
 /// How often a superseded connection checks whether the connection that took over its device ID has
 /// closed. This matches the reconnect delay of Sekiro's browser client.
-const LOOK: Duration = Duration::from_secs(2);
+const TAKEOVER_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a departing device may take to send its remaining replies.
-const LAST_ANSWERS: Duration = Duration::from_secs(15);
+const LAST_REPLIES_TIMEOUT: Duration = Duration::from_secs(15);
 /// The backoff between attach attempts after a refusal.
 const RETRY: Backoff =
     Backoff { min: Duration::from_secs(2), max: Duration::from_secs(60), jitter: Backoff::HALF_RANDOM };
@@ -41,7 +41,7 @@ pub(super) struct Attachment {
     leaves_at: Option<Instant>,
     /// Whether the device announced its own departure, in which case it closes the connection
     /// itself.
-    leaves_by_itself: bool,
+    is_device_initiated: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,7 +66,7 @@ impl Attachment {
             state: State::Attached,
             epoch: 0,
             leaves_at: None,
-            leaves_by_itself: false,
+            is_device_initiated: false,
         }
     }
 
@@ -77,7 +77,7 @@ impl Attachment {
     /// Records the device's announcement that it accepts no more calls.
     pub(super) fn offline(&mut self, now: Instant) {
         self.leaves_at = Some(now);
-        self.leaves_by_itself = true;
+        self.is_device_initiated = true;
     }
 
     /// Returns whether a call with `epoch` was routed before the latest attach.
@@ -96,7 +96,7 @@ impl Attachment {
         match self.state {
             State::Refused(until) => until <= now,
             State::Superseded(until) if until <= now => {
-                self.state = State::Superseded(now + LOOK);
+                self.state = State::Superseded(now + TAKEOVER_CHECK_INTERVAL);
                 is_free()
             }
             State::Superseded(_) | State::Attached | State::Detached => false,
@@ -142,7 +142,7 @@ impl Session {
     /// Handles a takeover by a newer connection.
     pub(super) fn superseded(&mut self, now: Instant) {
         self.forget_calls();
-        self.attachment.state = State::Superseded(now + LOOK);
+        self.attachment.state = State::Superseded(now + TAKEOVER_CHECK_INTERVAL);
     }
 
     /// Handles a refused attach or a closed session.
@@ -158,8 +158,9 @@ impl Session {
         effects.problem = problem(code, message);
         let attachment = &mut self.attachment;
         // Add jitter, so that connections refused together do not retry together.
-        let chance = attachment.instance as f64 / u64::MAX as f64;
-        let wait = wait.and_then(duration::from_proto).unwrap_or(RETRY.pause(attachment.refusals, chance));
+        let jitter_fraction = attachment.instance as f64 / u64::MAX as f64;
+        let wait =
+            wait.and_then(duration::from_proto).unwrap_or(RETRY.pause(attachment.refusals, jitter_fraction));
         attachment.refusals = attachment.refusals.saturating_add(1);
         match Reconnect::from(code) {
             Reconnect::Retry | Reconnect::Slowly => attachment.state = State::Refused(now + wait),
@@ -184,14 +185,16 @@ impl Session {
     /// one.
     pub(super) fn leave_if_done(&mut self, now: Instant, effects: &mut Effects) {
         let Some(at) = self.attachment.leaves_at.filter(|at| *at <= now) else { return };
-        let is_late = at + LAST_ANSWERS <= now;
+        let is_overdue = at + LAST_REPLIES_TIMEOUT <= now;
         let attachment = &mut self.attachment;
-        if attachment.state != State::Detached && (is_late || self.calls.is_empty() && self.parts.is_empty())
+        if attachment.state != State::Detached
+            && (is_overdue || self.calls.is_empty() && self.parts.is_empty())
         {
             attachment.state = State::Detached;
             effects.tell_node(Frame::Detach(Detach { reason: "the device is disconnecting".to_owned() }));
         }
-        effects.ends |= attachment.state == State::Detached && (is_late || !attachment.leaves_by_itself);
+        effects.ends |=
+            attachment.state == State::Detached && (is_overdue || !attachment.is_device_initiated);
     }
 }
 

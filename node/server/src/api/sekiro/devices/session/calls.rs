@@ -27,12 +27,12 @@ use crate::{
 const HEALTH_ACTION: &str = "rollcall.health";
 /// The health check timeout for a device that may ignore unknown actions. It must be shorter than
 /// the node's own timeout.
-const HEALTH_ANSWERED: Duration = Duration::from_secs(2);
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
 /// After this many consecutive cancelled calls, the device's handlers are suspected to be hung.
 const SILENT_CALLS: u32 = 2;
 /// How long a device with capacity 1 counts as busy after its call is cancelled, because the
 /// handler may still be running.
-const LATE_ANSWER: Duration = Duration::from_secs(30);
+const CANCELLED_CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The fields that identify a call in the node's frames.
 #[derive(Debug, Clone, Default)]
@@ -160,7 +160,7 @@ impl Session {
     fn call(&mut self, call: &device::Call, payload: Bytes, now: Instant, effects: &mut Effects) {
         let name = CallRef::of(call);
         if call.action == HEALTH_ACTION && call.token.is_empty() {
-            return self.ask_for_health(name, now, effects);
+            return self.check_health(name, now, effects);
         }
         let mark = CallMark::of(&call.metadata);
         if let Some((mark, question)) = mark.as_ref().and_then(|mark| Some((mark, mark.question?))) {
@@ -192,7 +192,7 @@ impl Session {
 
     /// Checks the device's health by calling an action that it does not have. Any reply shows that
     /// its handlers are running.
-    fn ask_for_health(&mut self, name: CallRef, now: Instant, effects: &mut Effects) {
+    fn check_health(&mut self, name: CallRef, now: Instant, effects: &mut Effects) {
         if self.takes_one_at_a_time() && !self.calls.is_empty() {
             return name.refuse(RefusedReason::Busy, "", effects);
         }
@@ -255,15 +255,15 @@ impl Session {
 
     /// Expires unanswered health checks and cancelled calls.
     pub(super) fn end_late_calls(&mut self, now: Instant, effects: &mut Effects) {
-        let is_known = self.unknown_actions == UnknownActions::Answered;
+        let replies_to_unknown = self.unknown_actions == UnknownActions::Answered;
         self.calls.retain(|_, call| match (&call.kind, call.cancelled) {
-            (Kind::Health(since), _) if !is_known && now >= *since + HEALTH_ANSWERED => {
+            (Kind::Health(since), _) if !replies_to_unknown && now >= *since + HEALTH_TIMEOUT => {
                 // The device may ignore unknown actions, so a missing reply does not mean that it
                 // is unhealthy.
                 call.name.refuse(RefusedReason::ActionUnknown, "", effects);
                 false
             }
-            (_, Some(since)) if now >= since + LATE_ANSWER => {
+            (_, Some(since)) if now >= since + CANCELLED_CALL_TIMEOUT => {
                 call.name.cancelled(true, effects);
                 false
             }

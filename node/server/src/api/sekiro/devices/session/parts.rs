@@ -16,7 +16,7 @@ use crate::{api::sekiro::devices::reply::DeviceReply, limits::SEKIRO_PARTS_BYTES
 
 /// How long a stream is kept without a request for its next part. After that, the caller is assumed
 /// to be gone.
-const ASKED: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of unfinished streamed replies per device. They do not count against the
 /// device's capacity.
 pub(super) const MAX_STREAMS: usize = 1_024;
@@ -30,8 +30,8 @@ pub(super) const GIVEN_UP: &str = "the device aborted its streamed reply";
 #[derive(Default)]
 pub(super) struct Parts {
     /// The streams, keyed by the name in their call's `CallMark`.
-    answers: HashMap<String, PartialReply>,
-    /// Maps the device's sequence numbers to the keys of `answers`.
+    streams: HashMap<String, PartialReply>,
+    /// Maps the device's sequence numbers to the keys of `streams`.
     names: HashMap<i32, String>,
 }
 
@@ -43,7 +43,7 @@ struct PartialReply {
     /// Charges `bytes` to the session's buffer.
     memory: PartialRequest,
     /// The pending request for the next part.
-    asking: Option<CallRef>,
+    request: Option<CallRef>,
     /// When a part was last requested or delivered.
     used: Instant,
     /// The error that ended the stream. The caller receives it after the parts in `arrived`.
@@ -58,7 +58,7 @@ fn memory_of(part: &DeviceReply) -> usize {
 
 impl Parts {
     pub(super) fn is_empty(&self) -> bool {
-        self.answers.is_empty()
+        self.streams.is_empty()
     }
 
     pub(super) fn clear(&mut self) {
@@ -76,25 +76,25 @@ impl Parts {
         buffer: &ConnectionBudget,
         now: Instant,
     ) -> Result<(), String> {
-        if self.answers.len() >= MAX_STREAMS {
+        if self.streams.len() >= MAX_STREAMS {
             return Err(format!(
                 "the device has reached the limit of {MAX_STREAMS} unfinished streamed replies"
             ));
         }
-        if self.answers.contains_key(&call) {
+        if self.streams.contains_key(&call) {
             return Err("the device is already streaming a reply to this call".to_owned());
         }
         self.names.insert(number, call.clone());
-        let answer = PartialReply {
+        let stream = PartialReply {
             number,
             arrived: VecDeque::new(),
             bytes: 0,
             memory: PartialRequest::new(buffer.clone()),
-            asking: None,
+            request: None,
             used: now,
             error: None,
         };
-        self.answers.insert(call, answer);
+        self.streams.insert(call, stream);
         Ok(())
     }
 
@@ -108,88 +108,90 @@ impl Parts {
         effects: &mut Effects,
     ) {
         let Some(name) = self.names.get(&number) else { return };
-        let Some(answer) = self.answers.get_mut(name) else { return };
-        if let Some(asking) = answer.asking.take() {
-            answer.used = now;
-            asking.reply(part.into_written(has_more), effects);
+        let Some(stream) = self.streams.get_mut(name) else { return };
+        if let Some(request) = stream.request.take() {
+            stream.used = now;
+            request.reply(part.into_written(has_more), effects);
             if !has_more {
                 self.end(number);
             }
             return;
         }
-        if answer.error.is_some() {
+        if stream.error.is_some() {
             return;
         }
-        answer.bytes += memory_of(&part);
+        stream.bytes += memory_of(&part);
         // The protocol has no flow control, so the stream fails if its caller falls too far behind.
-        let reason = if answer.bytes > SEKIRO_PARTS_BYTES {
+        let reason = if stream.bytes > SEKIRO_PARTS_BYTES {
             format!("the caller is more than {SEKIRO_PARTS_BYTES} bytes behind the streamed reply")
-        } else if answer.memory.resize(answer.bytes as u64).is_err() {
+        } else if stream.memory.resize(stream.bytes as u64).is_err() {
             BUFFER_FULL.to_owned()
         } else {
-            return answer.arrived.push_back((part.detached(), has_more));
+            return stream.arrived.push_back((part.detached(), has_more));
         };
-        answer.arrived = VecDeque::new();
-        answer.memory = PartialRequest::default();
-        answer.error = Some(reason.clone());
+        stream.arrived = VecDeque::new();
+        stream.memory = PartialRequest::default();
+        stream.error = Some(reason.clone());
         effects.problem = Some(reason);
     }
 
     /// Handles a request for the next part of the reply to `call`.
-    pub(super) fn asked(&mut self, call: &str, asking: CallRef, now: Instant, effects: &mut Effects) {
-        let Some(answer) = self.answers.get_mut(call) else {
-            return asking.fail(GIVEN_UP.to_owned(), effects);
+    pub(super) fn asked(&mut self, call: &str, request: CallRef, now: Instant, effects: &mut Effects) {
+        let Some(stream) = self.streams.get_mut(call) else {
+            return request.fail(GIVEN_UP.to_owned(), effects);
         };
-        answer.used = now;
-        if let Some((part, has_more)) = answer.arrived.pop_front() {
-            answer.bytes = answer.bytes.saturating_sub(memory_of(&part));
+        stream.used = now;
+        if let Some((part, has_more)) = stream.arrived.pop_front() {
+            stream.bytes = stream.bytes.saturating_sub(memory_of(&part));
             // Shrinking cannot fail.
-            let _ = answer.memory.resize(answer.bytes as u64);
-            asking.reply(part.into_written(has_more), effects);
+            let _ = stream.memory.resize(stream.bytes as u64);
+            request.reply(part.into_written(has_more), effects);
             if !has_more {
-                let number = answer.number;
+                let number = stream.number;
                 self.end(number);
             }
-        } else if let Some(error) = answer.error.take() {
-            let number = answer.number;
+        } else if let Some(error) = stream.error.take() {
+            let number = stream.number;
             self.end(number);
-            asking.fail(error, effects);
+            request.fail(error, effects);
         } else {
-            answer.asking = Some(asking);
+            stream.request = Some(request);
         }
     }
 
     /// Ends a stream with an error, which the caller receives after the buffered parts.
     pub(super) fn broken(&mut self, number: i32, reason: String, effects: &mut Effects) {
-        let Some(answer) = self.names.get(&number).and_then(|name| self.answers.get_mut(name)) else {
+        let Some(stream) = self.names.get(&number).and_then(|name| self.streams.get_mut(name)) else {
             return;
         };
-        if let Some(asking) = answer.asking.take() {
-            asking.fail(reason, effects);
+        if let Some(request) = stream.request.take() {
+            request.fail(reason, effects);
             self.end(number);
         } else {
-            answer.error.get_or_insert(reason);
+            stream.error.get_or_insert(reason);
         }
     }
 
     /// Ends the stream whose pending request `tag` was cancelled.
     pub(super) fn cancelled(&mut self, tag: u64, effects: &mut Effects) {
-        let is_asking =
-            |answer: &&PartialReply| answer.asking.as_ref().is_some_and(|asking| asking.tag == tag);
-        let Some(number) = self.answers.values().find(is_asking).map(|answer| answer.number) else { return };
-        if let Some(asking) = self.end(number).and_then(|answer| answer.asking) {
-            asking.cancelled(true, effects);
+        let has_request =
+            |stream: &&PartialReply| stream.request.as_ref().is_some_and(|request| request.tag == tag);
+        let Some(number) = self.streams.values().find(has_request).map(|stream| stream.number) else {
+            return;
+        };
+        if let Some(request) = self.end(number).and_then(|stream| stream.request) {
+            request.cancelled(true, effects);
         }
     }
 
     /// Removes streams that their callers have abandoned.
     pub(super) fn forget_old(&mut self, now: Instant) {
-        let is_used = |answer: &PartialReply| answer.asking.is_some() || now < answer.used + ASKED;
-        self.answers.retain(|_, answer| is_used(answer));
-        self.names.retain(|_, name| self.answers.contains_key(name));
+        let is_used = |stream: &PartialReply| stream.request.is_some() || now < stream.used + IDLE_TIMEOUT;
+        self.streams.retain(|_, stream| is_used(stream));
+        self.names.retain(|_, name| self.streams.contains_key(name));
     }
 
     fn end(&mut self, number: i32) -> Option<PartialReply> {
-        self.answers.remove(&self.names.remove(&number)?)
+        self.streams.remove(&self.names.remove(&number)?)
     }
 }
