@@ -25,7 +25,7 @@ use super::{
 #[derive(Debug, Clone)]
 pub struct Admission {
     control: AccessControl,
-    owners: IdentityLimiter,
+    connection_limiter: IdentityLimiter,
     limiter: RequestRateLimiter,
 }
 
@@ -127,10 +127,14 @@ impl From<AccessDenied> for NotAdmitted {
 }
 
 impl Admission {
-    /// Creates an admission check. `owners` limits the connections per identity, and `limiter` the
-    /// rate of requests other than calls.
-    pub fn new(control: AccessControl, owners: IdentityLimiter, limiter: RequestRateLimiter) -> Self {
-        Self { control, owners, limiter }
+    /// Creates an admission check. `connection_limiter` limits the connections per identity, and
+    /// `limiter` the rate of requests other than calls.
+    pub fn new(
+        control: AccessControl,
+        connection_limiter: IdentityLimiter,
+        limiter: RequestRateLimiter,
+    ) -> Self {
+        Self { control, connection_limiter, limiter }
     }
 
     /// Returns the browser origins that this node trusts.
@@ -198,20 +202,23 @@ impl Admission {
             head.refused("", "web page");
             return Err(denied.into());
         }
-        let shown = CredentialRef::of(head.authorization, head.peer).map_err(|_malformed| {
+        let presented = CredentialRef::of(head.authorization, head.peer).map_err(|_malformed| {
             head.refused("", "malformed");
             AccessDenied::Unauthenticated
         })?;
-        let identity = self.control.identify_on(head.connection(), shown).map_err(|error| match error {
-            CredentialError::Key => NotAdmitted::UnknownKey,
-            error => head.unauthenticated(error).into(),
-        })?;
+        let identity =
+            self.control.identify_on(head.connection(), presented).map_err(|error| match error {
+                CredentialError::Key => NotAdmitted::UnknownKey,
+                error => head.unauthenticated(error).into(),
+            })?;
         if !requirement.allows(&identity) {
             head.refused(&identity.name, "not permitted");
             return Err(AccessDenied::NotPermitted.into());
         }
         // Anonymous callers are exempt from the per-identity connection limit.
-        if identity.name != ANYONE && !head.connection().admit_identity(&identity.name, &self.owners) {
+        if identity.name != ANYONE
+            && !head.connection().admit_identity(&identity.name, &self.connection_limiter)
+        {
             head.refused(&identity.name, "too many connections");
             return Err(AccessDenied::TooManyConnections.into());
         }
@@ -220,7 +227,7 @@ impl Admission {
         }
         let lasts = methods::lasts(head.method) && !self.control.is_open();
         let credential = lasts.then(|| {
-            SessionCredential::new(self.control.clone(), shown.keep(&identity), Arc::clone(&identity))
+            SessionCredential::new(self.control.clone(), presented.keep(&identity), Arc::clone(&identity))
         });
         Ok(Admitted {
             identity,

@@ -37,16 +37,16 @@ pub(crate) fn refused(refused: &Refused<'_>) {
 
 /// Logs an administrative action by the local Unix user with ID `user`.
 pub(crate) fn done_here(user: u32, what: &str, outcome: &str) {
-    let who = of_this_machine(user);
+    let who = local_user_name(user);
     tracing::info!(target: "audit", who, what, object = "", outcome, "administrative act");
 }
 
 /// Records that a request by the local Unix user with ID `user` was denied.
 pub(crate) fn refused_here(user: u32, what: &str) {
-    refused(&Refused { who: &of_this_machine(user), from: None, what, why: "not permitted" });
+    refused(&Refused { who: &local_user_name(user), from: None, what, why: "not permitted" });
 }
 
-fn of_this_machine(user: u32) -> String {
+fn local_user_name(user: u32) -> String {
     format!("user {user} of this machine")
 }
 

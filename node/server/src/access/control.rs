@@ -41,7 +41,7 @@ struct Inner {
     /// certificate is accepted.
     listeners: Option<Arc<ServerTls>>,
     everybody: Arc<Identity>,
-    known: RwLock<IdentityCache>,
+    cache: RwLock<IdentityCache>,
     /// Incremented whenever credentials must be verified again.
     version: watch::Sender<u64>,
     /// Notified when a token is signed by an unknown key.
@@ -92,7 +92,7 @@ impl AccessControl {
             enrolled: DeviceKeys::default(),
             listeners,
             everybody: Arc::new(Identity::everybody()),
-            known: RwLock::default(),
+            cache: RwLock::default(),
             version: watch::channel(0).0,
             key_missed: Notify::new(),
             fetched: Notify::new(),
@@ -138,11 +138,11 @@ impl AccessControl {
     /// Fails if the new rules are unreadable or invalid. The previous rules remain in effect.
     pub fn refresh(&self) -> Result<Reloaded, AccessError> {
         let Some(rules) = &self.inner.rules else { return Ok(Reloaded::Unchanged) };
-        let made = rules.refresh()?;
-        if made == Reloaded::Changed {
+        let reloaded = rules.refresh()?;
+        if reloaded == Reloaded::Changed {
             self.forget();
         }
-        Ok(made)
+        Ok(reloaded)
     }
 
     /// Clears the identity cache. Call this after the rules or the trusted CAs have changed.
@@ -150,9 +150,9 @@ impl AccessControl {
         // Clear the cache and increment the version under one write lock. A task woken by the new
         // version then cannot find a stale identity, and no stale identity can be inserted
         // afterwards.
-        let mut known = self.inner.known.write();
+        let mut cache = self.inner.cache.write();
         self.inner.version.send_modify(|version| *version += 1);
-        *known = IdentityCache::default();
+        *cache = IdentityCache::default();
     }
 
     /// Enables authentication with the enrolled device keys in `view`.
@@ -223,55 +223,55 @@ impl AccessControl {
     pub(super) fn identify_on(
         &self,
         budget: &ConnectionBudget,
-        shown: CredentialRef<'_>,
+        presented: CredentialRef<'_>,
     ) -> Result<Arc<Identity>, CredentialError> {
-        if !matches!(shown, CredentialRef::Token(_) | CredentialRef::Proof(_)) {
-            return self.identify(shown);
+        if !matches!(presented, CredentialRef::Token(_) | CredentialRef::Proof(_)) {
+            return self.identify(presented);
         }
-        let identity = self.identify_if(shown, || budget.may_try_credentials());
+        let identity = self.identify_if(presented, || budget.may_try_credentials());
         budget.tried_credentials(identity.is_ok());
         identity
     }
 
     /// Resolves a credential to an identity. Does not allocate on a cache hit.
-    pub(super) fn identify(&self, shown: CredentialRef<'_>) -> Result<Arc<Identity>, CredentialError> {
-        self.identify_if(shown, || true)
+    pub(super) fn identify(&self, presented: CredentialRef<'_>) -> Result<Arc<Identity>, CredentialError> {
+        self.identify_if(presented, || true)
     }
 
-    /// Like `identify`, but verifies an uncached credential only if `may_judge` returns true.
+    /// Like `identify`, but verifies an uncached credential only if `may_verify` returns true.
     fn identify_if(
         &self,
-        shown: CredentialRef<'_>,
-        may_judge: impl FnOnce() -> bool,
+        presented: CredentialRef<'_>,
+        may_verify: impl FnOnce() -> bool,
     ) -> Result<Arc<Identity>, CredentialError> {
         let Some(rules) = &self.inner.rules else { return Ok(Arc::clone(&self.inner.everybody)) };
-        let found = self.inner.known.read().find(shown);
+        let found = self.inner.cache.read().find(presented);
         if let Some(identity) = found {
-            return in_time(identity);
+            return check_expiry(identity);
         }
-        if !may_judge() {
+        if !may_verify() {
             return Err(CredentialError::Unseen);
         }
         // Read the version first, so that a result based on outdated rules is not cached.
         let version = *self.inner.version.borrow();
-        let judged = self.judge(&rules.current(), shown)?;
-        let identity = in_time(Arc::new(judged))?;
-        let mut known = self.inner.known.write();
+        let verified = self.judge(&rules.current(), presented)?;
+        let identity = check_expiry(Arc::new(verified))?;
+        let mut cache = self.inner.cache.write();
         // Devices sign a new token for every connection, so caching those would be useless.
         if *self.inner.version.borrow() == version && identity.proof.is_none() {
-            known.keep(shown, &identity);
+            cache.keep(presented, &identity);
         }
-        drop(known);
+        drop(cache);
         Ok(identity)
     }
 
-    fn judge(&self, policy: &RuleSet, shown: CredentialRef<'_>) -> Result<Identity, CredentialError> {
-        if let CredentialRef::Certificate(certificate) = shown
+    fn judge(&self, policy: &RuleSet, presented: CredentialRef<'_>) -> Result<Identity, CredentialError> {
+        if let CredentialRef::Certificate(certificate) = presented
             && !self.inner.vouches_for(certificate)
         {
             return Err(CredentialError::Authority);
         }
-        policy.judge(shown, &self.inner.enrolled).inspect_err(|unknown| {
+        policy.judge(presented, &self.inner.enrolled).inspect_err(|unknown| {
             if *unknown == CredentialError::Key {
                 self.inner.key_missed.notify_one();
             }
@@ -287,14 +287,14 @@ impl Inner {
     }
 }
 
-fn in_time(identity: Arc<Identity>) -> Result<Arc<Identity>, CredentialError> {
-    let is_over = identity.expires.is_some_and(|end| end <= SystemTime::now());
-    if is_over { Err(CredentialError::Expired) } else { Ok(identity) }
+fn check_expiry(identity: Arc<Identity>) -> Result<Arc<Identity>, CredentialError> {
+    let is_expired = identity.expires.is_some_and(|end| end <= SystemTime::now());
+    if is_expired { Err(CredentialError::Expired) } else { Ok(identity) }
 }
 
 impl IdentityCache {
-    fn find(&self, shown: CredentialRef<'_>) -> Option<Arc<Identity>> {
-        match shown {
+    fn find(&self, presented: CredentialRef<'_>) -> Option<Arc<Identity>> {
+        match presented {
             CredentialRef::Token(token) => self.tokens.get(token).cloned(),
             CredentialRef::Certificate(certificate) => {
                 self.certificates.get(&certificate.fingerprint).cloned()
@@ -306,12 +306,12 @@ impl IdentityCache {
 
     /// Inserts an identity. A full cache is cleared, which costs one more verification per
     /// credential.
-    fn keep(&mut self, shown: CredentialRef<'_>, identity: &Arc<Identity>) {
+    fn keep(&mut self, presented: CredentialRef<'_>, identity: &Arc<Identity>) {
         if self.tokens.len() + self.certificates.len() >= IDENTITIES_KEPT {
             *self = Self::default();
         }
         let identity = Arc::clone(identity);
-        match shown {
+        match presented {
             CredentialRef::Token(token) => drop(self.tokens.insert(token.into(), identity)),
             CredentialRef::Certificate(certificate) => {
                 drop(self.certificates.insert(certificate.fingerprint, identity));

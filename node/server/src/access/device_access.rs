@@ -23,7 +23,7 @@ pub struct DeviceAccess {
     /// The authorized devices, by slot (a device's number on the connection).
     devices: HashMap<u32, AttachedDevice>,
     /// The maximum number of devices on the connection.
-    most: usize,
+    max_devices: usize,
 }
 
 /// The identity and groups that a device was authorized with.
@@ -46,9 +46,9 @@ pub enum FrameDecision {
 }
 
 impl DeviceAccess {
-    /// Creates the check for a connection that may carry up to `most` devices.
-    pub fn new(credential: SessionCredential, address: Option<SocketAddr>, most: u32) -> Self {
-        Self { credential, address, devices: HashMap::new(), most: most as usize }
+    /// Creates the check for a connection that may carry up to `max_devices` devices.
+    pub fn new(credential: SessionCredential, address: Option<SocketAddr>, max_devices: u32) -> Self {
+        Self { credential, address, devices: HashMap::new(), max_devices: max_devices as usize }
     }
 
     /// Returns the delay before [`Self::reauth`] should be called, or `None` if the connection does
@@ -82,7 +82,7 @@ impl DeviceAccess {
                 }
                 // Slots beyond the limit need no entry: the router refuses them, and an update for
                 // an unknown slot closes the connection.
-                if self.devices.len() < self.most {
+                if self.devices.len() < self.max_devices {
                     self.devices.insert(request.slot, device);
                 }
                 FrameDecision::Pass

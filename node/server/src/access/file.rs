@@ -116,20 +116,20 @@ pub(super) fn read(text: &[u8]) -> Result<RulesFile, AccessError> {
 /// # Errors
 /// Fails if the rules or the key set are invalid.
 pub fn check(text: &[u8], keys: &[u8]) -> Result<(), AccessError> {
-    let written = read(text)?;
-    let keys = vec![keys; written.issuers.len()];
-    policy(written, &keys).map(drop)
+    let parsed = read(text)?;
+    let keys = vec![keys; parsed.issuers.len()];
+    policy(parsed, &keys).map(drop)
 }
 
 /// Builds a rule set from the parsed file. `keys` holds one key set per issuer, in order, where an
 /// empty one has not been fetched yet.
-pub(super) fn policy(written: RulesFile, keys: &[impl AsRef<[u8]>]) -> Result<RuleSet, AccessError> {
-    let of_roles = written.roles.iter().flat_map(|role| &role.members).map(|entry| ("members", entry));
-    let entries = written.revoked.iter().map(|entry| ("revoked", entry)).chain(of_roles);
+pub(super) fn policy(parsed: RulesFile, keys: &[impl AsRef<[u8]>]) -> Result<RuleSet, AccessError> {
+    let of_roles = parsed.roles.iter().flat_map(|role| &role.members).map(|entry| ("members", entry));
+    let entries = parsed.revoked.iter().map(|entry| ("revoked", entry)).chain(of_roles);
     let problems = entries.filter_map(|(field, entry)| member_names::problem(field, entry)).collect();
     let (revoked_names, revoked): (Vec<_>, Vec<_>) =
-        written.revoked.iter().partition(|entry| member_names::problem("revoked", entry).is_some());
-    let issuers = written.issuers.into_iter().zip(keys);
+        parsed.revoked.iter().partition(|entry| member_names::problem("revoked", entry).is_some());
+    let issuers = parsed.issuers.into_iter().zip(keys);
     Ok(RuleSet {
         problems,
         revoked: patterns(revoked)?,
@@ -139,8 +139,8 @@ pub(super) fn policy(written: RulesFile, keys: &[impl AsRef<[u8]>]) -> Result<Ru
         issuers: issuers
             .map(|(issuer, keys)| Issuer::read(issuer, keys.as_ref()))
             .collect::<Result<_, _>>()?,
-        tokens: written.tokens.into_iter().map(StaticToken::read).collect::<Result<_, _>>()?,
-        roles: written.roles.into_iter().map(Role::read).collect::<Result<_, _>>()?,
+        tokens: parsed.tokens.into_iter().map(StaticToken::read).collect::<Result<_, _>>()?,
+        roles: parsed.roles.into_iter().map(Role::read).collect::<Result<_, _>>()?,
     })
 }
 
@@ -156,21 +156,21 @@ impl IssuerEntry {
         let problem =
             |what: &str| AccessError::Entry(format!("issuer `{}`: the `keys` URL {what}", self.name));
         let uri: Uri = self.keys.parse().map_err(|_| problem("is malformed"))?;
-        let is_here = matches!(uri.host(), Some("localhost" | "127.0.0.1" | "[::1]"));
+        let is_loopback = matches!(uri.host(), Some("localhost" | "127.0.0.1" | "[::1]"));
         match uri.scheme_str() {
             Some("https") => Ok(Keys::Url(&self.keys)),
             // Plain HTTP is safe on loopback, for example to a sidecar proxy.
-            Some("http") if is_here => Ok(Keys::Url(&self.keys)),
+            Some("http") if is_loopback => Ok(Keys::Url(&self.keys)),
             _ => Err(problem("must use https: over plain HTTP, an attacker could substitute the keys")),
         }
     }
 }
 
 impl StaticToken {
-    fn read(written: TokenEntry) -> Result<Self, AccessError> {
+    fn read(parsed: TokenEntry) -> Result<Self, AccessError> {
         let problem =
-            || AccessError::Entry(format!("token `{}`: `sha256` must be 64 hex digits", written.name));
-        let text = written.sha256.as_bytes();
+            || AccessError::Entry(format!("token `{}`: `sha256` must be 64 hex digits", parsed.name));
+        let text = parsed.sha256.as_bytes();
         if text.len() != 64 || !text.iter().all(u8::is_ascii_hexdigit) {
             return Err(problem());
         }
@@ -179,25 +179,25 @@ impl StaticToken {
             let digits = std::str::from_utf8(digits).map_err(|_| problem())?;
             *byte = u8::from_str_radix(digits, 16).map_err(|_| problem())?;
         }
-        Ok(Self { name: written.name, sha256 })
+        Ok(Self { name: parsed.name, sha256 })
     }
 }
 
 impl Role {
-    fn read(written: RoleEntry) -> Result<Self, AccessError> {
-        let rules: Vec<_> = written.allow.into_iter().map(Rule::read).collect::<Result<_, _>>()?;
-        Ok(Self { name: written.name, members: patterns(&written.members)?, rules: rules.into() })
+    fn read(parsed: RoleEntry) -> Result<Self, AccessError> {
+        let rules: Vec<_> = parsed.allow.into_iter().map(Rule::read).collect::<Result<_, _>>()?;
+        Ok(Self { name: parsed.name, members: patterns(&parsed.members)?, rules: rules.into() })
     }
 }
 
 impl Rule {
-    fn read(written: RuleEntry) -> Result<Self, AccessError> {
+    fn read(parsed: RuleEntry) -> Result<Self, AccessError> {
         Ok(Self {
-            may: written.may,
-            namespaces: patterns(&written.namespaces)?,
-            groups: patterns(&written.groups)?,
-            actions: patterns(&written.actions)?,
-            devices: patterns(&written.devices)?,
+            may: parsed.may,
+            namespaces: patterns(&parsed.namespaces)?,
+            groups: patterns(&parsed.groups)?,
+            actions: patterns(&parsed.actions)?,
+            devices: patterns(&parsed.devices)?,
         })
     }
 }

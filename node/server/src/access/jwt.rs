@@ -73,20 +73,20 @@ impl std::fmt::Debug for Issuer {
 impl Issuer {
     /// Builds an issuer from its configuration and key set. If `keys` is empty, the set has not
     /// been fetched yet and no token is accepted.
-    pub(super) fn read(written: IssuerEntry, keys: &[u8]) -> Result<Self, AccessError> {
+    pub(super) fn read(entry: IssuerEntry, keys: &[u8]) -> Result<Self, AccessError> {
         jwt_verifier::install();
-        let problem = |what: String| AccessError::Entry(format!("issuer `{}`: {what}", written.name));
+        let problem = |what: String| AccessError::Entry(format!("issuer `{}`: {what}", entry.name));
         let keys = if keys.is_empty() { Vec::new() } else { usable_keys(keys).map_err(problem)? };
         let validation = ALGORITHMS.map(|algorithm| {
             let mut validation = Validation::new(algorithm);
-            validation.set_issuer(&[&written.issuer]);
-            validation.set_audience(&[&written.audience]);
+            validation.set_issuer(&[&entry.issuer]);
+            validation.set_audience(&[&entry.audience]);
             validation.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
             validation.leeway = CLOCK_SKEW.as_secs();
             validation.validate_nbf = true;
             validation
         });
-        Ok(Self { name: written.name, keys, validation, roles_claim: written.roles_claim })
+        Ok(Self { name: entry.name, keys, validation, roles_claim: entry.roles_claim })
     }
 
     /// Verifies `token` against this issuer's keys.
@@ -100,13 +100,14 @@ impl Issuer {
         let Some(validation) = self.validation.iter().find(|one| one.algorithms.contains(&header.alg)) else {
             return TokenCheck::Bad;
         };
-        let is_named = |key: &Key| header.kid.is_none() || key.id.is_none() || key.id == header.kid;
-        let mut mine = self.keys.iter().filter(|key| key.algorithm == header.alg && is_named(key)).peekable();
-        if mine.peek().is_none() {
+        let id_matches = |key: &Key| header.kid.is_none() || key.id.is_none() || key.id == header.kid;
+        let mut candidates =
+            self.keys.iter().filter(|key| key.algorithm == header.alg && id_matches(key)).peekable();
+        if candidates.peek().is_none() {
             return TokenCheck::UnknownKey;
         }
-        let judged = |key: &Key| decode::<RawClaims>(token, &key.key, validation).ok();
-        let found = mine.find_map(judged).and_then(|found| self.claims(found.claims));
+        let verify = |key: &Key| decode::<RawClaims>(token, &key.key, validation).ok();
+        let found = candidates.find_map(verify).and_then(|found| self.claims(found.claims));
         found.map_or(TokenCheck::Bad, TokenCheck::Good)
     }
 
@@ -151,14 +152,14 @@ impl Key {
             AlgorithmParameters::OctetKeyPair(key) if key.curve == EllipticCurve::Ed25519 => Algorithm::EdDSA,
             _ => return None,
         };
-        let said = jwk.common.key_algorithm;
-        let is_for_it = match algorithm {
-            Algorithm::RS256 => said.is_none_or(|said| said == KeyAlgorithm::RS256),
-            Algorithm::ES256 => said.is_none_or(|said| said == KeyAlgorithm::ES256),
-            _ => said.is_none_or(|said| said == KeyAlgorithm::EdDSA),
+        let declared = jwk.common.key_algorithm;
+        let algorithm_matches = match algorithm {
+            Algorithm::RS256 => declared.is_none_or(|declared| declared == KeyAlgorithm::RS256),
+            Algorithm::ES256 => declared.is_none_or(|declared| declared == KeyAlgorithm::ES256),
+            _ => declared.is_none_or(|declared| declared == KeyAlgorithm::EdDSA),
         };
         let signs = jwk.common.public_key_use.as_ref().is_none_or(|used| *used == PublicKeyUse::Signature);
-        if !is_for_it || !signs {
+        if !algorithm_matches || !signs {
             return None;
         }
         Some(Self { id: jwk.common.key_id.clone(), algorithm, key: DecodingKey::from_jwk(jwk).ok()? })

@@ -34,7 +34,7 @@ impl AccessControl {
         let mut failures = 0;
         loop {
             let urls = rules.urls();
-            let (mut all_there, mut any_new) = (true, false);
+            let (mut all_fetched, mut any_new) = (true, false);
             versions.mark_unchanged();
             for remote in urls.iter() {
                 let result = fetch(remote).await;
@@ -47,7 +47,7 @@ impl AccessControl {
                     }
                     Ok(_) => {}
                     Err(problem) => {
-                        all_there = false;
+                        all_fetched = false;
                         tracing::warn!(
                             url = remote.url,
                             problem,
@@ -62,33 +62,33 @@ impl AccessControl {
                 let _ = timeout(KEYS_IN_FORCE, versions.changed()).await;
             }
             self.tell_fetches();
-            failures = if all_there { 0 } else { failures + 1 };
-            let (least, pause) = match failures {
+            failures = if all_fetched { 0 } else { failures + 1 };
+            let (min_delay, pause) = match failures {
                 0 => (MIN_KEYS_INTERVAL, KEYS_INTERVAL),
-                failures => (again(failures), Duration::ZERO),
+                failures => (retry_backoff(failures), Duration::ZERO),
             };
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = sleep(least) => {}
+                () = sleep(min_delay) => {}
             }
             versions.mark_unchanged();
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = sleep(pause) => {}
                 () = self.key_missed() => {}
-                () = other_urls(&mut versions, || *rules.urls() != *urls) => {}
+                () = urls_changed(&mut versions, || *rules.urls() != *urls) => {}
             }
         }
     }
 }
 
 /// Returns the backoff after `failures` consecutive failed rounds.
-fn again(failures: u32) -> Duration {
+fn retry_backoff(failures: u32) -> Duration {
     MIN_KEYS_RETRY.saturating_mul(1 << (failures - 1).min(16)).min(MAX_KEYS_RETRY)
 }
 
 /// Waits for a rule change after which `differ` returns true.
-async fn other_urls(versions: &mut tokio::sync::watch::Receiver<u64>, differ: impl Fn() -> bool) {
+async fn urls_changed(versions: &mut tokio::sync::watch::Receiver<u64>, differ: impl Fn() -> bool) {
     while !differ() {
         if versions.changed().await.is_err() {
             return std::future::pending().await;
@@ -104,19 +104,22 @@ async fn fetch(remote: &RemoteKeySet) -> Result<Bytes, String> {
         Connector::with_tls(files).map(|connector| (remote.url, connector)).map_err(|error| error.to_string())
     });
     let (url, connector) = prepared.await.map_err(|error| error.to_string())??;
-    let ask = async {
+    let request = async {
         let uri = url.parse().map_err(|_| "the URL is malformed".to_owned())?;
         let client = Client::builder(TokioExecutor::new()).build::<_, Empty<Bytes>>(connector.for_web());
-        let answer = client.get(uri).await.map_err(|error| innermost(&error))?;
-        if !answer.status().is_success() {
-            return Err(format!("the server responded with {}", answer.status()));
+        let response = client.get(uri).await.map_err(|error| innermost(&error))?;
+        if !response.status().is_success() {
+            return Err(format!("the server responded with {}", response.status()));
         }
-        let most = usize::try_from(ACCESS_FILE_BYTES).unwrap_or(usize::MAX);
-        let body =
-            Limited::new(answer.into_body(), most).collect().await.map_err(|error| error.to_string())?;
+        let max_bytes = usize::try_from(ACCESS_FILE_BYTES).unwrap_or(usize::MAX);
+        let body = Limited::new(response.into_body(), max_bytes)
+            .collect()
+            .await
+            .map_err(|error| error.to_string())?;
         Ok(body.to_bytes())
     };
-    let keys = timeout(KEYS_FETCH_TIMEOUT, ask).await.map_err(|_| "the request timed out".to_owned())??;
+    let keys =
+        timeout(KEYS_FETCH_TIMEOUT, request).await.map_err(|_| "the request timed out".to_owned())??;
     usable_keys(&keys)?;
     Ok(keys)
 }

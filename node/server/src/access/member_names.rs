@@ -7,12 +7,12 @@ const KINDS: [(&str, &str); 4] =
 
 /// Returns an error message if no identity name can match `entry`.
 pub(crate) fn problem(field: &str, entry: &str) -> Option<String> {
-    let (beginning, is_open) = entry.strip_suffix('*').map_or((entry, false), |beginning| (beginning, true));
-    let may_be = |(kind, form): (&str, &str)| match beginning.strip_prefix(kind) {
-        Some(name) => is_open || !form.contains('/') || name.contains('/'),
-        None => is_open && kind.starts_with(beginning),
+    let (prefix, is_prefix) = entry.strip_suffix('*').map_or((entry, false), |prefix| (prefix, true));
+    let can_match = |(kind, form): (&str, &str)| match prefix.strip_prefix(kind) {
+        Some(name) => is_prefix || !form.contains('/') || name.contains('/'),
+        None => is_prefix && kind.starts_with(prefix),
     };
-    if entry == super::rule_set::ANYONE || KINDS.into_iter().any(may_be) {
+    if entry == super::rule_set::ANYONE || KINDS.into_iter().any(can_match) {
         return None;
     }
     let forms: Vec<String> = KINDS.iter().map(|(kind, form)| format!("{kind}{form}")).collect();
@@ -53,12 +53,12 @@ mod tests {
             "device:phone-1",
             "{name}",
         ] {
-            let said = problem("revoked", entry).expect(entry);
+            let message = problem("revoked", entry).expect(entry);
             assert!(
-                said.starts_with(&format!(
+                message.starts_with(&format!(
                     "`{entry}` in `revoked` matches no identity: use one of certificate:NAME"
                 )),
-                "{said}"
+                "{message}"
             );
         }
     }

@@ -14,15 +14,14 @@ pub(super) enum Pattern {
 
 impl Pattern {
     pub(super) fn read(text: &str) -> Result<Self, AccessError> {
-        let (beginning, is_open) =
-            text.strip_suffix('*').map_or((text, false), |beginning| (beginning, true));
-        if text.is_empty() || beginning.contains('*') {
+        let (prefix, is_prefix) = text.strip_suffix('*').map_or((text, false), |prefix| (prefix, true));
+        if text.is_empty() || prefix.contains('*') {
             let problem = "is not a valid pattern: use a name, or a prefix followed by one `*`";
             return Err(AccessError::Entry(format!("`{text}` {problem}")));
         }
-        Ok(match (beginning, is_open) {
+        Ok(match (prefix, is_prefix) {
             ("", true) => Self::Any,
-            (_, true) => Self::Beginning(beginning.to_owned()),
+            (_, true) => Self::Beginning(prefix.to_owned()),
             ("{name}", false) => Self::OwnName,
             (_, false) => Self::Exactly(text.to_owned()),
         })
@@ -33,7 +32,7 @@ impl Pattern {
     pub(super) fn shown(&self, own: &str) -> String {
         match self {
             Self::Any => "*".to_owned(),
-            Self::Beginning(beginning) => format!("{beginning}*"),
+            Self::Beginning(prefix) => format!("{prefix}*"),
             Self::Exactly(exactly) => exactly.clone(),
             Self::OwnName if own.is_empty() || own.contains('*') => "{name}".to_owned(),
             Self::OwnName => own.to_owned(),
@@ -44,7 +43,7 @@ impl Pattern {
     pub(super) fn matches(&self, name: &str, own: &str) -> bool {
         match self {
             Self::Any => true,
-            Self::Beginning(beginning) => name.starts_with(beginning),
+            Self::Beginning(prefix) => name.starts_with(prefix),
             Self::Exactly(exactly) => name == exactly,
             Self::OwnName => !own.is_empty() && name == own,
         }

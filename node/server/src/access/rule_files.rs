@@ -49,7 +49,7 @@ impl fmt::Debug for RuleFiles {
 
 /// A snapshot of all sources of the rules.
 struct SourceSnapshot {
-    written: RulesFile,
+    parsed: RulesFile,
     keys: Vec<Bytes>,
     urls: Vec<RemoteKeySet>,
     digest: [u8; 32],
@@ -62,16 +62,16 @@ impl RuleFiles {
     /// Fails if any of them is unreadable or invalid.
     pub(super) fn load(path: PathBuf) -> Result<Self, AccessError> {
         let fetched = Mutex::default();
-        let look = look(&path, &read(&path)?, &fetched)?;
-        let policy = file::policy(look.written, &look.keys)?;
-        warn_of(&policy);
+        let sources = read_sources(&path, &read(&path)?, &fetched)?;
+        let policy = file::policy(sources.parsed, &sources.keys)?;
+        log_problems(&policy);
         Ok(Self {
             path,
             stored: Mutex::default(),
             current: ArcSwap::from_pointee(policy),
-            urls: ArcSwap::from_pointee(look.urls),
+            urls: ArcSwap::from_pointee(sources.urls),
             fetched,
-            seen: Mutex::new(look.digest),
+            seen: Mutex::new(sources.digest),
         })
     }
 
@@ -86,8 +86,8 @@ impl RuleFiles {
     /// # Errors
     /// Fails if the rules are invalid or contain entries that cannot match any credential.
     pub(super) fn check(&self, text: &str) -> Result<RuleSet, AccessError> {
-        let look = look(&self.path, text.as_bytes(), &self.fetched)?;
-        let policy = file::policy(look.written, &look.keys)?;
+        let sources = read_sources(&self.path, text.as_bytes(), &self.fetched)?;
+        let policy = file::policy(sources.parsed, &sources.keys)?;
         if policy.problems.is_empty() {
             Ok(policy)
         } else {
@@ -118,8 +118,8 @@ impl RuleFiles {
         let mut seen = self.seen.lock();
         let stored = self.stored.lock().clone();
         let text = stored.map_or_else(|| read(&self.path), |text| Ok(text.as_bytes().to_vec()))?;
-        let look = match look(&self.path, &text, &self.fetched) {
-            Ok(look) => look,
+        let sources = match read_sources(&self.path, &text, &self.fetched) {
+            Ok(sources) => sources,
             Err(error) => {
                 // Report the error once per version of the rules. An unreadable key file is still
                 // retried on every refresh.
@@ -128,13 +128,13 @@ impl RuleFiles {
                 return if is_new { Err(error) } else { Ok(Reloaded::Unchanged) };
             }
         };
-        if *seen == look.digest {
+        if *seen == sources.digest {
             return Ok(Reloaded::Unchanged);
         }
-        *seen = look.digest;
-        let policy = file::policy(look.written, &look.keys)?;
-        warn_of(&policy);
-        self.urls.store(Arc::new(look.urls));
+        *seen = sources.digest;
+        let policy = file::policy(sources.parsed, &sources.keys)?;
+        log_problems(&policy);
+        self.urls.store(Arc::new(sources.urls));
         self.fetched.lock().retain(|url, _| self.urls.load().iter().any(|remote| remote.url == *url));
         self.current.store(Arc::new(policy));
         Ok(Reloaded::Changed)
@@ -143,21 +143,21 @@ impl RuleFiles {
 
 /// Logs the entries that cannot match any credential. They are tolerated on load because earlier
 /// versions accepted them.
-fn warn_of(policy: &RuleSet) {
+fn log_problems(policy: &RuleSet) {
     for problem in &policy.problems {
         tracing::warn!(problem, "an entry of the access rules matches no credential");
     }
 }
 
-fn look(
+fn read_sources(
     path: &Path,
     text: &[u8],
     fetched: &Mutex<HashMap<String, Bytes>>,
 ) -> Result<SourceSnapshot, AccessError> {
-    let written = file::read(text)?;
+    let parsed = file::read(text)?;
     let folder = path.parent().map(PathBuf::from).unwrap_or_default();
     let (mut keys, mut urls) = (Vec::new(), Vec::new());
-    for issuer in &written.issuers {
+    for issuer in &parsed.issuers {
         keys.push(match issuer.keys()? {
             Keys::File(name) => read(&folder.join(name))?.into(),
             Keys::Url(url) => {
@@ -172,7 +172,7 @@ fn look(
         hash.update((content.len() as u64).to_be_bytes());
         hash.update(content);
     }
-    Ok(SourceSnapshot { written, keys, urls, digest: hash.finalize().into() })
+    Ok(SourceSnapshot { parsed, keys, urls, digest: hash.finalize().into() })
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, AccessError> {
@@ -236,16 +236,16 @@ mod tests {
             let token = format!("[[tokens]]\nname = \"shop\"\nsha256 = \"{secret}\"");
             format!("revoked = [{revoked}]\n{token}\n{role}")
         };
-        let judged = |text: String| {
+        let authenticate = |text: String| {
             fs::write(&path, &text).unwrap();
             let loaded = RuleFiles::load(path.clone()).unwrap();
-            let judged = loaded.current().judge(CredentialRef::Token("secret"), &DeviceKeys::default());
-            (judged.map(|it| it.name).ok(), loaded.check(&text).err().map(|error| error.to_string()))
+            let identity = loaded.current().judge(CredentialRef::Token("secret"), &DeviceKeys::default());
+            (identity.map(|it| it.name).ok(), loaded.check(&text).err().map(|error| error.to_string()))
         };
-        assert_eq!(judged(rules("\"token:other\"")), (Some("token:shop".to_owned()), None));
-        assert_eq!(judged(rules("\"token:shop\"")), (None, None));
+        assert_eq!(authenticate(rules("\"token:other\"")), (Some("token:shop".to_owned()), None));
+        assert_eq!(authenticate(rules("\"token:shop\"")), (None, None));
         for revoked in ["\"shop\"", "\"sh*\"", "\"tokens:shop\""] {
-            let (who, refused) = judged(rules(revoked));
+            let (who, refused) = authenticate(rules(revoked));
             assert_eq!(who, None, "{revoked}");
             assert!(
                 refused.unwrap().contains("in `revoked` matches no identity: use one of certificate:NAME"),
@@ -253,7 +253,7 @@ mod tests {
             );
         }
         assert_eq!(
-            judged(rules("\"tokens:*\"")).0.as_deref(),
+            authenticate(rules("\"tokens:*\"")).0.as_deref(),
             Some("token:shop"),
             "wildcard with an unknown kind should not revoke every identity"
         );

@@ -109,10 +109,10 @@ impl RuleSet {
     /// Authenticates a credential and returns its identity with all applicable rules.
     pub(super) fn judge(
         &self,
-        shown: CredentialRef<'_>,
+        presented: CredentialRef<'_>,
         enrolled: &DeviceKeys,
     ) -> Result<Identity, CredentialError> {
-        let somebody = match shown {
+        let principal = match presented {
             CredentialRef::Token(token) => match enrolled.judge(token) {
                 Some(proof) => Principal::device(Arc::new(proof?)),
                 None => self.by_token(token)?,
@@ -126,17 +126,17 @@ impl RuleSet {
             }
             CredentialRef::Nothing => Principal { name: ANYONE.to_owned(), ..Principal::default() },
         };
-        let Principal { name, own, roles, expires, proof } = somebody;
+        let Principal { name, own, roles, expires, proof } = principal;
         let is_named = |revoked: &Pattern| !own.is_empty() && revoked.matches(&own, "");
         if self.revoked.iter().any(|revoked| revoked.matches(&name, ""))
             || self.revoked_names.iter().any(is_named)
         {
             return Err(CredentialError::Revoked);
         }
-        let is_mine = |role: &&Role| {
+        let has_role = |role: &&Role| {
             roles.contains(&role.name) || role.members.iter().any(|member| is_member(member, &name))
         };
-        let of_roles = self.roles.iter().filter(is_mine).map(|role| Arc::clone(&role.rules));
+        let of_roles = self.roles.iter().filter(has_role).map(|role| Arc::clone(&role.rules));
         let rules: Vec<_> = of_roles.chain(proof.as_deref().map(KeyProof::rules)).collect();
         if rules.is_empty() && name == ANYONE {
             return Err(CredentialError::Nothing);
@@ -147,8 +147,8 @@ impl RuleSet {
     fn by_token(&self, token: &str) -> Result<Principal, CredentialError> {
         let digest: [u8; 32] = Sha256::digest(token.as_bytes()).into();
         // Compare against every token in constant time to avoid a timing side channel.
-        let is_it = |one: &StaticToken| bool::from(one.sha256.ct_eq(&digest));
-        let known = self.tokens.iter().fold(None, |known, one| if is_it(one) { Some(one) } else { known });
+        let is_match = |one: &StaticToken| bool::from(one.sha256.ct_eq(&digest));
+        let known = self.tokens.iter().fold(None, |known, one| if is_match(one) { Some(one) } else { known });
         if let Some(known) = known {
             let (name, own) = (format!("token:{}", known.name), known.name.clone());
             return Ok(Principal { name, own, ..Principal::default() });
@@ -179,8 +179,8 @@ pub(super) const ANYONE: &str = "anyone";
 /// Returns whether a role's `member` pattern matches the identity `name`. Only the literal `anyone`
 /// matches anonymous callers, while `*` matches all authenticated ones.
 fn is_member(member: &Pattern, name: &str) -> bool {
-    let is_the_word = matches!(member, Pattern::Exactly(word) if word == ANYONE);
-    is_the_word || (name != ANYONE && member.matches(name, ""))
+    let is_anyone = matches!(member, Pattern::Exactly(word) if word == ANYONE);
+    is_anyone || (name != ANYONE && member.matches(name, ""))
 }
 
 #[cfg(test)]
@@ -208,11 +208,11 @@ mod tests {
             members: vec![Pattern::read(members).unwrap()],
             rules: Arc::clone(&Identity::everybody().rules[0]),
         };
-        let judged = |members: &str| {
+        let authenticate = |members: &str| {
             let policy = RuleSet { roles: vec![role(members)], ..RuleSet::default() };
             policy.judge(CredentialRef::Nothing, &DeviceKeys::default()).map(|identity| identity.name)
         };
-        assert_eq!(judged("*"), Err(CredentialError::Nothing));
-        assert_eq!(judged("anyone").as_deref(), Ok(ANYONE));
+        assert_eq!(authenticate("*"), Err(CredentialError::Nothing));
+        assert_eq!(authenticate("anyone").as_deref(), Ok(ANYONE));
     }
 }

@@ -45,8 +45,8 @@ impl SessionCredential {
     pub(super) fn roles(&self) -> Vec<String> {
         let Some(rules) = self.control.rules() else { return Vec::new() };
         let identity = self.identity();
-        let is_mine = |role: &&Role| identity.rules.iter().any(|rules| Arc::ptr_eq(rules, &role.rules));
-        rules.current().roles.iter().filter(is_mine).map(|role| role.name.clone()).collect()
+        let has_role = |role: &&Role| identity.rules.iter().any(|rules| Arc::ptr_eq(rules, &role.rules));
+        rules.current().roles.iter().filter(has_role).map(|role| role.name.clone()).collect()
     }
 
     /// Subscribes to rule changes.
