@@ -29,21 +29,22 @@ pub(super) struct BreakerConfig {
     pause: Duration,
     pub(super) each_action: bool,
     /// A manual override that forces the breaker open (`true`) or closed (`false`).
-    held_open: Option<bool>,
+    forced_open: Option<bool>,
 }
 
 impl BreakerConfig {
     pub(super) fn read(rule: &api::BreakerRule) -> Result<Self, InvalidField> {
-        let held_open = rule.open;
-        if !(1..=100).contains(&rule.failure_percent) && (rule.failure_percent != 0 || held_open.is_none()) {
+        let forced_open = rule.open;
+        if !(1..=100).contains(&rule.failure_percent) && (rule.failure_percent != 0 || forced_open.is_none())
+        {
             return Err(InvalidField::new("failure_percent", "must be between 1 and 100"));
         }
-        let time = |field: &'static str, given, default: Duration, least: Duration, most: Duration| {
+        let time = |field: &'static str, given, default: Duration, min_time: Duration, max_time: Duration| {
             let Some(given): Option<prost_types::Duration> = given else { return Ok(default) };
-            let time = from_proto(given).filter(|time| (least..=most).contains(time));
+            let time = from_proto(given).filter(|time| (min_time..=max_time).contains(time));
             time.ok_or_else(|| {
                 let show = humantime::format_duration;
-                InvalidField::new(field, format!("must be between {} and {}", show(least), show(most)))
+                InvalidField::new(field, format!("must be between {} and {}", show(min_time), show(max_time)))
             })
         };
         let second = Duration::from_secs(1);
@@ -53,7 +54,7 @@ impl BreakerConfig {
             window: time("window", rule.window, 10 * second, second, 600 * second)?,
             pause: time("pause", rule.pause, 5 * second, second / 10, 3_600 * second)?,
             each_action: rule.each_action,
-            held_open,
+            forced_open,
         })
     }
 }
@@ -81,18 +82,18 @@ impl TimeAllowed {
 /// Devices that are at capacity or not connected, and errors by the caller, count as neither.
 pub(super) fn has_failed(result: &Result<Reply, Failure>, time: TimeAllowed) -> Option<bool> {
     let Err(failure) = result else { return Some(false) };
-    let has_lost = matches!(
+    let is_device_failure = matches!(
         failure.reason,
         Reason::DeviceError | Reason::DeviceLost | Reason::DeviceEjected | Reason::SiteLost
     );
-    let is_late = time == TimeAllowed::Full
+    let is_timeout = time == TimeAllowed::Full
         && failure.reason == Reason::Deadline
         && matches!(failure.stage, Some(Stage::Device | Stage::Write));
-    (has_lost || is_late).then_some(true)
+    (is_device_failure || is_timeout).then_some(true)
 }
 
 /// The number of buckets in the sliding window.
-const PARTS: usize = 10;
+const BUCKETS: usize = 10;
 
 /// The state of a breaker for one group, or for one action of a group.
 #[derive(Debug, Default)]
@@ -101,7 +102,7 @@ pub(super) struct Breaker(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     phase: Phase,
-    parts: [Bucket; PARTS],
+    buckets: [Bucket; BUCKETS],
     /// The time by which all counted calls have left the window and any pause has ended.
     relevant_until: Duration,
 }
@@ -141,9 +142,9 @@ impl Breaker {
     ///
     /// # Errors
     /// Returns the delay before a retry if the breaker is open or has no probes left.
-    pub(super) fn begin(&self, terms: &BreakerConfig, now: Duration) -> Result<Passage, Duration> {
-        match terms.held_open {
-            Some(true) => return Err(terms.pause),
+    pub(super) fn begin(&self, config: &BreakerConfig, now: Duration) -> Result<Passage, Duration> {
+        match config.forced_open {
+            Some(true) => return Err(config.pause),
             Some(false) => return Ok(Passage::Usual),
             None => {}
         }
@@ -153,14 +154,14 @@ impl Breaker {
             Phase::Open { until } if now < until => return Err(until - now),
             Phase::Open { .. } => true,
             // Slow or abandoned probes must not block the breaker forever, so start new ones.
-            Phase::HalfOpen { left: 0, since, .. } => now >= since + terms.pause,
+            Phase::HalfOpen { left: 0, since, .. } => now >= since + config.pause,
             Phase::HalfOpen { left, answered, since } => {
                 state.phase = Phase::HalfOpen { left: left - 1, answered, since };
                 return Ok(Passage::Probe);
             }
         };
         if !is_over {
-            return Err(terms.pause);
+            return Err(config.pause);
         }
         state.phase = Phase::HalfOpen { left: BREAKER_PROBES - 1, answered: 0, since: now };
         Ok(Passage::Probe)
@@ -169,12 +170,12 @@ impl Breaker {
     /// Records the result of an admitted call. Returns whether it opened the breaker.
     pub(super) fn ended(
         &self,
-        terms: &BreakerConfig,
+        config: &BreakerConfig,
         passage: Passage,
         has_failed: Option<bool>,
         now: Duration,
     ) -> bool {
-        if terms.held_open.is_some() {
+        if config.forced_open.is_some() {
             return false;
         }
         let mut state = self.0.lock();
@@ -182,7 +183,7 @@ impl Breaker {
             (Phase::Open { .. }, _) | (Phase::Closed, None) => false,
             // The call started before the breaker opened, so it is not a probe.
             (Phase::HalfOpen { .. }, _) if passage == Passage::Usual => false,
-            (Phase::Closed, Some(has_failed)) => state.count(terms, has_failed, now),
+            (Phase::Closed, Some(has_failed)) => state.count(config, has_failed, now),
             (Phase::HalfOpen { left, answered, since }, None) => {
                 state.phase = Phase::HalfOpen { left: left + 1, answered, since };
                 false
@@ -199,11 +200,11 @@ impl Breaker {
             }
         };
         if opens {
-            *state = State { phase: Phase::Open { until: now + terms.pause }, ..State::default() };
+            *state = State { phase: Phase::Open { until: now + config.pause }, ..State::default() };
         }
         if has_failed.is_some() {
-            let pause = if opens { terms.pause } else { Duration::ZERO };
-            state.relevant_until = state.relevant_until.max(now + pause + terms.window);
+            let pause = if opens { config.pause } else { Duration::ZERO };
+            state.relevant_until = state.relevant_until.max(now + pause + config.window);
         }
         opens
     }
@@ -217,22 +218,23 @@ impl Account for Breaker {
 
 impl State {
     /// Adds a result to the window. Returns whether it is a failure that reaches the threshold.
-    fn count(&mut self, terms: &BreakerConfig, has_failed: bool, now: Duration) -> bool {
-        let number = now.as_nanos() / (terms.window / PARTS as u32).as_nanos().max(1);
-        let part = &mut self.parts[(number % PARTS as u128) as usize];
-        if part.number != number {
-            *part = Bucket { number, ..Bucket::default() };
+    fn count(&mut self, config: &BreakerConfig, has_failed: bool, now: Duration) -> bool {
+        let number = now.as_nanos() / (config.window / BUCKETS as u32).as_nanos().max(1);
+        let bucket = &mut self.buckets[(number % BUCKETS as u128) as usize];
+        if bucket.number != number {
+            *bucket = Bucket { number, ..Bucket::default() };
         }
-        part.calls += 1;
-        part.failed += u32::from(has_failed);
+        bucket.calls += 1;
+        bucket.failed += u32::from(has_failed);
         let recent = || {
-            let is_recent = |part: &&Bucket| part.number <= number && part.number + PARTS as u128 > number;
-            self.parts.iter().filter(is_recent)
+            let is_recent =
+                |bucket: &&Bucket| bucket.number <= number && bucket.number + BUCKETS as u128 > number;
+            self.buckets.iter().filter(is_recent)
         };
-        let calls: u64 = recent().map(|part| u64::from(part.calls)).sum();
-        let failed: u64 = recent().map(|part| u64::from(part.failed)).sum();
-        let is_enough = calls >= u64::from(terms.min_calls);
-        has_failed && is_enough && failed * 100 >= calls * u64::from(terms.failure_percent)
+        let calls: u64 = recent().map(|bucket| u64::from(bucket.calls)).sum();
+        let failed: u64 = recent().map(|bucket| u64::from(bucket.failed)).sum();
+        let is_enough = calls >= u64::from(config.min_calls);
+        has_failed && is_enough && failed * 100 >= calls * u64::from(config.failure_percent)
     }
 }
 
@@ -245,11 +247,11 @@ mod tests {
     #[test]
     fn breaker_is_idle_only_after_window_and_cooldown() {
         let rule = api::BreakerRule { failure_percent: 50, min_calls: 2, ..Default::default() };
-        let (terms, breaker) = (BreakerConfig::read(&rule).unwrap(), Breaker::default());
+        let (config, breaker) = (BreakerConfig::read(&rule).unwrap(), Breaker::default());
         assert!(breaker.is_idle(Duration::ZERO));
-        assert!(!breaker.ended(&terms, Passage::Usual, Some(true), Duration::ZERO));
+        assert!(!breaker.ended(&config, Passage::Usual, Some(true), Duration::ZERO));
         assert!(!breaker.is_idle(9 * SECOND) && breaker.is_idle(10 * SECOND));
-        assert!(breaker.ended(&terms, Passage::Usual, Some(true), SECOND));
+        assert!(breaker.ended(&config, Passage::Usual, Some(true), SECOND));
         assert!(!breaker.is_idle(15 * SECOND) && breaker.is_idle(16 * SECOND));
     }
 }

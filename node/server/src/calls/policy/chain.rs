@@ -102,8 +102,8 @@ impl Chain {
             Some(Kind::Priority(api::PriorityRule { low })) => {
                 self.priorities.push(head.with(if *low { Priority::Low } else { Priority::High }));
             }
-            Some(Kind::Breaker(terms)) => {
-                self.breakers.push(head.with(BreakerConfig::read(terms).map_err(at)?))
+            Some(Kind::Breaker(config)) => {
+                self.breakers.push(head.with(BreakerConfig::read(config).map_err(at)?))
             }
             Some(Kind::Steer(steer)) => self.steering.push(head.with(Steering::read(steer).map_err(at)?)),
             Some(Kind::Fallback(written)) => {
@@ -218,8 +218,8 @@ mod tests {
             (vec![deny("a"); POLICY_RULES + 1], "rules: has 65 rules"),
         ];
         for (rules, expected) in bad {
-            let said = check_rules(&policy(rules)).expect_err(expected).to_string();
-            assert!(said.starts_with(expected), "{said}");
+            let error = check_rules(&policy(rules)).expect_err(expected).to_string();
+            assert!(error.starts_with(expected), "{error}");
         }
         assert_eq!(check_rules(&policy([deny("a"), limit("b", 1)])), Ok(()));
     }

@@ -95,7 +95,7 @@ impl Script {
                         usages.sort_by(|one, other| one.name.cmp(&other.name));
                         for peer::Usage { name, calls, per_second, in_flight } in usages {
                             let name = name.replace('\0', "/");
-                            self.say(format_args!(
+                            self.print_line(format_args!(
                                 "{name}: {calls} started, limit {per_second}/s, {in_flight} in flight"
                             ));
                         }
@@ -120,7 +120,7 @@ impl Script {
                                 .as_ref()
                                 .err()
                                 .map_or("answered", |failure| failure.reason.as_str());
-                            self.say(format_args!(
+                            self.print_line(format_args!(
                                 "{name}: {end}, sampled by {rule}, took {:?}",
                                 sample.elapsed
                             ));
@@ -156,7 +156,7 @@ impl Script {
         }
     }
 
-    fn say(&mut self, effect: std::fmt::Arguments<'_>) {
+    fn print_line(&mut self, effect: std::fmt::Arguments<'_>) {
         writeln!(self.effects, "{effect}").expect("writing to a string cannot fail");
     }
 
@@ -164,7 +164,7 @@ impl Script {
         let policies = policy_file::read(&format!(r#"{{"policies":[{{"group":"sign","rules":{rules}}}]}}"#));
         let policy = policies.expect("rules should parse").remove(0);
         if let Err(invalid) = check_rules(&policy) {
-            self.say(format_args!("{invalid}"));
+            self.print_line(format_args!("{invalid}"));
             return Arc::clone(&self.chain);
         }
         let chain = Chain::read(&policy, None, |_, _| Counter::noop()).unwrap_or_default();
@@ -205,7 +205,7 @@ impl Script {
         let (mut ruled, refused) =
             RuledCall::begin(states, chain, &self.target, &mut call, origin, || pressure, now);
         for copied in ruled.take_copies() {
-            self.say(format_args!("{name}: copied to the group {}", copied.call.group));
+            self.print_line(format_args!("{name}: copied to the group {}", copied.call.group));
         }
         self.calls.insert(name.to_owned(), ruled);
         match refused {
@@ -213,7 +213,7 @@ impl Script {
             None => {
                 let labels: Vec<String> =
                     call.labels.iter().map(|(key, value)| format!(" {key}={value}")).collect();
-                self.say(format_args!("{name}: admitted{}", labels.concat()));
+                self.print_line(format_args!("{name}: admitted{}", labels.concat()));
             }
         }
     }
@@ -222,20 +222,20 @@ impl Script {
         let mut ruled = self.calls.remove(name).expect("named call should be in flight");
         if let Next::Call(call) = ruled.ended(&mut result, now) {
             self.calls.insert(name.to_owned(), ruled);
-            return self.say(format_args!("{name}: redirected to the group {}", call.group));
+            return self.print_line(format_args!("{name}: redirected to the group {}", call.group));
         }
         drop(ruled);
         match result {
             Ok(reply) => {
                 let by = reply.headers.get(MARK).map(|rule| format!(", by {rule}")).unwrap_or_default();
                 let text = String::from_utf8_lossy(&reply.payload).into_owned();
-                self.say(format_args!("{name}: answered \"{text}\"{by}"));
+                self.print_line(format_args!("{name}: answered \"{text}\"{by}"));
             }
             Err(failure) => {
                 let Failure { reason, outcome, retry_after, .. } = failure;
                 let by = failure.rule().map(|rule| format!(", by {rule}")).unwrap_or_default();
-                let again = retry_after.map(|pause| format!(", retry after {pause:?}")).unwrap_or_default();
-                self.say(format_args!("{name}: {reason} {outcome}{by}{again}"));
+                let retry = retry_after.map(|pause| format!(", retry after {pause:?}")).unwrap_or_default();
+                self.print_line(format_args!("{name}: {reason} {outcome}{by}{retry}"));
             }
         }
     }

@@ -46,8 +46,8 @@ impl Limit {
     /// burst is divided among the nodes, because all may be called at the same moment, but each
     /// node admits at least one call.
     fn burst(&self, nodes: u32) -> Duration {
-        let distance = Duration::from_secs(1).checked_div(self.per_second).unwrap_or_default();
-        (RATE_BURST / nodes.max(1)).max(distance)
+        let interval = Duration::from_secs(1).checked_div(self.per_second).unwrap_or_default();
+        (RATE_BURST / nodes.max(1)).max(interval)
     }
 
     fn has_slot(&self, here: u32, elsewhere: u32) -> bool {

@@ -90,10 +90,11 @@ impl CallMatcher {
         let one_of = |patterns: &[NamePattern], name: &str| {
             patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(name))
         };
-        let is_there = |address: IpAddr| self.networks.iter().any(|network| network.contains(&address));
+        let is_in_network = |address: IpAddr| self.networks.iter().any(|network| network.contains(&address));
         one_of(&self.callers, caller)
             && one_of(&self.actions, action)
-            && (self.networks.is_empty() || address.is_some_and(|address| is_there(address.to_canonical())))
+            && (self.networks.is_empty()
+                || address.is_some_and(|address| is_in_network(address.to_canonical())))
     }
 }
 
@@ -122,22 +123,21 @@ impl Spellings {
 #[derive(Debug, Clone, PartialEq)]
 struct NamePattern {
     text: String,
-    is_open: bool,
+    is_prefix: bool,
 }
 
 impl NamePattern {
     fn read(text: &str, field: impl FnOnce() -> String) -> Result<Self, InvalidField> {
-        let (beginning, is_open) =
-            text.strip_suffix('*').map_or((text, false), |beginning| (beginning, true));
-        if beginning.contains('*') {
+        let (prefix, is_prefix) = text.strip_suffix('*').map_or((text, false), |prefix| (prefix, true));
+        if prefix.contains('*') {
             let problem = format!("`{text}` has a `*` that is not at its end");
             return Err(InvalidField::new(field(), problem));
         }
-        Ok(Self { text: beginning.to_owned(), is_open })
+        Ok(Self { text: prefix.to_owned(), is_prefix })
     }
 
     fn matches(&self, name: &str) -> bool {
-        if self.is_open { name.starts_with(&self.text) } else { name == self.text }
+        if self.is_prefix { name.starts_with(&self.text) } else { name == self.text }
     }
 }
 

@@ -94,7 +94,7 @@ struct Inner {
     limits: CallLimits,
     table: ArcSwap<PolicyTable>,
     /// Serializes rebuilds of `table`.
-    making: Mutex<()>,
+    rebuild_lock: Mutex<()>,
     states: Arc<RuleStates>,
     reports: PeerReports,
     deny_changes: Arc<DenyChanges>,
@@ -115,7 +115,7 @@ impl Policies {
             view,
             limits,
             table: ArcSwap::default(),
-            making: Mutex::default(),
+            rebuild_lock: Mutex::default(),
             states: Arc::default(),
             reports: PeerReports::default(),
             deny_changes: Arc::default(),
@@ -209,7 +209,7 @@ impl Policies {
 impl Inner {
     /// Returns the policy table, rebuilding it first if the registry's policies have changed.
     fn table(&self) -> Guard<Arc<PolicyTable>> {
-        let Self { view, limits, table, making, states, .. } = self;
+        let Self { view, limits, table, rebuild_lock, states, .. } = self;
         let is_current = |table: &PolicyTable| {
             // There are no policies until the cluster is bootstrapped.
             view.all_group_policies(|stored| table.is_of(stored)).unwrap_or(true)
@@ -218,14 +218,14 @@ impl Inner {
         if is_current(&known) {
             return known;
         }
-        let _one_at_a_time = making.lock();
+        let _one_at_a_time = rebuild_lock.lock();
         let known = table.load();
         let Some(stored) = view.all_group_policies(Clone::clone).filter(|stored| !known.is_of(stored)) else {
             return known;
         };
-        let made = PolicyTable::make(stored, &known, limits, |policy, rule| self.counter(policy, rule));
-        states.samples.set_quotas(made.sample_quotas());
-        table.store(Arc::new(made));
+        let rebuilt = PolicyTable::make(stored, &known, limits, |policy, rule| self.counter(policy, rule));
+        states.samples.set_quotas(rebuilt.sample_quotas());
+        table.store(Arc::new(rebuilt));
         table.load()
     }
 

@@ -55,7 +55,9 @@ impl GroupRules {
     pub(in crate::calls) fn limits_within(&self, node: &CallLimits) -> CallLimits {
         CallLimits {
             default_timeout: self.default_timeout.unwrap_or(node.default_timeout),
-            max_timeout: self.max_timeout.map_or(node.max_timeout, |most| most.min(node.max_timeout)),
+            max_timeout: self
+                .max_timeout
+                .map_or(node.max_timeout, |group_max| group_max.min(node.max_timeout)),
             ..*node
         }
     }

@@ -33,17 +33,17 @@ pub(in crate::calls) struct InFlightCall<'a> {
 }
 
 impl<'a> InFlightCall<'a> {
-    pub(in crate::calls) fn new(context: CallContext<'a>, facts: &'a CallMetadata) -> Self {
+    pub(in crate::calls) fn new(context: CallContext<'a>, metadata: &'a CallMetadata) -> Self {
         let (caller, address) = (context.identity.name.as_str(), context.address);
-        Self::of(caller, address, facts)
+        Self::of(caller, address, metadata)
     }
 
     pub(in crate::calls) fn of(
         caller: &'a str,
         address: Option<SocketAddr>,
-        facts: &'a CallMetadata,
+        metadata: &'a CallMetadata,
     ) -> Self {
-        let CallMetadata { namespace, group, action, .. } = facts;
+        let CallMetadata { namespace, group, action, .. } = metadata;
         Self { caller, address, namespace, group, action, entry: CallPath::Direct }
     }
 
@@ -169,15 +169,15 @@ mod tests {
                 announcing.announce(count);
             }
         });
-        let mut heard = 0;
-        let hears = async {
+        let mut wakeups = 0;
+        let counting = async {
             loop {
                 poll_fn(|cx| watch.poll_changed(cx)).await;
-                heard += 1;
+                wakeups += 1;
             }
         };
-        assert!(tokio::time::timeout(Duration::from_secs(9), hears).await.is_err());
+        assert!(tokio::time::timeout(Duration::from_secs(9), counting).await.is_err());
         announcer.await.expect("announcer task should not panic");
-        assert_eq!(heard, 2);
+        assert_eq!(wakeups, 2);
     }
 }
