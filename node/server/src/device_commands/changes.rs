@@ -56,7 +56,7 @@ impl ChangeFeed {
         !self.cluster.view().open_device_commands(device).is_empty()
     }
 
-    fn tell(&self, changes: CommandChanges) {
+    fn publish(&self, changes: CommandChanges) {
         // Sending fails only if there are no subscribers.
         let _ = self.changes.send(Arc::new(changes));
     }
@@ -67,7 +67,7 @@ impl ApplyObserver for Observer {
         let Some(feed) = self.0.upgrade() else { return };
         let me = feed.cluster.node();
         let mut changes = CommandChanges::default();
-        let mut are_any = None;
+        let mut any_open = None;
         for event in events {
             match event {
                 Event::DeviceCommands(commands) => changes.changed.extend(commands.iter().cloned()),
@@ -77,7 +77,7 @@ impl ApplyObserver for Observer {
                     // Check the global count first: most devices have no commands, and thousands
                     // can attach concurrently.
                     let has_any = || feed.cluster.view().device_command_counts().open > 0;
-                    if *are_any.get_or_insert_with(has_any) && feed.has_commands(device) {
+                    if *any_open.get_or_insert_with(has_any) && feed.has_commands(device) {
                         changes.attached.push(device.clone());
                     }
                 }
@@ -87,13 +87,13 @@ impl ApplyObserver for Observer {
         }
         changes.changed.iter().for_each(|command| count(command.state));
         if !changes.changed.is_empty() || !changes.attached.is_empty() || changes.node_lost {
-            feed.tell(changes);
+            feed.publish(changes);
         }
     }
 
     fn snapshot_installed(&self, _index: LogIndex) {
         if let Some(feed) = self.0.upgrade() {
-            feed.tell(CommandChanges { all: true, ..CommandChanges::default() });
+            feed.publish(CommandChanges { all: true, ..CommandChanges::default() });
         }
     }
 }

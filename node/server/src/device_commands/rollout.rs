@@ -60,12 +60,11 @@ impl DeviceCommands {
                 DeviceCommandState::Expired => &mut counts.expired,
                 DeviceCommandState::Cancelled => &mut counts.cancelled,
             } += 1;
-            let has_verdict =
-                !command.state.takes_result() || command.state == DeviceCommandState::Unanswered;
+            let has_result = !command.state.takes_result() || command.state == DeviceCommandState::Unanswered;
             let was_missed = command.state == DeviceCommandState::Expired && is_connected(view, &command);
             if is_active(view, &command) {
                 counts.active += 1;
-            } else if was_missed || command.attempts > 0 && !has_verdict {
+            } else if was_missed || command.attempts > 0 && !has_result {
                 counts.unanswered += 1;
             }
         }

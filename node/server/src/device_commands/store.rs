@@ -83,17 +83,17 @@ impl DeviceCommands {
     /// # Cancel safety
     /// If the future is dropped, some commands may have been stored. A retry with the same key
     /// stores the rest.
-    pub(crate) async fn send(&self, asked: &CommandRequest) -> Result<StoredCommands, StoreError> {
+    pub(crate) async fn send(&self, input: &CommandRequest) -> Result<StoredCommands, StoreError> {
         let view = self.inner.cluster.view();
-        let mut request = asked.check(unix_now())?;
+        let mut request = input.check(unix_now())?;
         check_timeout(view, &request)?;
         self.drop_unsupported_address(&mut request)?;
         if self.inner.writer.is_full() {
             return Err(StoreError::Busy);
         }
-        let mut devices = matching_devices(view, &request, asked)?;
+        let mut devices = matching_devices(view, &request, input)?;
         let matched = devices.len();
-        if let Some(percent) = asked.percent {
+        if let Some(percent) = input.percent {
             devices.retain(|device| is_in_wave(&request.key, device, percent));
         }
         let chosen = devices.len();
@@ -130,7 +130,7 @@ impl DeviceCommands {
             return Err(StoreError::Full);
         }
         Ok(StoredCommands {
-            command: tally.last.filter(|_| !asked.device_id.is_empty()),
+            command: tally.last.filter(|_| !input.device_id.is_empty()),
             devices: matched as u64,
             commands: tally.commands as u64,
             refused: (chosen - tally.commands) as u64,
@@ -198,18 +198,18 @@ fn check_share(
 fn matching_devices(
     view: &RegistryView,
     request: &DeviceCommandRequest,
-    asked: &CommandRequest,
+    input: &CommandRequest,
 ) -> Result<Vec<CompactString>, StoreError> {
     let labels: Vec<(&str, &str)> =
-        asked.labels.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
-    if asked.device_id.is_empty() {
+        input.labels.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
+    if input.device_id.is_empty() {
         return Ok(view.group_devices(&request.namespace, &request.group, &labels));
     }
-    let device = DeviceKey::new(&request.namespace, &asked.device_id);
+    let device = DeviceKey::new(&request.namespace, &input.device_id);
     let matches = view.device(&device).is_some_and(|known| {
         known.profile.belongs_to(&request.group) && known.profile.carries(labels.iter().copied())
     });
-    if matches { Ok(vec![device.device]) } else { Err(StoreError::UnknownDevice(asked.device_id.clone())) }
+    if matches { Ok(vec![device.device]) } else { Err(StoreError::UnknownDevice(input.device_id.clone())) }
 }
 
 /// Whether a device already has a command with a request's key.

@@ -205,10 +205,10 @@ impl Scheduler {
             let has_slot = |group: &GroupKey| self.slots.allows(group, context.quota(&group.namespace));
             if let Some((_, key)) = self.ready.next(now, has_slot) {
                 self.take_turn(&key, context, now, &mut effects);
-            } else if let Some((account, key)) = self.throttled.next(now, |_| true) {
-                self.throttled.charge(&account, now);
+            } else if let Some((line_key, key)) = self.throttled.next(now, |_| true) {
+                self.throttled.charge(&line_key, now);
                 if let Some(device) = self.devices.get_mut(&key) {
-                    device.throttled_in.retain(|other| *other != account);
+                    device.throttled_in.retain(|other| *other != line_key);
                     device.is_retrying = true;
                 }
                 self.wake(&key, context, now);
@@ -284,15 +284,15 @@ impl Scheduler {
                 Err(Refusal { rule, retry_after }) => {
                     effects.extend(held(command, &rule));
                     refused.push((group, rule));
-                    let account = ThrottleKey::of(command);
+                    let line_key = ThrottleKey::of(command);
                     // New arrivals must not postpone the retry of devices that are already waiting.
-                    let postpones = is_retrying || self.throttled.is_empty(&account);
-                    if !device.throttled_in.contains(&account) {
-                        self.throttled.push(&account, key.clone(), now);
-                        device.throttled_in.push(account.clone());
+                    let postpones = is_retrying || self.throttled.is_empty(&line_key);
+                    if !device.throttled_in.contains(&line_key) {
+                        self.throttled.push(&line_key, key.clone(), now);
+                        device.throttled_in.push(line_key.clone());
                     }
                     if postpones {
-                        self.throttled.set_next_at(&account, now + retry_after);
+                        self.throttled.set_next_at(&line_key, now + retry_after);
                     }
                 }
                 // The device was dequeued from another group's line, but a rule blocks that group's
