@@ -204,11 +204,11 @@ async fn other_voter(connector: &Connector, node: &NodeView) -> OtherVoter {
         name: node.name.to_string(),
         up: node.up,
         draining: node.draining,
-        answer: answer.map(|said| VoterStatus {
-            ready: said.ready,
-            has_quorum: said.has_quorum,
-            applied: said.applied_index,
-            stop_requested: said.stop_requested,
+        answer: answer.map(|response| VoterStatus {
+            ready: response.ready,
+            has_quorum: response.has_quorum,
+            applied: response.applied_index,
+            stop_requested: response.stop_requested,
         }),
     }
 }

@@ -114,8 +114,8 @@ fn folder(settings: &Settings) -> Option<String> {
         ));
     }
     let is_member = known.is_some_and(|known| !known.cluster_id.is_empty() && !known.removed);
-    let is_nowhere = !is_member && settings.join.is_empty() && settings.bootstrap_expect == 0;
-    is_nowhere.then(|| no_cluster_message(&data_dir.to_string()))
+    let has_no_cluster = !is_member && settings.join.is_empty() && settings.bootstrap_expect == 0;
+    has_no_cluster.then(|| no_cluster_message(&data_dir.to_string()))
 }
 
 /// Returns an error for each listener whose IP address cannot be bound on this machine.

@@ -44,9 +44,9 @@ pub fn waits_for(applied: u64, others: &[OtherVoter]) -> Vec<String> {
 /// whole cluster is shutting down.
 pub(super) fn nobody_stays(others: &[OtherVoter], has_one_left: bool) -> bool {
     let has_stopped = |other: &OtherVoter| !other.up || other.answer.is_none();
-    let is_to_stop = |other: &OtherVoter| other.draining || other.is_stop_requested();
+    let is_stopping = |other: &OtherVoter| other.draining || other.is_stop_requested();
     (has_one_left || others.iter().any(has_stopped))
-        && others.iter().all(|other| has_stopped(other) || is_to_stop(other))
+        && others.iter().all(|other| has_stopped(other) || is_stopping(other))
 }
 
 fn problem(applied: u64, other: &OtherVoter) -> Option<String> {
@@ -71,7 +71,7 @@ fn problem(applied: u64, other: &OtherVoter) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn well(name: &str) -> OtherVoter {
+    fn healthy(name: &str) -> OtherVoter {
         let answer =
             Some(VoterStatus { ready: true, has_quorum: true, applied: 1_000, stop_requested: false });
         OtherVoter { name: name.to_owned(), up: true, draining: false, answer }
@@ -79,26 +79,26 @@ mod tests {
 
     fn answers(ready: bool, has_quorum: bool, applied: u64) -> OtherVoter {
         let answer = Some(VoterStatus { ready, has_quorum, applied, stop_requested: false });
-        OtherVoter { answer, ..well("n2") }
+        OtherVoter { answer, ..healthy("n2") }
     }
 
     #[test]
     fn full_shutdown_is_detected_once_one_voter_has_stopped() {
         let to_stop = |name: &str| {
-            let mut other = well(name);
+            let mut other = healthy(name);
             other.answer = other.answer.map(|answer| VoterStatus { stop_requested: true, ..answer });
             other
         };
-        let down = OtherVoter { up: false, answer: None, ..well("n2") };
-        let silent = OtherVoter { answer: None, draining: true, ..well("n2") };
+        let down = OtherVoter { up: false, answer: None, ..healthy("n2") };
+        let silent = OtherVoter { answer: None, draining: true, ..healthy("n2") };
         assert!(nobody_stays(&[down.clone(), to_stop("n3")], false));
         assert!(
             nobody_stays(&[silent, to_stop("n3")], false),
             "unresponsive draining voter should count as stopped even if not marked down"
         );
-        assert!(nobody_stays(&[down.clone(), OtherVoter { draining: true, ..well("n3") }], false));
+        assert!(nobody_stays(&[down.clone(), OtherVoter { draining: true, ..healthy("n3") }], false));
         assert!(
-            !nobody_stays(&[down, well("n3")], true),
+            !nobody_stays(&[down, healthy("n3")], true),
             "rollout with one node down should not count as a full shutdown"
         );
         assert!(
@@ -111,23 +111,23 @@ mod tests {
 
     #[test]
     fn voter_may_stop_while_all_others_are_healthy() {
-        assert_eq!(waits_for(1_000, &[well("n2"), well("n3")]), Vec::<String>::new());
+        assert_eq!(waits_for(1_000, &[healthy("n2"), healthy("n3")]), Vec::<String>::new());
         assert_eq!(waits_for(1_000, &[]), Vec::<String>::new(), "single voter should not wait");
-        assert_eq!(waits_for(1_000 + MAX_QUORUM_CHECK_LAG, &[well("n2")]), Vec::<String>::new());
+        assert_eq!(waits_for(1_000 + MAX_QUORUM_CHECK_LAG, &[healthy("n2")]), Vec::<String>::new());
     }
 
     #[test]
     fn voter_waits_for_each_unhealthy_peer() {
-        let ill = [
-            (OtherVoter { up: false, ..well("n2") }, "n2 is down"),
-            (OtherVoter { draining: true, ..well("n2") }, "n2 is about to stop"),
-            (OtherVoter { answer: None, ..well("n2") }, "n2 is not responding"),
+        let unhealthy = [
+            (OtherVoter { up: false, ..healthy("n2") }, "n2 is down"),
+            (OtherVoter { draining: true, ..healthy("n2") }, "n2 is about to stop"),
+            (OtherVoter { answer: None, ..healthy("n2") }, "n2 is not responding"),
             (answers(false, true, 1_000), "n2 is not ready"),
             (answers(true, false, 1_000), "n2 has no leader with a quorum"),
             (answers(true, true, 1_000 - MAX_QUORUM_CHECK_LAG - 1), "n2 is 101 log entries behind"),
         ];
-        for (other, reason) in ill {
-            assert_eq!(waits_for(1_000, &[other, well("n3")]), [reason]);
+        for (other, reason) in unhealthy {
+            assert_eq!(waits_for(1_000, &[other, healthy("n3")]), [reason]);
         }
     }
 }

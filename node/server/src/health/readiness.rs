@@ -155,14 +155,14 @@ pub(crate) async fn keep_judging(
         seen.level_pending = now.joined
             && joined_at.get_or_insert_with(Instant::now).elapsed() < LEVEL_WAIT
             && level_may_rise(cluster.view());
-        let judged = judge(&readiness.borrow(), &seen);
-        show(&judged);
+        let next_state = judge(&readiness.borrow(), &seen);
+        update_metrics(&next_state);
         readiness.send_if_modified(|current| {
-            let changed = *current != judged;
-            if changed && current.is_ready() != judged.is_ready() {
-                tracing::info!(ready = judged.is_ready(), state = %judged, "readiness changed");
+            let changed = *current != next_state;
+            if changed && current.is_ready() != next_state.is_ready() {
+                tracing::info!(ready = next_state.is_ready(), state = %next_state, "readiness changed");
             }
-            *current = judged;
+            *current = next_state;
             changed
         });
     }
@@ -215,7 +215,7 @@ async fn has_leader(connector: &Connector, peer_addr: String) -> bool {
     peers::ask(connector, &peer_addr).await.is_some_and(|answer| answer.has_quorum)
 }
 
-fn show(readiness: &Readiness) {
+fn update_metrics(readiness: &Readiness) {
     let flag = |on: bool| f64::from(u8::from(on));
     metrics::gauge!(metric_names::READY).set(flag(readiness.is_ready()));
     metrics::gauge!(metric_names::DEGRADED).set(flag(matches!(readiness, Readiness::Degraded(_))));
@@ -258,10 +258,10 @@ mod tests {
     #[test]
     fn cluster_wide_quorum_loss_degrades_ready_node() {
         let alone = Observation { has_quorum: false, lease_held: false, ..healthy() };
-        let judged = judge(&Readiness::Ready, &alone);
-        assert_eq!(judged.to_string(), "degraded\nno leader with a quorum\nthe node has no valid lease");
-        assert!(judge(&judged, &alone).is_ready(), "degraded node should stay ready");
-        assert_eq!(judge(&judged, &healthy()), Readiness::Ready);
+        let next_state = judge(&Readiness::Ready, &alone);
+        assert_eq!(next_state.to_string(), "degraded\nno leader with a quorum\nthe node has no valid lease");
+        assert!(judge(&next_state, &alone).is_ready(), "degraded node should stay ready");
+        assert_eq!(judge(&next_state, &healthy()), Readiness::Ready);
     }
 
     #[test]
@@ -277,8 +277,8 @@ mod tests {
         let slow = Observation { writing_for: MAX_WRITE_TIME, ..healthy() };
         assert_eq!(judge(&Readiness::Ready, &slow), Readiness::Ready);
         let stuck = Observation { writing_for: Duration::from_secs(7), ..healthy() };
-        let judged = judge(&Readiness::Ready, &stuck);
-        assert_eq!(judged, Readiness::NotReady(vec!["a disk write has been stalled for 7 s".into()]));
+        let next_state = judge(&Readiness::Ready, &stuck);
+        assert_eq!(next_state, Readiness::NotReady(vec!["a disk write has been stalled for 7 s".into()]));
     }
 
     #[test]
