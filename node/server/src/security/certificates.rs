@@ -63,17 +63,17 @@ impl Certificates {
         let security = &settings.security;
         refuse_plain(security)?;
         let listeners = security.listeners.as_ref();
-        let asked = security.client_ca.clone().map_or(Clients::NotAsked, Clients::Optional);
-        let services = listeners.map(|files| server(files, asked, Protocols::Web)).transpose()?;
+        let client_auth = security.client_ca.clone().map_or(Clients::NotAsked, Clients::Optional);
+        let services = listeners.map(|files| server(files, client_auth, Protocols::Web)).transpose()?;
         let pages = listeners.map(|files| server(files, Clients::NotAsked, Protocols::Web)).transpose()?;
         let (peers, connector) = match &security.peers {
             None => (None, Connector::default()),
             Some(PeerFiles { identity, ca }) => {
                 let peers = server(identity, Clients::Nodes(ca.clone()), Protocols::Grpc)?;
-                check_own(&peers, &settings.advertise.peer.host)?;
-                let dials =
+                check_peer_certificate(&peers, &settings.advertise.peer.host)?;
+                let client_files =
                     ClientFiles { trust: Trust::Authorities(ca.clone()), identity: Some(identity.clone()) };
-                (Some(peers), Connector::tls_only(dials)?)
+                (Some(peers), Connector::tls_only(client_files)?)
             }
         };
         Ok(Self { services, pages, peers, connector })
@@ -153,7 +153,7 @@ fn refuse_plain(security: &SecuritySettings) -> Result<(), SecurityError> {
 
 /// Applies the checks that other nodes will apply to this node's peer certificate, so that a
 /// misconfiguration is detected at startup.
-fn check_own(own: &ServerTls, host: &str) -> Result<(), SecurityError> {
+fn check_peer_certificate(own: &ServerTls, host: &str) -> Result<(), SecurityError> {
     let certificate = &own.current().certificate;
     if !certificate.is_for_servers {
         return Err(SecurityError::Peer(

@@ -22,7 +22,7 @@ impl Certificates {
     /// Fails if the SIGHUP handler cannot be installed.
     pub(crate) fn keep_fresh(self, access: AccessControl, stop: CancellationToken) -> io::Result<()> {
         let mut hangups = signal(SignalKind::hangup())?;
-        self.show();
+        self.update_metrics();
         tokio::spawn(critical_task(access.clone().keep_fetching(stop.clone())));
         tokio::spawn(critical_task(async move {
             let mut ticks = time::interval(CERTIFICATES_INTERVAL);
@@ -51,7 +51,7 @@ impl Certificates {
         for (listener, tls) in self.all() {
             refresh(listener, tls);
         }
-        self.show();
+        self.update_metrics();
         if let (Some(before), Some(tls)) = (trusted, &self.services)
             && !tls.current().trusts_as(&before)
         {
@@ -60,7 +60,7 @@ impl Certificates {
         }
     }
 
-    fn show(&self) {
+    fn update_metrics(&self) {
         for (listener, tls) in self.all() {
             let ends = tls.current().expires().duration_since(UNIX_EPOCH).unwrap_or_default();
             gauge!(metric_names::CERTIFICATE_EXPIRY, "listener" => listener).set(ends.as_secs_f64());
