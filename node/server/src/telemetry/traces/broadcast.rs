@@ -57,18 +57,19 @@ impl BroadcastTrace {
 
 impl Drop for BroadcastTrace {
     fn drop(&mut self) {
-        let left = || Failure::new(Reason::Cancelled, Outcome::Unknown, "cancelled by the caller");
-        let end = self.end.take().unwrap_or_else(|| Err(left()));
-        let part = SpanHeader {
+        let cancelled = || Failure::new(Reason::Cancelled, Outcome::Unknown, "cancelled by the caller");
+        let end = self.end.take().unwrap_or_else(|| Err(cancelled()));
+        let header = SpanHeader {
             name: self.method.name,
             kind: SpanKind::Server,
             context: self.span,
             parent: self.parent,
             failed: end.as_ref().err().filter(|failure| is_servers_fault(failure)),
         };
-        let how = end.as_ref().map_or_else(of_failure, Clone::clone);
-        let attributes = [of_rpc(self.method, end.as_ref().err()), of_call(&self.call), how].concat();
-        let span = part.span((self.began, self.call.arrived.elapsed()), attributes);
+        let result_attributes = end.as_ref().map_or_else(of_failure, Clone::clone);
+        let attributes =
+            [of_rpc(self.method, end.as_ref().err()), of_call(&self.call), result_attributes].concat();
+        let span = header.span((self.began, self.call.arrived.elapsed()), attributes);
         self.recording.export(span);
     }
 }

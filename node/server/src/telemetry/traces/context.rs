@@ -30,9 +30,9 @@ impl TraceContext {
         let (flags, rest) = hex(rest.strip_prefix('-')?, 2)?;
         // Versions above 0 may append fields after a dash. Version 255 and all-zero IDs are
         // invalid.
-        let ends_well = rest.is_empty() || (version != 0 && rest.starts_with('-'));
-        let is_one = version != 0xff && trace != 0 && span != 0 && ends_well;
-        is_one.then(|| Self {
+        let has_valid_end = rest.is_empty() || (version != 0 && rest.starts_with('-'));
+        let is_valid = version != 0xff && trace != 0 && span != 0 && has_valid_end;
+        is_valid.then(|| Self {
             trace: trace.into(),
             span: u64::try_from(span).unwrap_or_default().into(),
             is_sampled: flags & 1 == 1,
@@ -54,8 +54,8 @@ impl fmt::Display for TraceContext {
 /// Parses `digits` lower-case hex digits, and returns their value and the remaining text.
 fn hex(text: &str, digits: usize) -> Option<(u128, &str)> {
     let (number, rest) = text.split_at_checked(digits)?;
-    let small = number.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte));
-    Some((small.then(|| u128::from_str_radix(number, 16).ok())??, rest))
+    let is_lower_hex = number.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte));
+    Some((is_lower_hex.then(|| u128::from_str_radix(number, 16).ok())??, rest))
 }
 
 #[cfg(test)]
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn malformed_traceparent_is_ignored() {
-        for odd in [
+        for malformed in [
             "",
             "00",
             "é0-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01",
@@ -95,7 +95,7 @@ mod tests {
             "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-1",
             "00_4bf92f3577b34da6a3ce929d0e0e4736_00f067aa0ba902b7_01",
         ] {
-            assert_eq!(TraceContext::parse(odd), None, "{odd:?}");
+            assert_eq!(TraceContext::parse(malformed), None, "{malformed:?}");
         }
     }
 

@@ -180,13 +180,13 @@ mod tests {
     #[test]
     fn caller_trace_continues_under_gateway_span() {
         let (traces, _receiver) = recording(0.0);
-        let mut told = headers(PARENT);
+        let mut outgoing = headers(PARENT);
         let trace = traces
-            .begin(&INVOKE, &mut told, Instant::now())
+            .begin(&INVOKE, &mut outgoing, Instant::now())
             .expect("sampled caller trace should be recorded");
         let parent = TraceContext::parse(PARENT).expect("traceparent should parse");
         assert_eq!((trace.call.trace, trace.parent), (parent.trace, Some(parent.span)));
-        let device = TraceContext::parse(told.get(TRACEPARENT).unwrap())
+        let device = TraceContext::parse(outgoing.get(TRACEPARENT).unwrap())
             .expect("device should receive a valid traceparent");
         assert_eq!((device.trace, device.span, device.is_sampled), (parent.trace, trace.hop, true));
     }
@@ -195,9 +195,9 @@ mod tests {
     fn unsampled_traceparent_is_forwarded_unchanged() {
         let (traces, _receiver) = recording(1.0);
         let parent = PARENT.replace("-01", "-00");
-        let mut told = headers(&parent);
-        assert!(traces.begin(&INVOKE, &mut told, Instant::now()).is_none());
-        assert_eq!(told.get(TRACEPARENT), Some(parent.as_str()));
+        let mut outgoing = headers(&parent);
+        assert!(traces.begin(&INVOKE, &mut outgoing, Instant::now()).is_none());
+        assert_eq!(outgoing.get(TRACEPARENT), Some(parent.as_str()));
         let mut off = headers(PARENT);
         assert!(Traces::default().begin(&INVOKE, &mut off, Instant::now()).is_none());
         assert_eq!(
@@ -209,16 +209,16 @@ mod tests {
 
     #[test]
     fn calls_without_traceparent_follow_sampling_ratio() {
-        let mut untold = Headers::default();
+        let mut untraced = Headers::default();
         assert!(
-            recording(0.0).0.begin(&INVOKE, &mut untold, Instant::now()).is_none()
-                && untold == Headers::default()
+            recording(0.0).0.begin(&INVOKE, &mut untraced, Instant::now()).is_none()
+                && untraced == Headers::default()
         );
         let trace = recording(1.0)
             .0
-            .begin(&INVOKE, &mut untold, Instant::now())
+            .begin(&INVOKE, &mut untraced, Instant::now())
             .expect("ratio 1.0 should record every call");
-        assert!(trace.parent.is_none() && untold.get(TRACEPARENT).is_some());
+        assert!(trace.parent.is_none() && untraced.get(TRACEPARENT).is_some());
     }
 
     #[test]

@@ -245,9 +245,12 @@ mod tests {
     fn only_server_faults_mark_span_as_error() {
         let rpc = |reason, outcome| {
             let failure = Failure::new(reason, outcome, "why");
-            let said = of_rpc(&INVOKE, Some(&failure));
+            let rpc_attributes = of_rpc(&INVOKE, Some(&failure));
             let value = |key: &str| {
-                said.iter().find(|it| it.key.as_str() == key).map(|it| it.value.as_str().into_owned())
+                rpc_attributes
+                    .iter()
+                    .find(|it| it.key.as_str() == key)
+                    .map(|it| it.value.as_str().into_owned())
             };
             assert_eq!(value("rpc.method").as_deref(), Some("rollcall.v1.InvokeService/Invoke"));
             (value("rpc.response.status_code").unwrap(), value("error.type"))
