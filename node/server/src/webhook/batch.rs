@@ -279,16 +279,16 @@ mod tests {
 
     #[test]
     fn retry_after_survives_shutdown_but_not_url_change() {
-        for (asked, granted) in
+        for (requested, granted) in
             [(0, MIN_WEBHOOK_PAUSE), (90, Duration::from_secs(90)), (u64::MAX, MAX_RETRY_AFTER)]
         {
             let (mut batch, now) = (Batch::default(), Instant::now());
             batch.add(Some(EVENT), 0, now);
             batch.begin_request();
-            batch.failed(&rejection(false, Some(asked)), now, 1.0);
+            batch.failed(&rejection(false, Some(requested)), now, 1.0);
             assert_eq!(batch.due(), Some(now + granted));
             batch.hurry();
-            assert_eq!(batch.due(), Some(if asked == 0 { now } else { now + granted }));
+            assert_eq!(batch.due(), Some(if requested == 0 { now } else { now + granted }));
             batch.change_server();
             assert_eq!((batch.due(), batch.begin_request()), (Some(now), false));
         }
@@ -300,7 +300,7 @@ mod tests {
         fn events_arrive_once_in_order_or_count_as_lost(
             sizes in prop::collection::vec(1..400_usize, 0..40),
             limit in 200..2_000_usize,
-            mut troubles in prop::collection::vec(0..4_u8, 0..WEBHOOK_ATTEMPTS as usize),
+            mut faults in prop::collection::vec(0..4_u8, 0..WEBHOOK_ATTEMPTS as usize),
         ) {
             let (mut batch, now) = (Batch::default(), Instant::now());
             let events: Vec<Value> = sizes.iter().enumerate().map(|(at, size)| json!([at, "x".repeat(*size)])).collect();
@@ -315,7 +315,7 @@ mod tests {
                 }
                 let body = request(&mut batch);
                 let posted = body["events"].as_array().expect("`events` should be an array");
-                match troubles.pop() {
+                match faults.pop() {
                     Some(0) => batch.change_server(),
                     Some(1) => prop_assert_eq!(batch.failed(&rejection(false, None), now, 0.5), None),
                     _ if bytes(posted) > limit => {

@@ -138,7 +138,7 @@ impl Poster {
             return batch.delivered(Instant::now());
         };
         let given_up = batch.failed(&rejection, Instant::now(), rand::random());
-        let (counter, what_follows) = match given_up {
+        let (counter, next_step) = match given_up {
             None if rejection.is_too_large => (&counters.failed, "sending smaller batches"),
             None => (&counters.failed, "retrying"),
             Some(_) => (&counters.given_up, "dropping these events"),
@@ -148,7 +148,7 @@ impl Poster {
         let (server, problem) = (server(webhook), rejection.problem);
         tracing::warn!(
             %namespace, %group, server, problem,
-            "failed to post events to a webhook: {what_follows}"
+            "failed to post events to a webhook: {next_step}"
         );
     }
 }
