@@ -111,18 +111,18 @@ impl AppliedLog {
 impl ApplyObserver for ReplicaObserver {
     fn applied(&self, index: LogIndex, events: &[Event]) {
         let (machine, now) = (self.machine, self.applied_log.network.now());
-        let told = format!("{events:?}");
+        let summary = format!("{events:?}");
         let mut applied = self.applied_log.applied.lock();
-        if applied.is_of_a_snapshot(index, events, &told) {
+        if applied.is_of_a_snapshot(index, events, &summary) {
             return;
         }
-        let first = applied.entries.entry(index).or_insert_with(|| told.clone());
-        if *first != told {
-            let what = format!("entry {index} produced {told} on machine {machine}, but earlier {first}");
+        let first = applied.entries.entry(index).or_insert_with(|| summary.clone());
+        if *first != summary {
+            let what = format!("entry {index} produced {summary} on machine {machine}, but earlier {first}");
             applied.violations.push(Violation::of("applied_prefix_equal", what));
         }
         applied.observe(index, events, now);
-        self.applied_log.trace.record(now, format_args!("{machine} applies {index}: {told}"));
+        self.applied_log.trace.record(now, format_args!("{machine} applies {index}: {summary}"));
     }
 
     fn snapshot_installed(&self, index: LogIndex) {
@@ -137,14 +137,14 @@ impl ApplyObserver for ReplicaObserver {
 impl Applied {
     /// Returns `true` if `events` come from installing a snapshot, which replays each node's last
     /// batch under the snapshot's index.
-    fn is_of_a_snapshot(&self, index: LogIndex, events: &[Event], told: &str) -> bool {
+    fn is_of_a_snapshot(&self, index: LogIndex, events: &[Event], summary: &str) -> bool {
         let mut batches = events.iter().map(|event| match event {
             Event::BatchApplied(batch) => Some(batch.index),
             _ => None,
         });
         let all = !events.is_empty() && batches.clone().all(|batch| batch.is_some());
         let others = batches.any(|batch| batch != Some(index));
-        all && (others || self.entries.get(&index).is_some_and(|first| first != told))
+        all && (others || self.entries.get(&index).is_some_and(|first| first != summary))
     }
 
     fn observe(&mut self, index: LogIndex, events: &[Event], now: Duration) {

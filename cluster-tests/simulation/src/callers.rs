@@ -23,7 +23,7 @@ use crate::{
 
 /// Handler durations in milliseconds. Most are shorter than the time for which a device stays
 /// disconnected, and some are longer.
-const LASTS: [u64; 6] = [0, 5, 20, 80, 400, 2_500];
+const HANDLER_DURATIONS_MS: [u64; 6] = [0, 5, 20, 80, 400, 2_500];
 /// Call timeouts in milliseconds.
 const DEADLINES: [u64; 4] = [50, 500, 3_000, 6_000];
 
@@ -87,7 +87,7 @@ impl Callers {
             number: self.count,
             device: rng.random_bool(0.7).then_some(device),
             is_idempotent: rng.random_bool(0.33),
-            lasts_ms: LASTS[rng.below(LASTS.len())],
+            lasts_ms: HANDLER_DURATIONS_MS[rng.below(HANDLER_DURATIONS_MS.len())],
             deadline: Duration::from_millis(DEADLINES[rng.below(DEADLINES.len())]),
             connect_wait: if rng.random_bool(0.2) { Duration::from_secs(1) } else { Duration::ZERO },
             gives_up_after: if rng.random_bool(0.05) { Duration::from_millis(300) } else { Duration::MAX },
@@ -156,12 +156,12 @@ struct Caller {
     trace: Trace,
     name: String,
     open: OpenCall,
-    has_heard: bool,
+    has_result: bool,
 }
 
 impl Caller {
-    fn hears(mut self, answer: Result<Reply, Failure>) -> Ending {
-        self.has_heard = true;
+    fn record_result(mut self, answer: Result<Reply, Failure>) -> Ending {
+        self.has_result = true;
         let ending = match answer {
             Ok(Reply { device_id, node, epoch, payload, .. }) => Ending::Replied {
                 device_id: device_id.into(),
@@ -192,7 +192,7 @@ impl Caller {
 
 impl Drop for Caller {
     fn drop(&mut self) {
-        if !self.has_heard {
+        if !self.has_result {
             self.ends(Ending::Lost { why: "the caller cancelled the call or crashed".to_owned() });
         }
     }
@@ -208,7 +208,7 @@ async fn call(
 ) -> Option<Ending> {
     let call = request.to_call();
     let (name, device) = (request.name(), call.device_id.clone().unwrap_or_default());
-    let look = || {
+    let record_route = || {
         let (view, now) = (node.registry.view(), journal.now());
         // Do not record reads until the node has registered. Before that, a restarted node's
         // replica may be older than it was before the restart.
@@ -228,7 +228,7 @@ async fn call(
             },
         });
     };
-    look();
+    record_route();
     trace.record(journal.now(), format_args!("{name} through {through}: {request:?}"));
     let sent = InvokeRequest {
         request_id: name.clone(),
@@ -238,9 +238,9 @@ async fn call(
         ..InvokeRequest::default()
     };
     let open = journal.sent(&sent, &through);
-    let caller = Caller { journal: Arc::clone(&journal), trace, name, open, has_heard: false };
+    let caller = Caller { journal: Arc::clone(&journal), trace, name, open, has_result: false };
     let answer = timeout(request.gives_up_after, node.router.invoke(call)).await.ok()?;
-    let ending = caller.hears(answer);
-    look();
+    let ending = caller.record_result(answer);
+    record_route();
     Some(ending)
 }

@@ -152,9 +152,11 @@ impl Clients {
         });
         // Skip unacknowledged sessions, because a node closes them itself if the client has gone
         // away.
-        let told = history.acknowledged.iter().map(|(device, opened)| (device.clone(), opened.epoch));
+        let acknowledged_sessions =
+            history.acknowledged.iter().map(|(device, opened)| (device.clone(), opened.epoch));
         let closed = self.applied_log.closed();
-        let unasked = told.filter(|session| closed.contains(session) && !history.closing.contains(session));
+        let unasked = acknowledged_sessions
+            .filter(|session| closed.contains(session) && !history.closing.contains(session));
         let unasked = unasked.map(|(device, epoch)| {
             let what =
                 format!("{device}: the session with epoch {epoch} was closed without a client request");

@@ -24,18 +24,18 @@ struct Probes {
 /// [`HEALING_TIMEOUT`].
 pub(crate) fn check(cluster: &mut Cluster) -> Vec<Violation> {
     let until = cluster.now + HEALING_TIMEOUT;
-    let mut whole_since = None;
+    let mut healthy_since = None;
     let mut probes = Probes::default();
     loop {
         (0..LOOK_EVERY_STEPS).for_each(|_| cluster.step());
         let problem = registries(cluster, &mut probes).or_else(|| devices(cluster, &mut probes));
         let Some(why) = problem else {
-            if *whole_since.get_or_insert(cluster.now) + SETTLED <= cluster.now {
+            if *healthy_since.get_or_insert(cluster.now) + SETTLED <= cluster.now {
                 return Vec::new();
             }
             continue;
         };
-        whole_since = None;
+        healthy_since = None;
         if cluster.now >= until {
             return vec![Violation::of(
                 "whole_again_after_healing",

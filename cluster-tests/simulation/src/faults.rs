@@ -47,8 +47,8 @@ pub(crate) fn plan(seed: u64) -> Vec<(Duration, Fault)> {
     let mut plan = Vec::new();
     let mut at = rng.duration(Duration::ZERO, Duration::from_secs(1));
     while at < FAULTS_LAST {
-        let most = Duration::from_millis(MAX_DURATIONS_MS[rng.below(MAX_DURATIONS_MS.len())]);
-        let lasts = rng.duration(Duration::from_millis(100), most);
+        let max_duration = Duration::from_millis(MAX_DURATIONS_MS[rng.below(MAX_DURATIONS_MS.len())]);
+        let lasts = rng.duration(Duration::from_millis(100), max_duration);
         random_fault(&mut rng, at, lasts, &mut plan);
         at += rng.duration(Duration::from_millis(100), Duration::from_millis(2_500));
     }

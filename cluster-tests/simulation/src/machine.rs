@@ -175,7 +175,7 @@ impl Machine {
         let process = self.process.as_ref()?;
         let age = now.saturating_sub(process.since).mul_f64(self.rate);
         let (disk, environment) = (&self.disk, &process.environment);
-        let living = async {
+        let run_step = async {
             if syncs {
                 disk.sync();
             }
@@ -192,7 +192,7 @@ impl Machine {
                 holds_lease: registry.lease_held(),
             }
         };
-        Some(run_in(environment.clone(), || process.runtime.block_on(living)))
+        Some(run_in(environment.clone(), || process.runtime.block_on(run_step)))
     }
 
     /// Returns `true` if a pending disk sync completes by `now`.

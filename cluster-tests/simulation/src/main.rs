@@ -59,8 +59,8 @@ fn main() -> Result<ExitCode> {
                 if arguments.twice { outcome.divergence(&run(&scenario(seed, mode))?) } else { None };
             let mut sum = sum.lock();
             sum.0 = sum.0.and(outcome.coverage);
-            let is_well = report(seed, &outcome) && divergence.is_none();
-            sum.1 += u64::from(!is_well);
+            let passed = report(seed, &outcome) && divergence.is_none();
+            sum.1 += u64::from(!passed);
             divergence.into_iter().for_each(|divergence| println!("  NOT REPRODUCED {divergence}"));
         }
     };
@@ -81,8 +81,8 @@ fn main() -> Result<ExitCode> {
     Ok(code(failed == 0))
 }
 
-fn code(is_well: bool) -> ExitCode {
-    if is_well { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+fn code(passed: bool) -> ExitCode {
+    if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Prints the outcome of a seed. Returns `true` if there were no violations.

@@ -32,9 +32,9 @@ impl SeededRng {
         self.0.random_range(low..high)
     }
 
-    /// Returns a duration in `least..=most`, in whole microseconds.
-    pub(crate) fn duration(&mut self, least: Duration, most: Duration) -> Duration {
+    /// Returns a duration in `min_time..=max_time`, in whole microseconds.
+    pub(crate) fn duration(&mut self, min_time: Duration, max_time: Duration) -> Duration {
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-        Duration::from_micros(self.0.random_range(micros(least)..=micros(most).max(micros(least))))
+        Duration::from_micros(self.0.random_range(micros(min_time)..=micros(max_time).max(micros(min_time))))
     }
 }

@@ -91,8 +91,8 @@ fn is_found((mutation, by, from): &(Mutation, &str, u64)) -> anyhow::Result<()> 
 fn each_mutation_is_detected_by_its_invariant() -> anyhow::Result<()> {
     thread::scope(|scope| {
         // Each run is confined to its thread, so the mutations can run in parallel.
-        let looking: Vec<_> = MUTATIONS.iter().map(|mutation| scope.spawn(|| is_found(mutation))).collect();
-        looking.into_iter().try_for_each(|one| one.join().map_err(|_| anyhow!("a run panicked"))?)
+        let workers: Vec<_> = MUTATIONS.iter().map(|mutation| scope.spawn(|| is_found(mutation))).collect();
+        workers.into_iter().try_for_each(|one| one.join().map_err(|_| anyhow!("a run panicked"))?)
     })
 }
 
