@@ -24,11 +24,12 @@ pub(crate) enum Fate {
 }
 
 impl Fate {
-    fn said(line: &str) -> Self {
-        let Some(said) = line.trim().strip_prefix("<!-- ").and_then(|rest| rest.strip_suffix(" -->")) else {
+    fn parse(line: &str) -> Self {
+        let Some(comment) = line.trim().strip_prefix("<!-- ").and_then(|rest| rest.strip_suffix(" -->"))
+        else {
             return Self::Unsaid;
         };
-        match said.split_once("run: ") {
+        match comment.split_once("run: ") {
             Some(("", how)) => Self::Run(how.to_owned()),
             Some(("not ", why)) => Self::Left(why.to_owned()),
             _ => Self::Unsaid,
@@ -51,15 +52,15 @@ pub(crate) fn blocks(document: &str, text: &str) -> Vec<Block> {
             found.push(Block {
                 place: format!("{document}:{number}"),
                 language: language.to_owned(),
-                fate: Fate::said(before),
+                fate: Fate::parse(before),
                 text: inside.map(|line| format!("{}\n", line.strip_prefix(indent).unwrap_or(line))).collect(),
             });
-        } else if let Some(set_off) = line.strip_prefix("    ").filter(|_| before.trim().is_empty()) {
+        } else if let Some(indented) = line.strip_prefix("    ").filter(|_| before.trim().is_empty()) {
             found.push(Block {
                 place: format!("{document}:{number}"),
                 language: "sh".to_owned(),
                 fate: Fate::Unsaid,
-                text: format!("{set_off}\n"),
+                text: format!("{indented}\n"),
             });
         }
         before = line;
@@ -73,7 +74,7 @@ fn marker_applies_to_next_block() {
                 <!-- not run: it takes days -->\n```sh\nfour\n```\n";
     let found = blocks("d", text);
     let fates: Vec<_> = found.iter().map(|block| &block.fate).collect();
-    let said = [&Fate::Run("sh".into()), &Fate::Left("it takes days".into())];
-    assert_eq!(fates, [&[&Fate::Unsaid; 2][..], &said].concat());
+    let marked = [&Fate::Run("sh".into()), &Fate::Left("it takes days".into())];
+    assert_eq!(fates, [&[&Fate::Unsaid; 2][..], &marked].concat());
     assert_eq!((found[2].text.as_str(), found[2].place.as_str()), ("two\n  three\n", "d:8"));
 }

@@ -10,7 +10,7 @@ use anyhow::{Context, ensure};
 use crate::ROOT;
 
 /// Directories that contain no documents of this project.
-const PASSED_OVER: [&str; 3] = ["target", "node_modules", ".git"];
+const SKIPPED_DIRECTORIES: [&str; 3] = ["target", "node_modules", ".git"];
 
 fn documents(folder: &Path, found: &mut Vec<PathBuf>) -> anyhow::Result<()> {
     for entry in fs::read_dir(folder)? {
@@ -18,7 +18,7 @@ fn documents(folder: &Path, found: &mut Vec<PathBuf>) -> anyhow::Result<()> {
             let entry = entry?;
             (entry.path(), entry.file_name())
         };
-        if path.is_dir() && !PASSED_OVER.iter().any(|passed| name == *passed) {
+        if path.is_dir() && !SKIPPED_DIRECTORIES.iter().any(|passed| name == *passed) {
             documents(&path, found)?;
         } else if path.extension().is_some_and(|extension| extension == "md") {
             found.push(path);

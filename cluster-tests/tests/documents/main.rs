@@ -160,8 +160,8 @@ async fn rust_caller_example_works() -> anyhow::Result<()> {
     let held = devices(&cluster).await?;
     let nodes = cluster.nodes.iter().map(|node| node.api_url());
     let ran = Command::new(env!("CARGO_BIN_EXE_calling")).args(nodes).kill_on_drop(true).output().await?;
-    let said = String::from_utf8_lossy(&ran.stdout);
-    ensure!(ran.status.success() && said.contains("3 answered"), "{ran:?}");
+    let printed = String::from_utf8_lossy(&ran.stdout);
+    ensure!(ran.status.success() && printed.contains("3 answered"), "{ran:?}");
     drop(held);
     cluster.finish().await
 }

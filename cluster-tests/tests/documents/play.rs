@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// Where `.ci/run` installs Python and grpcurl.
 const INSTALLED: &str = "target/ci/python/bin";
 /// The subdirectory for scripts that stand in for tools, or wrap them.
-const PLAYED: &str = "played";
+const STAND_INS_DIR: &str = "played";
 /// Stands in for `kubectl` and `helm`: runs the command after `--` locally, and ignores all others.
 const KUBERNETES: &str = "#!/bin/sh
 while [ $# -gt 0 ] && [ \"$1\" != -- ]; do shift; done
@@ -32,7 +32,7 @@ const GO_LIBRARIES: &str = "/usr/share/gocode";
 /// Maps strings in a block, such as addresses, to their replacements.
 pub(crate) type Meaning = BTreeMap<String, String>;
 
-fn meant(text: &str, meaning: &Meaning) -> String {
+fn substitute(text: &str, meaning: &Meaning) -> String {
     // Replace longer strings first, because a shorter one may be a part of them.
     let mut names: Vec<_> = meaning.iter().collect();
     names.sort_by_key(|(name, _)| std::cmp::Reverse(name.len()));
@@ -42,7 +42,7 @@ fn meant(text: &str, meaning: &Meaning) -> String {
 /// Runs a block with the binaries under test on `PATH`, then kills any processes that it left behind.
 /// Prompts receive "yes". The block's output is written to `folder/output`.
 pub(crate) async fn run(block: &Block, how: &str, meaning: &Meaning, folder: &Path) -> anyhow::Result<()> {
-    let (place, text) = (&block.place, meant(&block.text, meaning));
+    let (place, text) = (&block.place, substitute(&block.text, meaning));
     let path = path(folder).await?;
     if let Some(missing) = set_up_tools(how, folder).await? {
         not_run(format!("{place} requires {missing}"));
@@ -69,9 +69,9 @@ pub(crate) async fn run(block: &Block, how: &str, meaning: &Meaning, folder: &Pa
         // The process group may already be empty.
         kill_process_group(group, Signal::KILL).ok();
     }
-    let said = fs::read_to_string(&log)?;
-    let status = ended.with_context(|| format!("{place} timed out:\n{text}\n{said}"))??;
-    ensure!(status.success(), "{place} failed with {status}:\n{text}\n{said}");
+    let printed = fs::read_to_string(&log)?;
+    let status = ended.with_context(|| format!("{place} timed out:\n{text}\n{printed}"))??;
+    ensure!(status.success(), "{place} failed with {status}:\n{text}\n{printed}");
     println!("{place}: ran");
     Ok(())
 }
@@ -92,19 +92,19 @@ pub(crate) async fn set_up_tools(how: &str, folder: &Path) -> anyhow::Result<Opt
 /// Returns a `PATH` with the binaries under test, the stand-ins, the system's directories, and the
 /// tools that `.ci/run` installs, in that order.
 async fn path(folder: &Path) -> anyhow::Result<String> {
-    let played = folder.join(PLAYED);
-    fs::create_dir_all(&played)?;
+    let stand_ins = folder.join(STAND_INS_DIR);
+    fs::create_dir_all(&stand_ins)?;
     for name in ["kubectl", "helm"] {
         write_script(folder, name, KUBERNETES)?;
     }
     let programs =
         binaries().await?.rollcall.parent().context("binary path should have a parent directory")?;
-    let of_machine = std::env::var("PATH").unwrap_or_default();
-    Ok(format!("{}:{}:{of_machine}:{ROOT}/{INSTALLED}", programs.display(), played.display()))
+    let system_path = std::env::var("PATH").unwrap_or_default();
+    Ok(format!("{}:{}:{system_path}:{ROOT}/{INSTALLED}", programs.display(), stand_ins.display()))
 }
 
 fn write_script(folder: &Path, name: &str, script: &str) -> anyhow::Result<()> {
-    let program = folder.join(PLAYED).join(name);
+    let program = folder.join(STAND_INS_DIR).join(name);
     fs::write(&program, script)?;
     Ok(fs::set_permissions(&program, fs::Permissions::from_mode(0o755))?)
 }

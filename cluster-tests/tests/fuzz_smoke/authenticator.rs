@@ -71,23 +71,24 @@ fn control() -> Option<AccessControl> {
 
 /// Returns true if a device with this `authorization` header may attach.
 pub(crate) fn lets_in(authorization: &[u8]) -> bool {
-    let (Some(control), Ok(shown)) = (&*CONTROL, HeaderValue::from_bytes(authorization)) else {
+    let (Some(control), Ok(header_value)) = (&*CONTROL, HeaderValue::from_bytes(authorization)) else {
         return false;
     };
     let mut request = Request::new(());
     *request.uri_mut() = Uri::from_static("/rollcall.device.v1.DeviceService/Attach");
-    request.headers_mut().insert(AUTHORIZATION, shown);
-    let mut door = AccessLayer::new(control.clone(), IdentityLimiter::new(0), RequestRateLimiter::default())
-        .layer(Inside);
-    let Ok(answer) = block_on(door.call(request));
+    request.headers_mut().insert(AUTHORIZATION, header_value);
+    let mut service =
+        AccessLayer::new(control.clone(), IdentityLimiter::new(0), RequestRateLimiter::default())
+            .layer(InnerService);
+    let Ok(answer) = block_on(service.call(request));
     !answer.headers().contains_key("grpc-status")
 }
 
 /// A stub for the service behind the authentication layer.
 #[derive(Clone)]
-struct Inside;
+struct InnerService;
 
-impl Service<Request<()>> for Inside {
+impl Service<Request<()>> for InnerService {
     type Response = Response<Body>;
     type Error = Infallible;
     type Future = Ready<Result<Self::Response, Infallible>>;

@@ -68,14 +68,14 @@ impl Contracts {
     fn variants(&self, name: &str, within: &[&str]) -> anyhow::Result<usize> {
         let within = &[within, &[name]].concat();
         let message = self.message(name)?;
-        let mut most = 1;
+        let mut max_variants = 1;
         for field in &message.field {
-            most = most.max(choice(message, field).map_or(1, |(_, variants)| variants));
+            max_variants = max_variants.max(choice(message, field).map_or(1, |(_, variants)| variants));
             if field.r#type() == Type::Message && !within.contains(&field.type_name()) {
-                most = most.max(self.variants(field.type_name(), within)?);
+                max_variants = max_variants.max(self.variants(field.type_name(), within)?);
             }
         }
-        Ok(most)
+        Ok(max_variants)
     }
 
     fn fill(&self, name: &str, turn: usize, within: &[&str], bytes: &mut Vec<u8>) -> anyhow::Result<()> {

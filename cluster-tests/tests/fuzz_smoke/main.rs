@@ -36,7 +36,7 @@ const READS: usize = 4_000;
 const STREAMS: usize = 60;
 /// The number of requests per method that takes a single message.
 const REQUESTS: usize = 64;
-const AT_ONCE: usize = 16;
+const CONCURRENCY: usize = 16;
 
 /// Returns `tries`, multiplied by five if `ROLLCALL_LONG` is set, as it is by `.ci/long`.
 fn times(tries: usize) -> usize {
@@ -45,7 +45,7 @@ fn times(tries: usize) -> usize {
 
 /// Methods that are not fuzzed, because they are destructive by design. A cluster trusts its
 /// members, which write the log and the access rules, and an operator may stop a node.
-const MEANT: [&str; 4] = [
+const EXCLUDED_METHODS: [&str; 4] = [
     "/rollcall.peer.v1.RaftService/",
     "/rollcall.peer.v1.MembershipService/Propose",
     "/rollcall.peer.v1.MembershipService/Join",
@@ -192,7 +192,7 @@ fn conversation(seeds: &[Vec<u8>], rng: &mut StdRng) -> Vec<Bytes> {
 }
 
 /// Returns request streams with mutated messages for a method.
-fn talks(
+fn request_streams(
     method: &Method,
     contracts: &Contracts,
     rng: &mut StdRng,
@@ -206,8 +206,8 @@ fn talks(
     seeds.extend(contracts.filled(&method.takes)?);
     if method.takes_many {
         // Keep the streams open, so that the node waits for more messages.
-        let talk = |_| stream::iter(conversation(&seeds, rng)).chain(stream::pending()).boxed();
-        return Ok((0..times(STREAMS)).map(talk).collect());
+        let request_stream = |_| stream::iter(conversation(&seeds, rng)).chain(stream::pending()).boxed();
+        return Ok((0..times(STREAMS)).map(request_stream).collect());
     }
     let wrong = (0..REQUESTS).map(|_| mutate::mutated(&seeds, rng)).collect::<Vec<_>>();
     // End each stream after one message, because the node waits for the end of the request.
@@ -229,7 +229,10 @@ async fn node_survives_mutated_input_on_its_ports() -> anyhow::Result<()> {
     ];
     let contracts = Contracts::read()?;
     let mut rng = StdRng::seed_from_u64(SEED);
-    for method in contracts.methods.iter().filter(|it| !MEANT.iter().any(|meant| it.path.starts_with(meant)))
+    for method in contracts
+        .methods
+        .iter()
+        .filter(|it| !EXCLUDED_METHODS.iter().any(|prefix| it.path.starts_with(prefix)))
     {
         let (url, metadata) = match method.path.split('.').nth(1) {
             Some("device") => (node.device_url(), &[][..]),
@@ -237,9 +240,10 @@ async fn node_survives_mutated_input_on_its_ports() -> anyhow::Result<()> {
             _ => (node.api_url(), &[][..]),
         };
         let channel = Endpoint::from_shared(url)?.connect_lazy();
-        let talks = talks(method, &contracts, &mut rng)?;
-        let talks = stream::iter(talks).map(|talk| wire::send(channel.clone(), &method.path, metadata, talk));
-        let ended: Vec<_> = talks.buffer_unordered(AT_ONCE).collect().await;
+        let request_streams = request_streams(method, &contracts, &mut rng)?;
+        let request_streams = stream::iter(request_streams)
+            .map(|request_stream| wire::send(channel.clone(), &method.path, metadata, request_stream));
+        let ended: Vec<_> = request_streams.buffer_unordered(CONCURRENCY).collect().await;
         ended.into_iter().collect::<anyhow::Result<()>>()?;
         device.attached(SPREAD_TIMEOUT).await?;
         api.echo("bystanders", "bystander")

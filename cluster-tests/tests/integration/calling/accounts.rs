@@ -52,10 +52,10 @@ fn device(name: &str, servers: Vec<String>, executions: &Executions) -> AgentHan
     agent.action("note", handler).start()
 }
 
-type Ended = (String, Result<InvokeResponse, CallError>);
+type FinishedCall = (String, Result<InvokeResponse, CallError>);
 
 /// Makes sequential calls until `stop` is set, and returns them with their results.
-async fn caller(client: Client, name: String, mut stop: watch::Receiver<bool>) -> Vec<Ended> {
+async fn caller(client: Client, name: String, mut stop: watch::Receiver<bool>) -> Vec<FinishedCall> {
     let mut ended = Vec::new();
     while !*stop.borrow_and_update() {
         let request_id = format!("{name}-{}", ended.len());
@@ -102,12 +102,12 @@ async fn node_kills_cause_no_duplicate_executions_or_wrong_outcomes() -> anyhow:
         cluster.settled(HEAL_TIMEOUT).await?;
     }
     stop.send(true).context("caller tasks exited early")?;
-    let ended: Vec<Ended> = callers.join_all().await.into_iter().flatten().collect();
+    let ended: Vec<FinishedCall> = callers.join_all().await.into_iter().flatten().collect();
 
     let mut counts: HashMap<String, u32> = HashMap::new();
     for (request_id, result) in &ended {
         let executed = executions.of(request_id);
-        let said = match result {
+        let label = match result {
             Ok(_) => "replied".to_owned(),
             Err(error) => format!("{} {}", error.outcome.as_str_name(), error.reason_name),
         };
@@ -122,7 +122,7 @@ async fn node_kills_cause_no_duplicate_executions_or_wrong_outcomes() -> anyhow:
             }
             Err(_) => {}
         }
-        *counts.entry(said).or_default() += 1;
+        *counts.entry(label).or_default() += 1;
     }
     println!("{} calls: {counts:?}", ended.len());
     let answered = counts.get("replied").copied().unwrap_or_default() as usize;
@@ -145,11 +145,11 @@ async fn call_metrics_match_caller_results_when_holder_is_killed() -> anyhow::Re
         TestBed::set(Environment::Loopback, 1).await?.context("loopback test bed should be available")?;
     testbed.begin(1).await?;
     let killed = testbed.follower().await?;
-    let lived = testbed.others(&killed);
-    let counted = CallCounters::read(&lived).await?;
+    let survivors = testbed.others(&killed);
+    let counted = CallCounters::read(&survivors).await?;
     let lost = testbed.devices_on(&killed.name);
     let all = testbed.device_ids();
-    let load = testbed.load(LoadPlan::new(lived.clone(), all)).await?;
+    let load = testbed.load(LoadPlan::new(survivors.clone(), all)).await?;
     let killed_at = testbed.journal.now();
     killed.kill9()?;
     testbed.all_back(&lost, killed_at).await?;

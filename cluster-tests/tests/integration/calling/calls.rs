@@ -17,7 +17,7 @@ static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
 
 /// Attaches one device to each node, named `<group>-n1` and so on, and waits until their sessions
 /// are replicated to all nodes.
-async fn one_device_a_node(cluster: &SharedClusterGuard, group: &str) -> anyhow::Result<Vec<TestDevice>> {
+async fn one_device_per_node(cluster: &SharedClusterGuard, group: &str) -> anyhow::Result<Vec<TestDevice>> {
     let mut devices = Vec::new();
     for node in &cluster.nodes {
         let device =
@@ -36,7 +36,7 @@ fn text(group: &str, action: &str, device_id: &str, payload: &str) -> InvokeRequ
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_reaches_every_device_by_id() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
-    let devices = one_device_a_node(&cluster, "by-id").await?;
+    let devices = one_device_per_node(&cluster, "by-id").await?;
     let cluster_id = cluster.nodes[0].api()?.cluster().await?.cluster_id;
     for through in &cluster.nodes {
         for (device, holder) in devices.iter().zip(&cluster.nodes) {
@@ -60,7 +60,7 @@ async fn every_node_reaches_every_device_by_id() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_routes_group_calls() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
-    let _devices = one_device_a_node(&cluster, "by-group").await?;
+    let _devices = one_device_per_node(&cluster, "by-group").await?;
     for through in &cluster.nodes {
         let answer = through.api()?.echo("by-group", "").await?;
         ensure!(answer.device_id == format!("by-group-{}", answer.node), "{answer:?}");
@@ -96,7 +96,7 @@ async fn labels_select_devices_within_group() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn half_megabyte_payload_round_trips() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
-    let _devices = one_device_a_node(&cluster, "large").await?;
+    let _devices = one_device_per_node(&cluster, "large").await?;
     let payload: Bytes = (0..500_000_u32).map(|at| (at * 31 + at / 256) as u8).collect::<Vec<_>>().into();
     for through in &cluster.nodes {
         for device_id in ["large-n1", "large-n2", "large-n3"] {
@@ -121,7 +121,7 @@ async fn half_megabyte_payload_round_trips() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn twenty_second_call_succeeds() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
-    let _devices = one_device_a_node(&cluster, "long").await?;
+    let _devices = one_device_per_node(&cluster, "long").await?;
     let begun = Instant::now();
     let answer = cluster.nodes[0].api()?.call(text("long", "sleep", "long-n2", "20000")).await?;
     ensure!(answer.payload == "20000" && begun.elapsed() >= Duration::from_secs(20), "{answer:?}");

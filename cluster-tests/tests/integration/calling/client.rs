@@ -17,7 +17,7 @@ use tonic::Code;
 
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
 
-fn over(nodes: &[&Arc<Node>]) -> anyhow::Result<Client> {
+fn client_for(nodes: &[&Arc<Node>]) -> anyhow::Result<Client> {
     Ok(Client::builder(nodes.iter().map(|node| node.api_url())).build()?)
 }
 
@@ -27,7 +27,7 @@ async fn client_fails_over_after_node_loss() -> anyhow::Result<()> {
     let (leader, one, other) = cluster.leader_and_two_others().await?;
     let _device = DeviceBuilder::new("kept", "kept").capacity(50).attach(&[leader.device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
-    let client = over(&[&one, &leader, &other])?;
+    let client = client_for(&[&one, &leader, &other])?;
     try_join_all((0..9).map(|_| client.invoke(call("kept", "echo")))).await?;
     one.kill9()?;
     // Use idempotent calls at first: a call sent before the client detects the closed connection
@@ -48,7 +48,7 @@ async fn only_idempotent_call_is_retried_after_node_loss() -> anyhow::Result<()>
     let device = DeviceBuilder::new("once", "once").capacity(4).attach(&[leader.device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     // Each client sends its first call through the node that will be killed.
-    let (idempotent, plain) = (over(&[&lost, &other])?, over(&[&lost, &other])?);
+    let (idempotent, plain) = (client_for(&[&lost, &other])?, client_for(&[&lost, &other])?);
     let twice = InvokeRequest { idempotent: true, ..sleep_for("once", 3_000) };
     let twice = tokio::spawn(async move { idempotent.invoke(twice).await });
     let once = tokio::spawn(async move { plain.invoke(sleep_for("once", 3_000)).await });
@@ -93,7 +93,7 @@ async fn stream_limits_concurrency_to_its_credits() -> anyhow::Result<()> {
         .attach(&[cluster.nodes[2].device_url()])
         .await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
-    let stream = over(&[&cluster.nodes[0]])?.stream(5).await?;
+    let stream = client_for(&[&cluster.nodes[0]])?.stream(5).await?;
     let answers = try_join_all((0..40).map(|_| stream.call(sleep_for("credited", 50)))).await?;
     ensure!(
         answers.len() == 40 && device.most_at_once() == 5,
@@ -130,7 +130,7 @@ async fn stream_outlives_runtime_that_opened_it() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _device = DeviceBuilder::new("moved", "moved").attach(&[cluster.nodes[1].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
-    let client = over(&[&cluster.nodes[0]])?;
+    let client = client_for(&[&cluster.nodes[0]])?;
     client.invoke(call("moved", "echo")).await?;
     let opened = tokio::task::spawn_blocking(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -149,7 +149,7 @@ async fn dropping_call_cancels_only_its_handler() -> anyhow::Result<()> {
     let device =
         DeviceBuilder::new("dropped", "dropped").capacity(3).attach(&[cluster.nodes[1].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
-    let stream = over(&[&cluster.nodes[0]])?.stream(3).await?;
+    let stream = client_for(&[&cluster.nodes[0]])?.stream(3).await?;
     let calls: Vec<_> = [60_000, 60_000, 1_500]
         .map(|millis| {
             let stream = stream.clone();
@@ -172,7 +172,7 @@ async fn stream_reports_correct_outcomes_after_node_loss() -> anyhow::Result<()>
     let (leader, lost, _) = cluster.leader_and_two_others().await?;
     let device = DeviceBuilder::new("cut", "cut").capacity(4).attach(&[leader.device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
-    let stream = over(&[&lost])?.stream(4).await?;
+    let stream = client_for(&[&lost])?.stream(4).await?;
     let calling = {
         let stream = stream.clone();
         tokio::spawn(async move { stream.call(sleep_for("cut", 60_000)).await })

@@ -75,10 +75,10 @@ async fn group_timeouts_apply_on_every_node_until_removed() -> anyhow::Result<()
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let call_for = |timeout| InvokeRequest { timeout, ..call("hurried", "echo") };
     for node in &cluster.nodes {
-        for (timeout, most) in [(None, 600), (millis(1_900), 1_000)] {
-            let left = time_given(node, &mut device, call_for(timeout)).await?;
+        for (timeout, ceiling_ms) in [(None, 600), (millis(1_900), 1_000)] {
+            let left = delivered_timeout(node, &mut device, call_for(timeout)).await?;
             ensure!(
-                left <= Duration::from_millis(most),
+                left <= Duration::from_millis(ceiling_ms),
                 "call through {} had {left:?} left, above the group's limit",
                 node.name
             );
@@ -88,7 +88,7 @@ async fn group_timeouts_apply_on_every_node_until_removed() -> anyhow::Result<()
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     for node in &cluster.nodes {
         wait_until("calls get their requested timeout again", SPREAD_TIMEOUT, async || {
-            let left = time_given(node, &mut device, call_for(millis(1_900))).await?;
+            let left = delivered_timeout(node, &mut device, call_for(millis(1_900))).await?;
             ensure!(left > Duration::from_millis(1_000), "call through {} had only {left:?} left", node.name);
             Ok(())
         })
@@ -113,15 +113,19 @@ async fn limit(node: &Node, group: &str, default_ms: Option<u64>, max_ms: Option
 /// Sends `request` through `node`, and returns the remaining time in the call that `device`
 /// receives. Retries if the call expires, which can happen on a loaded machine even though the
 /// device replies immediately.
-async fn time_given(node: &Node, device: &mut RawDevice, request: InvokeRequest) -> anyhow::Result<Duration> {
+async fn delivered_timeout(
+    node: &Node,
+    device: &mut RawDevice,
+    request: InvokeRequest,
+) -> anyhow::Result<Duration> {
     loop {
-        let asked = node.start_call(request.clone())?;
+        let pending = node.start_call(request.clone())?;
         tokio::select! {
-            given = called(device) => {
-                let given = given?;
-                device.send(1, result_of(&given))?;
-                let _ = asked.await?;
-                return Ok(Duration::try_from(given.remaining.unwrap_or_default())?);
+            delivered = called(device) => {
+                let delivered = delivered?;
+                device.send(1, result_of(&delivered))?;
+                let _ = pending.await?;
+                return Ok(Duration::try_from(delivered.remaining.unwrap_or_default())?);
             }
             () = tokio::time::sleep(2 * MAXIMUM) => {}
         }
@@ -141,16 +145,16 @@ async fn called(device: &mut RawDevice) -> anyhow::Result<device::Call> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn device_receives_remaining_time() -> anyhow::Result<()> {
-    retry_if_stalled(tell_how_much_time_is_left).await
+    retry_if_stalled(check_remaining_time).await
 }
 
-async fn tell_how_much_time_is_left() -> anyhow::Result<()> {
+async fn check_remaining_time() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (holder, caller) = (&cluster.nodes[0], &cluster.nodes[1]);
     let (mut device, _) = RawDevice::attached(&holder.device_url(), &RawProfile::new("told", "told")).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let first = caller.start_call(InvokeRequest { timeout: millis(1_900), ..call("told", "echo") })?;
-    let given = next_call(&mut device).await?;
+    let delivered = next_call(&mut device).await?;
     // The second call queues behind the first, so it has less time left on delivery.
     let begun = Instant::now();
     let second = caller.start_call(InvokeRequest { timeout: millis(1_900), ..call("told", "echo") })?;
@@ -158,23 +162,23 @@ async fn tell_how_much_time_is_left() -> anyhow::Result<()> {
         device.recv_within(Duration::from_millis(800)).await.is_err(),
         "second call should stay queued while the first is running"
     );
-    device.send(1, result_of(&given))?;
+    device.send(1, result_of(&delivered))?;
     let later = next_call(&mut device).await?;
     let waited = begun.elapsed();
     device.send(1, result_of(&later))?;
     first.await??;
     second.await??;
     let left = |call: &device::Call| Duration::try_from(call.remaining.unwrap_or_default());
-    let (at_first, later) = (left(&given)?, left(&later)?);
+    let (at_first, later) = (left(&delivered)?, left(&later)?);
     ensure!(
         at_first <= Duration::from_millis(1_900) && at_first > Duration::from_millis(900),
         "{at_first:?}"
     );
-    let least = Duration::from_millis(1_900).saturating_sub(waited);
+    let lower_bound = Duration::from_millis(1_900).saturating_sub(waited);
     // On a loaded machine, the call may reach the node late and spend less time in the queue. The
     // upper bound therefore assumes only 200 ms of queueing rather than the full 800 ms.
     ensure!(
-        later <= Duration::from_millis(1_700) && later >= least,
+        later <= Duration::from_millis(1_700) && later >= lower_bound,
         "unexpected remaining time {later:?} after waiting {waited:?}"
     );
     cluster.finish().await
@@ -189,16 +193,16 @@ async fn call_that_expires_in_queue_is_never_delivered() -> anyhow::Result<()> {
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     for through in &cluster.nodes {
         let first = through.start_call(InvokeRequest { timeout: millis(1_900), ..call("queued", "echo") })?;
-        let given = next_call(&mut device).await?;
+        let delivered = next_call(&mut device).await?;
         let waiting = InvokeRequest { timeout: millis(300), ..call("queued", "echo") };
         let (late, _) = refused(through, waiting).await?;
         ensure!(late.code == Code::DeadlineExceeded && late.reason == "DEADLINE", "{late:?}");
         // Require the error to name the `queue` stage only if the caller's node also holds the
         // device. On a loaded machine, another node may receive the holder's report of that stage
         // only after the deadline.
-        let said = late.outcome == "NOT_EXECUTED" && late.metadata["stage"] == "queue";
-        ensure!(said || through.name != holder.name, "{late:?}");
-        device.send(1, result_of(&given))?;
+        let expired_in_queue = late.outcome == "NOT_EXECUTED" && late.metadata["stage"] == "queue";
+        ensure!(expired_in_queue || through.name != holder.name, "{late:?}");
+        device.send(1, result_of(&delivered))?;
         first.await??;
         ensure!(
             device.recv_within(Duration::from_millis(300)).await.is_err(),
@@ -237,11 +241,11 @@ async fn late_reply_is_counted_and_frees_capacity() -> anyhow::Result<()> {
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let late_before = metric(holder, "rollcall_late_replies_total").await?;
     let waiting = caller.start_call(InvokeRequest { timeout: millis(1_900), ..call("tardy", "echo") })?;
-    let given = next_call(&mut device).await?;
+    let delivered = next_call(&mut device).await?;
     let late = refusal(waiting.await?)?;
     ensure!(late.brief() == (Code::DeadlineExceeded, "DEADLINE", "UNKNOWN"), "{late:?}");
     match device.recv().await?.context("connection closed before the Cancel frame")? {
-        (_, Down::Cancel(cancel)) => ensure!(cancel.tag == given.tag, "Cancel frame has the wrong tag"),
+        (_, Down::Cancel(cancel)) => ensure!(cancel.tag == delivered.tag, "Cancel frame has the wrong tag"),
         other => bail!("expected a Cancel frame, got {other:?}"),
     }
     // The expired call occupies capacity until the device replies, so the next call has to wait.
@@ -250,7 +254,7 @@ async fn late_reply_is_counted_and_frees_capacity() -> anyhow::Result<()> {
         device.recv_within(Duration::from_millis(300)).await.is_err(),
         "expired call should count against capacity until the device replies"
     );
-    device.send(1, result_of(&given))?;
+    device.send(1, result_of(&delivered))?;
     let second = next_call(&mut device).await?;
     device.send(1, result_of(&second))?;
     next.await??;

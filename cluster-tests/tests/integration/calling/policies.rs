@@ -39,9 +39,9 @@ const PER_SECOND: u32 = 20;
 async fn apply(through: &Node, cluster: &Cluster, rules: &str) -> anyhow::Result<()> {
     let file = cluster.scratch().folder("policies")?.join("policies.toml");
     fs::write(&file, format!("\u{feff}{}", rules.replace('\n', "\r\n")))?;
-    let said =
+    let output =
         through.cli(&["groups", "policy", "apply", &file.display().to_string(), "--output", "json"]).await?;
-    said.json().map(drop)
+    output.json().map(drop)
 }
 
 async fn answered_by(through: &Node, user: &str) -> anyhow::Result<String> {
@@ -61,13 +61,13 @@ async fn is_steered(cluster: &Cluster) -> anyhow::Result<()> {
 
 /// Calls `group` through all nodes concurrently for a few seconds. Returns the number of successful
 /// calls and the elapsed time.
-async fn pressed(cluster: &Cluster, group: &str) -> anyhow::Result<(u32, Duration)> {
+async fn call_repeatedly(cluster: &Cluster, group: &str) -> anyhow::Result<(u32, Duration)> {
     let begun = Instant::now();
     let callers = cluster.running().into_iter().map(|node| async move {
-        let (api, mut made) = (node.api()?, 0);
+        let (api, mut succeeded) = (node.api()?, 0);
         while begun.elapsed() < Duration::from_secs(4) {
             match api.call(call(group, "echo")).await {
-                Ok(_) => made += 1,
+                Ok(_) => succeeded += 1,
                 refused => {
                     let refused = refusal(refused)?;
                     ensure!(refused.reason == "RATE_LIMITED" && refused.retry_info, "{refused:?}");
@@ -76,10 +76,10 @@ async fn pressed(cluster: &Cluster, group: &str) -> anyhow::Result<(u32, Duratio
                 }
             }
         }
-        anyhow::Ok(made)
+        anyhow::Ok(succeeded)
     });
-    let made = futures::future::try_join_all(callers).await?;
-    Ok((made.iter().sum(), begun.elapsed()))
+    let succeeded = futures::future::try_join_all(callers).await?;
+    Ok((succeeded.iter().sum(), begun.elapsed()))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -111,11 +111,11 @@ async fn apply_rules_and_lose_the_leader() -> anyhow::Result<()> {
     );
     apply(&two, &cluster, &few).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
-    let (made, within) = pressed(&cluster, "limited").await?;
-    let most = f64::from(PER_SECOND) * (within.as_secs_f64() + 3.0);
+    let (succeeded, within) = call_repeatedly(&cluster, "limited").await?;
+    let max_calls = f64::from(PER_SECOND) * (within.as_secs_f64() + 3.0);
     ensure!(
-        made > PER_SECOND && f64::from(made) < most,
-        "{made} calls in {within:?} do not match the rate limit"
+        succeeded > PER_SECOND && f64::from(succeeded) < max_calls,
+        "{succeeded} calls in {within:?} do not match the rate limit"
     );
 
     // A deny rule also affects running and queued calls, whichever node holds their device.

@@ -38,11 +38,11 @@ async fn python_caller_works_with_server_reflection_only() -> anyhow::Result<()>
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     for node in &cluster.nodes {
         let caller = caller(&python, node.api_url().trim_start_matches("http://"), &[])?;
-        let said =
-            said(caller).await.with_context(|| format!("Python caller failed through {}", node.name))?;
+        let printed =
+            output_of(caller).await.with_context(|| format!("Python caller failed through {}", node.name))?;
         ensure!(
-            said.contains("broadcast: 3 of 3"),
-            "broadcast through {} did not reach all devices: {said}",
+            printed.contains("broadcast: 3 of 3"),
+            "broadcast through {} did not reach all devices: {printed}",
             node.name
         );
     }
@@ -61,10 +61,10 @@ async fn a_lost_node_makes_no_call_run_twice(
     let nodes = format!("ipv4:{}", addresses.collect::<Vec<_>>().join(","));
     let (_, lost, _) = cluster.leader_and_two_others().await?;
     let (once, idempotent) = (caller(python, &nodes, &["once"])?, caller(python, &nodes, &["idempotent"])?);
-    hundred_more(journal).await?;
+    wait_for_more_executions(journal).await?;
     lost.kill9()?;
-    hundred_more(journal).await?;
-    let (once, idempotent) = (said(once).await?, said(idempotent).await?);
+    wait_for_more_executions(journal).await?;
+    let (once, idempotent) = (output_of(once).await?, output_of(idempotent).await?);
     ensure!(
         once.contains("UNAVAILABLE, without a word of a node"),
         "killing {} interrupted no call: {once}",
@@ -78,7 +78,7 @@ async fn a_lost_node_makes_no_call_run_twice(
 
 /// Waits until the devices have executed 100 more non-idempotent (`once`) calls and 100 more
 /// idempotent calls.
-async fn hundred_more(journal: &Journal) -> anyhow::Result<()> {
+async fn wait_for_more_executions(journal: &Journal) -> anyhow::Result<()> {
     for kind in ["once", "idempotent"] {
         let wanted = executions(journal, kind).len() + 100;
         wait_until(&format!("100 more `{kind}` calls have executed"), HEAL_TIMEOUT, async || {
@@ -105,12 +105,12 @@ fn caller(python: &Path, nodes: &str, kind: &[&str]) -> anyhow::Result<Child> {
 }
 
 /// Closes the standard input of `caller`, waits for it to exit, and returns its output.
-async fn said(mut caller: Child) -> anyhow::Result<String> {
+async fn output_of(mut caller: Child) -> anyhow::Result<String> {
     drop(caller.stdin.take());
     let ended = tokio::time::timeout(2 * HEAL_TIMEOUT, caller.wait_with_output()).await;
     let Output { status, stdout, stderr } =
         ended.context("timed out waiting for the Python caller to exit")??;
-    let (said, complained) = (String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr));
-    ensure!(status.success(), "{said}\n{complained}");
-    Ok(said.into_owned())
+    let (printed, errors) = (String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr));
+    ensure!(status.success(), "{printed}\n{errors}");
+    Ok(printed.into_owned())
 }

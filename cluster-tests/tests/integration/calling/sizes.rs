@@ -36,8 +36,8 @@ fn name(device_id: &str) -> DeviceName {
 /// Returns Raft commands that exceed the entry size limit in different ways, each with a
 /// description.
 fn large_commands() -> Vec<(&'static str, Kind)> {
-    let long = "x".repeat(LARGE);
-    let labels = AssignedLabels { labels: vec![Label { key: "k".to_owned(), value: long.clone() }] };
+    let oversized = "x".repeat(LARGE);
+    let labels = AssignedLabels { labels: vec![Label { key: "k".to_owned(), value: oversized.clone() }] };
     let record = PutDevice {
         device: Some(name("large")),
         expect: Some(put_device::Expect::Any(AnyRecord {})),
@@ -50,24 +50,24 @@ fn large_commands() -> Vec<(&'static str, Kind)> {
         device_id,
         kind: Some(session_change::Kind::Close(CloseSession { epoch: 1 })),
     };
-    let many = (0..LARGE / 200).map(|number| close(format!("{number:0>180}"))).collect();
-    let up = NodeUp {
+    let many_changes = (0..LARGE / 200).map(|number| close(format!("{number:0>180}"))).collect();
+    let node_up = NodeUp {
         node_id: 1,
         storage_id: vec![1; 16].into(),
-        addresses: Some(Addresses { peer: long.clone(), ..Default::default() }),
+        addresses: Some(Addresses { peer: oversized.clone(), ..Default::default() }),
         ..Default::default()
     };
     vec![
         ("a record with an oversized label", Kind::PutDevice(record)),
         (
             "a batch with too many changes",
-            Kind::Batch(Batch { node_id: 1, changes: many, ..Default::default() }),
+            Kind::Batch(Batch { node_id: 1, changes: many_changes, ..Default::default() }),
         ),
         (
             "a batch with one oversized change",
-            Kind::Batch(Batch { node_id: 1, changes: vec![close(long)], ..Default::default() }),
+            Kind::Batch(Batch { node_id: 1, changes: vec![close(oversized)], ..Default::default() }),
         ),
-        ("a node registration with an oversized address", Kind::NodeUp(up)),
+        ("a node registration with an oversized address", Kind::NodeUp(node_up)),
     ]
 }
 
@@ -76,25 +76,28 @@ async fn oversized_raft_entry_is_rejected_without_stopping_nodes() -> anyhow::Re
     let cluster = Cluster::start(3).await?;
     let leader = cluster.leader(SPREAD_TIMEOUT).await?;
     let before = leader.api()?.cluster().await?;
-    for (what, kind) in large_commands() {
+    for (description, kind) in large_commands() {
         for node in &cluster.nodes {
             for request in requests(kind.clone()) {
-                let way = if request.command.is_some() { "structured" } else { "pre-encoded" };
-                let answer = propose(&cluster, node, request).await.with_context(|| what.to_owned())?;
+                let encoding = if request.command.is_some() { "structured" } else { "pre-encoded" };
+                let answer =
+                    propose(&cluster, node, request).await.with_context(|| description.to_owned())?;
                 match answer {
                     propose_response::Result::TooLarge(large) => {
                         ensure!(
                             large.bytes > large.limit,
-                            "{what} ({way}) on {}: reported size should exceed the limit: {large:?}",
+                            "{description} ({encoding}) on {}: reported size should exceed the limit: {large:?}",
                             node.name
                         );
                     }
-                    other => bail!("{what} ({way}) on {}: expected TooLarge, got {other:?}", node.name),
+                    other => {
+                        bail!("{description} ({encoding}) on {}: expected TooLarge, got {other:?}", node.name)
+                    }
                 }
             }
         }
     }
-    for (what, name_bytes, addr_bytes) in
+    for (description, name_bytes, addr_bytes) in
         [("name", LARGE, 10), ("address", 10, LARGE), ("address", 10, 2_000)]
     {
         let request = JoinRequest {
@@ -108,10 +111,10 @@ async fn oversized_raft_entry_is_rejected_without_stopping_nodes() -> anyhow::Re
             Some(join_response::Result::Refused(reason)) => {
                 ensure!(
                     reason.contains("bytes"),
-                    "rejection of an oversized {what} should mention its size: {reason}"
+                    "rejection of an oversized {description} should mention its size: {reason}"
                 );
             }
-            other => bail!("join with an oversized {what} should be rejected, got {other:?}"),
+            other => bail!("join with an oversized {description} should be rejected, got {other:?}"),
         }
     }
     let after = leader.api()?.cluster().await?;

@@ -148,10 +148,10 @@ async fn answer(mut device: RawDevice) -> anyhow::Result<(String, RawDevice)> {
 async fn broadcast_propagates_single_span_to_devices() -> anyhow::Result<()> {
     let (collector, cluster) = traced(1).await?;
     let node = cluster.node("n1")?;
-    let mut told = Vec::new();
+    let mut received = Vec::new();
     for device in ["one", "two"] {
         let (device, _) = RawDevice::attached(&node.device_url(), &RawProfile::new(device, "crowd")).await?;
-        told.push(tokio::spawn(answer(device)));
+        received.push(tokio::spawn(answer(device)));
     }
     let wanted = |group: &str, trace: &str| {
         let ask = BroadcastRequest { group: group.into(), action: "echo".into(), ..Default::default() };
@@ -162,18 +162,21 @@ async fn broadcast_propagates_single_span_to_devices() -> anyhow::Result<()> {
     };
     let mut answers = node.api()?.invoke.broadcast(wanted("crowd", TRACE)?).await?.into_inner();
     while answers.message().await?.is_some() {}
-    let (_, whole) = collector.span(TRACE, BROADCAST).await?;
-    ensure!(hex(&whole.parent_span_id) == CALLERS_SPAN && whole.kind() == SpanKind::Server, "{whole:?}");
+    let (_, call_span) = collector.span(TRACE, BROADCAST).await?;
+    ensure!(
+        hex(&call_span.parent_span_id) == CALLERS_SPAN && call_span.kind() == SpanKind::Server,
+        "{call_span:?}"
+    );
     let count = |key: &str| {
-        whole.attributes.iter().find(|one| one.key == key).and_then(|one| one.value.clone()?.value)
+        call_span.attributes.iter().find(|one| one.key == key).and_then(|one| one.value.clone()?.value)
     };
-    ensure!(count("rollcall.targets") == Some(Value::IntValue(2)), "{whole:?}");
-    ensure!(count("rollcall.answered") == Some(Value::IntValue(2)), "{whole:?}");
-    for told in told {
-        let (told, _device) = told.await??;
+    ensure!(count("rollcall.targets") == Some(Value::IntValue(2)), "{call_span:?}");
+    ensure!(count("rollcall.answered") == Some(Value::IntValue(2)), "{call_span:?}");
+    for received in received {
+        let (received, _device) = received.await??;
         ensure!(
-            told == format!("00-{TRACE}-{}-01", hex(&whole.span_id)),
-            "device received the wrong traceparent {told}"
+            received == format!("00-{TRACE}-{}-01", hex(&call_span.span_id)),
+            "device received the wrong traceparent {received}"
         );
     }
     // A cancelled call has a span too.
@@ -182,8 +185,8 @@ async fn broadcast_propagates_single_span_to_devices() -> anyhow::Result<()> {
     let mut answers = node.api()?.invoke.broadcast(wanted("silent", &left)?).await?.into_inner();
     answers.message().await?.context("broadcast ended before its start message")?;
     drop(answers);
-    let (_, whole) = collector.span(&left, BROADCAST).await?;
-    ensure!(attributes(&whole)["rollcall.reason"] == "CANCELLED", "{whole:?}");
+    let (_, call_span) = collector.span(&left, BROADCAST).await?;
+    ensure!(attributes(&call_span)["rollcall.reason"] == "CANCELLED", "{call_span:?}");
     drop(silent);
     cluster.finish().await
 }
@@ -195,23 +198,23 @@ async fn trace_propagates_from_caller_to_device() -> anyhow::Result<()> {
     let (device, _) = RawDevice::attached(&holder.device_url(), &RawProfile::new("traced", "traced")).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
 
-    let told = tokio::spawn(answer(device));
+    let received = tokio::spawn(answer(device));
     let mut request = Request::new(call("traced", "echo"));
     request.metadata_mut().insert("traceparent", traceparent("01").parse()?);
     entry.api()?.invoke.invoke(request).await?;
-    let (told, device) = told.await??;
+    let (received, device) = received.await??;
 
-    let (by, whole) = collector.span(TRACE, INVOKE).await?;
-    ensure!(by == "n1" && hex(&whole.parent_span_id) == CALLERS_SPAN, "{by}: {whole:?}");
+    let (exporter, call_span) = collector.span(TRACE, INVOKE).await?;
+    ensure!(exporter == "n1" && hex(&call_span.parent_span_id) == CALLERS_SPAN, "{exporter}: {call_span:?}");
     ensure!(
-        whole.kind() == SpanKind::Server && attributes(&whole)["rollcall.group"] == "traced",
-        "{whole:?}"
+        call_span.kind() == SpanKind::Server && attributes(&call_span)["rollcall.group"] == "traced",
+        "{call_span:?}"
     );
     let (_, hop) = collector.span(TRACE, "rollcall deliver").await?;
-    ensure!(hop.parent_span_id == whole.span_id && attributes(&hop)["rollcall.node"] == "n2", "{hop:?}");
+    ensure!(hop.parent_span_id == call_span.span_id && attributes(&hop)["rollcall.node"] == "n2", "{hop:?}");
     ensure!(
-        told == format!("00-{TRACE}-{}-01", hex(&hop.span_id)),
-        "device received the wrong traceparent {told}"
+        received == format!("00-{TRACE}-{}-01", hex(&hop.span_id)),
+        "device received the wrong traceparent {received}"
     );
 
     // The span of a failed call records the failure reason. A call that its caller did not sample
@@ -220,8 +223,11 @@ async fn trace_propagates_from_caller_to_device() -> anyhow::Result<()> {
     failing.metadata_mut().insert("traceparent", format!("00-{:032x}-{CALLERS_SPAN}-01", 7).parse()?);
     let reason = refusal(entry.api()?.invoke.invoke(failing).await)?.reason;
     let (_, failed) = collector.span(&format!("{:032x}", 7), INVOKE).await?;
-    let said = attributes(&failed);
-    ensure!(said["rollcall.reason"] == reason && !said.contains_key("error.type"), "{failed:?}");
+    let failed_attributes = attributes(&failed);
+    ensure!(
+        failed_attributes["rollcall.reason"] == reason && !failed_attributes.contains_key("error.type"),
+        "{failed:?}"
+    );
     let recorded = collector.spans.lock().len();
     ensure!(recorded == 3, "expected 3 spans for the two sampled calls, got {recorded}");
 
@@ -230,16 +236,19 @@ async fn trace_propagates_from_caller_to_device() -> anyhow::Result<()> {
     let (streamed, mut request) = (format!("{:032x}", 8), call("traced", "echo"));
     request.metadata.insert("traceparent".to_owned(), format!("00-{streamed}-{CALLERS_SPAN}-01"));
     Client::builder([entry.api_url()]).build()?.stream(1).await?.call(request).await?;
-    let (told, _device) = answering.await??;
-    let (_, whole) = collector.span(&streamed, "rollcall.v1.InvokeService/InvokeStream").await?;
+    let (received, _device) = answering.await??;
+    let (_, call_span) = collector.span(&streamed, "rollcall.v1.InvokeService/InvokeStream").await?;
     let (_, hop) = collector.span(&streamed, "rollcall deliver").await?;
-    ensure!(hex(&whole.parent_span_id) == CALLERS_SPAN && hop.parent_span_id == whole.span_id, "{hop:?}");
     ensure!(
-        told == format!("00-{streamed}-{}-01", hex(&hop.span_id)),
-        "device received the wrong traceparent {told}"
+        hex(&call_span.parent_span_id) == CALLERS_SPAN && hop.parent_span_id == call_span.span_id,
+        "{hop:?}"
     );
     ensure!(
-        hop.start_time_unix_nano > whole.start_time_unix_nano,
+        received == format!("00-{streamed}-{}-01", hex(&hop.span_id)),
+        "device received the wrong traceparent {received}"
+    );
+    ensure!(
+        hop.start_time_unix_nano > call_span.start_time_unix_nano,
         "delivery span should start after the call span: {hop:?}"
     );
     cluster.finish().await
@@ -259,13 +268,13 @@ async fn retried_call_has_one_span_per_attempt() -> anyhow::Result<()> {
     take(&mut first).await?;
     let (second, _) = RawDevice::attached(&node.device_url(), &RawProfile::new("second", "several")).await?;
     drop(first);
-    let (told, _second) = answer(second).await?;
+    let (received, _second) = answer(second).await?;
     calling.await??;
 
     let (_, delivery) = collector.span(TRACE, "rollcall deliver").await?;
     ensure!(
-        told == format!("00-{TRACE}-{}-01", hex(&delivery.span_id)),
-        "device received the wrong traceparent {told}"
+        received == format!("00-{TRACE}-{}-01", hex(&delivery.span_id)),
+        "device received the wrong traceparent {received}"
     );
     ensure!(attributes(&delivery)["rollcall.device_id"] == "second", "{delivery:?}");
     let attempts = collector.spans(TRACE, "rollcall attempt", 2).await?;

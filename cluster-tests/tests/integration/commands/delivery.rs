@@ -8,7 +8,7 @@ use rollcall_cluster_tests::{
     SharedCluster, command_to, wait_until,
 };
 use rollcall_proto::{
-    api::{Command, CommandState, Outcome, SendCommandRequest, command::Result as Kept},
+    api::{Command, CommandState, Outcome, SendCommandRequest, command::Result as StoredResult},
     device::attach_response::Frame as Down,
 };
 
@@ -24,7 +24,7 @@ fn payload(request: SendCommandRequest, text: &str) -> SendCommandRequest {
 
 fn failure(command: &Command) -> anyhow::Result<Outcome> {
     match &command.result {
-        Some(Kept::Failure(failure)) => Ok(failure.outcome()),
+        Some(StoredResult::Failure(failure)) => Ok(failure.outcome()),
         other => anyhow::bail!("expected a failure, got {other:?}"),
     }
 }
@@ -43,7 +43,9 @@ async fn queued_command_is_delivered_on_any_node() -> anyhow::Result<()> {
 
     let awake = device().attach(&[last.device_url()]).await?;
     let done = commands.until_within(&id, CommandState::Succeeded, SPREAD_TIMEOUT).await?;
-    let Some(Kept::Response(answer)) = &done.result else { anyhow::bail!("command has no reply: {done:?}") };
+    let Some(StoredResult::Response(answer)) = &done.result else {
+        anyhow::bail!("command has no reply: {done:?}")
+    };
     ensure!(answer.payload == "good morning" && answer.node == last.name, "{answer:?}");
     ensure!((done.attempts, awake.started()) == (1, 1), "{done:?}");
     ensure!(done.send_time.is_some() && done.start_time.is_some() && done.end_time.is_some(), "{done:?}");

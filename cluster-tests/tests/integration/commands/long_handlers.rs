@@ -10,7 +10,7 @@ use rollcall_cluster_tests::{
     command_to, not_run, python_with, refusal, sleep_for, wait_until,
 };
 use rollcall_proto::api::{
-    Command, CommandState, GroupPolicy, Reason, SendCommandRequest, command::Result as Kept,
+    Command, CommandState, GroupPolicy, Reason, SendCommandRequest, command::Result as StoredResult,
 };
 
 use super::{millis, set_policy};
@@ -79,8 +79,10 @@ async fn hung_handler_is_cancelled_after_last_attempt() -> anyhow::Result<()> {
     let commands = CommandClient::of(&cluster.nodes[0])?;
     let id = commands.store(sleep("hung", 600_000, 1_000, 2)).await?;
     let failed = commands.until(&id, CommandState::Failed).await?;
-    let is_deadline =
-        matches!(&failed.result, Some(Kept::Failure(failure)) if failure.reason() == Reason::Deadline);
+    let is_deadline = matches!(
+        &failed.result,
+        Some(StoredResult::Failure(failure)) if failure.reason() == Reason::Deadline
+    );
     ensure!(is_deadline && (failed.attempts, device.started()) == (2, 1), "{failed:?}");
     wait_until("the handler is cancelled", SPREAD_TIMEOUT, async || {
         ensure!(device.dropped() == 1, "handler is still running");
@@ -114,7 +116,7 @@ async fn next_attempt_joins_running_rust_handler() -> anyhow::Result<()> {
 /// Starts `program` as a device, and checks that its handler starts only once although the command
 /// takes several attempts. The device's `sleep` action must reply with the number of times it has
 /// started.
-async fn joins_in(name: &str, program: &Path, arguments: &[&str]) -> anyhow::Result<()> {
+async fn check_handler_starts_once(name: &str, program: &Path, arguments: &[&str]) -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let url = cluster.nodes[0].device_url().replacen("http", "ws", 1);
     let log = cluster.scratch().path().join(format!("{name}.log"));
@@ -122,7 +124,7 @@ async fn joins_in(name: &str, program: &Path, arguments: &[&str]) -> anyhow::Res
     let done = outlast_the_timeout(&cluster, name).await;
     device.kill();
     let done = done.map_err(|error| error.context(device.log_tail()))?;
-    ensure!(matches!(&done.result, Some(Kept::Response(reply)) if reply.payload == "1"), "{done:?}");
+    ensure!(matches!(&done.result, Some(StoredResult::Response(reply)) if reply.payload == "1"), "{done:?}");
     cluster.finish().await
 }
 
@@ -145,7 +147,7 @@ def sleep():
     return len(starts)
 asyncio.run(device.serve(sys.argv[2]))
 "#;
-    joins_in("python", &python, &["-B", "-c", program, AGENTS]).await
+    check_handler_starts_once("python", &python, &["-B", "-c", program, AGENTS]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -166,7 +168,12 @@ const sleep = async () => {
 };
 new Device(process.argv[2], { id: 'javascript', group: 'long', actions: { sleep } });
 ";
-    joins_in("javascript", Path::new("node"), &["--input-type=module", "--eval", program, AGENTS]).await
+    check_handler_starts_once(
+        "javascript",
+        Path::new("node"),
+        &["--input-type=module", "--eval", program, AGENTS],
+    )
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]

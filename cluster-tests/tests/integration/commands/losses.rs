@@ -23,10 +23,10 @@ async fn commands_survive_node_loss_and_full_restart() -> anyhow::Result<()> {
         device(name).attach(&urls).await?.shutdown().await;
     }
     cluster.caught_up(SPREAD_TIMEOUT).await?;
-    let (_, took, other) = cluster.leader_and_two_others().await?;
-    let commands = CommandClient::of(&took)?;
+    let (_, entry_node, other) = cluster.leader_and_two_others().await?;
+    let commands = CommandClient::of(&entry_node)?;
     let (one, two) = (commands.store(sleep("first", 1)).await?, commands.store(sleep("second", 1)).await?);
-    took.kill9()?;
+    entry_node.kill9()?;
     let first = device("first").attach(&[other.device_url()]).await?;
     CommandClient::of(&other)?.until(&one, CommandState::Succeeded).await?;
     ensure!(first.started() == 1, "first command ran {} times", first.started());
@@ -51,14 +51,14 @@ async fn commands_survive_node_loss_and_full_restart() -> anyhow::Result<()> {
 async fn command_runs_once_when_device_moves_to_another_node() -> anyhow::Result<()> {
     let plan = ClusterPlan::of(3).flag("heartbeat-interval", "500ms").flag("resume-window", "5s");
     let cluster = plan.start().await?;
-    let line = Proxy::to(cluster.nodes[0].device_socket())?;
+    let proxy = Proxy::to(cluster.nodes[0].device_socket())?;
     let device =
-        DeviceBuilder::new("mover", GROUP).attach(&[line.url(), cluster.nodes[1].device_url()]).await?;
+        DeviceBuilder::new("mover", GROUP).attach(&[proxy.url(), cluster.nodes[1].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let commands = CommandClient::of(&cluster.nodes[2])?;
     let id = commands.store(sleep("mover", 4_000)).await?;
     commands.until(&id, CommandState::Running).await?;
-    line.set(ProxyMode::Reset);
+    proxy.set(ProxyMode::Reset);
     let done = commands.until(&id, CommandState::Succeeded).await?;
     let (holder, _) = device.attached(HEAL_TIMEOUT).await?;
     ensure!(holder == cluster.nodes[1].name, "device attached to the wrong node {holder}");

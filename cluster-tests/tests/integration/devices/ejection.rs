@@ -48,8 +48,11 @@ async fn identical_devices_get_equal_shares_across_nodes() -> anyhow::Result<()>
         devices.iter().map(|device| (device.device_id.clone(), device.started())).collect();
     let mean = counts.values().sum::<usize>() as f64 / counts.len() as f64;
     for (device, count) in &counts {
-        let off = (*count as f64 - mean).abs() / mean;
-        ensure!(off <= 0.1, "{device} got {count} calls, more than 10% off the mean of {mean}: {counts:?}");
+        let deviation = (*count as f64 - mean).abs() / mean;
+        ensure!(
+            deviation <= 0.1,
+            "{device} got {count} calls, more than 10% off the mean of {mean}: {counts:?}"
+        );
     }
     cluster.finish().await
 }
@@ -73,8 +76,8 @@ async fn exceed_deadlines() -> anyhow::Result<()> {
             ensure!(refused.code == Code::DeadlineExceeded && refused.reason == "DEADLINE", "{refused:?}");
         }
     }
-    let asked = metric(holder, "rollcall_device_health_calls_total").await? - before;
-    ensure!(asked >= 1.0, "timeouts should trigger at least one health check");
+    let health_checks = metric(holder, "rollcall_device_health_calls_total").await? - before;
+    ensure!(health_checks >= 1.0, "timeouts should trigger at least one health check");
     holder.api()?.echo("slow", "slow").await?;
     cluster.finish().await
 }

@@ -21,10 +21,10 @@ const DEVICES: usize = 5;
 const MOMENT: Duration = Duration::from_millis(500);
 /// Pause durations that end before the lease expires, even if a renewal was due when the pause
 /// began.
-const WITHIN_A_LEASE: [Duration; 2] =
+const SHORT_PAUSES: [Duration; 2] =
     [Duration::from_secs(1), LEASE_TTL.saturating_sub(LEASE_HEARTBEAT).saturating_sub(LEASE_HEARTBEAT)];
 /// A pause longer than any lease.
-const BEYOND_A_LEASE: Duration = LEASE_TTL.saturating_add(MOMENT);
+const LONG_PAUSE: Duration = LEASE_TTL.saturating_add(MOMENT);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pause_stops_every_thread_of_node() -> anyhow::Result<()> {
@@ -143,7 +143,7 @@ async fn pause_fences_node_only_after_lease_expires() -> anyhow::Result<()> {
     let device = DeviceBuilder::new("sleeps", "lapse").capacity(4).attach(&[sleeper.device_url()]).await?;
     let (_, before) = device.attached(SPREAD_TIMEOUT).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
-    for length in WITHIN_A_LEASE {
+    for length in SHORT_PAUSES {
         // Wait for the link between the nodes to recover. After a pause, it accepts no calls until
         // the next heartbeat.
         let again = "calls reach the previously paused node";
@@ -171,7 +171,7 @@ async fn pause_fences_node_only_after_lease_expires() -> anyhow::Result<()> {
     // expired.
     let api = awake.api()?;
     let late = tokio::spawn(async move { api.call(short("sleeps")).await });
-    tokio::time::sleep(BEYOND_A_LEASE).await;
+    tokio::time::sleep(LONG_PAUSE).await;
     seen_down(&sleeper, &awake).await?;
     sleeper.resume()?;
     let refused = refusal(late.await?)?;

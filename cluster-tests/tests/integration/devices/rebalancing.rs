@@ -73,8 +73,8 @@ async fn auto_rebalance_gives_new_node_equal_devices_and_calls() -> anyhow::Resu
             *answered.entry(node.api()?.call(call("crowd", "echo")).await?.node).or_default() += 1;
         }
     }
-    let all_have_theirs = answered.values().all(|calls| within_a_fifth(*calls, CALLS_EACH));
-    ensure!(answered.len() == 4 && all_have_theirs, "{answered:?}");
+    let is_balanced = answered.values().all(|calls| within_a_fifth(*calls, CALLS_EACH));
+    ensure!(answered.len() == 4 && is_balanced, "{answered:?}");
     drop(devices);
     cluster.finish().await
 }
@@ -109,8 +109,11 @@ async fn even(node: &Node, devices: u64) -> anyhow::Result<()> {
     wait_until("all devices are connected and evenly distributed", 2 * HEAL_TIMEOUT, async || {
         let nodes = node.api()?.nodes().await?;
         let held: Vec<u64> = nodes.iter().map(|node| node.sessions).collect();
-        let most = devices.div_ceil(held.len() as u64) * 6 / 5;
-        ensure!(held.iter().sum::<u64>() == devices && held.iter().all(|held| *held <= most), "{held:?}");
+        let max_per_node = devices.div_ceil(held.len() as u64) * 6 / 5;
+        ensure!(
+            held.iter().sum::<u64>() == devices && held.iter().all(|held| *held <= max_per_node),
+            "{held:?}"
+        );
         Ok(())
     })
     .await

@@ -145,12 +145,12 @@ async fn agent_detects_half_open_connection_and_fails_over() -> anyhow::Result<(
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_survive_killed_holder() -> anyhow::Result<()> {
     let cluster = plan().start().await?;
-    let (leader, holder, heir) = cluster.leader_and_two_others().await?;
-    let device = device(&cluster, "orphan", &[holder.device_url(), heir.device_url()]).await?;
+    let (leader, holder, successor) = cluster.leader_and_two_others().await?;
+    let device = device(&cluster, "orphan", &[holder.device_url(), successor.device_url()]).await?;
     let (node, _) = device.attached(SPREAD_TIMEOUT).await?;
     ensure!(node == holder.name, "device first attached to the wrong node {node}");
     let mut calls = Vec::new();
-    for through in [&leader, &heir] {
+    for through in [&leader, &successor] {
         calls.push((sleep_call(through, "orphan", 4_500)?, "4500"));
         calls.push((sleep_call(through, "orphan", 5_000)?, "5000"));
         calls.push((through.start_call(sleep_for("orphan", 5_000))?, "5000"));
@@ -159,9 +159,9 @@ async fn calls_survive_killed_holder() -> anyhow::Result<()> {
     // For a long-running call to a group, the holder reports which device it picked to the origin
     // (the node that received the call).
     wait_until("each origin has been notified of the picked device", SPREAD_TIMEOUT, async || {
-        for origin in [&leader, &heir] {
-            let told = metric(origin, "rollcall_picked_devices_total").await?;
-            ensure!(told == 1.0, "{} counted {told} picked devices, expected 1", origin.name);
+        for origin in [&leader, &successor] {
+            let picked = metric(origin, "rollcall_picked_devices_total").await?;
+            ensure!(picked == 1.0, "{} counted {picked} picked devices, expected 1", origin.name);
         }
         Ok(())
     })
@@ -169,7 +169,7 @@ async fn calls_survive_killed_holder() -> anyhow::Result<()> {
     holder.kill9()?;
     for (call, payload) in calls {
         let answer = call.await?.context("call failed after its holder was killed")?;
-        ensure!(answer.payload == payload && answer.node == heir.name, "{answer:?}");
+        ensure!(answer.payload == payload && answer.node == successor.name, "{answer:?}");
     }
     ensure!(
         device.started() == 6 && device.dropped() == 0,
@@ -215,7 +215,7 @@ async fn reconnect_to_another_node_after_window_starts_new_session() -> anyhow::
     let (proxy, late) =
         (Proxy::to(cluster.nodes[1].device_socket())?, Proxy::to(cluster.nodes[2].device_socket())?);
     let device = device(&cluster, "late", &[proxy.url(), late.url()]).await?;
-    let (node, former) = device.attached(SPREAD_TIMEOUT).await?;
+    let (node, previous) = device.attached(SPREAD_TIMEOUT).await?;
     ensure!(node == "n2", "device first attached to the wrong node {node}");
     let calls =
         [sleep_call(&cluster.nodes[0], "late", 5_000)?, sleep_call(&cluster.nodes[1], "late", 5_000)?];
@@ -232,8 +232,8 @@ async fn reconnect_to_another_node_after_window_starts_new_session() -> anyhow::
     let epoch = wait_until("the device is attached to the other node", HEAL_TIMEOUT, async || {
         let (node, epoch) = device.attached(SPREAD_TIMEOUT).await?;
         ensure!(
-            node == "n3" && epoch > former,
-            "expected an epoch above {former} on n3, got {epoch} on {node}"
+            node == "n3" && epoch > previous,
+            "expected an epoch above {previous} on n3, got {epoch} on {node}"
         );
         Ok(epoch)
     })
@@ -255,13 +255,13 @@ async fn reconnect_to_another_node_after_window_starts_new_session() -> anyhow::
 async fn new_device_process_fails_pending_calls_immediately() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let proxy = Proxy::to(cluster.nodes[1].device_socket())?;
-    let former = device(&cluster, "reborn", &[proxy.url()]).await?;
+    let previous = device(&cluster, "reborn", &[proxy.url()]).await?;
     let calls =
         [sleep_call(&cluster.nodes[0], "reborn", 20_000)?, sleep_call(&cluster.nodes[1], "reborn", 20_000)?];
-    former.runs(2).await?;
+    previous.runs(2).await?;
     proxy.set(ProxyMode::Reset);
     let lost = Instant::now();
-    let _heir = DeviceBuilder::new("reborn", "reborn").attach(&[cluster.nodes[2].device_url()]).await?;
+    let _successor = DeviceBuilder::new("reborn", "reborn").attach(&[cluster.nodes[2].device_url()]).await?;
     for call in calls {
         let refused = refusal(call.await?)?;
         ensure!(refused.brief() == (Code::Aborted, "DEVICE_LOST", "UNKNOWN"), "{refused:?}");
@@ -282,9 +282,9 @@ async fn expired_resume_token_and_replayed_attach_are_rejected() -> anyhow::Resu
     let (mut connection, session) = RawDevice::attached(&proxy.url(), &first).await?;
     // An attacker replays the device's messages.
     let replays = async {
-        for said in [first.clone(), RawProfile { attach_number: 1, ..first.clone().returning(&session) }] {
+        for profile in [first.clone(), RawProfile { attach_number: 1, ..first.clone().returning(&session) }] {
             let mut replayed = RawDevice::handshake(&cluster.nodes[1].device_url()).await?;
-            match replayed.refused(1, &said).await? {
+            match replayed.refused(1, &profile).await? {
                 Down::AttachRefused(refused) => {
                     ensure!(refused.code() == CloseCode::Superseded, "{refused:?}");
                 }
@@ -301,7 +301,7 @@ async fn expired_resume_token_and_replayed_attach_are_rejected() -> anyhow::Resu
     };
     // Keep receiving, so that the device responds to the node's pings.
     tokio::select! {
-        heard = connection.recv_within(HEAL_TIMEOUT) => bail!("device unexpectedly received {heard:?}"),
+        frame = connection.recv_within(HEAL_TIMEOUT) => bail!("device unexpectedly received {frame:?}"),
         replayed = replays => replayed?,
     }
     proxy.set(ProxyMode::Reset);
@@ -327,7 +327,7 @@ async fn stolen_token_cannot_resume_session() -> anyhow::Result<()> {
     let (mut connection, session) = RawDevice::attached(&url, &victim).await?;
     // Keep receiving, so that the device responds to the node's pings.
     tokio::select! {
-        heard = connection.recv_within(HEAL_TIMEOUT) => bail!("device unexpectedly received {heard:?}"),
+        frame = connection.recv_within(HEAL_TIMEOUT) => bail!("device unexpectedly received {frame:?}"),
         caught_up = cluster.caught_up(SPREAD_TIMEOUT) => caught_up?,
     }
     let waiting = {

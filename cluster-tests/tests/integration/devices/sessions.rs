@@ -49,10 +49,10 @@ async fn newer_session_supersedes_and_notifies_older() -> anyhow::Result<()> {
         first.epoch
     );
     match older.recv().await? {
-        Some((1, Down::Superseded(told))) => {
+        Some((1, Down::Superseded(notice))) => {
             ensure!(
-                told.winner_epoch == epoch && !told.same_instance,
-                "expected a different instance with winner epoch {epoch}, got {told:?}"
+                notice.winner_epoch == epoch && !notice.same_instance,
+                "expected a different instance with winner epoch {epoch}, got {notice:?}"
             );
         }
         other => bail!("older session expected a Superseded frame, got {other:?}"),
@@ -163,7 +163,7 @@ async fn namespaces_do_not_collide() -> anyhow::Result<()> {
 
 /// Simulates a supervisor that restarts the agent whenever it loses the session or fails to open
 /// one.
-async fn insist(device_id: &str, url: String, stop: Arc<AtomicBool>) {
+async fn restart_agent_until_stopped(device_id: &str, url: String, stop: Arc<AtomicBool>) {
     while !stop.load(SeqCst) {
         let agent = DeviceBuilder::new(device_id, device_id).capacity(16).start(std::slice::from_ref(&url));
         while !stop.load(SeqCst) && !matches!(agent.state(), AgentState::Refused { .. }) {
@@ -190,11 +190,11 @@ async fn duplicate_device_id_takeovers_are_damped_and_calls_continue() -> anyhow
     let stop = Arc::new(AtomicBool::new(false));
     let rivals = [0, 1].map(|node| {
         let (url, stop) = (cluster.nodes[node].device_url(), Arc::clone(&stop));
-        tokio::spawn(insist("contested", url, stop))
+        tokio::spawn(restart_agent_until_stopped("contested", url, stop))
     });
     wait_until("at least five attaches have been refused", HEAL_TIMEOUT * 2, async || {
-        let knocks = total(&cluster, REFUSED).await? - refused;
-        ensure!(knocks >= 5.0, "only {knocks} attaches have been refused");
+        let refusals = total(&cluster, REFUSED).await? - refused;
+        ensure!(refusals >= 5.0, "only {refusals} attaches have been refused");
         Ok(())
     })
     .await?;
@@ -211,7 +211,7 @@ async fn duplicate_device_id_takeovers_are_damped_and_calls_continue() -> anyhow
     let (flaps, seconds) =
         (total(&cluster, "rollcall_device_flaps_total").await?, begun.elapsed().as_secs_f64());
     ensure!(flaps >= 1.0 && flaps <= 4.0 + seconds / 2.0, "unexpected takeover rate: {flaps} in {seconds} s");
-    let told = |log: &str| {
+    let has_warning = |log: &str| {
         log.lines().any(|line| {
             line.contains("repeatedly taken over by different agent processes")
                 && line.contains("former_from")
@@ -219,7 +219,7 @@ async fn duplicate_device_id_takeovers_are_damped_and_calls_continue() -> anyhow
     };
     wait_until("a node logs the repeated takeovers", SPREAD_TIMEOUT, async || {
         let logs = cluster.nodes.iter().map(|node| node.output()).collect::<anyhow::Result<Vec<_>>>()?;
-        ensure!(logs.iter().any(|log| told(log)), "no node has logged the takeovers");
+        ensure!(logs.iter().any(|log| has_warning(log)), "no node has logged the takeovers");
         Ok(())
     })
     .await?;
@@ -240,16 +240,16 @@ async fn repeatedly_restarting_device_is_always_admitted() -> anyhow::Result<()>
     // Restart eight times. If the node mistook the restarts for two devices competing for one ID,
     // it would refuse the eighth attach for more than 30 seconds.
     let mut dead = Vec::new();
-    for life in 0..8 {
-        let way = &proxies[life % 2];
-        way.set(ProxyMode::Forward);
+    for restart in 0..8 {
+        let proxy = &proxies[restart % 2];
+        proxy.set(ProxyMode::Forward);
         let profile = RawProfile::new("restless", "restless");
         let alive = wait_until("the device is admitted", HEAL_TIMEOUT, async || {
-            RawDevice::attached(&way.url(), &profile).await
+            RawDevice::attached(&proxy.url(), &profile).await
         });
         // Simulate a power failure, which leaves the connection open.
         dead.push(alive.await?);
-        way.set(ProxyMode::Stall);
+        proxy.set(ProxyMode::Stall);
     }
     cluster.finish().await
 }

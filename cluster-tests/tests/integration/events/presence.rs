@@ -39,9 +39,9 @@ async fn connects_and_disconnects_are_published_with_reason() -> anyhow::Result<
     // The agent reconnects automatically.
     let request = DisconnectDeviceRequest { device_id: "d".into(), epoch: first, ..Default::default() };
     other.registry.clone().disconnect_device(request).await?;
-    let mut told = Vec::new();
+    let mut received = Vec::new();
     for subscriber in &mut subscribers {
-        told.push(subscriber.take(3).await?);
+        received.push(subscriber.take(3).await?);
     }
     // Wait for the agent to reattach before shutting it down. Subscribers may receive the connect
     // event before the agent receives its new session, and until then the agent cannot detach
@@ -52,7 +52,7 @@ async fn connects_and_disconnects_are_published_with_reason() -> anyhow::Result<
     })
     .await?;
     device.shutdown().await;
-    for (events, subscriber) in told.iter_mut().zip(&mut subscribers) {
+    for (events, subscriber) in received.iter_mut().zip(&mut subscribers) {
         events.push(subscriber.next().await?);
         is_silent(subscriber).await?;
         let seen = |event: &Event| (event.topic.clone(), event.disconnect_reason());

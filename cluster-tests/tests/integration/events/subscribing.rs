@@ -57,8 +57,8 @@ async fn remote_subscribers_receive_events_once_in_order() -> anyhow::Result<()>
         vec![Subscriber::to_topic(n2, "order", "other").await?, Subscriber::new(n3, labelled("hz2")).await?];
     count(&device, "door", 200)?;
     for subscriber in &mut subscribers {
-        let heard = numbers(subscriber, 200).await?;
-        ensure!(heard.is_sorted() && heard == Vec::from_iter(0..200), "{subscriber:?}: {heard:?}");
+        let received = numbers(subscriber, 200).await?;
+        ensure!(received.is_sorted() && received == Vec::from_iter(0..200), "{subscriber:?}: {received:?}");
         ensure!(subscriber.lost() == 0, "{subscriber:?} lost events");
     }
     device.emit("other", "last".to_owned())?;
@@ -72,8 +72,8 @@ async fn remote_subscribers_receive_events_once_in_order() -> anyhow::Result<()>
     let event =
         device::Event { name: "door".into(), payload: Bytes::from_static(b"7"), ..Default::default() };
     page.send(1, Up::Event(event))?;
-    let heard = subscribers[1].next().await?;
-    ensure!(heard.device_id == "page" && heard.epoch == attached.epoch, "{heard:?}");
+    let received = subscribers[1].next().await?;
+    ensure!(received.device_id == "page" && received.epoch == attached.epoch, "{received:?}");
     page.leave().await;
     drop((subscribers, others));
     device.shutdown().await;
@@ -102,17 +102,17 @@ async fn queue_distributes_events_among_subscribers_across_nodes() -> anyhow::Re
         numbers(&mut all, EVENTS).await? == Vec::from_iter(0..EVENTS),
         "subscriber outside the queue should receive every event"
     );
-    let mut heard = Vec::new();
+    let mut received = Vec::new();
     for worker in &mut workers {
-        heard.extend(numbers(worker, SHARE).await?);
+        received.extend(numbers(worker, SHARE).await?);
     }
-    while heard.len() < EVENTS {
-        heard.extend(select_all(workers.iter_mut().map(|worker| Box::pin(numbers(worker, 1)))).await.0?);
+    while received.len() < EVENTS {
+        received.extend(select_all(workers.iter_mut().map(|worker| Box::pin(numbers(worker, 1)))).await.0?);
     }
-    heard.sort_unstable();
+    received.sort_unstable();
     ensure!(
-        heard == Vec::from_iter(0..EVENTS),
-        "each event should reach exactly one queue subscriber: {heard:?}"
+        received == Vec::from_iter(0..EVENTS),
+        "each event should reach exactly one queue subscriber: {received:?}"
     );
     drop((workers, all));
     device.shutdown().await;

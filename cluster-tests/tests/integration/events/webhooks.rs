@@ -86,7 +86,7 @@ impl Receiver {
         let url = format!("http://{}/in", listener.local_addr()?);
         let (sender, posted) = mpsc::unbounded_channel();
         let answers = Arc::new(ReplyStatuses::default());
-        let routes = Router::new().fallback(take).with_state((sender, Arc::clone(&answers)));
+        let routes = Router::new().fallback(handle_request).with_state((sender, Arc::clone(&answers)));
         let serving = tokio::spawn(async { axum::serve(listener, routes).await });
         Ok(Self { url, answers, posted, serving })
     }
@@ -125,7 +125,7 @@ impl Drop for Receiver {
     }
 }
 
-async fn take(
+async fn handle_request(
     State((sender, answers)): State<(mpsc::UnboundedSender<Posted>, Arc<ReplyStatuses>)>,
     uri: Uri,
     headers: HeaderMap,
@@ -184,13 +184,19 @@ async fn batches_are_signed_and_retried_until_accepted() -> anyhow::Result<()> {
         sleep(Duration::from_millis(100)).await;
     };
     ensure!(first.path == format!("/in/{GROUP}"), "{first:?}");
-    let said = first.verified()?;
-    let event = &said["events"][0];
-    let facts = [&said["group"], &said["node"], &event["device_id"], &event["topic"], &event["payload"]];
+    let first_batch = first.verified()?;
+    let event = &first_batch["events"][0];
+    let fields = [
+        &first_batch["group"],
+        &first_batch["node"],
+        &event["device_id"],
+        &event["topic"],
+        &event["payload"],
+    ];
     let payload = STANDARD.encode("first");
     ensure!(
-        facts == [&json!(GROUP), &json!("n2"), &json!("front"), &json!("door"), &json!(payload)],
-        "{said}"
+        fields == [&json!(GROUP), &json!("n2"), &json!("front"), &json!("door"), &json!(payload)],
+        "{first_batch}"
     );
 
     // Any unsuccessful status causes the same batch to be retried at the same URL. Redirects are

@@ -48,9 +48,9 @@ async fn run(cluster: &Cluster, tests: &str, more: &[(&str, &str)]) -> anyhow::R
         .kill_on_drop(true);
     let ended = timeout(10 * HEAL_TIMEOUT + Duration::from_secs(60), node.output()).await;
     let output = ended.context("JavaScript tests timed out")??;
-    let said = String::from_utf8_lossy(&output.stdout);
-    ensure!(output.status.success(), "{said}\n{}", String::from_utf8_lossy(&output.stderr));
-    ensure!(said.contains("\n# skipped 0\n") && !said.contains("\n# pass 0\n"), "{said}");
+    let report = String::from_utf8_lossy(&output.stdout);
+    ensure!(output.status.success(), "{report}\n{}", String::from_utf8_lossy(&output.stderr));
+    ensure!(report.contains("\n# skipped 0\n") && !report.contains("\n# pass 0\n"), "{report}");
     Ok(())
 }
 

@@ -61,8 +61,8 @@ async fn run(cluster: &Cluster, tests: &str, more: &[(&str, &str)]) -> anyhow::R
         .kill_on_drop(true);
     let ended = timeout(10 * HEAL_TIMEOUT + Duration::from_secs(60), pytest.output()).await;
     let output = ended.context("Python tests timed out")??;
-    let said = String::from_utf8_lossy(&output.stdout);
-    ensure!(output.status.success(), "{said}\n{}", String::from_utf8_lossy(&output.stderr));
-    ensure!(said.contains(" passed") && !said.contains("skipped"), "{said}");
+    let report = String::from_utf8_lossy(&output.stdout);
+    ensure!(output.status.success(), "{report}\n{}", String::from_utf8_lossy(&output.stderr));
+    ensure!(report.contains(" passed") && !report.contains("skipped"), "{report}");
     Ok(())
 }

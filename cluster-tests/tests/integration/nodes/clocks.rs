@@ -17,9 +17,13 @@ const BEYOND_A_LEASE: Duration = LEASE_TTL.saturating_add(Duration::from_secs(1)
 
 /// Attaches, calls and detaches devices on every node for longer than a lease, and checks that
 /// `devices` stay connected.
-async fn lives_on(cluster: &Cluster, devices: &[TestDevice], when: &str) -> anyhow::Result<()> {
-    let asked = cluster.node("n1")?.api()?;
-    let term = asked.cluster().await?.term;
+async fn check_cluster_stays_healthy(
+    cluster: &Cluster,
+    devices: &[TestDevice],
+    when: &str,
+) -> anyhow::Result<()> {
+    let observer = cluster.node("n1")?.api()?;
+    let term = observer.cluster().await?.term;
     let mut epochs = Vec::new();
     for device in devices {
         epochs.push(device.attached(SPREAD_TIMEOUT).await?);
@@ -35,7 +39,7 @@ async fn lives_on(cluster: &Cluster, devices: &[TestDevice], when: &str) -> anyh
                 node.api()?.echo("clocks", &device.device_id).await?;
             }
         }
-        let nodes = asked.nodes().await?;
+        let nodes = observer.nodes().await?;
         ensure!(nodes.iter().all(|node| node.state() == NodeState::Up), "{nodes:?}");
         if Instant::now() > until {
             break;
@@ -45,7 +49,7 @@ async fn lives_on(cluster: &Cluster, devices: &[TestDevice], when: &str) -> anyh
         let now = device.attached(SPREAD_TIMEOUT).await?;
         ensure!(now == before, "session of {} changed from {before:?} to {now:?}", device.device_id);
     }
-    let now = asked.cluster().await?.term;
+    let now = observer.cluster().await?.term;
     ensure!(now == term, "term changed from {term} to {now}");
     Ok(())
 }
@@ -69,7 +73,7 @@ async fn with_a_clock_that_jumps() -> anyhow::Result<()> {
     jumping.switch(&[Failpoint::ClockAhead]).await?;
     // A new leader immediately checks for expired records, using its own clock.
     run_cli(&other, &["cluster", "transfer-leadership", "--to", &jumping.name]).await?;
-    lives_on(&cluster, &devices, "ahead").await?;
+    check_cluster_stays_healthy(&cluster, &devices, "ahead").await?;
     other.stop().await?;
     other.start()?;
     wait_until("the restarted node logs a clock skew warning", HEAL_TIMEOUT, async || {
@@ -80,7 +84,7 @@ async fn with_a_clock_that_jumps() -> anyhow::Result<()> {
     .await?;
     cluster.settled(HEAL_TIMEOUT).await?;
     jumping.switch(&[]).await?;
-    lives_on(&cluster, &devices, "back").await?;
+    check_cluster_stays_healthy(&cluster, &devices, "back").await?;
 
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     wait_until("every node has every record", SPREAD_TIMEOUT, async || {

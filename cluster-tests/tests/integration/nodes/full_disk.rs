@@ -30,8 +30,8 @@ async fn full_disk_stops_only_its_node_without_data_loss() -> anyhow::Result<()>
     })
     .await?;
     ensure!(!status.success(), "node should exit with a failure, got {status}");
-    let said = full.output()?;
-    ensure!(said.contains("No space left"), "log should report the full disk:\n{said}");
+    let log = full.output()?;
+    ensure!(log.contains("No space left"), "log should report the full disk:\n{log}");
 
     let late = DeviceBuilder::new("with-two", "disk").attach(&servers).await?;
     acknowledged.push(late);

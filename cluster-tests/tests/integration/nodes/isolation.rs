@@ -96,8 +96,8 @@ async fn isolated_node_is_not_ready() -> anyhow::Result<()> {
     .await?;
     alone.switch(&[]).await?;
     wait_until("the node is ready again", HEAL_TIMEOUT, async || {
-        let (status, said) = alone.get("/readyz").await?;
-        ensure!(status == 200 && said.starts_with("ready"), "{status}: {said}");
+        let (status, body) = alone.get("/readyz").await?;
+        ensure!(status == 200 && body.starts_with("ready"), "{status}: {body}");
         Ok(())
     })
     .await?;

@@ -21,9 +21,9 @@ async fn prestop(cluster: &Cluster, node: &Node, give_up: &str) -> anyhow::Resul
     Cli::new().await?.start(&name, &arguments, cluster.scratch())
 }
 
-async fn says(process: &Process, words: &str) -> anyhow::Result<()> {
-    wait_until(&format!("the process prints {words:?}"), SPREAD_TIMEOUT, async || {
-        ensure!(process.output().contains(words), "{:?}", process.output());
+async fn wait_for_output(process: &Process, expected: &str) -> anyhow::Result<()> {
+    wait_until(&format!("the process prints {expected:?}"), SPREAD_TIMEOUT, async || {
+        ensure!(process.output().contains(expected), "{:?}", process.output());
         Ok(())
     })
     .await
@@ -79,11 +79,11 @@ async fn drain_the_leader() -> anyhow::Result<()> {
     device.runs(1).await?;
     let drain = ["drain", &other.name, "--now", "--output", "json"];
     let mut following = leader.start_cli("drain-lost", &drain, cluster.scratch()).await?;
-    says(&following, "\"phase\":\"DRAINING\"").await?;
+    wait_for_output(&following, "\"phase\":\"DRAINING\"").await?;
     other.kill9()?;
     let status = following.wait(HEAL_TIMEOUT).await?;
-    let said = following.output();
-    ensure!(status.code() == Some(3) && said.contains("was lost"), "{status}: {said}");
+    let drain_output = following.output();
+    ensure!(status.code() == Some(3) && drain_output.contains("was lost"), "{status}: {drain_output}");
     running.abort();
     drop(device);
     cluster.finish().await
@@ -101,7 +101,7 @@ async fn drain_that_risks_quorum_waits_and_can_be_cancelled() -> anyhow::Result<
     .await?;
     let drain = ["drain", asked.name.as_str()];
     let mut waiting = leader.start_cli("drain", &drain, cluster.scratch()).await?;
-    says(&waiting, &format!("{} is waiting: {} is down", asked.name, down.name)).await?;
+    wait_for_output(&waiting, &format!("{} is waiting: {} is down", asked.name, down.name)).await?;
     ensure!(
         state_of(&leader, &asked).await? == NodeState::Up,
         "node should stay up while its drain is waiting"
@@ -112,7 +112,7 @@ async fn drain_that_risks_quorum_waits_and_can_be_cancelled() -> anyhow::Result<
     asked.logged("drain cancelled by the operator").await?;
 
     let mut waiting = leader.start_cli("drain-again", &drain, cluster.scratch()).await?;
-    says(&waiting, "is waiting").await?;
+    wait_for_output(&waiting, "is waiting").await?;
     down.start()?;
     let status = waiting.wait(HEAL_TIMEOUT).await?;
     ensure!(status.success(), "{}", waiting.output());
@@ -139,7 +139,7 @@ async fn concurrent_prestops_release_one_node_at_a_time() -> anyhow::Result<()> 
         [first_of_two, second_of_two] if first == 0 => (first_of_two.0, second_of_two),
         [first_of_two, second_of_two] => (second_of_two.0, first_of_two),
     };
-    says(&second.1, "waiting: ").await?;
+    wait_for_output(&second.1, "waiting: ").await?;
     ensure!(
         state_of(&leader, &gone).await? == NodeState::Draining,
         "leader should report the released node as draining"

@@ -21,7 +21,7 @@ use tonic::{Code, Status};
 const NEWEST: u32 = FeatureLevel::NEWEST.0;
 
 /// Flags that emulate a version from before feature levels were introduced.
-const HELD: [&str; 2] = ["--max-feature-level", "0"];
+const OLD_VERSION_FLAGS: [&str; 2] = ["--max-feature-level", "0"];
 
 /// Keeps making idempotent calls to a device through one node.
 fn keep_calling(api: Api, device_id: &'static str) -> ClosedLoop {
@@ -111,14 +111,14 @@ async fn restart(cluster: &Cluster, node: &Node, flags: &[&str]) -> anyhow::Resu
 
 /// Checks that a node with too low a feature level exits with instructions for the operator.
 async fn is_refused(node: &Node) -> anyhow::Result<()> {
-    node.start_with(&HELD)?;
+    node.start_with(&OLD_VERSION_FLAGS)?;
     let status = node.ended(HEAL_TIMEOUT).await?;
-    let said = node.output()?;
+    let log = node.output()?;
     ensure!(
         status.code() == Some(1)
-            && said.contains(&format!("feature level {NEWEST}"))
-            && said.contains("max_feature_level"),
-        "{status}:\n{said}"
+            && log.contains(&format!("feature level {NEWEST}"))
+            && log.contains("max_feature_level"),
+        "{status}:\n{log}"
     );
     Ok(())
 }
@@ -129,7 +129,7 @@ async fn feature_level_rises_irreversibly_once_all_nodes_support_it() -> anyhow:
     let (one, two, old) = (cluster.node("n1")?, cluster.node("n2")?, cluster.node("n3")?);
     one.start()?;
     two.start()?;
-    old.start_with(&HELD)?;
+    old.start_with(&OLD_VERSION_FLAGS)?;
     cluster.settled(FORM_TIMEOUT).await?;
     levels_are(&cluster, 0, &[NEWEST, NEWEST, 0]).await?;
     let called = DeviceBuilder::new("called", "levels").attach(&[one.device_url()]).await?;
@@ -146,7 +146,7 @@ async fn feature_level_rises_irreversibly_once_all_nodes_support_it() -> anyhow:
     policies_are_refused(&old).await?;
 
     // A rollback is still possible: downgrade a node, then upgrade it again.
-    restart(&cluster, &two, &HELD).await?;
+    restart(&cluster, &two, &OLD_VERSION_FLAGS).await?;
     levels_are(&cluster, 0, &[NEWEST, 0, 0]).await?;
     works(&cluster, "back").await?;
     restart(&cluster, &two, &[]).await?;

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 /// How long to observe a learner that must not be promoted. This is longer than an automatic
 /// promotion takes.
-const WATCHED: Duration = Duration::from_secs(6);
+const OBSERVATION_PERIOD: Duration = Duration::from_secs(6);
 
 /// Runs a CLI command that must succeed at the first attempt.
 async fn succeeds(node: &Node, arguments: &[&str]) -> anyhow::Result<()> {
@@ -76,8 +76,8 @@ async fn becomes_voter(from: &Node, name: &str) -> anyhow::Result<()> {
 /// supervisor.
 async fn stops_as_removed(node: &Node) -> anyhow::Result<()> {
     let status = node.ended(HEAL_TIMEOUT).await?;
-    let said = node.output()?;
-    ensure!(status.success() && said.contains("was removed from its cluster"), "{status}:\n{said}");
+    let log = node.output()?;
+    ensure!(status.success() && log.contains("was removed from its cluster"), "{status}:\n{log}");
     Ok(())
 }
 
@@ -106,12 +106,12 @@ async fn removed_follower_stops_and_rejoins_as_new_node() -> anyhow::Result<()> 
     let cluster = Cluster::start(3).await?;
     let (leader, removed, other) = cluster.leader_and_two_others().await?;
     let device = DeviceBuilder::new("left-behind", "members").attach(&[removed.device_url()]).await?;
-    let former = seen(&leader, &removed.name).await?;
+    let original = seen(&leader, &removed.name).await?;
 
     // Send the command to a follower, because any node must accept it.
     let ran = other.cli(&["nodes", "remove", &removed.name, "--output", "json"]).await?;
     let answer = ran.json()?;
-    ensure!(answer["node_id"] == former.node_id && answer["change"] == "removed", "{answer}");
+    ensure!(answer["node_id"] == original.node_id && answer["change"] == "removed", "{answer}");
     stops_as_removed(&removed).await?;
     for node in [&leader, &other] {
         not_connected(node, "left-behind").await?;
@@ -190,7 +190,7 @@ async fn demote_and_promote() -> anyhow::Result<()> {
     refused(&other, &["nodes", "promote", "n9"], "UNKNOWN_NODE").await?;
     let ran = demoted.cli(&["nodes", "demote", &demoted.name, "--output", "json"]).await?;
     ensure!(ran.json()?["change"] == "demoted", "{ran:?}");
-    let until = Instant::now() + WATCHED;
+    let until = Instant::now() + OBSERVATION_PERIOD;
     while Instant::now() < until {
         ensure!(
             seen(&leader, &demoted.name).await?.role() == NodeRole::Learner,
@@ -297,9 +297,9 @@ async fn lose_disks() -> anyhow::Result<()> {
     lost.wipe()?;
     lost.start()?;
     let status = lost.ended(HEAL_TIMEOUT).await?;
-    let said = lost.output()?;
+    let log = lost.output()?;
     let runbook = format!("rollcall nodes remove {}", lost.name);
-    ensure!(status.code() == Some(1) && said.contains(&runbook), "{status}:\n{said}");
+    ensure!(status.code() == Some(1) && log.contains(&runbook), "{status}:\n{log}");
 
     learner.kill9()?;
     learner.wipe()?;
@@ -365,39 +365,39 @@ async fn rolled_back_disk_is_rejected() -> anyhow::Result<()> {
 
 async fn restore_old_disks() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
-    let (leader, set_back, other) = cluster.leader_and_two_others().await?;
+    let (leader, rolled_back, other) = cluster.leader_and_two_others().await?;
     let copies = cluster.scratch().folder("copies")?;
 
     // Copy the disk without restarting the node. The disk records how many times the node has
     // started, and this copy has the current count, so only its shorter log reveals the rollback.
-    set_back.pause()?;
-    set_back.copy_disk(&copies.join("within"))?;
-    set_back.resume()?;
+    rolled_back.pause()?;
+    rolled_back.copy_disk(&copies.join("within"))?;
+    rolled_back.resume()?;
     cluster.settled(HEAL_TIMEOUT).await?;
     acknowledge_more(&cluster, &leader, "within").await?;
-    set_back.kill9()?;
+    rolled_back.kill9()?;
     let newest = copies.join("newest");
-    set_back.copy_disk(&newest)?;
-    is_refused(&set_back, &copies.join("within")).await?;
+    rolled_back.copy_disk(&newest)?;
+    is_refused(&rolled_back, &copies.join("within")).await?;
 
     // Repeat after a leader change: the check must rely on the log, not on the leader's memory.
-    down(&leader, &set_back.name).await?;
+    down(&leader, &rolled_back.name).await?;
     succeeds(&other, &["cluster", "transfer-leadership", "--to", &other.name]).await?;
-    is_refused(&set_back, &copies.join("within")).await?;
+    is_refused(&rolled_back, &copies.join("within")).await?;
 
     // Restore a copy taken before the last start, so that its start count is too low.
-    set_back.set_disk_back(&newest)?;
-    set_back.start()?;
+    rolled_back.set_disk_back(&newest)?;
+    rolled_back.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
-    set_back.kill9()?;
-    is_refused(&set_back, &newest).await?;
+    rolled_back.kill9()?;
+    is_refused(&rolled_back, &newest).await?;
 
     // Follow the runbook: remove the node, then start it with an empty data directory.
-    succeeds(&other, &["nodes", "remove", &set_back.name]).await?;
-    set_back.wipe()?;
-    set_back.start()?;
+    succeeds(&other, &["nodes", "remove", &rolled_back.name]).await?;
+    rolled_back.wipe()?;
+    rolled_back.start()?;
     cluster.settled(FORM_TIMEOUT).await?;
-    becomes_voter(&other, &set_back.name).await?;
+    becomes_voter(&other, &rolled_back.name).await?;
     cluster.finish().await
 }
 
@@ -472,11 +472,11 @@ async fn is_refused(node: &Node, copy: &std::path::Path) -> anyhow::Result<()> {
     node.set_disk_back(copy)?;
     node.start()?;
     let status = node.ended(HEAL_TIMEOUT).await?;
-    let said = node.output()?;
+    let log = node.output()?;
     let runbook = format!("rollcall nodes remove {}", node.name);
     ensure!(
-        status.code() == Some(1) && said.contains("rolled back") && said.contains(&runbook),
-        "{status}:\n{said}"
+        status.code() == Some(1) && log.contains("rolled back") && log.contains(&runbook),
+        "{status}:\n{log}"
     );
     Ok(())
 }

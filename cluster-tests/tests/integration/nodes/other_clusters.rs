@@ -9,7 +9,7 @@ use rollcall_cluster_tests::{
 use tonic::{Code, Status};
 
 /// Queries a node for its cluster ID and for the epoch of `device_id`, if it has one.
-async fn testimony(api: &Api, of: &str, device_id: &str, given: Option<u64>) -> anyhow::Result<NodeReport> {
+async fn node_report(api: &Api, of: &str, device_id: &str, given: Option<u64>) -> anyhow::Result<NodeReport> {
     let names = api.cluster().await?.cluster_id;
     let known = match api.device(device_id).await {
         Ok(device) => device.session.map(|session| session.epoch),
@@ -47,14 +47,14 @@ async fn member_of_another_cluster_cannot_join() -> anyhow::Result<()> {
     })
     .await?;
     let (_, epoch) = device.attached(SPREAD_TIMEOUT).await?;
-    let mut said = Vec::new();
+    let mut reports = Vec::new();
     for node in ours.running() {
-        said.push(testimony(&node.api()?, &ours_id, "ours", Some(epoch)).await?);
+        reports.push(node_report(&node.api()?, &ours_id, "ours", Some(epoch)).await?);
     }
     if process.ended()?.is_none() {
-        said.push(testimony(&stranger.api()?, &theirs_id, "ours", None).await?);
+        reports.push(node_report(&stranger.api()?, &theirs_id, "ours", None).await?);
     }
-    ensure!(no_cross_talk(&said).is_empty(), "{:#?}", no_cross_talk(&said));
+    ensure!(no_cross_talk(&reports).is_empty(), "{:#?}", no_cross_talk(&reports));
     let after = ours.nodes[0].api()?.nodes().await?;
     ensure!(after.len() == before, "membership changed: {after:?}");
     ours.settled(SPREAD_TIMEOUT).await?;
@@ -114,14 +114,14 @@ async fn foreign_node_at_a_lost_nodes_address_is_rejected() -> anyhow::Result<()
         .await?;
     }
     let (_, epoch) = late.attached(SPREAD_TIMEOUT).await?;
-    let mut said = Vec::new();
+    let mut reports = Vec::new();
     for node in ours.running() {
-        said.push(testimony(&node.api()?, &ours_id, "late", Some(epoch)).await?);
+        reports.push(node_report(&node.api()?, &ours_id, "late", Some(epoch)).await?);
     }
     if process.ended()?.is_none() {
-        said.push(testimony(&theirs_here, &foreign_id, "late", None).await?);
+        reports.push(node_report(&theirs_here, &foreign_id, "late", None).await?);
     }
-    ensure!(no_cross_talk(&said).is_empty(), "{:#?}", no_cross_talk(&said));
+    ensure!(no_cross_talk(&reports).is_empty(), "{:#?}", no_cross_talk(&reports));
     drop(process);
     lost.start()?;
     ours.settled(HEAL_TIMEOUT).await?;

@@ -89,10 +89,10 @@ impl Records {
 
     async fn read(node: &Node) -> anyhow::Result<Self> {
         let mut api = node.api()?;
-        let asked = GetGroupPolicyRequest { group: GROUP.to_owned(), ..Default::default() };
+        let policy_request = GetGroupPolicyRequest { group: GROUP.to_owned(), ..Default::default() };
         let policy = api
             .registry
-            .get_group_policy(asked)
+            .get_group_policy(policy_request)
             .await?
             .into_inner()
             .policy

@@ -12,7 +12,7 @@ use rollcall_registry::limits::SNAPSHOT_KEEP_ENTRIES;
 
 /// Enough entries to trigger a snapshot and log compaction.
 const ENTRIES: u64 = SNAPSHOT_KEEP_ENTRIES + 1_000;
-const AT_ONCE: usize = 128;
+const CONCURRENCY: usize = 128;
 
 /// Creates `ENTRIES` records, each with its own Raft entry.
 async fn fill_log(node: &Node) -> anyhow::Result<()> {
@@ -24,7 +24,7 @@ async fn fill_log(node: &Node) -> anyhow::Result<()> {
             registry.create_device(request).await
         }
     };
-    stream::iter(0..ENTRIES).map(make).buffer_unordered(AT_ONCE).try_for_each(async |_| Ok(())).await?;
+    stream::iter(0..ENTRIES).map(make).buffer_unordered(CONCURRENCY).try_for_each(async |_| Ok(())).await?;
     Ok(())
 }
 
@@ -38,7 +38,7 @@ async fn new_node_installs_snapshot_during_device_churn() -> anyhow::Result<()> 
 
     let newcomer = cluster.add_node()?;
     newcomer.start()?;
-    let coming_and_going = async {
+    let churn = async {
         for number in 0_u64.. {
             let device = DeviceBuilder::new(&format!("passing-{number}"), "passing")
                 .attach(&[leader.device_url()])
@@ -49,7 +49,7 @@ async fn new_node_installs_snapshot_during_device_churn() -> anyhow::Result<()> 
     };
     tokio::select! {
         settled = cluster.settled(HEAL_TIMEOUT) => settled?,
-        failed = coming_and_going => failed?,
+        failed = churn => failed?,
     }
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     newcomer.api()?.device("record-0").await?;

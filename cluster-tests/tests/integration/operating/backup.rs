@@ -110,7 +110,7 @@ async fn backup_saved_under_load_restores_as_independent_cluster() -> anyhow::Re
     ensure!(inspected.json()? == again, "inspect output {inspected:?} differs from save output {again}");
     let leftovers = std::fs::read_dir(scratch.path())?.count();
     ensure!(leftovers == 1, "expected only the backup file, found {leftovers} files");
-    let given = epochs(&old.nodes[0].api()?, DEVICES).await?;
+    let old_epochs = epochs(&old.nodes[0].api()?, DEVICES).await?;
 
     // The new cluster runs at the same time as the old one, with the same node names.
     let mut new = ClusterPlan::of(1).beside_another().prepare().await?;
@@ -163,7 +163,11 @@ async fn backup_saved_under_load_restores_as_independent_cluster() -> anyhow::Re
     let devices = attach_all(&new, DEVICES).await?;
     new.caught_up(SPREAD_TIMEOUT).await?;
     for (name, epoch) in epochs(&new.nodes[1].api()?, DEVICES).await? {
-        ensure!(epoch > given[&name], "{name}: epoch {epoch} should be greater than {}", given[&name]);
+        ensure!(
+            epoch > old_epochs[&name],
+            "{name}: epoch {epoch} should be greater than {}",
+            old_epochs[&name]
+        );
         new.nodes[2].api()?.echo(GROUP, &name).await?;
     }
     let still = old.nodes[0].api()?.cluster().await?;
@@ -233,7 +237,7 @@ async fn recovery_after_quorum_loss_creates_joinable_cluster() -> anyhow::Result
     let scratch = Scratch::new("recovery")?;
     let devices = attach_all(&cluster, DEVICES).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
-    let given = epochs(&cluster.nodes[0].api()?, DEVICES).await?;
+    let old_epochs = epochs(&cluster.nodes[0].api()?, DEVICES).await?;
     let before = cluster.nodes[0].api()?.cluster().await?;
     detach_all(devices).await;
 
@@ -263,10 +267,13 @@ async fn recovery_after_quorum_loss_creates_joinable_cluster() -> anyhow::Result
     ensure!(stale.json()?["devices"] == DEVICES, "{stale:?}");
     survivor.kill9()?;
 
-    let unasked = ask(&cli, &recover(&[])[..], "no\n").await?;
-    ensure!(unasked.code == Some(1) && unasked.stderr.contains("nothing was changed"), "{unasked:?}");
-    for told in ["n1, n3", "last log entry", "committed", &before.cluster_id] {
-        ensure!(unasked.stderr.contains(told), "confirmation prompt does not mention {told:?}: {unasked:?}");
+    let declined = ask(&cli, &recover(&[])[..], "no\n").await?;
+    ensure!(declined.code == Some(1) && declined.stderr.contains("nothing was changed"), "{declined:?}");
+    for expected in ["n1, n3", "last log entry", "committed", &before.cluster_id] {
+        ensure!(
+            declined.stderr.contains(expected),
+            "confirmation prompt does not mention {expected:?}: {declined:?}"
+        );
     }
     let recovered = ask(&cli, &recover(&[]), "yes\n").await?.json()?;
     ensure!(recovered["cluster_id"] != before.cluster_id && recovered["devices"] == DEVICES, "{recovered}");
@@ -295,7 +302,11 @@ async fn recovery_after_quorum_loss_creates_joinable_cluster() -> anyhow::Result
         .await?
     };
     for (name, epoch) in epochs(&api, DEVICES).await? {
-        ensure!(epoch > given[&name], "{name}: epoch {epoch} should be greater than {}", given[&name]);
+        ensure!(
+            epoch > old_epochs[&name],
+            "{name}: epoch {epoch} should be greater than {}",
+            old_epochs[&name]
+        );
         api.echo(GROUP, &name).await?;
     }
 
@@ -338,8 +349,8 @@ async fn recovery_at_next_start_runs_exactly_once() -> anyhow::Result<()> {
     let survivor = cluster.node("n2")?;
     survivor.start()?;
     wait_until("the survivor reports that it is not ready", HEAL_TIMEOUT, async || {
-        let (status, said) = survivor.get("/readyz").await?;
-        ensure!(status == 503, "{said}");
+        let (status, body) = survivor.get("/readyz").await?;
+        ensure!(status == 503, "{body}");
         Ok(())
     })
     .await?;

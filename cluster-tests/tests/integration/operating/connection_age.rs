@@ -21,7 +21,7 @@ const CALLER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/python/caller.py");
 /// The number of connections that each node must close before the callers stop.
 const RENEWALS: u64 = 6;
 
-async fn young() -> anyhow::Result<(Cluster, TestDevice)> {
+async fn start_with_short_connection_age() -> anyhow::Result<(Cluster, TestDevice)> {
     let cluster = ClusterPlan::of(3).flag("max-connection-age", "1s").start().await?;
     let device =
         DeviceBuilder::new("aged", "aged").capacity(500).attach(&[cluster.nodes[0].device_url()]).await?;
@@ -69,7 +69,7 @@ async fn max_connection_age_fails_no_rust_client_calls() -> anyhow::Result<()> {
 }
 
 async fn renew_under_callers_in_rust() -> anyhow::Result<()> {
-    let (cluster, device) = young().await?;
+    let (cluster, device) = start_with_short_connection_age().await?;
     let client = Client::builder(cluster.nodes.iter().map(|node| node.api_url())).build()?;
     let streams = try_join_all((0..6).map(|_| client.stream(20))).await?;
     // Use many concurrent callers, so that a closing connection always has a call in flight.
@@ -104,7 +104,7 @@ async fn renew_under_a_caller_in_python() -> anyhow::Result<()> {
         not_run("Python with grpcio 1.83, grpcio-reflection and grpcio-status is not installed");
         return Ok(());
     };
-    let (cluster, _device) = young().await?;
+    let (cluster, _device) = start_with_short_connection_age().await?;
     let callers = cluster.nodes.iter().map(|node| {
         let url = node.api_url();
         let mut caller = Command::new(&python);
@@ -117,9 +117,9 @@ async fn renew_under_a_caller_in_python() -> anyhow::Result<()> {
     for mut caller in callers {
         drop(caller.stdin.take());
         let ran = tokio::time::timeout(2 * HEAL_TIMEOUT, caller.wait_with_output()).await??;
-        let (said, complained) = (String::from_utf8_lossy(&ran.stdout), String::from_utf8_lossy(&ran.stderr));
-        ensure!(ran.status.success(), "{said}\n{complained}");
-        ensure!(said.contains(", 0 failed, 0 sent again"), "{said}");
+        let (report, errors) = (String::from_utf8_lossy(&ran.stdout), String::from_utf8_lossy(&ran.stderr));
+        ensure!(ran.status.success(), "{report}\n{errors}");
+        ensure!(report.contains(", 0 failed, 0 sent again"), "{report}");
     }
     renewed?;
     cluster.finish().await
@@ -127,7 +127,7 @@ async fn renew_under_a_caller_in_python() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_ends_with_unavailable_at_max_connection_age() -> anyhow::Result<()> {
-    let (cluster, _device) = young().await?;
+    let (cluster, _device) = start_with_short_connection_age().await?;
     let mut client = RegistryServiceClient::connect(cluster.nodes[1].api_url()).await?;
     let request = WatchDevicesRequest { group: "aged".into(), ..Default::default() };
     let mut changes = client.watch_devices(request).await?.into_inner();

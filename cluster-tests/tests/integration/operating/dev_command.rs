@@ -45,13 +45,16 @@ async fn dev_reports_killed_node_and_stops_cleanly() -> anyhow::Result<()> {
         "`rollcall dev` reports the exit of n2 and the new holder of its device",
         FORM_TIMEOUT,
         async || {
-            let said = dev.output();
-            let told = said
+            let printed = dev.output();
+            let after_exit = printed
                 .split_once("has exited")
                 .context("output does not report that a node exited")?
                 .1
                 .to_owned();
-            ensure!(told.contains("demo-2 is attached to"), "output since the node exited:\n{told}");
+            ensure!(
+                after_exit.contains("demo-2 is attached to"),
+                "output since the node exited:\n{after_exit}"
+            );
             Ok(())
         },
     )

@@ -46,7 +46,7 @@ async fn drain_under_calls() -> anyhow::Result<()> {
     let client = Client::builder([leaving.api_url(), other.api_url()]).build()?;
     let stream = client.stream(10).await?;
     let (streamed, alone) = (stream.clone(), through.clone());
-    let by_the_leaving = [
+    let through_draining_node = [
         tokio::spawn(
             async move { near.call(alone).await.context("unary call through the draining node failed") },
         ),
@@ -84,13 +84,13 @@ async fn drain_under_calls() -> anyhow::Result<()> {
         ensure!(busy.running() >= 3, "in-flight calls ended too early for the test to be conclusive");
         let answer = running.await?.context("in-flight call should complete during the drain")?;
         ensure!(answer.device_id == "busy");
-        for running in by_the_leaving {
+        for running in through_draining_node {
             ensure!(running.await??.device_id == "busy");
         }
         anyhow::Ok(())
     };
-    let (status, told) = tokio::join!(leaving.stop(), checks);
-    told?;
+    let (status, checked) = tokio::join!(leaving.stop(), checks);
+    checked?;
     let status = status?;
     ensure!(status.success(), "node exited with {status}");
     if let Some(failed) = (&mut calling).now_or_never() {
@@ -118,12 +118,12 @@ async fn drain_without_quorum_finishes_within_grace_period() -> anyhow::Result<(
     let api = last.api()?;
     let running = tokio::spawn(async move { api.call(short).await });
     device.runs(1).await?;
-    let asked = Instant::now();
+    let stop_started = Instant::now();
     let status = last.stop().await?;
     ensure!(
-        status.success() && asked.elapsed() < grace,
+        status.success() && stop_started.elapsed() < grace,
         "node exited with {status} after {:?}",
-        asked.elapsed()
+        stop_started.elapsed()
     );
     running.await?.context("in-flight call should complete during the drain")?;
     cluster.finish().await

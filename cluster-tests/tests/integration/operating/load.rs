@@ -192,8 +192,8 @@ async fn interrupted_bench_prints_report() -> anyhow::Result<()> {
     device.starts(20).await?;
     bench.signal(Signal::INT)?;
     let status = bench.wait(STOP_TIMEOUT).await?;
-    let said = bench.output();
-    ensure!(status.code() == Some(130) && said.contains(" answered, 0 failed"), "{status}:\n{said}");
+    let printed = bench.output();
+    ensure!(status.code() == Some(130) && printed.contains(" answered, 0 failed"), "{status}:\n{printed}");
     scratch.discard()?;
     cluster.finish().await
 }

@@ -79,13 +79,13 @@ async fn device_list_filters_by_group_node_and_label() -> anyhow::Result<()> {
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let group = || ListDevicesRequest { group: "filtered".into(), ..Default::default() };
     let labels = [("site".to_owned(), "b".to_owned())].into();
-    let asked = [
+    let cases = [
         (group(), vec!["f-1", "f-2"]),
         (ListDevicesRequest { node: "n1".into(), ..group() }, vec!["f-1"]),
         (ListDevicesRequest { labels, ..group() }, vec!["f-2"]),
         (ListDevicesRequest { group: "none-such".into(), ..Default::default() }, vec![]),
     ];
-    for (request, expected) in asked {
+    for (request, expected) in cases {
         let page = cluster.nodes[2].api()?.registry.list_devices(request.clone()).await?.into_inner();
         let seen: Vec<_> = page.devices.iter().map(|device| device.device_id.as_str()).collect();
         ensure!(seen == expected, "{request:?} returned {seen:?}");
@@ -186,21 +186,21 @@ async fn watch_delivers_every_change_and_resumes_from_cursor() -> anyhow::Result
     let first = next_change(&mut changes).await?;
     ensure!(first.kind() == DeviceEventKind::Unspecified && first.cursor.is_some(), "{first:?}");
 
-    let mut told = Vec::new();
+    let mut received = Vec::new();
     for round in 0..3 {
         let device =
             DeviceBuilder::new("watched", "watched").attach(&[cluster.nodes[round].device_url()]).await?;
-        told.push(next_change(&mut changes).await?);
+        received.push(next_change(&mut changes).await?);
         device.shutdown().await;
-        told.push(next_change(&mut changes).await?);
+        received.push(next_change(&mut changes).await?);
     }
-    let kinds: Vec<_> = told.iter().map(WatchDevicesResponse::kind).collect();
+    let kinds: Vec<_> = received.iter().map(WatchDevicesResponse::kind).collect();
     let round = [DeviceEventKind::Connected, DeviceEventKind::Disconnected];
     ensure!(kinds == [round; 3].concat(), "{kinds:?}");
 
     // Resuming on another node from the second change's cursor yields exactly the other four
     // changes.
-    let after = told[1].cursor.clone();
+    let after = received[1].cursor.clone();
     let mut rest = cluster.nodes[2]
         .api()?
         .registry
@@ -217,7 +217,7 @@ async fn watch_delivers_every_change_and_resumes_from_cursor() -> anyhow::Result
     let cursors = |changes: &[WatchDevicesResponse]| -> Vec<_> {
         changes.iter().map(|change| (change.kind(), change.cursor.clone())).collect()
     };
-    ensure!(cursors(&again) == cursors(&told[2..]), "resumed watch has gaps or duplicates: {again:?}");
+    ensure!(cursors(&again) == cursors(&received[2..]), "resumed watch has gaps or duplicates: {again:?}");
     cluster.finish().await
 }
 

@@ -13,46 +13,52 @@ use super::reading::CLUSTER;
 #[tokio::test(flavor = "multi_thread")]
 async fn remote_node_reports_device_status_and_disconnect_reason() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
-    let (asked, caller, holder) = (&cluster.nodes[0], &cluster.nodes[1], &cluster.nodes[2]);
+    let (queried, caller, holder) = (&cluster.nodes[0], &cluster.nodes[1], &cluster.nodes[2]);
     let device = DeviceBuilder::new("Told-1", "told").capacity(4).attach(&[holder.device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let fails =
         InvokeRequest { payload: "no paper".into(), request_id: "r-1".into(), ..call("told", "fail") };
     ensure!(caller.api()?.call(fails).await.is_err(), "call to the `fail` action should fail");
 
-    let mut registry = asked.api()?.registry;
-    let question = || GetDeviceStatusRequest { device_id: "Told-1".into(), ..Default::default() };
-    let told = registry.get_device_status(question()).await?.into_inner();
-    let session = told.session.as_ref().context("status should include the session from the holder")?;
-    let is_as_it_is = (&*session.node, session.state(), session.capacity) == ("n3", SessionState::Ready, 4);
-    ensure!(is_as_it_is && session.remote_addr.starts_with("127.0.0.1:"), "{told:?}");
-    ensure!(session.connect_time.is_some() && session.heard_time.is_some(), "{told:?}");
-    ensure!(told.unanswered.is_empty() && told.last_end.is_none() && told.takeovers == 0, "{told:?}");
-    let failed = told.failed_calls.first().context("status should include the failed call")?;
+    let mut registry = queried.api()?.registry;
+    let status_request = || GetDeviceStatusRequest { device_id: "Told-1".into(), ..Default::default() };
+    let device_status = registry.get_device_status(status_request()).await?.into_inner();
+    let session =
+        device_status.session.as_ref().context("status should include the session from the holder")?;
+    let is_expected = (&*session.node, session.state(), session.capacity) == ("n3", SessionState::Ready, 4);
+    ensure!(is_expected && session.remote_addr.starts_with("127.0.0.1:"), "{device_status:?}");
+    ensure!(session.connect_time.is_some() && session.heard_time.is_some(), "{device_status:?}");
+    ensure!(
+        device_status.unanswered.is_empty()
+            && device_status.last_end.is_none()
+            && device_status.takeovers == 0,
+        "{device_status:?}"
+    );
+    let failed = device_status.failed_calls.first().context("status should include the failed call")?;
     let failure = failed.failure.clone().unwrap_or_default();
     ensure!((&*failed.action, &*failed.request_id, &*failed.node) == ("fail", "r-1", "n2"), "{failed:?}");
     ensure!((failure.reason(), &*failure.message) == (Reason::DeviceError, "no paper"), "{failed:?}");
 
     let (status, by_http) =
-        asked.post_json("RegistryService/GetDeviceStatus", &json!({"device_id": "Told-1"})).await?;
+        queried.post_json("RegistryService/GetDeviceStatus", &json!({"device_id": "Told-1"})).await?;
     ensure!(status == 200 && by_http["session"]["node"] == "n3", "{status} {by_http}");
-    let by_command = asked.cli(&["devices", "status", "Told-1"]).await?;
+    let by_command = queried.cli(&["devices", "status", "Told-1"]).await?;
     for part in ["ready", "n3", "127.0.0.1:", "DEVICE_ERROR", "no paper"] {
         ensure!(by_command.stdout.contains(part), "{part:?} is missing: {by_command:?}");
     }
 
     device.shutdown().await;
     let gone = wait_until("the status includes the disconnect reason", SPREAD_TIMEOUT, async || {
-        let told = registry.get_device_status(question()).await?.into_inner();
-        ensure!(told.session.is_none() && told.last_end.is_some(), "{told:?}");
-        Ok(told)
+        let device_status = registry.get_device_status(status_request()).await?.into_inner();
+        ensure!(device_status.session.is_none() && device_status.last_end.is_some(), "{device_status:?}");
+        Ok(device_status)
     })
     .await?;
     let end = gone.last_end.clone().unwrap_or_default();
     ensure!((end.reason(), &*end.node) == (DisconnectReason::Left, "n3"), "{gone:?}");
     let list = ["devices", "list", "--disconnected", "--id-contains", "told-", "--output", "json"];
     wait_until("the device is listed as disconnected", SPREAD_TIMEOUT, async || {
-        let list = asked.cli(&list).await?.json()?;
+        let list = queried.cli(&list).await?.json()?;
         ensure!(list["devices"][0]["device_id"] == "Told-1", "{list}");
         ensure!(list["devices"][0]["disconnect_time"].is_string(), "{list}");
         Ok(())
@@ -71,9 +77,9 @@ async fn node_reports_cluster_activity_and_caller_identity() -> anyhow::Result<(
         let activity = api.get_activity(GetActivityRequest::default()).await?.into_inner();
         let names: Vec<_> = activity.nodes.iter().map(|node| node.node.as_str()).collect();
         ensure!(names == ["n1", "n2", "n3"], "{activity:?}");
-        let asked = &activity.nodes[1];
-        ensure!(asked.problem.is_empty() && asked.calls.len() == asked.devices.len(), "{activity:?}");
-        ensure!(asked.failures.iter().sum::<u32>() > 0, "no failure yet: {activity:?}");
+        let queried = &activity.nodes[1];
+        ensure!(queried.problem.is_empty() && queried.calls.len() == queried.devices.len(), "{activity:?}");
+        ensure!(queried.failures.iter().sum::<u32>() > 0, "no failure yet: {activity:?}");
         Ok(())
     })
     .await?;

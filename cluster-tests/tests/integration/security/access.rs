@@ -23,7 +23,7 @@ use tonic::{Code, Status};
 async fn denial_does_not_reveal_whether_the_target_exists() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let device = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
-    let mut words = Vec::new();
+    let mut messages = Vec::new();
     for (what, group, action) in [
         ("another group", "bank", "echo"),
         ("a group that does not exist", "nowhere", "echo"),
@@ -31,21 +31,21 @@ async fn denial_does_not_reveal_whether_the_target_exists() -> anyhow::Result<()
         ("an action that does not exist", "sign", "dance"),
     ] {
         let answer = secured.answer(SHOP, call(group, action)).await?;
-        words.push(refused(&answer, Code::PermissionDenied).context(what)?);
+        messages.push(refused(&answer, Code::PermissionDenied).context(what)?);
     }
-    words.dedup();
-    ensure!(words.len() == 1, "error messages differ: {words:?}");
+    messages.dedup();
+    ensure!(messages.len() == 1, "error messages differ: {messages:?}");
     let others = DeviceBuilder::new("phone-2", "bank")
         .access(secured.cluster.certificates()?.access(Some("harness"))?);
     let others = others.attach(&secured.devices()).await?;
     let named = |device: &str| InvokeRequest { device_id: device.into(), ..call("sign", "echo") };
     let theirs = secured.answer(SHOP, named("phone-2")).await?;
     let nobodys = secured.answer(SHOP, named("phone-3")).await?;
-    let told = |answer: &Result<(), Status>| {
+    let normalized_error = |answer: &Result<(), Status>| {
         answer.as_ref().err().map(|status| (status.code(), status.message().replace("phone-3", "phone-2")))
     };
     ensure!(
-        told(&theirs).is_some() && told(&theirs) == told(&nobodys),
+        normalized_error(&theirs).is_some() && normalized_error(&theirs) == normalized_error(&nobodys),
         "forbidden and unknown devices should fail identically: {theirs:?} vs. {nobodys:?}"
     );
     let api = secured.api(&secured.token("shop", SHOP)?)?;
@@ -150,10 +150,10 @@ async fn group_admin_can_change_only_that_groups_devices() -> anyhow::Result<()>
         ("updating an unknown device", update("phone-9", "enabled", &[]).await),
         ("disconnecting an unknown device", disconnect("phone-9").await),
     ];
-    let said = denied.iter().map(|(what, answer)| refused(answer, Code::PermissionDenied).context(*what));
-    let mut words = said.collect::<anyhow::Result<Vec<_>>>()?;
-    words.dedup();
-    ensure!(words.len() == 1, "error messages differ: {words:?}");
+    let denials = denied.iter().map(|(what, answer)| refused(answer, Code::PermissionDenied).context(*what));
+    let mut messages = denials.collect::<anyhow::Result<Vec<_>>>()?;
+    messages.dedup();
+    ensure!(messages.len() == 1, "error messages differ: {messages:?}");
     others.shutdown().await;
     own.shutdown().await;
     secured.cluster.finish().await
@@ -209,16 +209,16 @@ async fn caller_rate_limit_affects_only_the_offender() -> anyhow::Result<()> {
     let plan = ClusterPlan::of(1).flag("caller-rate", "20");
     let secured = SecuredCluster::with(plan, "keys.json", TokenIssuer::new()?).await?;
     let device = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
-    let hasty = secured.api(&secured.token("shop", SHOP)?)?;
+    let limited_caller = secured.api(&secured.token("shop", SHOP)?)?;
     let all = || BroadcastRequest { group: "sign".into(), action: "echo".into(), ..Default::default() };
-    too_many(async || hasty.call(call("sign", "echo")).await.map(drop))
+    too_many(async || limited_caller.call(call("sign", "echo")).await.map(drop))
         .await
         .context("calls should be rate limited")?;
-    too_many(async || hasty.invoke.clone().broadcast(all()).await.map(drop))
+    too_many(async || limited_caller.invoke.clone().broadcast(all()).await.map(drop))
         .await
         .context("broadcasts should be rate limited")?;
     let device_of_group = || GetDeviceRequest { device_id: "phone-1".into(), ..Default::default() };
-    too_many(async || hasty.registry.clone().get_device(device_of_group()).await.map(drop))
+    too_many(async || limited_caller.registry.clone().get_device(device_of_group()).await.map(drop))
         .await
         .context("reads should be rate limited")?;
     secured
@@ -230,7 +230,7 @@ async fn caller_rate_limit_affects_only_the_offender() -> anyhow::Result<()> {
             .await?;
     ensure!(limited > 0.0, "rate-limited calls should be counted");
     wait_until("the rate-limited caller is admitted again", SPREAD_TIMEOUT, async || {
-        Ok(hasty.call(call("sign", "echo")).await.map(drop)?)
+        Ok(limited_caller.call(call("sign", "echo")).await.map(drop)?)
     })
     .await?;
     device.shutdown().await;

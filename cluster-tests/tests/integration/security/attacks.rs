@@ -35,8 +35,8 @@ async fn attack(name: &str, attack: impl AsyncFn(u16) -> anyhow::Result<()>) -> 
     let background = BackgroundCaller::begin(&cluster, name).await?;
     let at = cluster.nodes[0].addresses;
     let listeners = [("services", at.api), ("devices", at.device), ("peers", at.peer), ("pages", at.http)];
-    let attacks = listeners.map(async |(whose, port)| {
-        attack(port).await.with_context(|| format!("check failed on the {whose} listener"))
+    let attacks = listeners.map(async |(listener_name, port)| {
+        attack(port).await.with_context(|| format!("check failed on the {listener_name} listener"))
     });
     try_join_all(attacks).await?;
     background.makes_progress().await?;
@@ -45,7 +45,7 @@ async fn attack(name: &str, attack: impl AsyncFn(u16) -> anyhow::Result<()>) -> 
 }
 
 /// Sends all `frames` in one burst, and expects the node to close the connection.
-async fn goes_too_far(port: u16, frames: &[u8]) -> anyhow::Result<()> {
+async fn expect_close_after(port: u16, frames: &[u8]) -> anyhow::Result<()> {
     let mut raw = RawHttp2::handshake(port).await?;
     raw.flood(frames, 1).await;
     let reason = raw.dismissed(TIMEOUT).await?;
@@ -75,7 +75,7 @@ async fn mass_cancellation_spares_other_calls_on_the_connection() -> anyhow::Res
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rapid_reset_closes_the_connection() -> anyhow::Result<()> {
-    attack("reset", async |port| goes_too_far(port, &cancelled_calls(1_000)).await).await?;
+    attack("reset", async |port| expect_close_after(port, &cancelled_calls(1_000)).await).await?;
     let cluster = CLUSTER.acquire().await?;
     for listener in ["services", "devices", "peers", "pages"] {
         let cut = format!(r#"rollcall_connections_cut_total{{listener="{listener}",why="abuse of HTTP/2"}}"#);
@@ -88,7 +88,7 @@ async fn rapid_reset_closes_the_connection() -> anyhow::Result<()> {
 async fn empty_frame_flood_closes_the_connection() -> anyhow::Result<()> {
     attack("empty", async |port| {
         let begin = frame(Kind::Headers, END_HEADERS, 1, &headers(INVOKE));
-        goes_too_far(port, &[begin, frame(Kind::Data, 0, 1, &[]).repeat(200)].concat()).await
+        expect_close_after(port, &[begin, frame(Kind::Data, 0, 1, &[]).repeat(200)].concat()).await
     })
     .await
 }
@@ -101,7 +101,7 @@ async fn continuation_flood_closes_the_connection() -> anyhow::Result<()> {
             header(&mut more, &format!("x-{number}"), "y");
         }
         let begin = frame(Kind::Headers, 0, 1, &headers(INVOKE));
-        goes_too_far(port, &[begin, frame(Kind::Continuation, 0, 1, &more).repeat(100)].concat()).await
+        expect_close_after(port, &[begin, frame(Kind::Continuation, 0, 1, &more).repeat(100)].concat()).await
     })
     .await
 }
@@ -160,17 +160,17 @@ async fn oversized_frames_and_messages_are_refused() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_writers_and_slow_readers_are_disconnected() -> anyhow::Result<()> {
     // Run the two attacks concurrently, because each mostly waits for timeouts.
-    tokio::try_join!(says_nothing(), takes_nothing()).map(drop)
+    tokio::try_join!(slow_writers(), slow_reader()).map(drop)
 }
 
-async fn says_nothing() -> anyhow::Result<()> {
+async fn slow_writers() -> anyhow::Result<()> {
     attack("slow", async |port| {
         let mut silent = Vec::new();
         // Send nothing, a partial connection preface, or a partial request.
         let begun = [&[][..], &PREFACE[..10], b"GET /readyz HTTP/1.1\r\nhost: here\r\n"];
-        for said in begun.iter().cycle().take(300) {
+        for buffer in begun.iter().cycle().take(300) {
             let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
-            stream.write_all(said).await?;
+            stream.write_all(buffer).await?;
             silent.push(stream);
         }
         // A request whose headers never end.
@@ -178,8 +178,8 @@ async fn says_nothing() -> anyhow::Result<()> {
         let begun = frame(Kind::Headers, END_HEADERS, 1, &headers(INVOKE));
         slow.flood(&begun[..begun.len() - 5], 1).await;
         for mut stream in silent {
-            let mut said = Vec::new();
-            let ended = timeout(TIMEOUT, stream.read_to_end(&mut said)).await;
+            let mut buffer = Vec::new();
+            let ended = timeout(TIMEOUT, stream.read_to_end(&mut buffer)).await;
             ended.context("stalled connection was not closed")?.ok();
         }
         slow.ended(TIMEOUT).await.map(drop)
@@ -187,14 +187,14 @@ async fn says_nothing() -> anyhow::Result<()> {
     .await
 }
 
-async fn takes_nothing() -> anyhow::Result<()> {
+async fn slow_reader() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "greedy").await?);
     let mut greedy = TcpStream::connect(("127.0.0.1", node.addresses.http)).await?;
-    let question = b"GET /metrics HTTP/1.1\r\nhost: here\r\n\r\n".repeat(100);
+    let requests = b"GET /metrics HTTP/1.1\r\nhost: here\r\n\r\n".repeat(100);
     // Send requests without reading the responses, until the node stops reading.
-    while let Ok(asked) = timeout(Duration::from_secs(2), greedy.write_all(&question)).await {
-        asked.context("connection closed before the node stopped reading")?;
+    while let Ok(written) = timeout(Duration::from_secs(2), greedy.write_all(&requests)).await {
+        written.context("connection closed before the node stopped reading")?;
     }
     let cut = r#"rollcall_connections_cut_total{listener="pages",why="takes nothing"}"#;
     counted(node, cut, TIMEOUT).await?;
@@ -243,8 +243,8 @@ async fn half_open(node: &Node, addresses: Range<u8>, each: usize) -> anyhow::Re
 
 async fn all_are_cut(connections: Vec<TcpStream>) -> anyhow::Result<()> {
     for mut stream in connections {
-        let mut said = Vec::new();
-        let ended = timeout(TIMEOUT, stream.read_to_end(&mut said)).await;
+        let mut buffer = Vec::new();
+        let ended = timeout(TIMEOUT, stream.read_to_end(&mut buffer)).await;
         ended.context("half-open connection was not closed")?.ok();
     }
     Ok(())

@@ -62,10 +62,10 @@ async fn send_oversized_payloads() -> anyhow::Result<()> {
             .with_context(|| format!("payload of {bytes} bytes should be rejected"))?;
         ensure!(refused.brief() == (Code::OutOfRange, "PAYLOAD_TOO_LARGE", "NOT_EXECUTED"), "{refused:?}");
     }
-    let most = InvokeRequest { payload: vec![7; 16 * 1024 * 1024].into(), ..call("too-large", "echo") };
+    let largest = InvokeRequest { payload: vec![7; 16 * 1024 * 1024].into(), ..call("too-large", "echo") };
     let answer = cluster.nodes[1]
         .api()?
-        .call(most)
+        .call(largest)
         .await
         .context("payload of exactly the maximum size should be accepted")?;
     ensure!(
@@ -130,8 +130,8 @@ async fn break_the_protocol() -> anyhow::Result<()> {
         device.send(0, frame.clone())?;
         let (frames, status) =
             device.recv_all().await.with_context(|| format!("connection should close after {frame:?}"))?;
-        let told = frames.iter().any(|frame| matches!(frame, Down::GoAway(_) | Down::Closed(_)));
-        ensure!(told || status.is_some(), "device received no error after {frame:?}: {frames:?}");
+        let got_error = frames.iter().any(|frame| matches!(frame, Down::GoAway(_) | Down::Closed(_)));
+        ensure!(got_error || status.is_some(), "device received no error after {frame:?}: {frames:?}");
     }
     bystander.is_untouched(&cluster).await?;
     cluster.finish().await
@@ -154,7 +154,7 @@ async fn send_garbage() -> anyhow::Result<()> {
             b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03".to_vec(),
             Vec::new(),
         ] {
-            throw(port, &garbage).await?;
+            send_raw(port, &garbage).await?;
         }
     }
     // Keep an idle connection open on each port while other clients are served.
@@ -173,7 +173,7 @@ fn ports(node: &Node) -> [u16; 4] {
 }
 
 /// Sends `bytes` to `port`, then briefly reads and discards any response.
-async fn throw(port: u16, bytes: &[u8]) -> anyhow::Result<()> {
+async fn send_raw(port: u16, bytes: &[u8]) -> anyhow::Result<()> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
     // The node may close the connection before the write completes, which is acceptable.
     let _ = stream.write_all(bytes).await;
@@ -213,10 +213,10 @@ async fn reuse_a_data_directory() -> anyhow::Result<()> {
     let mut second = Cli::new().await?.start("second", &arguments, &scratch)?;
     let status = second.wait(SPREAD_TIMEOUT).await?;
     ensure!(!status.success(), "second process should fail, but exited with {status}");
-    let said = second.output();
+    let log = second.output();
     ensure!(
-        said.contains("in use") && said.contains(&*first.data_dir.to_string_lossy()),
-        "error should name the data directory in use:\n{said}"
+        log.contains("in use") && log.contains(&*first.data_dir.to_string_lossy()),
+        "error should name the data directory in use:\n{log}"
     );
     bystander.is_untouched(&cluster).await?;
     scratch.discard()?;
@@ -236,10 +236,10 @@ async fn reuse_the_ports() -> anyhow::Result<()> {
         first.arguments_with(&[("--data-dir", &scratch.path().join("data").display().to_string())])?;
     let mut second = Cli::new().await?.start("second", &arguments, &scratch)?;
     let status = second.wait(SPREAD_TIMEOUT).await?;
-    let said = second.output();
-    ensure!(!status.success(), "second process should fail, but exited with {status}:\n{said}");
-    let named = ports(first).iter().any(|port| said.contains(&port.to_string()));
-    ensure!(named && said.contains("in use"), "error should name the port in use:\n{said}");
+    let log = second.output();
+    ensure!(!status.success(), "second process should fail, but exited with {status}:\n{log}");
+    let named = ports(first).iter().any(|port| log.contains(&port.to_string()));
+    ensure!(named && log.contains("in use"), "error should name the port in use:\n{log}");
     bystander.is_untouched(&cluster).await?;
     scratch.discard()?;
     cluster.finish().await

@@ -41,8 +41,8 @@ impl EnrolmentCluster {
         let file = path.display().to_string();
         let make = ["enrol", "token", device, "--group", "sign", "--ttl", ttl, "--out", &file];
         let node = self.cluster.nodes.first().context("cluster should have a node")?;
-        let said = node.cli(&[&make[..], &["--output", "json"]].concat()).await?.json()?;
-        Ok((path, said))
+        let output = node.cli(&[&make[..], &["--output", "json"]].concat()).await?.json()?;
+        Ok((path, output))
     }
 
     /// Enrols `device` through the last node, and stores its key in the directory `folder`.

@@ -48,7 +48,7 @@ async fn behind_balancers(more: &[(&str, &str)]) -> anyhow::Result<Cluster> {
 /// Sends `bytes` followed by a SETTINGS frame, and returns whether the node accepted the connection
 /// as HTTP/2. Only an acknowledgement proves this, because the node may send its own SETTINGS to
 /// any client.
-async fn is_taken(mut stream: TcpStream, bytes: &[u8]) -> anyhow::Result<bool> {
+async fn is_accepted(mut stream: TcpStream, bytes: &[u8]) -> anyhow::Result<bool> {
     stream.write_all(&[bytes, &frame(Kind::Settings, 0, 0, &[])].concat()).await?;
     let acknowledged = async {
         loop {
@@ -67,7 +67,7 @@ async fn is_taken(mut stream: TcpStream, bytes: &[u8]) -> anyhow::Result<bool> {
         .is_ok())
 }
 
-async fn turned_away(node: &Node, why: &str) -> anyhow::Result<()> {
+async fn wait_for_rejection(node: &Node, why: &str) -> anyhow::Result<()> {
     let series = format!("rollcall_connections_turned_away_total{{listener=\"devices\",why=\"{why}\"}}");
     counted(node, &series, SPREAD_TIMEOUT).await
 }
@@ -86,9 +86,9 @@ async fn audit_log_records_client_address_behind_proxy() -> anyhow::Result<()> {
     let stranger = DeviceBuilder::new("phone", "phones").access(certificates.access(Some("harness"))?);
     let stranger = stranger.start(&[balancer.url().replace("http:", "https:")]);
     wait_until("the rejection appears in the audit log", HEAL_TIMEOUT, async || {
-        let said = node.output()?;
+        let log = node.output()?;
         let recorded = |line: &str| line.contains("audit") && line.contains("203.0.113.7:12345");
-        ensure!(said.lines().any(recorded), "{said}");
+        ensure!(log.lines().any(recorded), "{log}");
         Ok(())
     })
     .await?;
@@ -104,24 +104,24 @@ async fn proxy_header_is_required_from_trusted_proxies_and_rejected_from_others(
     let greeting = [header([203, 0, 113, 7]), PREFACE.to_vec()].concat();
 
     ensure!(
-        is_taken(dial(listener).await?, &greeting).await?,
+        is_accepted(dial(listener).await?, &greeting).await?,
         "trusted proxy with a header should be accepted"
     );
     ensure!(
-        !is_taken(dial(listener).await?, PREFACE).await?,
+        !is_accepted(dial(listener).await?, PREFACE).await?,
         "trusted proxy without a header should be rejected"
     );
-    turned_away(&node, "proxy header").await?;
+    wait_for_rejection(&node, "proxy header").await?;
     let version_1 = [b"PROXY TCP4 203.0.113.7 10.0.0.1 12345 7401\r\n", PREFACE].concat();
-    ensure!(!is_taken(dial(listener).await?, &version_1).await?, "version 1 header should be rejected");
+    ensure!(!is_accepted(dial(listener).await?, &version_1).await?, "version 1 header should be rejected");
     let health_check = [SIGNATURE, &[0x20, 0, 0, 0], PREFACE].concat();
     ensure!(
-        is_taken(dial(listener).await?, &health_check).await?,
+        is_accepted(dial(listener).await?, &health_check).await?,
         "proxy's own health check should be accepted"
     );
 
     let stranger = TcpStream::connect(listener).await?;
-    ensure!(!is_taken(stranger, &greeting).await?, "header from an untrusted address should be rejected");
+    ensure!(!is_accepted(stranger, &greeting).await?, "header from an untrusted address should be rejected");
     let device = DeviceBuilder::new("direct", "phones").attach(&[node.device_url()]).await?;
     node.logged("sent no PROXY protocol header").await?;
     device.shutdown().await;
@@ -144,6 +144,6 @@ async fn address_limits_use_client_address_from_proxy_header() -> anyhow::Result
         ensure!(read.is_ok() == may_enter, "203.0.113.{origin}: {read:?}");
         open.push(stream);
     }
-    turned_away(&node, "too many").await?;
+    wait_for_rejection(&node, "too many").await?;
     cluster.finish().await
 }

@@ -36,11 +36,11 @@ fn keep_calling(cluster: &Cluster, access: &Access) -> anyhow::Result<ClosedLoop
 }
 
 /// Waits until every node has reloaded its certificates `time` times. Sends SIGHUP to the first
-/// node, while the other nodes reload at their periodic check. If `all_are_told` is set, sends
+/// node, while the other nodes reload at their periodic check. If `signal_all` is set, sends
 /// SIGHUP to all nodes to avoid that delay.
-async fn taken_over(cluster: &Cluster, time: f64, all_are_told: bool) -> anyhow::Result<()> {
+async fn wait_for_reloads(cluster: &Cluster, time: f64, signal_all: bool) -> anyhow::Result<()> {
     for (number, node) in cluster.nodes.iter().enumerate() {
-        if number == 0 || all_are_told {
+        if number == 0 || signal_all {
             node.hang_up()?;
         }
     }
@@ -60,7 +60,7 @@ async fn taken_over(cluster: &Cluster, time: f64, all_are_told: bool) -> anyhow:
 }
 
 /// Waits until the callers' connections have been replaced `wanted` times.
-async fn callers_came_again(cluster: &Cluster, wanted: f64) -> anyhow::Result<()> {
+async fn wait_for_reconnects(cluster: &Cluster, wanted: f64) -> anyhow::Result<()> {
     const RETIRED: &str = r#"rollcall_connections_retired_total{listener="services",end="closed"}"#;
     let mut before = Vec::new();
     for node in &cluster.nodes {
@@ -87,9 +87,9 @@ async fn replace_authorities(cluster: &Cluster, new: &Certificates, names: &[&st
         fs::write(&beside, both)?;
         fs::rename(beside, ours.file(name))?;
     }
-    taken_over(cluster, 1.0, true).await.context("failed to trust both CAs")?;
+    wait_for_reloads(cluster, 1.0, true).await.context("failed to trust both CAs")?;
     // Callers trust both CAs once they have reloaded their own files.
-    callers_came_again(cluster, 2.0).await?;
+    wait_for_reconnects(cluster, 2.0).await?;
     for name in names {
         for file in [format!("{name}-key.pem"), format!("{name}.pem")] {
             fs::rename(new.file(&file), ours.file(&file))?;
@@ -97,14 +97,14 @@ async fn replace_authorities(cluster: &Cluster, new: &Certificates, names: &[&st
     }
     // Wait for three caller connections to be replaced: the current one, one opened before the
     // caller reloads its certificate files, and one opened afterwards.
-    try_join(taken_over(cluster, 2.0, false), callers_came_again(cluster, 3.0))
+    try_join(wait_for_reloads(cluster, 2.0, false), wait_for_reconnects(cluster, 3.0))
         .await
         .context("failed to switch to the new certificates")?;
     for name in AUTHORITIES {
         fs::rename(new.file(name), ours.file(name))?;
     }
-    taken_over(cluster, 3.0, true).await.context("failed to remove the old CAs")?;
-    callers_came_again(cluster, 1.0).await
+    wait_for_reloads(cluster, 3.0, true).await.context("failed to remove the old CAs")?;
+    wait_for_reconnects(cluster, 1.0).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -248,20 +248,20 @@ async fn device_connection_without_attach_is_closed() -> anyhow::Result<()> {
 }
 
 /// Returns a call that requests a one-megabyte reply.
-fn for_a_megabyte() -> InvokeRequest {
+fn large_reply_call() -> InvokeRequest {
     InvokeRequest { payload: Bytes::from(MEGABYTE.to_string()), ..call("large", "blob") }
 }
 
 /// Returns the HTTP/2 frames of a unary call that requests a one-megabyte reply. `number` is the
 /// index of the request on its connection, and determines the stream ID.
-fn asked_by_itself(number: u32) -> Vec<u8> {
+fn unary_call_frames(number: u32) -> Vec<u8> {
     let stream = 2 * number + 1;
     let begin = frame(Kind::Headers, END_HEADERS, stream, &headers(INVOKE));
-    [begin, frame(Kind::Data, END_STREAM, stream, &grpc_message(&for_a_megabyte()))].concat()
+    [begin, frame(Kind::Data, END_STREAM, stream, &grpc_message(&large_reply_call()))].concat()
 }
 
 /// Attaches a device that sends large replies.
-async fn talkative(cluster: &Cluster) -> anyhow::Result<TestDevice> {
+async fn attach_large_reply_device(cluster: &Cluster) -> anyhow::Result<TestDevice> {
     DeviceBuilder::new("large", "large").capacity(100).attach(&cluster.device_urls()).await
 }
 
@@ -275,24 +275,24 @@ async fn exceeded(node: &Node, what: &str) -> anyhow::Result<()> {
 async fn unread_replies_are_limited_per_connection() -> anyhow::Result<()> {
     let cluster = NARROW.acquire().await?;
     let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "answers").await?);
-    let device = talkative(&cluster).await?;
+    let device = attach_large_reply_device(&cluster).await?;
     // Send many unary calls, and many calls on one stream.
     let mut unary = RawHttp2::handshake(node.addresses.api).await?;
     let mut stream = RawHttp2::handshake(node.addresses.api).await?;
     stream.flood(&frame(Kind::Headers, END_HEADERS, 1, &headers(STREAM)), 1).await;
     for number in 0..50 {
-        ensure!(unary.flood(&asked_by_itself(number), 1).await, "connection for unary calls was closed");
-        let kind = Some(invoke_stream_request::Kind::Call(for_a_megabyte().into()));
-        let asked = grpc_message(&InvokeStreamRequest { tag: number.into(), kind });
+        ensure!(unary.flood(&unary_call_frames(number), 1).await, "connection for unary calls was closed");
+        let kind = Some(invoke_stream_request::Kind::Call(large_reply_call().into()));
+        let message = grpc_message(&InvokeStreamRequest { tag: number.into(), kind });
         ensure!(
-            stream.flood(&frame(Kind::Data, 0, 1, &asked), 1).await,
+            stream.flood(&frame(Kind::Data, 0, 1, &message), 1).await,
             "connection for the stream was closed"
         );
     }
     exceeded(node, "answer").await?;
     let mut number = 50;
     wait_until("the node starts no more calls", SPREAD_TIMEOUT, async || {
-        unary.flood(&asked_by_itself(number), 1).await;
+        unary.flood(&unary_call_frames(number), 1).await;
         number += 1;
         exceeded(node, "call").await
     })

@@ -107,7 +107,7 @@ async fn streams_end_when_their_certificate_expires_unless_renewed() -> anyhow::
 
 async fn outlive_a_certificate() -> anyhow::Result<()> {
     /// The maximum time for which a stream or session may outlive its credential.
-    const PROMISED: Duration = Duration::from_secs(20);
+    const MAX_OVERRUN: Duration = Duration::from_secs(20);
     let secured = SecuredCluster::open().await?;
     let certificates = secured.cluster.certificates()?;
     let (begun, lasts) = (Instant::now(), Duration::from_secs(8));
@@ -132,7 +132,7 @@ async fn outlive_a_certificate() -> anyhow::Result<()> {
         }
     };
     let ended =
-        timeout(lasts + PROMISED, end).await.context("watch should end when the certificate expires")?;
+        timeout(lasts + MAX_OVERRUN, end).await.context("watch should end when the certificate expires")?;
     refused(&ended, Code::Unauthenticated)?;
     // Add a second, because certificate expiry has a resolution of one second.
     let held = begun.elapsed() + Duration::from_secs(1);

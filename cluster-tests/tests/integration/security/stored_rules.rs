@@ -59,11 +59,11 @@ async fn shop_may_call(cluster: &Cluster, may: bool) -> anyhow::Result<()> {
         async || {
             for node in &cluster.nodes {
                 let answer = Api::at(&node.name, &node.api_url(), &access)?.call(call("sign", "echo")).await;
-                let is_so = match &answer {
+                let is_expected = match &answer {
                     Ok(_) => may,
                     Err(status) => !may && status.code() == Code::PermissionDenied,
                 };
-                ensure!(is_so, "{} returned {answer:?}", node.name);
+                ensure!(is_expected, "{} returned {answer:?}", node.name);
             }
             Ok(())
         },
@@ -119,8 +119,8 @@ async fn node_without_access_control_refuses_to_store_rules() -> anyhow::Result<
     let cluster = ClusterPlan::of(1).start().await?;
     let node = &cluster.nodes[0];
     let file = rules_file(&cluster, &rules("sign"))?;
-    for words in [&["access", "set", &file][..], &["access", "clear"]] {
-        let refused = node.cli(words).await?;
+    for arguments in [&["access", "set", &file][..], &["access", "clear"]] {
+        let refused = node.cli(arguments).await?;
         ensure!(refused.code == Some(1) && refused.stderr.contains("ACCESS_IS_OPEN"), "{refused:?}");
     }
     let answer =
@@ -187,8 +187,8 @@ async fn new_rules_apply_on_every_node_within_one_second() -> anyhow::Result<()>
     cluster.finish().await
 }
 
-fn is_forbidden(heard: &Down) -> bool {
-    matches!(heard, Down::AttachRefused(refused) if refused.code() == CloseCode::Forbidden)
+fn is_forbidden(response: &Down) -> bool {
+    matches!(response, Down::AttachRefused(refused) if refused.code() == CloseCode::Forbidden)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -205,18 +205,18 @@ async fn attach_on_an_open_connection() -> anyhow::Result<()> {
     store(&cluster.nodes[0].api()?, for_anybody("other")).await?;
     wait_until("attaches on new connections are rejected", SPREAD_TIMEOUT, async || {
         let device = RawProfile::new(&format!("late-{:x}", rand::random::<u32>()), "sign");
-        let heard = RawDevice::handshake(&url).await?.refused(1, &device).await?;
-        ensure!(is_forbidden(&heard), "{heard:?}");
+        let response = RawDevice::handshake(&url).await?.refused(1, &device).await?;
+        ensure!(is_forbidden(&response), "{response:?}");
         Ok(())
     })
     .await?;
     // The connection receives a GOAWAY within seconds, and remains usable until it closes.
-    let mut heard = open.refused(2, &RawProfile::new("second", "sign")).await?;
-    if matches!(heard, Down::GoAway(_)) {
-        heard = open.recv().await?.context("connection closed without a response to the attach")?.1;
+    let mut response = open.refused(2, &RawProfile::new("second", "sign")).await?;
+    if matches!(response, Down::GoAway(_)) {
+        response = open.recv().await?.context("connection closed without a response to the attach")?.1;
     }
-    assert!(!matches!(heard, Down::Attached(_)), "the previous rules still apply");
-    ensure!(is_forbidden(&heard), "{heard:?}");
+    assert!(!matches!(response, Down::Attached(_)), "the previous rules still apply");
+    ensure!(is_forbidden(&response), "{response:?}");
     scratch.discard()?;
     cluster.finish().await
 }

@@ -75,11 +75,11 @@ async fn cluster_accepts_only_tls() -> anyhow::Result<()> {
 async fn refuses_plain_text(node: &Node, port: u16) -> anyhow::Result<bool> {
     let mut stream = TcpStream::connect((node.addresses.host, port)).await?;
     stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await?;
-    let mut said = Vec::new();
-    let ended = timeout(MOMENT, stream.read_to_end(&mut said)).await;
+    let mut received = Vec::new();
+    let ended = timeout(MOMENT, stream.read_to_end(&mut received)).await;
     ended.with_context(|| format!("port {port} did not close a plaintext connection"))?.ok();
     // A TLS alert has seven bytes, an HTTP/2 frame at least nine.
-    Ok(said.len() <= 7)
+    Ok(received.len() <= 7)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -143,12 +143,12 @@ async fn describe(
     identity: Option<IdentityFiles>,
     source: Option<u64>,
 ) -> anyhow::Result<String> {
-    let mut question = Request::new(DescribeRequest {});
+    let mut describe_request = Request::new(DescribeRequest {});
     if let Some(source) = source {
-        question.metadata_mut().insert("rollcall-source-id", source.into());
+        describe_request.metadata_mut().insert("rollcall-source-id", source.into());
     }
     let asked = async {
-        let answer = peer(node, ca, identity).await?.describe(question).await?;
+        let answer = peer(node, ca, identity).await?.describe(describe_request).await?;
         anyhow::Ok(answer.into_inner().name)
     };
     timeout(MOMENT, asked).await.context("describe request timed out")?
@@ -318,8 +318,8 @@ async fn plaintext_requires_an_explicit_opt_in() -> anyhow::Result<()> {
         for what in
             ["the API, device and HTTP listeners", "traffic between nodes", "access control is disabled"]
         {
-            let is_said = |line: &str| ["WARN", "INSECURE", what].iter().all(|part| line.contains(part));
-            ensure!(log.lines().any(is_said), "missing warning about {what}: {log}");
+            let is_warning = |line: &str| ["WARN", "INSECURE", what].iter().all(|part| line.contains(part));
+            ensure!(log.lines().any(is_warning), "missing warning about {what}: {log}");
         }
         Ok(())
     })

@@ -91,7 +91,7 @@ async fn invalid_token_is_refused_like_a_missing_one() -> anyhow::Result<()> {
     }
     let stranger = secured.api(&secured.cluster.certificates()?.access(None)?)?;
     let nothing = stranger.call(echo.clone()).await.map(drop);
-    let words =
+    let expected_message =
         refused(&nothing, Code::Unauthenticated).context("call without credentials should be rejected")?;
     let nothing = refusal(nothing)?;
     ensure!(nothing.brief() == (Code::Unauthenticated, "UNAUTHENTICATED", "NOT_EXECUTED"), "{nothing:?}");
@@ -102,10 +102,11 @@ async fn invalid_token_is_refused_like_a_missing_one() -> anyhow::Result<()> {
         }
         for (what, token) in bad {
             let answer = secured.answer(&token, echo.clone()).await?;
-            let said = refused(&answer, Code::Unauthenticated).with_context(|| format!("{kind}, {what}"))?;
+            let error_message =
+                refused(&answer, Code::Unauthenticated).with_context(|| format!("{kind}, {what}"))?;
             ensure!(
-                said == words && refusal(answer)? == nothing,
-                "{kind}, {what}: error differs from the one for missing credentials: {said}"
+                error_message == expected_message && refusal(answer)? == nothing,
+                "{kind}, {what}: error differs from the one for missing credentials: {error_message}"
             );
         }
     }
@@ -174,7 +175,7 @@ async fn streams_end_when_their_token_expires_unless_renewed() -> anyhow::Result
 async fn agent_reloads_token_before_expiry_and_on_reconnect() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let (node, scratch) = (&secured.cluster.nodes[0], secured.cluster.scratch());
-    let way = Proxy::to(node.device_socket())?;
+    let proxy = Proxy::to(node.device_socket())?;
     let token = |name: &str, end: i64| secured.issuer.sign(&claims_with(json!({"sub": name, "exp": end})));
     // With the allowed clock skew of 30 s, these tokens expire in 10 s.
     let end = seconds_from_now(-20);
@@ -183,7 +184,7 @@ async fn agent_reloads_token_before_expiry_and_on_reconnect() -> anyhow::Result<
     let (ca, path) = (secured.cluster.certificates()?.file("ca.pem"), file.display().to_string());
     let ca = ca.display().to_string();
     let files = ["--ca", &ca, "--token-file", &path, "--log-level", "trace"];
-    let servers = [format!("https://{}", way.address())];
+    let servers = [format!("https://{}", proxy.address())];
     let agent =
         AgentProcess::start_with(scratch, &servers, "phone-1", "sign", &["echo=echo"], &files).await?;
     let answers = async || {
@@ -212,7 +213,7 @@ async fn agent_reloads_token_before_expiry_and_on_reconnect() -> anyhow::Result<
     answers().await.context("agent should present its new token before the old one expires")?;
     ensure!(attaches() == 1, "agent should renew its token without reattaching");
 
-    way.set(ProxyMode::Reset);
+    proxy.set(ProxyMode::Reset);
     wait_until("the agent has lost its connection", HEAL_TIMEOUT, async || {
         ensure!(
             agent.process.output().contains("no connection; trying again"),
@@ -221,7 +222,7 @@ async fn agent_reloads_token_before_expiry_and_on_reconnect() -> anyhow::Result<
         Ok(())
     })
     .await?;
-    way.set(ProxyMode::Forward);
+    proxy.set(ProxyMode::Forward);
     wait_until("the agent has reconnected with its new token", HEAL_TIMEOUT, async || answers().await)
         .await?;
     let log = agent.process.output();
@@ -261,20 +262,20 @@ async fn unknown_key_id_triggers_key_set_refetch() -> anyhow::Result<()> {
     let (old, new) = (first.sign(&claims()), second.sign(&claims()));
     let secured = SecuredCluster::with(ClusterPlan::of(1), &keys.url(), first).await?;
     let device = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
-    let lets_in = async |token: &str| {
+    let wait_until_accepted = async |token: &str| {
         wait_until("the token is accepted", HEAL_TIMEOUT, async || {
             Ok(secured.answer(token, call("sign", "echo")).await??)
         })
         .await
     };
-    lets_in(&old).await.context("keys fetched at startup should be accepted")?;
+    wait_until_accepted(&old).await.context("keys fetched at startup should be accepted")?;
     let answer = secured.answer(&new, call("sign", "echo")).await?;
     refused(&answer, Code::Unauthenticated).context("unpublished key should be rejected")?;
     keys.change("no key set at all");
     refused(&secured.answer(&new, call("sign", "echo")).await?, Code::Unauthenticated)?;
-    lets_in(&old).await.context("invalid key set should leave the previous keys in effect")?;
+    wait_until_accepted(&old).await.context("invalid key set should leave the previous keys in effect")?;
     keys.change(&second.key_set());
-    lets_in(&new).await.context("newly published key should be accepted")?;
+    wait_until_accepted(&new).await.context("newly published key should be accepted")?;
     wait_until("the old key is rejected", HEAL_TIMEOUT, async || {
         refused(&secured.answer(&old, call("sign", "echo")).await?, Code::Unauthenticated).map(drop)
     })
@@ -286,7 +287,7 @@ async fn unknown_key_id_triggers_key_set_refetch() -> anyhow::Result<()> {
 /// Returns the number of lines in `log` that record a rejected token, and the total number of such
 /// lines that the log reports as suppressed. Includes tokens that were rejected without
 /// verification because of the rate limit.
-fn noted(log: &str) -> (u64, u64) {
+fn count_rejections(log: &str) -> (u64, u64) {
     let is_one = |line: &&str| {
         [r#"why="bad token""#, r#"why="too many bad ones""#].iter().any(|why| line.contains(why))
     };
@@ -302,17 +303,17 @@ async fn token_scan_is_counted_without_flooding_the_log() -> anyhow::Result<()> 
     const RATE: f64 = 20.0;
     let secured = SecuredCluster::open().await?;
     let (caller, begun) = (secured.api(&secured.token("scan", "nonsense")?)?, Instant::now());
-    let knock = async || caller.call(call("sign", "echo")).await.map(drop);
-    let answers: Vec<Result<(), Status>> = join_all((0..500).map(|_| knock())).await;
+    let attempt = async || caller.call(call("sign", "echo")).await.map(drop);
+    let answers: Vec<Result<(), Status>> = join_all((0..500).map(|_| attempt())).await;
     for answer in &answers {
         refused(answer, Code::Unauthenticated)?;
     }
     let mut made = answers.len() as u64;
     wait_until("every rejection is logged or counted as suppressed", SPREAD_TIMEOUT, async || {
         // The next line that is logged reports the number of suppressed lines.
-        refused(&knock().await, Code::Unauthenticated)?;
+        refused(&attempt().await, Code::Unauthenticated)?;
         made += 1;
-        let (written, left_out) = noted(&secured.cluster.nodes[0].output()?);
+        let (written, left_out) = count_rejections(&secured.cluster.nodes[0].output()?);
         ensure!(
             written + left_out == made,
             "{written} logged and {left_out} suppressed, expected {made} in total"
@@ -320,8 +321,8 @@ async fn token_scan_is_counted_without_flooding_the_log() -> anyhow::Result<()> 
         Ok(())
     })
     .await?;
-    let (written, _) = noted(&secured.cluster.nodes[0].output()?);
-    let most = RATE * (begun.elapsed().as_secs_f64() + 1.0);
-    ensure!(written as f64 <= most, "logged {written} lines, expected at most {most}");
+    let (written, _) = count_rejections(&secured.cluster.nodes[0].output()?);
+    let max_lines = RATE * (begun.elapsed().as_secs_f64() + 1.0);
+    ensure!(written as f64 <= max_lines, "logged {written} lines, expected at most {max_lines}");
     secured.cluster.finish().await
 }

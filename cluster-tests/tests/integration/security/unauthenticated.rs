@@ -55,13 +55,13 @@ async fn verification_of_invalid_tokens_is_rate_limited() -> anyhow::Result<()> 
     let device = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
     let forged = TokenIssuer::new()?.sign(&claims());
     let guessing = secured.api(&secured.token("guessing", &forged)?)?;
-    let mut words = Vec::new();
+    let mut messages = Vec::new();
     for _ in 0..100 {
         let answer = guessing.call(call("sign", "echo")).await.map(drop);
-        words.push(refused(&answer, Code::Unauthenticated)?);
+        messages.push(refused(&answer, Code::Unauthenticated)?);
     }
-    words.dedup();
-    ensure!(words.len() == 1, "error messages reveal when verification is skipped: {words:?}");
+    messages.dedup();
+    ensure!(messages.len() == 1, "error messages reveal when verification is skipped: {messages:?}");
     let node = &secured.cluster.nodes[0];
     counted(node, r#"rollcall_access_refused_total{why="too many bad ones"}"#, HEAL_TIMEOUT).await?;
     secured.answer(SHOP, call("sign", "echo")).await?.context("other callers should be unaffected")?;

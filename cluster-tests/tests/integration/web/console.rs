@@ -56,9 +56,9 @@ async fn operator_can_find_and_call_devices_and_manage_groups() -> anyhow::Resul
     let console = Console { page: browser.open(&format!("{}/console/", cluster.nodes[0].api_url())).await? };
 
     // A read-only user sees no buttons that change state or make calls.
-    console.says("Healthy: tolerates the loss of 1 of 3 voters").await?;
+    console.wait_for_text("Healthy: tolerates the loss of 1 of 3 voters").await?;
     console.go("#/devices/kiosk-1").await?;
-    console.says("Connected to").await?;
+    console.wait_for_text("Connected to").await?;
     let buttons =
         console.page.eval("document.querySelectorAll('button, a.button, [href*=call]').length").await?;
     ensure!(buttons == 0, "read-only user should see no buttons, found {buttons}");
@@ -67,19 +67,19 @@ async fn operator_can_find_and_call_devices_and_manage_groups() -> anyhow::Resul
     console.go("#/access").await?;
     console.fill("token", OPERATOR).await?;
     console.click("Use this token").await?;
-    console.says("You are token:operator").await?;
+    console.wait_for_text("You are token:operator").await?;
     console.picture("access").await?;
 
     // The device list updates live, and renders IDs as text.
     console.go("#/devices").await?;
-    console.says("kiosk-1").await?;
+    console.wait_for_text("kiosk-1").await?;
     let newcomer = device("kiosk-2").attach(&cluster.device_urls()).await?;
-    console.says("kiosk-2").await?;
+    console.wait_for_text("kiosk-2").await?;
     newcomer.shutdown().await;
     console.soon("Boolean(document.querySelector('.mark.disconnected'))").await?;
     console.picture("devices").await?;
     let hostile = device(HOSTILE).attach(&cluster.device_urls()).await?;
-    console.says(HOSTILE).await?;
+    console.wait_for_text(HOSTILE).await?;
 
     // Use the keyboard to search, select the first row and open it.
     console.page.press("/").await?;
@@ -87,44 +87,44 @@ async fn operator_can_find_and_call_devices_and_manage_groups() -> anyhow::Resul
     console.soon("document.querySelectorAll('a.row').length === 2").await?;
     console.page.press("ArrowDown").await?;
     console.page.press("Enter").await?;
-    console.says("Recent failures").await?;
+    console.wait_for_text("Recent failures").await?;
     console.click("Call").await?;
 
     console.fill("action", "echo").await?;
     console.fill("payload", PAYLOAD).await?;
     console.click("Call").await?;
-    console.says("kiosk-1 replied").await?;
-    console.says("on the device").await?;
+    console.wait_for_text("kiosk-1 replied").await?;
+    console.wait_for_text("on the device").await?;
     console.picture("call").await?;
     console.curl_works(&scratch).await?;
     console.fill("action", "fail").await?;
     console.click("Call").await?;
-    console.says("The device ran the call.").await?;
+    console.wait_for_text("The device ran the call.").await?;
     console.go("#/devices/kiosk-1").await?;
-    console.says("DEVICE_ERROR").await?;
+    console.wait_for_text("DEVICE_ERROR").await?;
     console.picture("device").await?;
     console.go("#/").await?;
-    console.says("p99").await?;
+    console.wait_for_text("p99").await?;
     console.picture("cluster").await?;
 
     // A saved policy takes effect immediately.
     console.go("#/groups").await?;
-    console.says("echo").await?;
+    console.wait_for_text("echo").await?;
     console.go("#/groups/kiosks").await?;
     console.fill("policy", r#"{"max_timeout": "0.2s"}"#).await?;
     console.picture("group").await?;
     console.click("Save").await?;
-    console.says("Saved the policy of kiosks").await?;
+    console.wait_for_text("Saved the policy of kiosks").await?;
     console.click("Call").await?;
     console.fill("action", "sleep").await?;
     console.fill("payload", "5000").await?;
     console.click("Call").await?;
-    console.says("DEADLINE").await?;
+    console.wait_for_text("DEADLINE").await?;
 
     console.go("#/devices/kiosk-1").await?;
     console.click("Disable").await?;
     console.click("Disable this device?").await?;
-    console.says("kiosk-1 is disabled").await?;
+    console.wait_for_text("kiosk-1 is disabled").await?;
 
     let complaints = console.page.complaints();
     ensure!(complaints.is_empty(), "{complaints:#?}");
@@ -147,11 +147,11 @@ impl Console {
     }
 
     /// Waits until the page contains `text`.
-    async fn says(&self, text: &str) -> anyhow::Result<()> {
+    async fn wait_for_text(&self, text: &str) -> anyhow::Result<()> {
         wait_until(&format!("the page contains {text:?}"), HEAL_TIMEOUT, async || {
-            let said = self.page.eval("document.body.innerText").await?;
-            let said = said.as_str().context("page text should be a string")?;
-            ensure!(said.contains(text), "page text:\n{said}\n{}", self.page.log());
+            let page_text = self.page.eval("document.body.innerText").await?;
+            let page_text = page_text.as_str().context("page text should be a string")?;
+            ensure!(page_text.contains(text), "page text:\n{page_text}\n{}", self.page.log());
             Ok(())
         })
         .await
