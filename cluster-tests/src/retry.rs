@@ -58,7 +58,7 @@ pub async fn measure<T>(
     attempt: impl Future<Output = T>,
     has_failed: impl FnOnce(&T) -> bool,
 ) -> (T, Option<Verdict>) {
-    let judged = async {
+    let measured = async {
         let output = attempt.await;
         if !has_failed(&output) {
             return (output, None);
@@ -66,7 +66,7 @@ pub async fn measure<T>(
         StallMeter::catch_up().await;
         (output, Some(ATTEMPT.with(Attempt::verdict)))
     };
-    ATTEMPT.scope(Attempt { meter: StallMeter::start(), crash: OnceLock::new() }, judged).await
+    ATTEMPT.scope(Attempt { meter: StallMeter::start(), crash: OnceLock::new() }, measured).await
 }
 
 /// Writes a `RETRY:` line, which CI counts. It bypasses libtest's output capture, so that the line

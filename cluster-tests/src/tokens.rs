@@ -173,12 +173,12 @@ impl KeyServer {
     pub async fn start(keys: &str) -> anyhow::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let (address, keys) = (listener.local_addr()?, Arc::new(Mutex::new(keys.to_owned())));
-        let shown = Arc::clone(&keys);
+        let served = Arc::clone(&keys);
         let serving = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let keys = shown.lock().clone();
+                let keys = served.lock().clone();
                 // Ignore errors, because a client that disconnects will retry.
-                tokio::spawn(async move { show(stream, &keys).await.ok() });
+                tokio::spawn(async move { serve_key_set(stream, &keys).await.ok() });
             }
         });
         Ok(Self { address, keys, serving: serving.abort_handle() })
@@ -201,10 +201,10 @@ impl Drop for KeyServer {
     }
 }
 
-async fn show(mut stream: TcpStream, keys: &str) -> std::io::Result<()> {
-    let mut asked = Vec::new();
-    while !asked.ends_with(b"\r\n\r\n") {
-        asked.push(stream.read_u8().await?);
+async fn serve_key_set(mut stream: TcpStream, keys: &str) -> std::io::Result<()> {
+    let mut request = Vec::new();
+    while !request.ends_with(b"\r\n\r\n") {
+        request.push(stream.read_u8().await?);
     }
     let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\nconnection: close\r\n\r\n", keys.len());
     stream.write_all(format!("{head}{keys}").as_bytes()).await?;

@@ -7,11 +7,11 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::limits;
 
-/// Calls `look` repeatedly until it succeeds, and returns its result.
+/// Calls `check` repeatedly until it succeeds, and returns its result.
 ///
-/// `look` should describe the observed state in its error. On timeout, the returned error includes
-/// `what` and the last error from `look`.
-pub async fn wait_until<T, L>(what: &str, max_wait: Duration, mut look: L) -> anyhow::Result<T>
+/// `check` should describe the observed state in its error. On timeout, the returned error includes
+/// `what` and the last error from `check`.
+pub async fn wait_until<T, L>(what: &str, max_wait: Duration, mut check: L) -> anyhow::Result<T>
 where
     L: AsyncFnMut() -> anyhow::Result<T>,
 {
@@ -19,7 +19,7 @@ where
     let deadline = begun + max_wait;
     let mut last = anyhow!("the first check did not finish before the timeout");
     loop {
-        match timeout_at(deadline, look()).await {
+        match timeout_at(deadline, check()).await {
             Ok(Ok(seen)) => return Ok(seen),
             Ok(Err(observation)) => last = observation,
             Err(_) => {}

@@ -196,11 +196,11 @@ impl RawHttp2 {
 
     /// Reads until the node closes the connection, and returns the received bytes.
     pub async fn ended(mut self, max_wait: Duration) -> anyhow::Result<Vec<u8>> {
-        let mut said = Vec::new();
+        let mut received = Vec::new();
         // A reset also counts as closed.
-        let ended = timeout(max_wait, self.stream.read_to_end(&mut said)).await;
+        let ended = timeout(max_wait, self.stream.read_to_end(&mut received)).await;
         ended.context("timed out waiting for the node to close the connection")?.ok();
-        Ok(said)
+        Ok(received)
     }
 
     /// Reads until a frame of one of `kinds` arrives on `stream`, or the node closes the

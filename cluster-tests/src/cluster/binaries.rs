@@ -37,11 +37,11 @@ const ALLOCATOR: (&[&str], &str) = if cfg!(feature = "jemalloc") {
 
 /// Disables LTO for the fault injection build, which is not benchmarked and would otherwise take
 /// minutes.
-const QUICKER: &[(&str, &str)] =
+const FAST_BUILD_ENV: &[(&str, &str)] =
     &[("CARGO_PROFILE_DIST_LTO", "off"), ("CARGO_PROFILE_DIST_CODEGEN_UNITS", "16")];
 
 /// Disables linting and debug information when building a released commit.
-const OLD_CODE: &[(&str, &str)] = &[("RUSTC_WORKSPACE_WRAPPER", ""), ("CARGO_PROFILE_DEV_DEBUG", "0")];
+const OLD_RELEASE_ENV: &[(&str, &str)] = &[("RUSTC_WORKSPACE_WRAPPER", ""), ("CARGO_PROFILE_DEV_DEBUG", "0")];
 
 /// Builds the binaries with this test's profile on first use, and prints a description of the
 /// build.
@@ -79,8 +79,11 @@ pub fn binaries_of(commit: &str) -> anyhow::Result<Binaries> {
     ensure!(git.status().context("failed to run git")?.success(), "this clone has no commit {commit}");
     let unpacked = Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&sources).status();
     ensure!(unpacked.context("failed to run tar")?.success(), "cannot unpack {}", archive.display());
-    let target =
-        TargetDir { target_dir: folder.join("target"), profile: "dev".to_owned(), variables: OLD_CODE };
+    let target = TargetDir {
+        target_dir: folder.join("target"),
+        profile: "dev".to_owned(),
+        variables: OLD_RELEASE_ENV,
+    };
     let manifest = sources.join("Cargo.toml").display().to_string();
     let what = [
         "--locked",
@@ -150,7 +153,7 @@ fn build_with_faults(ordinary: &Binaries) -> anyhow::Result<Binaries> {
     }
     let mut target = TargetDir::of_this_test()?;
     target.target_dir.push("fault-injection");
-    target.variables = QUICKER;
+    target.variables = FAST_BUILD_ENV;
     let messages = cargo_build(
         &[&["--package", "rollcall-node", "--features", "fault-injection"], ALLOCATOR.0].concat(),
         &target,
@@ -197,10 +200,10 @@ fn cargo_build(what: &[&str], target: &TargetDir) -> anyhow::Result<String> {
 /// read them, such as ring's, rerun here and in the next outer build, and all their dependents are
 /// rebuilt.
 fn forget_outer_cargo(command: &mut Command) {
-    const OF_A_PACKAGE: [&str; 5] =
+    const PACKAGE_VARIABLE_PREFIXES: [&str; 5] =
         ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_", "CARGO_CRATE_NAME", "CARGO_PRIMARY_PACKAGE"];
     for (name, _) in std::env::vars_os() {
-        if OF_A_PACKAGE.iter().any(|of| name.to_string_lossy().starts_with(of)) {
+        if PACKAGE_VARIABLE_PREFIXES.iter().any(|of| name.to_string_lossy().starts_with(of)) {
             command.env_remove(name);
         }
     }

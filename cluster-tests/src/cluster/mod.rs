@@ -148,9 +148,9 @@ impl Cluster {
             .with_context(|| format!("unknown node {name:?}"))?;
         ensure!(!self.nodes[at].is_running(), "{name} is still running");
         self.moves += 1;
-        let place = u16::try_from(self.nodes.len())? + self.moves;
+        let port_index = u16::try_from(self.nodes.len())? + self.moves;
         let host = self.nodes[at].addresses.host;
-        let addresses = Addresses { host, ..Addresses::of_node(&self.ports, place)? };
+        let addresses = Addresses { host, ..Addresses::of_node(&self.ports, port_index)? };
         let moved = Arc::new(self.nodes[at].moved_to(addresses));
         self.nodes[at] = moved.clone();
         Ok(moved)
@@ -297,9 +297,9 @@ impl Cluster {
             Ok(())
         })
         .await
-        .map_err(|late| match self.check_health() {
-            Ok(()) => late,
-            Err(sick) => sick.context(late),
+        .map_err(|timed_out| match self.check_health() {
+            Ok(()) => timed_out,
+            Err(unhealthy) => unhealthy.context(timed_out),
         })
     }
 

@@ -53,9 +53,9 @@ pub async fn votes(node: &Node, seen_by: &Node) -> anyhow::Result<()> {
 /// contain `why` and the CLI command for replacing the node.
 pub async fn refuses_its_disk(node: &Node, why: &str) -> anyhow::Result<()> {
     let status = node.ended(HEAL_TIMEOUT).await?;
-    let said = node.output()?;
+    let log = node.output()?;
     let command = format!("rollcall nodes remove {}", node.name);
-    ensure!(status.code() == Some(1) && said.contains(&command) && said.contains(why), "{status}:\n{said}");
+    ensure!(status.code() == Some(1) && log.contains(&command) && log.contains(why), "{status}:\n{log}");
     Ok(())
 }
 

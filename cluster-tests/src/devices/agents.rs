@@ -29,7 +29,7 @@ use crate::{
 struct Counts {
     started: AtomicUsize,
     running: AtomicUsize,
-    most: AtomicUsize,
+    peak_running: AtomicUsize,
     dropped: AtomicUsize,
 }
 
@@ -127,7 +127,7 @@ impl DeviceBuilder {
         });
         let agent = agent.start();
         if let Some(journal) = self.journal {
-            tokio::spawn(note_sessions(journal, self.device_id.clone(), agent.state()));
+            tokio::spawn(record_sessions(journal, self.device_id.clone(), agent.state()));
         }
         TestDevice { device_id: self.device_id, agent, counts }
     }
@@ -136,14 +136,14 @@ impl DeviceBuilder {
 /// A guard that counts a running handler, and counts it as dropped if it does not complete.
 struct Running {
     counts: Arc<Counts>,
-    noted: Option<(Arc<Journal>, usize)>,
+    journal_entry: Option<(Arc<Journal>, usize)>,
     ended: bool,
 }
 
 /// Records the agent's sessions, and the periods without a session, until the agent stops.
-async fn note_sessions(journal: Arc<Journal>, device_id: String, mut state: watch::Receiver<AgentState>) {
-    let (mut asked, mut newest, mut away_since) = (journal.now(), 0, None);
-    journal.saw(&device_id, asked, Observation::MaybeOpened);
+async fn record_sessions(journal: Arc<Journal>, device_id: String, mut state: watch::Receiver<AgentState>) {
+    let (mut requested_at, mut newest, mut away_since) = (journal.now(), 0, None);
+    journal.saw(&device_id, requested_at, Observation::MaybeOpened);
     while state.changed().await.is_ok() {
         let now = state.borrow_and_update().clone();
         if !now.is_attached() {
@@ -155,8 +155,8 @@ async fn note_sessions(journal: Arc<Journal>, device_id: String, mut state: watc
         match now {
             AgentState::Attached { epoch, .. } if epoch != newest => {
                 newest = epoch;
-                journal.saw(&device_id, asked, Observation::Opened(epoch));
-                asked = journal.now();
+                journal.saw(&device_id, requested_at, Observation::Opened(epoch));
+                requested_at = journal.now();
             }
             _ => {}
         }
@@ -167,19 +167,19 @@ impl Running {
     fn begin(counts: &Arc<Counts>, process: u64, call: &Call, journal: Option<Arc<Journal>>) -> Self {
         counts.started.fetch_add(1, SeqCst);
         let now = counts.running.fetch_add(1, SeqCst) + 1;
-        counts.most.fetch_max(now, SeqCst);
-        let noted = journal.map(|journal| {
+        counts.peak_running.fetch_max(now, SeqCst);
+        let journal_entry = journal.map(|journal| {
             let number = journal.started(&call.device_id, process, &call.request_id, call.epoch);
             (journal, number)
         });
-        Self { counts: counts.clone(), noted, ended: false }
+        Self { counts: counts.clone(), journal_entry, ended: false }
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
         self.counts.running.fetch_sub(1, SeqCst);
-        if let Some((journal, number)) = &self.noted {
+        if let Some((journal, number)) = &self.journal_entry {
             journal.finished(*number);
         }
         if !self.ended {
@@ -260,7 +260,7 @@ impl TestDevice {
 
     /// Returns the peak number of concurrent handlers.
     pub fn most_at_once(&self) -> usize {
-        self.counts.most.load(SeqCst)
+        self.counts.peak_running.load(SeqCst)
     }
 
     /// Returns the number of handlers dropped before completion.

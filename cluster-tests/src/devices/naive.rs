@@ -40,10 +40,10 @@ impl NaiveDevice {
         let (connection, attached) =
             RawDevice::attached_from(node.bypass_address(), &node.device_url(), profile).await?;
         journal.saw(&profile.device_id, from, Observation::Opened(attached.epoch));
-        let (goodbye, said) = mpsc::channel(1);
+        let (goodbye, detach_requests) = mpsc::channel(1);
         let (device_id, process) = (profile.device_id.clone(), journal.process());
-        let runner = Runner { connection, device_id, journal: journal.clone(), process, told_at: from };
-        Ok(Self { epoch: attached.epoch, goodbye, task: tokio::spawn(runner.run(said)) })
+        let runner = Runner { connection, device_id, journal: journal.clone(), process, attached_at: from };
+        Ok(Self { epoch: attached.epoch, goodbye, task: tokio::spawn(runner.run(detach_requests)) })
     }
 
     /// Detaches, which ends the session.
@@ -75,7 +75,7 @@ struct Runner {
     journal: Arc<Journal>,
     process: u64,
     /// When the device received its latest `Attached` frame, or requested its first session.
-    told_at: Duration,
+    attached_at: Duration,
 }
 
 impl Runner {
@@ -91,7 +91,7 @@ impl Runner {
                         continue;
                     }
                     Ok(Some((_, Down::Attached(again)))) => {
-                        self.heard_of(&again);
+                        self.record_new_session(&again);
                         continue;
                     }
                     Ok(Some((_, Down::GoAway(_) | Down::Closed(_)))) => return self.connection.leave().await,
@@ -106,9 +106,9 @@ impl Runner {
     }
 
     /// Records a newer session that the node opened on the same stream.
-    fn heard_of(&mut self, again: &Attached) {
-        self.journal.saw(&self.device_id, self.told_at, Observation::Opened(again.epoch));
-        self.told_at = self.journal.now();
+    fn record_new_session(&mut self, again: &Attached) {
+        self.journal.saw(&self.device_id, self.attached_at, Observation::Opened(again.epoch));
+        self.attached_at = self.journal.now();
     }
 }
 

@@ -37,10 +37,10 @@ impl Damage {
             // Corrupt every copy of the entry, because sled may have written several and can read
             // any of them.
             Self::Log => change(&log, |bytes| {
-                places(bytes, device_id).into_iter().for_each(|place| bytes[place] ^= 1);
+                offsets(bytes, device_id).into_iter().for_each(|offset| bytes[offset] ^= 1);
             }),
             Self::LogCut => change(&log, |bytes| {
-                let end = places(bytes, device_id).first().copied();
+                let end = offsets(bytes, device_id).first().copied();
                 bytes.truncate(end.unwrap_or(bytes.len()));
             }),
             Self::Snapshot => change(&newest(&node.data_dir.join("snapshots"))?, |bytes| {
@@ -70,7 +70,7 @@ fn change(file: &Path, by: impl FnOnce(&mut Vec<u8>)) -> anyhow::Result<()> {
 }
 
 /// Returns the offsets of `device_id` in `bytes`.
-fn places(bytes: &[u8], device_id: &str) -> Vec<usize> {
+fn offsets(bytes: &[u8], device_id: &str) -> Vec<usize> {
     let windows = bytes.windows(device_id.len()).enumerate();
     windows.filter(|(_, window)| *window == device_id.as_bytes()).map(|(at, _)| at).collect()
 }

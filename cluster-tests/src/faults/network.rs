@@ -178,18 +178,18 @@ impl Drop for Network {
 }
 
 fn within(namespace: &str, arguments: &[&str]) -> anyhow::Result<String> {
-    ask("ip", &[&["netns", "exec", namespace, "iptables", "-w"], arguments].concat())
+    run_for_output("ip", &[&["netns", "exec", namespace, "iptables", "-w"], arguments].concat())
 }
 
 fn run(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
-    ask(program, arguments).map(drop)
+    run_for_output(program, arguments).map(drop)
 }
 
 /// Runs a command and returns its standard output.
-fn ask(program: &str, arguments: &[&str]) -> anyhow::Result<String> {
+fn run_for_output(program: &str, arguments: &[&str]) -> anyhow::Result<String> {
     let ran = Command::new(program).args(arguments).output();
     let Output { status, stdout, stderr } = ran.with_context(|| format!("cannot run {program}"))?;
-    let complaint = String::from_utf8_lossy(&stderr);
-    ensure!(status.success(), "{program} {arguments:?}: {status}: {complaint}");
+    let error_output = String::from_utf8_lossy(&stderr);
+    ensure!(status.success(), "{program} {arguments:?}: {status}: {error_output}");
     Ok(String::from_utf8_lossy(&stdout).into_owned())
 }

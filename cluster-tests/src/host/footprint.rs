@@ -19,9 +19,9 @@ pub fn resident_bytes(pid: u32) -> anyhow::Result<u64> {
 pub fn most_resident_bytes(pid: u32) -> anyhow::Result<u64> {
     let text = fs::read_to_string(format!("/proc/{pid}/status"))
         .with_context(|| format!("failed to read the status of process {pid}"))?;
-    let most = text.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let peak = text.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     let kilobytes =
-        most.and_then(|most| most.split_whitespace().next()).context("process status has no VmHWM value")?;
+        peak.and_then(|peak| peak.split_whitespace().next()).context("process status has no VmHWM value")?;
     Ok(kilobytes.parse::<u64>()? * 1024)
 }
 

@@ -79,8 +79,8 @@ impl Process {
     /// and the others keep running until that thread is scheduled.
     pub fn pause(&mut self) -> anyhow::Result<()> {
         self.signal(Signal::STOP)?;
-        let stands = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
-        waitid(WaitId::Pid(self.id()?), stands)
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        waitid(WaitId::Pid(self.id()?), options)
             .with_context(|| format!("failed to wait for {} to stop", self.name))?;
         Ok(())
     }

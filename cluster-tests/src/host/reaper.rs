@@ -43,35 +43,35 @@ for folder in $folders; do rm -rf "$folder"; done
 
 /// Registers a process to be killed when the test process exits.
 pub(crate) fn watch(pid: u32) {
-    tell(&format!("watch {pid}"));
+    send_command(&format!("watch {pid}"));
 }
 
 /// Unregisters a process that has exited, because its id may be reused.
 pub(crate) fn forget(pid: u32) {
-    tell(&format!("forget {pid}"));
+    send_command(&format!("forget {pid}"));
 }
 
 /// Registers a network namespace for deletion at exit. The name must be unique to this process.
 pub(crate) fn forget_namespace(name: &str) {
-    tell(&format!("namespace {name}"));
+    send_command(&format!("namespace {name}"));
 }
 
 /// Registers a network link for deletion at exit. The name must be unique to this process.
 pub(crate) fn unlink(name: &str) {
-    tell(&format!("link {name}"));
+    send_command(&format!("link {name}"));
 }
 
 /// Registers a directory for removal at exit.
 pub(crate) fn discard(folder: &Path) {
-    tell(&format!("discard {}", folder.display()));
+    send_command(&format!("discard {}", folder.display()));
 }
 
 /// Cancels the removal of a directory.
 pub(crate) fn keep(folder: &Path) {
-    tell(&format!("keep {}", folder.display()));
+    send_command(&format!("keep {}", folder.display()));
 }
 
-fn tell(line: &str) {
+fn send_command(line: &str) {
     static REAPER: OnceLock<Option<Mutex<ChildStdin>>> = OnceLock::new();
     match REAPER.get_or_init(start) {
         Some(pipe) if writeln!(pipe.lock(), "{line}").is_ok() => {}

@@ -33,8 +33,8 @@ mod tests {
     fn detects_open_synced_by_only_one_node() {
         let opens = [observation(10, 20, Observation::Opened(1))];
         let sync = |node: &str, at| SyncRecord { node: node.into(), at: ms(at) };
-        let well = [sync("n1", 12), sync("n2", 18)];
-        assert_eq!(acknowledged_opens_synced(&opens, &well, 3), []);
+        let synced = [sync("n1", 12), sync("n2", 18)];
+        assert_eq!(acknowledged_opens_synced(&opens, &synced, 3), []);
         let late = [sync("n1", 12), sync("n1", 15), sync("n2", 21)];
         assert_eq!(acknowledged_opens_synced(&opens, &late, 3).len(), 1);
     }

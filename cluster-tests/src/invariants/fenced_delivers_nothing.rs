@@ -52,7 +52,7 @@ pub fn fenced_delivers_nothing(
         let answers = answered_by.get(&epoch).into_iter().flatten();
         let mut before =
             answers.filter(|(at, _)| *at < time.from).map(|(_, node)| *node == time.node).peekable();
-        before.peek().is_some() && before.all(|is_its_own| is_its_own)
+        before.peek().is_some() && before.all(|is_same_node| is_same_node)
     };
     let mut sent: HashMap<&str, Vec<&CallRecord>> = HashMap::new();
     for call in calls {
@@ -104,8 +104,8 @@ mod tests {
         assert_eq!(fenced_delivers_nothing(&calls, &[execution("b", 1, 160, 170)], &[fenced(20)]), []);
         // A reply after the fence began may come from a device that moved to the node.
         assert_eq!(fenced_delivers_nothing(&calls, &[execution("b", 1, 60, 70)], &[fenced(5)]), []);
-        let by_its_own = CallRecord { through: "n1".into(), ..silent };
-        let twice = [calls.to_vec(), vec![by_its_own]].concat();
+        let local_call = CallRecord { through: "n1".into(), ..silent };
+        let twice = [calls.to_vec(), vec![local_call]].concat();
         assert_eq!(fenced_delivers_nothing(&twice, &[execution("b", 1, 60, 70)], &[fenced(20)]), []);
     }
 }

@@ -17,9 +17,9 @@ pub fn frames_match_routes(calls: &[CallRecord], observations: &[ReplicaRead]) -
     for observation in observations {
         routes.entry((&observation.by, &observation.device_id)).or_default().push(observation);
     }
-    let mut sendings: HashMap<&str, usize> = HashMap::new();
-    calls.iter().for_each(|call| *sendings.entry(&call.request_id).or_default() += 1);
-    let once = calls.iter().filter(|call| sendings[call.request_id.as_str()] == 1);
+    let mut send_counts: HashMap<&str, usize> = HashMap::new();
+    calls.iter().for_each(|call| *send_counts.entry(&call.request_id).or_default() += 1);
+    let once = calls.iter().filter(|call| send_counts[call.request_id.as_str()] == 1);
     let wrong =
         |call: &CallRecord| wrong(call, routes.get(&(call.through.as_str(), call.device_id.as_str()))?);
     once.filter_map(wrong).map(|what| Violation::of(NAME, what)).collect()

@@ -17,7 +17,7 @@ pub fn honest_outcomes(calls: &[CallRecord], executions: &[Execution]) -> Vec<Vi
         |call: &&CallRecord| call.ending().map(Ending::known) != Some(CallOutcome::NotExecuted);
     let may_have_run: HashSet<&str> =
         calls.iter().filter(may_have_run).map(|call| call.request_id.as_str()).collect();
-    let lie = |call: &CallRecord| {
+    let mismatch = |call: &CallRecord| {
         let ending = call.ending()?;
         let ran = ran.contains(call.request_id.as_str());
         match ending.known() {
@@ -30,7 +30,7 @@ pub fn honest_outcomes(calls: &[CallRecord], executions: &[Execution]) -> Vec<Vi
             CallOutcome::NotExecuted | CallOutcome::Executed | CallOutcome::Unknown => None,
         }
     };
-    calls.iter().filter_map(lie).map(|what| Violation::of(NAME, what)).collect()
+    calls.iter().filter_map(mismatch).map(|what| Violation::of(NAME, what)).collect()
 }
 
 #[cfg(test)]

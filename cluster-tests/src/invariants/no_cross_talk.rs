@@ -21,9 +21,9 @@ pub struct NodeReport {
 }
 
 /// Checks that every node reports its own cluster's id and the epoch that this cluster assigned.
-pub fn no_cross_talk(said: &[NodeReport]) -> Vec<Violation> {
-    let foreign = |said: &&NodeReport| said.of != said.names || said.given != said.known;
-    said.iter().filter(foreign).map(|said| Violation::of(NAME, format!("{said:?}"))).collect()
+pub fn no_cross_talk(reports: &[NodeReport]) -> Vec<Violation> {
+    let foreign = |report: &&NodeReport| report.of != report.names || report.given != report.known;
+    reports.iter().filter(foreign).map(|report| Violation::of(NAME, format!("{report:?}"))).collect()
 }
 
 #[cfg(test)]

@@ -14,12 +14,14 @@ const HANDLER_LAG: Duration = Duration::from_millis(250);
 /// received.
 pub fn no_old_epoch(executions: &[Execution], owners: &[OwnershipRecord]) -> Vec<Violation> {
     let newest_by = |device: &str, at: Duration| {
-        let told = owners.iter().filter(|record| record.device_id == device && record.to + HANDLER_LAG < at);
-        told.filter_map(|record| match record.observation {
-            Observation::Opened(epoch) => Some(epoch),
-            Observation::MaybeOpened | Observation::Closed(_) | Observation::Read(_) => None,
-        })
-        .max()
+        let earlier =
+            owners.iter().filter(|record| record.device_id == device && record.to + HANDLER_LAG < at);
+        earlier
+            .filter_map(|record| match record.observation {
+                Observation::Opened(epoch) => Some(epoch),
+                Observation::MaybeOpened | Observation::Closed(_) | Observation::Read(_) => None,
+            })
+            .max()
     };
     executions
         .iter()

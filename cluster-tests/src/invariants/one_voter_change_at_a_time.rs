@@ -38,7 +38,7 @@ mod tests {
 
     #[test]
     fn accepts_single_voter_removal_addition_or_swap() {
-        let well = log(&[
+        let valid = log(&[
             &[&[1, 2, 3]],
             &[&[1, 2, 3], &[1, 2]],
             &[&[1, 2]],
@@ -48,7 +48,7 @@ mod tests {
             &[&[1, 2, 4], &[1, 2, 5]],
             &[&[1, 2, 5]],
         ]);
-        assert_eq!(one_voter_change_at_a_time(&well), []);
+        assert_eq!(one_voter_change_at_a_time(&valid), []);
     }
 
     #[test]

@@ -15,19 +15,19 @@ const CALLS: &str = "rollcall_calls_total";
 /// `after` scrapes equals the number of recorded calls. The node must not have restarted, and
 /// `calls` must include every call sent through it.
 pub fn outcomes_counted(node: &str, calls: &[CallRecord], before: &str, after: &str) -> Vec<Violation> {
-    let mut told: BTreeMap<(&str, &str), i64> = BTreeMap::new();
+    let mut received: BTreeMap<(&str, &str), i64> = BTreeMap::new();
     for call in calls.iter().filter(|call| call.through == node) {
-        *told.entry(call.ending().map_or(("", "no result"), end)).or_default() += 1;
+        *received.entry(call.ending().map_or(("", "no result"), end)).or_default() += 1;
     }
     let (was, mut counted) = (counts(before), counts(after));
     for (end, count) in was {
         *counted.entry(end).or_default() -= count;
     }
     counted.retain(|_, count| *count != 0);
-    let differ = counted != told;
+    let differ = counted != received;
     differ
         .then(|| {
-            Violation::of(NAME, format!("{node} counted {counted:?}, but its callers received {told:?}"))
+            Violation::of(NAME, format!("{node} counted {counted:?}, but its callers received {received:?}"))
         })
         .into_iter()
         .collect()

@@ -62,7 +62,7 @@ pub fn owner_linearizable(owners: &[OwnershipRecord]) -> Vec<Violation> {
 }
 
 fn check(device: &str, records: &[&OwnershipRecord]) -> Option<Violation> {
-    let mut history = told(records);
+    let mut history = acknowledged_operations(records);
     for (epoch, read_by) in only_read(records) {
         let lost = records
             .iter()
@@ -92,7 +92,7 @@ fn check(device: &str, records: &[&OwnershipRecord]) -> Option<Violation> {
 
 /// Converts acknowledged observations to operations. A repeated epoch is a resumed session, so only
 /// its first occurrence counts as an open.
-fn told(records: &[&OwnershipRecord]) -> Vec<Operation<Owner>> {
+fn acknowledged_operations(records: &[&OwnershipRecord]) -> Vec<Operation<Owner>> {
     let mut opened = Vec::new();
     let mut history = Vec::new();
     for record in records {
@@ -196,15 +196,19 @@ mod tests {
     #[test]
     fn unacknowledged_open_may_or_may_not_take_effect() {
         let lost = observation(0, 9, Observation::MaybeOpened);
-        let told = observation(1, 2, Observation::Opened(3));
+        let acknowledged = observation(1, 2, Observation::Opened(3));
         assert_eq!(
-            owner_linearizable(&[lost.clone(), told.clone(), observation(3, 4, Observation::Read(Some(3)))]),
+            owner_linearizable(&[
+                lost.clone(),
+                acknowledged.clone(),
+                observation(3, 4, Observation::Read(Some(3)))
+            ]),
             []
         );
         let seen = observation(3, 4, Observation::Read(Some(8)));
-        assert_eq!(owner_linearizable(&[lost, told.clone(), seen.clone()]), []);
+        assert_eq!(owner_linearizable(&[lost, acknowledged.clone(), seen.clone()]), []);
         assert_eq!(
-            owner_linearizable(&[told, seen]).len(),
+            owner_linearizable(&[acknowledged, seen]).len(),
             1,
             "reading epoch 8 without a matching open should be a violation"
         );

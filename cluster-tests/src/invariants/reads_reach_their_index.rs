@@ -47,9 +47,9 @@ mod tests {
 
     #[test]
     fn detects_read_below_min_index() {
-        let well = ReplicaRead { min_index: 7, index: 7, ..replica_sight("n1", 0, 1) };
-        assert_eq!(reads_reach_their_index(std::slice::from_ref(&well)), []);
-        assert_eq!(reads_reach_their_index(&[ReplicaRead { index: 6, ..well }]).len(), 1);
+        let valid = ReplicaRead { min_index: 7, index: 7, ..replica_sight("n1", 0, 1) };
+        assert_eq!(reads_reach_their_index(std::slice::from_ref(&valid)), []);
+        assert_eq!(reads_reach_their_index(&[ReplicaRead { index: 6, ..valid }]).len(), 1);
     }
 
     #[test]

@@ -17,12 +17,12 @@ pub const PENDING_CALLS: [&str; 7] = [
 
 /// Checks that every gauge of pending calls is present in `metrics` and is zero.
 pub fn tables_empty(node: &str, metrics: &str) -> Vec<Violation> {
-    let left = |name: &&str| {
+    let is_pending = |name: &&str| {
         let mut series = Series::of_page(metrics).filter(|series| series.name == *name).peekable();
         series.peek().is_none() || series.any(|series| series.value != 0.0)
     };
-    let said = |name| Violation::of(NAME, format!("{node} has {name} = {}", Series::sum(metrics, name)));
-    PENDING_CALLS.into_iter().filter(left).map(said).collect()
+    let violation = |name| Violation::of(NAME, format!("{node} has {name} = {}", Series::sum(metrics, name)));
+    PENDING_CALLS.into_iter().filter(is_pending).map(violation).collect()
 }
 
 #[cfg(test)]

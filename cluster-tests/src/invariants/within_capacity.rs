@@ -16,23 +16,23 @@ pub fn within_capacity(executions: &[Execution], capacity: usize) -> Vec<Violati
         of_device.push((execution.started_at, 1));
         of_device.extend(execution.ended_at.map(|at| (at, -1)));
     }
-    let most = |mut edges: Vec<(std::time::Duration, i64)>| {
+    let peak = |mut edges: Vec<(std::time::Duration, i64)>| {
         // At equal times, ends sort before starts.
         edges.sort_unstable();
         let mut running = 0;
-        edges.into_iter().fold(0, |most, (_, step)| {
+        edges.into_iter().fold(0, |peak, (_, step)| {
             running += step;
-            i64::max(most, running)
+            i64::max(peak, running)
         })
     };
     edges
         .into_iter()
-        .map(|((device, _), edges)| (device, most(edges)))
-        .filter(|(_, most)| usize::try_from(*most).is_ok_and(|most| most > capacity))
-        .map(|(device, most)| {
+        .map(|((device, _), edges)| (device, peak(edges)))
+        .filter(|(_, peak)| usize::try_from(*peak).is_ok_and(|peak| peak > capacity))
+        .map(|(device, peak)| {
             Violation::of(
                 NAME,
-                format!("{device} ran {most} calls concurrently, but its capacity is {capacity}"),
+                format!("{device} ran {peak} calls concurrently, but its capacity is {capacity}"),
             )
         })
         .collect()

@@ -38,7 +38,7 @@ pub(super) const WITHOUT_END: Mutation = Mutation {
 
 /// How long calls continue after the lease has expired. Without the lease margin, a holder whose
 /// clock is slow by a ninth overruns its lease by slightly more than this.
-const BEYOND: Duration = Duration::from_millis(400);
+const AFTER_EXPIRY: Duration = Duration::from_millis(400);
 const PACE: Duration = Duration::from_millis(25);
 
 async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
@@ -49,7 +49,7 @@ async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     testbed.fault(&holder, &[Failpoint::RaftCut, Failpoint::ClockSlow]).await?;
     let from = testbed.journal.now() + LEASE_TTL;
     testbed.fault(&caller, &[Failpoint::RaftCut]).await?;
-    let until = renewed + LEASE_TTL + BEYOND;
+    let until = renewed + LEASE_TTL + AFTER_EXPIRY;
     while testbed.journal.now() < until {
         testbed.send(&caller, testbed.request(0))?.await?;
         tokio::time::sleep(PACE).await;
@@ -60,10 +60,10 @@ async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     let calls = testbed.journal.calls();
     violations.extend(fenced_delivers_nothing(&calls, &testbed.journal.executions(), &[fenced]));
     let late = calls.iter().filter(|call| call.sent_at >= from).filter_map(|call| call.ended.as_ref());
-    let came = |ending: &Ending| ending.is_reply() || ending.reason() == Some("HOLDER_FENCED");
-    let met = late.filter(|(at, ending)| *at <= until && came(ending)).count();
+    let reached_holder = |ending: &Ending| ending.is_reply() || ending.reason() == Some("HOLDER_FENCED");
+    let reached = late.filter(|(at, ending)| *at <= until && reached_holder(ending)).count();
     let validity =
-        Validity::when(met > 0, || "no call reached the holder just after its lease expired".into());
+        Validity::when(reached > 0, || "no call reached the holder just after its lease expired".into());
     Ok(RunReport::new(validity, violations))
 }
 
@@ -76,8 +76,8 @@ async fn renewal(testbed: &MutationTestBed, node: &Node) -> anyhow::Result<Durat
         let examined = api.examine_node(ExamineNodeRequest::default()).await?.into_inner();
         let left: Duration = examined.lease_remaining.context("the node has no lease")?.try_into()?;
         let before = last.replace((at, left));
-        let (before, less) = before.context("no earlier sample to compare with")?;
-        ensure!(left > less, "remaining lease is {left:?}, previously {less:?}");
+        let (before, previous_left) = before.context("no earlier sample to compare with")?;
+        ensure!(left > previous_left, "remaining lease is {left:?}, previously {previous_left:?}");
         Ok(before)
     })
     .await

@@ -21,34 +21,34 @@ pub(super) const MUTATION: Mutation = Mutation {
 };
 
 async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
-    let (_, former, next) = testbed.cluster.leader_and_two_others().await?;
-    let before = sessions(&former).await?;
-    let device = testbed.attach(&former).await?;
+    let (_, old_holder, next) = testbed.cluster.leader_and_two_others().await?;
+    let before = sessions(&old_holder).await?;
+    let device = testbed.attach(&old_holder).await?;
     wait_until("the previous holder counts the session", SPREAD_TIMEOUT, async || {
-        let now = sessions(&former).await?;
+        let now = sessions(&old_holder).await?;
         ensure!(now > before, "the node has {now} sessions");
         Ok(())
     })
     .await?;
-    testbed.fault(&former, &[Failpoint::BatchesHeld]).await?;
+    testbed.fault(&old_holder, &[Failpoint::BatchesHeld]).await?;
     device.detach().await;
     wait_until("the previous holder has ended the session", SPREAD_TIMEOUT, async || {
-        let now = sessions(&former).await?;
+        let now = sessions(&old_holder).await?;
         ensure!(now <= before, "the node has {now} sessions");
         Ok(())
     })
     .await?;
-    let heir = testbed.attach(&next).await?;
-    testbed.fault(&former, &[]).await?;
+    let successor = testbed.attach(&next).await?;
+    testbed.fault(&old_holder, &[]).await?;
     // A node's batches are applied in order, so the close has been applied once this attach
     // succeeds.
     let probe = RawProfile::new(&format!("after-{}", testbed.device_id()), "probes");
-    let probe = NaiveDevice::attach(&former, &probe, &testbed.journal).await?;
+    let probe = NaiveDevice::attach(&old_holder, &probe, &testbed.journal).await?;
 
     let mut violations = testbed.check().await?;
-    violations.extend(invariants::acknowledged_opens_kept(&testbed.seen(heir.epoch).await?));
-    let validity = Validity::when(heir.epoch > device.epoch && probe.epoch > heir.epoch, || {
-        format!("epochs did not increase: {}, {}, {}", device.epoch, heir.epoch, probe.epoch)
+    violations.extend(invariants::acknowledged_opens_kept(&testbed.seen(successor.epoch).await?));
+    let validity = Validity::when(successor.epoch > device.epoch && probe.epoch > successor.epoch, || {
+        format!("epochs did not increase: {}, {}, {}", device.epoch, successor.epoch, probe.epoch)
     });
     Ok(RunReport::new(validity, violations))
 }

@@ -20,7 +20,7 @@ pub(super) const MUTATION: Mutation = Mutation {
 
 async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     let (_, caller, holder) = testbed.cluster.leader_and_two_others().await?;
-    let former = testbed.attach(&holder).await?;
+    let previous = testbed.attach(&holder).await?;
     testbed.cluster.caught_up(SPREAD_TIMEOUT).await?;
     testbed.fault(&caller, &[Failpoint::RaftCut]).await?;
     let newer = testbed.attach(&holder).await?;
@@ -31,11 +31,12 @@ async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     let violations = testbed.check().await?;
     let calls = testbed.journal.calls();
     let ending = calls.first().and_then(|call| call.ending());
-    let met = ending.is_some_and(|ending| ending.is_reply() || ending.reason() == Some("STALE_ROUTE"));
-    let validity = Validity::when(route == Some(former.epoch) && met, || {
+    let reached_holder =
+        ending.is_some_and(|ending| ending.is_reply() || ending.reason() == Some("STALE_ROUTE"));
+    let validity = Validity::when(route == Some(previous.epoch) && reached_holder, || {
         format!(
             "route epoch {route:?}, session epochs {} and {}, result {ending:?}",
-            former.epoch, newer.epoch
+            previous.epoch, newer.epoch
         )
     });
     Ok(RunReport::new(validity, violations))

@@ -111,8 +111,8 @@ impl MutationTestBed {
 
     /// Reads the device's epoch from a node's local replica, and records the read.
     pub async fn read(&self, node: &Node) -> anyhow::Result<Option<u64>> {
-        let said = read_replica(&node.api()?, &self.journal, &self.device_id(), 0).await?;
-        Ok(said.epoch)
+        let replica_read = read_replica(&node.api()?, &self.journal, &self.device_id(), 0).await?;
+        Ok(replica_read.epoch)
     }
 
     /// Waits until the call's handler has started.

@@ -44,17 +44,17 @@ impl Provenance {
     /// Collects the provenance of the current process.
     pub fn look(binaries: &Binaries, with_faults: Option<&Binaries>, seed: u64) -> anyhow::Result<Self> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let changes = said("git", &["status", "--porcelain", "--", ":!bench/results.md"], root)?;
+        let changes = command_output("git", &["status", "--porcelain", "--", ":!bench/results.md"], root)?;
         let hash = |binaries: &Binaries| {
-            let said = said("sha256sum", &["-b", &binaries.rollcall.to_string_lossy()], root)?;
-            said.split_whitespace().next().map(str::to_owned).context("sha256sum printed no hash")
+            let printed = command_output("sha256sum", &["-b", &binaries.rollcall.to_string_lossy()], root)?;
+            printed.split_whitespace().next().map(str::to_owned).context("sha256sum printed no hash")
         };
         let (program, profile) = (std::env::current_exe()?, profile()?);
         let program = program.file_name().unwrap_or_default().to_string_lossy();
         let package = if program == "bench" { "rollcall-bench" } else { "rollcall-cluster-tests" };
         let arguments: Vec<_> = std::env::args().skip(1).collect();
         Ok(Self {
-            commit: said("git", &["rev-parse", "HEAD"], root)?,
+            commit: command_output("git", &["rev-parse", "HEAD"], root)?,
             clean: changes.is_empty(),
             profile: profile.clone(),
             binary: hash(binaries)?,
@@ -88,9 +88,12 @@ impl Provenance {
 /// Checks that a section states its provenance and comes from a release build of a clean tree.
 pub fn check_origin(text: &str) -> anyhow::Result<()> {
     check_facts(text, &ORIGIN)?;
-    let says = |line: &str| text.lines().any(|said| said == line);
-    ensure!(says("- tree: clean"), "results are not from a clean working tree");
-    ensure!(says("- profile: release") || says("- profile: dist"), "results are not from a release build");
+    let has_line = |line: &str| text.lines().any(|other| other == line);
+    ensure!(has_line("- tree: clean"), "results are not from a clean working tree");
+    ensure!(
+        has_line("- profile: release") || has_line("- profile: dist"),
+        "results are not from a release build"
+    );
     let is_hash = |line: &&str| {
         let hash = line.split_once(": sha256 ").map(|(_, hash)| hash);
         hash.is_some_and(|hash| hash.len() == 64 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
@@ -105,13 +108,13 @@ pub fn check_origin(text: &str) -> anyhow::Result<()> {
 /// Checks that `text` has a line with a non-empty value for each prefix in `facts`.
 pub(crate) fn check_facts(text: &str, facts: &[&str]) -> anyhow::Result<()> {
     for fact in facts {
-        let said = text.lines().find_map(|line| line.strip_prefix(fact));
-        ensure!(said.is_some_and(|said| !said.trim().is_empty()), "section has no value for {fact:?}");
+        let value = text.lines().find_map(|line| line.strip_prefix(fact));
+        ensure!(value.is_some_and(|value| !value.trim().is_empty()), "section has no value for {fact:?}");
     }
     Ok(())
 }
 
-fn said(program: &str, arguments: &[&str], folder: &Path) -> anyhow::Result<String> {
+fn command_output(program: &str, arguments: &[&str], folder: &Path) -> anyhow::Result<String> {
     let output = Command::new(program).args(arguments).current_dir(folder).output();
     let output = output.with_context(|| format!("cannot run {program}"))?;
     ensure!(output.status.success(), "{program} {arguments:?}: {}", output.status);

@@ -11,7 +11,7 @@ use crate::{
 const ENOUGH_FOR_P99: usize = 100;
 /// Messages kept per scenario for failures and for inconclusive runs. Further ones are only
 /// counted.
-const WORDS: usize = 5;
+const MAX_MESSAGES: usize = 5;
 
 /// The result of all runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -168,9 +168,9 @@ impl ScenarioStats {
     }
 }
 
-fn push_limited(said: &mut Vec<String>, words: String) {
-    if said.len() < WORDS {
-        said.push(words);
+fn push_limited(messages: &mut Vec<String>, message: String) {
+    if messages.len() < MAX_MESSAGES {
+        messages.push(message);
     }
 }
 

@@ -95,8 +95,8 @@ pub fn section(run_stats: &RunStats, scenarios: &[&Scenario], from: &Provenance,
     let _ = writeln!(text, "\n{}", table(run_stats, scenarios));
     for scenario in scenarios {
         let scenario_stats = run_stats.scenario_stats(scenario.number);
-        for words in scenario_stats.wrongs.iter().chain(&scenario_stats.doubts) {
-            let _ = writeln!(text, "- scenario {}: {words}", scenario.number);
+        for message in scenario_stats.wrongs.iter().chain(&scenario_stats.doubts) {
+            let _ = writeln!(text, "- scenario {}: {message}", scenario.number);
         }
     }
     text
@@ -131,7 +131,7 @@ pub fn verdict(run_stats: &RunStats, scenarios: &[&Scenario]) -> String {
 pub fn check_section(text: &str) -> anyhow::Result<()> {
     check_origin(text)?;
     check_facts(text, &FACTS)?;
-    ensure!(text.lines().any(|said| said == COLUMNS), "the table is missing");
+    ensure!(text.lines().any(|line| line == COLUMNS), "the table is missing");
     let has = |scenario: &Scenario| {
         let begin = format!("| {} | {} |", scenario.number, scenario.event);
         text.lines().any(|line| line.starts_with(&begin))
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn table_reports_only_measured_results() -> anyhow::Result<()> {
-        let says = |scenario: &Scenario, outcomes: &[RunReport]| {
+        let target_column = |scenario: &Scenario, outcomes: &[RunReport]| {
             let mut run_stats = RunStats::default();
             outcomes.iter().for_each(|outcome| run_stats.add(scenario, 1, outcome));
             target(scenario, &run_stats.scenario_stats(scenario.number))
@@ -234,14 +234,14 @@ mod tests {
         let inconclusive = RunReport::new(Validity::Inconclusive("no".into()), Vec::new());
         let broken = RunReport::new(Validity::Valid, vec![Violation::of("no_call_fails", "a call failed")]);
         for scenario in [with_target, without] {
-            assert_eq!(says(scenario, &[]), "not measured");
-            assert_eq!(says(scenario, std::slice::from_ref(&inconclusive)), "not measured");
+            assert_eq!(target_column(scenario, &[]), "not measured");
+            assert_eq!(target_column(scenario, std::slice::from_ref(&inconclusive)), "not measured");
         }
-        assert_eq!(says(with_target, &[valid()]), "MISSED: ready: never measured");
+        assert_eq!(target_column(with_target, &[valid()]), "MISSED: ready: never measured");
         let ready = valid().measured("ready", [Duration::from_secs(1)]);
-        assert_eq!(says(with_target, &[ready]), "met: ready at most 10s");
-        assert_eq!(says(without, &[valid()]), "no violation");
-        assert_eq!(says(without, &[valid(), broken]), "BROKEN");
+        assert_eq!(target_column(with_target, &[ready]), "met: ready at most 10s");
+        assert_eq!(target_column(without, &[valid()]), "no violation");
+        assert_eq!(target_column(without, &[valid(), broken]), "BROKEN");
         Ok(())
     }
 

@@ -19,8 +19,8 @@ impl Trend {
     /// Computes the trend of evenly spaced samples, or returns `None` if there are too few.
     pub fn of(samples: &[u64]) -> Option<Self> {
         let third = samples.len() / 3;
-        let most = |of: &[u64]| of.iter().copied().max();
-        Some(Self { before: most(&samples[third..2 * third])?, last: most(&samples[2 * third..])? })
+        let peak = |of: &[u64]| of.iter().copied().max();
+        Some(Self { before: peak(&samples[third..2 * third])?, last: peak(&samples[2 * third..])? })
     }
 
     /// Returns the growth from the second third to the last.

@@ -15,9 +15,9 @@ pub(super) fn disturbed(
     since: Duration,
 ) -> Vec<Violation> {
     let calls = testbed.journal.calls();
-    let mut met = ended_after(&calls, since);
-    met.retain(|call| {
+    let mut affected = ended_after(&calls, since);
+    affected.retain(|call| {
         devices.contains(&call.device_id) && through.iter().any(|node| node.name == call.through)
     });
-    [failures(&met), moved(testbed, devices, since)].concat()
+    [failures(&affected), moved(testbed, devices, since)].concat()
 }

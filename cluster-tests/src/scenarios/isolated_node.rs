@@ -10,8 +10,8 @@ use crate::{
     testbed::{Environment, OpenLoopCalls, TestBed},
 };
 
-/// Keeps `node` isolated for the duration `apart` after its devices have moved to other nodes, and
-/// at least until `calls` have ended. Returns the interval in which it was fenced.
+/// Keeps `node` isolated for `duration` after its devices have moved to other nodes, and at least
+/// until `calls` have ended. Returns the interval in which it was fenced.
 ///
 /// One device still has a stream to the node. With `isolation = serve_local`, the node may keep
 /// serving that device to local callers. With `isolation = fence`, this sends local calls after the
@@ -20,18 +20,18 @@ pub(super) async fn stay_apart(
     testbed: &TestBed,
     node: &Node,
     fenced_from: Duration,
-    apart: Duration,
+    duration: Duration,
     calls: OpenLoopCalls,
 ) -> anyhow::Result<FencedNode> {
-    let is_to_fence = has_to_fence(testbed);
-    if is_to_fence {
+    let must_fence = has_to_fence(testbed);
+    if must_fence {
         sleep(fenced_from.saturating_sub(testbed.background.journal.now())).await;
         testbed.background.call_through_home(node)?;
     }
-    sleep(apart).await;
+    sleep(duration).await;
     calls.ended().await;
     let to = testbed.background.journal.now();
-    Ok(FencedNode { node: node.name.clone(), from: fenced_from, to, serves_own: !is_to_fence })
+    Ok(FencedNode { node: node.name.clone(), from: fenced_from, to, serves_own: !must_fence })
 }
 
 /// Returns whether nodes without a lease must refuse all calls.

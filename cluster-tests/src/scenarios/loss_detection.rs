@@ -11,19 +11,19 @@ use crate::{
 };
 
 /// The name of the samples that measure how long a node takes to detect the loss.
-const KNOWN: &str = "loss known";
+const DETECTION_SAMPLE: &str = "loss known";
 /// The name of the samples that measure the latency of calls sent after the loss was detected.
-const ENDED_AFTER: &str = "then a new call ended after";
+const LATENCY_SAMPLE: &str = "then a new call ended after";
 /// How long open-loop calls are sent.
-const FRESH_FOR: Duration = Duration::from_secs(2);
+const OPEN_LOOP_DURATION: Duration = Duration::from_secs(2);
 /// Failure reasons that show detection: the holder is unreachable, or its sessions have ended.
-const OF_THE_LOSS: [&str; 2] = ["HOLDER_UNREACHABLE", "NOT_CONNECTED"];
+const LOSS_REASONS: [&str; 2] = ["HOLDER_UNREACHABLE", "NOT_CONNECTED"];
 
 /// The loss must be detected within a second. Later calls must end within a second, with a failure
 /// or with a reply from the reattached device.
 pub(super) const TARGETS: [Target; 2] = [
-    Target { sample: KNOWN, most: Limit::Of(Duration::from_secs(1)) },
-    Target { sample: ENDED_AFTER, most: Limit::Of(Duration::from_secs(1)) },
+    Target { sample: DETECTION_SAMPLE, most: Limit::Of(Duration::from_secs(1)) },
+    Target { sample: LATENCY_SAMPLE, most: Limit::Of(Duration::from_secs(1)) },
 ];
 
 /// Starts open-loop calls to `devices`. Closed-loop callers are unsuitable, because all of them may
@@ -33,7 +33,7 @@ pub(super) fn open_loop_calls(
     through: &[Arc<Node>],
     devices: &[String],
 ) -> anyhow::Result<OpenLoopCalls> {
-    testbed.open_loop(through, devices, FRESH_FOR)
+    testbed.open_loop(through, devices, OPEN_LOOP_DURATION)
 }
 
 impl RunReport {
@@ -52,16 +52,16 @@ impl RunReport {
             let open_loop = calls.iter().filter(|call| call.is_open_loop() && call.through == node.name);
             let open_loop: Vec<_> =
                 open_loop.filter(|call| call.sent_at >= since && devices.contains(&call.device_id)).collect();
-            let telling = open_loop
+            let showing_loss = open_loop
                 .iter()
                 .filter(|call| call.ending().is_some_and(|end| shows_loss(end, &holder.name)));
-            let first = telling.filter_map(|call| call.ended.as_ref().map(|(at, _)| *at)).min();
+            let first = showing_loss.filter_map(|call| call.ended.as_ref().map(|(at, _)| *at)).min();
             // If the node never detected the loss, use the sending period as a lower bound.
-            known.push(first.map_or(FRESH_FOR, |first| first.saturating_sub(since)));
+            known.push(first.map_or(OPEN_LOOP_DURATION, |first| first.saturating_sub(since)));
             let later = open_loop.iter().filter(|call| first.is_some_and(|first| call.sent_at > first));
             took.extend(later.filter_map(|call| call.took()));
         }
-        self.measured(KNOWN, known).measured(ENDED_AFTER, took)
+        self.measured(DETECTION_SAMPLE, known).measured(LATENCY_SAMPLE, took)
     }
 }
 
@@ -71,7 +71,7 @@ impl RunReport {
 fn shows_loss(ending: &Ending, holder: &str) -> bool {
     match ending {
         Ending::Replied { node, .. } => node != holder,
-        Ending::Refused { reason, .. } => OF_THE_LOSS.contains(&reason.as_str()),
+        Ending::Refused { reason, .. } => LOSS_REASONS.contains(&reason.as_str()),
         Ending::Lost { .. } => false,
     }
 }

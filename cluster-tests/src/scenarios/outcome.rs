@@ -65,10 +65,10 @@ impl RunReport {
     /// Returns the longest sample that exceeds its absolute target, if any.
     pub fn above(&self, targets: &[Target]) -> Option<Sample> {
         let is_above = |sample: &&Sample| {
-            let its = |target: &&Target| target.sample == sample.name;
+            let applies = |target: &&Target| target.sample == sample.name;
             targets
                 .iter()
-                .filter(its)
+                .filter(applies)
                 .any(|target| matches!(target.most, Limit::Of(most) if sample.took > most))
         };
         self.samples.iter().filter(is_above).max_by_key(|sample| sample.took).copied()

@@ -13,7 +13,7 @@ use crate::{
 
 /// The timeout of one run, several times what a debug build needs on a busy machine. It prevents a
 /// hung run from using up the time of all other scenarios.
-const LONGEST: Duration = Duration::from_secs(300);
+const RUN_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Holds at most one test bed, because a second would compete for CPU.
 #[derive(Debug, Default)]
@@ -60,11 +60,11 @@ pub async fn run_once(
         return Ok(None);
     };
     testbed.is_unhurried = testbeds.is_unhurried;
-    testbed.begin(seed).await.with_context(|| kept(&testbed, scenario, seed))?;
-    let outcome = match timeout(LONGEST, (scenario.run_once)(&mut testbed)).await {
+    testbed.begin(seed).await.with_context(|| failure_note(&testbed, scenario, seed))?;
+    let outcome = match timeout(RUN_TIMEOUT, (scenario.run_once)(&mut testbed)).await {
         Ok(Ok(outcome)) => outcome,
-        Ok(Err(error)) => unended(format!("{error:#}")),
-        Err(_) => unended(format!("the run timed out after {LONGEST:?}")),
+        Ok(Err(error)) => incomplete_report(format!("{error:#}")),
+        Err(_) => incomplete_report(format!("the run timed out after {RUN_TIMEOUT:?}")),
     };
     let slow = outcome.above(scenario.targets);
     if outcome.violations.is_empty() && slow.is_none() {
@@ -74,19 +74,19 @@ pub async fn run_once(
         if let Some(Sample { name, took }) = slow {
             eprintln!("sample exceeds its target: {name} {took:.1?}");
         }
-        eprintln!("{}", kept(&testbed, scenario, seed));
+        eprintln!("{}", failure_note(&testbed, scenario, seed));
     }
     Ok(Some(outcome))
 }
 
 /// Builds the report of a run that did not complete.
-fn unended(what: String) -> RunReport {
+fn incomplete_report(what: String) -> RunReport {
     let validity = Validity::Inconclusive("the run did not complete".into());
     RunReport::new(validity, vec![Violation::of("the_scenario_ends", what)])
 }
 
 /// Formats a message with the location of the logs and data, and the replay command.
-fn kept(testbed: &TestBed, scenario: &Scenario, seed: u64) -> String {
+fn failure_note(testbed: &TestBed, scenario: &Scenario, seed: u64) -> String {
     format!(
         "scenario {} with seed {seed}: logs, data, journal and metrics are kept in {}; to reproduce, run: {}",
         scenario.number,

@@ -14,7 +14,7 @@ use crate::{
 
 /// How long the load continues without the node, to cover link failure detection and the node's
 /// lease.
-const WITHOUT_IT: Duration = Duration::from_secs(2);
+const DOWNTIME: Duration = Duration::from_secs(2);
 
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 1,
@@ -37,7 +37,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let since = Instant::now();
     victim.kill9()?;
     let pause = connect_pause(&through[0], since, &format!("probe-{killed_at:?}")).await?;
-    tokio::time::sleep(WITHOUT_IT.saturating_sub(since.elapsed())).await;
+    tokio::time::sleep(DOWNTIME.saturating_sub(since.elapsed())).await;
     let until = testbed.journal.now();
     let term_after = through[0].api()?.cluster().await?.term;
     victim.start()?;
@@ -45,16 +45,16 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let mut violations = testbed.check(load).await;
     violations.extend(counted.check(testbed).await?);
     let calls = testbed.journal.calls();
-    let met = ended_after(&calls, killed_at);
-    violations.extend(failures(&met));
+    let affected = ended_after(&calls, killed_at);
+    violations.extend(failures(&affected));
     violations.extend(moved(testbed, &called, killed_at));
     if term_after != term {
         violations.push(Violation::of("no_election", format!("term changed from {term} to {term_after}")));
     }
-    let without_it = met.iter().filter(|call| call.sent_at < until).count();
+    let during_fault = affected.iter().filter(|call| call.sent_at < until).count();
     let validity =
-        Validity::when(without_it >= 50, || format!("only {without_it} calls overlapped the fault"));
-    let took = met.iter().filter_map(|call| call.took()).max();
+        Validity::when(during_fault >= 50, || format!("only {during_fault} calls overlapped the fault"));
+    let took = affected.iter().filter_map(|call| call.took()).max();
     Ok(RunReport::new(validity, violations).measured("connect pause", [pause]).measured("longest call", took))
 }
 

@@ -52,13 +52,13 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let mut violations = testbed.check(load).await;
     violations.extend(counted.check(testbed).await?);
     let calls = testbed.journal.calls();
-    let met = ended_after(&calls, killed_at);
-    violations.extend(failures(&met));
+    let affected = ended_after(&calls, killed_at);
+    violations.extend(failures(&affected));
     violations.extend(moved(testbed, &called, killed_at));
     violations.extend(lost_records(testbed, &acknowledged).await?);
-    let without_it = met.iter().filter(|call| call.sent_at < until).count();
-    let validity = Validity::when(term > before.term && without_it >= 10, || {
-        format!("term changed from {} to {term}; {without_it} calls overlapped the fault", before.term)
+    let during_fault = affected.iter().filter(|call| call.sent_at < until).count();
+    let validity = Validity::when(term > before.term && during_fault >= 10, || {
+        format!("term changed from {} to {term}; {during_fault} calls overlapped the fault", before.term)
     });
     Ok(RunReport::new(validity, violations).measured("connect pause", [pause]))
 }

@@ -81,9 +81,9 @@ pub(super) async fn kill_holder(
     violations.extend(without_replay(&calls, &lost, killed_at));
     violations.extend(disturbed(testbed, &elsewhere, &through, killed_at));
     violations.extend(lost_records(testbed, &acknowledged).await?);
-    let met = in_flight(&calls, &lost, killed_at);
-    let validity = Validity::when(met >= lost.len() && term_after >= term + elections, || {
-        format!("{met} calls were in flight; term changed from {term} to {term_after}")
+    let affected = in_flight(&calls, &lost, killed_at);
+    let validity = Validity::when(affected >= lost.len() && term_after >= term + elections, || {
+        format!("{affected} calls were in flight; term changed from {term} to {term_after}")
     });
     Ok(RunReport::new(validity, violations)
         .measured("connect pause", [pause])
@@ -111,9 +111,10 @@ pub(super) fn without_replay(calls: &[CallRecord], devices: &[String], since: Du
 /// Returns a violation for each call to `devices` that ended with neither a reply nor a failure
 /// reason from the gateway.
 pub(super) fn untyped(calls: &[CallRecord], devices: &[String], since: Duration) -> Vec<Violation> {
-    let met = calls.iter().filter(|call| devices.contains(&call.device_id));
-    let met = met.filter(|call| call.ended.as_ref().is_some_and(|(at, _)| *at > since));
-    met.filter(|call| matches!(call.ending(), Some(Ending::Lost { .. })))
+    let affected = calls.iter().filter(|call| devices.contains(&call.device_id));
+    let affected = affected.filter(|call| call.ended.as_ref().is_some_and(|(at, _)| *at > since));
+    affected
+        .filter(|call| matches!(call.ending(), Some(Ending::Lost { .. })))
         .map(|call| Violation::of("failures_are_typed", format!("{call:?}")))
         .collect()
 }

@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// How long the partition lasts after the devices have moved.
-const APART: Duration = Duration::from_secs(3);
+const PARTITION_DURATION: Duration = Duration::from_secs(3);
 
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 5,
@@ -39,15 +39,11 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
-    if testbed.environment().has_faults() {
-        routed_by_an_old_row(testbed).await
-    } else {
-        cut_off(testbed).await
-    }
+    if testbed.environment().has_faults() { stale_route(testbed).await } else { cut_off(testbed).await }
 }
 
 /// Runs the variant in which the origin misses a device's new session.
-async fn routed_by_an_old_row(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
+async fn stale_route(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let (_, caller, holder) = testbed.cluster.leader_and_two_others().await?;
     let all = testbed.device_ids();
     let load = testbed.load(LoadPlan::new(testbed.others(&caller), all)).await?;
@@ -86,28 +82,28 @@ async fn cut_off(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     testbed.background.leaves_behind(&minority, &majority[0]).await?;
     testbed.all_back(&moving, cut_at).await?;
     let moved_at = testbed.journal.now();
-    let alone = stay_apart(testbed, &minority, fenced_from, APART, open_loop).await?;
+    let fenced = stay_apart(testbed, &minority, fenced_from, PARTITION_DURATION, open_loop).await?;
     testbed.network()?.heal()?;
 
     let mut violations = testbed.check(load).await;
     let calls = testbed.journal.calls();
-    let met = |call: &&CallRecord| call.sent_at > moved_at && moving.contains(&call.device_id);
-    let by_minority = calls.iter().filter(met).filter(|call| call.through == minority.name).count();
+    let is_after_move = |call: &&CallRecord| call.sent_at > moved_at && moving.contains(&call.device_id);
+    let by_minority = calls.iter().filter(is_after_move).filter(|call| call.through == minority.name).count();
     let answered =
-        calls.iter().filter(met).filter(|call| call.ending().is_some_and(Ending::is_reply)).count();
+        calls.iter().filter(is_after_move).filter(|call| call.ending().is_some_and(Ending::is_reply)).count();
     let background = testbed.background.journal.calls();
     let by_home = background.iter().filter(|call| call.through == minority.name);
     let refused =
         by_home.filter(|call| call.ending().and_then(Ending::reason) == Some("HOLDER_FENCED")).count();
-    let has_met_all = by_minority > 0 && answered > 0 && (refused > 0 || !has_to_fence(testbed));
-    let validity = Validity::when(has_met_all, || {
+    let is_exercised = by_minority > 0 && answered > 0 && (refused > 0 || !has_to_fence(testbed));
+    let validity = Validity::when(is_exercised, || {
         let by_others = format!("{answered} replies after the devices moved");
         format!("{by_minority} calls via the partitioned node, {by_others}, {refused} refused as fenced")
     });
     violations.extend(fenced_delivers_nothing(
         &background,
         &testbed.background.journal.executions(),
-        &[alone],
+        &[fenced],
     ));
     violations.extend(untyped(&calls, &moving, cut_at));
     violations.extend(disturbed(testbed, &elsewhere, &majority, cut_at));

@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// How long the partition lasts after the node is marked down and its devices have moved.
-const APART: Duration = Duration::from_secs(2);
+const PARTITION_DURATION: Duration = Duration::from_secs(2);
 
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 6,
@@ -43,31 +43,31 @@ pub(super) const SCENARIO: Scenario = Scenario {
 
 async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let leader = testbed.cluster.leader(HEAL_TIMEOUT).await?;
-    let mute = if testbed.rng.random() { leader.clone() } else { testbed.follower().await? };
-    let needed = u64::from(mute.name == leader.name);
-    let (others, elsewhere) = (testbed.others(&mute), testbed.devices_not_on(&mute.name));
+    let partitioned = if testbed.rng.random() { leader.clone() } else { testbed.follower().await? };
+    let needed = u64::from(partitioned.name == leader.name);
+    let (others, elsewhere) = (testbed.others(&partitioned), testbed.devices_not_on(&partitioned.name));
     let before = others[0].api()?.cluster().await?.term;
-    let moving = testbed.devices_on(&mute.name);
+    let moving = testbed.devices_on(&partitioned.name);
     let all = testbed.device_ids();
     let load = testbed.load(LoadPlan::new(others.clone(), all)).await?;
 
     let cut_at = testbed.journal.now();
     for listener in TestBed::addresses(&others).into_iter().chain([testbed.network()?.gateway()]) {
-        testbed.network()?.lose(Loss::OneWay(mute.addresses.host, listener))?;
+        testbed.network()?.lose(Loss::OneWay(partitioned.addresses.host, listener))?;
     }
     // The fault is fully in effect only after all `iptables` commands have finished.
     let (silent_at, fenced_from) = (testbed.journal.now(), testbed.background.journal.now() + LEASE_TTL);
     let open_loop = open_loop_calls(testbed, &others, &moving)?;
-    let given_up = wait_until("the partitioned node is marked down", HEAL_TIMEOUT, async || {
+    let marked_down_at = wait_until("the partitioned node is marked down", HEAL_TIMEOUT, async || {
         let nodes = others[0].api()?.nodes().await?;
-        let seen = nodes.iter().find(|node| node.name == mute.name).map(|node| node.state());
-        ensure!(seen == Some(NodeState::Down), "{} is {seen:?}", mute.name);
+        let seen = nodes.iter().find(|node| node.name == partitioned.name).map(|node| node.state());
+        ensure!(seen == Some(NodeState::Down), "{} is {seen:?}", partitioned.name);
         Ok(testbed.journal.now())
     })
     .await?;
     testbed.all_back(&moving, cut_at).await?;
     let moved_at = testbed.journal.now();
-    let alone = stay_apart(testbed, &mute, fenced_from, APART, open_loop).await?;
+    let fenced = stay_apart(testbed, &partitioned, fenced_from, PARTITION_DURATION, open_loop).await?;
     testbed.network()?.heal()?;
 
     let mut violations = testbed.check(load).await;
@@ -88,29 +88,31 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     violations.extend(fenced_delivers_nothing(
         &background,
         &testbed.background.journal.executions(),
-        &[alone],
+        &[fenced],
     ));
-    let by_its_own = background.iter().filter(|call| call.through == mute.name);
+    let local_calls = background.iter().filter(|call| call.through == partitioned.name);
     let refused =
-        by_its_own.filter(|call| call.ending().is_some_and(|end| end.known() == CallOutcome::NotExecuted));
+        local_calls.filter(|call| call.ending().is_some_and(|end| end.known() == CallOutcome::NotExecuted));
     let refused = refused.count();
     let calls = testbed.journal.calls();
     violations.extend(untyped(&calls, &moving, cut_at));
     let to_moving = |call: &&CallRecord| call.sent_at > silent_at && moving.contains(&call.device_id);
-    let (later, met): (Vec<_>, Vec<_>) =
+    let (later, affected): (Vec<_>, Vec<_>) =
         calls.iter().filter(to_moving).partition(|call| call.sent_at > moved_at);
     let answered = later.iter().filter(|call| call.ending().is_some_and(Ending::is_reply)).count();
-    let validity =
-        Validity::when(!met.is_empty() && answered > 0 && (refused > 0 || !has_to_fence(testbed)), || {
-            let met = format!(
+    let validity = Validity::when(
+        !affected.is_empty() && answered > 0 && (refused > 0 || !has_to_fence(testbed)),
+        || {
+            let affected = format!(
                 "{} calls overlapped the fault, {answered} replies after the devices moved",
-                met.len()
+                affected.len()
             );
-            format!("{met}, {refused} calls via the partitioned node were refused")
-        });
+            format!("{affected}, {refused} calls via the partitioned node were refused")
+        },
+    );
     Ok(RunReport::new(validity, violations)
-        .loss_detection(&calls, &others, &mute, &moving, silent_at)
-        .measured("given up by the others", [given_up.saturating_sub(silent_at)])
+        .loss_detection(&calls, &others, &partitioned, &moving, silent_at)
+        .measured("given up by the others", [marked_down_at.saturating_sub(silent_at)])
         .measured("device back", testbed.back_after(&moving, cut_at))
         .counted(
             "elections that were not needed",

@@ -30,9 +30,9 @@ use crate::{
 };
 
 /// How long the cluster has no quorum; longer than a lease.
-const ALONE: Duration = Duration::from_secs(6);
+const OUTAGE: Duration = Duration::from_secs(6);
 /// For this long after the loss, every lease is still valid regardless of when it was last renewed.
-const SURELY_HELD: Duration = LEASE_HEARTBEAT;
+const MIN_LEASE_REMAINING: Duration = LEASE_HEARTBEAT;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 7,
@@ -63,9 +63,9 @@ async fn one_left(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
 
     let mut violations = testbed.check(load).await;
     let calls = testbed.journal.calls();
-    let met = ended_after(&calls, lost_at);
-    violations.extend(failures(&met));
-    Ok(without.outcome("loss known", violations, &met))
+    let affected = ended_after(&calls, lost_at);
+    violations.extend(failures(&affected));
+    Ok(without.outcome("loss known", violations, &affected))
 }
 
 /// Runs the variant in which Raft is cut between all nodes while links stay up, so that forwarded
@@ -97,11 +97,11 @@ async fn all_cut_off(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     });
     let executions = testbed.journal.executions();
     violations.extend(fenced_delivers_nothing(&calls, &executions, &fenced.collect::<Vec<_>>()));
-    let met = ended_after(&calls, lost_at);
+    let affected = ended_after(&calls, lost_at);
     let is_own = |call: &&CallRecord| holders.contains(&(call.device_id.clone(), Some(call.through.clone())));
-    let (own, forwarded): (Vec<_>, Vec<_>) = met.into_iter().partition(is_own);
+    let (own, forwarded): (Vec<_>, Vec<_>) = affected.into_iter().partition(is_own);
     violations.extend(failures(&own));
-    violations.extend(wrongly_refused(&forwarded, lost_at + SURELY_HELD));
+    violations.extend(wrongly_refused(&forwarded, lost_at + MIN_LEASE_REMAINING));
     let late: Vec<_> = forwarded.iter().filter(|call| (fenced_from..until).contains(&call.sent_at)).collect();
     let refused = late.iter().filter(|call| is_fenced(call)).count();
     if refused == 0 {
@@ -115,8 +115,8 @@ async fn all_cut_off(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
 }
 
 fn is_fenced(call: &CallRecord) -> bool {
-    let said = call.ending().filter(|ending| ending.known() == CallOutcome::NotExecuted);
-    said.and_then(Ending::reason) == Some("HOLDER_FENCED")
+    let not_executed = call.ending().filter(|ending| ending.known() == CallOutcome::NotExecuted);
+    not_executed.and_then(Ending::reason) == Some("HOLDER_FENCED")
 }
 
 /// Returns a violation for each forwarded call that failed, unless it failed with `HOLDER_FENCED`
@@ -155,19 +155,19 @@ impl Leaderless {
         // it queried have not detected the loss yet. Wait until all nodes are ready.
         wait_until("all nodes report that they are ready", SPREAD_TIMEOUT, async || {
             for node in nodes {
-                is_endpoint(node).await?;
+                check_ready(node).await?;
             }
             Ok(())
         })
         .await?;
         for node in nodes.iter().cycle() {
-            if since.elapsed() >= ALONE {
+            if since.elapsed() >= OUTAGE {
                 break;
             }
             seen.connects += 1;
             let name = format!("nobody-{lost_at:?}-{}", seen.connects);
             seen.violations.extend(not_refused(node, &name).await?);
-            if let Err(error) = is_endpoint(node).await {
+            if let Err(error) = check_ready(node).await {
                 seen.violations.push(Violation::of("endpoints_stay", format!("{error:#}")));
             }
         }
@@ -188,7 +188,7 @@ impl Leaderless {
     }
 }
 
-async fn is_endpoint(node: &Node) -> anyhow::Result<()> {
+async fn check_ready(node: &Node) -> anyhow::Result<()> {
     let (status, body) = node.get("/readyz").await?;
     ensure!(status == 200, "{}: {status} {body}", node.name);
     Ok(())

@@ -24,10 +24,10 @@ use crate::{
 const LONG_CALL: Duration = Duration::from_millis(1_000);
 /// The duration of the pause if `TestBed::is_unhurried` is set. It is longer than any lease,
 /// election, link or ping timeout. Other runs pause only until the lease has expired.
-const LONG: Duration = Duration::from_secs(60);
+const LONG_PAUSE: Duration = Duration::from_secs(60);
 /// How long the node is observed after resuming, while it registers again and reannounces its
 /// sessions.
-const AWAKE: Duration = Duration::from_secs(2);
+const OBSERVE_AFTER_RESUME: Duration = Duration::from_secs(2);
 
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 8,
@@ -39,22 +39,22 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
-    let sleeper = testbed.follower().await?;
-    let moving = testbed.devices_on(&sleeper.name);
+    let paused = testbed.follower().await?;
+    let moving = testbed.devices_on(&paused.name);
     let all = testbed.device_ids();
-    let (through, elsewhere) = (testbed.others(&sleeper), testbed.devices_not_on(&sleeper.name));
+    let (through, elsewhere) = (testbed.others(&paused), testbed.devices_not_on(&paused.name));
     let load = testbed.load(LoadPlan::new(through.clone(), all)).await?;
     let sleep_calls = testbed.sleep_calls(&through[0], &moving, LONG_CALL).await?;
-    testbed.background.crowds(&sleeper, &through[0]).await?;
+    testbed.background.crowds(&paused, &through[0]).await?;
 
     let paused_at = testbed.journal.now();
-    sleeper.pause()?;
+    paused.pause()?;
     let open_loop = open_loop_calls(testbed, &through, &moving)?;
-    testbed.background.leaves_behind(&sleeper, &through[0]).await?;
+    testbed.background.leaves_behind(&paused, &through[0]).await?;
     wait_until("the paused node is marked down and its devices have reattached", HEAL_TIMEOUT, async || {
         let nodes = through[0].api()?.nodes().await?;
-        let seen = nodes.iter().find(|node| node.name == sleeper.name).map(|node| node.state());
-        ensure!(seen == Some(NodeState::Down), "{} is {seen:?}", sleeper.name);
+        let seen = nodes.iter().find(|node| node.name == paused.name).map(|node| node.state());
+        ensure!(seen == Some(NodeState::Down), "{} is {seen:?}", paused.name);
         let back = testbed.back_after(&moving, paused_at).len();
         ensure!(back == moving.len(), "only {back} of {} devices have reattached", moving.len());
         Ok(())
@@ -62,37 +62,38 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     .await?;
     if testbed.is_unhurried {
         let paused_for = testbed.journal.now().saturating_sub(paused_at);
-        tokio::time::sleep(LONG.saturating_sub(paused_for)).await;
+        tokio::time::sleep(LONG_PAUSE.saturating_sub(paused_for)).await;
     }
     // Queue calls at the paused node. On resuming, it handles them with outdated routes.
-    let by_sleeper = testbed.open_loop(slice::from_ref(&sleeper), &moving, AWAKE)?;
+    let via_paused = testbed.open_loop(slice::from_ref(&paused), &moving, OBSERVE_AFTER_RESUME)?;
     // Call through the paused node only if it is configured to fence. Otherwise it may keep serving
     // local callers.
     if testbed.environment() == Environment::Fenced {
-        testbed.background.call_through_home(&sleeper)?;
+        testbed.background.call_through_home(&paused)?;
     }
     let waiting = wait_until("calls are queued at the paused node", SPREAD_TIMEOUT, async || {
         let mut calls = testbed.journal.calls();
-        calls.retain(|call| call.through == sleeper.name && call.ended.is_none());
+        calls.retain(|call| call.through == paused.name && call.ended.is_none());
         ensure!(!calls.is_empty(), "no call is pending");
         Ok(calls.len())
     })
     .await?;
-    let woke_at = testbed.journal.now();
-    sleeper.resume()?;
-    tokio::time::sleep(AWAKE).await;
+    let resumed_at = testbed.journal.now();
+    paused.resume()?;
+    tokio::time::sleep(OBSERVE_AFTER_RESUME).await;
     join_all(sleep_calls).await;
     open_loop.ended().await;
-    by_sleeper.ended().await;
+    via_paused.ended().await;
 
     let mut violations = testbed.check(load).await;
     // A device that opens another session after the node resumed must have lost its session to that
     // node.
-    let stolen = moving.iter().filter(|device| !testbed.back_after(&[(*device).clone()], woke_at).is_empty());
+    let stolen =
+        moving.iter().filter(|device| !testbed.back_after(&[(*device).clone()], resumed_at).is_empty());
     violations.extend(stolen.map(|device| {
         Violation::of(
             "no_session_is_stolen",
-            format!("{device} had to open a new session after {} resumed", sleeper.name),
+            format!("{device} had to open a new session after {} resumed", paused.name),
         )
     }));
     let calls = testbed.journal.calls();
@@ -105,11 +106,11 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let caught = caught.filter(|call| ended_later(call)).count();
     let left_behind = testbed.background.left_behind();
     let validity = Validity::when(caught > 0 && left_behind > 0 && waiting > 0, || {
-        let waited = format!("{waiting} were queued at {}", sleeper.name);
+        let waited = format!("{waiting} were queued at {}", paused.name);
         format!("{caught} calls were in flight, {left_behind} were sent to an abandoned stream, {waited}")
     });
     Ok(RunReport::new(validity, violations)
-        .loss_detection(&calls, &through, &sleeper, &moving, paused_at)
+        .loss_detection(&calls, &through, &paused, &moving, paused_at)
         .counted("paused for a minute", usize::from(testbed.is_unhurried), 1)
         .measured("device back", testbed.back_after(&moving, paused_at)))
 }

@@ -38,11 +38,10 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     // Start calling and reading the device before it exists.
     let called = testbed.device_ids().into_iter().take(1).chain([name.clone()]);
     let load = testbed.load(LoadPlan::new(nodes.clone(), called.collect())).await?;
-    let asked = Instant::now();
-    let passing =
-        DeviceBuilder::new(&format!("{name}-before"), GROUP).attach(&[nodes[1].device_url()]).await?;
-    let apart = asked.elapsed().mul_f64(testbed.rng.random_range(0.0..MAX_APART));
-    passing.shutdown().await;
+    let connect_started = Instant::now();
+    let probe = DeviceBuilder::new(&format!("{name}-before"), GROUP).attach(&[nodes[1].device_url()]).await?;
+    let apart = connect_started.elapsed().mul_f64(testbed.rng.random_range(0.0..MAX_APART));
+    probe.shutdown().await;
     let begun_at = testbed.journal.now();
     let twin = |node: usize| {
         DeviceBuilder::new(&name, GROUP)
@@ -65,7 +64,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
             Ok((winner, loser))
         })
         .await?;
-    let told_at = testbed.journal.now();
+    let superseded_at = testbed.journal.now();
     let (node, epoch) = winner.attached(HEAL_TIMEOUT).await?;
     let counted = loser.started();
     // Once calls in flight to the loser have ended, every call must reach the winner.
@@ -96,11 +95,11 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     // Measure from the time at which the later session was opened. If the losing connection never
     // gets a session, it is refused immediately.
     let both = opened.iter().map(|record| record.to).max().unwrap_or(begun_at);
-    let (twins, told) = ([one, other], told_at.saturating_sub(both));
+    let (twins, notice_delay) = ([one, other], superseded_at.saturating_sub(both));
     let [first, second] = twins;
     tokio::join!(first.shutdown(), second.shutdown());
     violations.extend(testbed.check(load).await);
     let answered = testbed.journal.calls().iter().any(|call| call.device_id == name);
     ensure!(answered, "no call was sent to the duplicated device");
-    Ok(RunReport::new(validity, violations).measured("loser told", [told]))
+    Ok(RunReport::new(validity, violations).measured("loser told", [notice_delay]))
 }

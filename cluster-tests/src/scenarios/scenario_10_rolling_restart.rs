@@ -26,7 +26,7 @@ const WITHOUT_SESSION: &str = "device without session";
 pub(super) const MAKE_BEFORE_BREAK: Target =
     Target { sample: WITHOUT_SESSION, most: Limit::Of(Duration::ZERO) };
 /// The minimum number of idempotent calls, and of other calls, that must overlap the restarts.
-const MET: usize = 100;
+const MIN_OVERLAPPING_CALLS: usize = 100;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 10,
@@ -81,11 +81,12 @@ pub(super) fn report(
 ) -> RunReport {
     let calls = testbed.journal.calls();
     violations.extend(repeatable_failures(&calls, during.start));
-    let met = ended_after(&calls, during.start).into_iter().filter(|call| call.sent_at < during.end);
-    let (repeatable, once): (Vec<_>, Vec<_>) = met.partition(|call| call.idempotent);
-    let validity = Validity::when(repeatable.len() >= MET && once.len() >= MET, || {
-        format!("{} idempotent and {} other calls overlapped the restarts", repeatable.len(), once.len())
-    });
+    let overlapping = ended_after(&calls, during.start).into_iter().filter(|call| call.sent_at < during.end);
+    let (repeatable, once): (Vec<_>, Vec<_>) = overlapping.partition(|call| call.idempotent);
+    let validity = Validity::when(
+        repeatable.len() >= MIN_OVERLAPPING_CALLS && once.len() >= MIN_OVERLAPPING_CALLS,
+        || format!("{} idempotent and {} other calls overlapped the restarts", repeatable.len(), once.len()),
+    );
     RunReport::new(validity, violations)
         .measured("one node's restart", took)
         .measured(WITHOUT_SESSION, testbed.without_session(during.start))

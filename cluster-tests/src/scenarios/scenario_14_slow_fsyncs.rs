@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// How long the disk is slow: longer than a lease.
-const SLOW: Duration = Duration::from_secs(6);
+const FAULT_DURATION: Duration = Duration::from_secs(6);
 
 /// The target for a connect: four fsyncs plus a margin. A connect waits for two batches: the
 /// previous one and the one that contains it. Each batch waits for the fsync in progress and then
@@ -42,14 +42,14 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let other = testbed.follower().await?;
     let all = testbed.device_ids();
     let load = testbed.load(LoadPlan::new(testbed.cluster.running(), all.clone())).await?;
-    let lives = incarnations(&other).await?;
+    let incarnations_before = incarnations(&other).await?;
 
     let before = slow_syncs_of(&leader).await?;
     let slow_at = testbed.journal.now();
     leader.switch(&[Failpoint::SyncsSlow]).await?;
     let since = Instant::now();
     let mut connects = Vec::new();
-    while since.elapsed() < SLOW {
+    while since.elapsed() < FAULT_DURATION {
         let name = format!("probe-{slow_at:?}-{}", connects.len());
         connects.push(connect_pause(&other, Instant::now(), &name).await?);
     }
@@ -60,16 +60,16 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
 
     let mut violations = testbed.check(load).await;
     let calls = testbed.journal.calls();
-    let met = ended_after(&calls, slow_at);
-    violations.extend(failures(&met));
+    let affected = ended_after(&calls, slow_at);
+    violations.extend(failures(&affected));
     violations.extend(moved(testbed, &all, slow_at));
-    if after != lives {
+    if after != incarnations_before {
         violations.push(Violation::of(
             "no_lease_is_lost",
-            format!("incarnations changed from {lives:?} to {after:?}"),
+            format!("incarnations changed from {incarnations_before:?} to {after:?}"),
         ));
     }
-    let while_slow = met.iter().filter(|call| call.sent_at < until).count();
+    let while_slow = affected.iter().filter(|call| call.sent_at < until).count();
     let validity = Validity::when(slow_syncs > 0.0 && while_slow >= 50, || {
         format!("{slow_syncs} slow fsyncs, {while_slow} calls overlapped the fault")
     });

@@ -20,12 +20,12 @@ use crate::{
 
 /// The number of reconnecting devices: more than the node admits per second, but few enough for
 /// frequent runs.
-const STORM: usize = 150;
+const STORM_DEVICES: usize = 150;
 /// The target time for all devices to reattach: 1.5 s at the admission rate of 100 devices per
 /// second, plus two seconds for detecting the disconnect and for the last device to attach.
-const BACK: Duration = Duration::from_millis(3_500);
+const REATTACH_TARGET: Duration = Duration::from_millis(3_500);
 /// The duration of the baseline phase before the first storm.
-const CALM: Duration = Duration::from_secs(2);
+const BASELINE_DURATION: Duration = Duration::from_secs(2);
 /// The number of calls that must overlap a storm in a valid run. If the devices return sooner, they
 /// are disconnected again.
 const CALLS_WANTED: usize = 20;
@@ -37,7 +37,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     environments: &[Environment::Admitting],
     valid_runs_wanted: 20,
     targets: &[
-        Target { sample: "all back", most: Limit::Of(BACK) },
+        Target { sample: "all back", most: Limit::Of(REATTACH_TARGET) },
         Target { sample: "call in storm", most: Limit::Times(2, "call in calm") },
     ],
     run_once: |testbed| run_once(testbed).boxed_local(),
@@ -47,7 +47,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let target = testbed.follower().await?;
     let proxy = Proxy::to(target.device_socket())?;
     let run = testbed.journal.now();
-    let attaching = (0..STORM).map(|number| {
+    let attaching = (0..STORM_DEVICES).map(|number| {
         let builder = DeviceBuilder::new(&format!("storm-{run:?}-{number}"), "storm");
         let server = proxy.url();
         builder.start(&[server])
@@ -61,12 +61,12 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let before = leader.api()?.cluster().await?;
     let incarnations = incarnations(testbed).await?;
     let load = testbed.load(LoadPlan::new(testbed.cluster.running(), all)).await?;
-    let calm_from = testbed.journal.now();
-    tokio::time::sleep(CALM).await;
+    let baseline_from = testbed.journal.now();
+    tokio::time::sleep(BASELINE_DURATION).await;
 
-    let calm_to = testbed.journal.now();
+    let baseline_to = testbed.journal.now();
     let mut waves: Vec<Wave> = Vec::new();
-    while waves.len() < MAX_WAVES && met(&testbed.journal.calls(), &waves).len() < CALLS_WANTED {
+    while waves.len() < MAX_WAVES && during_waves(&testbed.journal.calls(), &waves).len() < CALLS_WANTED {
         waves.push(wave(testbed, &proxy, &storm).await?);
     }
 
@@ -86,20 +86,20 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     futures::future::join_all(storm.into_iter().map(TestDevice::shutdown)).await;
     violations.extend(testbed.check(load).await);
     let calls = testbed.journal.calls();
-    let calm = quick_within(&calls, calm_from, calm_to);
-    let stormy = met(&calls, &waves);
-    violations.extend(failures(&ended_after(&calls, calm_to)));
-    if calm.is_empty() {
+    let baseline = quick_within(&calls, baseline_from, baseline_to);
+    let storm_calls = during_waves(&calls, &waves);
+    violations.extend(failures(&ended_after(&calls, baseline_to)));
+    if baseline.is_empty() {
         bail!("no calls before the storm");
     }
-    let validity = Validity::when(stormy.len() >= CALLS_WANTED, || {
-        format!("{} calls overlapped {} storms", stormy.len(), waves.len())
+    let validity = Validity::when(storm_calls.len() >= CALLS_WANTED, || {
+        format!("{} calls overlapped {} storms", storm_calls.len(), waves.len())
     });
     let took = |calls: Vec<&CallRecord>| calls.into_iter().filter_map(CallRecord::took).collect::<Vec<_>>();
     Ok(RunReport::new(validity, violations)
         .measured("all back", waves.iter().map(|wave| wave.back_at.saturating_sub(wave.open_at)))
-        .measured("call in calm", took(calm))
-        .measured("call in storm", took(stormy)))
+        .measured("call in calm", took(baseline))
+        .measured("call in storm", took(storm_calls)))
 }
 
 /// The timing of one round of disconnecting and reconnecting all devices.
@@ -121,7 +121,7 @@ async fn wave(testbed: &TestBed, proxy: &Proxy, storm: &[TestDevice]) -> anyhow:
     proxy.set(ProxyMode::Forward);
     let open_at = testbed.journal.now();
     wait_until("all devices have reattached", 3 * HEAL_TIMEOUT, async || {
-        ensure!(attached() == STORM, "only {} of {STORM} devices are attached", attached());
+        ensure!(attached() == STORM_DEVICES, "only {} of {STORM_DEVICES} devices are attached", attached());
         Ok(())
     })
     .await?;
@@ -133,7 +133,7 @@ fn quick_within(calls: &[CallRecord], from: Duration, to: Duration) -> Vec<&Call
 }
 
 /// Returns the calls that were sent during any of `waves` and whose handlers reply immediately.
-fn met<'a>(calls: &'a [CallRecord], waves: &[Wave]) -> Vec<&'a CallRecord> {
+fn during_waves<'a>(calls: &'a [CallRecord], waves: &[Wave]) -> Vec<&'a CallRecord> {
     waves.iter().flat_map(|wave| quick_within(calls, wave.cut_at, wave.back_at)).collect()
 }
 

@@ -44,11 +44,11 @@ const PACE: Duration = Duration::from_millis(5);
 const TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 3, nanos: 0 };
 /// The baseline phase lasts as long as the failing calls, so that both phases have similar sample
 /// counts.
-const CALM: Duration = Duration::from_secs(3);
+const BASELINE_DURATION: Duration = Duration::from_secs(3);
 /// The slow device's delay per frame.
-const SLOWLY: Duration = Duration::from_millis(50);
+const READ_DELAY: Duration = Duration::from_millis(50);
 /// The interval of the non-reading device's pongs, shorter than the node's ping interval.
-const TALKS_EVERY: Duration = Duration::from_millis(250);
+const PONG_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The latency target is a factor of two, because on two shared cores the p99 differs that much
 /// between two halves of the baseline phase. Both halves are reported to show the noise of a run.
@@ -64,23 +64,23 @@ pub(super) const SCENARIO: Scenario = Scenario {
 async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let (_, caller, holder) = testbed.cluster.leader_and_two_others().await?;
     let names = ["slow", "deaf"].map(|name| format!("{name}-{:?}", testbed.journal.now()));
-    let [slow, deaf] = names.each_ref().map(|name| RawProfile::new(name, "mute").capacity(CALLS));
+    let [slow, non_reading] = names.each_ref().map(|name| RawProfile::new(name, "mute").capacity(CALLS));
     let (slow, _) = RawDevice::attached(&holder.device_url(), &slow).await?;
-    let (deaf, _) = RawDevice::attached(&holder.device_url(), &deaf).await?;
+    let (non_reading, _) = RawDevice::attached(&holder.device_url(), &non_reading).await?;
     testbed.cluster.caught_up(SPREAD_TIMEOUT).await?;
     let background = testbed.devices_on(&holder.name);
     let load = testbed.load(LoadPlan::new(vec![caller.clone()], background)).await?;
     let (taken, mut devices) = (Arc::new(AtomicUsize::new(0)), JoinSet::new());
     devices.spawn(read_slowly(slow, taken.clone()));
-    devices.spawn(only_talk(deaf));
-    let calm_from = testbed.journal.now();
-    sleep(CALM).await;
+    devices.spawn(send_without_reading(non_reading));
+    let baseline_from = testbed.journal.now();
+    sleep(BASELINE_DURATION).await;
 
-    let lost = metric(&holder, LOST).await?;
+    let lost = metric(&holder, SESSIONS_LOST).await?;
     let from = testbed.journal.now();
-    let ended = call_in_vain(&caller, &names).await?;
+    let ended = call_unresponsive(&caller, &names).await?;
     let until = testbed.journal.now();
-    let given_up = metric(&holder, LOST).await? - lost;
+    let sessions_lost = metric(&holder, SESSIONS_LOST).await? - lost;
     drop(devices);
     // Disconnect both devices explicitly. They never detach, so the node would otherwise keep their
     // calls until the resume window ends.
@@ -98,27 +98,30 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
             calls.iter().filter(move |call| call.sent_at > from && call.sent_at < to && call.is_quick());
         quick.filter_map(CallRecord::took).collect::<Vec<_>>()
     };
-    let (met, taken) = (within(from, until), taken.load(Relaxed));
-    let [calm, calm_again] =
-        [(calm_from, calm_from + CALM / 2), (calm_from + CALM / 2, from)].map(|(from, to)| within(from, to));
-    let validity = Validity::when(taken > 0 && given_up > 0.0 && met.len() >= 20, || {
+    let (during_fault, taken) = (within(from, until), taken.load(Relaxed));
+    let [baseline, second_baseline] = [
+        (baseline_from, baseline_from + BASELINE_DURATION / 2),
+        (baseline_from + BASELINE_DURATION / 2, from),
+    ]
+    .map(|(from, to)| within(from, to));
+    let validity = Validity::when(taken > 0 && sessions_lost > 0.0 && during_fault.len() >= 20, || {
         format!(
-            "the slow device read {taken} calls, {given_up} sessions were lost, {} other calls overlapped",
-            met.len()
+            "the slow device read {taken} calls, {sessions_lost} sessions were lost, {} other calls overlapped",
+            during_fault.len()
         )
     });
     Ok(RunReport::new(validity, violations)
-        .measured("call in calm", calm)
-        .measured("call in calm again", calm_again)
-        .measured("call beside it", met))
+        .measured("call in calm", baseline)
+        .measured("call in calm again", second_baseline)
+        .measured("call beside it", during_fault))
 }
 
 /// The metric that counts sessions whose connection broke. A device that keeps sending loses its
 /// connection only if it stops reading.
-const LOST: &str = "rollcall_device_sessions_lost_total";
+const SESSIONS_LOST: &str = "rollcall_device_sessions_lost_total";
 
 /// Sends `CALLS` calls to each device in `names` and returns the results.
-async fn call_in_vain(caller: &Node, names: &[String]) -> anyhow::Result<Vec<Result<(), Ending>>> {
+async fn call_unresponsive(caller: &Node, names: &[String]) -> anyhow::Result<Vec<Result<(), Ending>>> {
     let (api, mut waiting, mut pace) = (caller.api()?, JoinSet::new(), interval(PACE));
     for name in (0..CALLS).flat_map(|_| names) {
         pace.tick().await;
@@ -148,17 +151,17 @@ fn wrong(ended: &Result<(), Ending>) -> Option<Violation> {
 
 /// Reads frames slowly and responds to pings, but never replies to a call.
 async fn read_slowly(mut device: RawDevice, taken: Arc<AtomicUsize>) {
-    while let Ok(Some((_, frame))) = device.recv_within(2 * CALM).await {
+    while let Ok(Some((_, frame))) = device.recv_within(2 * BASELINE_DURATION).await {
         taken.fetch_add(usize::from(matches!(frame, Frame::Call(_))), Relaxed);
-        sleep(SLOWLY).await;
+        sleep(READ_DELAY).await;
     }
 }
 
 /// Sends pongs and never reads.
-async fn only_talk(device: RawDevice) {
+async fn send_without_reading(device: RawDevice) {
     loop {
         // The node may have closed the stream, which a device that does not read cannot detect.
         let _ = device.send(0, attach_request::Frame::Pong(Pong::default()));
-        sleep(TALKS_EVERY).await;
+        sleep(PONG_INTERVAL).await;
     }
 }

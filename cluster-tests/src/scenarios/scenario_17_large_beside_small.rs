@@ -29,16 +29,16 @@ use crate::{
 
 const REPLY_BYTES: usize = 500_000;
 /// The number of callers that request large replies.
-const LARGE: usize = 4;
+const LARGE_CALLERS: usize = 4;
 /// The number of long-running calls that are in flight at the same time.
-const LONG: usize = 50;
+const LONG_CALLS: usize = 50;
 /// The delay between one caller's large calls. It limits the total to about 50 MB/s, which leaves
 /// CPU for other calls on two cores.
 const PACE: Duration = Duration::from_millis(40);
 /// The duration of the baseline phase, which has only small calls.
-const CALM: Duration = Duration::from_secs(2);
+const BASELINE_DURATION: Duration = Duration::from_secs(2);
 /// The duration of the phase in which all three kinds of call run concurrently.
-const BESIDE: Duration = Duration::from_secs(4);
+const MIXED_DURATION: Duration = Duration::from_secs(4);
 
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 17,
@@ -56,11 +56,11 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     testbed.cluster.caught_up(crate::SPREAD_TIMEOUT).await?;
     let small = testbed.devices_on(&holder.name);
     let load = testbed.load(LoadPlan::new(vec![caller.clone()], small)).await?;
-    let calm_from = testbed.journal.now();
-    tokio::time::sleep(CALM).await;
+    let baseline_from = testbed.journal.now();
+    tokio::time::sleep(BASELINE_DURATION).await;
 
     let from = testbed.journal.now();
-    let carried = Arc::new(AtomicUsize::new(0));
+    let reply_bytes = Arc::new(AtomicUsize::new(0));
     let (mut long_calls, mut large_callers) = (JoinSet::new(), ClosedLoop::default());
     let api = caller.api()?;
     let request = |action: &str, payload: usize| InvokeRequest {
@@ -68,24 +68,24 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         payload: Bytes::from(payload.to_string()),
         ..call("large", action)
     };
-    for _ in 0..LONG {
+    for _ in 0..LONG_CALLS {
         let (api, long) = (api.clone(), request("sleep", 20_000));
         long_calls.spawn(async move { api.call(long).await });
     }
-    for _ in 0..LARGE {
+    for _ in 0..LARGE_CALLERS {
         let (api, large) = (caller.api()?, request("blob", REPLY_BYTES));
-        let carried = carried.clone();
+        let reply_bytes = reply_bytes.clone();
         large_callers.spawn_fn(PACE, move |_| {
-            let (api, large, carried) = (api.clone(), large.clone(), carried.clone());
+            let (api, large, reply_bytes) = (api.clone(), large.clone(), reply_bytes.clone());
             async move {
-                carried.fetch_add(api.call(large).await?.payload.len(), Relaxed);
+                reply_bytes.fetch_add(api.call(large).await?.payload.len(), Relaxed);
                 Ok(())
             }
         });
     }
-    tokio::time::sleep(BESIDE).await;
+    tokio::time::sleep(MIXED_DURATION).await;
     let until = testbed.journal.now();
-    let long_ones = device.running();
+    let long_running = device.running();
     let mut violations = Vec::new();
     let stopped =
         timeout(HEAL_TIMEOUT, large_callers.stop()).await.context("timed out waiting for a large reply");
@@ -105,13 +105,19 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
             .collect::<Vec<_>>()
     };
     let took = |calls: &[&CallRecord]| calls.iter().filter_map(|call| call.took()).collect::<Vec<_>>();
-    let (calm, met) = (within(calm_from, from), within(from, until));
+    let (baseline, mixed) = (within(baseline_from, from), within(from, until));
     violations.extend(failures(&ended_after(&calls, from)));
-    let carried = carried.load(Relaxed);
-    let validity = Validity::when(carried >= 4 * REPLY_BYTES && long_ones >= LONG && met.len() >= 20, || {
-        format!("{carried} bytes of large replies, {long_ones} long-running calls, {} small calls", met.len())
-    });
+    let reply_bytes = reply_bytes.load(Relaxed);
+    let validity = Validity::when(
+        reply_bytes >= 4 * REPLY_BYTES && long_running >= LONG_CALLS && mixed.len() >= 20,
+        || {
+            format!(
+                "{reply_bytes} bytes of large replies, {long_running} long-running calls, {} small calls",
+                mixed.len()
+            )
+        },
+    );
     Ok(RunReport::new(validity, violations)
-        .measured("call in calm", took(&calm))
-        .measured("call beside large ones", took(&met)))
+        .measured("call in calm", took(&baseline))
+        .measured("call beside large ones", took(&mixed)))
 }

@@ -15,7 +15,7 @@ use super::{
 use crate::testbed::{Environment, LoadPlan, TestBed};
 
 /// Two heartbeat intervals of the test bed, after which a device abandons a silent connection.
-const NOTICED: Duration = Duration::from_secs(2);
+const DETECTION_TIME: Duration = Duration::from_secs(2);
 /// How long the host stays unreachable after its devices have moved.
 const AWAY_FOR: Duration = Duration::from_secs(1);
 
@@ -27,7 +27,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     targets: &[
         TARGETS[0],
         TARGETS[1],
-        Target { sample: "device back", most: Limit::Of(NOTICED.saturating_add(BACK)) },
+        Target { sample: "device back", most: Limit::Of(DETECTION_TIME.saturating_add(BACK)) },
     ],
     run_once: |testbed| run_once(testbed).boxed_local(),
 };
@@ -41,9 +41,9 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let sleep_calls = testbed.sleep_calls(&others[0], &moving, LONG_CALL).await?;
 
     let lost_at = testbed.journal.now();
-    let mut everybody = TestBed::addresses(&others);
-    everybody.push(testbed.network()?.gateway());
-    testbed.network()?.part(&[lost.addresses.host], &everybody)?;
+    let mut other_hosts = TestBed::addresses(&others);
+    other_hosts.push(testbed.network()?.gateway());
+    testbed.network()?.part(&[lost.addresses.host], &other_hosts)?;
     // The fault is fully in effect only after all `iptables` commands have finished.
     let silent_at = testbed.journal.now();
     let open_loop = open_loop_calls(testbed, &others, &moving)?;
@@ -58,8 +58,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     violations.extend(untyped(&calls, &moving, lost_at));
     violations.extend(without_replay(&calls, &moving, silent_at));
     violations.extend(disturbed(testbed, &elsewhere, &others, lost_at));
-    let met = in_flight(&calls, &moving, silent_at);
-    let validity = Validity::when(met >= moving.len(), || format!("{met} calls were in flight"));
+    let affected = in_flight(&calls, &moving, silent_at);
+    let validity = Validity::when(affected >= moving.len(), || format!("{affected} calls were in flight"));
     Ok(RunReport::new(validity, violations)
         .loss_detection(&calls, &others, &lost, &moving, silent_at)
         .measured("device back", testbed.back_after(&moving, lost_at)))

@@ -23,7 +23,7 @@ use crate::{
 /// leases.
 const DOWN: Duration = Duration::from_secs(4);
 /// The time allowed for detecting the link failure. Earlier calls may still be waiting on the link.
-const NOTICED: Duration = Duration::from_secs(2);
+const DETECTION_TIME: Duration = Duration::from_secs(2);
 
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 21,
@@ -57,8 +57,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
 
     let mut violations = testbed.check(load).await;
     let calls = testbed.journal.calls();
-    let noticed = cut_at + NOTICED;
-    let during = |call: &&CallRecord| call.sent_at > noticed && call.sent_at < healed_at;
+    let detected_at = cut_at + DETECTION_TIME;
+    let during = |call: &&CallRecord| call.sent_at > detected_at && call.sent_at < healed_at;
     let group: Vec<_> = calls.iter().filter(during).filter(|call| call.device_id.is_empty()).collect();
     violations.extend(failures(&group));
     violations.extend(untyped(&calls, &called, cut_at));

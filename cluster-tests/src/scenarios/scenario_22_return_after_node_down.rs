@@ -34,44 +34,46 @@ fn stay(mut device: RawDevice) -> JoinHandle<()> {
 }
 
 async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
-    let sleeper = testbed.follower().await?;
-    let others = testbed.others(&sleeper);
+    let paused = testbed.follower().await?;
+    let others = testbed.others(&paused);
     let (stays, moves) =
         (format!("stays-{:?}", testbed.journal.now()), format!("moves-{:?}", testbed.journal.now()));
     // These two streams are still open when the node resumes.
-    let (one, first) =
-        RawDevice::attached(&sleeper.device_url(), &RawProfile::new(&stays, "streams")).await?;
+    let (one, first) = RawDevice::attached(&paused.device_url(), &RawProfile::new(&stays, "streams")).await?;
     let (other, second) =
-        RawDevice::attached(&sleeper.device_url(), &RawProfile::new(&moves, "streams")).await?;
+        RawDevice::attached(&paused.device_url(), &RawProfile::new(&moves, "streams")).await?;
     let streams = [stay(one), stay(other)];
     let all = testbed.device_ids();
     let load = testbed.load(LoadPlan::new(others.clone(), all)).await?;
     // A third device leaves while the node is paused.
     let leaves = format!("leaves-{:?}", testbed.journal.now());
-    let (leaver, _) =
-        RawDevice::attached(&sleeper.device_url(), &RawProfile::new(&leaves, "streams")).await?;
+    let (leaver, _) = RawDevice::attached(&paused.device_url(), &RawProfile::new(&leaves, "streams")).await?;
 
-    sleeper.pause()?;
-    let goodbye = tokio::spawn(leaver.leave());
+    paused.pause()?;
+    let detaching = tokio::spawn(leaver.leave());
     wait_until("the paused node is marked down", HEAL_TIMEOUT, async || {
         let nodes = others[0].api()?.nodes().await?;
-        let seen = nodes.iter().find(|node| node.name == sleeper.name).map(|node| node.state());
-        ensure!(seen == Some(NodeState::Down), "{} is {seen:?}", sleeper.name);
+        let seen = nodes.iter().find(|node| node.name == paused.name).map(|node| node.state());
+        ensure!(seen == Some(NodeState::Down), "{} is {seen:?}", paused.name);
         Ok(())
     })
     .await?;
     // Another instance of the second device attaches to a different node.
-    let heir = DeviceBuilder::new(&moves, GROUP).attach(&[others[0].device_url()]).await?;
-    let (heirs_node, heirs_epoch) = heir.attached(SPREAD_TIMEOUT).await?;
-    ensure!(heirs_epoch > second.epoch, "new epoch {heirs_epoch} should be greater than {}", second.epoch);
+    let successor = DeviceBuilder::new(&moves, GROUP).attach(&[others[0].device_url()]).await?;
+    let (successor_node, successor_epoch) = successor.attached(SPREAD_TIMEOUT).await?;
+    ensure!(
+        successor_epoch > second.epoch,
+        "new epoch {successor_epoch} should be greater than {}",
+        second.epoch
+    );
     let since = Instant::now();
-    sleeper.resume()?;
+    paused.resume()?;
     testbed.cluster.settled(HEAL_TIMEOUT).await?;
     let announced =
         wait_until("the session of the surviving stream is reannounced", HEAL_TIMEOUT, async || {
             let session =
                 others[0].api()?.device(&stays).await?.session.context("the device has no session")?;
-            ensure!(session.node == sleeper.name && session.epoch > first.epoch, "{session:?}");
+            ensure!(session.node == paused.name && session.epoch > first.epoch, "{session:?}");
             Ok(since.elapsed())
         })
         .await;
@@ -84,9 +86,9 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     for node in testbed.cluster.running() {
         let session = node.api()?.device(&moves).await?.session;
         let at = session.map(|session| (session.node, session.epoch));
-        if at != Some((heirs_node.clone(), heirs_epoch)) {
+        if at != Some((successor_node.clone(), successor_epoch)) {
             let what = format!(
-                "{} reports {moves} at {at:?}, expected {heirs_node} with epoch {heirs_epoch}",
+                "{} reports {moves} at {at:?}, expected {successor_node} with epoch {successor_epoch}",
                 node.name
             );
             violations.push(Violation::of("no_session_is_stolen", what));
@@ -97,8 +99,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
             violations.push(Violation::of("only_live_streams_are_announced_again", what));
         }
     }
-    heir.shutdown().await;
-    goodbye.await?;
+    successor.shutdown().await;
+    detaching.await?;
     streams.iter().for_each(JoinHandle::abort);
     violations.extend(testbed.check(load).await);
     Ok(RunReport::new(Validity::Valid, violations).measured("announced again", announced))

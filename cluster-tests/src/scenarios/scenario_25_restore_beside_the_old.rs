@@ -23,9 +23,9 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
-    let stranger = testbed.follower().await?;
-    let others = testbed.others(&stranger);
-    let all = testbed.devices_not_on(&stranger.name);
+    let old_member = testbed.follower().await?;
+    let others = testbed.others(&old_member);
+    let all = testbed.devices_not_on(&old_member.name);
     let load = testbed.load(LoadPlan::new(others.clone(), all)).await?;
     let run = format!("{:?}", testbed.journal.now());
     let folder = testbed.cluster.scratch().folder(&format!("restored-{run}"))?;
@@ -41,9 +41,9 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         violations.push(Violation::of("another_cluster_id", old_id.clone()));
     }
     // A node of the original cluster tries to join the new one with its existing data.
-    stranger.kill9()?;
-    violations.extend(taken_in(&stranger, &founder).await?);
-    stranger.start()?;
+    old_member.kill9()?;
+    violations.extend(check_join_refused(&old_member, &founder).await?);
+    old_member.start()?;
     testbed.cluster.settled(HEAL_TIMEOUT).await?;
     // Attach a device with the same id to each cluster.
     let name = format!("both-{run}");
@@ -56,12 +56,12 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         violations.push(Violation::of("epochs_rise_over_a_restore", what));
     }
     testbed.cluster.caught_up(SPREAD_TIMEOUT).await?;
-    let mut said = Vec::new();
+    let mut reports = Vec::new();
     let (ours, theirs) = ((&old_id, old_epoch), (&new_id, new_epoch));
     for (node, (of, epoch)) in [(&others[0], ours), (&others[1], ours), (&founder, theirs)] {
         let (names, answer) =
             (node.api()?.cluster().await?.cluster_id, node.api()?.echo("both", &name).await?);
-        said.push(NodeReport {
+        reports.push(NodeReport {
             by: node.name.clone(),
             of: of.clone(),
             names,
@@ -70,7 +70,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
             known: Some(answer.epoch),
         });
     }
-    violations.extend(no_cross_talk(&said));
+    violations.extend(no_cross_talk(&reports));
     tokio::join!(here.shutdown(), there.shutdown());
     new.finish().await?;
     violations.extend(testbed.check(load).await);
@@ -93,10 +93,10 @@ async fn restored(from: &Node, folder: &std::path::Path) -> anyhow::Result<Clust
     Ok(new)
 }
 
-/// Starts the stopped node `stranger` with `--join` pointing at `by`. Returns a violation unless it
-/// is refused and the membership is unchanged.
-async fn taken_in(stranger: &Node, by: &Node) -> anyhow::Result<Option<Violation>> {
-    let arguments = stranger.arguments_with(&[("--join", &by.peer_addr()), ("--bootstrap-expect", "0")])?;
+/// Starts the stopped node `old_member` with `--join` pointing at `by`. Returns a violation unless
+/// it is refused and the membership is unchanged.
+async fn check_join_refused(old_member: &Node, by: &Node) -> anyhow::Result<Option<Violation>> {
+    let arguments = old_member.arguments_with(&[("--join", &by.peer_addr()), ("--bootstrap-expect", "0")])?;
     let ran = Cli::new().await?.run(&arguments).await?;
     let nodes = by.api()?.nodes().await?;
     let refused = ran.code == Some(1) && nodes.len() == 1;

@@ -61,8 +61,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     })
     .await?;
     let readiness = wait_until("the node reports a stalled disk write", HEAL_TIMEOUT, async || {
-        let (status, said) = stuck.get("/readyz").await?;
-        ensure!(status == 503 && said.contains("a disk write has been stalled"), "{status}: {said}");
+        let (status, body) = stuck.get("/readyz").await?;
+        ensure!(status == 503 && body.contains("a disk write has been stalled"), "{status}: {body}");
         Ok(())
     })
     .await;
@@ -71,8 +71,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
 
     let mut violations = testbed.check(load).await;
     let calls = testbed.journal.calls();
-    let met = ended_after(&calls, stuck_at);
-    violations.extend(failures(&met));
+    let affected = ended_after(&calls, stuck_at);
+    violations.extend(failures(&affected));
     violations.extend(moved(testbed, &called, stuck_at));
     violations.extend(lost_records(testbed, &acknowledged).await?);
     if let Err(error) = readiness {
@@ -82,7 +82,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         violations
             .push(Violation::of("no_election", format!("term changed from {} to {}", before.term, now.term)));
     }
-    let while_stuck = met.iter().filter(|call| call.sent_at < until).count();
+    let while_stuck = affected.iter().filter(|call| call.sent_at < until).count();
     let validity = Validity::when(behind > 0 && while_stuck >= 50, || {
         format!("the node lags by {behind} entries, {while_stuck} calls overlapped the fault")
     });

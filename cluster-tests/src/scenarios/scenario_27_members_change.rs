@@ -23,7 +23,7 @@ use crate::{
 
 /// The number of calls that must overlap the operation. The shortest operation takes just over half
 /// a second.
-const MET: usize = 20;
+const MIN_OVERLAPPING_CALLS: usize = 20;
 /// How long a node stays demoted.
 const WITHOUT_VOTE: Duration = Duration::from_secs(1);
 /// How long a blocked drain is observed to verify that it does not begin.
@@ -113,11 +113,11 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         violations.extend(testbed.check_voters(by).await?);
     }
     let calls = testbed.journal.calls();
-    let mut met = ended_after(&calls, from);
-    met.retain(|call| elsewhere.contains(&call.device_id));
-    violations.extend(failures(&met));
-    let meanwhile = met.iter().filter(|call| call.sent_at < until).count();
-    let validity = Validity::when(meanwhile >= MET, || {
+    let mut affected = ended_after(&calls, from);
+    affected.retain(|call| elsewhere.contains(&call.device_id));
+    violations.extend(failures(&affected));
+    let meanwhile = affected.iter().filter(|call| call.sent_at < until).count();
+    let validity = Validity::when(meanwhile >= MIN_OVERLAPPING_CALLS, || {
         format!("{}: only {meanwhile} calls overlapped the operation", step.name())
     });
     Ok(RunReport::new(validity, violations).measured(step.name(), [took]))

@@ -20,14 +20,14 @@ use crate::{
 };
 
 /// The packet loss probability.
-const LOST: f64 = 0.05;
+const LOSS_PROBABILITY: f64 = 0.05;
 /// The duration of the fault, long enough for an unrenewed lease to expire and the expiry to be
 /// reported.
 const LOSSY_FOR: Duration = LEASE_TTL.saturating_add(Duration::from_secs(1));
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of packets that must be dropped in a valid run, so that both calls and Raft are
 /// affected.
-const ENOUGH: u64 = 20;
+const MIN_DROPPED_PACKETS: u64 = 20;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 28,
@@ -49,13 +49,13 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
 
     let host = lossy.addresses.host;
     let from = testbed.journal.now();
-    testbed.network()?.lose(Loss::Random(host, LOST))?;
+    testbed.network()?.lose(Loss::Random(host, LOSS_PROBABILITY))?;
     let mut violations = Vec::new();
     while testbed.journal.now() < from + LOSSY_FOR {
         let nodes = others[0].api()?.nodes().await?;
         let down = nodes.iter().filter(|node| node.state() != NodeState::Up);
         violations.extend(down.map(|node| Violation::of("no_lease_is_lost", format!("{node:?}"))));
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     let dropped = testbed.network()?.dropped(host)?;
     testbed.network()?.heal()?;
@@ -69,13 +69,13 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         violations.push(Violation::of("at_most_one_election", what));
     }
     let calls = testbed.journal.calls();
-    let (calm, mut slowed): (Vec<_>, Vec<_>) =
+    let (unaffected, mut slowed): (Vec<_>, Vec<_>) =
         ended_after(&calls, from).into_iter().partition(|call| elsewhere.contains(&call.device_id));
     slowed.retain(|call| call.sent_at < until);
-    violations.extend(failures(&calm));
+    violations.extend(failures(&unaffected));
     violations.extend(moved(testbed, &elsewhere, from));
     let failed = slowed.iter().filter(|call| !call.ending().is_some_and(Ending::is_reply)).count();
-    let validity = Validity::when(dropped >= ENOUGH && !slowed.is_empty(), || {
+    let validity = Validity::when(dropped >= MIN_DROPPED_PACKETS && !slowed.is_empty(), || {
         format!("{dropped} packets were dropped, {} calls went to the affected node", slowed.len())
     });
     Ok(RunReport::new(validity, violations)

@@ -81,8 +81,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
 fn missing(events: &[Event], devices: &[String]) -> Vec<Violation> {
     let wanted: Vec<_> = (0..EVENTS).map(|number| number.to_string()).collect();
     let of = |device: &String| {
-        let said = events.iter().filter(|event| event.device_id == *device);
-        said.map(|event| String::from_utf8_lossy(&event.payload).into_owned()).collect::<Vec<_>>()
+        let received = events.iter().filter(|event| event.device_id == *device);
+        received.map(|event| String::from_utf8_lossy(&event.payload).into_owned()).collect::<Vec<_>>()
     };
     let wrong = devices.iter().filter(|device| of(device) != wanted);
     wrong

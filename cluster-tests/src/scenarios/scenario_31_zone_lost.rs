@@ -54,8 +54,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     violations.extend(untyped(&calls, &moving, lost_at));
     violations.extend(without_replay(&calls, &moving, lost_at));
     violations.extend(disturbed(testbed, &elsewhere, &others, lost_at));
-    let met = in_flight(&calls, &moving, lost_at);
-    let validity = Validity::when(met >= moving.len(), || format!("{met} calls were in flight"));
+    let affected = in_flight(&calls, &moving, lost_at);
+    let validity = Validity::when(affected >= moving.len(), || format!("{affected} calls were in flight"));
     Ok(RunReport::new(validity, violations)
         .measured("connect pause", [pause])
         .measured("device back", testbed.back_after(&moving, lost_at)))

@@ -49,12 +49,12 @@ impl<'a> Schedule<'a> {
     /// smallest fraction of its required runs. Within a round, the current environment is
     /// preferred. Scenarios that cannot run on this machine are skipped.
     pub fn next(&mut self, run_stats: &RunStats, left: Duration) -> Option<NextRun<'a>> {
-        let playable = self
+        let runnable = self
             .scenarios
             .iter()
             .copied()
             .filter(|scenario| run_stats.scenario_stats(scenario.number).not_run.is_none());
-        let in_time = playable.filter(|scenario| self.typical(scenario) <= left);
+        let in_time = runnable.filter(|scenario| self.typical(scenario) <= left);
         let ranked = in_time.map(|scenario| self.rank(scenario, run_stats));
         let least = ranked.min_by(|(one, _), (other, _)| one.partial_cmp(other).unwrap_or(Ordering::Equal));
         let (_, next_run) = least?;

@@ -45,12 +45,12 @@ impl Comparison {
 /// node does not report it.
 pub fn compare(before: &NodeUsage, after: &NodeUsage, churn: Duration) -> Vec<Comparison> {
     let compared = |resource| {
-        let (before, after_it) = (before.of(resource), after.of(resource));
+        let (before, after_value) = (before.of(resource), after.of(resource));
         let most = most(resource, before, churn);
-        Comparison { node: after.node.clone(), resource, before, after: after_it, most }
+        Comparison { node: after.node.clone(), resource, before, after: after_value, most }
     };
-    let is_said = |resource: &Resource| *resource != Resource::Heap || after.of(Resource::Heap) > 0;
-    Resource::ALL.into_iter().filter(is_said).map(compared).collect()
+    let is_reported = |resource: &Resource| *resource != Resource::Heap || after.of(Resource::Heap) > 0;
+    Resource::ALL.into_iter().filter(is_reported).map(compared).collect()
 }
 
 fn most(resource: Resource, before: u64, churn: Duration) -> u64 {

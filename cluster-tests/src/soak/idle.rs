@@ -13,7 +13,7 @@ use crate::{Cluster, Node, wait_until};
 /// callers.
 const PENDING_TIMEOUT: Duration = Duration::from_secs(60);
 /// The sampling interval. Nodes refresh their gauges every five seconds.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Waits until nothing is pending, and returns each node's minimum usage during `quiet`.
 pub(super) async fn idle_usage(
@@ -22,7 +22,7 @@ pub(super) async fn idle_usage(
     quiet: Duration,
 ) -> anyhow::Result<Vec<NodeUsage>> {
     cluster.settled(TIMEOUT).await?;
-    lead(cluster, leader).await?;
+    transfer_leadership_to(cluster, leader).await?;
     // Ignore a timeout, because the report lists any work that is still pending.
     let _ = wait_until("no node has pending work", PENDING_TIMEOUT, async || {
         let usage = look(cluster).await?;
@@ -34,7 +34,7 @@ pub(super) async fn idle_usage(
         wait_until("every node's usage is sampled", TIMEOUT, async || look(cluster).await).await?;
     let until = Instant::now() + quiet;
     while Instant::now() < until {
-        sleep(LOOK_EVERY).await;
+        sleep(SAMPLE_INTERVAL).await;
         // Skip the sample if a node is too busy to respond.
         let Ok(later) = look(cluster).await else { continue };
         least.iter_mut().zip(later).for_each(|(least, later)| least.least(later));
@@ -52,17 +52,17 @@ async fn look(cluster: &Cluster) -> anyhow::Result<Vec<NodeUsage>> {
 
 /// Transfers leadership to `leader`. The leader has more connections, so it must be the same node
 /// in both measurements.
-async fn lead(cluster: &Cluster, leader: &Arc<Node>) -> anyhow::Result<()> {
+async fn transfer_leadership_to(cluster: &Cluster, leader: &Arc<Node>) -> anyhow::Result<()> {
     wait_until(&format!("{} is the leader", leader.name), TIMEOUT, async || {
-        let leads = cluster.leader(TIMEOUT).await?;
-        if leads.name != leader.name {
+        let current_leader = cluster.leader(TIMEOUT).await?;
+        if current_leader.name != leader.name {
             let request = TransferLeadershipRequest { to: leader.name.clone() };
-            leads.api()?.cluster.transfer_leadership(request).await?;
+            current_leader.api()?.cluster.transfer_leadership(request).await?;
         }
         ensure!(
             cluster.leader(TIMEOUT).await?.name == leader.name,
             "leadership has not moved from {}",
-            leads.name
+            current_leader.name
         );
         Ok(())
     })

@@ -71,7 +71,7 @@ pub fn section(soaked: &SoakReport, from: &Provenance) -> String {
 pub fn check_section(text: &str) -> anyhow::Result<()> {
     check_origin(text)?;
     check_facts(text, &FACTS)?;
-    ensure!(text.lines().any(|said| said == COLUMNS), "the table is missing");
+    ensure!(text.lines().any(|line| line == COLUMNS), "the table is missing");
     for what in ChurnEvent::ALL {
         ensure!(text.contains(&what.to_string()), "the number of {what} is missing");
     }

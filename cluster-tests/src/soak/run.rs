@@ -19,11 +19,11 @@ use crate::{Cluster, ClusterPlan, results::Trend};
 /// The retention of detached devices' records, short enough that most expire during the churn.
 const RECORD_TTL: prost_types::Duration = prost_types::Duration { seconds: 2, nanos: 0 };
 /// The target interval between node restarts.
-const LOSE_EVERY: Duration = Duration::from_secs(300);
+const RESTART_INTERVAL: Duration = Duration::from_secs(300);
 /// The minimum number of restarts per churn phase: one kill and one graceful stop.
-const MIN_LOSSES: u32 = 2;
+const MIN_RESTARTS: u32 = 2;
 /// The minimum time per restart. Shorter phases have no restarts.
-const LOSS_NEEDS: Duration = Duration::from_secs(5);
+const MIN_TIME_PER_RESTART: Duration = Duration::from_secs(5);
 /// Makes glibc's allocator return freed memory, for nodes built without jemalloc. By default it
 /// keeps an arena per thread and, once a large payload has been freed, retains allocations of that
 /// size. Resident memory would then reflect peak rather than current usage.
@@ -198,8 +198,8 @@ impl Soak {
         rng: &mut StdRng,
     ) -> anyhow::Result<()> {
         let (churn, begun) = (Churn::begin(targets, self, rng), Instant::now());
-        let losses = async {
-            for (number, at) in losses(length).into_iter().enumerate() {
+        let restarts = async {
+            for (number, at) in restarts(length).into_iter().enumerate() {
                 sleep_until(begun + at).await;
                 restart_node(cluster, targets, number).await?;
             }
@@ -207,7 +207,7 @@ impl Soak {
             anyhow::Ok(())
         };
         tokio::select! {
-            lost = losses => lost?,
+            lost = restarts => lost?,
             failed = progress.follow(targets.survivor(), self.line) => failed?,
         }
         churn.end().await;
@@ -217,10 +217,11 @@ impl Soak {
 }
 
 /// Returns the restart times for a churn phase: the midpoints of equal intervals.
-fn losses(length: Duration) -> Vec<Duration> {
-    let parts = u32::try_from(length.as_secs() / LOSE_EVERY.as_secs()).unwrap_or(u32::MAX).max(MIN_LOSSES);
+fn restarts(length: Duration) -> Vec<Duration> {
+    let parts =
+        u32::try_from(length.as_secs() / RESTART_INTERVAL.as_secs()).unwrap_or(u32::MAX).max(MIN_RESTARTS);
     let part = length / parts;
-    if part < LOSS_NEEDS {
+    if part < MIN_TIME_PER_RESTART {
         return Vec::new();
     }
     (0..parts).map(|number| part / 2 + part * number).collect()
@@ -233,7 +234,7 @@ mod tests {
     #[test]
     fn node_loss_occurs_every_five_minutes_and_at_least_twice() {
         let seconds = |length| -> Vec<u64> {
-            losses(Duration::from_secs(length)).into_iter().map(|at| at.as_secs()).collect()
+            restarts(Duration::from_secs(length)).into_iter().map(|at| at.as_secs()).collect()
         };
         assert!(seconds(3).is_empty());
         assert_eq!(seconds(20), [5, 15]);

@@ -141,8 +141,8 @@ mod tests {
 
     #[test]
     fn resource_order_matches_discriminants() {
-        for (place, resource) in Resource::ALL.into_iter().enumerate() {
-            assert_eq!(resource as usize, place, "{resource}");
+        for (index, resource) in Resource::ALL.into_iter().enumerate() {
+            assert_eq!(resource as usize, index, "{resource}");
         }
     }
 }

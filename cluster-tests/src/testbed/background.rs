@@ -45,20 +45,20 @@ const CAPACITY: usize = 1;
 /// The number of callers per device, which deliberately exceeds `CAPACITY`.
 const CALLERS: usize = 3;
 /// One in this many calls is idempotent and is sent through two nodes concurrently.
-const TWICE_ONE_IN: u64 = 3;
+const DUPLICATE_ONE_IN: u64 = 3;
 const TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 5, nanos: 0 };
 /// How long a caller waits beyond the call's deadline. The gateway must respond before then.
 const CALLER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay between one caller's consecutive calls.
-const PACE: Duration = Duration::from_millis(50);
+const CALL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the handler of a long-running call takes, in milliseconds. The node queues these calls
 /// behind each other, because the device declares a capacity of one.
-const LATE_MS: u64 = 300;
+const LONG_CALL_MS: u64 = 300;
 /// The timeout of long-running calls. It is long enough that calls queued on an isolated node do
 /// not simply expire while the node is cut off.
-const LATE_TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 20, nanos: 0 };
+const LONG_CALL_TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 20, nanos: 0 };
 /// How long to wait for the entry node to forward a call to an attached device.
-const ON_ITS_WAY: Duration = Duration::from_millis(200);
+const FORWARD_DELAY: Duration = Duration::from_millis(200);
 
 /// The background devices of a run, and their journal.
 #[derive(Debug, Default)]
@@ -69,12 +69,12 @@ pub struct BackgroundTraffic {
     register: String,
     /// The next call number, from which request IDs are derived.
     numbers: Arc<AtomicU64>,
-    late: Mutex<Late>,
+    long_calls: Mutex<LongCalls>,
 }
 
 /// Tracks long-running calls, which may stay pending for the whole duration of a fault.
 #[derive(Debug, Default)]
-struct Late {
+struct LongCalls {
     /// The request IDs of calls that were in flight on a device's old stream when the device moved
     /// to another node.
     left_behind: Vec<String>,
@@ -124,7 +124,7 @@ impl BackgroundTraffic {
     /// Overloads the device whose home node is `home`: sends it more long-running calls than its
     /// capacity allows, via the node `through`. Waits until one of them is running.
     pub async fn crowds(&self, home: &Node, through: &Node) -> anyhow::Result<()> {
-        let names = self.send_late(home, through.api()?)?;
+        let names = self.start_long_calls(home, through.api()?)?;
         wait_until("one of the long-running calls has started", SPREAD_TIMEOUT, async || {
             let executions = self.journal.executions();
             ensure!(
@@ -141,12 +141,12 @@ impl BackgroundTraffic {
     /// that `lost` delivers on it afterwards.
     pub async fn leaves_behind(&self, lost: &Node, to: &Arc<Node>) -> anyhow::Result<()> {
         let device = self.device_of(lost)?;
-        let names = self.send_late(lost, to.api()?)?;
-        sleep(ON_ITS_WAY).await;
+        let names = self.start_long_calls(lost, to.api()?)?;
+        sleep(FORWARD_DELAY).await;
         let calls = self.journal.calls();
-        let waits = calls.iter().any(|call| names.contains(&call.request_id) && call.ended.is_none());
-        ensure!(waits, "no call to {} was in flight when {} was lost", device.device_id, lost.name);
-        self.late.lock().left_behind.extend(names);
+        let is_in_flight = calls.iter().any(|call| names.contains(&call.request_id) && call.ended.is_none());
+        ensure!(is_in_flight, "no call to {} was in flight when {} was lost", device.device_id, lost.name);
+        self.long_calls.lock().left_behind.extend(names);
         self.opens_anew(lost, to).await
     }
 
@@ -168,13 +168,13 @@ impl BackgroundTraffic {
 
     /// Sends long-running calls via the node `home` to the device that first attached to it.
     pub fn call_through_home(&self, home: &Node) -> anyhow::Result<()> {
-        self.send_late(home, home.api_bypassing_faults()?).map(drop)
+        self.start_long_calls(home, home.api_bypassing_faults()?).map(drop)
     }
 
     /// Sends long-running calls via the node `through` to the device whose home node is `home`, and
     /// returns their results.
     pub async fn call_for(&self, home: &Node, through: &Node) -> anyhow::Result<Vec<Ending>> {
-        let names = self.send_late(home, through.api()?)?;
+        let names = self.start_long_calls(home, through.api()?)?;
         wait_until("the device's calls have ended", HEAL_TIMEOUT, async || {
             let calls = self.journal.calls();
             let sent = calls.into_iter().filter(|call| names.contains(&call.request_id));
@@ -187,25 +187,25 @@ impl BackgroundTraffic {
 
     /// Counts the calls sent by [`Self::leaves_behind`] that ended with an unknown outcome.
     pub fn left_behind(&self) -> usize {
-        let (calls, late) = (self.journal.calls(), self.late.lock());
-        let sent = calls.iter().filter(|call| late.left_behind.contains(&call.request_id));
+        let (calls, long_calls) = (self.journal.calls(), self.long_calls.lock());
+        let sent = calls.iter().filter(|call| long_calls.left_behind.contains(&call.request_id));
         sent.filter(|call| call.ending().is_some_and(|ending| ending.known() == CallOutcome::Unknown)).count()
     }
 
     /// Starts long-running calls and returns their request IDs. [`BackgroundTraffic::check`] waits
     /// for them.
-    fn send_late(&self, home: &Node, through: Api) -> anyhow::Result<Vec<String>> {
+    fn start_long_calls(&self, home: &Node, through: Api) -> anyhow::Result<Vec<String>> {
         let caller = Arc::new(self.caller(self.device_of(home)?, vec![through]));
-        let mut late = self.late.lock();
+        let mut long_calls = self.long_calls.lock();
         let names = (0..CALLERS).map(|_| {
             let request = InvokeRequest {
                 idempotent: false,
-                payload: Bytes::from(LATE_MS.to_string()),
-                timeout: Some(LATE_TIMEOUT),
+                payload: Bytes::from(LONG_CALL_MS.to_string()),
+                timeout: Some(LONG_CALL_TIMEOUT),
                 ..caller.request()
             };
             let (name, caller) = (request.request_id.clone(), caller.clone());
-            late.calls.spawn(async move { caller.send(&caller.entry_points[0], request).await });
+            long_calls.calls.spawn(async move { caller.send(&caller.entry_points[0], request).await });
             name
         });
         Ok(names.collect())
@@ -213,8 +213,8 @@ impl BackgroundTraffic {
 
     /// Waits for the long-running calls to end, and checks the journal against the invariants.
     pub(super) async fn check(&self) -> Vec<Violation> {
-        let late = std::mem::take(&mut self.late.lock().calls);
-        late.join_all().await;
+        let long_calls = std::mem::take(&mut self.long_calls.lock().calls);
+        long_calls.join_all().await;
         invariants::of_history(&self.journal, CAPACITY)
     }
 
@@ -244,7 +244,7 @@ impl Caller {
                 return;
             }
             self.call(entry_point).await;
-            sleep(PACE).await;
+            sleep(CALL_INTERVAL).await;
         }
     }
 
@@ -253,7 +253,7 @@ impl Caller {
         InvokeRequest {
             device_id: self.device_id.clone(),
             request_id: format!("{}-{number}", self.device_id),
-            idempotent: number.is_multiple_of(TWICE_ONE_IN),
+            idempotent: number.is_multiple_of(DUPLICATE_ONE_IN),
             payload: Bytes::from((5 + number % 40).to_string()),
             timeout: Some(TIMEOUT),
             ..call(GROUP, "echo")
@@ -273,8 +273,8 @@ impl Caller {
         let max_wait = request.timeout.map_or(0, |timeout| timeout.seconds.unsigned_abs());
         let max_wait = Duration::from_secs(max_wait) + CALLER_TIMEOUT;
         // A call that gets no result stays pending, which violates the `calls_accounted` invariant.
-        if let Ok(answer) = timeout(max_wait, through.call(request)).await {
-            self.journal.ended(open, ending(answer));
+        if let Ok(result) = timeout(max_wait, through.call(request)).await {
+            self.journal.ended(open, ending(result));
         }
     }
 }

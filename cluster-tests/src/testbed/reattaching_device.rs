@@ -42,8 +42,8 @@ impl ReattachingDevice {
         let reattacher = Reattacher { device_id: device_id.clone(), group, nodes, journal: journal.clone() };
         let device =
             reattacher.open(&home).await.with_context(|| format!("failed to attach to {}", home.name))?;
-        let (moves, orders) = mpsc::channel(1);
-        tokio::spawn(reattacher.keep(device, orders));
+        let (moves, move_requests) = mpsc::channel(1);
+        tokio::spawn(reattacher.keep(device, move_requests));
         Ok(Self { device_id, home: home.name.clone(), moves })
     }
 
@@ -62,12 +62,12 @@ struct Reattacher {
 }
 
 impl Reattacher {
-    async fn keep(self, mut device: NaiveDevice, mut orders: mpsc::Receiver<Arc<Node>>) {
+    async fn keep(self, mut device: NaiveDevice, mut move_requests: mpsc::Receiver<Arc<Node>>) {
         let mut left_behind = Vec::new();
         loop {
             let newer = tokio::select! {
                 newer = self.opened_after(&mut device) => newer,
-                order = orders.recv() => match order {
+                request = move_requests.recv() => match request {
                     Some(node) => match self.open(&node).await {
                         Some(newer) => newer,
                         None => continue,

@@ -20,7 +20,7 @@ use crate::{
 
 /// The group of all devices.
 pub const GROUP: &str = "stage";
-const DEVICES_A_NODE: usize = 2;
+const DEVICES_PER_NODE: usize = 2;
 /// The node with the small disk in `Environment::SmallDisk`.
 const SMALL: &str = "n3";
 const SMALL_MEBIBYTES: u32 = 64;
@@ -30,7 +30,7 @@ pub(super) const CAPACITY: u32 = 8;
 #[derive(Debug)]
 pub struct TestBed {
     pub cluster: Cluster,
-    /// The devices. Each node starts with `DEVICES_A_NODE`, and they may move to any node.
+    /// The devices. Each node starts with `DEVICES_PER_NODE`, and they may move to any node.
     pub devices: Vec<TestDevice>,
     /// The journal of the current run.
     pub journal: Arc<Journal>,
@@ -100,8 +100,9 @@ impl TestBed {
         join_all(self.devices.drain(..).map(TestDevice::shutdown)).await;
         self.cluster.settled(HEAL_TIMEOUT).await?;
         let urls = self.cluster.device_urls();
-        let places = (0..urls.len()).flat_map(|node| (0..DEVICES_A_NODE).map(move |number| (node, number)));
-        let attaching = places.map(|(node, number)| {
+        let placements =
+            (0..urls.len()).flat_map(|node| (0..DEVICES_PER_NODE).map(move |number| (node, number)));
+        let attaching = placements.map(|(node, number)| {
             let mut servers = urls.clone();
             servers.rotate_left(node);
             let name = format!("run{}-n{}-{number}", self.run, node + 1);
@@ -234,8 +235,10 @@ impl TestBed {
     pub fn back_after(&self, devices: &[String], since: Duration) -> Vec<Duration> {
         let owners = self.journal.owners();
         let back = |device: &String| {
-            let told = owners.iter().filter(|record| record.device_id == *device && record.to > since);
-            told.filter(|record| matches!(record.observation, crate::history::Observation::Opened(_)))
+            let observations =
+                owners.iter().filter(|record| record.device_id == *device && record.to > since);
+            observations
+                .filter(|record| matches!(record.observation, crate::history::Observation::Opened(_)))
                 .map(|record| record.to.saturating_sub(since))
                 .min()
         };
@@ -246,8 +249,8 @@ impl TestBed {
     pub fn without_session(&self, since: Duration) -> Vec<Duration> {
         let absences = self.journal.absences();
         let of_device = |device: &TestDevice| {
-            let of_it = absences.iter().filter(|absence| absence.device_id == device.device_id);
-            of_it.map(|absence| absence.to.saturating_sub(absence.from.max(since))).sum()
+            let device_absences = absences.iter().filter(|absence| absence.device_id == device.device_id);
+            device_absences.map(|absence| absence.to.saturating_sub(absence.from.max(since))).sum()
         };
         self.devices.iter().map(of_device).collect()
     }

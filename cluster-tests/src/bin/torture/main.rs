@@ -108,13 +108,19 @@ async fn torture(cli: Cli) -> anyhow::Result<ExitCode> {
         )
         .await
         {
-            Ok(played) => account(next_run, seed, played, &mut run_stats),
+            Ok(run_result) => record_run(next_run, seed, run_result, &mut run_stats),
             Err(_) => {
                 eprintln!(
                     "aborted at the time limit; to reproduce, run: {}",
                     replay_command(next_run.scenario, next_run.environment, seed, testbeds.is_unhurried)
                 );
-                cut_off(next_run, seed, at.elapsed(), schedule.typical(next_run.scenario), &mut run_stats)
+                record_aborted_run(
+                    next_run,
+                    seed,
+                    at.elapsed(),
+                    schedule.typical(next_run.scenario),
+                    &mut run_stats,
+                )
             }
         };
         schedule.took(next_run.scenario, at.elapsed());
@@ -141,29 +147,29 @@ async fn torture(cli: Cli) -> anyhow::Result<ExitCode> {
     ended?;
     Ok(match run_stats.result(&scenarios) {
         TortureResult::Passed => ExitCode::SUCCESS,
-        TortureResult::Incomplete => ExitCode::from(TOO_LITTLE),
+        TortureResult::Incomplete => ExitCode::from(EXIT_INCOMPLETE),
         TortureResult::Failed => ExitCode::FAILURE,
     })
 }
 
 /// Exit code for too few valid runs. Code 2 is reserved for usage errors.
-const TOO_LITTLE: u8 = 3;
+const EXIT_INCOMPLETE: u8 = 3;
 
 /// Grace period for a run that passes the deadline. It leaves time to stop the nodes and print the
 /// report within a minute.
 const OVERTIME: Duration = Duration::from_secs(40);
 
 /// A run counts as hung if it exceeds the typical duration of its scenario by this factor.
-const HANGS: u32 = 4;
+const HANG_FACTOR: u32 = 4;
 
 /// Records a run in `run_stats` and returns a summary for the progress output.
-fn account(
+fn record_run(
     NextRun { scenario, .. }: NextRun<'_>,
     seed: u64,
-    played: anyhow::Result<Option<RunReport>>,
+    run_result: anyhow::Result<Option<RunReport>>,
     run_stats: &mut RunStats,
 ) -> String {
-    match played {
+    match run_result {
         Ok(Some(outcome)) => {
             run_stats.add(scenario, seed, &outcome);
             let validity = match &outcome.validity {
@@ -186,19 +192,24 @@ fn account(
 }
 
 /// Records a run that was aborted at the deadline. It is inconclusive, and also a violation if it
-/// took more than `HANGS` times the `typical` duration.
-fn cut_off(
+/// took more than `HANG_FACTOR` times the `typical` duration.
+fn record_aborted_run(
     next_run: NextRun<'_>,
     seed: u64,
     took: Duration,
     typical: Duration,
     run_stats: &mut RunStats,
 ) -> String {
-    let hangs = took > HANGS * typical;
+    let is_hung = took > HANG_FACTOR * typical;
     let what = format!("the run was aborted after {took:.0?}, but typically takes {typical:.0?}");
-    let violations = hangs.then(|| Violation::of("the_scenario_ends", what));
+    let violations = is_hung.then(|| Violation::of("the_scenario_ends", what));
     let validity = Validity::Inconclusive("aborted at the time limit".to_owned());
-    account(next_run, seed, Ok(Some(RunReport::new(validity, violations.into_iter().collect()))), run_stats)
+    record_run(
+        next_run,
+        seed,
+        Ok(Some(RunReport::new(validity, violations.into_iter().collect()))),
+        run_stats,
+    )
 }
 
 #[cfg(test)]

@@ -33,7 +33,7 @@ const TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 30, nano
 /// cancelled.
 const SHORT: Duration = Duration::from_millis(100);
 /// The lifetime of a caller, after which a new one with new connections replaces it.
-const CALLER_STAYS: Duration = Duration::from_secs(20);
+const CALLER_LIFETIME: Duration = Duration::from_secs(20);
 /// The delay before the next caller connects.
 const RECONNECT_DELAY: Duration = Duration::from_millis(10);
 /// The maximum number of calls in flight on one stream.
@@ -67,15 +67,15 @@ impl Kind {
 
 /// Unary calls or a call stream.
 #[derive(Clone)]
-enum Way {
-    OneByOne(Client),
+enum CallMode {
+    Unary(Client),
     OnStream(CallStream),
 }
 
-impl Way {
+impl CallMode {
     async fn call(&self, request: InvokeRequest) -> Result<InvokeResponse, CallError> {
         match self {
-            Self::OneByOne(client) => client.invoke(request).await,
+            Self::Unary(client) => client.invoke(request).await,
             Self::OnStream(stream) => stream.call(request).await,
         }
     }
@@ -83,7 +83,7 @@ impl Way {
 
 /// Runs one caller after another forever, each with a new client and stream.
 pub(super) async fn call(targets: Arc<Targets>, soak: Soak) {
-    let schedule = Schedule::constant(soak.calls_per_second.max(1).into(), CALLER_STAYS);
+    let schedule = Schedule::constant(soak.calls_per_second.max(1).into(), CALLER_LIFETIME);
     let mut numbers = 0u64..;
     let mut calls = JoinSet::new();
     loop {
@@ -91,29 +91,29 @@ pub(super) async fn call(targets: Arc<Targets>, soak: Soak) {
         let Ok(client) = targets.client() else { continue };
         let Ok(stream) = client.stream(STREAM_CREDITS).await else { continue };
         let Ok(mut due_calls) = pace::start(schedule.clone(), Instant::now()) else { continue };
-        let ways = [Way::OneByOne(client), Way::OnStream(stream)];
-        for (number, way) in numbers.by_ref().zip(ways.iter().cycle()) {
+        let modes = [CallMode::Unary(client), CallMode::OnStream(stream)];
+        for (number, mode) in numbers.by_ref().zip(modes.iter().cycle()) {
             if due_calls.recv().await.is_none() {
                 break;
             }
-            calls.spawn(one(Arc::clone(&targets), way.clone(), number, soak.devices));
+            calls.spawn(one(Arc::clone(&targets), mode.clone(), number, soak.devices));
             while calls.try_join_next().is_some() {}
         }
     }
 }
 
-async fn one(targets: Arc<Targets>, way: Way, number: u64, devices: u32) {
+async fn one(targets: Arc<Targets>, mode: CallMode, number: u64, devices: u32) {
     let kind = Kind::of(number);
     let answer = match kind {
-        Kind::Abandoned => match timeout(SHORT, way.call(request(kind, number, devices))).await {
+        Kind::Abandoned => match timeout(SHORT, mode.call(request(kind, number, devices))).await {
             Ok(answer) => answer,
             Err(_) => return targets.tally.add(ChurnEvent::Abandoned),
         },
         Kind::Long => {
             targets.tally.add(ChurnEvent::Long);
-            way.call(request(kind, number, devices)).await
+            mode.call(request(kind, number, devices)).await
         }
-        Kind::Quick | Kind::Large | Kind::Late => way.call(request(kind, number, devices)).await,
+        Kind::Quick | Kind::Large | Kind::Late => mode.call(request(kind, number, devices)).await,
     };
     match answer {
         Ok(_) => {

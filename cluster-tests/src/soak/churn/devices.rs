@@ -15,17 +15,17 @@ use crate::{DeviceBuilder, ProxyMode, SPREAD_TIMEOUT, TestDevice, call};
 /// Concurrent calls per device.
 const CAPACITY: u32 = 8;
 /// The number of devices that share a `site` label.
-const DEVICES_A_SITE: u32 = 10;
+const DEVICES_PER_SITE: u32 = 10;
 /// One in this many sites connects through the proxies.
 const PROXIED_ONE_IN: u32 = 4;
 /// How long two instances of a device overlap during a takeover.
-const FIGHT: Duration = Duration::from_millis(500);
+const TAKEOVER_OVERLAP: Duration = Duration::from_millis(500);
 /// The delay between the short-lived devices that `pass_by` starts.
-const PASS_EVERY: Duration = Duration::from_millis(500);
+const SHORT_LIVED_INTERVAL: Duration = Duration::from_millis(500);
 /// The delay between resets, so that each node's proxy is reset about every ten seconds.
-const CUT_EVERY: Duration = Duration::from_secs(3);
+const RESET_INTERVAL: Duration = Duration::from_secs(3);
 /// How long a proxy keeps resetting connections.
-const CUT_FOR: Duration = Duration::from_millis(300);
+const RESET_DURATION: Duration = Duration::from_millis(300);
 
 /// Returns the id of the device with this number.
 pub(super) fn name(number: u64) -> String {
@@ -39,18 +39,18 @@ pub(super) async fn come_and_go(targets: Arc<Targets>, number: u32, stay: Durati
     // Stagger the first attaches.
     sleep(rng.random_range(Duration::ZERO..stay)).await;
     let mut device = start(&targets, &device_id, number, &mut rng);
-    for life in number.. {
+    for cycle in number.. {
         sleep(rng.random_range(stay / 10..stay)).await;
-        device = match life % 4 {
+        device = match cycle % 4 {
             0 => {
                 let another = start(&targets, &device_id, number, &mut rng);
                 targets.tally.add(ChurnEvent::TakenOver);
-                sleep(FIGHT).await;
+                sleep(TAKEOVER_OVERLAP).await;
                 device.shutdown().await;
                 another
             }
             1 => {
-                disconnect(&targets, &device_id, life).await;
+                disconnect(&targets, &device_id, cycle).await;
                 device
             }
             _ => {
@@ -72,7 +72,7 @@ async fn disconnect(targets: &Targets, device_id: &str, through: u32) {
 }
 
 fn start(targets: &Targets, device_id: &str, number: u32, rng: &mut StdRng) -> TestDevice {
-    let site = number / DEVICES_A_SITE;
+    let site = number / DEVICES_PER_SITE;
     let servers = match site % PROXIED_ONE_IN {
         0 => targets.proxied_servers(rng),
         _ => targets.servers(rng),
@@ -98,16 +98,16 @@ pub(super) async fn pass_by(targets: Arc<Targets>, mut rng: StdRng) {
             device.shutdown().await;
             targets.tally.add(ChurnEvent::PassedBy);
         }
-        sleep(PASS_EVERY).await;
+        sleep(SHORT_LIVED_INTERVAL).await;
     }
 }
 
 /// Resets the connections of each proxy in turn, forever.
 pub(super) async fn cut_connections(targets: Arc<Targets>) {
     for proxy in targets.proxies.iter().cycle() {
-        sleep(CUT_EVERY).await;
+        sleep(RESET_INTERVAL).await;
         proxy.set(ProxyMode::Reset);
-        sleep(CUT_FOR).await;
+        sleep(RESET_DURATION).await;
         proxy.set(ProxyMode::Forward);
         targets.tally.add(ChurnEvent::Cut);
     }

@@ -25,12 +25,12 @@ impl Churn {
     /// Spawns all tasks.
     pub(super) fn begin(targets: &Arc<Targets>, soak: &Soak, rng: &mut StdRng) -> Self {
         let mut tasks = JoinSet::new();
-        let mut chance = || StdRng::seed_from_u64(rng.random());
+        let mut next_rng = || StdRng::seed_from_u64(rng.random());
         for number in 0..soak.devices {
-            let device = devices::come_and_go(Arc::clone(targets), number, soak.stay, chance());
+            let device = devices::come_and_go(Arc::clone(targets), number, soak.stay, next_rng());
             tasks.spawn(device);
         }
-        tasks.spawn(devices::pass_by(Arc::clone(targets), chance()));
+        tasks.spawn(devices::pass_by(Arc::clone(targets), next_rng()));
         tasks.spawn(devices::cut_connections(Arc::clone(targets)));
         tasks.spawn(calls::call(Arc::clone(targets), soak.clone()));
         tasks.spawn(calls::broadcast(Arc::clone(targets)));

@@ -71,12 +71,12 @@ pub(super) async fn make_and_delete(mut registry: Registry, number: u64) -> anyh
     let device_id = format!("history-{number}");
     let create =
         CreateDeviceRequest { device_id: device_id.clone(), labels: labels(number), ..Default::default() };
-    unless(Code::AlreadyExists, registry.create_device(create).await)?;
-    unless(Code::NotFound, registry.delete_device(delete(&device_id)).await)
+    ignore_code(Code::AlreadyExists, registry.create_device(create).await)?;
+    ignore_code(Code::NotFound, registry.delete_device(delete(&device_id)).await)
 }
 
 /// Treats an error with the code `done` as success.
-fn unless<T>(done: Code, answer: Result<T, Status>) -> anyhow::Result<()> {
+fn ignore_code<T>(done: Code, answer: Result<T, Status>) -> anyhow::Result<()> {
     match answer {
         Err(status) if status.code() != done => Err(status.into()),
         Ok(_) | Err(_) => Ok(()),
@@ -103,7 +103,7 @@ async fn rule(api: &Api, number: u64) -> Result<(), Status> {
 /// Deletes any records left behind when the `change` task was aborted.
 pub(super) async fn delete_all(api: &Api) -> anyhow::Result<()> {
     for number in 0..RECORDS {
-        unless(Code::NotFound, api.registry.clone().delete_device(delete(&name(number))).await)?;
+        ignore_code(Code::NotFound, api.registry.clone().delete_device(delete(&name(number))).await)?;
     }
     Ok(())
 }

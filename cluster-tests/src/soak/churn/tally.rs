@@ -107,17 +107,17 @@ impl fmt::Display for ChurnEvent {
 pub(in crate::soak) struct Tally(Mutex<BTreeMap<ChurnEvent, u64>>);
 
 impl Tally {
-    pub(in crate::soak) fn add(&self, what: ChurnEvent) {
-        self.add_many(what, 1);
+    pub(in crate::soak) fn add(&self, event: ChurnEvent) {
+        self.add_many(event, 1);
     }
 
-    pub(in crate::soak) fn add_many(&self, what: ChurnEvent, times: u64) {
-        *self.0.lock().entry(what).or_default() += times;
+    pub(in crate::soak) fn add_many(&self, event: ChurnEvent, count: u64) {
+        *self.0.lock().entry(event).or_default() += count;
     }
 
     /// Returns the count of every event kind, including zeros, and resets the counters.
     pub(in crate::soak) fn take(&self) -> BTreeMap<ChurnEvent, u64> {
         let counted = std::mem::take(&mut *self.0.lock());
-        ChurnEvent::ALL.into_iter().map(|what| (what, counted.get(&what).copied().unwrap_or(0))).collect()
+        ChurnEvent::ALL.into_iter().map(|event| (event, counted.get(&event).copied().unwrap_or(0))).collect()
     }
 }

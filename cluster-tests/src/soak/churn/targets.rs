@@ -13,7 +13,7 @@ use crate::{Api, Cluster, Node, Proxy, soak::TIMEOUT, wait_until};
 /// The group of all long-lived devices.
 pub(super) const GROUP: &str = "soak";
 /// The concurrency of `fill_histories`.
-const FILLING: usize = 64;
+const FILL_CONCURRENCY: usize = 64;
 
 /// The nodes, their credentials and the event counters.
 pub(in crate::soak) struct Targets {
@@ -84,7 +84,7 @@ impl Targets {
             }
         };
         // Each record causes two changes.
-        stream::iter(0..changes / 2).map(record).buffer_unordered(FILLING).try_collect::<()>().await
+        stream::iter(0..changes / 2).map(record).buffer_unordered(FILL_CONCURRENCY).try_collect::<()>().await
     }
 
     /// Deletes the records left by the administrator task, which would never expire.
