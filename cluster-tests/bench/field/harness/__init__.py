@@ -1,0 +1,1 @@
+"""Processes, namespaces, calls and tables for the benchmarks. Uses only the standard library."""

@@ -1,0 +1,90 @@
+"""Starts devices with the Rust agent or one of the packages. All of them have the same actions.
+
+| Action | Payload | Reply |
+|---|---|---|
+| `echo` | anything | the payload |
+| `sleep` | seconds to wait | empty |
+| `block` | milliseconds to block the handlers' thread | unspecified |
+| `content` (not in JavaScript) | see `programs.content` | the requested content |
+"""
+
+import asyncio
+import enum
+from dataclasses import dataclass
+
+from harness import tools
+from harness.links import NEAR_ADDRESS, Link
+from harness.nodes import LOOPBACK, Node
+from harness.processes import Lab, Process
+
+HTTP_SERVER_PORT = 8080
+"""The port of `programs.http_server`, to which the Rust agent passes `content` calls."""
+
+SLOW_START_SECONDS = 10
+"""A node sends a new device its full share of calls only after this time."""
+
+
+class Library(enum.StrEnum):
+    """The implementation of a device."""
+
+    RUST = "Rust agent"
+    PYTHON = "Python"
+    JAVASCRIPT = "JavaScript"
+
+
+@dataclass(frozen=True)
+class Device:
+    """An attached device. It is the only member of the group with the same name."""
+
+    name: str
+    process: Process
+
+    def path(self, action: str) -> str:
+        """Returns the HTTP path that calls this device by name."""
+        return f"/v1/groups/{self.name}/actions/{action}?device_id={self.name}&timeout=100s"
+
+
+async def start_device(
+    lab: Lab,
+    node: Node,
+    library: Library,
+    label: str,
+    *,
+    link: Link | None = None,
+    port: int | None = None,
+    capacity: int = 256,
+    heartbeat_seconds: int | None = None,
+) -> Device:
+    """Starts a device, and waits until it replies to a call.
+
+    The device runs behind `link`, if given. `port` replaces the node's device port with that of a proxy.
+    """
+    name = f"{library.name.lower()}-{label}"
+    address = f"{NEAR_ADDRESS if link else LOOPBACK}:{port or node.device_port}"
+    secure = "s" if node.ca else ""
+    env = {}
+    command: list[object]
+    if library is Library.RUST:
+        command = [tools.binary("rollcall-agent"), "--server", f"http{secure}://{address}"]
+        command += ["--device-id", name, "--group", name, "--capacity", capacity]
+        command += ["--action", "echo=echo", "--action", "sleep=exec:xargs sleep", "--action", "block=block"]
+        command += ["--action", f"content=http://{LOOPBACK}:{HTTP_SERVER_PORT}/content"]
+        command += ["--heartbeat", f"{heartbeat_seconds}s"] if heartbeat_seconds else []
+        command += ["--ca", node.ca] if node.ca else []
+    else:
+        command = lab.python("device") if library is Library.PYTHON else lab.javascript("device")
+        command += [f"ws{secure}://{address}", name, capacity, heartbeat_seconds or 0]
+        env = {"SSL_CERT_FILE": str(node.ca), "NODE_EXTRA_CA_CERTS": str(node.ca)} if node.ca else {}
+    device = Device(name, lab.start(name, link.far_command(command) if link else command, env=env))
+    client = node.client()
+
+    async def replies() -> bool:
+        return (await client.request("POST", device.path("echo"), b"ready")).body == b"ready"
+
+    await lab.until(f"{name} to attach", replies)
+    return device
+
+
+async def finish_slow_start() -> None:
+    """Waits until the devices that have been started receive their full share of calls."""
+    await asyncio.sleep(SLOW_START_SECONDS)

@@ -1,0 +1,44 @@
+"""A device that uses the Python package. `harness.devices` describes its actions.
+
+usage: device URL NAME CAPACITY HEARTBEAT_SECONDS    (a heartbeat of 0 selects the default)
+"""
+
+import asyncio
+import sys
+import time
+from typing import Any
+
+from rollcall_gateway import Device, Reply
+
+from programs import content
+
+
+def main(url: str, name: str, capacity: str, heartbeat: str) -> None:
+    """Serves until the process is killed."""
+    # Older versions of the package have no `heartbeat` argument.
+    options: dict[str, Any] = {"heartbeat": int(heartbeat)} if int(heartbeat) else {}
+    device = Device(name, group=name, capacity=int(capacity), **options)
+
+    @device.action
+    async def echo(payload: bytes) -> bytes:
+        return payload
+
+    @device.action
+    async def sleep(seconds: bytes) -> bytes:
+        await asyncio.sleep(float(seconds))
+        return b""
+
+    @device.action
+    async def block(milliseconds: bytes) -> bytes:
+        time.sleep(int(milliseconds) / 1000)
+        return b""
+
+    @device.action("content")
+    async def generate(request: bytes) -> Reply:
+        return Reply(*content.generate(request))
+
+    asyncio.run(device.serve(url))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
