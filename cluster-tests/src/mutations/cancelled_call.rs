@@ -13,7 +13,7 @@ use crate::{
 pub(super) const MUTATION: Mutation = Mutation {
     description: "pending entries leaked",
     switch: Failpoint::PendingLeaked,
-    test: "a caller leaves while its call runs",
+    test: "a caller cancels a running call",
     caught_by: "tables_empty",
     run_once: |testbed| run_once(testbed).boxed_local(),
 };

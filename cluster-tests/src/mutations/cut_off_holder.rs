@@ -18,7 +18,7 @@ use crate::{
     wait_until,
 };
 
-const TEST: &str = "the holder, whose clock is slow, and the caller's node hear no Raft from just after a beat on, and each other all the time";
+const TEST: &str = "the origin and a holder with a slow clock are cut off from Raft just after a lease renewal, while their link stays up";
 
 /// The holder uses its lease until it expires by the local clock, with no margin for drift.
 pub(super) const WITHOUT_MARGIN: Mutation = Mutation {
@@ -31,7 +31,7 @@ pub(super) const WITHOUT_MARGIN: Mutation = Mutation {
 
 /// The holder never checks whether its lease has expired.
 pub(super) const WITHOUT_END: Mutation = Mutation {
-    description: "a lease once granted never ends",
+    description: "lease expiry ignored",
     switch: Failpoint::LeaseUnwatched,
     ..WITHOUT_MARGIN
 };

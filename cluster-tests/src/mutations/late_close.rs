@@ -15,7 +15,7 @@ use crate::{
 pub(super) const MUTATION: Mutation = Mutation {
     description: "late close unconditional",
     switch: Failpoint::ClosesUnconditional,
-    test: "a holder's closes are held back until the device that left is on another node",
+    test: "a session's close is delayed until the device has attached to another node",
     caught_by: "acknowledged_opens_kept",
     run_once: |testbed| run_once(testbed).boxed_local(),
 };

@@ -14,7 +14,7 @@ use crate::{
 pub(super) const MUTATION: Mutation = Mutation {
     description: "de-duplication off",
     switch: Failpoint::Repeats,
-    test: "an idempotent call comes by two nodes to a device that does not know it again",
+    test: "an idempotent call is sent through two nodes to a device that does not deduplicate",
     caught_by: "at_most_once",
     run_once: |testbed| run_once(testbed).boxed_local(),
 };

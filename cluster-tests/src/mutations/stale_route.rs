@@ -13,7 +13,7 @@ use crate::{
 pub(super) const MUTATION: Mutation = Mutation {
     description: "epoch check off",
     switch: Failpoint::EpochUnchecked,
-    test: "the caller's node hears no Raft while the device opens anew on its holder",
+    test: "the origin is cut off from Raft while the device opens a new session on the same holder",
     caught_by: "frames_match_routes",
     run_once: |testbed| run_once(testbed).boxed_local(),
 };

@@ -14,7 +14,7 @@ use crate::{
 pub(super) const MUTATION: Mutation = Mutation {
     description: "retry on UNKNOWN",
     switch: Failpoint::UnknownRetried,
-    test: "another process of the device takes over while a call runs that is not idempotent",
+    test: "a second process takes over the device during a non-idempotent call",
     caught_by: "at_most_once",
     run_once: |testbed| run_once(testbed).boxed_local(),
 };

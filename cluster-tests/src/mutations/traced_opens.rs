@@ -20,7 +20,7 @@ use crate::{
 pub(super) const MUTATION: Mutation = Mutation {
     description: "fsync off",
     switch: Failpoint::SyncsSkipped,
-    test: "devices attach under a trace of the system calls of all nodes",
+    test: "devices attach while all nodes run under strace",
     caught_by: "acknowledged_opens_synced",
     run_once: |testbed| run_once(testbed).boxed_local(),
 };
