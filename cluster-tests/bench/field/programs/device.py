@@ -17,7 +17,7 @@ def main(url: str, name: str, capacity: str, heartbeat: str) -> None:
     """Serves until the process is killed."""
     # Older versions of the package have no `heartbeat` argument.
     options: dict[str, Any] = {"heartbeat": int(heartbeat)} if int(heartbeat) else {}
-    device = Device(name, group=name, capacity=int(capacity), **options)
+    device = Device(name, group=name, capacity=int(capacity))
 
     @device.action
     async def echo(payload: bytes) -> bytes:
@@ -37,7 +37,7 @@ def main(url: str, name: str, capacity: str, heartbeat: str) -> None:
     async def generate(request: bytes) -> Reply:
         return Reply(*content.generate(request))
 
-    asyncio.run(device.serve(url))
+    asyncio.run(device.serve(url, **options))
 
 
 if __name__ == "__main__":
