@@ -80,6 +80,14 @@ export interface DeviceOptions {
   /** The namespace of the device and its groups. Defaults to `default`. */
   namespace?: string;
   /**
+   * The heartbeat interval to request, in milliseconds and at least 1,000. A longer one saves
+   * battery and traffic, but a dead connection is noticed later. The node limits it to its
+   * `max_heartbeat`. Defaults to the node's interval.
+   */
+  heartbeat?: number;
+  /** Compresses large text and JSON replies if the caller accepts that. Defaults to `true`. */
+  compression?: boolean;
+  /**
    * Called on each state change. If omitted, connection problems are logged with `console.warn`.
    */
   onState?: (state: DeviceState) => void;
@@ -156,6 +164,13 @@ export interface ClientOptions {
   timeout?: number;
   /** The default namespace of requests. Defaults to `default`. */
   namespace?: string;
+  /**
+   * Sends calls over one WebSocket per node, and by HTTP where that is not possible. If `false`,
+   * each call is an HTTP request. Defaults to `true`, unless `fetch` is set.
+   */
+  multiplex?: boolean;
+  /** Lets devices compress their replies, which the client decompresses. Defaults to `true`. */
+  compression?: boolean;
   /** Replaces the global `fetch`. */
   fetch?: typeof fetch;
 }
@@ -236,6 +251,12 @@ export class Client {
    * @throws {TypeError} If an option is invalid.
    */
   events(options?: EventOptions): Events;
+  /**
+   * Closes the client's WebSockets, and resolves once their calls have ended. This is optional,
+   * because idle ones close by themselves and do not keep a process alive. Subscriptions are not
+   * affected, and a later call connects again.
+   */
+  close(): Promise<void>;
 }
 
 /**

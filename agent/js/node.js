@@ -1,11 +1,12 @@
-// The entry point for Node.js. It has the same API as index.js, with two replacements: a WebSocket
-// client that works in every supported version and reports why a connection failed, and a `fetch`
-// for subscriptions that has no idle timeout.
+// The entry point for Node.js. It has the same API as index.js, with these replacements: a WebSocket
+// client that works in every supported version and reports why a connection failed, a `fetch` for
+// subscriptions that has no idle timeout, and zlib for compression.
 import { AsyncLocalStorage } from 'node:async_hooks';
 
 import { Client as AnyClient } from './src/client/client.js';
 import { Device as AnyDevice } from './src/device/device.js';
-import { endlessFetch } from './src/node/endless_fetch.js';
+import { clientPlatform } from './src/node/client_platform.js';
+import { gzip } from './src/node/gzip.js';
 import { NodeWebSocket } from './src/node/websocket.js';
 
 export { CallError } from './src/client/call_error.js';
@@ -22,7 +23,7 @@ export class Device extends AnyDevice {
    * @param {import('./index.js').DeviceOptions} options
    */
   constructor(urls, options) {
-    super(urls, options, { WebSocket: NodeWebSocket, scope });
+    super(urls, options, { WebSocket: NodeWebSocket, scope, gzip });
   }
 }
 
@@ -32,6 +33,6 @@ export class Client extends AnyClient {
    * @param {import('./index.js').ClientOptions} [options]
    */
   constructor(urls, options) {
-    super(urls, options, endlessFetch);
+    super(urls, options, clientPlatform);
   }
 }

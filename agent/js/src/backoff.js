@@ -24,5 +24,7 @@ export const DIAL = /** @type {const} */ ({ min: 200, max: 30_000, jitter: [0.5,
 export const REFUSED = /** @type {const} */ ({ min: 2_000, max: 60_000, jitter: [0.5, 1] });
 /** Delay after `SUPERSEDED`, so that two processes do not keep displacing each other. */
 export const MINUTE = /** @type {const} */ ({ min: 60_000, max: 60_000, jitter: [1, 1.5] });
+/** How long a caller uses HTTP after a WebSocket handshake has failed. */
+export const HANDSHAKE = /** @type {const} */ ({ min: 1_000, max: 60_000, jitter: [0.8, 1.2] });
 /** Backoff for a caller's retries. */
 export const CALL = /** @type {const} */ ({ min: 50, max: 2_000, jitter: [0.8, 1.2] });

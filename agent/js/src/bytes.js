@@ -17,19 +17,46 @@ export class ByteBuffer {
   /** @param {Uint8Array} part */
   append(part) {
     const length = this.length + part.length;
-    if (length > this.#bytes.length) {
-      const larger = new Uint8Array(Math.min(2 * length, this.#maxBytes));
-      larger.set(this.view());
-      this.#bytes = larger;
-    }
+    if (length > this.#bytes.length) this.reserve(2 * length);
     this.#bytes.set(part, this.length);
     this.length = length;
+  }
+
+  /** Grows the capacity to `bytes`, or to the maximum size if that is less. @param {number} bytes */
+  reserve(bytes) {
+    const capacity = Math.min(bytes, this.#maxBytes);
+    if (capacity <= this.#bytes.length) return;
+    const larger = new Uint8Array(capacity);
+    larger.set(this.view());
+    this.#bytes = larger;
   }
 
   view() {
     return this.#bytes.subarray(0, this.length);
   }
 }
+
+/**
+ * Reads a stream to its end. Cancels it and rejects if it has more than `maxBytes`.
+ * @param {ReadableStream<Uint8Array>} stream
+ * @param {number} maxBytes
+ */
+export async function readAll(stream, maxBytes) {
+  const reader = stream.getReader();
+  const buffer = new ByteBuffer(maxBytes);
+  for (let part = await reader.read(); !part.done; part = await reader.read()) {
+    if (buffer.length + part.value.length > maxBytes) {
+      const error = new RangeError(`the data expands to more than ${maxBytes} bytes`);
+      await reader.cancel(error);
+      throw error;
+    }
+    buffer.append(part.value);
+  }
+  return buffer.view().slice();
+}
+
+/** Returns the bytes of a binary WebSocket message. @param {ArrayBuffer | Uint8Array} data */
+export const bytesOf = (data) => (ArrayBuffer.isView(data) ? data : new Uint8Array(data));
 
 /**
  * Bytes per `String.fromCharCode` call, because JavaScript engines limit the number of arguments.

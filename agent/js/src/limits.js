@@ -11,6 +11,12 @@ export const SMALL_FRAMES_PER_CHUNK = 16;
 export const RECEIVE_CREDIT_BYTES = 16 * 1024 * 1024;
 /** Maximum bytes buffered in the socket. Kept low, because urgent frames wait behind this data. */
 export const SEND_AHEAD_BYTES = 2 * CHUNK_BYTES;
+/** The node's window: how many bytes of call chunks it may send without credit. */
+export const WINDOW_BYTES = 4 * 1024 * 1024;
+/** In Node.js, outgoing messages are combined into writes of about this size. */
+export const WRITE_BYTES = 32 * 1024;
+/** Minimum size of a reply that is worth compressing. */
+export const COMPRESSED_BYTES = 1_024;
 /** Polling interval for a full socket, because browsers have no drain event. */
 export const SEND_AGAIN = 5;
 
@@ -70,6 +76,16 @@ export const KEPT_FOR = 60_000;
 
 /** Default heartbeat interval, unless `Welcome` specifies one. */
 export const HEARTBEAT_INTERVAL = 20_000;
+/** Minimum of the option `heartbeat`. A smaller value was probably meant in seconds. */
+export const HEARTBEAT_MIN = 1_000;
+/** A handler that ends within this time cannot make the node consider the device silent. */
+export const PROMPT_HANDLER = 250;
+/** How long an action that has blocked the event loop is expected to do so again. */
+export const BLOCKING_KNOWN_FOR = 60_000;
+/** Maximum age of the latest unprompted `Pong` when a prompt handler starts. */
+export const ALIVE_INTERVAL = 1_000;
+/** After a handler has blocked the event loop for this long, results are written without batching. */
+export const BATCH_DELAY = 1;
 /** Heartbeat intervals of silence after which the connection is dropped. */
 export const SILENT_INTERVALS = 2;
 /** Heartbeat intervals within which a node detects a dead connection. */
@@ -139,5 +155,44 @@ export const KEEPALIVE_INTERVAL = 20_000;
 export const RETRY_TOKENS = 100;
 /** Tokens added to the retry budget per successful call, so ten successes allow one retry. */
 export const RETRY_EARNS = 0.1;
+
+/** The largest payload that a node can be configured to allow. Bounds replies that arrive by HTTP. */
+export const REPLY_BYTES = 256 * 1024 * 1024;
+/** Maximum size of a message on a call stream: the largest reply, with headroom. */
+export const REPLY_MESSAGE_BYTES = REPLY_BYTES + 1024 * 1024;
+/** Larger calls go by HTTP, because they would delay the other calls on a stream. */
+export const STREAM_CALL_BYTES = 1024 * 1024;
+/** The node's limit on the calls in flight on one stream. */
+export const STREAM_CALLS = 10_000;
+/** Maximum total size of a stream's calls in flight, and of its socket's send buffer. */
+export const STREAM_BYTES = 32 * 1024 * 1024;
+/** A batch of calls is split into messages of about this size. */
+export const PACKET_BYTES = 32 * 1024;
+/** Maximum streams per node, including those that only finish their calls. */
+export const STREAMS = 16;
+/** How long calls wait for a stream's handshake before they take another route. */
+export const HANDSHAKE_WAIT = 1_000;
+/** Timeout for a stream's handshake, which continues after calls have stopped waiting for it. */
+export const HANDSHAKE_TIMEOUT = 5_000;
+/** Minimum age of a stream before another token replaces it, so that handshakes stay rare. */
+export const TOKEN_CHANGE_INTERVAL = 1_000;
+/** A token must outlive a call on a stream by this much, to allow for clock skew. */
+export const TOKEN_MARGIN = 5_000;
+/** Maximum times that a call is resent on a stream without having run, before it goes by HTTP. */
+export const RESENDS = 3;
+/** Interval at which a stream with calls in flight checks their deadlines and its liveness. */
+export const STREAM_TICK = 250;
+/** Silence after which a stream with calls in flight pings the node. */
+export const STREAM_PING_AFTER = 2_000;
+/** Silence after which a stream takes no new calls. */
+export const STREAM_SILENT_AFTER = 5_000;
+/** Idle time after which a stream is closed. */
+export const STREAM_IDLE = 30_000;
+/**
+ * Replaces `STREAM_IDLE` for the first stream to a node, so that a program that creates a client
+ * for each call does not accumulate connections.
+ */
+export const FIRST_STREAM_IDLE = 2_000;
+
 /** Maximum number of warnings that are remembered, so that each is printed only once. */
 export const WARNED_OPTIONS = 256;

@@ -7,8 +7,9 @@ import { asciiLowerCase } from './text.js';
  * @param {Record<string, string>} metadata
  */
 export function withLowerCaseAliases(metadata) {
-  for (const [name, value] of Object.entries(metadata)) {
+  for (const name of Object.keys(metadata)) {
     const alias = asciiLowerCase(name);
+    const value = metadata[name];
     if (!Object.getOwnPropertyDescriptor(metadata, alias)) Object.defineProperty(metadata, alias, { value, writable: true, configurable: true });
   }
   return metadata;

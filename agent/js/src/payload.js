@@ -2,6 +2,9 @@
 import { describe } from './errors.js';
 import { MEDIA_TYPE_BYTES } from './limits.js';
 
+const BINARY = 'application/octet-stream';
+const JSON_TYPE = 'application/json';
+
 const encoder = new TextEncoder();
 const utf8 = new TextDecoder('utf-8', { fatal: true });
 
@@ -16,20 +19,29 @@ export const typeOf = (value) => Object.prototype.toString.call(value).slice('[o
  * @param {any} value
  * @returns {Promise<Payload>}
  */
-export async function toPayload(value) {
+export const toPayload = async (value) => encodeValue(value);
+
+/**
+ * Like `toPayload`, but returns a promise only for a `Blob`, and throws instead of rejecting.
+ * @param {any} value
+ * @returns {Payload | Promise<Payload>}
+ */
+export function encodeValue(value) {
   if (value === undefined) return { payload: new Uint8Array(), contentType: '' };
+  if (ArrayBuffer.isView(value)) return { payload: copyOf(value), contentType: BINARY };
   const type = typeOf(value);
-  if (type === 'Blob' || type === 'File') {
-    const contentType = String(value.type || 'application/octet-stream');
-    if (contentType.length > MEDIA_TYPE_BYTES) throw new TypeError(`a media type must be at most ${MEDIA_TYPE_BYTES} bytes`);
-    return { payload: copyOf(await value.arrayBuffer()), contentType };
-  }
-  if (type === 'ArrayBuffer' || type === 'SharedArrayBuffer' || ArrayBuffer.isView(value)) {
-    return { payload: copyOf(value), contentType: 'application/octet-stream' };
-  }
+  if (type === 'Blob' || type === 'File') return encodeBlob(value);
+  if (type === 'ArrayBuffer' || type === 'SharedArrayBuffer') return { payload: copyOf(value), contentType: BINARY };
   const json = JSON.stringify(value, refuseLoss);
   if (json === undefined) throw new TypeError(`a ${typeof value} is not JSON-serializable`);
-  return { payload: encoder.encode(json), contentType: 'application/json' };
+  return { payload: encoder.encode(json), contentType: JSON_TYPE };
+}
+
+/** @param {Blob} blob */
+async function encodeBlob(blob) {
+  const contentType = String(blob.type || BINARY);
+  if (contentType.length > MEDIA_TYPE_BYTES) throw new TypeError(`a media type must be at most ${MEDIA_TYPE_BYTES} bytes`);
+  return { payload: copyOf(await blob.arrayBuffer()), contentType };
 }
 
 /**
@@ -37,6 +49,7 @@ export async function toPayload(value) {
  * @param {ArrayBufferLike | ArrayBufferView} data
  */
 function copyOf(data) {
+  if (data instanceof Uint8Array) return new Uint8Array(data);
   // Wrap `data` in a `DataView`, whose constructor throws unless it is a real buffer.
   const { buffer, byteOffset, byteLength } = ArrayBuffer.isView(data) ? data : new DataView(data);
   return new Uint8Array(new Uint8Array(buffer, byteOffset, byteLength));
@@ -79,9 +92,10 @@ function lossOf(value) {
  * @returns {any}
  */
 export function fromPayload(payload, contentType) {
-  const [type, ...parameters] = contentType.toLowerCase().split(';').map((part) => part.trim());
+  if (contentType === BINARY) return payload;
+  const [type, ...parameters] = contentType === JSON_TYPE ? [JSON_TYPE] : contentType.toLowerCase().split(';').map((part) => part.trim());
   if (!payload.length && !type) return undefined;
-  const isJson = type === 'application/json' || (type.startsWith('application/') && type.endsWith('+json'));
+  const isJson = type === JSON_TYPE || (type.startsWith('application/') && type.endsWith('+json'));
   if (!isJson && !type.startsWith('text/')) return payload;
   const charset = parameters.find((part) => part.startsWith('charset='))?.slice('charset='.length).replaceAll('"', '');
   try {

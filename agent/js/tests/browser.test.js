@@ -7,9 +7,11 @@ import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'node:test';
+import { gunzipSync, gzipSync } from 'node:zlib';
 
 import { MEMBERS } from '../checks/browser_support.js';
 import { MockNode } from './mock_node.js';
+import { serveStreams } from './stream_node.js';
 
 const chromium = ['chromium', 'chromium-browser', 'google-chrome'].find((name) => !spawnSync(name, ['--version']).error);
 const skip = !chromium && 'NOT RUN: there is no Chromium';
@@ -34,7 +36,7 @@ async function open(t, script, policy) {
       wake();
       return response.end();
     }
-    if (request.url === '/favicon.ico') return response.writeHead(404).end();
+    if (request.url === '/favicon.ico' || request.url === '/v1/calls') return response.writeHead(404).end();
     if (request.url !== '/') {
       response.writeHead(200, { 'content-type': 'text/javascript' });
       return response.end(readFileSync(new URL(`..${request.url}`, import.meta.url)));
@@ -104,4 +106,40 @@ test('a browser client calls and subscribes without newer APIs', { skip }, async
       report([...seen, error.reason ?? String(error)]);
     }`);
   assert.deepEqual(await next(), ['undefined', [1], { userId: '7' }, 'tick', 'CANCELLED']);
+});
+
+test('a browser client multiplexes calls, and asks for gzip only if it can decompress', { skip }, async (t) => {
+  const onCall = (stream, { tag, call: { payload, acceptGzip } }) => stream.send({
+    tag,
+    response: { contentType: 'application/json', ...(acceptGzip ? { payload: gzipSync(payload), metadata: { 'rollcall-content-encoding': 'gzip' } } : { payload, node: 'plain' }) },
+  });
+  const node = await serveStreams(t, { onCall });
+  const next = await open(t, `
+    const echo = async () => {
+      const client = new Client('${node.url}', { token: 'secret' });
+      // The mock node allows no cross-origin HTTP, so this fails until the handshake has finished.
+      while (!(await client.call('g', 'echo', 0).catch(() => false)));
+      const answers = await Promise.all(Array.from({ length: 50 }, (_, at) => client.call('g', 'echo', at)));
+      return [answers.every(({ value }, at) => value === at), answers[0].metadata, answers[0].node];
+    };
+    const modern = await echo();
+    delete globalThis.DecompressionStream;
+    report([modern, await echo()]);`);
+  assert.deepEqual(await next(), [[true, {}, ''], [true, {}, 'plain']]);
+  const { headers, messages } = node.streams.at(-1);
+  assert.equal(headers['sec-websocket-protocol'], 'rollcall.invoke.v1, rollcall.bearer.c2VjcmV0');
+  assert.deepEqual(messages.map(({ frames }) => frames), [1, 50]);
+});
+
+test('a browser device compresses replies, and announces itself before a handler blocks', { skip }, async (t) => {
+  const node = await MockNode.start(t);
+  // The handler `block` never returns.
+  await open(t, `new Device('${node.url}', { id: 'tab-1', group: 'pages', actions: { large: () => 'a'.repeat(1e6), block() { for (;;); } } });`);
+  const line = await node.accept();
+  await line.attach({ welcome: { chunkBytes: 65_536 } });
+  line.call(1, 'large', '', { acceptGzip: true });
+  const { payload, metadata } = await line.next('result');
+  assert.deepEqual([gunzipSync(payload).length, metadata, line.announcements], [1_000_002, { 'rollcall-content-encoding': 'gzip' }, 1]);
+  line.call(2, 'block');
+  while (line.announcements < 2) await new Promise((resolve) => setTimeout(resolve, 10));
 });

@@ -26,6 +26,8 @@ test('FrameScheduler matches the golden script', () => {
     payload: (name, bytes) => frames.pushLarge(name, undefined, new Uint8Array(bytes)),
     large: (name, bytes) => frames.pushLarge(name, name, new Uint8Array(bytes)),
     flow: (flow) => void (frames.onCredit = flow === 'credit'),
+    window: (bytes) => void (frames.windowBytes = Number(bytes)),
+    drop: (name) => `${frames.discard(name)} bytes`,
     credit: (name, bytes) => frames.addCredit(name, Number(bytes)),
     pop: () => {
       const sent = [];
@@ -33,7 +35,7 @@ test('FrameScheduler matches the golden script', () => {
       return sent.join(' ') || 'nothing';
     },
   });
-  assert.deepEqual(missing, ['drop'], 'only the node-side drop command should be skipped');
+  assert.deepEqual(missing, []);
 });
 
 test('ResultQueue matches the golden script', () => {
@@ -47,6 +49,7 @@ test('ResultQueue matches the golden script', () => {
       queue.pushResult(result, result.tag ? () => {} : undefined);
     },
     'on-credit': () => queue.configure(10, true),
+    window: (bytes) => queue.setWindow(Number(bytes)),
     credit: (slot, tag, bytes) => queue.addCredit(Number(tag), Number(bytes)),
     send: () => {
       const sent = [];
@@ -147,7 +150,7 @@ test('frame encoding matches the released golden frames', () => {
   // As in proto/session/src/released_frames.rs.
   const frames = {
     agent: {
-      Hello: { protocolMin: 1, protocolMax: 2, agent: 'agent/0.1.0', credit: true },
+      Hello: { protocolMin: 1, protocolMax: 2, agent: 'agent/0.1.0', credit: true, windowBytes: 0, heartbeatInterval: undefined },
       Attach: {
         namespace: 'blue', deviceId: 'phone-1', instance: 2n ** 64n - 1n, attachNumber: 3, profile, clusterId: 'k', newestEpoch: 1n << 40n,
         resumeToken: text('resume'), running: [text('runs'), text('runs too')], finished: [text('finished')], gone: [text('gone')], listsAll: true,
@@ -178,6 +181,7 @@ test('frame encoding matches the released golden frames', () => {
       Call: {
         tag: 5, token: text('call'), epoch: 6n, action: 'echo', requestId: 'r', remaining: duration, payload: text('first part'),
         payloadBytes: 70_000, contentType: 'text/plain', metadata: { key: 'value' }, idempotent: true, group: 'sign', reportStart: false,
+        acceptGzip: false,
       },
       Chunk: { tag: 5, data: text('part'), last: true },
       Credit: { tag: 5, bytes: 70_000, messages: 1 },

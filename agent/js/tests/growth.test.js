@@ -27,10 +27,12 @@ function cpuTime(run) {
 
 const workloads = {
   'WebSocket fragments': (size) => {
-    const reader = new FrameReader(1 << 20);
+    const lengths = [];
+    const reader = new FrameReader(1 << 20, (_, payload) => lengths.push(payload.length));
     reader.read(Buffer.from([0x02, 0]));
     repeat(size, () => reader.read(Buffer.from([0x00, 1, 7])));
-    assert.equal(reader.read(Buffer.from([0x80, 0]))[0].payload.length, size);
+    reader.read(Buffer.from([0x80, 0]));
+    assert.deepEqual(lengths, [size]);
   },
   'parts of a payload': (size) => {
     const assembly = new Assembly(new Uint8Array(), 16 * size + 1);

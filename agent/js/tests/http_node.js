@@ -2,10 +2,15 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 
-/** Serves each request with `answer` until the test ends. */
+/**
+ * Serves each request with `answer` until the test ends. Like a node of version 0.1, it responds to
+ * the handshake of a call stream with 404.
+ */
 export async function serve(t, answer) {
   const requests = [];
+  const handshakes = [];
   const server = createServer(async (request, response) => {
+    if (request.url === '/v1/calls') return handshakes.push(request.headers), response.writeHead(404).end();
     const bytes = Buffer.concat(await request.toArray());
     const { pathname, searchParams } = new URL(request.url, 'http://h');
     const seen = { path: pathname, query: Object.fromEntries(searchParams), headers: request.headers, bytes };
@@ -18,7 +23,7 @@ export async function serve(t, answer) {
     server.closeAllConnections();
     server.close();
   });
-  return { url: `http://127.0.0.1:${server.address().port}`, requests };
+  return { url: `http://127.0.0.1:${server.address().port}`, requests, handshakes, server };
 }
 
 export const fail = (response, status, said) => {

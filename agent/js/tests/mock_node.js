@@ -12,9 +12,13 @@ import { AttachRequest, AttachResponse } from '../src/wire/frames.js';
 const PATIENCE = 60_000;
 
 /** A queue whose items can be awaited. */
-class Inbox {
+export class Inbox {
   #items = [];
   #waiting = [];
+
+  get length() {
+    return this.#items.length;
+  }
 
   push(item) {
     const take = this.#waiting.shift();
@@ -40,6 +44,8 @@ class Line {
   #frames = new Inbox();
   #bytes = Buffer.alloc(0);
   closed = new Inbox();
+  /** The number of unprompted `Pong` frames, which `next` and `any` skip. */
+  announcements = 0;
 
   constructor(socket, headers) {
     this.#socket = socket;
@@ -68,7 +74,7 @@ class Line {
 
   /** Responds to Hello and Attach, and returns the Attach. */
   async attach({ welcome = {}, ...attached } = {}) {
-    await this.next('hello');
+    this.hello = await this.next('hello');
     const interval = { seconds: 20n, nanos: 0 };
     this.send({ welcome: { protocol: 1, node: 'n1', clusterId: 'k', heartbeatInterval: interval, chunkBytes: 10, credit: true, ...welcome } });
     const attach = await this.next('attach');
@@ -115,7 +121,9 @@ class Line {
         this.#write(8, payload);
         this.#socket.end();
       } else {
-        this.#frames.push(decode(AttachRequest, new Uint8Array(payload)));
+        const frame = decode(AttachRequest, new Uint8Array(payload));
+        if (frame.pong?.number === 0n) this.announcements += 1;
+        else this.#frames.push(frame);
       }
     }
   }

@@ -18,20 +18,16 @@ test('frame parsing is independent of chunk boundaries', () => {
   ]);
   const expected = [[2, [1, 2]], [9, [9]], [2, [3, 4]], [2, [...long]], [2, [7]], [8, []]];
   for (const size of [1, 2, 3, 7, 400]) {
-    const reader = new FrameReader(1_000);
     const messages = [];
-    for (let at = 0; at < frames.length; at += size) messages.push(...reader.read(frames.subarray(at, at + size)));
-    assert.deepEqual(
-      messages.map(({ opcode, payload }) => [opcode, [...payload]]),
-      expected,
-      `wrong messages with chunk size ${size}`,
-    );
+    const reader = new FrameReader(1_000, (opcode, payload) => messages.push([opcode, [...payload]]));
+    for (let at = 0; at < frames.length; at += size) reader.read(frames.subarray(at, at + size));
+    assert.deepEqual(messages, expected, `wrong messages with chunk size ${size}`);
   }
 });
 
 test('rejects masked, oversized and extension frames', () => {
   for (const bytes of [[0x82, 0x81, 0, 0, 0, 0, 1], [0xc2, 1, 1], [0x82, 126, 4, 1], [0x82, 127, 1, 0, 0, 0, 0, 0, 0, 0]]) {
-    assert.throws(() => new FrameReader(1_024).read(Buffer.from(bytes)), `${bytes}`);
+    assert.throws(() => new FrameReader(1_024, () => {}).read(Buffer.from(bytes)), `${bytes}`);
   }
 });
 

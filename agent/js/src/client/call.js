@@ -1,43 +1,51 @@
-// Encodes a call as an HTTP request and decodes its response.
+// Validates the arguments of a call, and converts its reply to an `Answer`.
 /** @import { Answer, CallOptions } from '../../index.js' */
-/** @import { Request } from './nodes.js' */
+/** @import { Gunzip } from '../platform.js' */
+/** @import { CallFields, Reply } from '../wire/invoke.js' */
 import { deviceOf, flag, labelsOf, metadataOf, name, number, optional, text } from '../arguments.js';
 import { describe } from '../errors.js';
+import { CONTENT_ENCODING } from '../gzip.js';
 import { DURATION_MAX } from '../limits.js';
-import { fromPayload, toPayload } from '../payload.js';
-import { CallError, ofCall } from './call_error.js';
-import { decodeHeader, metadataHeaders, readMetadata } from './metadata_headers.js';
+import { withLowerCaseAliases } from '../metadata.js';
+import { encodeValue, fromPayload } from '../payload.js';
+import { EMPTY } from '../wire/codec.js';
+import { CallError } from './call_error.js';
 
 /**
+ * Returns the fields of a call, or a promise of them if `value` is a `Blob`.
  * @param {unknown} group
  * @param {unknown} action
  * @param {unknown} value
  * @param {CallOptions} options
- * @param {string | undefined} defaultNamespace
- * @returns {Promise<Request<Answer>>}
+ * @param {{ namespace: string | undefined, acceptGzip: boolean }} defaults
+ * @returns {CallFields | Promise<CallFields>}
  */
-export async function callRequest(group, action, value, options, defaultNamespace) {
-  const path = `/v1/groups/${pathSegment('group', group)}/actions/${pathSegment('action', action)}`;
+export function callFields(group, action, value, options, defaults) {
   const idempotent = optional(flag, 'idempotent', options.idempotent) ?? false;
   const connectWait = optional(number, 'connectWait', options.connectWait);
+  /** @type {CallFields} */
   const fields = {
-    namespace: optional(text, 'namespace', options.namespace) ?? defaultNamespace,
-    device_id: deviceOf(options),
-    affinity_key: optional(text, 'affinityKey', options.affinityKey),
-    connect_wait: connectWait === undefined ? undefined : millis(connectWait),
-    min_index: optional(text, 'minIndex', options.minIndex),
-    idempotent: idempotent ? 'true' : undefined,
+    group: pathSegment('group', group),
+    action: pathSegment('action', action),
+    namespace: optional(text, 'namespace', options.namespace) ?? defaults.namespace,
+    deviceId: deviceOf(options),
+    affinityKey: optional(text, 'affinityKey', options.affinityKey),
+    connectWait: connectWait === undefined ? undefined : wholeMillis(connectWait),
+    minIndex: optional(text, 'minIndex', options.minIndex),
+    idempotent,
     // All attempts share one request id, by which the device de-duplicates them.
-    request_id: optional(text, 'requestId', options.requestId) || (idempotent ? newName() : undefined),
+    requestId: optional(text, 'requestId', options.requestId) || (idempotent ? newName() : undefined),
+    labels: labelsOf(options.labels),
+    metadata: metadataOf(options.metadata),
+    acceptGzip: defaults.acceptGzip,
+    payload: EMPTY,
+    contentType: '',
   };
-  const query = new URLSearchParams();
-  for (const [key, field] of Object.entries(fields)) if (field) query.append(key, field);
-  for (const [key, label] of Object.entries(labelsOf(options.labels) ?? {})) query.append(`labels.${key}`, label);
-  const headers = new Headers(metadataHeaders(metadataOf(options.metadata) ?? {}));
-  const { payload, contentType } = await toPayload(value);
-  if (contentType) headers.set('content-type', contentType);
-  const limit = (/** @type {number} */ ms) => query.set('timeout', millis(ms));
-  return { path, query, headers, body: payload, limit, isIdempotent: idempotent, read: answer };
+  const encoded = encodeValue(value);
+  if (encoded instanceof Promise) return encoded.then((read) => Object.assign(fields, read));
+  fields.payload = encoded.payload;
+  fields.contentType = encoded.contentType;
+  return fields;
 }
 
 /**
@@ -48,38 +56,39 @@ function pathSegment(what, value) {
   const segment = name(what, value);
   // Reject dot segments, because URL parsers resolve them even when they are percent-encoded.
   if (segment === '.' || segment === '..') throw new TypeError(`${what} ${JSON.stringify(segment)} cannot be part of a URL`);
-  return encodeURIComponent(segment);
+  return segment;
 }
 
 /**
- * Decodes a device's reply, or throws the `CallError` that the response reports.
- * @param {Response} response
- * @param {string} url
- * @returns {Promise<Answer>}
+ * Decodes a reply, after decompressing it if it is marked. Throws or rejects with a `CallError`.
+ * @param {Reply} reply
+ * @param {Gunzip | undefined} gunzip
+ * @param {number} maxBytes the limit on the decompressed size
+ * @returns {Answer | Promise<Answer>}
  */
-async function answer(response, url) {
-  if (!response.ok) throw await ofCall(response, url);
-  const header = (/** @type {string} */ key) => decodeHeader(response.headers.get(`rollcall-${key}`) ?? '');
-  const deviceId = header('device-id');
-  // Recognize a node's response by its request id. The device id cannot be used, because a reply
-  // produced by a policy rule has none.
-  if (!response.headers.has('rollcall-request-id')) throw new CallError({ message: `${url} is not a Rollcall node: the response has no request id`, outcome: 'UNKNOWN' });
-  const contentType = response.headers.get('content-type') ?? '';
-  const metadata = readMetadata(response.headers);
-  const payload = await response.arrayBuffer().catch((cause) => {
-    throw new CallError({ message: `the reply was truncated: ${describe(cause)}`, reason: 'REPLY_LOST', outcome: 'EXECUTED', deviceId, cause });
+export function answerOf(reply, gunzip, maxBytes) {
+  if (!gunzip || reply.metadata[CONTENT_ENCODING] !== 'gzip') return decodeReply(reply);
+  delete reply.metadata[CONTENT_ENCODING];
+  return gunzip(reply.payload, maxBytes).then((payload) => decodeReply({ ...reply, payload }), (cause) => {
+    const message = `failed to decompress the reply: ${describe(cause)}`;
+    throw new CallError({ message, reason: 'REPLY_LOST', outcome: 'EXECUTED', deviceId: reply.deviceId, cause });
   });
+}
+
+/**
+ * @param {Reply} reply
+ * @returns {Answer}
+ */
+function decodeReply({ payload, contentType, metadata, deviceId, node, requestId, index }) {
   try {
-    const value = fromPayload(new Uint8Array(payload), contentType);
-    return { value, contentType, metadata, deviceId, node: header('node'), requestId: header('request-id'), index: header('index') };
+    return { value: fromPayload(payload, contentType), contentType, metadata: withLowerCaseAliases(metadata), deviceId, node, requestId, index };
   } catch (cause) {
-    const message = `failed to decode the reply: ${describe(cause)}`;
-    throw new CallError({ message, outcome: 'EXECUTED', deviceId, payload: new Uint8Array(payload), cause });
+    throw new CallError({ message: `failed to decode the reply: ${describe(cause)}`, outcome: 'EXECUTED', deviceId, payload, cause });
   }
 }
 
-/** Formats a duration as a query parameter. @param {number} ms */
-const millis = (ms) => `${Math.min(Math.max(Math.round(ms), 1), DURATION_MAX)}ms`;
+/** Rounds a duration to a value that nodes accept. @param {number} ms */
+export const wholeMillis = (ms) => Math.min(Math.max(Math.round(ms), 1), DURATION_MAX);
 
 /** Generates a random request id or command key. */
 export const newName = () => String(crypto.getRandomValues(new BigUint64Array(2)).join('-'));

@@ -1,6 +1,9 @@
 // `CallError`, and its construction from transport errors and error responses.
 /** @import { Outcome } from '../../index.js' */
+/** @import { WireFailure } from '../wire/invoke.js' */
 import { describe } from '../errors.js';
+import { millis } from '../wire/duration.js';
+import { CODES, OUTCOMES, REASONS } from './failure_names.js';
 
 /**
  * The fields of a `CallError`.
@@ -99,6 +102,40 @@ export function ofWords({ message, reason, code, outcome, device_id: deviceId, n
   const known = outcome ?? (['aborted', 'internal', 'unknown'].includes(code) ? 'UNKNOWN' : 'NOT_EXECUTED');
   const retryAfter = typeof seconds === 'number' ? seconds * 1_000 : undefined;
   return new CallError({ message, outcome: ['NOT_EXECUTED', 'EXECUTED'].includes(known) ? known : 'UNKNOWN', reason, code, retryAfter, deviceId, node, stage });
+}
+
+/**
+ * Converts the failure of a call on a stream.
+ * @param {WireFailure} failure
+ */
+export const ofFailure = ({ code, reason, outcome, message, deviceId, node, retryAfter, stage }) => new CallError({
+  message,
+  outcome: OUTCOMES[outcome] ?? 'UNKNOWN',
+  reason: REASONS[reason] ?? `REASON_${reason}`,
+  code: CODES[code] ?? 'unknown',
+  retryAfter: millis(retryAfter),
+  deviceId: deviceId || undefined,
+  node: node || undefined,
+  stage: stage || undefined,
+});
+
+/**
+ * True if a node did not run a call because it is ending the connection.
+ * @param {{ reason?: string, outcome?: string }} error
+ */
+export const isShutdown = ({ reason, outcome }) => reason === 'SHUTTING_DOWN' && outcome === 'NOT_EXECUTED';
+
+/** @param {Outcome} outcome */
+export const late = (outcome, where = '') => new CallError({ message: `the deadline passed${where}`, reason: 'DEADLINE', outcome });
+
+/**
+ * Returns the error for a request that the caller has cancelled.
+ * @param {AbortSignal} signal
+ * @param {boolean} isSent
+ */
+export function givenUp(signal, isSent) {
+  const outcome = isSent ? 'UNKNOWN' : 'NOT_EXECUTED';
+  return new CallError({ message: 'the caller cancelled the request', reason: 'CANCELLED', outcome, cause: signal.reason });
 }
 
 /**

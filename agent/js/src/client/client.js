@@ -1,30 +1,33 @@
 // The client for calls, device commands and events. index.d.ts documents its API.
 /** @import { Addresses, Answer, CallOptions, ClientOptions, EventOptions } from '../../index.js' */
-import { number, optional, optionsOf, signalOf, text } from '../arguments.js';
-import { callRequest } from './call.js';
+/** @import { ClientPlatform } from '../platform.js' */
+import { flag, number, optional, optionsOf, signalOf, text } from '../arguments.js';
+import { callFields } from './call.js';
 import { Commands } from './commands.js';
 import { Events } from './events.js';
 import { Nodes } from './nodes.js';
+import { webPlatform } from './web_platform.js';
 
-const CLIENT_OPTIONS = ['token', 'timeout', 'namespace', 'fetch'];
+const CLIENT_OPTIONS = ['token', 'timeout', 'namespace', 'multiplex', 'compression', 'fetch'];
 const CALL_OPTIONS = [
   'device', 'deviceId', 'timeout', 'signal', 'idempotent', 'requestId', 'labels', 'affinityKey', 'connectWait', 'metadata', 'minIndex', 'namespace',
 ];
 
 export class Client {
   #nodes;
-  #namespace;
+  #defaults;
 
   /**
    * @param {Addresses} urls
    * @param {ClientOptions} [options]
-   * @param {typeof fetch} [endlessFetch] the `fetch` implementation for streaming responses
+   * @param {ClientPlatform} [platform]
    */
-  constructor(urls, options, endlessFetch) {
+  constructor(urls, options, platform = webPlatform()) {
     const given = optionsOf('new Client()', options, CLIENT_OPTIONS);
-    this.#nodes = new Nodes(urls, given, endlessFetch);
-    this.#namespace = optional(text, 'namespace', given.namespace);
-    this.commands = new Commands(this.#nodes, this.#namespace);
+    const compression = optional(flag, 'compression', given.compression) ?? true;
+    this.#nodes = new Nodes(urls, given, compression, platform);
+    this.#defaults = { namespace: optional(text, 'namespace', given.namespace), acceptGzip: compression && !!platform.gunzip };
+    this.commands = new Commands(this.#nodes, this.#defaults.namespace);
   }
 
   /**
@@ -34,14 +37,24 @@ export class Client {
    * @param {CallOptions} [options]
    * @returns {Promise<Answer>}
    */
-  async call(group, action, value, options) {
-    const given = optionsOf('call()', options, CALL_OPTIONS);
-    const limits = { timeout: optional(number, 'timeout', given.timeout), signal: signalOf(given.signal) };
-    return this.#nodes.ask(await callRequest(group, action, value, given, this.#namespace), limits);
+  call(group, action, value, options) {
+    // Not an `async` method, which would wrap the promise of every call in a second one.
+    try {
+      const given = optionsOf('call()', options, CALL_OPTIONS);
+      const limits = { timeout: optional(number, 'timeout', given.timeout), signal: signalOf(given.signal) };
+      const call = callFields(group, action, value, given, this.#defaults);
+      return call instanceof Promise ? call.then((read) => this.#nodes.call(read, limits)) : this.#nodes.call(call, limits);
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   /** @param {EventOptions} [options] */
   events(options) {
-    return new Events(this.#nodes, options, this.#namespace);
+    return new Events(this.#nodes, options, this.#defaults.namespace);
+  }
+
+  close() {
+    return this.#nodes.close();
   }
 }

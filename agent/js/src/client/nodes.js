@@ -1,23 +1,31 @@
-// Node selection, failover and retries for HTTP requests.
+// Node selection, failover and retries for calls and other requests.
 //
 // Requests rotate over the nodes. If a node is unreachable, the next one is tried immediately.
 // Other retries use exponential backoff, and are limited by `ATTEMPTS`, the deadline and a retry
 // budget. Subscriptions are limited by the deadline only. retry.js decides which failures are safe
 // to retry.
-/** @import { Addresses, ClientOptions, Outcome } from '../../index.js' */
+//
+// Each attempt of a call is offered to the node's streams first, and goes by HTTP if they decline
+// it. A call that a stream returns without having run it is resent, which is not a retry.
+/** @import { Addresses, Answer, ClientOptions } from '../../index.js' */
+/** @import { ClientPlatform } from '../platform.js' */
+/** @import { CallFields } from '../wire/invoke.js' */
 import { baseUrls } from '../addresses.js';
-import { callback, number, optional } from '../arguments.js';
+import { callback, flag, number, optional } from '../arguments.js';
 import { CALL, pause } from '../backoff.js';
 import { describe } from '../errors.js';
-import { ANSWER_TIMEOUT, ATTEMPTS, BEGIN_TIMEOUT, CALL_TIMEOUT, DURATION_MAX, REAUTHENTICATIONS, REDIAL_INTERVAL } from '../limits.js';
+import { ANSWER_TIMEOUT, ATTEMPTS, BEGIN_TIMEOUT, CALL_TIMEOUT, DURATION_MAX, REAUTHENTICATIONS, REDIAL_INTERVAL, RESENDS } from '../limits.js';
 import { checkTokenOption, fetchToken } from '../token.js';
 import { onAbort, sleep } from './abort.js';
-import { CallError, ofTransport } from './call_error.js';
+import { answerOf } from './call.js';
+import { CallError, givenUp, isShutdown, late, ofTransport } from './call_error.js';
+import { httpCall } from './http_call.js';
 import { mayRetry, RetryBudget, sumUp } from './retry.js';
+import { Streams } from './streams.js';
 
 /**
  * A node that failed to respond has `isAway` set. From `tryAt` on, one request at a time probes it.
- * @typedef {{ url: string, isAway: boolean, tryAt: number }} Node
+ * @typedef {{ url: string, isAway: boolean, tryAt: number, streams: Streams | undefined }} Node
  */
 
 /**
@@ -36,8 +44,24 @@ import { mayRetry, RetryBudget, sumUp } from './retry.js';
  *   a `CallError`
  */
 
+/**
+ * A call, and the detours that it has taken so far.
+ * @typedef {{ call: CallFields, isIdempotent: boolean, resends: number, hasSkippedNode: boolean }} CallRequest
+ */
+
+/** @typedef {{ timeout?: number, signal?: AbortSignal }} Limits */
+
+/** The result of an attempt that was not executed and is repeated without counting as a retry. */
+const AGAIN = Symbol('again');
+
+const BEYOND_LATIN_1 = /[\u0100-\uffff]/;
+
 export class Nodes {
   #options;
+  #compression;
+  #gunzip;
+  /** The token, unless it has to be fetched or awaited. */
+  #constantToken;
   #timeout;
   #fetch;
   #endlessFetch;
@@ -49,17 +73,23 @@ export class Nodes {
   /**
    * @param {Addresses} urls
    * @param {ClientOptions} options
-   * @param {typeof fetch} [endlessFetch] the `fetch` implementation for streaming responses
+   * @param {boolean} compression
+   * @param {ClientPlatform} platform
    */
-  constructor(urls, options, endlessFetch) {
+  constructor(urls, options, compression, platform) {
     this.#options = options;
-    checkTokenOption(options.token);
+    this.#compression = compression;
+    this.#gunzip = platform.gunzip;
+    const token = checkTokenOption(options.token);
+    this.#constantToken = token !== undefined && !BEYOND_LATIN_1.test(token) ? token : undefined;
     this.#timeout = optional(number, 'timeout', options.timeout) ?? CALL_TIMEOUT;
     /** @type {typeof fetch | undefined} */
     const custom = optional(callback, 'fetch', options.fetch);
     this.#fetch = custom ?? globalThis.fetch;
-    this.#endlessFetch = custom ?? endlessFetch ?? globalThis.fetch;
-    this.#nodes = baseUrls(urls, ['https', 'http']).map((url) => ({ url, isAway: false, tryAt: 0 }));
+    this.#endlessFetch = custom ?? platform.endlessFetch ?? globalThis.fetch;
+    // A custom `fetch` may add a proxy, credentials or logging, which a WebSocket would bypass.
+    const multiplex = (optional(flag, 'multiplex', options.multiplex) ?? !custom) && !!platform.openSocket;
+    this.#nodes = baseUrls(urls, ['https', 'http']).map((url) => ({ url, isAway: false, tryAt: 0, streams: multiplex ? new Streams(url, platform) : undefined }));
     this.#turn = Math.floor(Math.random() * this.#nodes.length);
   }
 
@@ -67,10 +97,34 @@ export class Nodes {
    * Sends `request` with failover and retries, and returns its decoded response.
    * @template T
    * @param {Request<T>} request
-   * @param {{ timeout?: number, signal?: AbortSignal }} [options]
+   * @param {Limits} [limits]
    * @returns {Promise<T>}
    */
-  async ask(request, { timeout = this.#timeout, signal } = {}) {
+  ask(request, limits = {}) {
+    return this.#send(request, limits);
+  }
+
+  /**
+   * Makes a call with failover and retries.
+   * @param {CallFields} call
+   * @param {Limits} limits
+   * @returns {Promise<Answer>}
+   */
+  call(call, limits) {
+    return this.#send({ call, isIdempotent: call.idempotent, resends: 0, hasSkippedNode: false }, limits);
+  }
+
+  /** Resolves when all streams have finished their calls and closed. */
+  async close() {
+    await Promise.all(this.#nodes.map(({ streams }) => streams?.close()));
+  }
+
+  /**
+   * @param {Request<any> | CallRequest} request
+   * @param {Limits} limits
+   */
+  async #send(request, { timeout = this.#timeout, signal }) {
+    const isEndless = 'isEndless' in request && request.isEndless;
     const deadline = performance.now() + Math.min(timeout, DURATION_MAX - ANSWER_TIMEOUT);
     /** @type {CallError | undefined} */
     let uncertain;
@@ -81,8 +135,9 @@ export class Nodes {
       const node = this.#next(former);
       former = node;
       // Any node can serve a stream, so give up early on one that hangs.
-      const until = request.isEndless ? Math.min(deadline, performance.now() + BEGIN_TIMEOUT) : deadline;
+      const until = isEndless ? Math.min(deadline, performance.now() + BEGIN_TIMEOUT) : deadline;
       const result = await this.#attempt(node, request, until, signal);
+      if (result === AGAIN) continue;
       if (!(result instanceof CallError)) {
         this.#budget.succeeded();
         return result;
@@ -92,13 +147,13 @@ export class Nodes {
       if (result.isUnreachable && untried > 0) continue;
       const wait = result.retryAfter ?? pause(CALL, attempt);
       attempt += 1;
-      const hasHung = request.isEndless && result.reason === 'DEADLINE';
+      const hasHung = isEndless && result.reason === 'DEADLINE';
       if (!hasHung && !mayRetry(result, request.isIdempotent) && !this.#mayReauthenticate(request, result, attempt)) {
         this.#budget.succeeded();
         throw sumUp(result, uncertain);
       }
       const isInTime = performance.now() + wait < deadline;
-      const isAllowed = request.isEndless || (this.#budget.failed() && attempt < ATTEMPTS);
+      const isAllowed = isEndless || (this.#budget.failed() && attempt < ATTEMPTS);
       if (!isAllowed || !isInTime) throw sumUp(result, uncertain);
       if (result.outcome !== 'NOT_EXECUTED') uncertain = result;
       await sleep(wait, signal);
@@ -110,6 +165,7 @@ export class Nodes {
    * @param {Node} [former]
    */
   #next(former) {
+    if (this.#nodes.length === 1) return this.#nodes[0];
     this.#turn += 1;
     const start = this.#turn % this.#nodes.length;
     const order = [...this.#nodes.slice(start), ...this.#nodes.slice(0, start)];
@@ -122,70 +178,123 @@ export class Nodes {
 
   /**
    * Makes one attempt. A failure is returned rather than thrown.
+   * @param {Node} node
+   * @param {Request<any> | CallRequest} request
+   * @param {number} deadline
+   * @param {AbortSignal | undefined} signal
+   */
+  async #attempt(node, request, deadline, signal) {
+    try {
+      if (signal?.aborted) return givenUp(signal, false);
+      const token = this.#constantToken ?? (await this.#token(deadline, signal));
+      if (token instanceof CallError) return token;
+      if (!('call' in request)) return await this.#post(node, request, token, deadline, signal);
+      const { streams } = node;
+      if (streams && request.resends < RESENDS) {
+        const result = await streams.call(request.call, token, deadline, signal);
+        if (typeof result !== 'string') {
+          node.isAway = streams.isInterrupted;
+          const answer = result instanceof CallError ? result : answerOf(result, this.#gunzip, streams.replyBytes);
+          return answer instanceof Promise ? await answer : answer;
+        }
+        if (this.#takesDetour(node, request, result)) return AGAIN;
+      }
+      return await this.#post(node, httpCall(request.call, this.#gunzip, this.#compression), token, deadline, signal);
+    } catch (error) {
+      if (error instanceof CallError) return error;
+      throw error;
+    } finally {
+      if (node.isAway) node.tryAt = performance.now() + REDIAL_INTERVAL;
+    }
+  }
+
+  /**
+   * Decides whether a call that a stream did not run starts over, preferably on another node. If
+   * not, it goes to `node` by HTTP.
+   * @param {Node} node
+   * @param {CallRequest} request
+   * @param {'resend' | 'slow' | 'http'} why
+   */
+  #takesDetour(node, request, why) {
+    if (why === 'resend') request.resends += 1;
+    else if (why === 'slow' && !request.hasSkippedNode && this.#nodes.length > 1) request.hasSkippedNode = true;
+    else return false;
+    node.isAway = true;
+    return true;
+  }
+
+  /**
+   * Sends one HTTP request. A failure is returned rather than thrown.
    * @template T
    * @param {Node} node
    * @param {Request<T>} request
+   * @param {string} token
    * @param {number} deadline
    * @param {AbortSignal | undefined} signal
    * @returns {Promise<T | CallError>}
    */
-  async #attempt(node, { path, query, headers, body, limit, isEndless, read }, deadline, signal) {
+  async #post(node, { path, query, headers, body, limit, isEndless, read }, token, deadline, signal) {
+    if (signal?.aborted) return givenUp(signal, false);
+    const left = deadline - performance.now();
+    if (left <= 0) return late('NOT_EXECUTED');
+    if (token) headers.set('authorization', `Bearer ${token}`);
+    else headers.delete('authorization');
+    limit?.(left);
     const abort = new AbortController();
-    let isSent = false;
     // Wait slightly past the deadline for the node's response, which reports the stage that timed
     // out.
-    const timer = setTimeout(() => abort.abort(), Math.max(deadline - performance.now(), 0) + ANSWER_TIMEOUT);
+    const timer = setTimeout(() => abort.abort(), left + ANSWER_TIMEOUT);
     const unsubscribe = onAbort(signal, () => abort.abort());
     try {
-      if (signal?.aborted) return givenUp(signal, false);
-      const token = await this.#token(abort.signal);
-      if (token) headers.set('authorization', `Bearer ${token}`);
-      else headers.delete('authorization');
-      const left = deadline - performance.now();
-      if (left <= 0) return late('NOT_EXECUTED');
-      limit?.(left);
-      isSent = true;
       const fetch = isEndless ? this.#endlessFetch : this.#fetch;
       const url = `${node.url}${path}${query ? `?${query}` : ''}`;
       const response = await fetch(url, { method: 'POST', headers, body, signal: abort.signal, redirect: 'error' });
       node.isAway = false;
       return await read(response, url);
     } catch (error) {
-      if (signal?.aborted) return givenUp(signal, isSent);
-      if (!isSent && abort.signal.aborted) return late('NOT_EXECUTED', ' while waiting for the token');
-      if (!isSent) return noToken(error);
-      if (error instanceof CallError) return error;
+      if (signal?.aborted) return givenUp(signal, true);
       // Browsers do not report whether the node was reached, so prefer other nodes for a while.
-      node.isAway = true;
+      node.isAway ||= !(error instanceof CallError) || isShutdown(error);
+      if (error instanceof CallError) return error;
       return abort.signal.aborted ? late('UNKNOWN') : ofTransport(node.url, error);
     } finally {
-      node.tryAt = performance.now() + REDIAL_INTERVAL;
       clearTimeout(timer);
       unsubscribe();
     }
   }
 
   /**
-   * Returns the current token. Rejects when `signal` is aborted, even if the token function hangs.
-   * @param {AbortSignal} signal
+   * Fetches the current token. Fails at the deadline or when `signal` is aborted, even if the token
+   * function hangs.
+   * @param {number} deadline
+   * @param {AbortSignal | undefined} signal
+   * @returns {Promise<string | CallError>}
    */
-  async #token(signal) {
-    const token = await new Promise((/** @type {(token: string) => void} */ resolve, reject) => {
-      signal.addEventListener('abort', reject);
-      fetchToken(this.#options.token).then(resolve, reject);
+  async #token(deadline, signal) {
+    let timer;
+    let unsubscribe = () => {};
+    const token = await new Promise((/** @type {(token: string | CallError) => void} */ resolve) => {
+      const left = Math.ceil(Math.max(deadline - performance.now(), 0));
+      timer = setTimeout(() => resolve(late('NOT_EXECUTED', ' while waiting for the token')), left + ANSWER_TIMEOUT);
+      if (signal) unsubscribe = onAbort(signal, () => resolve(givenUp(signal, false)));
+      fetchToken(this.#options.token).then(resolve, (error) => resolve(noToken(error)));
     });
+    clearTimeout(timer);
+    unsubscribe();
     // Reject the token here, because the error from `Headers` may quote it.
-    if (/[\u0100-\uffff]/.test(token)) throw new TypeError('token contains characters that an HTTP header cannot carry');
-    return token;
+    const isUnsendable = typeof token === 'string' && BEYOND_LATIN_1.test(token);
+    return isUnsendable ? noToken(new TypeError('token contains characters that an HTTP header cannot carry')) : token;
   }
 
   /**
    * True if a subscription that failed for lack of a valid token should be tried with another one.
-   * @param {Request<unknown>} request
+   * @param {Request<unknown> | CallRequest} request
    * @param {CallError} error
    * @param {number} attempts the number of attempts made so far
    */
-  #mayReauthenticate({ isEndless, isReopened }, error, attempts) {
+  #mayReauthenticate(request, error, attempts) {
+    if ('call' in request) return false;
+    const { isEndless, isReopened } = request;
     if (!isEndless || error.reason !== 'UNAUTHENTICATED' || typeof this.#options.token !== 'function') return false;
     // Only errors from a node have a `code`. An error without one came from the token function.
     if (error.code) return !!isReopened && attempts < REAUTHENTICATIONS;
@@ -195,16 +304,3 @@ export class Nodes {
 
 /** @param {unknown} cause */
 const noToken = (cause) => new CallError({ message: `failed to get a token: ${describe(cause)}`, reason: 'UNAUTHENTICATED', outcome: 'NOT_EXECUTED', cause });
-
-/** @param {Outcome} outcome */
-const late = (outcome, where = '') => new CallError({ message: `the deadline passed${where}`, reason: 'DEADLINE', outcome });
-
-/**
- * Returns the error for a request that the caller has cancelled.
- * @param {AbortSignal} signal
- * @param {boolean} isSent
- */
-export function givenUp(signal, isSent) {
-  const outcome = isSent ? 'UNKNOWN' : 'NOT_EXECUTED';
-  return new CallError({ message: 'the caller cancelled the request', reason: 'CANCELLED', outcome, cause: signal.reason });
-}

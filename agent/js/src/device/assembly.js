@@ -16,6 +16,11 @@ export class Assembly {
     this.#expected = expected;
   }
 
+  /** Allocates the whole payload in one step, once the receiver has budgeted the memory for it. */
+  reserve() {
+    this.#buffer.reserve(this.#expected);
+  }
+
   /**
    * Appends a chunk, and returns the payload once it is complete. Throws if the chunks do not add
    * up to the announced length.

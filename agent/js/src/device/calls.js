@@ -8,6 +8,7 @@
 // call token after the next attach. `Attach` lists the running and finished calls, so that the node
 // can determine which calls never started.
 /** @import { Action } from '../../index.js' */
+/** @import { Gzip } from '../platform.js' */
 /** @import { Call } from '../wire/frames.js' */
 /** @import { Actions } from './actions.js' */
 /** @import { Connection } from './connection.js' */
@@ -15,24 +16,27 @@
 /** @import { HandlerScope } from './handler_scope.js' */
 /** @import { Execution } from './idempotency.js' */
 import {
-  COMMAND_RESULT_BYTES, COMMANDS_KNOWN_FOR, DEADLINE_SLACK, DURATION_MAX, HEARTBEAT_INTERVAL, IDEMPOTENT_BYTES, IDEMPOTENT_CALLS,
-  IDEMPOTENT_FOR, JOINED_CALLS, KEPT_FOR, NOTICED_INTERVALS, PAYLOAD_BYTES, RECEIVE_CREDIT_BYTES, RESUME_WINDOW,
+  BATCH_DELAY, COMMAND_RESULT_BYTES, COMMANDS_KNOWN_FOR, DEADLINE_SLACK, DURATION_MAX, HEARTBEAT_INTERVAL, IDEMPOTENT_BYTES,
+  IDEMPOTENT_CALLS, IDEMPOTENT_FOR, JOINED_CALLS, KEPT_FOR, NOTICED_INTERVALS, PAYLOAD_BYTES, RECEIVE_CREDIT_BYTES, RESUME_WINDOW,
 } from '../limits.js';
-import { millis } from '../wire/frames.js';
+import { millis } from '../wire/duration.js';
 import * as RefusedReason from '../wire/refused_reason.js';
 import { Assembly } from './assembly.js';
+import { Cancellation } from './cancellation.js';
+import { compress, isCompressible } from './compression.js';
 import { Drain } from './drain.js';
 import { EndedCalls } from './ended_calls.js';
-import { answerOf } from './handler.js';
+import { Invocation } from './handler.js';
 import { SynchronousScope } from './handler_scope.js';
 import { callDigest, IdempotencyTable } from './idempotency.js';
+import { PromptActions } from './prompt_actions.js';
 import { ReceiveCredit } from './receive_credit.js';
 import { SLOT } from './result_queue.js';
 
 /** The action that nodes call to check that the device is responsive. */
 const HEALTH_ACTION = 'rollcall.health';
 
-/** @typedef {Execution<PendingCall, Answer> & { abort?: AbortController }} Run */
+/** @typedef {Execution<PendingCall, Answer> & { cancellation?: Cancellation }} Run */
 
 /**
  * An in-flight call.
@@ -59,6 +63,8 @@ export class Calls {
   #home;
   #scope;
   #onError;
+  #gzip;
+  #prompt = new PromptActions();
   #busy = 0;
   /** @type {Set<PendingCall>} */
   #calls = new Set();
@@ -78,7 +84,8 @@ export class Calls {
     bytes: COMMAND_RESULT_BYTES, names: IDEMPOTENT_CALLS, age: COMMANDS_KNOWN_FOR, waiters: JOINED_CALLS,
   });
   /** @type {ReceiveCredit<PendingCall>} */
-  #credit = new ReceiveCredit(RECEIVE_CREDIT_BYTES, ({ connection, tag }, bytes) => {
+  #credit = new ReceiveCredit(RECEIVE_CREDIT_BYTES, ({ connection, tag, arriving }, bytes) => {
+    arriving?.assembly.reserve();
     connection?.send({ slot: SLOT, credit: { tag, bytes } });
   });
   #drain = new Drain(this.#calls);
@@ -90,9 +97,10 @@ export class Calls {
    * @param {number} capacity
    * @param {() => Connection | undefined} home a function that returns the connection for results
    *   of calls whose own connection was lost
-   * @param {{ scope?: HandlerScope, onError?: OnError }} options
+   * @param {{ scope?: HandlerScope, onError?: OnError, gzip?: Gzip }} options
    */
-  constructor(actions, capacity, home, { scope = new SynchronousScope(), onError }) {
+  constructor(actions, capacity, home, { scope = new SynchronousScope(), onError, gzip }) {
+    this.#gzip = gzip;
     this.#scope = scope;
     this.#onError = onError;
     this.#actions = actions;
@@ -109,13 +117,15 @@ export class Calls {
   take(connection, call, newestEpoch) {
     const { tag, token, epoch, payload, payloadBytes } = call;
     if (connection.calls.has(tag)) return;
+    const remaining = millis(call.remaining) ?? Infinity;
+    const arrival = now();
     /** @type {PendingCall} */
-    const pending = { connection, tag, token, epoch, deadline: now() + (millis(call.remaining) ?? Infinity) };
-    const refusal = this.#refusal(call, connection.maxPayload, newestEpoch);
+    const pending = { connection, tag, token, epoch, deadline: arrival + remaining, hasPlace: false, arriving: undefined, run: undefined, result: undefined };
+    const refusal = this.#refusal(call, remaining, connection.maxPayload, newestEpoch);
     if (refusal) return this.#refuse(pending, ...refusal);
     // Handlers share this event loop, so a handler that blocks it also fails the health check.
     if (call.action === HEALTH_ACTION) return connection.reply({ tag, token, epoch, payload: new Uint8Array() });
-    if (payloadBytes <= payload.length) return this.#start(pending, call);
+    if (payloadBytes <= payload.length) return this.#start(pending, call, arrival);
     if (!this.#takePlace(pending)) return;
     pending.arriving = { call, assembly: new Assembly(payload, payloadBytes) };
     this.#track(pending);
@@ -138,7 +148,7 @@ export class Calls {
     pending.arriving = undefined;
     this.#credit.end(pending);
     if (pending.deadline <= now()) return this.#refuse(pending, RefusedReason.EXPIRED, 'the deadline passed before the handler started');
-    this.#start(pending, { ...call, payload });
+    this.#start(pending, { ...call, payload }, now());
   }
 
   /**
@@ -149,7 +159,7 @@ export class Calls {
   cancel(connection, { tag, token }) {
     const pending = tag ? connection.calls.get(tag) : this.#orphans.get(String(token));
     // The handler has already finished or is being aborted.
-    if (!pending || pending.result || pending.run?.abort?.signal.aborted) return;
+    if (!pending || pending.result || (pending.run && !this.#running.has(pending.run)) || pending.run?.cancellation?.isAborted) return;
     if (pending.arriving) {
       connection.send({ slot: SLOT, cancelled: { tag, executed: false } });
       this.#release(pending);
@@ -215,16 +225,17 @@ export class Calls {
   /**
    * Returns the reason and message for refusing a call, if any. Does not check capacity.
    * @param {Call} call
+   * @param {number} remaining
    * @param {number} maxPayload
    * @param {bigint} newestEpoch
    * @returns {[reason: number, message: string] | undefined}
    */
-  #refusal({ action, epoch, remaining, payload, payloadBytes }, maxPayload, newestEpoch) {
+  #refusal({ action, epoch, payload, payloadBytes }, remaining, maxPayload, newestEpoch) {
     const bytes = Math.max(payloadBytes, payload.length);
     if (this.isStopping) return [RefusedReason.STOPPING, 'the device is stopping'];
     if (epoch < newestEpoch) return [RefusedReason.STALE_EPOCH, `stale epoch ${epoch}: the device's newest epoch is ${newestEpoch}`];
     if (action !== HEALTH_ACTION && !this.#actions.handler(action)) return [RefusedReason.ACTION_UNKNOWN, `the device has no action ${JSON.stringify(action)}`];
-    if (millis(remaining) === 0) return [RefusedReason.EXPIRED, 'the deadline passed before the handler started'];
+    if (remaining === 0) return [RefusedReason.EXPIRED, 'the deadline passed before the handler started'];
     if (bytes > maxPayload) return [RefusedReason.TOO_LARGE, `the payload of ${bytes} bytes exceeds the limit of ${maxPayload}`];
     return undefined;
   }
@@ -233,12 +244,13 @@ export class Calls {
    * Starts the handler of a call whose payload is complete, unless the call is a duplicate.
    * @param {PendingCall} pending
    * @param {Call} call
+   * @param {number} startedAt
    */
-  #start(pending, call) {
+  #start(pending, call, startedAt) {
     /** @type {Run} */
-    let run = { waiters: new Set([pending]) };
+    let run = { waiters: new Set().add(pending), cancellation: undefined };
     if (call.idempotent && call.requestId) {
-      const known = this.#remembered(call).begin(call.requestId, callDigest(call.action, call.payload), pending, now());
+      const known = this.#remembered(call).begin(call.requestId, callDigest(call.action, call.payload), pending, startedAt);
       if ('refused' in known) return this.#refuse(pending, ...IDEMPOTENCY_REFUSALS[known.refused]);
       if (!('execute' in known)) {
         // A duplicate needs no capacity: the original execution may hold the last free unit.
@@ -256,7 +268,7 @@ export class Calls {
     }
     this.#join(pending, run, call);
     this.#track(pending);
-    void this.#run(run, call, pending);
+    this.#run(run, call, pending, startedAt);
   }
 
   /**
@@ -275,21 +287,57 @@ export class Calls {
    * @param {Run} run
    * @param {Call} call
    * @param {PendingCall} pending
+   * @param {number} startedAt
    */
-  async #run(run, call, { connection, deadline }) {
-    const abort = (run.abort = new AbortController());
-    const left = Math.min(deadline - now() + DEADLINE_SLACK, DURATION_MAX);
-    const timer = setTimeout(() => this.#stop(run), left);
-    const handler = /** @type {Action} */ (this.#actions.handler(call.action));
-    const options = { signal: abort.signal, maxPayload: connection?.maxPayload ?? PAYLOAD_BYTES, onError: this.#onError };
+  #run(run, call, { connection, deadline }, startedAt) {
+    const { action } = call;
+    const handler = /** @type {Action} */ (this.#actions.handler(action));
+    const invocation = new Invocation(call, (run.cancellation = new Cancellation()), connection?.maxPayload ?? PAYLOAD_BYTES, this.#onError);
+    connection?.announce(this.#prompt.has(action, startedAt), startedAt);
+    if (call.reportStart) connection?.flush();
     this.#running.add(run);
-    const answer = await answerOf((value, context) => this.#scope.run(run, () => handler(value, context)), call, options);
+    const answer = invocation.run((value, context) => this.#scope.run(run, () => handler(value, context)));
+    const yieldedAt = now();
+    const blockedFor = yieldedAt - startedAt;
+    if (answer instanceof Promise) {
+      const timer = setTimeout(() => this.#stop(run), Math.min(Math.max(Math.ceil(deadline - yieldedAt) + DEADLINE_SLACK, 0), DURATION_MAX));
+      void answer.then((settled) => {
+        clearTimeout(timer);
+        const endedAt = now();
+        this.#prompt.record(action, blockedFor, endedAt - startedAt, endedAt);
+        this.#returned(run, call, settled);
+      });
+    } else {
+      this.#prompt.record(action, blockedFor, blockedFor, yieldedAt);
+      this.#returned(run, call, answer);
+    }
+    // The next handler of this batch may take as long, and results should not wait for it.
+    if (blockedFor >= BATCH_DELAY) connection?.flush();
+  }
+
+  /**
+   * Compresses a handler's reply if the caller accepts that, and ends the execution.
+   * @param {Run} run
+   * @param {Call} call
+   * @param {Answer} answer
+   */
+  #returned(run, call, answer) {
     this.#running.delete(run);
-    clearTimeout(timer);
-    const isStopped = abort.signal.aborted;
-    for (const pending of this.#remembered(call).end(run, isStopped ? undefined : answer, answer.payload.length, now())) {
-      if (isStopped) this.#stopped(pending);
-      else this.#answer(pending, answer);
+    if (run.cancellation?.isAborted) this.#end(run, call, undefined);
+    else if (!call.acceptGzip || !this.#gzip || !isCompressible(answer)) this.#end(run, call, answer);
+    else void compress(answer, this.#gzip).then((compressed) => this.#end(run, call, compressed));
+  }
+
+  /**
+   * Delivers the result of an execution to the calls that wait for it.
+   * @param {Run} run
+   * @param {Call} call
+   * @param {Answer | undefined} answer undefined if the handler was aborted
+   */
+  #end(run, call, answer) {
+    for (const pending of this.#remembered(call).end(run, answer, answer?.payload.length ?? 0, now())) {
+      if (answer) this.#answer(pending, answer);
+      else this.#stopped(pending);
     }
   }
 
@@ -297,7 +345,7 @@ export class Calls {
   #stop(run) {
     this.#executions.forget(run);
     this.#commands.forget(run);
-    run.abort?.abort();
+    run.cancellation?.abort();
   }
 
   /**
@@ -314,9 +362,9 @@ export class Calls {
    * @param {PendingCall} pending
    * @param {Answer} answer
    */
-  #answer(pending, answer) {
+  #answer(pending, { payload, payloadBytes, contentType, metadata, error }) {
     const { connection, token, epoch } = pending;
-    const result = { ...answer, tag: connection ? pending.tag : 0, token, epoch };
+    const result = { tag: connection ? pending.tag : 0, token, epoch, payload, payloadBytes, contentType, metadata, error };
     pending.result = result;
     if (connection) return connection.reply(result, () => this.#sent(pending));
     this.#home()?.reply(result);
@@ -332,7 +380,7 @@ export class Calls {
     const { token, result } = pending;
     // Keep the record while the caller may be waiting, because a node treats a call that `Attach`
     // does not list as never started.
-    this.#ended.add(token, now(), Math.max(this.awaitedFor, KEPT_FOR), result && { ...result, tag: 0 });
+    this.#ended.add(token, now(), Math.max(this.awaitedFor, KEPT_FOR), result);
     this.#release(pending);
   }
 

@@ -1,24 +1,23 @@
 // One WebSocket connection to a node: sends and receives frames, and enforces the handshake and
 // heartbeat timeouts.
+/** @import { Socket } from '../platform.js' */
 /** @import { DownFrame, UpFrame } from '../wire/frames.js' */
 /** @import { PendingCall } from './calls.js' */
-import { toBase64 } from '../bytes.js';
+import { bytesOf } from '../bytes.js';
 import { describe } from '../errors.js';
 import {
-  ATTACH_TIMEOUT, CHUNK_BYTES, CLOSE_TIMEOUT, EVENT_AHEAD_BYTES, HEARTBEAT_INTERVAL, MESSAGE_BYTES, PAYLOAD_BYTES, QUEUED_FRAMES,
-  RESUME_WINDOW, RETIRE_GRACE, SEND_AGAIN, SEND_AHEAD_BYTES, SILENT_INTERVALS, WELCOME_TIMEOUT,
+  ALIVE_INTERVAL, ATTACH_TIMEOUT, CHUNK_BYTES, CLOSE_TIMEOUT, DURATION_MAX, EVENT_AHEAD_BYTES, HEARTBEAT_INTERVAL, MESSAGE_BYTES,
+  PAYLOAD_BYTES, PROMPT_HANDLER, QUEUED_FRAMES, RESUME_WINDOW, RETIRE_GRACE, SEND_AGAIN, SEND_AHEAD_BYTES, SILENT_INTERVALS,
+  WELCOME_TIMEOUT, WINDOW_BYTES,
 } from '../limits.js';
+import { subprotocols } from '../token.js';
 import { VERSION } from '../version.js';
-import { decode, encode } from '../wire/codec.js';
-import { AttachRequest, AttachResponse, millis } from '../wire/frames.js';
+import { millis, toDuration } from '../wire/duration.js';
+import { decodeFrame, encodeFrame } from '../wire/frame_codec.js';
 import { usualCauses } from './causes.js';
 import { ResultQueue, SLOT } from './result_queue.js';
 
 const PROTOCOL = 'rollcall.device.v1';
-/**
- * The token is sent as a subprotocol, because browsers cannot set headers and URLs end up in logs.
- */
-const BEARER = 'rollcall.bearer.';
 /**
  * The WebSocket close code used to keep the session resumable. Any code but 1000 and 1001 would do.
  */
@@ -33,7 +32,7 @@ const TO_BE_RESUMED = 4_000;
 /**
  * The callbacks through which a connection reports frames and its end.
  * @typedef {object} Owner
- * @property {(connection: Connection, frame: DownFrame) => void} take
+ * @property {(connection: Connection, frame: Partial<DownFrame>) => void} take
  * @property {(connection: Connection, fault: Fault) => void} lost
  */
 
@@ -63,9 +62,13 @@ export class Connection {
   actionsVersion = { sent: 0, confirmed: 0 };
 
   #owner;
-  /** @type {WebSocket | undefined} */
+  /** @type {Socket | undefined} */
   #socket;
   #heard = 0;
+  /** When the latest unprompted `Pong` was sent. */
+  #announcedAt = -Infinity;
+  /** True if that `Pong` was sent after the calls that are being handled had arrived. */
+  #isAnnounced = false;
   #isDoubted = false;
   #isOver = false;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
@@ -87,16 +90,17 @@ export class Connection {
    * @param {import('../../index.js').WebSocketConstructor} Socket
    * @param {string | undefined} token
    * @param {number} timeout
+   * @param {number} [heartbeat] the heartbeat interval to request
    */
-  open(Socket, token, timeout) {
+  open(Socket, token, timeout, heartbeat) {
     // The connection may have been dropped while the token was being fetched.
     if (this.#isOver) return;
-    const protocols = token ? [PROTOCOL, BEARER + base64url(token)] : [PROTOCOL];
     const unreachable = (why = '') => `cannot connect to ${this.url}${why && `: ${why}`}${usualCauses(this.url)}`;
     let isOpen = false;
+    /** @type {Socket} */
     let socket;
     try {
-      socket = /** @type {WebSocket} */ (new Socket(this.url, protocols));
+      socket = new Socket(this.url, subprotocols(PROTOCOL, token));
     } catch (error) {
       return this.drop({ message: unreachable(describe(error)) });
     }
@@ -106,8 +110,10 @@ export class Connection {
     socket.onopen = () => {
       isOpen = true;
       this.expect(WELCOME_TIMEOUT, "timed out waiting for the node's Welcome frame");
-      this.send({ hello: { protocolMin: 1, protocolMax: 1, agent: `rollcall-js/${VERSION}`, credit: true } });
+      const heartbeatInterval = heartbeat ? toDuration(heartbeat) : undefined;
+      this.send({ hello: { protocolMin: 1, protocolMax: 1, agent: `rollcall-js/${VERSION}`, credit: true, windowBytes: WINDOW_BYTES, heartbeatInterval } });
     };
+    socket.ondrain = () => this.#pump();
     socket.onmessage = ({ data }) => this.#receive(data);
     socket.onerror = (event) => {
       // Chromium sends no close event if the Content-Security-Policy forbids the connection.
@@ -138,7 +144,38 @@ export class Connection {
   emit(event) {
     const socket = this.#socket;
     const hasRoom = this.takesEvents && socket?.readyState === 1 && socket.bufferedAmount < EVENT_AHEAD_BYTES;
-    return hasRoom && this.#useSocket(() => socket.send(encode(AttachRequest, { slot: SLOT, event })));
+    if (!hasRoom || !this.#write(socket, { slot: SLOT, event })) return false;
+    // The program may exit or block as soon as `emit()` resolves.
+    this.flush();
+    return true;
+  }
+
+  /**
+   * Shows the node that the device is alive before a handler starts, because the device cannot
+   * respond to a probe while the handler blocks the event loop. This takes one `Pong` per batch of
+   * calls, or one per second if the handlers are prompt.
+   * @param {boolean} isPrompt the handler is known to return promptly
+   * @param {number} now
+   */
+  announce(isPrompt, now) {
+    const age = now - this.#announcedAt;
+    if (isPrompt ? age < ALIVE_INTERVAL : this.#isAnnounced && age < PROMPT_HANDLER) return;
+    this.#announcedAt = now;
+    this.#isAnnounced = true;
+    queueMicrotask(() => (this.#isAnnounced = false));
+    this.probe();
+  }
+
+  /** Writes an unprompted `Pong` immediately. A connection that has lost its route then fails. */
+  probe() {
+    if (this.#socket?.readyState !== 1 || !this.attachedAt) return;
+    this.#write(this.#socket, { pong: {} });
+    this.flush();
+  }
+
+  /** Writes the frames that the socket is batching. */
+  flush() {
+    this.#socket?.flush?.();
   }
 
   /**
@@ -251,7 +288,18 @@ export class Connection {
     }
   }
 
-  /** @param {ArrayBuffer | string} data */
+  /**
+   * Passes a frame to the socket. Returns false if that fails.
+   * @param {Socket} socket
+   * @param {UpFrame} frame
+   */
+  #write(socket, frame) {
+    const bytes = encodeFrame(frame);
+    // The encoder reuses its buffer, and only the package's own socket is known to copy the bytes.
+    return this.#useSocket(() => socket.send(socket.flush ? bytes : bytes.slice()));
+  }
+
+  /** @param {ArrayBuffer | Uint8Array | string} data */
   #receive(data) {
     this.#heard = performance.now();
     this.#isDoubted = false;
@@ -259,7 +307,7 @@ export class Connection {
     try {
       if (typeof data === 'string') throw new Error('unexpected text message');
       if (data.byteLength > MESSAGE_BYTES) throw new Error(`a message of ${data.byteLength} bytes is too large`);
-      this.#owner.take(this, decode(AttachResponse, new Uint8Array(data)));
+      this.#owner.take(this, decodeFrame(bytesOf(data)));
     } catch (error) {
       this.drop({ message: `${this.url} violated the protocol: ${error instanceof Error ? error.message : error}` });
     }
@@ -273,6 +321,7 @@ export class Connection {
     // Browsers throttle timers in hidden pages, so a hidden page writes all frames immediately
     // instead of polling the socket.
     clearTimeout(this.#pumping);
+    this.#pumping = undefined;
     const socket = this.#socket;
     while (socket?.readyState === 1) {
       if (socket.bufferedAmount >= ahead) {
@@ -281,7 +330,7 @@ export class Connection {
       }
       const next = this.queue.pop();
       if (!next) return;
-      if (!this.#useSocket(() => socket.send(encode(AttachRequest, next.frame)))) return;
+      if (!this.#write(socket, next.frame)) return;
       next.done?.();
     }
   }
@@ -304,11 +353,6 @@ export class Connection {
     // If the event loop was suspended, frames may be waiting to be read. Check once more before
     // dropping the connection.
     this.#isDoubted = left <= 0;
-    this.#timer = setTimeout(() => this.#watch(), Math.max(left, 100));
+    this.#timer = setTimeout(() => this.#watch(), Math.min(Math.max(left, 100), DURATION_MAX));
   }
-}
-
-/** @param {string} text */
-function base64url(text) {
-  return toBase64(new TextEncoder().encode(text)).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
 }

@@ -5,6 +5,7 @@
 // connection, which keeps serving until the device has attached elsewhere and then delivers its
 // remaining results. Failed connections are retried with jittered exponential backoff, as
 // close_codes.js specifies for each close code.
+/** @import { Gzip } from '../platform.js' */
 /** @import { DownFrame } from '../wire/frames.js' */
 /** @import { Fault } from './connection.js' */
 /** @import { HandlerScope } from './handler_scope.js' */
@@ -12,11 +13,12 @@
 import { number, optional, optionsOf, text } from '../arguments.js';
 import { advised, DIAL, MINUTE, pause, REFUSED } from '../backoff.js';
 import { describe, logError } from '../errors.js';
+import { webGzip } from '../gzip.js';
 import { DURATION_MAX, EVENT_BYTES, NOTICED_INTERVALS, STABLE_SESSION, STOP_GRACE, TOKEN_TIMEOUT, TOPIC_BYTES } from '../limits.js';
 import { toPayload } from '../payload.js';
 import { byteLength } from '../text.js';
 import { fetchToken } from '../token.js';
-import { millis } from '../wire/frames.js';
+import { millis } from '../wire/duration.js';
 import { Calls } from './calls.js';
 import { closeCode, GOING_AWAY, SUPERSEDED } from './close_codes.js';
 import { Connection } from './connection.js';
@@ -51,24 +53,29 @@ export class Device {
   #refusals = 0;
   #states;
   #onVisibilityChange = () => document.hidden || this.#wake();
-  #onOnline = () => this.#wake();
+  #onOnline = () => {
+    this.#wake();
+    // The next heartbeat may be minutes away, so test whether the connection survived the change.
+    this.#current?.probe();
+  };
   /** @type {Promise<void> | undefined} */
   #closing;
 
   /**
    * @param {import('../../index.js').Addresses} urls
    * @param {DeviceOptions} options
-   * @param {{ WebSocket?: WebSocketConstructor, scope?: HandlerScope }} [platform] overrides for the browser defaults
+   * @param {{ WebSocket?: WebSocketConstructor, scope?: HandlerScope, gzip?: Gzip }} [platform] overrides for the browser defaults
    */
-  constructor(urls, options, { WebSocket = globalThis.WebSocket, scope } = {}) {
+  constructor(urls, options, { WebSocket = globalThis.WebSocket, scope, gzip = webGzip() } = {}) {
     this.#options = readDeviceOptions(options, WebSocket);
-    const { actions, capacity, onState, onError } = this.#options;
+    const { actions, capacity, compression, onState, onError } = this.#options;
     this.#actions = actions;
     this.#states = new States(onState);
     // Browser pages and workers, which have a `location`, ignore the addresses that nodes
     // advertise.
     this.#servers = new Servers(urls, !globalThis.location);
-    this.#calls = new Calls(actions, capacity, () => (this.#current?.takesReplays ? this.#current : undefined), { scope, onError });
+    const home = () => (this.#current?.takesReplays ? this.#current : undefined);
+    this.#calls = new Calls(actions, capacity, home, { scope, onError, gzip: compression ? gzip : undefined });
     // Reconnect promptly when a frozen page resumes or the network changes.
     globalThis.document?.addEventListener('visibilitychange', this.#onVisibilityChange);
     globalThis.addEventListener?.('online', this.#onOnline);
@@ -157,19 +164,20 @@ export class Device {
       connection.drop({ message: `failed to get a token: ${describe(error)}` });
       return undefined;
     });
-    connection.open(this.#options.WebSocket, token, this.#servers.timeout(connection.url));
+    connection.open(this.#options.WebSocket, token, this.#servers.timeout(connection.url), this.#options.heartbeat);
   }
 
   /**
    * Dispatches a frame from a node.
    * @param {Connection} connection
-   * @param {DownFrame} frame
+   * @param {Partial<DownFrame>} frame
    */
   #take(connection, frame) {
     if (frame.call) this.#calls.take(connection, frame.call, this.#session.newestEpoch);
     else if (frame.chunk) this.#calls.chunk(connection, frame.chunk);
     else if (frame.cancel) this.#calls.cancel(connection, frame.cancel);
     else if (frame.credit) connection.addCredit(frame.credit.tag, frame.credit.bytes);
+    else if (frame.window) connection.queue.setWindow(frame.window.bytes);
     else if (frame.ping) this.#heartbeat(connection, frame.ping);
     else if (frame.welcome) this.#attach(connection, frame.welcome);
     else if (frame.attached) this.#attached(connection, frame.attached);

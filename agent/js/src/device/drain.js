@@ -36,9 +36,9 @@ export class Drain {
     if (isIdle()) return;
     this.#endGrace();
     if (mayMissClosers) await this.#until(isIdle, 0);
-    for (const call of this.#calls) if (!this.#closers.has(call)) call.run?.abort?.abort();
+    for (const call of this.#calls) if (!this.#closers.has(call)) call.run?.cancellation?.abort();
     await this.#until(() => !this.#closers.size, CLOSE_TIMEOUT);
-    for (const call of this.#closers) call.run?.abort?.abort();
+    for (const call of this.#closers) call.run?.cancellation?.abort();
     this.#isFinished = true;
     this.#notify();
   }
@@ -63,8 +63,8 @@ export class Drain {
    * @param {PendingCall} call the call, which must already be removed from `calls`
    */
   ended(call) {
-    this.#closers.delete(call);
-    this.#notify();
+    if (this.#closers.size) this.#closers.delete(call);
+    if (this.#watchers.size) this.#notify();
   }
 
   #notify() {

@@ -4,15 +4,16 @@
 // therefore marked incomplete whenever a record was evicted early.
 /** @import { WholeResult } from './result_queue.js' */
 import { ENDED_CALLS, KEPT_BYTES, KEPT_RESULTS } from '../limits.js';
+import { Queue } from '../queue.js';
 
 /** @typedef {{ token: Uint8Array, until: number, result?: WholeResult }} EndedCall */
 
 /** Finished calls, oldest first. */
 export class EndedCalls {
-  /** @type {Set<EndedCall>} */
-  #calls = new Set();
-  /** The calls whose results are still buffered. @type {Set<EndedCall>} */
-  #kept = new Set();
+  /** @type {Queue<EndedCall>} */
+  #calls = new Queue();
+  /** The calls whose results are still buffered. @type {Queue<EndedCall>} */
+  #kept = new Queue();
   #bytes = 0;
   /** The latest expiry time of any call that was evicted early. */
   #incompleteUntil = 0;
@@ -29,26 +30,19 @@ export class EndedCalls {
     if (!token.length) return;
     const until = now + keptFor;
     const call = { token, until, result };
-    this.#calls.add(call);
+    this.#calls.push(call);
     if (result) {
-      this.#kept.add(call);
+      this.#kept.push(call);
       this.#bytes += result.payload.length;
     }
-    for (const oldest of this.#kept) {
-      if (this.#kept.size <= KEPT_RESULTS && this.#bytes <= KEPT_BYTES) break;
-      this.#giveUp(oldest);
-    }
-    for (const oldest of this.#calls) {
-      if (this.#calls.size <= ENDED_CALLS) break;
-      this.#incompleteUntil = Math.max(this.#incompleteUntil, oldest.until);
-      this.#forget(oldest);
-    }
+    while (this.#kept.length > KEPT_RESULTS || this.#bytes > KEPT_BYTES) this.#evictResult();
+    if (this.#calls.length > ENDED_CALLS) this.#incompleteUntil = Math.max(this.#incompleteUntil, this.#forgetOldest().until);
   }
 
   /** Returns the lists of finished calls for an `Attach`. @param {number} now */
   lists(now) {
     this.#expire(now);
-    const calls = [...this.#calls];
+    const calls = this.#calls.items();
     return {
       finished: calls.filter((call) => call.result).map((call) => call.token),
       gone: calls.filter((call) => !call.result).map((call) => call.token),
@@ -57,33 +51,31 @@ export class EndedCalls {
   }
 
   /**
-   * Returns the buffered results for replay, and retains them until `until`.
+   * Returns the buffered results for replay, with tag 0, and retains them until `until`.
    * @param {number} until
    */
   results(until) {
-    return [...this.#kept].map((call) => {
+    return this.#kept.items().map((call) => {
       call.until = until;
-      return /** @type {WholeResult} */ (call.result);
+      return { .../** @type {WholeResult} */ (call.result), tag: 0 };
     });
   }
 
   /** @param {number} now */
   #expire(now) {
-    for (const oldest of this.#calls) {
-      if (oldest.until > now) break;
-      this.#forget(oldest);
-    }
+    while ((this.#calls.peek()?.until ?? Infinity) <= now) this.#forgetOldest();
   }
 
-  /** @param {EndedCall} call */
-  #giveUp(call) {
-    if (this.#kept.delete(call)) this.#bytes -= call.result?.payload.length ?? 0;
+  /** Discards the oldest buffered result, and keeps the record of its call. */
+  #evictResult() {
+    const call = /** @type {EndedCall} */ (this.#kept.shift());
+    this.#bytes -= call.result?.payload.length ?? 0;
     call.result = undefined;
   }
 
-  /** @param {EndedCall} call */
-  #forget(call) {
-    this.#giveUp(call);
-    this.#calls.delete(call);
+  #forgetOldest() {
+    const call = /** @type {EndedCall} */ (this.#calls.shift());
+    if (call.result) this.#evictResult();
+    return call;
   }
 }

@@ -3,12 +3,15 @@
 // Control frames go first. Small frames are interleaved with chunks of large payloads, with at most
 // `SMALL_FRAMES_PER_CHUNK` between two chunks, so that neither kind starves the other. Large
 // payloads are served round-robin, and one that runs out of credit does not block the others.
+//
+// A payload's initial credit is its share of the window, which the receiver sets for the whole
+// connection. The share is returned when the payload is sent or granted credit.
 import { CHUNK_BYTES, SMALL_FRAMES_PER_CHUNK } from '../limits.js';
 import { Queue } from '../queue.js';
 
 /**
  * @template Frame, Key
- * @typedef {{ key: Key, first?: Frame, rest: Uint8Array, credit: number }} Large
+ * @typedef {{ key: Key, first?: Frame, rest: Uint8Array, credit: number, share: number }} Large
  */
 
 /**
@@ -19,6 +22,9 @@ export class FrameScheduler {
   chunkBytes = CHUNK_BYTES;
   /** If true, everything after the first part of a large payload needs the receiver's credit. */
   onCredit = false;
+  /** How many bytes the unfinished payloads may send without credit, in total. */
+  windowBytes = 0;
+  #sharedBytes = 0;
   /** @type {Queue<Frame>} */
   #control = new Queue();
   /** @type {Queue<Frame>} */
@@ -49,9 +55,12 @@ export class FrameScheduler {
    * @param {Key} key
    * @param {Frame | undefined} first
    * @param {Uint8Array} rest
+   * @param {number} [maxShare] the most that it may take from the window
    */
-  pushLarge(key, first, rest) {
-    const large = { key, first, rest, credit: this.onCredit ? 0 : Infinity };
+  pushLarge(key, first, rest, maxShare = rest.length) {
+    const share = this.onCredit ? Math.max(Math.min(maxShare, this.windowBytes - this.#sharedBytes), 0) : 0;
+    const large = { key, first, rest, credit: this.onCredit ? share : Infinity, share };
+    this.#sharedBytes += share;
     this.#unfinished.set(key, large);
     this.#queue(large);
   }
@@ -66,6 +75,14 @@ export class FrameScheduler {
     if (!large || !bytes) return;
     if (!large.first && !large.credit) this.#large.push(large);
     large.credit += bytes;
+    this.#returnShare(large);
+  }
+
+  /** Discards the rest of a payload, and returns its length. @param {Key} key */
+  discard(key) {
+    const large = this.#unfinished.get(key);
+    if (large) this.#remove(large);
+    return large?.rest.length ?? 0;
   }
 
   /**
@@ -89,7 +106,9 @@ export class FrameScheduler {
   }
 
   #popPart() {
-    const large = this.#large.shift();
+    let large = this.#large.shift();
+    // Skip the payloads that were discarded while they were queued.
+    while (large && this.#unfinished.get(large.key) !== large) large = this.#large.shift();
     if (!large) return undefined;
     const { key, first, rest } = large;
     if (first) {
@@ -101,9 +120,21 @@ export class FrameScheduler {
     large.rest = rest.subarray(data.length);
     large.credit -= data.length;
     const last = !large.rest.length;
-    if (last) this.#unfinished.delete(key);
+    if (last) this.#remove(large);
     else this.#queue(large);
     return { key, data, last };
+  }
+
+  /** @param {Large<Frame, Key>} large */
+  #remove(large) {
+    this.#unfinished.delete(large.key);
+    this.#returnShare(large);
+  }
+
+  /** @param {Large<Frame, Key>} large */
+  #returnShare(large) {
+    this.#sharedBytes -= large.share;
+    large.share = 0;
   }
 
   /** @param {Large<Frame, Key>} large */

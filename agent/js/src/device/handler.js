@@ -1,11 +1,13 @@
 // The error boundary around an action's handler. Any return value or exception is converted to a
 // result that can be encoded, so a faulty handler fails only its own call.
 /** @import { Action, CallContext, DeviceOptions } from '../../index.js' */
+/** @import { Payload } from '../payload.js' */
 /** @import { Call, Result } from '../wire/frames.js' */
+/** @import { Cancellation } from './cancellation.js' */
 import { callGuarded, describe, logError } from '../errors.js';
 import { ERROR_MESSAGE } from '../limits.js';
 import { withLowerCaseAliases } from '../metadata.js';
-import { fromPayload, toPayload } from '../payload.js';
+import { encodeValue, fromPayload } from '../payload.js';
 import { escapeSurrogates } from '../text.js';
 
 /**
@@ -17,31 +19,95 @@ import { escapeSurrogates } from '../text.js';
 /** @type {OnError} */
 const logFailure = (error, { action }) => logError(`action ${JSON.stringify(action)} failed`, error);
 
-/**
- * Runs a handler. Never rejects.
- * @param {Action} handler
- * @param {Call} call
- * @param {{ signal: AbortSignal, maxPayload: number, onError?: OnError }} options
- * @returns {Promise<Answer>}
- */
-export async function answerOf(handler, call, { signal, maxPayload, onError = logFailure }) {
-  const { action, group, requestId, contentType, metadata, payload } = call;
+const NOT_CALLED = 'the handler was not called: ';
+const NOT_SENDABLE = "the handler's return value cannot be sent: ";
+
+/** One execution of a handler. No method throws or rejects. */
+export class Invocation {
+  #call;
+  #cancellation;
+  #maxPayload;
+  #onError;
   /** @type {CallContext} */
-  const context = { action, group, requestId, contentType, metadata: withLowerCaseAliases(metadata), signal: guardListeners(signal) };
-  let stage = 'the handler was not called: ';
-  try {
-    const value = fromPayload(payload, contentType);
-    stage = '';
-    const returned = await handler(value, context);
-    stage = "the handler's return value cannot be sent: ";
-    const made = await toPayload(returned);
-    const payloadBytes = made.payload.length;
-    if (payloadBytes <= maxPayload) return { ...made, payloadBytes };
+  #context;
+
+  /**
+   * @param {Call} call
+   * @param {Cancellation} cancellation
+   * @param {number} maxPayload
+   * @param {OnError} [onError]
+   */
+  constructor(call, cancellation, maxPayload, onError = logFailure) {
+    this.#call = call;
+    this.#cancellation = cancellation;
+    this.#maxPayload = maxPayload;
+    this.#onError = onError;
+    const { action, group, requestId, contentType, metadata } = call;
+    this.#context = {
+      action, group, requestId, contentType, metadata: withLowerCaseAliases(metadata),
+      get signal() {
+        return cancellation.signal;
+      },
+    };
+  }
+
+  /**
+   * Runs the handler. Returns a promise only if its result is not available immediately.
+   * @param {Action} handler
+   * @returns {Answer | Promise<Answer>}
+   */
+  run(handler) {
+    let stage = NOT_CALLED;
+    try {
+      const value = fromPayload(this.#call.payload, this.#call.contentType);
+      stage = '';
+      const returned = /** @type {any} */ (handler(value, this.#context));
+      return typeof returned?.then === 'function' ? this.#await(returned) : this.#encode(returned);
+    } catch (error) {
+      return this.#fail(stage, error);
+    }
+  }
+
+  /** @param {PromiseLike<unknown>} returned */
+  async #await(returned) {
+    try {
+      return this.#encode(await returned);
+    } catch (error) {
+      return this.#fail('', error);
+    }
+  }
+
+  /** @param {unknown} value */
+  #encode(value) {
+    try {
+      const encoded = encodeValue(value);
+      if (!(encoded instanceof Promise)) return this.#reply(encoded);
+      return encoded.then((read) => this.#reply(read), (error) => this.#fail(NOT_SENDABLE, error));
+    } catch (error) {
+      return this.#fail(NOT_SENDABLE, error);
+    }
+  }
+
+  /**
+   * @param {Payload} encoded
+   * @returns {Answer}
+   */
+  #reply({ payload, contentType }) {
+    const payloadBytes = payload.length;
+    if (payloadBytes <= this.#maxPayload) return { payload, payloadBytes, contentType };
     // The node checks `payloadBytes` and reports `PAYLOAD_TOO_LARGE` to the caller.
-    return { ...failure('', `the reply has ${payloadBytes} bytes; the node's limit is ${maxPayload}`), payloadBytes };
-  } catch (error) {
+    return { ...failure('', `the reply has ${payloadBytes} bytes; the node's limit is ${this.#maxPayload}`), payloadBytes };
+  }
+
+  /**
+   * @param {string} stage
+   * @param {unknown} error
+   * @returns {Answer}
+   */
+  #fail(stage, error) {
+    const onError = this.#onError;
     // A cancelled handler is expected to reject.
-    if (!signal.aborted) void callGuarded('onError', () => onError(error, context));
+    if (!this.#cancellation.isAborted) void callGuarded('onError', () => onError(error, this.#context));
     return failure(stage, describe(error));
   }
 }
@@ -56,33 +122,3 @@ function failure(prefix, description) {
   const characters = [...escapeSurrogates(description.slice(-2 * ERROR_MESSAGE))];
   return { payload: new Uint8Array(), error: { message: prefix + characters.slice(prefix.length - ERROR_MESSAGE).join('') } };
 }
-
-/** The guarded version of each listener, so that `removeEventListener` finds it. @type {WeakMap<object, EventListener>} */
-const guards = new WeakMap();
-
-/** @param {any} listener */
-function guarded(listener) {
-  if (Object(listener) !== listener) return listener;
-  if (!guards.has(listener)) {
-    guards.set(listener, /** @this {AbortSignal} */ function (event) {
-      void callGuarded('an abort listener', () => (typeof listener === 'function' ? listener.call(this, event) : listener.handleEvent(event)));
-    });
-  }
-  return guards.get(listener);
-}
-
-/** @type {PropertyDescriptorMap} */
-const GUARDED_METHODS = Object.fromEntries(/** @type {const} */ (['addEventListener', 'removeEventListener']).map((name) => [name, {
-  configurable: true,
-  writable: true,
-  value: /** @this {AbortSignal} @param {string} type @param {unknown} listener @param {any} options */ function (type, listener, options) {
-    AbortSignal.prototype[name].call(this, type, guarded(listener), options);
-  },
-}]));
-
-/**
- * Catches exceptions from the signal's listeners. Node.js would report them as uncaught and end the
- * process.
- * @param {AbortSignal} signal
- */
-const guardListeners = (signal) => Object.defineProperties(signal, GUARDED_METHODS);

@@ -1,22 +1,25 @@
 // Validates the options of a device.
 /** @import { DeviceOptions, WebSocketConstructor } from '../../index.js' */
-import { callback, labelsOf, listOf, name, optional, optionsOf, text } from '../arguments.js';
-import { CAPACITY } from '../limits.js';
+import { callback, count, flag, labelsOf, listOf, name, optional, optionsOf, text } from '../arguments.js';
+import { CAPACITY, DURATION_MAX, HEARTBEAT_MIN } from '../limits.js';
 import { checkTokenOption } from '../token.js';
 import { Actions } from './actions.js';
 
-const KNOWN = ['id', 'group', 'actions', 'token', 'labels', 'capacity', 'namespace', 'onState', 'onError', 'WebSocket'];
+const KNOWN = ['id', 'group', 'actions', 'token', 'labels', 'capacity', 'namespace', 'heartbeat', 'compression', 'onState', 'onError', 'WebSocket'];
 
 /**
  * @param {DeviceOptions} options
  * @param {WebSocketConstructor | undefined} defaultWebSocket
  */
 export function readDeviceOptions(options, defaultWebSocket) {
-  const { id, group, actions, token, labels, capacity = CAPACITY, namespace, onState, onError, WebSocket } = optionsOf('new Device()', options, KNOWN);
+  const given = optionsOf('new Device()', options, KNOWN);
+  const { id, group, actions, token, labels, capacity = CAPACITY, namespace, compression, onState, onError, WebSocket } = given;
   const groups = listOf(group).map((one) => name('group', one));
   if (!groups.length) throw new TypeError('group must name at least one group');
   if (!(Number.isInteger(capacity) && capacity > 0)) throw new TypeError('capacity must be a positive integer');
   if (!WebSocket && !defaultWebSocket) throw new TypeError('this runtime has no WebSocket; pass a class as the WebSocket option');
+  const heartbeat = optional(count, 'heartbeat', given.heartbeat);
+  if (heartbeat !== undefined && heartbeat < HEARTBEAT_MIN) throw new TypeError(`heartbeat must be at least ${HEARTBEAT_MIN} milliseconds, not ${heartbeat}`);
   checkTokenOption(token);
   return {
     id: name('id', id),
@@ -26,6 +29,8 @@ export function readDeviceOptions(options, defaultWebSocket) {
     labels: labelsOf(labels),
     capacity,
     namespace: optional(text, 'namespace', namespace) ?? 'default',
+    heartbeat: heartbeat && Math.min(heartbeat, DURATION_MAX),
+    compression: optional(flag, 'compression', compression) ?? true,
     onState: optional(callback, 'onState', onState),
     onError: optional(callback, 'onError', onError),
     WebSocket: callback('WebSocket', WebSocket ?? defaultWebSocket),

@@ -43,6 +43,11 @@ export class ResultQueue {
     this.#frames.onCredit = onCredit;
   }
 
+  /** Sets the window for subsequent results. @param {number} bytes */
+  setWindow(bytes) {
+    this.#frames.windowBytes = bytes;
+  }
+
   /** Queues a frame ahead of all small frames and chunks. @param {UpFrame} frame */
   pushControl(frame) {
     this.#frames.pushControl({ frame });
@@ -105,6 +110,8 @@ export class ResultQueue {
     const { tag, payload } = result;
     const size = this.#frames.chunkBytes;
     const first = { slot: SLOT, result: { ...result, payload: payload.subarray(0, size) } };
-    this.#frames.pushLarge(tag, { frame: first }, payload.subarray(size));
+    const rest = payload.subarray(size);
+    // A replayed result always waits for credit.
+    this.#frames.pushLarge(tag, { frame: first }, rest, tag ? rest.length : 0);
   }
 }

@@ -23,6 +23,8 @@ const GLOBAL_DISPATCHER = Symbol.for('undici.globalDispatcher.1');
  * @property {Record<string, string>} headers
  * @property {Uint8Array} [body]
  * @property {string} [upgrade] the protocol to switch to
+ * @property {boolean} [replacesFetch] it stands in for requests by `fetch`, so it needs the same TLS
+ *   settings, and does not keep the process alive
  * @property {AbortSignal} signal the signal that aborts the request and its response body
  */
 
@@ -38,7 +40,8 @@ const GLOBAL_DISPATCHER = Symbol.for('undici.globalDispatcher.1');
  */
 export function send(url, request) {
   const dispatcher = Reflect.get(globalThis, GLOBAL_DISPATCHER);
-  return dispatcher && dispatcher.constructor?.name !== 'Agent' ? byDispatcher(dispatcher, url, request) : byAgent(url, request);
+  const isDispatched = dispatcher && (request.replacesFetch || dispatcher.constructor?.name !== 'Agent');
+  return isDispatched ? byDispatcher(dispatcher, url, request) : byAgent(url, request);
 }
 
 /**
@@ -46,13 +49,14 @@ export function send(url, request) {
  * @param {Outgoing} request
  * @returns {Promise<Incoming>}
  */
-function byAgent(url, { method, headers, body, upgrade, signal }) {
+function byAgent(url, { method, headers, body, upgrade, replacesFetch, signal }) {
   return new Promise((resolve, reject) => {
     const open = url.startsWith('https:') ? secure : plain;
     // Pass `timeout: 0` to disable the idle timeout that the global agents set.
     const request = open(url, { method, headers: { ...headers, ...(upgrade ? { connection: 'Upgrade', upgrade } : { connection: 'close' }) }, signal, timeout: 0 });
     // Enable TCP keepalive to detect a node that disappears without closing the connection.
     request.on('socket', (socket) => socket instanceof Socket && socket.setKeepAlive(true, KEEPALIVE_INTERVAL));
+    if (replacesFetch) request.on('socket', (socket) => socket.unref?.());
     request.on('error', reject);
     request.on('response', (response) => resolve({ status: response.statusCode ?? 0, headers: response.headers, body: response }));
     request.on('upgrade', (response, socket, head) => {

@@ -1,5 +1,7 @@
 // RFC 6455 framing for a client: masks outgoing frames and reassembles incoming messages.
-import { randomBytes } from 'node:crypto';
+//
+// Both directions reuse their buffers, because allocating one costs more than filling it.
+import { randomFillSync } from 'node:crypto';
 
 import { ByteBuffer } from '../bytes.js';
 
@@ -7,85 +9,194 @@ export const Opcode = { CONTINUATION: 0, TEXT: 1, BINARY: 2, CLOSE: 8, PING: 9, 
 
 /** Maximum payload size of a control frame (RFC 6455, section 5.5). */
 const CONTROL_BYTES = 125;
+/** Maximum size of a frame's header, including its masking key. */
+const HEAD_BYTES = 14;
+/** A buffer that has grown beyond this size is released after use. */
+const RETAINED_BYTES = 2 * 1024 * 1024;
+/** From this size on, a payload is masked four bytes at a time. */
+const WORDWISE_BYTES = 256;
+
+const EMPTY = new Uint8Array();
+
+/** Random masking keys, generated in bulk. */
+const keys = new Uint8Array(4_096);
+let keysUsed = keys.length;
+const keyBytes = new Uint8Array(4);
+const keyWord = new Int32Array(keyBytes.buffer);
+
+/** Allocates a buffer without clearing it. @param {number} length */
+const allocate = (length) => new Uint8Array(Buffer.allocUnsafeSlow(length).buffer, 0, length);
+
+/** Collects masked frames, so that one write can send many. */
+export class FrameWriter {
+  #bytes = EMPTY;
+  /** The bounds of the frames that have not been taken. */
+  #start = 0;
+  #end = 0;
+
+  /** The number of bytes that have not been taken. */
+  get length() {
+    return this.#end - this.#start;
+  }
+
+  /**
+   * Appends a message as a single frame.
+   * @param {number} opcode
+   * @param {Uint8Array} payload
+   */
+  push(opcode, payload) {
+    const { length } = payload;
+    this.#reserve(HEAD_BYTES + length);
+    const bytes = this.#bytes;
+    let at = this.#end;
+    const extra = length < 126 ? 0 : length < 65_536 ? 2 : 8;
+    bytes[at++] = 0x80 | opcode;
+    bytes[at++] = 0x80 | (extra === 0 ? length : extra === 2 ? 126 : 127);
+    for (let index = extra - 1; index >= 0; index -= 1) bytes[at++] = index < 4 ? length >>> (8 * index) : 0;
+    if (keysUsed === keys.length) {
+      randomFillSync(keys);
+      keysUsed = 0;
+    }
+    for (let index = 0; index < 4; index += 1) bytes[at++] = keys[keysUsed++];
+    bytes.set(payload, at);
+    mask(bytes, at, at + length);
+    this.#end = at + length;
+  }
+
+  /** Removes and returns the collected frames, which remain valid until `recycle`. */
+  take() {
+    const frames = Buffer.from(this.#bytes.buffer, this.#start, this.length);
+    this.#start = this.#end;
+    return frames;
+  }
+
+  /** Allows the frames that were taken to be overwritten. */
+  recycle() {
+    if (this.length) return;
+    this.#start = this.#end = 0;
+    if (this.#bytes.length > RETAINED_BYTES) this.#bytes = EMPTY;
+  }
+
+  /** @param {number} bytes */
+  #reserve(bytes) {
+    if (this.#end + bytes <= this.#bytes.length) return;
+    const { length } = this;
+    const larger = allocate(2 * (length + bytes));
+    larger.set(this.#bytes.subarray(this.#start, this.#end));
+    this.#bytes = larger;
+    this.#start = 0;
+    this.#end = length;
+  }
+}
 
 /**
- * Encodes a message as a single masked frame.
- * @param {number} opcode
- * @param {Uint8Array} payload
+ * Masks the bytes from `start` to `end` with the key in the four bytes before them.
+ * @param {Uint8Array} bytes a view that begins at the start of its buffer
+ * @param {number} start
+ * @param {number} end
  */
-export function frame(opcode, payload) {
-  const { length } = payload;
-  const extra = length < 126 ? 0 : length < 65_536 ? 2 : 8;
-  const start = 2 + extra + 4;
-  const bytes = Buffer.allocUnsafe(start + length);
-  bytes[0] = 0x80 | opcode;
-  bytes[1] = 0x80 | (extra === 0 ? length : extra === 2 ? 126 : 127);
-  if (extra === 2) bytes.writeUInt16BE(length, 2);
-  if (extra === 8) bytes.writeBigUInt64BE(BigInt(length), 2);
-  const mask = randomBytes(4);
-  mask.copy(bytes, start - 4);
-  for (let at = 0; at < length; at += 1) bytes[start + at] = payload[at] ^ mask[at & 3];
-  return bytes;
+function mask(bytes, start, end) {
+  // Rotate the key, so that its index is that of a byte within an aligned word.
+  for (let at = start - 4; at < start; at += 1) keyBytes[at & 3] = bytes[at];
+  let at = start;
+  if (end - start >= WORDWISE_BYTES) {
+    for (; at & 3; at += 1) bytes[at] ^= keyBytes[at & 3];
+    const words = new Int32Array(bytes.buffer, at, ((end - at) >>> 5) * 8);
+    maskWords(words, keyWord[0]);
+    at += words.byteLength;
+  }
+  for (; at < end; at += 1) bytes[at] ^= keyBytes[at & 3];
+}
+
+/**
+ * @param {Int32Array} words a multiple of eight words, because the loop is unrolled
+ * @param {number} key
+ */
+function maskWords(words, key) {
+  for (let at = 0, { length } = words; at < length; at += 8) {
+    words[at] ^= key;
+    words[at + 1] ^= key;
+    words[at + 2] ^= key;
+    words[at + 3] ^= key;
+    words[at + 4] ^= key;
+    words[at + 5] ^= key;
+    words[at + 6] ^= key;
+    words[at + 7] ^= key;
+  }
 }
 
 /** Parses a byte stream into messages. */
 export class FrameReader {
   #maxBytes;
-  /** @type {Buffer[]} */
-  #chunks = [];
-  #length = 0;
-  /** The number of buffered bytes that are needed to make progress. */
-  #wanted = 2;
+  #onMessage;
+  #head = new Uint8Array(HEAD_BYTES);
+  #headLength = 0;
+  /** The payload length of the current frame, or -1 while its header is incomplete. */
+  #expected = -1;
+  /** Holds a payload that spans several chunks. */
+  #partial = EMPTY;
+  #partialLength = 0;
   /** A fragmented message whose last frame has not arrived. @type {{ opcode: number, buffer: ByteBuffer } | undefined} */
   #fragmented;
 
-  /** @param {number} maxBytes the maximum size of a message in bytes */
-  constructor(maxBytes) {
+  /**
+   * @param {number} maxBytes the maximum size of a message in bytes
+   * @param {(opcode: number, payload: Uint8Array) => void} onMessage receives each message; the
+   *   payload is valid only until it returns
+   */
+  constructor(maxBytes, onMessage) {
     this.#maxBytes = maxBytes;
+    this.#onMessage = onMessage;
   }
 
   /**
-   * Consumes `chunk` and returns the completed messages. Throws on a protocol violation.
-   * @param {Buffer} chunk
+   * Consumes `chunk` and reports the completed messages. Throws on a protocol violation.
+   * @param {Uint8Array} chunk
    */
   read(chunk) {
-    const messages = [];
-    this.#chunks.push(chunk);
-    this.#length += chunk.length;
-    while (this.#length >= this.#wanted) {
-      let bytes = this.#chunks.length > 1 ? Buffer.concat(this.#chunks) : this.#chunks[0];
-      const { head, length } = this.#header(bytes);
-      this.#wanted = head + length;
-      if (bytes.length >= this.#wanted) {
-        const message = this.#join(bytes[0], bytes.subarray(head, this.#wanted));
-        if (message) messages.push(message);
-        bytes = bytes.subarray(this.#wanted);
-        this.#wanted = 2;
-      }
-      this.#chunks = [bytes];
-      this.#length = bytes.length;
+    const { buffer, byteOffset, length } = chunk;
+    for (let at = 0; at < length; ) {
+      while (this.#expected < 0 && at < length) this.#readHeader(chunk[at++]);
+      if (this.#expected < 0) return;
+      const part = new Uint8Array(buffer, byteOffset + at, Math.min(this.#expected - this.#partialLength, length - at));
+      at += part.length;
+      const payload = part.length === this.#expected ? part : this.#collect(part);
+      if (!payload) return;
+      this.#expected = -1;
+      this.#join(this.#head[0], payload);
     }
-    return messages;
   }
 
-  /**
-   * Returns the lengths of a frame's header and payload. The payload length is 0 while the header
-   * is incomplete.
-   * @param {Buffer} bytes
-   */
-  #header(bytes) {
-    const short = bytes[1];
+  /** @param {number} byte */
+  #readHeader(byte) {
+    const head = this.#head;
+    head[this.#headLength++] = byte;
+    if (this.#headLength < 2) return;
+    const short = head[1];
     if (short > 127) throw new Error('a server must not mask its frames');
-    const head = short < 126 ? 2 : short === 126 ? 4 : 10;
-    if (bytes.length < head) return { head, length: 0 };
-    const length = short < 126 ? short : short === 126 ? bytes.readUInt16BE(2) : Number(bytes.readBigUInt64BE(2));
+    if (this.#headLength < (short < 126 ? 2 : short === 126 ? 4 : 10)) return;
+    let length = short < 126 ? short : 0;
+    for (let at = 2; at < this.#headLength; at += 1) length = length * 256 + head[at];
     if (length > this.#maxBytes) throw new Error(`a message of ${length} bytes is too large`);
-    return { head, length };
+    this.#expected = length;
+    this.#headLength = 0;
+  }
+
+  /** Appends a part of a payload, and returns the payload once it is complete. @param {Uint8Array} part */
+  #collect(part) {
+    if (this.#partial.length < this.#expected) this.#partial = allocate(this.#expected);
+    this.#partial.set(part, this.#partialLength);
+    this.#partialLength += part.length;
+    if (this.#partialLength < this.#expected) return undefined;
+    const payload = this.#partial.subarray(0, this.#expected);
+    this.#partialLength = 0;
+    if (this.#partial.length > RETAINED_BYTES) this.#partial = EMPTY;
+    return payload;
   }
 
   /**
    * @param {number} first the frame's first byte
-   * @param {Buffer} payload
+   * @param {Uint8Array} payload
    */
   #join(first, payload) {
     const opcode = first & 15;
@@ -93,16 +204,16 @@ export class FrameReader {
     const isFinal = first >= 0x80;
     if (opcode >= Opcode.CLOSE) {
       if (!isFinal || payload.length > CONTROL_BYTES) throw new Error('a control frame is fragmented or too large');
-      return { opcode, payload };
+      return this.#onMessage(opcode, payload);
     }
     if ((opcode === Opcode.CONTINUATION) !== !!this.#fragmented) throw new Error('the fragments of a message are out of order');
-    if (isFinal && !this.#fragmented) return { opcode, payload };
+    if (isFinal && !this.#fragmented) return this.#onMessage(opcode, payload);
     const message = (this.#fragmented ??= { opcode, buffer: new ByteBuffer(this.#maxBytes) });
     const length = message.buffer.length + payload.length;
     if (length > this.#maxBytes) throw new Error(`a message of ${length} bytes is too large`);
     message.buffer.append(payload);
-    if (!isFinal) return undefined;
+    if (!isFinal) return;
     this.#fragmented = undefined;
-    return { opcode: message.opcode, payload: Buffer.from(message.buffer.view()) };
+    this.#onMessage(message.opcode, message.buffer.view());
   }
 }

@@ -1,18 +1,24 @@
 // The frames of the device protocol. proto/rollcall/device/v1/device.proto documents their fields.
 /** @import { Message, Table } from './types.js' */
-import { DURATION_MAX } from '../limits.js';
 import { table } from './codec.js';
+import { Duration } from './duration.js';
 
-const Duration = table({ seconds: [1, 'big'], nanos: [2, 'uint'] });
 const Profile = table({ groups: [1, 'text', 'many'], labels: [2, 'map'], actions: [3, 'text', 'many'], capacity: [4, 'uint'] });
-const Chunk = table({ tag: [1, 'uint'], data: [2, 'bytes'], last: [3, 'bool'] });
+const Chunk = table({ tag: [1, 'uint'], data: [2, 'view'], last: [3, 'bool'] });
 const Credit = table({ tag: [1, 'uint'], bytes: [2, 'uint'], messages: [3, 'uint'] });
 const Heartbeat = table({ number: [1, 'big'] });
 
 /** A frame from a device to a node. */
 export const AttachRequest = table({
   slot: [1, 'uint'],
-  hello: [2, table({ protocolMin: [1, 'uint'], protocolMax: [2, 'uint'], agent: [3, 'text'], credit: [4, 'bool'] })],
+  hello: [2, table({
+    protocolMin: [1, 'uint'],
+    protocolMax: [2, 'uint'],
+    agent: [3, 'text'],
+    credit: [4, 'bool'],
+    windowBytes: [5, 'uint'],
+    heartbeatInterval: [6, Duration],
+  })],
   attach: [3, table({
     namespace: [1, 'text'],
     deviceId: [2, 'text'],
@@ -87,6 +93,7 @@ export const AttachResponse = table({
     idempotent: [11, 'bool'],
     group: [12, 'text'],
     reportStart: [13, 'bool'],
+    acceptGzip: [14, 'bool'],
   })],
   chunk: [6, Chunk],
   credit: [7, Credit],
@@ -97,17 +104,8 @@ export const AttachResponse = table({
   goAway: [12, table({ code: [1, 'uint'], reconnectAfter: [2, Duration], preferAddrs: [3, 'text', 'many'], message: [4, 'text'] })],
   closed: [13, table({ code: [1, 'uint'], message: [2, 'text'], retryAfter: [3, Duration] })],
   updated: [14, table({ updateNumber: [1, 'uint'] })],
+  window: [15, table({ bytes: [1, 'uint'] })],
 });
-
-/**
- * Converts a protobuf duration to milliseconds, clamped to the range of timers.
- * @param {{ seconds: bigint, nanos: number } | undefined} duration
- */
-export function millis(duration) {
-  if (!duration) return undefined;
-  const seconds = Number(BigInt.asIntN(64, duration.seconds));
-  return Math.min(Math.max(seconds * 1_000 + duration.nanos / 1e6, 0), DURATION_MAX);
-}
 
 /** @typedef {NonNullable<typeof AttachRequest.fields>} UpFields */
 /** @typedef {NonNullable<typeof AttachResponse.fields>} DownFields */

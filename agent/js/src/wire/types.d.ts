@@ -9,6 +9,8 @@ export interface Kinds {
   bool: boolean;
   text: string;
   bytes: Uint8Array;
+  /** Like `bytes`, but decoded as a view of the message instead of a copy. */
+  view: Uint8Array;
   map: Record<string, string>;
 }
 
@@ -32,7 +34,7 @@ type Write<K> = K extends keyof Kinds ? Kinds[K] : K extends Table<infer F> ? Dr
 
 /** A decoded message. Absent fields have their default value, and absent messages are undefined. */
 export type Message<F extends Fields> = {
-  [N in keyof F]: F[N] extends readonly [number, infer K, 'many']
+  -readonly [N in keyof F]: F[N] extends readonly [number, infer K, 'many']
     ? Read<K>[]
     : F[N][1] extends keyof Kinds
       ? Read<F[N][1]>

@@ -1,0 +1,74 @@
+// Encodes a call as an HTTP request and decodes its response.
+/** @import { Answer } from '../../index.js' */
+/** @import { Gunzip } from '../platform.js' */
+/** @import { CallFields, Reply } from '../wire/invoke.js' */
+/** @import { Request } from './nodes.js' */
+import { readAll } from '../bytes.js';
+import { describe } from '../errors.js';
+import { CONTENT_ENCODING } from '../gzip.js';
+import { REPLY_BYTES } from '../limits.js';
+import { answerOf, wholeMillis } from './call.js';
+import { CallError, ofCall } from './call_error.js';
+import { decodeHeader, metadataHeaders, readMetadata } from './metadata_headers.js';
+
+const GZIP_MAGIC = [0x1f, 0x8b];
+
+/**
+ * @param {CallFields} call
+ * @param {Gunzip | undefined} gunzip
+ * @param {boolean} compression
+ * @returns {Request<Answer>}
+ */
+export function httpCall(call, gunzip, compression) {
+  const fields = {
+    namespace: call.namespace,
+    device_id: call.deviceId,
+    affinity_key: call.affinityKey,
+    connect_wait: call.connectWait && `${call.connectWait}ms`,
+    min_index: call.minIndex,
+    idempotent: call.idempotent && 'true',
+    request_id: call.requestId,
+  };
+  const query = new URLSearchParams();
+  for (const [key, field] of Object.entries(fields)) if (field) query.append(key, field);
+  for (const [key, label] of Object.entries(call.labels ?? {})) query.append(`labels.${key}`, label);
+  const headers = new Headers(metadataHeaders(call.metadata ?? {}));
+  if (call.contentType) headers.set('content-type', call.contentType);
+  // By default, `fetch` accepts gzip and decompresses it. Browsers ignore this header.
+  if (!compression) headers.set('accept-encoding', 'identity');
+  return {
+    path: `/v1/groups/${encodeURIComponent(call.group)}/actions/${encodeURIComponent(call.action)}`,
+    query,
+    headers,
+    body: call.payload,
+    limit: (ms) => query.set('timeout', `${wholeMillis(ms)}ms`),
+    isIdempotent: call.idempotent,
+    read: async (response, url) => answerOf(await readReply(response, url), gunzip, REPLY_BYTES),
+  };
+}
+
+/**
+ * Reads a device's reply, or throws the `CallError` that the response reports.
+ * @param {Response} response
+ * @param {string} url
+ * @returns {Promise<Reply>}
+ */
+async function readReply(response, url) {
+  if (!response.ok) throw await ofCall(response, url);
+  const { headers, body } = response;
+  const header = (/** @type {string} */ key) => decodeHeader(headers.get(`rollcall-${key}`) ?? '');
+  const deviceId = header('device-id');
+  // Recognize a node's response by its request id. The device id cannot be used, because a reply
+  // produced by a policy rule has none.
+  if (!headers.has('rollcall-request-id')) throw new CallError({ message: `${url} is not a Rollcall node: the response has no request id`, outcome: 'UNKNOWN' });
+  const isExpanded = headers.has('content-encoding');
+  const reading = isExpanded && body?.getReader ? readAll(body, REPLY_BYTES) : response.arrayBuffer().then((buffer) => new Uint8Array(buffer));
+  const payload = await reading.catch((cause) => {
+    const message = `the reply was truncated${isExpanded ? ' or cannot be decompressed' : ''}: ${describe(cause)}`;
+    throw new CallError({ message, reason: 'REPLY_LOST', outcome: 'EXECUTED', deviceId, cause });
+  });
+  // An older node that delivers a cached, compressed reply leaves its marker in the metadata.
+  const metadata = readMetadata(headers);
+  if (isExpanded && !GZIP_MAGIC.every((byte, at) => payload[at] === byte)) delete metadata[CONTENT_ENCODING];
+  return { payload, contentType: headers.get('content-type') ?? '', metadata, deviceId, node: header('node'), requestId: header('request-id'), index: header('index') };
+}

@@ -1,0 +1,30 @@
+// The parts of the package that differ between browsers and Node.js.
+import type { WebSocketConstructor } from '../index.js';
+
+/** A WebSocket. Only the package's own client for Node.js has the optional members. */
+export interface Socket extends InstanceType<WebSocketConstructor> {
+  /** The total received so far, including parts of incomplete messages. */
+  readonly bytesReceived?: number;
+  /** Called when a full send buffer has emptied. */
+  ondrain?: (() => void) | null;
+  /** Writes the messages that were sent in this tick immediately. */
+  flush?(): void;
+  /** Sets whether the open socket prevents the process from exiting. */
+  keepProcessAlive?(isKept: boolean): void;
+}
+
+/** Compresses with gzip, off the event loop if the input is large. */
+export type Gzip = (data: Uint8Array) => Promise<Uint8Array>;
+
+/** Decompresses gzip. Rejects if the data is corrupt or expands beyond `maxBytes`. */
+export type Gunzip = (data: Uint8Array, maxBytes: number) => Promise<Uint8Array>;
+
+export interface ClientPlatform {
+  /** Opens the WebSocket of a call stream. Absent if the runtime has no WebSocket. */
+  openSocket?: (url: string, protocol: string, token: string) => Socket;
+  /** Runs `flush` at the end of this turn, or as early as possible if `isUrgent`. */
+  schedule: (flush: () => void, isUrgent: boolean) => void;
+  gunzip?: Gunzip;
+  /** The `fetch` implementation for streaming responses. */
+  endlessFetch?: typeof fetch;
+}

@@ -1,0 +1,144 @@
+// Tests what a device does to suit slow and metered networks: windows, heartbeats, liveness and
+// compression.
+import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import { Socket } from 'node:net';
+import test from 'node:test';
+import { gunzipSync } from 'node:zlib';
+
+import { Device } from 'rollcall-gateway';
+
+import { Device as BrowserDevice } from '../index.js';
+import { PromptActions } from '../src/device/prompt_actions.js';
+import { NodeWebSocket } from '../src/node/websocket.js';
+import { decode, encode } from '../src/wire/codec.js';
+import { AttachRequest, AttachResponse } from '../src/wire/frames.js';
+import { attachDevice } from './mock_node.js';
+
+const text = (bytes) => Buffer.from(bytes).toString();
+const MARKER = { 'rollcall-content-encoding': 'gzip' };
+
+test('payloads within the windows need no credit', async (t) => {
+  const { line } = await attachDevice(t, { actions: { echo: (value) => value } });
+  assert.equal(line.hello.windowBytes, 4 * 1024 * 1024);
+  line.send({ window: { bytes: 10 } });
+  line.call(1, 'echo', 'x'.repeat(65_536), { payloadBytes: 65_550 });
+  line.send({ slot: 1, chunk: { tag: 1, data: Buffer.from('0123456789abcd'), last: true } });
+  await line.next('credit');
+  await line.next('result');
+  assert.equal(text((await line.next('chunk')).data), '0123456789');
+  line.send({ slot: 1, credit: { tag: 1, bytes: 14 } });
+  assert.equal(text((await line.next('chunk')).data), 'abcd');
+});
+
+test('the option heartbeat is validated and requested, and TCP keepalive is off', async (t) => {
+  const keepAlive = t.mock.method(Socket.prototype, 'setKeepAlive').mock;
+  const { line } = await attachDevice(t, { heartbeat: 300_500 });
+  assert.deepEqual(line.hello.heartbeatInterval, { seconds: 300n, nanos: 500_000_000 });
+  assert.equal(keepAlive.calls.at(-1).arguments[0], false);
+  for (const heartbeat of [300, 0, -1, NaN, Infinity, '5m']) {
+    assert.throws(() => new Device('ws://127.0.0.1:1', { id: 'd', group: 'g', actions: {}, heartbeat }), /^TypeError: heartbeat must be/);
+  }
+});
+
+/** Attaches a device through a fake socket, with a stopped clock. `sent` lists the frames that it has flushed. */
+async function simulate(t, actions, welcome) {
+  const clock = { now: 1 };
+  t.mock.method(performance, 'now', () => clock.now);
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const sent = [];
+  const batched = [];
+  const socket = { readyState: 1, bufferedAmount: 0, close() {}, flush: () => sent.push(...batched.splice(0)) };
+  socket.send = (bytes) => batched.push(decode(AttachRequest, bytes));
+  const device = new Device('ws://mock', { id: 'd', group: 'g', actions, onState() {}, WebSocket: function () { return socket; } });
+  while (!socket.onopen) await null;
+  const receive = (frame) => socket.onmessage({ data: encode(AttachResponse, frame).buffer });
+  socket.onopen();
+  receive({ welcome: { protocol: 1, ...welcome } });
+  receive({ slot: 1, attached: { epoch: 1n } });
+  batched.length = 0;
+  let tag = 0;
+  const call = (action) => receive({ slot: 1, call: { tag: (tag += 1), epoch: 1n, action } });
+  return { clock, device, socket, sent, call };
+}
+
+test('a device with a heartbeat of five minutes sends nothing, and waits ten for a frame', async (t) => {
+  const { clock, device, socket, sent } = await simulate(t, {}, { heartbeatInterval: { seconds: 300n } });
+  const stateAfter = (seconds) => {
+    for (let second = 0; second < seconds; second += 1) {
+      clock.now += 1_000;
+      t.mock.timers.tick(1_000);
+    }
+    return device.state.name;
+  };
+  assert.equal(stateAfter(599), 'attached');
+  socket.flush();
+  assert.deepEqual([sent, stateAfter(2)], [[], 'waiting']);
+});
+
+test('a Pong is flushed before a handler that may block, and rarely before a prompt one', async (t) => {
+  const seen = [];
+  const pongs = () => void seen.push(sent.splice(0).filter(({ pong }) => pong?.number === 0n).length);
+  const { clock, sent, call } = await simulate(t, { quick: pongs, block: () => (pongs(), void (clock.now += 5_000)) });
+  const turn = async (...actions) => {
+    actions.forEach(call);
+    await null;
+    return seen.splice(0);
+  };
+  assert.deepEqual(await turn('quick', 'quick'), [1, 0]);
+  assert.deepEqual(await turn('quick'), [0]);
+  assert.deepEqual(await turn('block', 'block', 'quick'), [1, 1, 1]);
+  assert.deepEqual(await turn('block'), [1]);
+});
+
+test('an action is prompt after a quick call, but not for a minute after it has blocked', () => {
+  const prompt = new PromptActions();
+  const after = (blockedFor, duration, now) => (prompt.record('a', blockedFor, duration, now), prompt.has('a', now));
+  assert.deepEqual([prompt.has('a', 0), after(0, 1, 0), after(0, 900, 1), after(0, 1, 2)], [false, true, false, true]);
+  assert.deepEqual([after(900, 900, 3), after(0, 900, 4), after(0, 1, 5), after(0, 1, 60_003)], [false, false, false, true]);
+});
+
+const replies = {
+  json: () => 'a'.repeat(1_022),
+  large: () => 'a'.repeat(500_000),
+  svg: () => new Blob(['a'.repeat(2_000)], { type: 'image/svg+xml' }),
+  short: () => 'a'.repeat(1_021),
+  binary: () => new Uint8Array(2_000),
+  random: () => new Blob([randomBytes(2_000)], { type: 'text/plain' }),
+};
+
+for (const [name, options] of [['zlib', {}], ['CompressionStream', { Device: BrowserDevice, WebSocket: NodeWebSocket }]]) {
+  test(`${name} compresses the replies that the protocol names`, async (t) => {
+    const { line } = await attachDevice(t, { ...options, actions: replies });
+    const expanded = {};
+    for (const action of Object.keys(replies)) {
+      line.call(1, action, '', { acceptGzip: true });
+      const { payload, payloadBytes, metadata, contentType } = await line.next('result');
+      assert.equal(payloadBytes, payload.length);
+      if (Object.keys(metadata).length) expanded[action] = [gunzipSync(payload).length, contentType, metadata];
+    }
+    assert.deepEqual(expanded, { json: [1_024, 'application/json', MARKER], large: [500_002, 'application/json', MARKER], svg: [2_000, 'image/svg+xml', MARKER] });
+  });
+}
+
+test('a reply is not compressed unless both the caller and the device allow it', async (t) => {
+  for (const [compression, acceptGzip] of [[false, true], [true, false]]) {
+    const { line } = await attachDevice(t, { actions: replies, compression });
+    line.call(1, 'json', '', { acceptGzip });
+    const { payload, metadata } = await line.next('result');
+    assert.deepEqual([payload.length, metadata], [1_024, {}]);
+  }
+});
+
+test('a cached or replayed result keeps its marker', async (t) => {
+  const { node, line } = await attachDevice(t, { actions: replies });
+  for (const tag of [1, 2]) {
+    line.call(tag, 'json', '', { acceptGzip: true, idempotent: true, requestId: 'r' });
+    assert.deepEqual((await line.next('result')).metadata, MARKER);
+  }
+  line.cut();
+  const next = await node.accept();
+  await next.attach({ resumed: true, welcome: { chunkBytes: 65_536 } });
+  const { tag, metadata, payload } = await next.next('result');
+  assert.deepEqual([tag, metadata, gunzipSync(payload).length], [0, MARKER, 1_024]);
+});
