@@ -21,6 +21,8 @@ class Peer:
     def __init__(self, socket: ServerConnection) -> None:
         self.socket = socket
         self.frames: list[Any] = []
+        #: The number of unprompted `Pong` frames, which are not added to `frames`.
+        self.signs_of_life = 0
 
     async def send(self, body: Any, slot: int = SLOT) -> None:
         await self.socket.send(wire.encode_frame(wire.FROM_NODE, slot, body))
@@ -37,11 +39,15 @@ class Peer:
                     self.frames.remove(frame)
                     return frame
             message = await asyncio.wait_for(self.socket.recv(), TIMEOUT)
-            self.frames.append(wire.decode_frame(wire.FROM_DEVICE, message)[1])
+            frame = wire.decode_frame(wire.FROM_DEVICE, message)[1]
+            if frame == wire.Pong(0):
+                self.signs_of_life += 1
+            else:
+                self.frames.append(frame)
 
     async def welcome(self, epoch: int = 1, *, resumed: bool = False, **settings: Any) -> wire.Attach:
         """Completes the handshake and the attach, and returns the device's `Attach`."""
-        await self.expect(wire.Hello, protocol_min=1, credit=True)
+        self.hello = await self.expect(wire.Hello, protocol_min=1, credit=True)
         options = {"protocol": 1, "node": "n1", "cluster_id": "k", "heartbeat_interval": 10.0, "credit": True}
         await self.send(wire.Welcome(**{**options, **settings}), slot=0)
         attach = await self.expect(wire.Attach)

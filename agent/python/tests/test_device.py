@@ -238,7 +238,7 @@ def test_health_check_waits_for_free_handler_thread() -> None:
         await peer.call(4, "rollcall.health")
         # The second health call is refused, which shows that the first has started and is waiting.
         assert (await peer.expect(wire.Refused, tag=4)).reason == wire.RefusedReason.BUSY
-        for number in range(5):
+        for number in range(1, 6):
             await peer.send(wire.Ping(number), slot=0)
             await peer.expect(wire.Pong, number=number)
         assert not [frame for frame in peer.frames if isinstance(frame, wire.Result)]

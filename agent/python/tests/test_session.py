@@ -38,6 +38,8 @@ def test_frame_scheduler_matches_golden_script() -> None:
                 frames.push_large(name, name, bytes(int(size)))
             case ["flow", flow]:
                 frames.on_credit = flow == "credit"
+            case ["window", size]:
+                frames.window = int(size)
             case ["credit", name, size]:
                 frames.add_credit(name, int(size))
             case ["drop", name]:
@@ -78,6 +80,8 @@ def test_result_queue_matches_golden_script() -> None:
                 queue.push_result(int(slot), int(tag) or None, result)
             case ["on-credit"]:
                 queue.agree(10, on_credit=True)
+            case ["window", size]:
+                queue.set_window(int(size))
             case ["credit", slot, tag, size]:
                 queue.add_credit(int(slot), int(tag), int(size))
             case ["discard", slot]:
@@ -293,7 +297,7 @@ def test_frame_encoding_matches_released_frames() -> None:
         assert wire.encode_frame(sides[side], 300, frames[name]).hex() == digits, name
         seen.append(name)
     bodies = [body.__name__ for body in (*wire.FROM_DEVICE, *wire.FROM_NODE)]
-    assert sorted(seen) == sorted(bodies)
+    assert sorted([*seen, "Window"]) == sorted(bodies)
 
 
 def test_unknown_fields_are_skipped() -> None:

@@ -21,6 +21,8 @@ from ._session.limits import DURATION_MAX
 
 def text(argument: str, value: object) -> str:
     """Returns a plain `str` that UTF-8 can encode. Converts integers, UUIDs and enum values."""
+    if type(value) is str and value.isascii():
+        return value
     if isinstance(value, Enum):
         value = value.value
     if isinstance(value, (Integral, UUID)) and not isinstance(value, bool):
@@ -40,6 +42,8 @@ def optional_text(argument: str, value: object) -> str | None:
 
 def name(argument: str, value: object) -> str:
     """Like `text`, but rejects an empty string."""
+    if type(value) is str and value.isascii() and value:
+        return value
     converted = text(argument, value)
     if not converted:
         raise ValueError(f"{argument} must not be empty")
@@ -100,6 +104,8 @@ def optional_integer(argument: str, value: object) -> int | None:
 
 def seconds(argument: str, value: object) -> float:
     """Converts a number or `timedelta` to seconds, clamped to plus or minus a year so that timers do not overflow."""
+    if (type(value) is float or type(value) is int) and 0 <= value <= DURATION_MAX:
+        return float(value)
     if isinstance(value, timedelta):
         value = value.total_seconds()
     if not isinstance(value, (Real, Decimal)) or isinstance(value, bool):

@@ -12,6 +12,8 @@ from typing import Any
 #: Maximum nesting of awaitables in a result, so that an awaitable that returns itself cannot block
 #: the event loop.
 NESTING = 32
+#: Common types of results that are never awaitable.
+PLAIN_TYPES = frozenset((bytes, str, dict, list, int, float, bool, type(None)))
 
 
 def implementation(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -28,7 +30,7 @@ def is_async(function: Callable[..., Any]) -> bool:
 
 def is_pending(value: object) -> bool:
     """True if `resolve` would wait for `value`."""
-    return inspect.isawaitable(value) or isinstance(value, Future)
+    return type(value) not in PLAIN_TYPES and (inspect.isawaitable(value) or isinstance(value, Future))
 
 
 async def resolve(value: Any) -> Any:

@@ -15,12 +15,14 @@ from typing import Any
 from uuid import UUID
 
 JSON = "application/json"
+OCTETS = "application/octet-stream"
 BINARY = (bytes, bytearray, memoryview)
 
 _CHARSET = re.compile(r';\s*charset\s*=\s*"?([^";\s]+)', re.IGNORECASE)
 #: The codecs that a peer may select with `charset`. An allowlist is needed because some Python
 #: codecs take quadratic time (`punycode`), and Python caches every unknown name that is looked up.
 _CODECS = {*aliases.values(), "cp720", "cp737", "cp856", "cp874", "cp875", "koi8_t", "koi8_u", "utf_8_sig"}
+_dumps = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
 
 def encode_value(value: Any) -> tuple[bytes, str]:
@@ -30,10 +32,12 @@ def encode_value(value: Any) -> tuple[bytes, str]:
         TypeError: Part of the value is not JSON-serializable.
         ValueError: The value contains NaN or infinity, is circular, or is nested too deeply.
     """
+    if type(value) is bytes:
+        return value, OCTETS
     if value is None:
         return b"", ""
     if isinstance(value, BINARY):
-        return value if type(value) is bytes else memoryview(value).tobytes(), "application/octet-stream"
+        return memoryview(value).tobytes(), OCTETS
     try:
         try:
             text = _dumps(value)
@@ -64,9 +68,11 @@ def decode_value(payload: bytes, content_type: str) -> Any:
     Raises:
         ValueError: The payload is not the JSON or text that its media type declares.
     """
+    if content_type == OCTETS:
+        return payload
     if not content_type and not payload:
         return None
-    if is_json(content_type):
+    if content_type == JSON or is_json(content_type):
         try:
             return json.loads(payload)
         except (ValueError, RecursionError) as error:
@@ -101,10 +107,6 @@ def _codec(content_type: str) -> str | None:
     name = normalize_encoding(charset[1].lower()) if charset else "utf_8"
     name = aliases.get(name, name)
     return name if name in _CODECS else None
-
-
-def _dumps(value: Any) -> str:
-    return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
 def _plain(value: Any) -> Any:

@@ -19,10 +19,10 @@ from ._random import RANDOM
 from ._session.limits import ACTIONS, EVENT_BYTES, EVENT_TYPE_BYTES, GROUPS, LABELS, NAME_BYTES, TOPIC_BYTES
 from ._session.messages import Event, Profile
 from ._values import encode_value
+from ._worker.dial import ATTACH_PATH
 from ._worker.handlers import Action
-from ._worker.link import ATTACH_PATH
 from ._worker.signals import on_sigterm
-from ._worker.worker import Worker
+from ._worker.worker import Options, Worker
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -187,6 +187,8 @@ class Device:
         key: File | None = None,
         grace: float = limits.STOP_GRACE,
         stop_on_sigterm: bool = False,
+        heartbeat: float | None = None,
+        compression: bool = True,
     ) -> None:
         """Connects and serves calls until `stop` is called, reconnecting automatically.
 
@@ -202,13 +204,16 @@ class Device:
             key: A PEM file with the private key of `cert`.
             grace: How long running handlers may continue after `stop`, in seconds. Defaults to 10.
             stop_on_sigterm: If True, SIGTERM calls `stop`. Works only in the main thread.
+            heartbeat: The heartbeat interval to request, in seconds. A long one saves battery and
+                traffic. The node limits it to the range that its operator has set.
+            compression: If True, text replies are compressed for callers that accept it.
 
         Raises:
             DeviceRefused: The cluster rejected the device permanently.
             RuntimeError: The device is already being served, or `stop_on_sigterm` was set outside the
                 main thread.
             TypeError: An argument has the wrong type.
-            ValueError: An address is invalid, or the credential arguments are inconsistent.
+            ValueError: An address or `heartbeat` is invalid, or the credential arguments are inconsistent.
         """
         if self._worker is not None:
             raise RuntimeError(f"device {self.device_id!r} is already being served")
@@ -217,9 +222,14 @@ class Device:
         RANDOM.shuffle(urls)
         self._grace = arguments.seconds("grace", grace)
         stop_on_sigterm = arguments.flag("stop_on_sigterm", stop_on_sigterm)
+        heartbeat = arguments.optional_seconds("heartbeat", heartbeat)
+        if heartbeat is not None and heartbeat <= 0:
+            raise ValueError(f"heartbeat must be a positive number of seconds, not {heartbeat:g}")
+        compression = arguments.flag("compression", compression)
+        options = Options(Token(token, token_file), Tls(ca, cert, key), heartbeat, compression)
         profile = Profile(self._groups, self._labels, list(self._actions), self._capacity)
         core = Core(RANDOM.getrandbits(63) + 1, urls, Session(self._namespace, self.device_id, profile))
-        self._worker = worker = Worker(core, self._actions, Token(token, token_file), Tls(ca, cert, key))
+        self._worker = worker = Worker(core, self._actions, options)
         # `stop` sets `_was_stopped` before reading `_worker`, and this method does the reverse, so
         # a concurrent stop is never missed, even without a lock.
         if self._was_stopped and not self._was_served:

@@ -28,6 +28,7 @@ from .._session.messages import (
     Call,
     Chunk,
     Credit,
+    Profile,
     RefusedReason,
     Result,
 )
@@ -74,6 +75,32 @@ class Calls:
     def owed_on(self, connection: int) -> bool:
         """Returns True if results are still due on `connection`."""
         return any(route.connection == connection for route in self._routes)
+
+    def free_capacity(self, profile: Profile) -> int:
+        """Returns the capacity that the calls in this table leave unused."""
+        return max(profile.capacity, 1) - self._busy[False]
+
+    def reserve_id(self, connection: int, tag: int) -> int:
+        """Returns an id for a plain call, or 0 if a call in this table has the same route."""
+        if self._routes and (connection, tag) in self._routes:
+            return 0
+        self._last += 1
+        return self._last
+
+    def adopt(self, call_id: int, route: Route, call: Call, arrived: float) -> None:
+        """Adds a plain call whose handler is running."""
+        deadline = None if call.remaining is None else arrived + call.remaining
+        self._add(call_id, Entry(call, Execution([Caller(route, call.token, call.epoch)]), deadline))
+
+    def record_ended(self, token: bytes, now: float) -> float:
+        """Records that a plain call has run, and returns the time until which its caller may wait."""
+        until = now + self._awaited_for
+        self._ended.add(token, until)
+        return until
+
+    def keep_sent(self, result: Result, until: float) -> None:
+        """Keeps the sent result of a plain call for replay."""
+        self._replay_buffer.keep_sent(result, until)
 
     def call(self, route: Route, call: Call, by: Admission, now: float) -> Iterator[Effect]:
         """Handles a `Call` frame: refuses it, de-duplicates it, starts its handler or waits for its chunks."""

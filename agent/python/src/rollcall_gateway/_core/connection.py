@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from .._session.limits import HEARTBEAT_INTERVAL, PAYLOAD_BYTES, SILENT_INTERVALS
+from .._session.limits import CHUNK_BYTES, HEARTBEAT_INTERVAL, PAYLOAD_BYTES, SILENT_INTERVALS
 from .._session.messages import Profile, Welcome
 from . import limits
 
@@ -66,6 +66,7 @@ class Connection:
     node: str = ""
     heartbeat: float = HEARTBEAT_INTERVAL
     max_payload: int = PAYLOAD_BYTES
+    chunk_bytes: int = CHUNK_BYTES
     on_credit: bool = False
     #: True if the node forwards events.
     takes_events: bool = False
@@ -85,6 +86,7 @@ class Connection:
         self.node = welcome.node
         self.heartbeat = welcome.heartbeat_interval or self.heartbeat
         self.max_payload = welcome.max_payload_bytes or self.max_payload
+        self.chunk_bytes = welcome.chunk_bytes or self.chunk_bytes
         self.on_credit = welcome.credit
         self.takes_events = welcome.events
 

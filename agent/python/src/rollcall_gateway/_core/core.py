@@ -2,6 +2,7 @@
 
 Each input is processed in two steps. `_take` applies the input to the state, and `_settle` then
 performs whatever has become due: timeouts, attaches, profile updates, dials and shutdown.
+The driver may bypass both steps for the calls that `PlainCalls` accepts.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from typing import NamedTuple
 
 from .._session.backoff import advised
 from .._session.close import RECONNECT, Reconnect
-from .._session.limits import CHUNK_BYTES, PAYLOAD_BYTES, RESUME_WINDOW
+from .._session.limits import PAYLOAD_BYTES, RESUME_WINDOW
 from .._session.messages import (
     Attached,
     AttachRefused,
@@ -31,6 +32,7 @@ from .._session.messages import (
     Update,
     Updated,
     Welcome,
+    Window,
     known,
 )
 from . import limits
@@ -56,11 +58,13 @@ from .events import (
     Send,
     SendResult,
     SetActions,
+    SetWindow,
     Stop,
     Stopped,
     Tick,
     Written,
 )
+from .plain_calls import PlainCalls
 
 
 class _Stopping(Enum):
@@ -83,6 +87,7 @@ class Core(Connections):
 
     def __init__(self, instance: int, servers: list[str], session: Session) -> None:
         super().__init__(servers, session)
+        self.plain = PlainCalls(self.calls)
         self._instance = instance
         self._attach_number = 0
         self._update_number = 0
@@ -92,7 +97,19 @@ class Core(Connections):
 
     def handle(self, event: Input, now: float, random: float) -> list[Effect]:
         """Processes one input and returns the effects to perform. `random` is between 0 and 1."""
-        return [*self._take(event, now, random), *self._settle(now, random), *self.calls.give_credit()]
+        self.plain.close()
+        effects = [*self._take(event, now, random), *self._settle(now, random), *self.calls.give_credit()]
+        if len(self._open) == 1 and self._stopping is None:
+            ((connection_id, connection),) = self._open.items()
+            if connection.phase is Phase.OPEN and connection.is_attached:
+                self.plain.open(connection_id, connection, self.session.profile, self.session.newest)
+        return effects
+
+    @property
+    def max_payload(self) -> int:
+        """The size limit for replies."""
+        primary = self._open.get(self._primary or 0)
+        return primary.max_payload if primary else PAYLOAD_BYTES
 
     def wake_at(self) -> float | None:
         """Returns the time at which the driver must send a `Tick`, or None if no timer is pending."""
@@ -120,8 +137,7 @@ class Core(Connections):
         elif isinstance(event, Finished):
             primary = self._open.get(self._primary or 0)
             home = self._primary if primary and primary.is_attached and primary.takes_replays else None
-            max_payload = primary.max_payload if primary else PAYLOAD_BYTES
-            yield from self.calls.finished(event.call, event.outcome, max_payload, home, now)
+            yield from self.calls.finished(event.call, event.outcome, self.max_payload, home, now)
         elif isinstance(event, Written):
             self.calls.written(event.call, now)
         elif isinstance(event, SetActions):
@@ -207,6 +223,8 @@ class Core(Connections):
             yield from self._go_away(connection_id, connection, body, now, random)
         elif isinstance(body, Reauth):
             yield Renew(connection_id)
+        elif isinstance(body, Window):
+            yield SetWindow(connection_id, body.size)
         elif slot != SLOT:
             # This package uses only one slot.
             return
@@ -253,7 +271,7 @@ class Core(Connections):
         window = RESUME_WINDOW if welcome.resume_window is None else welcome.resume_window
         self.calls.remember_for(connection.heartbeat, window)
         self._servers.learn(welcome.device_addrs)
-        yield Agree(connection_id, welcome.chunk_bytes or CHUNK_BYTES, welcome.credit)
+        yield Agree(connection_id, connection.chunk_bytes, welcome.credit)
 
     def _attached(self, connection_id: int, connection: Connection, attached: Attached, now: float) -> Iterator[Effect]:
         if not connection.in_use:

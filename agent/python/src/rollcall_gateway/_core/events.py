@@ -155,6 +155,13 @@ class AddCredit(NamedTuple):
     amount: int
 
 
+class SetWindow(NamedTuple):
+    """Apply the window that the node has set for chunked results."""
+
+    connection: int
+    size: int
+
+
 class Discard(NamedTuple):
     """Discard the connection's queued chunked results."""
 
@@ -219,7 +226,9 @@ class Done(NamedTuple):
     """The device has stopped, and all of its connections are closed."""
 
 
-Effect = Dial | Agree | AddCredit | Discard | Send | SendResult | Renew | End | Drop | Start | Abort | Report | Done
+#: The effects on a connection's send queue.
+Write = Agree | AddCredit | SetWindow | Discard | Send | SendResult | End
+Effect = Write | Dial | Renew | Drop | Start | Abort | Report | Done
 
 
 def result_of(outcome: Reply | Failed, max_payload: int, error_bytes: int) -> Result:

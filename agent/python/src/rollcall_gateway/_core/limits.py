@@ -33,6 +33,17 @@ IDLE_CONNECTION = 5.0
 #: How long a handler may run past its deadline. The node tracks the deadline more accurately, and
 #: normally cancels the call first.
 DEADLINE_SLACK = 0.5
+#: A handler that takes longer may have blocked the event loop. The node probes a device that sends
+#: nothing for about a second after a call.
+PROMPT_HANDLER = 0.25
+#: How long one slow call marks its action as slow.
+SLOW_ACTION_FOR = 60.0
+#: A connection that received nothing for this long is idle.
+ACTIVE_CONNECTION = 1.0
+#: Larger replies are compressed in a thread. This size takes about a millisecond.
+INLINE_COMPRESSION_BYTES = 64 * 1024
+#: Limit on unsent bytes in the transport, and again in the socket. A small frame cannot overtake them.
+UNSENT_BYTES = 32 * 1024
 #: Default grace period for running handlers during shutdown.
 STOP_GRACE = 10.0
 #: Maximum number of addresses learned from nodes, in addition to the configured ones.

@@ -5,7 +5,6 @@ from __future__ import annotations
 import dataclasses
 from collections import deque
 from collections.abc import Iterable
-from typing import NamedTuple
 
 from .._session.messages import Result
 from . import limits
@@ -17,17 +16,25 @@ class _Shelf:
     def __init__(self, most: int, most_bytes: int) -> None:
         self._most, self._most_bytes = most, most_bytes
         self._bytes = 0
-        self.results: deque[tuple[Result, float]] = deque()
+        #: Each result with its expiry time and size.
+        self.results: deque[tuple[Result, float, int]] = deque()
 
     def push(self, result: Result, until: float) -> None:
-        self.results.append((result, until))
-        self._bytes += result.size
-        while len(self.results) > self._most or self._bytes > self._most_bytes:
-            self.pop()
+        if not result.token:
+            return
+        if result.tag:
+            # Tags are scoped to a connection. A replayed result is identified by its token.
+            result = dataclasses.replace(result, tag=0)
+        size = result.size
+        results = self.results
+        results.append((result, until, size))
+        self._bytes += size
+        while len(results) > self._most or self._bytes > self._most_bytes:
+            self._bytes -= results.popleft()[2]
 
     def pop(self) -> Result:
-        result, _ = self.results.popleft()
-        self._bytes -= result.size
+        result, _, size = self.results.popleft()
+        self._bytes -= size
         return result
 
     def expire(self, now: float) -> None:
@@ -44,11 +51,11 @@ class ReplayBuffer:
 
     def keep_unsent(self, result: Result, until: float) -> None:
         """Keeps a result that could not be sent."""
-        self._keep(self._unsent, result, until)
+        self._unsent.push(result, until)
 
     def keep_sent(self, result: Result, until: float) -> None:
         """Keeps a result that was sent on a connection which may have been dead already."""
-        self._keep(self._sent, result, until)
+        self._sent.push(result, until)
 
     def expire(self, now: float) -> None:
         """Removes expired results."""
@@ -57,25 +64,14 @@ class ReplayBuffer:
 
     def tokens(self) -> list[bytes]:
         """Returns the call tokens of the buffered results."""
-        return [result.token for result, _ in (*self._sent.results, *self._unsent.results)]
+        return [result.token for result, _, _ in (*self._sent.results, *self._unsent.results)]
 
     def replay(self, until: float) -> list[Result]:
         """Returns all buffered results for replay, and retains the unsent ones as sent until `until`."""
-        results = [result for result, _ in (*self._sent.results, *self._unsent.results)]
+        results = [result for result, _, _ in (*self._sent.results, *self._unsent.results)]
         while self._unsent.results:
             self._sent.push(self._unsent.pop(), until)
         return results
-
-    @staticmethod
-    def _keep(shelf: _Shelf, result: Result, until: float) -> None:
-        if result.token:
-            # Tags are scoped to a connection. A replayed result is identified by its token.
-            shelf.push(dataclasses.replace(result, tag=0), until)
-
-
-class _Ended(NamedTuple):
-    token: bytes
-    until: float
 
 
 class EndedCalls:
@@ -86,7 +82,8 @@ class EndedCalls:
     """
 
     def __init__(self) -> None:
-        self._calls: deque[_Ended] = deque()
+        #: Each call's token and expiry time.
+        self._calls: deque[tuple[bytes, float]] = deque()
         #: The latest expiry time of any call that was evicted early.
         self._incomplete_until = 0.0
 
@@ -94,13 +91,15 @@ class EndedCalls:
         """Records a finished call whose caller may wait for the result until `until`."""
         if not token:
             return
-        self._calls.append(_Ended(token, until))
+        self._calls.append((token, until))
         if len(self._calls) > limits.ENDED_CALLS:
-            self._incomplete_until = max(self._incomplete_until, self._calls.popleft().until)
+            _, evicted_until = self._calls.popleft()
+            if evicted_until > self._incomplete_until:
+                self._incomplete_until = evicted_until
 
     def expire(self, now: float) -> None:
         """Removes calls that no caller can still be waiting for."""
-        while self._calls and self._calls[0].until <= now:
+        while self._calls and self._calls[0][1] <= now:
             self._calls.popleft()
 
     def is_complete(self, now: float) -> bool:
@@ -110,4 +109,4 @@ class EndedCalls:
     def tokens(self, beside: Iterable[bytes]) -> list[bytes]:
         """Returns the recorded tokens, except those in `beside`."""
         named = set(beside)
-        return [call.token for call in self._calls if call.token not in named]
+        return [token for token, _ in self._calls if token not in named]

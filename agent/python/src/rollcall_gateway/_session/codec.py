@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Callable, Iterator
-from typing import Any, TypeVar, cast
+from functools import lru_cache
+from typing import Any, NamedTuple, TypeVar, cast
 
 from .limits import DURATION_MAX
 
@@ -81,9 +82,14 @@ def _fields(of: type) -> dict[int, tuple[str, str, type | None]]:
     return _known[of]
 
 
-def _varint(value: int) -> bytes:
+def varint(value: int) -> bytes:
+    """Encodes an unsigned integer."""
     if value < 0x80:
         return bytes((value,))
+    if value < 0x4000:
+        return (value & 0x7F | (value & 0x3F80) << 1 | 0x80).to_bytes(2, "little")
+    if value < 0x20_0000:
+        return (value & 0x7F | (value & 0x3F80) << 1 | (value & 0x1F_C000) << 2 | 0x8080).to_bytes(3, "little")
     out = bytearray()
     while value >= 0x80:
         out.append(value & 0x7F | 0x80)
@@ -92,23 +98,29 @@ def _varint(value: int) -> bytes:
     return bytes(out)
 
 
+#: `varint` for values that recur, such as lengths.
+cached_varint = lru_cache(maxsize=4_096)(varint)
+
+
 def encode_uint(number: int, value: int) -> bytes:
     """Encodes a varint field, or nothing if `value` is 0."""
-    return _varint(number << 3) + _varint(value) if value else b""
+    return cached_varint(number << 3) + varint(value) if value else b""
 
 
 def delimited(number: int, value: bytes) -> bytes:
     """Encodes a length-delimited field."""
-    return b"".join((_varint(number << 3 | BYTES), _varint(len(value)), value))
+    return b"".join((cached_varint(number << 3 | BYTES), cached_varint(len(value)), value))
 
 
-def _encode_seconds(value: float) -> bytes:
+def encode_seconds(value: float) -> bytes:
+    """Encodes a `google.protobuf.Duration`."""
     whole, nanos = divmod(round(value * 1e9), 1_000_000_000)
     parts = ((1, whole), (2, nanos))
     return b"".join(encode_uint(number, part) for number, part in parts)
 
 
-def _encode_pair(key: str, value: str) -> bytes:
+def encode_pair(key: str, value: str) -> bytes:
+    """Encodes an entry of a `map<string, string>`."""
     return b"".join(delimited(number, part.encode()) for number, part in ((1, key), (2, value)) if part)
 
 
@@ -127,13 +139,24 @@ def encode(value: object) -> bytes:
         elif kind == "datas":
             out += (delimited(number, one) for one in part)
         elif kind == "pairs":
-            out += (delimited(number, _encode_pair(key, value)) for key, value in part.items())
+            out += (delimited(number, encode_pair(key, value)) for key, value in part.items())
         elif part is not None:
-            out.append(delimited(number, _encode_seconds(part) if kind == "seconds" else encode(part)))
+            out.append(delimited(number, encode_seconds(part) if kind == "seconds" else encode(part)))
     return b"".join(out)
 
 
-def _read_varint(buffer: bytes, at: int) -> tuple[int, int]:
+def read_varint(buffer: bytes, at: int) -> tuple[int, int]:
+    """Returns the unsigned integer at offset `at`, and the offset after it."""
+    if at + 2 < len(buffer):
+        first = buffer[at]
+        if first < 0x80:
+            return first, at + 1
+        second = buffer[at + 1]
+        if second < 0x80:
+            return first & 0x7F | second << 7, at + 2
+        third = buffer[at + 2]
+        if third < 0x80:
+            return first & 0x7F | (second & 0x7F) << 7 | third << 14, at + 3
     value = 0
     for shift in range(0, 70, 7):
         if at >= len(buffer):
@@ -150,16 +173,16 @@ def raw_fields(buffer: bytes) -> Iterator[tuple[int, int | bytes]]:
     """Yields the number and undecoded value of each field in `buffer`."""
     at = 0
     while at < len(buffer):
-        key, at = _read_varint(buffer, at)
+        key, at = read_varint(buffer, at)
         number, wire = key >> 3, key & 7
         if number == 0:
             raise MalformedFrame("invalid field number 0")
         if wire == VARINT:
-            value, at = _read_varint(buffer, at)
+            value, at = read_varint(buffer, at)
             yield number, value
             continue
         if wire == BYTES:
-            length, at = _read_varint(buffer, at)
+            length, at = read_varint(buffer, at)
         elif wire in (FIXED64, FIXED32):
             length = 8 if wire == FIXED64 else 4
         else:
@@ -170,6 +193,58 @@ def raw_fields(buffer: bytes) -> Iterator[tuple[int, int | bytes]]:
         at += length
 
 
+class Keys(NamedTuple):
+    """The key bytes that `scan` accepts for a message type, by wire type."""
+
+    delimited: frozenset[int]
+    varint: frozenset[int]
+
+
+def keys_of(of: type) -> Keys:
+    """Returns the keys of a message's singular fields, and of the field numbers up to 15 that it does not declare."""
+    kinds = {number: kind for number, (_, kind, _) in _fields(of).items()}
+
+    def keys(wire: int, *accepted: str) -> frozenset[int]:
+        return frozenset(number << 3 | wire for number in range(1, 16) if kinds.get(number) in (None, *accepted))
+
+    return Keys(keys(BYTES, "text", "data", "seconds"), keys(VARINT, "uint", "flag"))
+
+
+def scan(buffer: bytes, at: int, end: int, keys: Keys) -> dict[int, Any] | None:
+    """Returns the undecoded fields in `buffer[at:end]` by their key byte, `field number << 3 | wire type`.
+
+    This is the fast way to read a message. It returns None if the message is malformed or has other keys, in which
+    case it needs `decode`.
+    """
+    delimited_keys, varint_keys = keys
+    fields: dict[int, Any] = {}
+    try:
+        while at < end:
+            key = buffer[at]
+            value = buffer[at + 1]
+            at += 2
+            if value > 0x7F:
+                # Subtracting 1 from each byte cancels the continuation bit of the byte before it.
+                shift = 7
+                while (byte := buffer[at]) > 0x7F:
+                    value += byte - 1 << shift
+                    shift += 7
+                    at += 1
+                    if shift > 63:
+                        return None
+                value += byte - 1 << shift
+                at += 1
+            if key in delimited_keys:
+                fields[key] = buffer[at : (at := at + value)]
+            elif key in varint_keys:
+                fields[key] = value
+            else:
+                return None
+    except IndexError:
+        return None
+    return fields if at == end <= len(buffer) else None
+
+
 def _text(value: bytes) -> str:
     try:
         return value.decode()
@@ -177,7 +252,15 @@ def _text(value: bytes) -> str:
         raise MalformedFrame("a string field is not valid UTF-8") from error
 
 
-def _decode_seconds(value: bytes) -> float:
+_DURATION_KEYS = Keys(frozenset(), frozenset((0x08, 0x10)))
+
+
+def decode_seconds(value: bytes) -> float:
+    """Decodes a `google.protobuf.Duration`, and clamps it to between 0 and `DURATION_MAX`."""
+    if fields := scan(value, 0, len(value), _DURATION_KEYS):
+        duration: float = fields.get(0x08, 0) + fields.get(0x10, 0) / 1e9
+        if duration <= DURATION_MAX:
+            return duration
     parts = {1: 0, 2: 0}
     for number, part in raw_fields(value):
         if number in parts and isinstance(part, int):
@@ -200,7 +283,7 @@ _DECODERS: dict[str, Callable[[bytes], Any]] = {
     "texts": _text,
     "data": bytes,
     "datas": bytes,
-    "seconds": _decode_seconds,
+    "seconds": decode_seconds,
     "pairs": _decode_pair,
 }
 

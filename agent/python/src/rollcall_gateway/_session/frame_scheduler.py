@@ -3,6 +3,9 @@
 Control frames go first. Small frames are interleaved with chunks of large payloads, with at most
 `SMALL_FRAMES_PER_CHUNK` between two chunks, so that neither kind starves the other. Large payloads
 are served round-robin, and one that runs out of credit does not block the others.
+
+A payload starts with a share of the window as its credit, which saves the round trip for a grant.
+It returns the share once it is sent, discarded or granted credit.
 """
 
 from __future__ import annotations
@@ -35,6 +38,8 @@ class _Large(Generic[F, K]):
     payload: memoryview
     #: Bytes that may still be sent, or None without flow control.
     credit: int | None
+    #: The bytes of the window that this payload holds.
+    share: int
 
 
 class FrameScheduler(Generic[F, K]):
@@ -45,6 +50,9 @@ class FrameScheduler(Generic[F, K]):
         #: If True, payloads that are added need the receiver's credit for everything after their
         #: first part.
         self.on_credit = False
+        #: Bytes that payloads may send without credit, in total.
+        self.window = 0
+        self._shared = 0
         self._control: deque[F] = deque()
         self._small: deque[F] = deque()
         self._large: deque[_Large[F, K]] = deque()
@@ -64,9 +72,11 @@ class FrameScheduler(Generic[F, K]):
         """Queues a small frame."""
         self._small.append(frame)
 
-    def push_large(self, key: K, first: F | None, rest: bytes | memoryview) -> None:
+    def push_large(self, key: K, first: F | None, rest: bytes | memoryview, *, use_window: bool = True) -> None:
         """Queues a large payload. `first` is its opening frame, or None if that has already been written."""
-        large = _Large(key, first, memoryview(rest), 0 if self.on_credit else None)
+        share = min(len(rest), max(self.window - self._shared, 0)) if self.on_credit and use_window else 0
+        self._shared += share
+        large = _Large(key, first, memoryview(rest), share if self.on_credit else None, share)
         if first is None:
             self._wait_for_turn(large)
         else:
@@ -79,6 +89,7 @@ class FrameScheduler(Generic[F, K]):
         if large is None or large.credit is None or amount == 0:
             return
         large.credit += amount
+        self._return_share(large)
         if self._blocked.pop(key, None):
             self._large.append(large)
 
@@ -87,6 +98,8 @@ class FrameScheduler(Generic[F, K]):
         dropped = [large for large in (*self._large, *self._blocked.values()) if unwanted(large.key)]
         self._large = deque(large for large in self._large if not unwanted(large.key))
         self._blocked = {key: large for key, large in self._blocked.items() if not unwanted(key)}
+        for large in dropped:
+            self._return_share(large)
         return sum(len(large.payload) for large in dropped)
 
     def pop(self) -> F | Part[K] | None:
@@ -112,7 +125,13 @@ class FrameScheduler(Generic[F, K]):
             large.credit -= len(data)
         if large.payload:
             self._wait_for_turn(large)
+        else:
+            self._return_share(large)
         return Part(large.key, data, not large.payload)
+
+    def _return_share(self, large: _Large[F, K]) -> None:
+        self._shared -= large.share
+        large.share = 0
 
     def _wait_for_turn(self, large: _Large[F, K]) -> None:
         if large.credit == 0:

@@ -23,6 +23,8 @@ CHUNK_BYTES = 64 * 1024
 SMALL_FRAMES_PER_CHUNK = 16
 #: Total credit for partially received payloads. A larger payload is admitted only on its own.
 RECEIVE_CREDIT_BYTES = 16 * 1024 * 1024
+#: Bytes of call chunks that a node may send without waiting for credit.
+WINDOW_BYTES = 4 * 1024 * 1024
 #: Maximum number of groups per device.
 GROUPS = 16
 #: Maximum number of labels per device.

@@ -77,6 +77,8 @@ class Hello:
     protocol_max: int = uint(2)
     agent: str = text(3)
     credit: bool = flag(4)
+    window_bytes: int = uint(5)
+    heartbeat_interval: float | None = seconds(6)
 
 
 @dataclass
@@ -176,7 +178,7 @@ class Closed:
     retry_after: float | None = seconds(3)
 
 
-@dataclass
+@dataclass(slots=True)
 class Call:
     """Asks the device to run a handler."""
 
@@ -193,6 +195,7 @@ class Call:
     idempotent: bool = flag(11)
     group: str = text(12)
     report_start: bool = flag(13)
+    accept_gzip: bool = flag(14)
 
 
 @dataclass
@@ -202,7 +205,7 @@ class HandlerError:
     message: str = text(1)
 
 
-@dataclass
+@dataclass(slots=True)
 class Result:
     """The reply to a call, or the handler's error."""
 
@@ -247,6 +250,13 @@ class Credit:
 
 
 @dataclass
+class Window:
+    """Sets how many bytes of chunks the device may send without credit."""
+
+    size: int = uint(1)
+
+
+@dataclass
 class Cancel:
     """Asks the device to abort a handler."""
 
@@ -281,7 +291,7 @@ class Ping:
 
 @dataclass
 class Pong:
-    """The response to a `Ping`."""
+    """The response to a `Ping`, or with number 0 an unprompted sign of life."""
 
     number: int = uint(1)
 
@@ -363,6 +373,7 @@ FromNode = (
     | GoAway
     | Closed
     | Updated
+    | Window
 )
 
 #: The frame bodies that a device sends, in field number order starting at 2.
@@ -396,6 +407,7 @@ FROM_NODE: tuple[type, ...] = (
     GoAway,
     Closed,
     Updated,
+    Window,
 )
 
 

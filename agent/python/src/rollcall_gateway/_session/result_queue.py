@@ -40,6 +40,10 @@ class ResultQueue:
         self._frames.chunk_bytes = chunk_bytes
         self._frames.on_credit = on_credit
 
+    def set_window(self, size: int) -> None:
+        """Sets how many bytes the results that are queued from here on may send without credit."""
+        self._frames.window = size
+
     def push(self, slot: int, body: FromDevice) -> None:
         """Queues a small frame."""
         self._frames.push_small(Outgoing(slot, body))
@@ -93,4 +97,5 @@ class ResultQueue:
     def _push_long(self, slot: int, result: Result) -> None:
         cut = self._frames.chunk_bytes
         first = dataclasses.replace(result, payload=result.payload[:cut])
-        self._frames.push_large((slot, result.tag), Outgoing(slot, first), memoryview(result.payload)[cut:])
+        rest = memoryview(result.payload)[cut:]
+        self._frames.push_large((slot, result.tag), Outgoing(slot, first), rest, use_window=result.tag != 0)

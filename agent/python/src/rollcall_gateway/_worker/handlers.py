@@ -2,6 +2,9 @@
 
 This is the error boundary. Decoding the payload, running the handler and converting its result all happen inside it,
 so the state machine only ever receives a validated `Reply` or a `Failed`.
+
+Outcomes are reported once per turn of the event loop, so that their results share a write. Most handlers finish in
+their first turn, and only the others get a timer for their deadline.
 """
 
 from __future__ import annotations
@@ -9,25 +12,28 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import inspect
+import math
 import os
 import sys
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
 from typing import Any, NamedTuple
 
-from .._awaitables import discard, implementation, is_async, is_pending, resolve
+from .._awaitables import PLAIN_TYPES, discard, implementation, is_async, is_pending, resolve
+from .._compression import MIN_BYTES, is_compressible
 from .._core import limits
 from .._core.admission import ANY_ACTION, HEALTH_ACTION
-from .._core.events import Failed, Finished, Reply
+from .._core.events import Failed, Reply
 from .._exceptions import is_from_signal, log, log_exception
 from .._metadata import Metadata
 from .._session import messages as wire
 from .._values import decode_value
-from .outcomes import failure_of, reply_of
-from .subtasks import guard_subtasks
+from .outcomes import compressed, failure_of, reply_of
+from .subtasks import HANDLER, create_handler_task
 from .threads import Threads
+
+_CANCELLED = Failed("the handler was cancelled by application code")
 
 
 @dataclass(eq=False)
@@ -66,14 +72,12 @@ class Action:
         self.is_async = is_async(function)
         #: The number of arguments to pass: 0, 1 (the value) or 2 (the value and the `Call`).
         self.arity = _arity(function)
+        #: The time from which the handler is expected to return promptly; infinite until it has run.
+        self.prompt_from = math.inf
         if self.arity > 2:
             raise TypeError(
                 f"{function!r} takes {self.arity} arguments; a handler receives only the value and the Call"
             )
-
-    def arguments(self, call: Call) -> tuple[Any, ...]:
-        """Returns the arguments for the handler, decoding the payload only if it takes any."""
-        return (decode_value(call.payload, call.content_type), call)[: self.arity] if self.arity else ()
 
 
 def _arity(function: Callable[..., Any]) -> int:
@@ -88,17 +92,29 @@ def _arity(function: Callable[..., Any]) -> int:
     return max(len(needed), min(len(positional), 1))
 
 
-@dataclass(eq=False)
-class _Run:
-    """The state of a running handler. It is separate from the `Call`, which the handler can modify."""
+@dataclass(eq=False, slots=True)
+class Run:
+    """The state of a handler. It is separate from the `Call`, which the handler can modify."""
 
-    call: Call
-    name: str
+    call_id: int
+    request: wire.Call
     #: None for the health call.
     action: Action | None
+    #: When the handler was started, on the event loop's clock.
+    started: float
+    deadline: float | None
+    #: The largest reply to compress, or 0 if the reply must not be compressed.
+    compress_up_to: int
+    #: None unless the handler takes it as an argument.
+    call: Call | None = None
+    task: asyncio.Task[None] | None = None
+    timer: asyncio.TimerHandle | None = None
     #: A thread cannot be stopped, so the call keeps its share of the capacity until the thread returns.
-    is_in_thread: bool
+    is_in_thread: bool = False
     is_aborted: bool = False
+    is_finished: bool = False
+    #: None if the handler is running or was aborted.
+    outcome: Reply | Failed | None = None
 
 
 class _Pending(NamedTuple):
@@ -110,43 +126,60 @@ class _Pending(NamedTuple):
 class Handlers:
     """Starts, tracks and aborts a device's handlers."""
 
-    def __init__(self, actions: dict[str, Action], capacity: int, report: Callable[[Finished], None]) -> None:
+    def __init__(self, actions: dict[str, Action], capacity: int, report: Callable[[list[Run], float], None]) -> None:
         #: Shared with `Device`. Other threads may add actions.
         self._actions = actions
+        #: Receives the finished handlers and the current time.
         self._report = report
+        self._loop = asyncio.get_running_loop()
         #: One thread per unit of capacity, so an admitted call always has a thread.
         self._threads = Threads(capacity)
-        self._running: dict[int, tuple[_Run, asyncio.Task[Reply | Failed]]] = {}
+        self._running: dict[int, Run] = {}
+        #: The handlers that have started, and those that have finished, since the last `_end_turn`.
+        self._started: list[Run] = []
+        self._finished: list[Run] = []
+        self._is_turn_scheduled = False
         self._process = os.getpid()
 
-    def start(self, call_id: int, request: wire.Call, deadline: float | None) -> None:
-        """Starts the handler of a call. `deadline` uses the event loop's clock."""
-        call = Call(
-            action=request.action,
-            payload=request.payload,
-            content_type=request.content_type,
-            metadata=Metadata(request.metadata),
-            request_id=request.request_id,
-            group=request.group,
-            timeout=request.remaining,
-        )
-        action = None if call.action == HEALTH_ACTION else self._actions.get(call.action) or self._actions[ANY_ACTION]
-        run = _Run(call, call.action, action, is_in_thread=action is not None and not action.is_async)
-        loop = asyncio.get_running_loop()
-        task = loop.create_task(self._run(run))
-        self._running[call_id] = (run, task)
-        timer = None
-        if deadline is not None:
-            timer = loop.call_at(deadline + limits.DEADLINE_SLACK, self.abort, call_id)
-        task.add_done_callback(partial(self._finished, call_id, timer))
+    def action_of(self, name: str) -> Action | None:
+        """Returns the handler of an admitted call, or None for the health call."""
+        return None if name == HEALTH_ACTION else self._actions.get(name) or self._actions[ANY_ACTION]
+
+    def start(self, run: Run) -> None:
+        """Starts a handler. Call `schedule_turn` after the last one."""
+        action = run.action
+        run.is_in_thread = action is not None and not action.is_async
+        if action and action.arity == 2:
+            request = run.request
+            run.call = Call(
+                action=request.action,
+                payload=request.payload,
+                content_type=request.content_type,
+                metadata=Metadata(request.metadata),
+                request_id=request.request_id,
+                group=request.group,
+                timeout=request.remaining,
+            )
+        self._running[run.call_id] = run
+        self._started.append(run)
+        run.task = create_handler_task(self._loop, self._run(run))
+
+    def schedule_turn(self) -> None:
+        """Schedules `_end_turn` behind the first steps of the handlers that were just started."""
+        if not self._is_turn_scheduled and (self._started or self._finished):
+            self._is_turn_scheduled = True
+            self._loop.call_soon(self._end_turn)
 
     def abort(self, call_id: int) -> None:
         """Marks a call as cancelled, and cancels its task unless it is running in a thread."""
-        run, task = self._running.get(call_id, (None, None))
-        if run and task:
-            run.is_aborted = run.call.cancelled = True
-            if not run.is_in_thread:
-                task.cancel()
+        run = self._running.get(call_id)
+        if run is None or run.task is None:
+            return
+        run.is_aborted = True
+        if run.call:
+            run.call.cancelled = True
+        if not run.is_in_thread:
+            run.task.cancel()
 
     def close(self) -> None:
         """Aborts all handlers without waiting for threads that are still running."""
@@ -154,35 +187,115 @@ class Handlers:
             self.abort(call_id)
         self._threads.close()
 
-    def _finished(self, call_id: int, timer: asyncio.TimerHandle | None, task: asyncio.Task[Reply | Failed]) -> None:
-        if timer:
-            timer.cancel()
-        run, _ = self._running.pop(call_id)
-        self._report(Finished(call_id, None if run.is_aborted else _outcome(run, task)))
+    def _end_turn(self) -> None:
+        self._is_turn_scheduled = False
+        for run in self._started:
+            if not run.is_finished:
+                self._watch(run)
+        self._started.clear()
+        finished = self._finished
+        self._finished = []
+        now = self._loop.time()
+        for run in finished:
+            run.task = None
+            if run.timer:
+                run.timer.cancel()
+            if action := run.action:
+                if now - run.started > limits.PROMPT_HANDLER:
+                    action.prompt_from = now + limits.SLOW_ACTION_FOR
+                elif action.prompt_from == math.inf:
+                    action.prompt_from = now
+        self._report(finished, now)
 
-    async def _run(self, run: _Run) -> Reply | Failed:
-        if run.action is None:
-            # The health check passes through the event loop and, if there are plain functions, the
-            # thread pool, so that it detects when either is stuck.
-            if not all(action.is_async for action in list(self._actions.values())):
-                await asyncio.wrap_future(self._threads.submit(lambda: None))
-            return Reply(b"")
-        invoke = partial(self._invoke, run, run.action)
-        if run.is_in_thread:
-            context = contextvars.copy_context()
-            outcome = await asyncio.wrap_future(self._threads.submit(lambda: context.run(invoke)))
-            run.is_in_thread = False
-        else:
-            outcome = invoke()
+    def _watch(self, run: Run) -> None:
+        """Enforces the deadline of a handler that has outlasted its first turn."""
+        if run.deadline is not None:
+            run.timer = self._loop.call_at(run.deadline + limits.DEADLINE_SLACK, self.abort, run.call_id)
+        if run.task:
+            run.task.add_done_callback(lambda _: self._finish_unstarted(run))
+
+    def _finish_unstarted(self, run: Run) -> None:
+        """Ends a handler whose task was cancelled before its first step, and so never entered `_run`."""
+        if not run.is_finished:
+            self._finish(run, _CANCELLED)
+
+    def _finish(self, run: Run, outcome: Reply | Failed) -> None:
+        del self._running[run.call_id]
+        run.is_finished = True
+        if not run.is_aborted:
+            run.outcome = outcome
+        self._finished.append(run)
+        if not self._is_turn_scheduled:
+            self.schedule_turn()
+
+    async def _run(self, run: Run) -> None:
+        """Runs a handler. Any exception becomes a failure for the caller."""
+        action = run.action
+        outcome: Reply | Failed
+        try:
+            if action is None:
+                outcome = await self._check_health()
+            elif action.is_async:
+                HANDLER.set(run)
+                outcome = await self._invoke_async(run, action)
+            else:
+                outcome = await self._invoke_in_thread(run, action)
+            if run.compress_up_to and type(outcome) is Reply and len(outcome.payload) >= MIN_BYTES:
+                outcome = await self._compress(run, outcome)
+        except asyncio.CancelledError as error:
+            if not run.is_aborted:
+                log_exception(f"the handler of {run.request.action!r} was cancelled by application code", error)
+            outcome = _CANCELLED
+        except GeneratorExit:
+            raise
+        except BaseException as error:  # for example, no thread could be started
+            if is_from_signal(error):
+                self._finish(run, _CANCELLED)
+                raise
+            outcome = failure_of(run.request.action, error)
+        self._finish(run, outcome)
+
+    async def _check_health(self) -> Reply:
+        """Passes through the event loop and, if there are plain functions, the thread pool, to detect a hang."""
+        if not all(action.is_async for action in list(self._actions.values())):
+            await asyncio.wrap_future(self._threads.submit(lambda: None))
+        return Reply(b"")
+
+    async def _compress(self, run: Run, reply: Reply) -> Reply:
+        size = len(reply.payload)
+        if size > run.compress_up_to or not is_compressible(reply.payload, reply.content_type, reply.metadata):
+            return reply
+        if size <= limits.INLINE_COMPRESSION_BYTES:
+            return compressed(reply)
+        return await asyncio.wrap_future(self._threads.submit(lambda: compressed(reply)))
+
+    async def _invoke_async(self, run: Run, action: Action) -> Reply | Failed:
+        try:
+            arguments = _arguments(run, action)
+        except ValueError as error:
+            return _undecodable(run, error)
+        try:
+            value = await action.function(*arguments)
+            if type(value) not in PLAIN_TYPES:
+                value = await resolve(value)
+        except asyncio.CancelledError:
+            raise
+        except BaseException as error:  # noqa: BLE001 a handler can only fail its own call
+            return self._failed(run, error)
+        return self._reply(run, value)
+
+    async def _invoke_in_thread(self, run: Run, action: Action) -> Reply | Failed:
+        context = contextvars.copy_context()
+        outcome = await asyncio.wrap_future(self._threads.submit(lambda: context.run(self._invoke, run, action)))
+        run.is_in_thread = False
         return await self._await(run, outcome.awaitable) if isinstance(outcome, _Pending) else outcome
 
-    def _invoke(self, run: _Run, action: Action) -> Reply | Failed | _Pending:
-        """Calls the handler's function, in a thread or in the event loop."""
+    def _invoke(self, run: Run, action: Action) -> Reply | Failed | _Pending:
+        """Calls a plain function, in its thread."""
         try:
-            arguments = action.arguments(run.call)
+            arguments = _arguments(run, action)
         except ValueError as error:
-            log.warning("the handler of %r was not called: %s", run.name, error)
-            return Failed(f"the handler was not called: {error}")
+            return _undecodable(run, error)
         try:
             value = action.function(*arguments)
             if is_pending(value):
@@ -191,12 +304,12 @@ class Handlers:
             return self._failed(run, error)
         return self._reply(run, value)
 
-    async def _await(self, run: _Run, awaitable: object) -> Reply | Failed:
+    async def _await(self, run: Run, awaitable: object) -> Reply | Failed:
         try:
             if run.is_aborted:
                 discard(awaitable)
                 raise asyncio.CancelledError
-            guard_subtasks()
+            HANDLER.set(run)
             value = await resolve(awaitable)
         except asyncio.CancelledError:
             raise
@@ -204,19 +317,19 @@ class Handlers:
             return self._failed(run, error)
         return self._reply(run, value)
 
-    def _reply(self, run: _Run, value: object) -> Reply | Failed:
+    def _reply(self, run: Run, value: object) -> Reply | Failed:
         self._end_forked_child(0)
         try:
             return reply_of(value)
         except BaseException as error:  # noqa: BLE001 converting a value runs its methods
             return self._failed(run, error, "the handler's result cannot be sent")
 
-    def _failed(self, run: _Run, error: BaseException, context: str = "") -> Failed:
+    def _failed(self, run: Run, error: BaseException, context: str = "") -> Failed:
         if type(error) is SystemExit and (error.code is None or type(error.code) is int):
             self._end_forked_child(error.code or 0)
         if is_from_signal(error):
             raise error
-        failure = failure_of(run.name, error, context)
+        failure = failure_of(run.request.action, error, context)
         self._end_forked_child(1)
         return failure
 
@@ -230,12 +343,14 @@ class Handlers:
         os._exit(status & 0xFF)
 
 
-def _outcome(run: _Run, task: asyncio.Task[Reply | Failed]) -> Reply | Failed:
-    """Returns the outcome of a handler that was not aborted. Any exception becomes a failure for the caller."""
-    try:
-        return task.result()
-    except asyncio.CancelledError as error:
-        log_exception(f"the handler of {run.name!r} was cancelled by application code", error)
-        return Failed("the handler was cancelled by application code")
-    except BaseException as error:  # noqa: BLE001 for example, no thread could be started
-        return failure_of(run.name, error)
+def _arguments(run: Run, action: Action) -> tuple[Any, ...]:
+    """Returns the arguments for a handler, decoding the payload only if it takes any."""
+    if not action.arity:
+        return ()
+    value = decode_value(run.request.payload, run.request.content_type)
+    return (value,) if action.arity == 1 else (value, run.call)
+
+
+def _undecodable(run: Run, error: ValueError) -> Failed:
+    log.warning("the handler of %r was not called: %s", run.request.action, error)
+    return Failed(f"the handler was not called: {error}")

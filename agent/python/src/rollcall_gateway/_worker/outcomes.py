@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from .. import _arguments as arguments
+from .._compression import ENCODING, GZIP, compress
 from .._core.events import Failed, Reply
 from .._exceptions import describe, log_exception
 from .._values import BINARY, encode_text, encode_value, is_json
@@ -18,7 +19,8 @@ def reply_of(value: Any) -> Reply:
         ValueError: Part of `value` cannot be encoded.
     """
     if not isinstance(value, Reply):
-        return Reply(*encode_value(value))
+        payload, content_type = encode_value(value)
+        return Reply(payload, content_type, {})
     body: object = value.payload
     content_type = arguments.optional_text("Reply.content_type", value.content_type) or ""
     metadata = arguments.text_map("Reply.metadata", value.metadata)
@@ -30,6 +32,12 @@ def reply_of(value: Any) -> Reply:
     if content_type and not is_json(content_type):
         raise TypeError(f"Reply.payload must be bytes or a string for {content_type!r}, not {type(body).__name__}")
     return Reply(payload, content_type or default_type, metadata)
+
+
+def compressed(reply: Reply) -> Reply:
+    """Returns `reply` compressed and marked as such, or unchanged if compression saves too little."""
+    payload = compress(reply.payload)
+    return reply if payload is None else Reply(payload, reply.content_type, {**reply.metadata, ENCODING: GZIP})
 
 
 def failure_of(action: str, error: BaseException, context: str = "") -> Failed:

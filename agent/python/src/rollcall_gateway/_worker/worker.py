@@ -6,6 +6,7 @@ import asyncio
 import os
 from collections.abc import Callable
 from itertools import count
+from typing import NamedTuple
 
 from .._core import limits
 from .._core.admission import SLOT
@@ -23,38 +24,70 @@ from .._core.events import (
     Drop,
     Effect,
     End,
+    Finished,
     Input,
     Lost,
+    Received,
     RefusedBy,
     Renew,
+    Reply,
     Report,
-    Send,
     SendResult,
     SetActions,
+    SetWindow,
     Start,
     State,
     Stop,
     Stopped,
     Tick,
     Waiting,
+    Write,
 )
 from .._credentials import Tls, Token
 from .._exceptions import log, reason
 from .._random import RANDOM
-from .._session.messages import Credentials, Event, Pong
-from .handlers import Action, Handlers
+from .._session.call_codec import decode_call, encode_reply
+from .._session.codec import MalformedFrame
+from .._session.limits import WINDOW_BYTES
+from .._session.messages import FROM_NODE, Call, Credentials, Event, FromNode, Hello, Pong, decode_frame
+from .._version import __version__
+from .._websocket.frames import BINARY
+from .dial import Dialler
+from .handlers import Action, Handlers, Run
 from .link import Link
+
+
+class Options(NamedTuple):
+    """The arguments of `Device.serve` that apply to every connection."""
+
+    token: Token
+    tls: Tls
+    #: The heartbeat interval to request, or None for the node's default.
+    heartbeat: float | None
+    compression: bool
 
 
 class Worker:
     """Runs a device until it has stopped."""
 
-    def __init__(self, core: Core, actions: dict[str, Action], token: Token, tls: Tls) -> None:
-        self._core, self._token, self._tls = core, token, tls
+    def __init__(self, core: Core, actions: dict[str, Action], options: Options) -> None:
+        self._core = core
+        self._token = options.token
+        self._dialler = Dialler(options.token, options.tls)
+        self._compresses = options.compression
+        self._hello = Hello(
+            protocol_min=limits.PROTOCOL,
+            protocol_max=limits.PROTOCOL,
+            agent=f"rollcall-python/{__version__}",
+            credit=True,
+            window_bytes=WINDOW_BYTES,
+            heartbeat_interval=options.heartbeat,
+        )
         self._loop = asyncio.get_running_loop()
         self._process = os.getpid()
         self._actions = actions
-        self._handlers = Handlers(actions, core.session.profile.capacity, self.handle)
+        self._handlers = Handlers(actions, core.session.profile.capacity, self._finished)
+        self._max_payload = core.max_payload
         self._links: dict[int, Link] = {}
         #: The link on which events are sent. Other threads read this attribute.
         self._event_link: Link | None = None
@@ -98,7 +131,8 @@ class Worker:
         link = self._event_link
         if link is None or os.getpid() != self._process or not link.event_room.take(event):
             return False
-        return self._schedule(lambda: link.emit(event))
+        link.emitted.append(event)
+        return self._schedule(link.queue_events)
 
     def _schedule(self, callback: Callable[[], None]) -> bool:
         """Schedules `callback` on the event loop. Returns False if the loop is closed or this is a forked child."""
@@ -117,15 +151,80 @@ class Worker:
         """Feeds an input to the state machine and performs the resulting effects."""
         try:
             self._step(event)
-        except Exception as error:  # noqa: BLE001 `run` raises it: a device must not go on without its state machine
-            if not self._done.done():
-                self._done.set_exception(error)
+        except Exception as error:  # noqa: BLE001 `run` raises it
+            self._crash(error)
 
-    def _step(self, event: Input) -> None:
+    def _crash(self, error: Exception) -> None:
+        """Makes `run` raise `error`, because a device must not go on without its state machine."""
+        if not self._done.done():
+            self._done.set_exception(error)
+
+    def _received(self, link: Link, messages: list[tuple[int, bytes]]) -> None:
+        """Handles the frames of one read."""
+        now = self._loop.time()
+        admit = self._core.plain.admit
+        try:
+            for opcode, message in messages:
+                if opcode != BINARY:
+                    raise MalformedFrame("unexpected text message")
+                slot = SLOT
+                body: FromNode | None = decode_call(message)
+                if body is None:
+                    slot, body = decode_frame(FROM_NODE, message)
+                if type(body) is Call and slot == SLOT and (call_id := admit(link.id, body, now)):
+                    self._start(link, call_id, body, None if body.remaining is None else now + body.remaining, now)
+                elif body is not None:
+                    self._step(Received(link.id, slot, body), link)
+        except MalformedFrame as error:
+            link.fail(f"carried a malformed frame: {error}")
+        except Exception as error:  # noqa: BLE001 `run` raises it
+            self._crash(error)
+        link.active_until = now + limits.ACTIVE_CONNECTION
+        self._handlers.schedule_turn()
+
+    def _start(self, link: Link, call_id: int, call: Call, deadline: float | None, now: float) -> None:
+        action = self._handlers.action_of(call.action)
+        if action and (now < action.prompt_from or now > link.active_until):
+            # The handler may block the event loop, which could then not respond to the node's probe.
+            link.show_life()
+        compress_up_to = self._max_payload if call.accept_gzip and self._compresses else 0
+        self._handlers.start(Run(call_id, call, action, now, deadline, compress_up_to))
+
+    def _finished(self, runs: list[Run], now: float) -> None:
+        """Sends the results of the handlers that finished in one turn of the event loop."""
+        plain = self._core.plain
+        link = self._links.get(plain.connection_id)
+        # A reply must not overtake the events that its handler has emitted, or other queued frames.
+        if self._event_link:
+            self._event_link.queue_events()
+        is_direct = link is not None and not len(link.queue)
+        for run in runs:
+            reply = run.outcome
+            if (
+                link
+                and is_direct
+                and link.is_writable
+                and type(reply) is Reply
+                and not reply.metadata
+                and plain.finish(run.request, reply.payload, reply.content_type, now)
+            ):
+                link.send(encode_reply(run.request, reply.payload, reply.content_type))
+            else:
+                self.handle(Finished(run.call_id, reply))
+        for link in list(self._links.values()):
+            link.flush()
+
+    def _step(self, event: Input, source: Link | None = None) -> None:
+        """Processes one input. `source` is the link on which it was received."""
         if isinstance(event, Lost):
             self._links.pop(event.connection, None)
-        for effect in self._core.handle(event, self._loop.time(), RANDOM.random()):
-            self._perform(effect)
+        now = self._loop.time()
+        for effect in self._core.handle(event, now, RANDOM.random()):
+            if source and isinstance(effect, Start):
+                self._start(source, *effect, now)
+            else:
+                self._perform(effect)
+        self._max_payload = self._core.max_payload
         self._event_link = self._links.get(self._core.event_connection() or 0)
         wake_at = self._core.wake_at()
         # An early tick is harmless, so the timer is only ever moved earlier.
@@ -139,8 +238,8 @@ class Worker:
         self.handle(Tick())
 
     def _perform(self, effect: Effect) -> None:
-        if isinstance(effect, Start):
-            self._handlers.start(*effect)
+        if isinstance(effect, Write):
+            self._write(self._links[effect.connection], effect)
         elif isinstance(effect, Abort):
             self._handlers.abort(effect.call)
         elif isinstance(effect, Report):
@@ -148,7 +247,7 @@ class Worker:
         elif isinstance(effect, Done):
             self._done.set_result(None)
         elif isinstance(effect, Dial):
-            self._links[effect.connection] = Link(*effect, self._token, self._tls, self.handle)
+            self._links[effect.connection] = Link(*effect, self._dialler, self._hello, self.handle, self._received)
         elif isinstance(effect, Drop):
             self._links.pop(effect.connection).drop()
         elif isinstance(effect, Renew):
@@ -156,14 +255,14 @@ class Worker:
             if connection not in self._renewals:
                 self._renewals[connection] = task = self._loop.create_task(self._renew(connection))
                 task.add_done_callback(lambda _: self._renewals.pop(connection))
-        else:
-            self._write(self._links[effect.connection], effect)
 
-    def _write(self, link: Link, effect: Agree | AddCredit | Discard | Send | SendResult | End) -> None:
+    def _write(self, link: Link, effect: Write) -> None:
         if isinstance(effect, Agree):
             link.queue.agree(effect.chunk_bytes, on_credit=effect.on_credit)
         elif isinstance(effect, AddCredit):
             link.queue.add_credit(SLOT, effect.tag, effect.amount)
+        elif isinstance(effect, SetWindow):
+            link.queue.set_window(effect.size)
         elif isinstance(effect, Discard):
             link.queue.discard(SLOT)
         elif isinstance(effect, SendResult):
