@@ -40,6 +40,8 @@ class HttpNode:
     url: str = ""
     requests: list[Request] = field(default_factory=list)
     connections: int = 0
+    #: The number of rejected WebSocket handshakes. Their connections are not counted in `connections`.
+    handshakes: int = 0
     #: The number of open connections.
     open: int = 0
 
@@ -54,14 +56,21 @@ def http_node(answer: Callable[[Request], Answer | None]) -> Iterator[HttpNode]:
 
         def setup(self) -> None:
             super().setup()
-            taken.connections += 1
+            self.is_counted = False
             taken.open += 1
 
         def finish(self) -> None:
             taken.open -= 1
             super().finish()
 
+        def do_GET(self) -> None:
+            """Rejects a handshake, as a node of version 0.1 does."""
+            taken.handshakes += 1
+            self.send_error(404)
+
         def do_POST(self) -> None:
+            taken.connections += not self.is_counted
+            self.is_counted = True
             body = self.rfile.read(int(self.headers["content-length"]))
             request = Request(self.path, {name.lower(): value for name, value in self.headers.items()}, body)
             taken.requests.append(request)

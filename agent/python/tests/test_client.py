@@ -349,7 +349,8 @@ def test_cancelled_call_closes_its_connection() -> None:
             writer.close()
 
         server = await asyncio.start_server(serve, "127.0.0.1", 0)
-        async with server, AsyncClient(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}") as client:
+        url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        async with server, AsyncClient(url, multiplex=False) as client:
             call = asyncio.create_task(client.call("g", "a"))
             await asyncio.wait_for(begun.wait(), 20)
             call.cancel()

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import Future, wait
 from contextvars import copy_context
 from functools import partial
+from io import FileIO
 from os import PathLike
 from pathlib import Path
 
@@ -41,6 +42,10 @@ class Token:
             raise TypeError(f"token must be a string or a function, not {type(token).__name__}")
         self._source = self._checked(token) if isinstance(token, str) else token
         self._file = None if token_file is None else _file("token_file", token_file)
+        #: True if the token comes from a function, so that `get` may block.
+        self.is_function = callable(token)
+        #: The file's most recent content, and the token in it.
+        self._parsed: tuple[bytes, str] | None = None
 
     @property
     def is_renewable(self) -> bool:
@@ -67,7 +72,14 @@ class Token:
         return self._checked(result.result())
 
     def _read(self, file: Path) -> str:
-        data = file.read_bytes()
+        with FileIO(file) as opened:
+            data = opened.readall()
+        parsed = self._parsed
+        if parsed is None or parsed[0] != data:
+            parsed = self._parsed = (data, self._parse(file, data))
+        return parsed[1]
+
+    def _parse(self, file: Path, data: bytes) -> str:
         # Windows PowerShell redirects output as UTF-16.
         is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
         try:

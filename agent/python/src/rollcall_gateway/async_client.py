@@ -4,20 +4,24 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from contextlib import nullcontext
+from functools import partial
 from types import TracebackType
 from typing import Any, TypeVar
 
 from . import _arguments as arguments
 from ._caller import limits
-from ._caller.async_pool import Pools, Streams
-from ._caller.attempts import DEADLINE, TOO_LATE, UNAUTHENTICATED, Broken, Exchange, Pause
-from ._caller.call import Answer
-from ._caller.caller import Caller, Node
+from ._caller.async_pool import Pool, Pools, Streams
+from ._caller.attempts import DEADLINE, TOO_LATE, UNAUTHENTICATED, Broken, Exchange, Pause, Result, Steps
+from ._caller.call import Answer, CallRequest, Invocation
+from ._caller.call_stream import CallStream
+from ._caller.caller import Caller
 from ._caller.commands import Command, Commands, SentCommands
+from ._caller.decompression import decompressed_async, is_compressed
 from ._caller.events import DeviceEvent
 from ._caller.http1 import BadResponse, Response, ResponseReader
+from ._caller.multiplexer import HandshakeDelay, Multiplexer
 from ._caller.request import Request
 from ._caller.streams import ItemSteps
 from ._credentials import AsyncTokenSource, File
@@ -43,6 +47,9 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
         key: A PEM file with the private key of `cert`.
         connections: Maximum concurrent calls per event loop. Defaults to 100. Further calls wait,
             which counts against their timeout.
+        multiplex: If True, calls share one WebSocket per node where the node supports it. If False,
+            each call is an HTTP request.
+        compression: If True, devices may compress their replies, which the client decompresses.
 
     Raises:
         TypeError: An argument has the wrong type.
@@ -58,9 +65,16 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
         cert: File | None = None,
         key: File | None = None,
         connections: int = limits.CONNECTIONS,
+        multiplex: bool = True,
+        compression: bool = True,
     ) -> None:
-        super().__init__(*nodes, token=token, token_file=token_file, ca=ca, cert=cert, key=key)
-        self._pools = Pools(arguments.integer("connections", connections, 1))
+        super().__init__(*nodes, token=token, token_file=token_file, ca=ca, cert=cert, key=key, compression=compression)
+        connections = arguments.integer("connections", connections, 1)
+        multiplexed = (
+            [(node, HandshakeDelay()) for node in self._nodes] if arguments.flag("multiplex", multiplex) else []
+        )
+        multiplexer = partial(Multiplexer, tls=self._tls, accept_gzip=self._accepts_gzip)
+        self._pools = Pools(lambda: Pool(connections, [multiplexer(*each) for each in multiplexed]))
 
     @property
     def commands(
@@ -70,7 +84,7 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
         return Commands(self._attempts, self._send, self._stream, has_renewable_token=self._token.is_renewable)
 
     async def close(self) -> None:
-        """Closes the idle pooled connections. Calls in progress and streams are not affected."""
+        """Closes the idle connections, and each WebSocket after its last call. Subscriptions are not affected."""
         self._pools.close()
 
     async def __aenter__(self) -> AsyncClient:
@@ -81,9 +95,51 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
     ) -> None:
         await self.close()
 
+    async def _call(self, call: Invocation) -> Answer:
+        """Performs a call. The first attempt skips the retry machinery if a stream can take it immediately."""
+        timeout = call.timeout
+        deadline = time.monotonic() + timeout
+        node = self._attempts.next()
+        pool = self._pools.existing()
+        result: Result | None = None
+        if pool and (stream := self._open_stream(pool, node)) and (future := stream.start(call, timeout, deadline)):
+            tag = stream.last_tag
+            pool.permits.free -= 1
+            try:
+                result = await future
+            except BaseException:
+                stream.cancel(tag)
+                raise
+            finally:
+                pool.permits.release()
+        if type(result) is Answer:
+            self._attempts.succeeded(node)
+            answer = result
+        else:
+            steps = self._attempts.run(CallRequest.of(call, accept_gzip=self._accepts_gzip), (node, deadline))
+            if result is not None:
+                # Skip the first exchange, which has produced `result`.
+                next(steps)
+            answer = await self._perform(steps, result)
+        if answer.metadata and self._accepts_gzip and is_compressed(answer):
+            return await decompressed_async(answer)
+        return answer
+
+    def _open_stream(self, pool: Pool, node: int) -> CallStream | None:
+        """Returns the stream to `node` if a call can use it without waiting for a permit or a token."""
+        if not (pool.permits.free and pool.multiplexers) or self._token.is_function:
+            return None
+        stream = pool.multiplexers[node].stream
+        try:
+            return stream if stream and stream.is_open and stream.token == self._token.get() else None
+        except (OSError, ValueError):
+            # `_exchange` reads the token file again, and reports the error.
+            return None
+
     async def _send(self, request: Request[T]) -> T:
-        steps = self._attempts.run(request)
-        result: Response | Broken | None = None
+        return await self._perform(self._attempts.run(request), None)
+
+    async def _perform(self, steps: Steps[T], result: Result | None) -> T:
         while True:
             try:
                 step = steps.send(result)
@@ -93,6 +149,8 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
             if isinstance(step, Pause):
                 await asyncio.sleep(step.seconds)
                 result = None
+            elif isinstance(step.request, CallRequest):
+                result = await self._exchange_call(step, step.request.call)
             else:
                 result = await self._exchange(step)
 
@@ -104,40 +162,63 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
 
     async def _open(self, exchange: Exchange) -> tuple[Streams, bytes] | Broken:
         """Opens a dedicated connection for a stream, and returns it with the serialized request."""
-        connected = await self._connected(exchange, is_new=True)
-        if isinstance(connected, Broken):
-            return connected
-        streams, token = connected
+        token = await self._get_token(exchange.timeout)
+        if isinstance(token, Broken):
+            return token
+        streams = await self._connect(exchange)
+        if isinstance(streams, Broken):
+            return streams
         return streams, self._encode(exchange.request, self._nodes[exchange.node], exchange.timeout, token)
 
-    async def _connected(self, exchange: Exchange, *, is_new: bool = False) -> tuple[Streams, str | None] | Broken:
-        """Obtains the current token and a connection, which is taken from the pool unless `is_new`."""
-        node = self._nodes[exchange.node]
+    async def _get_token(self, left: float) -> str | Broken | None:
         try:
-            token = await self._token.get_async(exchange.timeout * limits.TOKEN_SHARE)
+            return await self._token.get_async(max(left, 0.001) * limits.TOKEN_SHARE)
         except Exception as error:  # noqa: BLE001 the program's function may fail in any way
             return Broken(f"failed to get a token: {reason(error)}", was_sent=False, reason=UNAUTHENTICATED)
-        try:
-            kept = None if is_new else (await self._pools.current()).take(node)
-            return kept or await self._connect(node, exchange.connect_timeout), token
-        except (OSError, asyncio.TimeoutError) as error:
-            return Broken(f"failed to connect to {node.authority}: {reason(error)}", was_sent=False)
 
     async def _exchange(self, exchange: Exchange) -> Response | Broken:
+        return await self._with_permit(exchange, partial(self._by_http, exchange))
+
+    async def _exchange_call(self, exchange: Exchange, call: Invocation) -> Result:
+        return await self._with_permit(exchange, partial(self._by_stream_or_http, exchange, call))
+
+    async def _with_permit(
+        self, exchange: Exchange, send: Callable[[Pool, str | None, float], Awaitable[T]]
+    ) -> T | Broken:
+        """Obtains a permit and the current token, and calls `send` with the pool, the token and the deadline."""
         deadline = time.monotonic() + exchange.timeout
         pool = await self._pools.current()
-        try:
-            await asyncio.wait_for(pool.permits.acquire(), exchange.timeout)
-        except asyncio.TimeoutError:
+        if exchange.timeout <= 0 or not await pool.permits.acquire(exchange.timeout):
             return TOO_LATE
         try:
-            left = max(deadline - time.monotonic(), 0.001)
-            connected = await self._connected(exchange._replace(timeout=left))
-            if isinstance(connected, Broken):
-                return connected
-            return await self._answer(exchange, *connected, deadline)
+            token = await self._get_token(deadline - time.monotonic())
+            return token if isinstance(token, Broken) else await send(pool, token, deadline)
         finally:
             pool.permits.release()
+
+    async def _by_stream_or_http(
+        self, exchange: Exchange, call: Invocation, pool: Pool, token: str | None, deadline: float
+    ) -> Result:
+        if pool.multiplexers and len(call.payload) < limits.STREAM_CALL_BYTES:
+            stream = await pool.multiplexers[exchange.node].stream_for(token, exchange.connect_timeout, deadline)
+            if isinstance(stream, Broken):
+                return stream
+            left = deadline - time.monotonic()
+            if left <= 0:
+                return TOO_LATE
+            # Whole milliseconds let calls share their encoded fields.
+            if stream and (future := stream.start(call, round(left, 3), deadline)):
+                tag = stream.last_tag
+                try:
+                    return await future
+                except BaseException:
+                    stream.cancel(tag)
+                    raise
+        return await self._by_http(exchange, pool, token, deadline)
+
+    async def _by_http(self, exchange: Exchange, pool: Pool, token: str | None, deadline: float) -> Response | Broken:
+        streams = pool.take(self._nodes[exchange.node]) or await self._connect(exchange)
+        return streams if isinstance(streams, Broken) else await self._answer(exchange, streams, token, deadline)
 
     async def _answer(
         self, exchange: Exchange, streams: Streams, token: str | None, deadline: float
@@ -168,9 +249,14 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
             else:
                 transport.abort()
 
-    async def _connect(self, node: Node, timeout: float) -> Streams:
-        context = self._tls.context() if node.is_secure else None
-        return await asyncio.wait_for(asyncio.open_connection(node.host, node.port, ssl=context), timeout)
+    async def _connect(self, exchange: Exchange) -> Streams | Broken:
+        node = self._nodes[exchange.node]
+        try:
+            context = self._tls.context() if node.is_secure else None
+            connecting = asyncio.open_connection(node.host, node.port, ssl=context)
+            return await asyncio.wait_for(connecting, exchange.connect_timeout)
+        except (OSError, asyncio.TimeoutError) as error:
+            return Broken(f"failed to connect to {node.authority}: {reason(error)}", was_sent=False)
 
 
 async def _converse(streams: Streams, request: bytes) -> Response:

@@ -15,9 +15,10 @@ from typing import TypeVar
 from ._awaitables import is_async
 from ._caller import limits
 from ._caller.attempts import DEADLINE, TOO_LATE, UNAUTHENTICATED, Broken, Exchange, Pause
-from ._caller.call import Answer
+from ._caller.call import Answer, CallRequest, Invocation
 from ._caller.caller import Caller, Node
 from ._caller.commands import Command, Commands, SentCommands
+from ._caller.decompression import decompressed, is_compressed
 from ._caller.events import DeviceEvent
 from ._caller.http1 import BadResponse, Response, ResponseReader
 from ._caller.request import Request
@@ -43,6 +44,7 @@ class Client(Caller[Answer, Stream[DeviceEvent]]):
         ca: A PEM file with the CA of the nodes' certificates. Defaults to the system trust store.
         cert: A PEM file with a client certificate. Requires `key`.
         key: A PEM file with the private key of `cert`.
+        compression: If True, devices may compress their replies, which the client decompresses.
 
     Raises:
         TypeError: An argument has the wrong type, or `token` is an async function.
@@ -57,10 +59,11 @@ class Client(Caller[Answer, Stream[DeviceEvent]]):
         ca: File | None = None,
         cert: File | None = None,
         key: File | None = None,
+        compression: bool = True,
     ) -> None:
         if callable(token) and is_async(token):
             raise TypeError("token is an async function, which needs an AsyncClient")
-        super().__init__(*nodes, token=token, token_file=token_file, ca=ca, cert=cert, key=key)
+        super().__init__(*nodes, token=token, token_file=token_file, ca=ca, cert=cert, key=key, compression=compression)
         self._pool = _Pool()
 
     @property
@@ -79,6 +82,10 @@ class Client(Caller[Answer, Stream[DeviceEvent]]):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self.close()
+
+    def _call(self, call: Invocation) -> Answer:
+        answer = self._send(CallRequest.of(call, accept_gzip=self._accepts_gzip))
+        return decompressed(answer) if self._accepts_gzip and is_compressed(answer) else answer
 
     def _send(self, request: Request[T]) -> T:
         steps = self._attempts.run(request)

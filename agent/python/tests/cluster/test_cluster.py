@@ -7,12 +7,14 @@ import threading
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, redirect_stdout, suppress
+from dataclasses import replace
 from io import StringIO
 from pathlib import Path
 
 import pytest
 
 from rollcall_gateway import AsyncClient, Call, CallError, Client, Device, Executed, NotExecuted, Reply
+from rollcall_gateway._caller import limits
 
 API = os.environ["ROLLCALL_API"].split()
 DEVICES = os.environ["ROLLCALL_DEVICES"].split()
@@ -93,6 +95,53 @@ def test_large_payload_round_trips() -> None:
     run(story)
 
 
+def test_multiplexed_and_http_calls_have_equal_results() -> None:
+    async def story() -> None:
+        device, rows = Device("table", group="tables"), [{"row": number} for number in range(30_000)]
+        device.action("rows")(lambda count: Reply(rows[:count], metadata={"Unit": "row"}))
+        device.action("fail")(lambda: 1 / 0)
+
+        async def results(url: str, **options: bool) -> list[object]:
+            found: list[object] = []
+            async with AsyncClient(url, **options) as client:
+                for count in (1, 1_000, 30_000):
+                    answer = await client.call(
+                        "tables", "rows", count, request_id="r", connect_wait=TIMEOUT, timeout=TIMEOUT
+                    )
+                    assert (answer.value, answer.metadata) == (rows[:count], {"Unit": "row"})
+                    found.append(replace(answer, index=0))
+                for action, target in (("fail", "table"), ("sing", "table"), ("rows", "nobody"), ("a" * 200, None)):
+                    with pytest.raises(CallError) as caught:
+                        await client.call("tables", action, device=target)
+                    found.append((type(caught.value), vars(caught.value)))
+            return found
+
+        async with served((device, DEVICES[0])), Proxy(API[-1]) as proxy:
+            plain = await results(proxy.url, multiplex=False, compression=False)
+            uncompressed_bytes = proxy.bytes
+            for multiplex in (True, False):
+                proxy.bytes = 0
+                assert await results(proxy.url, multiplex=multiplex) == plain
+                assert proxy.bytes < uncompressed_bytes / 3
+
+    run(story)
+
+
+def test_concurrent_calls_share_one_connection(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(limits, "HANDSHAKE_WAIT", TIMEOUT)
+    monkeypatch.setattr(limits, "HANDSHAKE_TIMEOUT", TIMEOUT)
+
+    async def story() -> None:
+        device = Device("sharer", group="sharers", capacity=100)
+        device.action("echo")(lambda value: value)
+        async with served((device, DEVICES[0])), Proxy(API[0]) as proxy, AsyncClient(proxy.url) as client:
+            options = {"connect_wait": TIMEOUT, "timeout": TIMEOUT}
+            answers = await asyncio.gather(*(client.call("sharers", "echo", n, **options) for n in range(50)))
+            assert ([answer.value for answer in answers], proxy.connections) == (list(range(50)), 1)
+
+    run(story)
+
+
 def test_action_added_while_serving_is_callable_via_another_node() -> None:
     async def story() -> None:
         device = Device("learner", group="learners")
@@ -129,15 +178,18 @@ class Proxy:
     """A network path that can be cut."""
 
     def __init__(self, url: str) -> None:
-        host, _, port = url.removeprefix("ws://").rpartition(":")
+        self._scheme, _, address = url.partition("://")
+        host, _, port = address.rpartition(":")
         self._target = (host, int(port))
         self._writers: set[asyncio.StreamWriter] = set()
         self.url = ""
         self.connections = 0
+        #: The bytes forwarded in both directions.
+        self.bytes = 0
 
     async def __aenter__(self) -> "Proxy":
         self._server = await asyncio.start_server(self._take, "127.0.0.1", 0)
-        self.url = f"ws://127.0.0.1:{self._server.sockets[0].getsockname()[1]}"
+        self.url = f"{self._scheme}://127.0.0.1:{self._server.sockets[0].getsockname()[1]}"
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -154,10 +206,10 @@ class Proxy:
         self._writers |= {writer, to}
         await asyncio.gather(self._pass(reader, to), self._pass(there, writer))
 
-    @staticmethod
-    async def _pass(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _pass(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(OSError):
             while data := await reader.read(65_536):
+                self.bytes += len(data)
                 writer.write(data)
                 await writer.drain()
         writer.close()

@@ -1,4 +1,4 @@
-"""The HTTP caller logic that `Client` and `AsyncClient` share.
+"""The caller logic of `Client` and `AsyncClient`.
 
 Retries, failover and stream reconnection are written as generators that perform no I/O. They yield
 steps such as "send this request" or "sleep", and each client executes the steps with blocking

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from contextlib import suppress
 
 from . import limits
 from .caller import Node
+from .multiplexer import Multiplexer
+from .permits import Permits
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
@@ -17,9 +19,11 @@ Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 class Pool:
     """The connection pool of one event loop."""
 
-    def __init__(self, connections: int) -> None:
+    def __init__(self, connections: int, multiplexers: list[Multiplexer]) -> None:
         #: One permit for each call in flight.
-        self.permits = asyncio.Semaphore(connections)
+        self.permits = Permits(connections)
+        #: One for each node, or none if multiplexing is off.
+        self.multiplexers = multiplexers
         #: Idle connections, with the most recently used last.
         self._idle: list[tuple[float, Node, Streams]] = []
 
@@ -43,7 +47,10 @@ class Pool:
             self._idle.pop(0)[2][1].close()
 
     def close(self, node: Node | None = None) -> None:
-        """Closes the idle connections to `node`, or to all nodes."""
+        """Closes the idle connections to `node`, or to all nodes. In the latter case, also retires the streams."""
+        if node is None:
+            for multiplexer in self.multiplexers:
+                multiplexer.retire()
         idle = self._idle
         self._idle = [entry for entry in idle if node not in (None, entry[1])]
         for _, to, (_, writer) in idle:
@@ -55,11 +62,16 @@ class Pool:
 class Pools:
     """The pools of all event loops that use a client. The loops may run in different threads."""
 
-    def __init__(self, connections: int) -> None:
-        self._connections = connections
+    def __init__(self, create: Callable[[], Pool]) -> None:
+        self._create = create
         #: Keyed by process id and loop. A forked child must not touch inherited pools, because it
         #: shares their selectors with the parent.
         self._pools: dict[tuple[int, asyncio.AbstractEventLoop], tuple[Pool, AsyncGenerator[None, None]]] = {}
+
+    def existing(self) -> Pool | None:
+        """Returns the pool of the running loop, if it has one."""
+        entry = self._pools.get((os.getpid(), asyncio.get_running_loop()))
+        return entry[0] if entry else None
 
     async def current(self) -> Pool:
         """Returns the pool of the running loop, creating it if necessary."""
@@ -68,7 +80,7 @@ class Pools:
             for other in self._pools.copy():
                 if other[1].is_closed():
                     self._pools.pop(other, None)
-            pool = Pool(self._connections)
+            pool = self._create()
             closer = _close_with_loop(pool, os.getpid())
             self._pools[key] = (pool, closer)
             await anext(closer)
@@ -92,3 +104,5 @@ async def _close_with_loop(pool: Pool, process: int) -> AsyncGenerator[None, Non
     finally:
         if process == os.getpid():
             pool.close()
+            for multiplexer in pool.multiplexers:
+                multiplexer.close()

@@ -1,7 +1,8 @@
 """Node selection, failover and retries.
 
 `Nodes.run` is a generator that performs no I/O. It yields an `Exchange` or a `Pause`; the client
-executes that step and sends back the `Response`, or `Broken` if there was none.
+executes that step and sends back the `Response`, or `Broken` if there was none. A call stream
+sends back the `Answer` or `CallError` that it has decoded, or `Declined`.
 
 Requests rotate over the nodes. If a node is unreachable and the request was not sent, the next node
 is tried immediately. Other retries use exponential backoff, and are limited by `limits.ATTEMPTS`,
@@ -13,12 +14,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Generator
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar, cast
 
 from .._random import RANDOM
 from .._session.backoff import A_FIFTH, Backoff
 from ..errors import CallError, NotExecuted, PerhapsExecuted
 from . import limits
+from .call import Answer
 from .http1 import Response
 from .request import Request
 
@@ -63,10 +65,17 @@ class Broken(NamedTuple):
         return not self.reason if not self.was_sent else self.reason == DEADLINE
 
 
+class Declined(NamedTuple):
+    """The result of a call that was not executed because its stream was ending."""
+
+    error: NotExecuted
+
+
 #: The deadline passed before the request could be sent.
 TOO_LATE = Broken("the deadline passed before the request could be sent", was_sent=False, reason=DEADLINE)
 
-Steps = Generator[Exchange | Pause, Response | Broken | None, T]
+Result = Response | Broken | Answer | CallError | Declined
+Steps = Generator[Exchange | Pause, Result | None, T]
 
 
 class RetryBudget:
@@ -80,7 +89,8 @@ class RetryBudget:
 
     def earn(self) -> None:
         """Credits the budget after a success, or after a failure that is not retryable."""
-        self._tokens = min(self._tokens + limits.RETRY_EARNS, limits.RETRY_TOKENS)
+        if self._tokens < limits.RETRY_TOKENS:
+            self._tokens = min(self._tokens + limits.RETRY_EARNS, limits.RETRY_TOKENS)
 
     def charge(self) -> bool:
         """Charges a failed attempt. Returns True if more than half of the tokens remain, which allows a retry."""
@@ -109,16 +119,20 @@ class Nodes:
         self._away = [0.0] * count
         self._budget = RetryBudget()
 
-    def run(self, request: Request[T]) -> Steps[T]:
+    def run(self, request: Request[T], begun: tuple[int, float] | None = None) -> Steps[T]:
         """Yields the steps that perform `request`, and returns its decoded response.
+
+        `begun` is the node and the deadline of the first attempt, if the client has already chosen them.
 
         Raises:
             CallError: The request failed and cannot be retried.
         """
-        deadline = time.monotonic() + request.timeout
-        former, uncertain, untried, attempts = -1, None, self._count, 1
+        node, deadline = begun or (self.next(), time.monotonic() + request.timeout)
+        uncertain = None
+        untried = self._count
+        attempts = 1
+        resends = 0
         while True:
-            node = self._next(former)
             left = deadline - time.monotonic()
             # Divide the remaining time among the untried nodes, so that one cannot use it all.
             share = max(left / max(untried, 1), limits.CONNECT_MIN)
@@ -126,21 +140,24 @@ class Nodes:
             # Any node can serve a stream, so give up early on one that hangs.
             patience = min(left, limits.BEGIN_TIMEOUT) if request.is_endless else left
             response = yield Exchange(request, node, connect_timeout, patience)
-            former = node
             try:
-                answer = request.read(whole(response))
+                answer = _decoded(request, response)
             except CallError as error:
                 failure = error
             else:
-                self._away[node] = 0.0
-                self._budget.earn()
+                self.succeeded(node)
                 return answer
+            if isinstance(response, Declined) and resends < limits.RESENDS and time.monotonic() < deadline:
+                resends += 1
+                node = self.next(node)
+                continue
             if isinstance(response, Broken) and response.says_node_is_away:
                 self._away[node] = time.monotonic() + limits.REDIAL_INTERVAL
                 untried -= 1
                 # The request was not sent, so failing over adds no load and does not use the retry
                 # budget.
                 if not response.was_sent and untried > 0 and time.monotonic() < deadline:
+                    node = self.next(node)
                     continue
             pause = self._pause(failure, request, attempts)
             if pause is None or time.monotonic() + pause >= deadline:
@@ -149,11 +166,22 @@ class Nodes:
                 uncertain = failure
             yield Pause(pause)
             attempts += 1
+            node = self.next(node)
 
-    def _next(self, former: int) -> int:
+    def succeeded(self, node: int) -> None:
+        """Records a successful request."""
+        self._away[node] = 0.0
+        self._budget.earn()
+
+    def next(self, former: int = -1) -> int:
         """Picks the next node, preferring reachable nodes, and then any node other than `former`."""
+        if self._count == 1:
+            return 0
         self._turn += 1
         now = time.monotonic()
+        node = self._turn % self._count
+        if node != former and self._away[node] <= now:
+            return node
         order = [(self._turn + step) % self._count for step in range(self._count)]
         return min(order, key=lambda node: (self._away[node] > now, node == former))
 
@@ -168,6 +196,17 @@ class Nodes:
         if error.retry_after is not None:
             return error.retry_after
         return BACKOFF.pause(attempts - 1, RANDOM.random())
+
+
+def _decoded(request: Request[T], result: Result | None) -> T:
+    """Returns the value of a successful exchange, and raises the `CallError` of a failed one."""
+    if isinstance(result, Answer):
+        return cast(T, result)
+    if isinstance(result, CallError):
+        raise result
+    if isinstance(result, Declined):
+        raise result.error
+    return request.read(whole(result))
 
 
 def whole(response: Response | Broken | None) -> Response:

@@ -1,17 +1,20 @@
-"""Encodes a call as an HTTP request and decodes its response."""
+"""A call and its reply, and their encoding in HTTP."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import quote, unquote, urlencode
 
 from .. import _arguments as arguments
+from .._compression import ENCODING, GZIP, decompress
 from .._values import decode_value
+from . import limits
 from .failure import of_call
 from .http1 import Response
-from .metadata import read_metadata
+from .metadata import metadata_headers, read_metadata
 from .request import Request
 
 
@@ -46,27 +49,106 @@ class Answer:
         return decode_value(self.payload, self.content_type)
 
 
+def new_answer(
+    payload: bytes, content_type: str, metadata: dict[str, str], device_id: str, node: str, request_id: str, index: int
+) -> Answer:
+    """Creates an `Answer` in a third of the time that the constructor of a frozen dataclass takes."""
+    answer = object.__new__(Answer)
+    fields = answer.__dict__
+    fields["payload"] = payload
+    fields["content_type"] = content_type
+    fields["metadata"] = metadata
+    fields["device_id"] = device_id
+    fields["node"] = node
+    fields["request_id"] = request_id
+    fields["index"] = index
+    return answer
+
+
+class CallOptions(NamedTuple):
+    """The validated optional arguments of a call."""
+
+    device: str | None = None
+    connect_wait: float | None = None
+    affinity_key: str | None = None
+    request_id: str | None = None
+    idempotent: bool = False
+    min_index: int | None = None
+    namespace: str | None = None
+    labels: dict[str, str] | None = None
+    metadata: dict[str, str] | None = None
+
+
+@dataclass(slots=True)
+class Invocation:
+    """The validated arguments of a call."""
+
+    group: str
+    action: str
+    payload: bytes
+    content_type: str
+    timeout: float
+    #: None if no option is set.
+    options: CallOptions | None
+
+
 @dataclass(frozen=True)
 class CallRequest(Request[Answer]):
-    """The HTTP request for a call."""
+    """The HTTP request for a call. Its target and headers are built only if it is sent by HTTP."""
 
-    #: Query parameters, except `timeout`, which is computed for each attempt.
-    parameters: dict[str, str]
+    call: Invocation
+    accept_gzip: bool
+
+    @classmethod
+    def of(cls, call: Invocation, *, accept_gzip: bool) -> CallRequest:
+        """Returns the request for `call`."""
+        is_idempotent = call.options is not None and call.options.idempotent
+        return cls("/v1/groups", [], call.payload, call.timeout, is_idempotent, call, accept_gzip)
 
     def target(self, left: float) -> str:
         """Returns the path and query string, with `left` seconds as the timeout."""
-        parameters = {**self.parameters, "timeout": milliseconds(left)}
-        return f"{self.path}?{urlencode(parameters, quote_via=quote)}"
+        options = self.call.options or CallOptions()
+        parameters = {
+            "device_id": options.device,
+            "connect_wait": None if options.connect_wait is None else milliseconds(options.connect_wait),
+            "affinity_key": options.affinity_key,
+            "request_id": options.request_id,
+            "idempotent": "true" if options.idempotent else None,
+            "min_index": options.min_index,
+            "namespace": options.namespace,
+            **{f"labels.{name}": text for name, text in (options.labels or {}).items()},
+            "timeout": milliseconds(left),
+        }
+        query = urlencode({name: value for name, value in parameters.items() if value is not None}, quote_via=quote)
+        return f"{self.path}/{quote(self.call.group, safe='')}/actions/{quote(self.call.action, safe='')}?{query}"
+
+    def headers_for(self, left: float) -> list[tuple[str, str]]:  # noqa: ARG002 the timeout is in the query
+        """Returns the headers."""
+        headers = metadata_headers((self.call.options or CallOptions()).metadata or {})
+        if self.call.content_type:
+            headers.append(("content-type", self.call.content_type))
+        if self.accept_gzip:
+            headers.append(("accept-encoding", GZIP))
+        return headers
 
     def read(self, response: Response) -> Answer:
-        """Decodes the device's reply.
+        """Decodes the device's reply. A compressed one is marked in its metadata, as on a call stream.
 
         Raises:
             CallError: The response reports a failure.
         """
         headers = response.headers
+        is_compressed = self.accept_gzip and headers.get("content-encoding", "").lower() == GZIP
         if response.status != 200 or "rollcall-request-id" not in headers:
+            if is_compressed:
+                # A proxy has compressed the error.
+                with suppress(ValueError):
+                    body = decompress(response.body, limits.INLINE_DECOMPRESSED_BYTES)
+                    response = replace(response, body=body or b"")
             raise of_call(response)
+        metadata = read_metadata(headers)
+        if is_compressed:
+            metadata[ENCODING] = GZIP
 
         def said(name: str) -> str:
             return unquote(headers.get(f"rollcall-{name}", ""))
@@ -74,7 +156,7 @@ class CallRequest(Request[Answer]):
         return Answer(
             payload=response.body,
             content_type=headers.get("content-type", ""),
-            metadata=read_metadata(headers),
+            metadata=metadata,
             device_id=said("device-id"),
             node=said("node"),
             request_id=said("request-id"),

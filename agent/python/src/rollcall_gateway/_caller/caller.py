@@ -15,15 +15,16 @@ from .._values import encode_value
 from .._version import __version__
 from . import limits
 from .attempts import Nodes
-from .call import CallRequest, log_index, milliseconds
+from .call import CallOptions, Invocation
 from .events import DeviceEvent, EventReader, subscription
 from .http1 import encode_request
-from .metadata import metadata_headers
 from .request import Request
 from .streams import ItemSteps, follow
 
 T = TypeVar("T")
 E = TypeVar("E")
+
+_NO_OPTIONS = (None,) * 8
 
 
 class Node(NamedTuple):
@@ -63,11 +64,13 @@ class Caller(ABC, Generic[T, E]):
         ca: File | None = None,
         cert: File | None = None,
         key: File | None = None,
+        compression: bool = True,
     ) -> None:
         self._nodes = [_node(url) for url in arguments.urls("node", nodes, ("https", "http"))]
         self._attempts = Nodes(len(self._nodes))
         self._token = Token(token, token_file)
         self._tls = Tls(ca, cert, key)
+        self._accepts_gzip = arguments.flag("compression", compression)
 
     def call(
         self,
@@ -118,34 +121,24 @@ class Caller(ABC, Generic[T, E]):
         body, kind = encode_value(value)
         group = arguments.name("group", group)
         action = arguments.name("action", action)
-        headers = metadata_headers(arguments.text_map("metadata", metadata))
-        if kind := arguments.media_type(content_type) or kind:
-            headers.append(("content-type", kind))
-        idempotent = arguments.flag("idempotent", idempotent)
-        request_id = arguments.optional_text("request_id", request_id)
-        if idempotent and request_id is None:
-            request_id = secrets.token_hex(12)
-        connect_wait = arguments.optional_seconds("connect_wait", connect_wait)
-        parameters = {
-            "device_id": arguments.optional_name("device", device),
-            "connect_wait": None if connect_wait is None else milliseconds(connect_wait),
-            "affinity_key": arguments.optional_text("affinity_key", affinity_key),
-            "request_id": request_id,
-            "idempotent": "true" if idempotent else None,
-            "min_index": log_index(min_index),
-            "namespace": arguments.optional_text("namespace", namespace),
-            **{f"labels.{name}": text for name, text in arguments.text_map("labels", labels).items()},
-        }
-        return self._send(
-            CallRequest(
-                path=f"/v1/groups/{quote(group, safe='')}/actions/{quote(action, safe='')}",
-                parameters={name: text for name, text in parameters.items() if text is not None},
-                headers=headers,
-                body=body,
-                timeout=_timeout(timeout),
-                is_idempotent=idempotent,
+        if content_type is not None:
+            kind = arguments.media_type(content_type) or kind
+        options = None
+        given = (device, connect_wait, labels, affinity_key, request_id, min_index, namespace, metadata)
+        if given != _NO_OPTIONS or idempotent is not False:
+            idempotent = arguments.flag("idempotent", idempotent)
+            options = CallOptions(
+                arguments.optional_name("device", device),
+                arguments.optional_seconds("connect_wait", connect_wait),
+                arguments.optional_text("affinity_key", affinity_key),
+                arguments.optional_text("request_id", request_id) or (secrets.token_hex(12) if idempotent else None),
+                idempotent,
+                arguments.optional_integer("min_index", min_index),
+                arguments.optional_text("namespace", namespace),
+                arguments.text_map("labels", labels),
+                arguments.text_map("metadata", metadata),
             )
-        )
+        return self._call(Invocation(group, action, body, kind, _timeout(timeout), options))
 
     def events(
         self,
@@ -189,7 +182,7 @@ class Caller(ABC, Generic[T, E]):
         return self._events(steps)
 
     @abstractmethod
-    def _send(self, request: CallRequest) -> T: ...
+    def _call(self, call: Invocation) -> T: ...
 
     @abstractmethod
     def _events(self, steps: ItemSteps[DeviceEvent]) -> E: ...

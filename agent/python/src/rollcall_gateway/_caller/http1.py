@@ -135,7 +135,7 @@ def _parse(source: _Input) -> Generator[Response | bytearray | None, None, None]
     most = limits.HEADER_BYTES
     while True:
         lines = yield from source.lines(most)
-        head = _head(lines)
+        head = parse_head(lines)
         if head.status >= 200:
             break
         # Skip an interim (1xx) response.
@@ -157,7 +157,7 @@ def _parse(source: _Input) -> Generator[Response | bytearray | None, None, None]
     source.is_parsed = True
 
 
-def _head(lines: list[str]) -> Response:
+def parse_head(lines: list[str]) -> Response:
     """Parses the status line and headers into a `Response` with an empty body."""
     version, _, rest = (lines[0] if lines else "").partition(" ")
     if not version.startswith("HTTP/1."):

@@ -33,8 +33,8 @@ RETRY_EARNS = 0.1
 #: How long an unreachable node is skipped, if there are other nodes.
 REDIAL_INTERVAL = 1.0
 
-#: Default limit on concurrent connections of an `AsyncClient`; further calls wait. A `Client` uses
-#: one connection per calling thread.
+#: Default limit on concurrent calls of an `AsyncClient`; further calls wait. A `Client` uses one
+#: connection per calling thread.
 CONNECTIONS = 100
 #: Maximum idle connections in a pool.
 IDLE_CONNECTIONS = 100
@@ -53,3 +53,41 @@ METADATA_LINE_BYTES = 4 * 1024
 #: The fraction of an attempt's timeout that a token function may use, so that a timeout is
 #: attributed to the function rather than to the node.
 TOKEN_SHARE = 0.9
+
+#: Maximum size of a decompressed reply: the largest payload that a node can be set to allow.
+DECOMPRESSED_BYTES = 256 * 1024 * 1024
+#: An `AsyncClient` decompresses in a thread if a reply exceeds either size, which takes about a millisecond.
+INLINE_COMPRESSED_BYTES = 64 * 1024
+INLINE_DECOMPRESSED_BYTES = 512 * 1024
+
+#: Timeout for the WebSocket handshake of a call stream, including the node's `ready` message.
+HANDSHAKE_TIMEOUT = 5.0
+#: Calls wait for a handshake that is younger than this, and then use HTTP while it continues.
+HANDSHAKE_WAIT = 1.0
+#: The fraction of its remaining time that a call may wait for a handshake.
+HANDSHAKE_SHARE = 0.25
+#: How long calls use HTTP after a node or proxy has shown that it has no call streams.
+NO_WEBSOCKETS_FOR = 60.0
+#: How long calls use HTTP after a handshake failed for a temporary reason.
+HANDSHAKE_RETRY = 2.0
+#: Minimum interval between replacements of a stream because the token has changed.
+STREAM_REPLACE_INTERVAL = 5.0
+#: A call uses a stream only if its token outlasts the call by this much, to allow for clock skew.
+TOKEN_MARGIN = 10.0
+#: How often a call that a stream has declined is sent again without counting as a retry.
+RESENDS = 4
+#: The node's limit on calls in flight on one stream.
+STREAM_CALLS = 10_000
+#: Larger calls go by HTTP, so that they do not delay small ones.
+STREAM_CALL_BYTES = 1024 * 1024
+#: While a stream has this many unsent bytes, new calls go by HTTP.
+STREAM_BUFFER_BYTES = 4 * 1024 * 1024
+#: A batch is sent when it reaches either limit, so that the node can work while the next one fills.
+BATCH_BYTES = 64 * 1024
+BATCH_FRAMES = 32
+#: The interval at which a stream with pending calls checks deadlines and silence.
+STREAM_CHECK_INTERVAL = 0.25
+#: Silence after which a stream with pending calls pings the node.
+PING_AFTER = 2.0
+#: Further silence after which the stream takes no new calls.
+PONG_TIMEOUT = 3.0
