@@ -36,6 +36,32 @@ export class ByteBuffer {
   }
 }
 
+const SLAB_BYTES = 4_096;
+
+/**
+ * Copies small byte strings into shared slabs, because an `ArrayBuffer` is expensive to allocate
+ * and collect. A copy keeps its slab in memory and exposes it as `buffer`, so never pass one to
+ * user code.
+ */
+export class BytePool {
+  #buffer = new ArrayBuffer(0);
+  #used = SLAB_BYTES;
+
+  /** @param {Uint8Array} bytes */
+  copy(bytes) {
+    const { length } = bytes;
+    if (!length || length > SLAB_BYTES / 8) return new Uint8Array(bytes);
+    if (this.#used + length > SLAB_BYTES) {
+      this.#buffer = new ArrayBuffer(SLAB_BYTES);
+      this.#used = 0;
+    }
+    const copy = new Uint8Array(this.#buffer, this.#used, length);
+    copy.set(bytes);
+    this.#used += length;
+    return copy;
+  }
+}
+
 /**
  * Reads a stream to its end. Cancels it and rejects if it has more than `maxBytes`.
  * @param {ReadableStream<Uint8Array>} stream

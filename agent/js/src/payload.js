@@ -1,10 +1,12 @@
 // Converts between JavaScript values and payloads, according to the media type.
+import { BytePool } from './bytes.js';
 import { describe } from './errors.js';
 import { MEDIA_TYPE_BYTES } from './limits.js';
 
 const BINARY = 'application/octet-stream';
 const JSON_TYPE = 'application/json';
 
+const pool = new BytePool();
 const encoder = new TextEncoder();
 const utf8 = new TextDecoder('utf-8', { fatal: true });
 
@@ -49,7 +51,7 @@ async function encodeBlob(blob) {
  * @param {ArrayBufferLike | ArrayBufferView} data
  */
 function copyOf(data) {
-  if (data instanceof Uint8Array) return new Uint8Array(data);
+  if (data instanceof Uint8Array) return pool.copy(data);
   // Wrap `data` in a `DataView`, whose constructor throws unless it is a real buffer.
   const { buffer, byteOffset, byteLength } = ArrayBuffer.isView(data) ? data : new DataView(data);
   return new Uint8Array(new Uint8Array(buffer, byteOffset, byteLength));

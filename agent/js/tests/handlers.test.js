@@ -179,3 +179,22 @@ test('text is decoded by its charset', () => {
   assert.equal(fromPayload(Uint8Array.of(0xe9), 'text/plain; charset=ISO-8859-1'), 'é');
   assert.equal(fromPayload(Uint8Array.of(0x22, 0xd6, 0xd0, 0x22), 'application/json;charset="GBK"'), '中');
 });
+
+test('a handler can copy its context, replace the signal, and first read it after the abort', async (t) => {
+  let resume;
+  let seen;
+  const wait = async (_, call) => {
+    await new Promise((resolve) => (resume = resolve));
+    const copy = { ...call };
+    call.signal = 'replaced';
+    seen = [copy.signal.aborted, call.signal, Reflect.ownKeys(copy)];
+  };
+  const { line } = await attachDevice(t, { actions: { wait } });
+  line.call(1, 'wait');
+  line.send({ slot: 1, cancel: { tag: 1 } });
+  line.send({ ping: { number: 1n } });
+  await line.next('pong');
+  resume();
+  await line.next('cancelled');
+  assert.deepEqual(seen, [true, 'replaced', ['action', 'group', 'requestId', 'contentType', 'metadata', 'signal']]);
+});

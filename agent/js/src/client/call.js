@@ -8,6 +8,7 @@ import { CONTENT_ENCODING } from '../gzip.js';
 import { DURATION_MAX } from '../limits.js';
 import { withLowerCaseAliases } from '../metadata.js';
 import { encodeValue, fromPayload } from '../payload.js';
+import { isPromise } from '../promise.js';
 import { EMPTY } from '../wire/codec.js';
 import { CallError } from './call_error.js';
 
@@ -42,7 +43,7 @@ export function callFields(group, action, value, options, defaults) {
     contentType: '',
   };
   const encoded = encodeValue(value);
-  if (encoded instanceof Promise) return encoded.then((read) => Object.assign(fields, read));
+  if (isPromise(encoded)) return encoded.then((read) => Object.assign(fields, read));
   fields.payload = encoded.payload;
   fields.contentType = encoded.contentType;
   return fields;

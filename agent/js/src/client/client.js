@@ -2,6 +2,7 @@
 /** @import { Addresses, Answer, CallOptions, ClientOptions, EventOptions } from '../../index.js' */
 /** @import { ClientPlatform } from '../platform.js' */
 import { flag, number, optional, optionsOf, signalOf, text } from '../arguments.js';
+import { isPromise } from '../promise.js';
 import { callFields } from './call.js';
 import { Commands } from './commands.js';
 import { Events } from './events.js';
@@ -43,7 +44,7 @@ export class Client {
       const given = optionsOf('call()', options, CALL_OPTIONS);
       const limits = { timeout: optional(number, 'timeout', given.timeout), signal: signalOf(given.signal) };
       const call = callFields(group, action, value, given, this.#defaults);
-      return call instanceof Promise ? call.then((read) => this.#nodes.call(read, limits)) : this.#nodes.call(call, limits);
+      return isPromise(call) ? call.then((read) => this.#nodes.call(read, limits)) : this.#nodes.call(call, limits);
     } catch (error) {
       return Promise.reject(error);
     }

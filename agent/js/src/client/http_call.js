@@ -40,7 +40,8 @@ export function httpCall(call, gunzip, compression) {
     path: `/v1/groups/${encodeURIComponent(call.group)}/actions/${encodeURIComponent(call.action)}`,
     query,
     headers,
-    body: call.payload,
+    // A small payload shares its buffer with others, which a custom `fetch` must not see.
+    body: call.payload.length < call.payload.buffer.byteLength ? call.payload.slice() : call.payload,
     limit: (ms) => query.set('timeout', `${wholeMillis(ms)}ms`),
     isIdempotent: call.idempotent,
     read: async (response, url) => answerOf(await readReply(response, url), gunzip, REPLY_BYTES),

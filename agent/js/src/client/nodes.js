@@ -15,6 +15,7 @@ import { callback, flag, number, optional } from '../arguments.js';
 import { CALL, pause } from '../backoff.js';
 import { describe } from '../errors.js';
 import { ANSWER_TIMEOUT, ATTEMPTS, BEGIN_TIMEOUT, CALL_TIMEOUT, DURATION_MAX, REAUTHENTICATIONS, REDIAL_INTERVAL, RESENDS } from '../limits.js';
+import { isPromise } from '../promise.js';
 import { checkTokenOption, fetchToken } from '../token.js';
 import { onAbort, sleep } from './abort.js';
 import { answerOf } from './call.js';
@@ -195,7 +196,7 @@ export class Nodes {
         if (typeof result !== 'string') {
           node.isAway = streams.isInterrupted;
           const answer = result instanceof CallError ? result : answerOf(result, this.#gunzip, streams.replyBytes);
-          return answer instanceof Promise ? await answer : answer;
+          return isPromise(answer) ? await answer : answer;
         }
         if (this.#takesDetour(node, request, result)) return AGAIN;
       }

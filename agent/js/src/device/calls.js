@@ -19,6 +19,7 @@ import {
   BATCH_DELAY, COMMAND_RESULT_BYTES, COMMANDS_KNOWN_FOR, DEADLINE_SLACK, DURATION_MAX, HEARTBEAT_INTERVAL, IDEMPOTENT_BYTES,
   IDEMPOTENT_CALLS, IDEMPOTENT_FOR, JOINED_CALLS, KEPT_FOR, NOTICED_INTERVALS, PAYLOAD_BYTES, RECEIVE_CREDIT_BYTES, RESUME_WINDOW,
 } from '../limits.js';
+import { isPromise } from '../promise.js';
 import { millis } from '../wire/duration.js';
 import * as RefusedReason from '../wire/refused_reason.js';
 import { Assembly } from './assembly.js';
@@ -299,7 +300,7 @@ export class Calls {
     const answer = invocation.run((value, context) => this.#scope.run(run, () => handler(value, context)));
     const yieldedAt = now();
     const blockedFor = yieldedAt - startedAt;
-    if (answer instanceof Promise) {
+    if (isPromise(answer)) {
       const timer = setTimeout(() => this.#stop(run), Math.min(Math.max(Math.ceil(deadline - yieldedAt) + DEADLINE_SLACK, 0), DURATION_MAX));
       void answer.then((settled) => {
         clearTimeout(timer);

@@ -8,6 +8,7 @@ import { callGuarded, describe, logError } from '../errors.js';
 import { ERROR_MESSAGE } from '../limits.js';
 import { withLowerCaseAliases } from '../metadata.js';
 import { encodeValue, fromPayload } from '../payload.js';
+import { isPromise } from '../promise.js';
 import { escapeSurrogates } from '../text.js';
 
 /**
@@ -21,6 +22,35 @@ const logFailure = (error, { action }) => logError(`action ${JSON.stringify(acti
 
 const NOT_CALLED = 'the handler was not called: ';
 const NOT_SENDABLE = "the handler's return value cannot be sent: ";
+
+const CANCELLATION = Symbol('cancellation');
+
+/**
+ * `signal` is created on first use. It is an own property nevertheless, so that handlers can copy
+ * the context with `...` and replace the signal.
+ * @type {PropertyDescriptor & ThisType<any>}
+ */
+const LAZY_SIGNAL = {
+  enumerable: true,
+  configurable: true,
+  get() {
+    return this[CANCELLATION].signal;
+  },
+  set(value) {
+    Object.defineProperty(this, 'signal', { value, writable: true, enumerable: true, configurable: true });
+  },
+};
+
+/**
+ * @param {Call} call
+ * @param {Cancellation} cancellation
+ * @returns {CallContext}
+ */
+function contextOf({ action, group, requestId, contentType, metadata }, cancellation) {
+  const context = { action, group, requestId, contentType, metadata: withLowerCaseAliases(metadata) };
+  Object.defineProperty(context, CANCELLATION, { value: cancellation });
+  return /** @type {CallContext} */ (Object.defineProperty(context, 'signal', LAZY_SIGNAL));
+}
 
 /** One execution of a handler. No method throws or rejects. */
 export class Invocation {
@@ -42,13 +72,7 @@ export class Invocation {
     this.#cancellation = cancellation;
     this.#maxPayload = maxPayload;
     this.#onError = onError;
-    const { action, group, requestId, contentType, metadata } = call;
-    this.#context = {
-      action, group, requestId, contentType, metadata: withLowerCaseAliases(metadata),
-      get signal() {
-        return cancellation.signal;
-      },
-    };
+    this.#context = contextOf(call, cancellation);
   }
 
   /**
@@ -61,8 +85,8 @@ export class Invocation {
     try {
       const value = fromPayload(this.#call.payload, this.#call.contentType);
       stage = '';
-      const returned = /** @type {any} */ (handler(value, this.#context));
-      return typeof returned?.then === 'function' ? this.#await(returned) : this.#encode(returned);
+      const returned = handler(value, this.#context);
+      return isPromise(returned) ? this.#await(returned) : this.#encode(returned);
     } catch (error) {
       return this.#fail(stage, error);
     }
@@ -81,7 +105,7 @@ export class Invocation {
   #encode(value) {
     try {
       const encoded = encodeValue(value);
-      if (!(encoded instanceof Promise)) return this.#reply(encoded);
+      if (!isPromise(encoded)) return this.#reply(encoded);
       return encoded.then((read) => this.#reply(read), (error) => this.#fail(NOT_SENDABLE, error));
     } catch (error) {
       return this.#fail(NOT_SENDABLE, error);

@@ -4,10 +4,14 @@
 // faster than the tables in frames.js. A test checks that both produce the same output.
 /** @import { Call, DownFrame, Result, UpFrame } from './frames.js' */
 /** @import { MessageWriter } from './writer.js' */
+import { BytePool } from '../bytes.js';
 import { EMPTY, readField, write } from './codec.js';
 import { AttachRequest, AttachResponse } from './frames.js';
 import { LENGTH, Reader, VARINT } from './reader.js';
 import { startMessage } from './writer.js';
+
+/** Tokens outlive their calls, so they do not share slabs with payloads. */
+const tokens = new BytePool();
 
 /** Encodes a frame. The result is valid only until the next message is encoded. @param {UpFrame} frame */
 export function encodeFrame(frame) {
@@ -63,7 +67,7 @@ function readCall(reader) {
     const key = reader.uint();
     switch (key) {
       case 1 * 8 + VARINT: call.tag = reader.uint(); break;
-      case 2 * 8 + LENGTH: call.token = reader.copy(); break;
+      case 2 * 8 + LENGTH: call.token = tokens.copy(reader.view()); break;
       case 3 * 8 + VARINT: call.epoch = reader.big(); break;
       case 4 * 8 + LENGTH: call.action = reader.text(); break;
       case 5 * 8 + LENGTH: call.requestId = reader.text(); break;
