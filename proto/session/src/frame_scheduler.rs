@@ -10,8 +10,12 @@
 //! Chunks are cut only when the transport requests a frame, so a queued payload costs no more than
 //! its bytes. With flow control, a payload that runs out of credit is set aside until it receives
 //! more, and blocks nothing else.
+//!
+//! Waiting for credit costs a round trip. To avoid that, the receiver can grant a standing *window*.
+//! Each new payload takes a share of the unused window as its initial credit, and returns the share
+//! when it has been sent, dropped or granted credit.
 
-use std::{collections::VecDeque, hash::Hash};
+use std::{collections::VecDeque, hash::Hash, mem};
 
 use bytes::Bytes;
 use hashbrown::HashMap;
@@ -26,7 +30,11 @@ pub struct FrameScheduler<C, S, K> {
     small: VecDeque<S>,
     large: VecDeque<Large<S, K>>,
     /// Large payloads that are waiting for credit.
-    blocked: HashMap<K, Payload>,
+    blocked: HashMap<K, Rest>,
+    /// How many bytes may be sent without credit.
+    window: u32,
+    /// The sum of the payloads' shares of the window.
+    window_used: u32,
     small_since_chunk: u32,
     chunk_bytes: usize,
     flow: Flow,
@@ -46,9 +54,17 @@ struct Large<S, K> {
     key: K,
     /// The frame that carries the first part, until it is sent.
     first: Option<S>,
-    rest: Payload,
+    rest: Rest,
     /// How many bytes of `rest` may be sent.
     credit: u64,
+}
+
+/// The unsent chunks of a payload.
+#[derive(Debug)]
+struct Rest {
+    payload: Payload,
+    /// The part of the window that this payload occupies.
+    share: u32,
 }
 
 /// The next frame to write.
@@ -74,6 +90,8 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
             small: VecDeque::new(),
             large: VecDeque::new(),
             blocked: HashMap::new(),
+            window: 0,
+            window_used: 0,
             small_since_chunk: 0,
             chunk_bytes: chunk_bytes.max(1),
             flow: Flow::Free,
@@ -125,6 +143,11 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
         self.flow = flow;
     }
 
+    /// Sets how many bytes newly pushed payloads may send in total without credit.
+    pub fn set_window(&mut self, bytes: u32) {
+        self.window = bytes;
+    }
+
     /// Queues a control frame, which is sent ahead of all other classes.
     pub fn push_control(&mut self, frame: C) {
         self.control.push_back(frame);
@@ -136,25 +159,36 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
 
     /// Queues the rest of a payload whose first part has already been written.
     pub fn push_payload(&mut self, key: K, rest: Payload) {
-        match self.flow {
-            Flow::Free => self.large.push_back(Large { key, first: None, rest, credit: u64::MAX }),
-            Flow::OnCredit => self.push_payload_on_credit(key, rest),
-        }
+        self.push(key, None, rest, self.flow, self.window);
     }
 
-    /// Like [`Self::push_payload`], but the payload waits for credit regardless of the flow mode.
+    /// Like [`Self::push_payload`], but the payload needs credit regardless of the flow mode.
     pub fn push_payload_on_credit(&mut self, key: K, rest: Payload) {
-        self.blocked.insert(key, rest);
+        self.push(key, None, rest, Flow::OnCredit, self.window);
     }
 
     /// Queues a large payload and its `first` frame. That frame is as large as a chunk, so it is
     /// scheduled like one.
     pub fn push_large(&mut self, key: K, first: S, rest: Payload) {
-        let credit = match self.flow {
-            Flow::Free => u64::MAX,
-            Flow::OnCredit => 0,
+        self.push(key, Some(first), rest, self.flow, self.window);
+    }
+
+    /// Like [`Self::push_large`], but the payload gets no share of the window.
+    pub fn push_large_outside_window(&mut self, key: K, first: S, rest: Payload) {
+        self.push(key, Some(first), rest, self.flow, 0);
+    }
+
+    fn push(&mut self, key: K, first: Option<S>, payload: Payload, flow: Flow, window: u32) {
+        let (share, credit) = match flow {
+            Flow::Free => (0, u64::MAX),
+            Flow::OnCredit => {
+                let needed = u32::try_from(payload.len()).unwrap_or(u32::MAX);
+                let share = needed.min(window.saturating_sub(self.window_used));
+                (share, share.into())
+            }
         };
-        self.large.push_back(Large { key, first: Some(first), rest, credit });
+        self.window_used += share;
+        self.wait_for_turn(Large { key, first, rest: Rest { payload, share }, credit });
     }
 
     /// Grants `bytes` of credit to a payload. Credit for an unknown payload arrived late and is
@@ -163,20 +197,30 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
         if bytes == 0 {
             return;
         }
-        if let Some(rest) = self.blocked.remove(&key) {
+        if let Some(mut rest) = self.blocked.remove(&key) {
+            self.window_used -= mem::take(&mut rest.share);
             self.large.push_back(Large { key, first: None, rest, credit: bytes });
         } else if let Some(large) = self.large.iter_mut().find(|large| large.key == key) {
+            self.window_used -= mem::take(&mut large.rest.share);
             large.credit = large.credit.saturating_add(bytes);
         }
     }
 
     /// Discards the unsent part of a payload whose call has ended, and returns its length.
     pub fn drop_payload(&mut self, key: K) -> u64 {
-        let mut dropped = self.blocked.remove(&key).map_or(0, |rest| rest.len());
+        let mut dropped = 0;
+        let mut discard = |rest: &Rest| {
+            dropped += rest.payload.len();
+            self.window_used -= rest.share;
+        };
+        if let Some(rest) = self.blocked.remove(&key) {
+            discard(&rest);
+        }
         self.large.retain(|large| {
-            let stays = large.key != key;
-            dropped += if stays { 0 } else { large.rest.len() };
-            stays
+            if large.key == key {
+                discard(&large.rest);
+            }
+            large.key != key
         });
         dropped
     }
@@ -187,6 +231,8 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
         self.small.retain(small);
         self.large.retain(|large| payloads(&large.key));
         self.blocked.retain(|key, _| payloads(key));
+        let remaining = self.large.iter().map(|large| &large.rest).chain(self.blocked.values());
+        self.window_used = remaining.map(|rest| rest.share).sum();
     }
 
     pub fn clear(&mut self) {
@@ -199,6 +245,7 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
         self.small.clear();
         self.large.clear();
         self.blocked.clear();
+        self.window_used = 0;
     }
 
     /// Removes and returns the next frame to send.
@@ -223,20 +270,23 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
             return Some(Next::Small(first));
         }
         let most = usize::try_from(large.credit).unwrap_or(usize::MAX).min(self.chunk_bytes);
-        let data = large.rest.take(most);
+        let data = large.rest.payload.take(most);
         large.credit -= data.len() as u64;
-        let (key, last) = (large.key, large.rest.is_empty());
-        if !last {
+        let (key, last) = (large.key, large.rest.payload.is_empty());
+        if last {
+            self.window_used -= large.rest.share;
+        } else {
             self.wait_for_turn(large);
         }
         Some(Next::Chunk { key, data, last })
     }
 
     fn wait_for_turn(&mut self, large: Large<S, K>) {
-        if large.credit == 0 {
-            self.blocked.insert(large.key, large.rest);
-        } else {
+        if large.credit > 0 || large.first.is_some() {
             self.large.push_back(large);
+        } else if let Some(replaced) = self.blocked.insert(large.key, large.rest) {
+            // A peer reused a key while the previous payload was still waiting.
+            self.window_used -= replaced.share;
         }
     }
 }

@@ -12,6 +12,7 @@
 
 mod backoff;
 mod close;
+pub mod compression;
 mod event;
 mod frame_scheduler;
 mod idempotency;

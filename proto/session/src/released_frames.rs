@@ -34,7 +34,13 @@ fn profile() -> Option<Profile> {
 fn up_frames() -> Vec<up::Frame> {
     use up::Frame;
     vec![
-        Frame::Hello(Hello { protocol_min: 1, protocol_max: 2, agent: "agent/0.1.0".into(), credit: true }),
+        Frame::Hello(Hello {
+            protocol_min: 1,
+            protocol_max: 2,
+            agent: "agent/0.1.0".into(),
+            credit: true,
+            ..Hello::default()
+        }),
         Frame::Attach(Attach {
             namespace: "blue".into(),
             device_id: "phone-1".into(),
@@ -127,11 +133,13 @@ fn down_frames() -> Vec<down::Frame> {
             metadata: [("key".to_owned(), "value".to_owned())].into(),
             idempotent: true,
             group: "sign".into(),
-            // This field was added after the frame was recorded, so it must keep its default.
+            // These fields were added after the frame was recorded, so they must keep their defaults.
             report_start: false,
+            accept_gzip: false,
         })),
         Frame::Chunk(Chunk { tag: 5, data: token("part"), last: true }),
         Frame::Credit(Credit { tag: 5, bytes: 70_000, messages: 1 }),
+        Frame::Window(Window { bytes: 70_000 }),
         Frame::Cancel(Cancel { tag: 5, token: token("call") }),
         Frame::Ping(Ping { number: 7 }),
         Frame::Superseded(Superseded { winner_epoch: 8, same_instance: true }),
@@ -185,6 +193,7 @@ fn down_name(frame: &down::Frame) -> &'static str {
         down::Frame::GoAway(_) => "node GoAway",
         down::Frame::Closed(_) => "node Closed",
         down::Frame::Updated(_) => "node Updated",
+        down::Frame::Window(_) => "node Window",
     }
 }
 

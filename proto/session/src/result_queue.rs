@@ -50,6 +50,11 @@ impl<C> ResultQueue<C> {
         self.frames.set_flow(Flow::OnCredit);
     }
 
+    /// Applies a `Window` frame from the node.
+    pub fn set_window(&mut self, bytes: u32) {
+        self.frames.set_window(bytes);
+    }
+
     pub fn queued_small(&self) -> usize {
         self.frames.queued_small()
     }
@@ -127,8 +132,13 @@ impl<C> ResultQueue<C> {
 
     fn push_long(&mut self, slot: u32, mut result: Box<messages::Result>) {
         let rest = result.payload.split_off(self.frames.chunk_bytes());
-        let key = (slot, result.tag);
-        self.frames.push_large(key, (frame(slot, Frame::Result(result)), None), rest.into());
+        let tag = result.tag;
+        let first = (frame(slot, Frame::Result(result)), None);
+        match tag {
+            // The node reserves memory for the window only while this connection has calls.
+            0 => self.frames.push_large_outside_window((slot, tag), first, rest.into()),
+            _ => self.frames.push_large((slot, tag), first, rest.into()),
+        }
     }
 }
 

@@ -11,7 +11,7 @@
 //! than a small call. A packet is assembled only when the transport is ready for it (`outbox`,
 //! `packets`). Payloads longer than `limits::CHUNK_BYTES` are split into chunks, which small frames
 //! can overtake. The chunks are sent once the receiver has granted credit for them, apart from a
-//! small allowance that saves the round trip (`head_start`).
+//! window of `limits::LINK_CHUNK_WINDOW_BYTES` that saves the round trip.
 //!
 //! # Failure detection
 //! The origin sends a heartbeat every `limits::LINK_HEARTBEAT`, and the holder responds with its
@@ -26,7 +26,6 @@
 mod channel;
 pub(crate) mod dialer;
 pub(crate) mod frames;
-mod head_start;
 pub(crate) mod hints;
 pub(crate) mod inbound;
 pub(crate) mod late_results;

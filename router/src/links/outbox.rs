@@ -11,10 +11,7 @@ use rollcall_proto::grpc_messages::{PREFIX_BYTES, prefix};
 use rollcall_session::{Flow, FrameScheduler, Next, Payload};
 use tokio::time::Instant;
 
-use super::{
-    frames::{FirstPart, field, write_chunk},
-    head_start::HeadStart,
-};
+use super::frames::{FirstPart, field, write_chunk};
 use crate::limits;
 
 /// Hooks that an outbox calls for each frame that it adds to a packet, except for control frames.
@@ -56,7 +53,6 @@ pub(super) struct Outbox {
     small: ByteQueue,
     /// Total size of queued frames and payloads, excluding control frames.
     queued_bytes: u64,
-    head_start: HeadStart,
     /// Reusable buffer for building packets.
     packet: BytesMut,
     /// Whether the writer has already yielded once for the next packet.
@@ -65,11 +61,12 @@ pub(super) struct Outbox {
 
 impl Outbox {
     pub(super) fn new() -> Self {
+        let mut order = FrameScheduler::new(limits::CHUNK_BYTES);
+        order.set_window(limits::LINK_CHUNK_WINDOW_BYTES);
         Self {
-            order: FrameScheduler::new(limits::CHUNK_BYTES),
+            order,
             small: ByteQueue::default(),
             queued_bytes: 0,
-            head_start: HeadStart::default(),
             packet: BytesMut::new(),
             has_waited: false,
         }
@@ -128,13 +125,11 @@ impl Outbox {
 
     /// Adds credit granted by the receiver for the payload of `call_id`.
     pub(super) fn add_credit(&mut self, call_id: u64, bytes: u64) {
-        self.head_start.end(call_id);
         self.order.add_credit(call_id, bytes);
     }
 
     /// Discards the unsent chunks of the payload of `call_id`.
     pub(super) fn drop_payload(&mut self, call_id: u64) {
-        self.head_start.end(call_id);
         self.queued_bytes -= self.order.drop_payload(call_id);
     }
 
@@ -187,9 +182,6 @@ impl Outbox {
         match next {
             Next::Control(frame) => self.packet.put_slice(&frame),
             Next::Chunk { key, data, last } => {
-                if last {
-                    self.head_start.end(key);
-                }
                 self.queued_bytes -= data.len() as u64;
                 let mut head = Vec::new();
                 write_chunk(key, end.chunk(key, last), &data, last, &mut head);
@@ -223,7 +215,7 @@ impl Outbox {
         if rest.is_empty() {
             return;
         }
-        if flow == Flow::Free || self.head_start.take(call_id, rest.len()) {
+        if flow == Flow::Free {
             self.order.push_payload(call_id, rest);
         } else {
             self.order.push_payload_on_credit(call_id, rest);

@@ -34,6 +34,7 @@ fn frame_order_matches_golden_script() {
             ["large", name, bytes] => frames.push_large(key(name), name.into(), payload(bytes)),
             ["flow", "free"] => frames.set_flow(Flow::Free),
             ["flow", "credit"] => frames.set_flow(Flow::OnCredit),
+            ["window", bytes] => frames.set_window(script::number(bytes)),
             ["credit", name, bytes] => frames.add_credit(key(name), script::number(bytes)),
             ["drop", name] => return format!("{} bytes", frames.drop_payload(key(name))),
             ["pop"] => return pop_all(&mut frames),

@@ -40,6 +40,7 @@ fn frame_order_matches_golden_script() {
                 queue.push_result(script::number(slot), call, result);
             }
             ["on-credit"] => queue.wait_for_credit(),
+            ["window", bytes] => queue.set_window(script::number(bytes)),
             ["credit", slot, tag, bytes] => {
                 queue.add_credit(script::number(slot), script::number(tag), script::number(bytes));
             }

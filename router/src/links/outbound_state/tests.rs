@@ -82,13 +82,14 @@ fn abandoned_long_reply_still_receives_credit() {
 
 #[test]
 fn partially_sent_call_fails_as_not_executed_instead_of_being_orphaned() {
-    let long = limits::CHUNK_BYTES + limits::LINK_HEAD_START_BYTES as usize + 1;
+    let long = limits::CHUNK_BYTES + limits::LINK_CHUNK_WINDOW_BYTES as usize + 1;
     for (payload_bytes, outcomes) in [(long, vec![Some(Outcome::NotExecuted)]), (9, Vec::new())] {
         let (mut state, mut ended) = (State::new(), Vec::new());
         let call_id = pending(&mut state);
         push(&mut state, call_id, &call(payload_bytes));
         let now = Instant::now();
-        assert_eq!(sent(&mut state, now).len(), 1, "only the first frame should be sent without credit");
+        assert!(!sent(&mut state, now).is_empty(), "the first frame should be sent without credit");
+        while state.take_packet(now).is_some() {}
         let orphans = state.pending.orphan_all(now, &mut ended);
         let ended: Vec<_> = ended.into_iter().map(|(_, answer)| answer.err().map(|it| it.outcome)).collect();
         assert_eq!((orphans.len(), &ended), (1 - outcomes.len(), &outcomes));

@@ -68,13 +68,13 @@ fn long_payload_is_chunked_and_small_frames_overtake() {
 }
 
 #[test]
-fn payload_beyond_head_start_waits_for_credit_or_is_dropped() {
-    let rest = limits::LINK_HEAD_START_BYTES as usize + 1;
+fn payload_beyond_window_waits_for_credit_or_is_dropped() {
+    let (without_credit, rest) = (limits::CHUNK_BYTES + limits::LINK_CHUNK_WINDOW_BYTES as usize, 20);
     for is_wanted in [true, false] {
         let mut outbox = Outbox::new();
-        push_reply(&mut outbox, 1, vec![7; limits::CHUNK_BYTES + rest].into());
-        assert_eq!(outbox.take_packet(0, &mut Everything).map(frames), Some(vec![(1, limits::CHUNK_BYTES)]));
-        assert!(outbox.take_packet(0, &mut Everything).is_none());
+        push_reply(&mut outbox, 1, vec![7; without_credit + rest].into());
+        let sent = std::iter::from_fn(|| outbox.take_packet(0, &mut Everything)).flat_map(frames);
+        assert_eq!(sent.map(|(_, bytes)| bytes).sum::<usize>(), without_credit);
         assert_eq!(outbox.queued_bytes, rest as u64);
         if is_wanted {
             outbox.add_credit(1, 9);
