@@ -14,6 +14,13 @@ pub struct RouterConfig {
     /// Interval between pings to a device, unless its transport sets a different one. A connection
     /// that is silent for two intervals is dropped.
     pub heartbeat_interval: Duration,
+    /// The longest heartbeat interval that a device may request.
+    pub max_heartbeat: Duration,
+    /// How long a device may send nothing after a call before it receives no further calls, or
+    /// `None` to rely on heartbeats alone.
+    pub silent_after: Option<Duration>,
+    /// The memory budget for replies that are still arriving from devices, in bytes.
+    pub reply_memory_bytes: usize,
     /// How long a session can be resumed after its connection is lost, and how long its calls wait
     /// for the device. The window is extended for connections with a longer heartbeat interval. See
     /// [`RouterConfig::min_resume_window`].
@@ -61,6 +68,9 @@ impl Default for RouterConfig {
         Self {
             node_name: String::new(),
             heartbeat_interval: limits::HEARTBEAT_INTERVAL,
+            max_heartbeat: limits::MAX_HEARTBEAT,
+            silent_after: Some(limits::SILENT_AFTER),
+            reply_memory_bytes: limits::REPLY_MEMORY_BYTES,
             resume_window: Self::default_resume_window(limits::HEARTBEAT_INTERVAL),
             max_payload_bytes: limits::PAYLOAD_BYTES,
             device_queue: limits::DEVICE_QUEUE,

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use crate::{
     config::RouterConfig,
     history::{activity::ActivityLog, device_log::DeviceLog},
-    load::{call_count::CallCount, monitor::LoadMonitor},
+    load::{call_count::CallCount, monitor::LoadMonitor, reply_memory::ReplyMemory},
     metrics::Metrics,
 };
 
@@ -20,6 +20,7 @@ pub(crate) struct RouterContext {
     /// Number of calls to local devices, in any phase.
     pub(crate) device_calls: AtomicU64,
     pub(crate) load_monitor: LoadMonitor,
+    pub(crate) reply_memory: ReplyMemory,
     /// Call statistics for the last few minutes.
     pub(crate) activity: Mutex<ActivityLog>,
     /// Recent session ends and failed calls, by device.
@@ -32,6 +33,7 @@ impl RouterContext {
     /// installed.
     pub(crate) fn new(config: RouterConfig) -> Self {
         Self {
+            reply_memory: ReplyMemory::new(config.reply_memory_bytes),
             config,
             metrics: Metrics::new(),
             calls: CallCount::default(),

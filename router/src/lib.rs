@@ -63,7 +63,7 @@ pub use router::Router;
 pub use sessions::{
     connection::{
         device_connection::DeviceConnection, incoming::IncomingFrame, outgoing::OutgoingFrames,
-        outgoing_frame::OutgoingFrame,
+        outgoing_frame::OutgoingFrame, transport::DeviceTransport,
     },
     moving::DeviceMoves,
     report::{SessionReport, SessionState},

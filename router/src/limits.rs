@@ -158,6 +158,36 @@ pub const OUTBOX_CONTROL_FRAMES: usize = 4_096;
 /// Maximum size of the partially received results on a connection whose agent does not support
 /// credit. Further chunked results fail with `OVERLOADED`.
 pub const UNCREDITED_BYTES: u64 = 1024 * 1024 * 1024;
+/// Default memory budget of a node for replies that are still arriving from its devices.
+pub const REPLY_MEMORY_BYTES: usize = 1024 * 1024 * 1024;
+/// The window of every connection with calls in flight, while the node has memory to spare. It
+/// covers the typical reply of half a megabyte twice.
+pub const DEFAULT_WINDOW_BYTES: u32 = 1024 * 1024;
+/// The largest window of a connection. It fills a path of 1 Gbit/s and 100 ms.
+pub const MAX_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
+
+/// Default for the longest heartbeat interval that a device may request. At this interval, an idle
+/// TLS connection carries less than 100 KB a day.
+pub const MAX_HEARTBEAT: Duration = Duration::from_secs(300);
+/// Default time from an unanswered call until its device is considered silent. The device is
+/// pinged after a third of it, which leaves two seconds for a radio to wake or a packet to be
+/// retransmitted.
+pub const SILENT_AFTER: Duration = Duration::from_secs(3);
+/// A device is not considered silent before this many of its round trips have passed.
+pub const SILENT_ROUND_TRIPS: u32 = 6;
+/// Longer round-trip samples are shortened to this, because they measure a stall of the device
+/// rather than its network.
+pub const MAX_ROUND_TRIP: Duration = Duration::from_secs(2);
+/// The slowest link on which large payloads never make a device appear silent: 128 kbit/s.
+pub const SLOW_LINK_BYTES_PER_SECOND: u64 = 16_000;
+/// Frames below this size are assumed to take no time on a slow link.
+pub const NEGLIGIBLE_FRAME_BYTES: usize = 1_024;
+/// The longest time allowed for payloads that are ahead of a ping. A slow link takes this long for
+/// the 256 KB that the node's and the network's buffers typically hold.
+pub const MAX_TRANSIT: Duration = Duration::from_secs(16);
+/// Interval between checks of the connections that have an unanswered call.
+pub const SILENCE_CHECK: Duration = Duration::from_millis(200);
+
 /// Number of sweeps over all connections per heartbeat interval.
 pub const SWEEPS_PER_HEARTBEAT: u32 = 4;
 /// Interval between the steps of a sweep. The pings of one step are sent together.
@@ -235,10 +265,7 @@ pub const LINK_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 pub const LINK_CREDIT_BYTES: u64 = 64 * 1024 * 1024;
 /// Bytes of chunked payloads that one end of a link may send without credit. This covers several
 /// replies of half a megabyte and is a sixteenth of [`LINK_CREDIT_BYTES`].
-pub const LINK_HEAD_START_BYTES: u64 = 4 * 1024 * 1024;
-/// Maximum number of payloads being sent without credit. Only payloads slightly larger than a chunk
-/// reach this limit before `LINK_HEAD_START_BYTES`.
-pub const LINK_HEAD_STARTS: usize = 256;
+pub const LINK_CHUNK_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// If fewer frames than this are queued, the writer yields once so that other tasks can add more.
 /// Each packet costs both nodes a wakeup and a system call.
 pub const SHORT_PACKET_FRAMES: usize = 16;
@@ -354,7 +381,7 @@ pub const BALANCE_TOLERANCE_PERCENT: u64 = 10;
 const _: () = assert!(CHUNK_BYTES <= PAYLOAD_BYTES);
 const _: () = assert!(PACKET_BYTES + CHUNK_BYTES + REPLY_HEADERS_BYTES < LINK_MESSAGE_BYTES);
 const _: () = assert!(PACKET_BYTES + CHUNK_BYTES < LINK_FRAME_BYTES as usize);
-const _: () = assert!(LINK_HEAD_START_BYTES * 16 <= LINK_CREDIT_BYTES);
+const _: () = assert!(LINK_CHUNK_WINDOW_BYTES as u64 * 16 <= LINK_CREDIT_BYTES);
 const _: () = assert!(PROBE_PAUSE.as_millis() < PROBE_TIMEOUT.as_millis());
 const _: () = assert!(MAX_TAKEOVER_KEEP.as_secs() < TAKEOVER_MEMORY.as_secs());
 const _: () = assert!(LIVENESS_INTERVAL.as_secs() < TAKEOVER_RETRY_MAX.as_secs());

@@ -73,6 +73,12 @@ declare_metrics! {
     Counter EJECTED = "rollcall_device_ejections_total";
     /// Devices of this node that are currently ejected
     Gauge EJECTED_NOW = "rollcall_devices_ejected";
+    /// Times that one of this node's device connections responded neither to a call nor to a ping
+    Counter SILENCES = "rollcall_device_silences_total";
+    /// Bytes of `reply_memory` that are reserved for windows and for replies that are arriving
+    Gauge REPLY_MEMORY = "rollcall_reply_memory_bytes";
+    /// Large replies that had to wait because `reply_memory` was exhausted
+    Counter REPLY_MEMORY_WAITS = "rollcall_reply_memory_waits_total";
     /// Overload of this node from 0 to 1, derived from task delays and queue lengths
     Gauge PRESSURE = "rollcall_pressure_ratio";
     /// Work that this node refused because of overload or a rate limit
@@ -191,6 +197,9 @@ pub(crate) struct Metrics {
     pub(crate) health_calls: Counter,
     pub(crate) ejected: Counter,
     pub(crate) ejected_now: Gauge,
+    pub(crate) silences: Counter,
+    pub(crate) reply_memory: Gauge,
+    pub(crate) reply_memory_waits: Counter,
 }
 
 impl Metrics {
@@ -228,6 +237,9 @@ impl Metrics {
             suspect: counter!(SUSPECT),
             health_calls: counter!(HEALTH_CALLS),
             ejected: counter!(EJECTED),
+            silences: counter!(SILENCES),
+            reply_memory: gauge!(REPLY_MEMORY),
+            reply_memory_waits: counter!(REPLY_MEMORY_WAITS),
             ejected_now: gauge!(EJECTED_NOW),
         }
     }

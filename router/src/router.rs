@@ -41,7 +41,9 @@ use crate::{
     placement::{balance::Balance, devices::Intake},
     sessions::{
         attach::announce,
-        connection::{device_connection::DeviceConnection, outgoing::OutgoingFrames},
+        connection::{
+            device_connection::DeviceConnection, outgoing::OutgoingFrames, transport::DeviceTransport,
+        },
         device_sessions::DeviceSessions,
         moving::DeviceMoves,
         other_nodes::OtherNodes,
@@ -92,6 +94,7 @@ impl<R: Registrar> Router<R> {
         let sampling = sample(Arc::downgrade(&sessions), Arc::downgrade(&late_answers));
         let tasks = [
             tokio::spawn(critical_task(sweeper::sweep(Arc::downgrade(&sessions)))),
+            tokio::spawn(critical_task(sweeper::watch_for_silence(Arc::downgrade(&sessions)))),
             tokio::spawn(critical_task(sampling)),
             tokio::spawn(critical_task(announcing)),
             tokio::spawn(critical_task(peers::follow(Arc::downgrade(&peers), Arc::clone(&nodes)))),
@@ -202,17 +205,18 @@ impl<R: Registrar> Router<R> {
     /// [`OutgoingFrames`] yields. Dropping either half marks the connection as lost.
     pub fn connect(&self, remote_addr: String) -> (DeviceConnection, OutgoingFrames) {
         let heartbeat = self.inner.sessions.table.context.config.heartbeat_interval;
-        self.connect_with_heartbeat(&remote_addr, heartbeat)
+        let transport = DeviceTransport { heartbeat, answers_pings: true, socket: Default::default() };
+        self.connect_over(&remote_addr, transport)
     }
 
-    /// Like [`Self::connect`], but with a transport-specific heartbeat interval. A longer interval
-    /// also extends the resume window.
-    pub fn connect_with_heartbeat(
+    /// Like [`Self::connect`], but for a specific transport. A longer heartbeat interval also extends
+    /// the resume window.
+    pub fn connect_over(
         &self,
         remote_addr: &str,
-        heartbeat: Duration,
+        transport: DeviceTransport,
     ) -> (DeviceConnection, OutgoingFrames) {
-        self.inner.sessions.connect(remote_addr, heartbeat)
+        self.inner.sessions.connect(remote_addr, transport)
     }
 
     /// Admits a list or watch request. These are the first to be shed under pressure.

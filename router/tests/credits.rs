@@ -1,7 +1,10 @@
 //! Flow control on device connections: each long payload waits for its own credit without blocking
 //! other calls.
 
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{HashMap, VecDeque},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use rollcall_proto::device::{self, attach_request::Frame as Up, attach_response::Frame as Down};
@@ -14,7 +17,7 @@ use crate::testbed::{
     Cluster,
     agent::{Agent, attach, profile},
     call_to, call_within,
-    pending_call::{invoke, reply},
+    pending_call::{PendingCall, failure, invoke, reply},
 };
 
 const LARGE: usize = 1024 * 1024;
@@ -159,4 +162,98 @@ async fn unwanted_result_receives_credit_and_is_discarded() {
     let received = agent.next_call().await;
     agent.answer(1, &received, Bytes::new()).await;
     reply(waiting).await;
+}
+
+/// Attaches `id` on a connection whose agent grants the node a window of `window_bytes`.
+async fn device_with_window(cluster: &Cluster, id: &str, window_bytes: u32) -> Agent {
+    let hello = device::Hello { credit: true, window_bytes, ..Default::default() };
+    let mut agent = Agent::greet(cluster.router(1), hello).await;
+    agent.attach(1, attach(id, 5, 1, profile(4))).await;
+    agent
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_call_within_the_window_needs_no_credit_and_follows_the_agents_window() {
+    let cluster = Cluster::start(1).await;
+    let mut agent = device_with_window(&cluster, "d", LARGE as u32).await;
+    for is_first in [true, false] {
+        let pending = invoke(cluster.router(1), Call { payload: vec![7; LARGE].into(), ..call_to("d") });
+        if is_first {
+            assert_eq!(agent.next().await, Down::Window(device::Window { bytes: LARGE as u32 }));
+        }
+        let received = agent.next_call().await;
+        assert_eq!(received.payload.len(), LARGE);
+        agent.answer(1, &received, Bytes::new()).await;
+        reply(pending).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_connection_gives_its_window_up_to_another() {
+    // There is memory for one window.
+    let cluster = Cluster::with(1, |config| config.reply_memory_bytes = 4 * LARGE).await;
+    let window = |bytes: usize| Down::Window(device::Window { bytes: bytes as u32 });
+    let mut first = device_with_window(&cluster, "d", 1).await;
+    let mut second = device_with_window(&cluster, "e", 1).await;
+    let pending = invoke(cluster.router(1), call_to("d"));
+    assert_eq!(first.next().await, window(LARGE));
+    let received = first.next_call().await;
+    first.answer(1, &received, Bytes::new()).await;
+    reply(pending).await;
+
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert!(first.hears_nothing().await, "an idle device should not be woken");
+    let _running = invoke(cluster.router(1), call_to("e"));
+    assert_eq!(second.next().await, window(LARGE));
+    let _running = invoke(cluster.router(1), call_to("d"));
+    assert_eq!(first.next().await, window(0));
+}
+
+/// Starts a large result on each of `count` connections. Only the first call has a short timeout.
+async fn begin_results(cluster: &Cluster, count: usize) -> Vec<(Agent, PendingCall, u64)> {
+    let mut devices = Vec::new();
+    for id in (0..count).map(|number| format!("d{number}")) {
+        let mut agent = Agent::connect_on_credit(cluster.router(1)).await;
+        agent.attach(1, attach(&id, 5, 1, profile(1))).await;
+        let pending =
+            invoke(cluster.router(1), call_within(&id, Duration::from_secs(3 + devices.len() as u64 * 60)));
+        let received = agent.next_call().await;
+        begin_result(&mut agent, &received).await;
+        devices.push((agent, pending, received.tag));
+    }
+    devices
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_grants_credit_across_connections_in_order_and_within_its_budget() {
+    // There is credit for three replies.
+    let cluster = Cluster::with(1, |config| config.reply_memory_bytes = 4 * LARGE).await;
+    let mut devices = VecDeque::from(begin_results(&cluster, 10).await);
+    while let Some((mut agent, pending, tag)) = devices.pop_front() {
+        credit(&mut agent, (LARGE - CHUNK_BYTES) as u64).await;
+        for (waiting, ..) in devices.iter_mut().skip(2) {
+            assert!(waiting.hears_nothing().await, "a fourth reply received credit");
+        }
+        end_result(&mut agent, tag).await;
+        assert_eq!(reply(pending).await.payload.len(), LARGE);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn reply_that_stalls_holds_memory_only_until_its_deadline() {
+    // Each reply exceeds the budget, so it is received alone.
+    let cluster = Cluster::with(1, |config| config.reply_memory_bytes = LARGE / 2).await;
+    let mut devices = begin_results(&cluster, 2).await;
+    let (mut next, next_call, next_tag) = devices.remove(1);
+    let (mut stalled, stalled_call, stalled_tag) = devices.remove(0);
+    assert!(next.hears_nothing().await);
+    assert_eq!(failure(stalled_call).await.reason, Reason::Deadline);
+    credit(&mut next, (LARGE - CHUNK_BYTES) as u64).await;
+    end_result(&mut next, next_tag).await;
+    assert_eq!(reply(next_call).await.payload.len(), LARGE);
+
+    // The rest of the discarded reply frees the device's only unit of capacity.
+    end_result(&mut stalled, stalled_tag).await;
+    let _echo = stalled.echo();
+    reply(invoke(cluster.router(1), call_to("d0"))).await;
 }

@@ -29,4 +29,5 @@ mod released_agent;
 mod reply_headers;
 mod session_ends;
 mod sessions;
+mod silence;
 mod testbed;

@@ -135,7 +135,14 @@ fn profile() -> device::Profile {
 /// Returns a device's first frame, and frames that may follow it on slot 1.
 pub(crate) fn device_frames() -> Vec<Vec<u8>> {
     use device::attach_request::Frame;
-    let hello = device::Hello { protocol_min: 1, protocol_max: 1, agent: "stranger".into(), credit: true };
+    let hello = device::Hello {
+        protocol_min: 1,
+        protocol_max: 1,
+        agent: "stranger".into(),
+        credit: true,
+        window_bytes: 70_000,
+        heartbeat_interval: Some(prost_types::Duration { seconds: 60, nanos: 0 }),
+    };
     let attach = device::Attach {
         device_id: "stranger".into(),
         instance: 7,

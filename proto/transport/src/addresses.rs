@@ -3,13 +3,12 @@
 use std::{future::Future, io, net::SocketAddr, pin::Pin, vec};
 
 use futures::{StreamExt, stream::FuturesUnordered};
-use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     net::{TcpStream, lookup_host},
     time::sleep,
 };
 
-use crate::limits::{ADDRESS_PAUSE, TCP_KEEPALIVE};
+use crate::limits::ADDRESS_PAUSE;
 
 type Connecting = Pin<Box<dyn Future<Output = io::Result<TcpStream>> + Send>>;
 
@@ -56,7 +55,6 @@ impl Addresses {
 async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
-    SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(TCP_KEEPALIVE))?;
     Ok(stream)
 }
 

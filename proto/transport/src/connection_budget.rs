@@ -12,7 +12,7 @@ use std::{
     mem,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
     },
 };
 
@@ -33,6 +33,8 @@ pub struct ConnectionBudget(Option<Arc<Shared>>);
 struct Shared {
     is_active: AtomicBool,
     has_received: AtomicBool,
+    /// The number of reads from the socket that returned data. It wraps around.
+    reads: AtomicU32,
     identity: OnceLock<IdentityPermit>,
     /// The memory limit in bytes.
     most: u64,
@@ -58,6 +60,7 @@ impl ConnectionBudget {
         Self(Some(Arc::new(Shared {
             is_active: AtomicBool::default(),
             has_received: AtomicBool::default(),
+            reads: AtomicU32::default(),
             identity: OnceLock::new(),
             most: most.unwrap_or(u64::MAX),
             arriving: AtomicU64::default(),
@@ -81,7 +84,14 @@ impl ConnectionBudget {
     pub(crate) fn note_received(&self) {
         if let Some(shared) = &self.0 {
             shared.has_received.store(true, Relaxed);
+            // Only the task that reads the socket writes this, so no atomic addition is needed.
+            shared.reads.store(shared.reads.load(Relaxed).wrapping_add(1), Relaxed);
         }
+    }
+
+    /// Returns a counter that changes whenever bytes arrive.
+    pub fn reads(&self) -> u32 {
+        self.0.as_ref().map_or(0, |shared| shared.reads.load(Relaxed))
     }
 
     /// Returns true if bytes have arrived since the previous call.

@@ -15,6 +15,7 @@ use http::Uri;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rustls_pki_types::ServerName;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     net::TcpStream,
     sync::OnceCell,
@@ -42,6 +43,8 @@ pub struct Connector {
     timeout: Duration,
     /// The limit on unsent bytes per socket, or `None` for the system default.
     unsent_bytes: Option<u32>,
+    /// The idle time before TCP keepalive probes.
+    keepalive: Duration,
     /// The simulated network, if any.
     network: Option<Network>,
 }
@@ -64,6 +67,7 @@ impl Connector {
             protocols: Protocols::Grpc,
             timeout: limits::CONNECT_TIMEOUT,
             unsent_bytes: None,
+            keepalive: limits::TCP_KEEPALIVE,
             network: None,
         }
     }
@@ -109,6 +113,12 @@ impl Connector {
     #[must_use]
     pub fn with_unsent_bytes(self, bytes: u32) -> Self {
         Self { unsent_bytes: Some(bytes), ..self }
+    }
+
+    /// Sets the idle time before TCP keepalive probes. Defaults to [`limits::TCP_KEEPALIVE`].
+    #[must_use]
+    pub fn with_keepalive(self, keepalive: Duration) -> Self {
+        Self { keepalive, ..self }
     }
 
     /// Routes connections over a simulated network that can fail.
@@ -253,6 +263,7 @@ impl Connector {
     }
 
     async fn open_on(&self, uri: &Uri, host: &str, tcp: TcpStream) -> io::Result<ClientConnection> {
+        SockRef::from(&tcp).set_tcp_keepalive(&TcpKeepalive::new().with_time(self.keepalive))?;
         if let Some(bytes) = self.unsent_bytes {
             limit_unsent(&tcp, bytes);
         }

@@ -124,6 +124,8 @@ pub struct ListenerOptions {
     pub files: Option<u64>,
     /// The limit on unsent bytes per socket, or `None` for the system default.
     pub unsent_bytes: Option<u32>,
+    /// The idle time before TCP keepalive probes.
+    pub keepalive: Duration,
 }
 
 impl Default for ListenerOptions {
@@ -140,6 +142,7 @@ impl Default for ListenerOptions {
             bytes: None,
             files: None,
             unsent_bytes: None,
+            keepalive: limits::TCP_KEEPALIVE,
         }
     }
 }
@@ -165,7 +168,7 @@ pub fn incoming(listener: TcpListener, name: &'static str, options: ListenerOpti
     let (accepted, connections) = mpsc::channel(limits::OPENED_AHEAD);
     let (listening, closed) = oneshot::channel();
     let listener =
-        TcpIncoming::from(listener).with_nodelay(Some(true)).with_keepalive(Some(limits::TCP_KEEPALIVE));
+        TcpIncoming::from(listener).with_nodelay(Some(true)).with_keepalive(Some(options.keepalive));
     let handshakes = Handshakes::new(limits::HANDSHAKES_AT_ONCE);
     let queue = options.connections_per_second.map(|rate| FairQueue::new(rate, Instant::now()));
     let accept_loop = AcceptLoop {

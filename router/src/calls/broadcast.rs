@@ -334,6 +334,7 @@ fn template(broadcast: Broadcast) -> Call {
         handler_start: None,
         request_id: broadcast.request_id,
         idempotent: broadcast.idempotent,
+        accept_gzip: false,
         connect_wait: Duration::ZERO,
         min_index: LogIndex(0),
         arrived: broadcast.arrived,

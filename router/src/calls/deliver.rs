@@ -244,6 +244,7 @@ fn delivery(call: &Call, token: CallToken) -> Box<Delivery> {
         payload: call.payload.clone().into(),
         headers: call.headers.clone(),
         idempotent: call.idempotent,
+        accept_gzip: call.accept_gzip,
         report_start: call.handler_start.is_some(),
     })
 }

@@ -60,12 +60,18 @@ pub struct CallMetadata {
     pub action: CompactString,
     /// When the call arrived at this node.
     pub arrived: Instant,
+    /// The length of the request payload.
+    pub payload_bytes: u32,
+    /// True if the reply may be compressed although the caller does not accept that. An idempotent
+    /// call can receive the stored reply to an earlier call that did.
+    pub must_decompress: bool,
 }
 
 impl From<Call> for CallMetadata {
     fn from(call: Call) -> Self {
+        let (payload_bytes, must_decompress) = (length(&call.payload), call.idempotent && !call.accept_gzip);
         let Call { request_id, namespace, group, action, arrived, .. } = call;
-        Self { request_id, namespace, group, action, arrived }
+        Self { request_id, namespace, group, action, arrived, payload_bytes, must_decompress }
     }
 }
 
@@ -79,6 +85,8 @@ impl CallMetadata {
             group: group.clone(),
             action: action.clone(),
             arrived: *arrived,
+            payload_bytes: length(&call.payload),
+            must_decompress: call.idempotent && !call.accept_gzip,
         }
     }
 
@@ -91,8 +99,14 @@ impl CallMetadata {
             group: group.clone(),
             action: action.clone(),
             arrived: *arrived,
+            payload_bytes: length(&broadcast.payload),
+            must_decompress: false,
         }
     }
+}
+
+fn length(payload: &[u8]) -> u32 {
+    u32::try_from(payload.len()).unwrap_or(u32::MAX)
 }
 
 /// A call on the fast path, accepted by a local device or a link.

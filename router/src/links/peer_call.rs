@@ -128,6 +128,7 @@ impl PeerCall<'_> {
                 payload: std::mem::take(payload),
                 headers: call.headers(),
                 idempotent: call.idempotent,
+                accept_gzip: call.accept_gzip,
                 // Links do not carry handler start reports.
                 report_start: false,
             })

@@ -3,3 +3,4 @@
 pub(crate) mod call_count;
 pub(crate) mod monitor;
 pub(crate) mod pressure;
+pub(crate) mod reply_memory;

@@ -35,6 +35,8 @@ pub struct Call {
     pub request_id: CompactString,
     /// Whether the call may be executed more than once under its request ID.
     pub idempotent: bool,
+    /// Whether the device may compress its reply.
+    pub accept_gzip: bool,
     /// How long to wait for a matching device to connect, bounded by `deadline`. Zero disables
     /// waiting.
     pub connect_wait: Duration,
@@ -66,6 +68,7 @@ impl Call {
             affinity_key: None,
             request_id: request_id.into(),
             idempotent: false,
+            accept_gzip: false,
             connect_wait: Duration::ZERO,
             min_index: LogIndex(0),
             arrived,

@@ -25,6 +25,8 @@ pub(crate) struct Delivery {
     pub(crate) headers: Headers,
     /// Whether the call may be executed more than once under its request ID.
     pub(crate) idempotent: bool,
+    /// Whether the device may compress its reply.
+    pub(crate) accept_gzip: bool,
     /// Whether the agent should report when the handler starts.
     pub(crate) report_start: bool,
 }

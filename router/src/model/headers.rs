@@ -55,6 +55,13 @@ impl Headers {
         Arc::make_mut(self.parts.get_or_insert_default()).metadata.insert(key, value);
     }
 
+    /// Removes a metadata entry. Existing clones are not affected.
+    pub fn remove(&mut self, key: &str) {
+        if let Some(parts) = &mut self.parts {
+            Arc::make_mut(parts).metadata.remove(key);
+        }
+    }
+
     /// Returns the media type and metadata, copying them only if they are shared.
     pub fn into_parts(self) -> (String, HashMap<String, String>) {
         let Parts { content_type, metadata } = self.parts.map(Arc::unwrap_or_clone).unwrap_or_default();

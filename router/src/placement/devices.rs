@@ -18,7 +18,7 @@ pub(crate) struct Load {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Intake {
     Calls,
-    /// The device is ejected, or its site is considered lost.
+    /// The device is ejected or silent, or its site is considered lost.
     Nothing,
 }
 

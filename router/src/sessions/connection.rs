@@ -11,10 +11,13 @@ pub(crate) mod device_connection;
 pub(crate) mod effects;
 pub(crate) mod host;
 pub(crate) mod incoming;
+mod liveness;
 pub(crate) mod outgoing;
 pub(crate) mod outgoing_frame;
+mod result_window;
 pub(crate) mod slot;
 pub(crate) mod state;
+pub(crate) mod transport;
 
 use std::{
     ops::ControlFlow,
@@ -34,8 +37,9 @@ use self::{
     host::Host,
     incoming::IncomingFrame,
     outgoing_frame::OutgoingFrame,
-    slot::DeliveryOptions,
+    slot::{DeliveryOptions, PayloadKey},
     state::{Location, State, Supersession, Sweep, WriteStep},
+    transport::DeviceTransport,
 };
 use super::{
     device::calls::Tag, failures::CancelReason, live_device::LiveSession, report::SessionReport,
@@ -43,6 +47,7 @@ use super::{
 };
 use crate::{
     context::RouterContext,
+    load::reply_memory::Reservation,
     model::{
         call_token::CallToken,
         delivery::{Delivery, DeliveryResult, ReplyTo},
@@ -60,9 +65,9 @@ pub(crate) struct Connection {
     state: Mutex<State>,
 }
 
-// `Connection` and the two reference counts of its `Arc` must fit the allocator's 512-byte size
+// `Connection` and the two reference counts of its `Arc` must fit the allocator's 640-byte size
 // class.
-const _: () = assert!(size_of::<Connection>() <= 512 - 2 * size_of::<usize>());
+const _: () = assert!(size_of::<Connection>() <= 640 - 2 * size_of::<usize>());
 
 /// Maps `id` to a number from 0 to 1 so that consecutive IDs are spread evenly (a Weyl sequence
 /// based on the golden ratio).
@@ -76,10 +81,10 @@ impl Connection {
         remote_addr: CompactString,
         host: Arc<dyn Host>,
         context: Arc<RouterContext>,
-        heartbeat: Duration,
+        transport: DeviceTransport,
     ) -> Self {
-        let quiet = heartbeat.mul_f64(evenly(id));
-        let state = Mutex::new(State::new(context, heartbeat, Instant::now(), quiet));
+        let quiet = transport.heartbeat.mul_f64(evenly(id));
+        let state = Mutex::new(State::new(context, transport, Instant::now(), quiet));
         Self { id, remote_addr, over: Notify::new(), host, state }
     }
 
@@ -114,10 +119,7 @@ impl Connection {
     /// Processes a batch of frames from the agent. Returns `false` once the connection is closing.
     pub(crate) fn receive(self: &Arc<Self>, frames: &mut Vec<IncomingFrame>) -> bool {
         // `Hello` is valid only as the very first frame.
-        let welcome = frames.first().is_some_and(IncomingFrame::is_hello).then(|| {
-            let heartbeat = self.state.lock().heartbeat();
-            self.host.welcome(heartbeat)
-        });
+        let welcome = frames.first().is_some_and(IncomingFrame::is_hello).then(|| self.host.welcome());
         self.step(|state, now, effects| {
             effects.reserve(frames.len());
             state.receive(frames, welcome, now, effects);
@@ -267,6 +269,16 @@ impl Connection {
     /// See [`State::tick`].
     pub(crate) fn tick(self: &Arc<Self>, sweep: Sweep) {
         self.step(|state, now, effects| state.tick(sweep, now, effects));
+    }
+
+    /// See [`State::check_silence`].
+    pub(crate) fn check_silence(self: &Arc<Self>, sweep: Sweep) -> bool {
+        self.step(|state, now, effects| state.check_silence(sweep, now, effects))
+    }
+
+    /// See [`State::reserved`].
+    pub(crate) fn reserved(self: &Arc<Self>, key: PayloadKey, bytes: u64, reservation: Reservation) {
+        self.step(|state, _, _| state.reserved(key, bytes, reservation));
     }
 
     /// See [`State::go_away`].

@@ -14,11 +14,13 @@ use super::connection::Connection;
 pub(crate) struct Connections {
     by_id: Mutex<SeededMap<u64, Arc<Connection>>>,
     next_id: AtomicU64,
+    /// The connections with a recent call, which are checked for silence. Each appears at most once.
+    watched: Mutex<Vec<Arc<Connection>>>,
 }
 
 impl Connections {
     pub(crate) fn new() -> Self {
-        Self { by_id: Mutex::default(), next_id: AtomicU64::new(1) }
+        Self { by_id: Mutex::default(), next_id: AtomicU64::new(1), watched: Mutex::default() }
     }
 
     /// Allocates an ID, creates a connection with it, and registers the connection.
@@ -41,6 +43,19 @@ impl Connections {
     /// Returns a snapshot of all connection IDs.
     pub(crate) fn ids(&self) -> Vec<u64> {
         self.by_id.lock().keys().copied().collect()
+    }
+
+    /// Adds `connection` to the connections that are checked for silence.
+    pub(crate) fn watch(&self, connection: Arc<Connection>) {
+        self.watched.lock().push(connection);
+    }
+
+    /// Runs `check` on each watched connection, and stops watching those for which it returns
+    /// `false`.
+    pub(crate) fn check_watched(&self, check: impl FnMut(&Arc<Connection>) -> bool) {
+        let mut watched = std::mem::take(&mut *self.watched.lock());
+        watched.retain(check);
+        self.watched.lock().append(&mut watched);
     }
 
     pub(crate) fn remove(&self, id: u64) {

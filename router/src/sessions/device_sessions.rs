@@ -14,6 +14,7 @@ use super::{
         host::{Host, Request},
         outgoing::OutgoingFrames,
         state::PROTOCOL,
+        transport::DeviceTransport,
     },
     connections::Connections,
     local_calls::LocalCalls,
@@ -50,12 +51,12 @@ impl<R: Registrar> DeviceSessions<R> {
     pub(crate) fn connect(
         self: &Arc<Self>,
         remote_addr: &str,
-        heartbeat: Duration,
+        transport: DeviceTransport,
     ) -> (DeviceConnection, OutgoingFrames) {
         let host: Arc<dyn Host> = Arc::clone(self) as Arc<dyn Host>;
         let context = Arc::clone(&self.table.context);
         let connection =
-            self.connections.add(|id| Connection::new(id, remote_addr.into(), host, context, heartbeat));
+            self.connections.add(|id| Connection::new(id, remote_addr.into(), host, context, transport));
         (DeviceConnection { connection: Arc::clone(&connection) }, OutgoingFrames { connection })
     }
 
@@ -81,7 +82,7 @@ impl<R: Registrar> DeviceSessions<R> {
 }
 
 impl<R: Registrar> Host for DeviceSessions<R> {
-    fn welcome(&self, heartbeat: Duration) -> Welcome {
+    fn welcome(&self) -> Welcome {
         let view = self.table.registry.view();
         let addrs = view.nodes().into_iter().map(|node| node.addresses.device.clone());
         let config = &self.table.context.config;
@@ -89,15 +90,12 @@ impl<R: Registrar> Host for DeviceSessions<R> {
             protocol: PROTOCOL,
             node: config.node_name.clone(),
             cluster_id: view.cluster_id().map(|id| id.to_string()).unwrap_or_default(),
-            heartbeat_interval: prost_types::Duration::try_from(heartbeat).ok(),
             max_payload_bytes: config.max_payload_bytes as u64,
             chunk_bytes: limits::CHUNK_BYTES as u32,
             max_slots: config.devices_per_connection,
             device_addrs: addrs.filter(|addr| !addr.is_empty()).collect(),
-            resume_window: prost_types::Duration::try_from(config.resume_window_at(heartbeat)).ok(),
-            // Overwritten with the value from the agent's `Hello`.
-            credit: false,
             events: config.events.is_some(),
+            ..Welcome::default()
         }
     }
 
@@ -122,6 +120,19 @@ impl<R: Registrar> Host for DeviceSessions<R> {
                 if let Some(sink) = &self.table.context.config.events {
                     sink.dropped(*events);
                 }
+            }
+            Request::WatchForSilence => self.connections.watch(Arc::clone(connection)),
+            Request::ReserveMemory { key, bytes } => {
+                let context = &self.table.context;
+                context.metrics.reply_memory_waits.increment(1);
+                let (memory, connection) = (context.reply_memory.clone(), Arc::downgrade(connection));
+                self.runtime.spawn(async move {
+                    if let Some(reservation) = memory.reserve_reply(bytes).await
+                        && let Some(connection) = connection.upgrade()
+                    {
+                        connection.reserved(key, bytes, reservation);
+                    }
+                });
             }
             Request::PassOn(answer) => self.other_nodes.pass_on(*answer),
             Request::Ask { live, tokens } => self.other_nodes.ask(&live, tokens),

@@ -98,6 +98,13 @@ pub(crate) fn detached() -> Failure {
     Failure::not_executed(Reason::NotConnected, "the device's connection was lost; it may reconnect shortly")
 }
 
+/// Returns the failure for a call to a device that has sent nothing for `silence`.
+pub(crate) fn silent(silence: Duration) -> Failure {
+    let seconds = silence.as_secs();
+    let message = format!("the device has been silent for {seconds} s, and did not respond to a ping");
+    Failure::not_executed(Reason::NotConnected, message)
+}
+
 /// Returns the failure that a resume report implies for a call, or `None` if the call should keep
 /// waiting.
 pub(crate) fn failure_after_resume(disposition: CallDisposition) -> Option<Failure> {

@@ -108,8 +108,14 @@ impl<R: Registrar> LocalCalls<R> {
                 return Err((reply, failure));
             }
             if readiness == Readiness::Ejected {
-                let suspect = live.status.is_suspect();
-                return Err((reply, if suspect { failures::site_lost() } else { failures::ejected() }));
+                let failure = if live.status.is_suspect() {
+                    failures::site_lost()
+                } else if live.status.is_silent() {
+                    failures::silent(live.connection.silence())
+                } else {
+                    failures::ejected()
+                };
+                return Err((reply, failure));
             }
             match self.hand_over(live, &mut delivery, terms, reply) {
                 Ok(ticket) => return Ok(ticket),

@@ -15,6 +15,8 @@ pub struct SessionReport {
     pub connected_for: Duration,
     /// Time since the last frame was received on the connection.
     pub silent_for: Duration,
+    /// The interval between pings on the connection.
+    pub heartbeat: Duration,
     /// Capacity in use on the device.
     pub running: u32,
     /// Number of calls queued for capacity.
@@ -30,6 +32,8 @@ pub enum SessionState {
     Ready,
     /// The device failed a health probe, or its site is considered lost.
     Ejected,
+    /// The device has responded neither to a call nor to a ping.
+    Silent,
     /// The connection is lost, and the session may be resumed.
     Detached,
 }

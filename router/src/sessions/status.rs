@@ -14,6 +14,7 @@ pub(crate) struct SessionStatus {
     percent: AtomicU32,
     out: AtomicBool,
     suspect: AtomicBool,
+    silent: AtomicBool,
     left: AtomicBool,
     /// The close code with which the session last lost its connection.
     lost_by: AtomicU8,
@@ -27,6 +28,7 @@ impl Default for SessionStatus {
             percent: 100.into(),
             out: false.into(),
             suspect: false.into(),
+            silent: false.into(),
             left: false.into(),
             lost_by: 0.into(),
         }
@@ -62,6 +64,15 @@ impl SessionStatus {
         self.suspect.load(Ordering::Relaxed)
     }
 
+    /// Sets whether the device's connection has stopped responding to calls and pings.
+    pub(crate) fn set_silent(&self, silent: bool) {
+        self.silent.store(silent, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_silent(&self) -> bool {
+        self.silent.load(Ordering::Relaxed)
+    }
+
     /// Records that the agent ended the session deliberately.
     pub(crate) fn leave(&self) {
         self.left.store(true, Ordering::Relaxed);
@@ -88,7 +99,7 @@ impl SessionStatus {
             calls: self.calls.load(Ordering::Relaxed),
             capacity: capacity.min(self.limit.load(Ordering::Relaxed)).max(1),
             percent: self.percent.load(Ordering::Relaxed),
-            intake: if self.out.load(Ordering::Relaxed) || self.is_suspect() {
+            intake: if self.out.load(Ordering::Relaxed) || self.is_suspect() || self.is_silent() {
                 Intake::Nothing
             } else {
                 Intake::Calls

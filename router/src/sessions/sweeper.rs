@@ -1,6 +1,6 @@
-//! The background task that drives the timers of all connections.
+//! The background tasks that drive the timers of connections.
 //!
-//! It visits every connection several times per heartbeat interval to send pings, close silent
+//! The sweeper visits every connection several times per heartbeat interval to send pings, close silent
 //! connections and expire calls. Each round is split into small steps, because sending thousands of
 //! pings at once would delay concurrent calls.
 //!
@@ -38,6 +38,8 @@ pub(crate) async fn sweep<R: Registrar>(sessions: Weak<DeviceSessions<R>>) {
         let has_slept = slept.is_some_and(|at| now.saturating_duration_since(at) < round.whole);
         let sweep = if has_slept { Sweep::Lenient } else { Sweep::Strict };
         if step == 0 {
+            let context = &sessions.table.context;
+            context.metrics.reply_memory.set(context.reply_memory.reserved() as f64);
             sessions.local_calls.idempotent.expire();
             sessions
                 .table
@@ -55,6 +57,19 @@ pub(crate) async fn sweep<R: Registrar>(sessions: Weak<DeviceSessions<R>>) {
             }
         }
         visited = until;
+    }
+}
+
+/// Checks the connections with a recent call for silence, until `sessions` is dropped. This is
+/// separate from the sweep, whose pace depends on the heartbeat interval.
+pub(crate) async fn watch_for_silence<R: Registrar>(sessions: Weak<DeviceSessions<R>>) {
+    let mut ticks = tokio::time::interval(limits::SILENCE_CHECK);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        let was_paused = ticks.tick().await.elapsed() >= 2 * limits::SILENCE_CHECK;
+        let sweep = if was_paused { Sweep::Lenient } else { Sweep::Strict };
+        let Some(sessions) = sessions.upgrade() else { return };
+        sessions.connections.check_watched(|connection| connection.check_silence(sweep));
     }
 }
 

@@ -61,7 +61,16 @@ impl Line {
 fn hello(script: &mut Script<'_>) -> Up {
     let protocol_min = u32::from(script.rarely()) * 2;
     let (agent, credit) = (script.name(), script.flag());
-    Up::Hello(device::Hello { protocol_min, protocol_max: 1, agent, credit })
+    // Derived from other choices, so that existing inputs keep their meaning.
+    let window_bytes = if agent.len() % 2 == 0 { u32::MAX } else { 0 };
+    Up::Hello(device::Hello {
+        protocol_min,
+        protocol_max: 1,
+        agent,
+        credit,
+        window_bytes,
+        heartbeat_interval: None,
+    })
 }
 
 /// The misbehaving agent's state.

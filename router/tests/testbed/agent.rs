@@ -19,6 +19,8 @@ pub(crate) struct Agent {
     outgoing: OutgoingFrames,
     /// Whether to reply to each `Ping` automatically.
     pub(crate) answers_pings: bool,
+    /// The node's response to `Hello`.
+    pub(crate) welcome: device::Welcome,
 }
 
 /// Encodes `request` and decodes it again, as a transport would deliver it to the router.
@@ -46,7 +48,7 @@ impl Agent {
     /// Opens a connection without sending `Hello`.
     pub(crate) fn silent(router: &Router<FakeRegistrar>) -> Self {
         let (connection, outgoing) = router.connect("192.0.2.1:5000".to_owned());
-        Self { connection, outgoing, answers_pings: true }
+        Self { connection, outgoing, answers_pings: true, welcome: device::Welcome::default() }
     }
 
     /// Connects and completes the handshake without credit-based flow control.
@@ -59,14 +61,16 @@ impl Agent {
         Self::greet(router, device::Hello { credit: true, ..device::Hello::default() }).await
     }
 
-    async fn greet(router: &Router<FakeRegistrar>, hello: device::Hello) -> Self {
+    /// Connects and completes the handshake with the options in `hello`.
+    pub(crate) async fn greet(router: &Router<FakeRegistrar>, hello: device::Hello) -> Self {
         let (mut agent, credit) = (Self::silent(router), hello.credit);
         let hello = device::Hello { protocol_min: 1, protocol_max: 1, agent: "test".to_owned(), ..hello };
         assert!(agent.say(0, Up::Hello(hello)).await.is_continue());
         match agent.next().await {
-            Down::Welcome(welcome) => assert_eq!((welcome.protocol, welcome.credit), (1, credit)),
+            Down::Welcome(welcome) => agent.welcome = Clone::clone(&welcome),
             other => panic!("expected Welcome, got {other:?}"),
         }
+        assert_eq!((agent.welcome.protocol, agent.welcome.credit), (1, credit));
         agent
     }
 

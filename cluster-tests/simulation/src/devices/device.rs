@@ -244,7 +244,7 @@ impl Device {
                 self.connects_at = self.connects_at.max(context.now + after.unwrap_or_default());
             }
             Down::Closed(_) | Down::GoAway(_) | Down::Superseded(_) => self.hang_up(HangUp::Reset, context),
-            Down::Chunk(_) | Down::Credit(_) | Down::Reauth(_) | Down::Updated(_) => {}
+            Down::Chunk(_) | Down::Credit(_) | Down::Window(_) | Down::Reauth(_) | Down::Updated(_) => {}
         }
     }
 

@@ -80,6 +80,7 @@ fn write_call(call_id: u64, routed: &RoutedCall<'_>, payload: FirstPart<'_>, int
     call.labels().for_each(|entry| put_entry(field::LABELS, entry, into));
     put_bytes(field::REQUEST_ID, call.request_id.as_bytes(), into);
     put_number(field::IDEMPOTENT, call.idempotent.into(), into);
+    put_number(field::ACCEPT_GZIP, call.accept_gzip.into(), into);
     put_number(field::ATTEMPT, attempt.into(), into);
     put_number(field::MAY_QUEUE, (queueing == Queueing::Allowed).into(), into);
     put_number(field::PAYLOAD_BYTES, payload.total, into);
@@ -122,6 +123,7 @@ pub(crate) struct ForwardedCall<'a> {
     pub(crate) payload_bytes: u64,
     pub(crate) request_id: &'a str,
     pub(crate) idempotent: bool,
+    pub(crate) accept_gzip: bool,
     pub(crate) may_queue: bool,
     content_type: &'a str,
     metadata: Vec<(&'a str, &'a str)>,
@@ -151,6 +153,7 @@ impl<'a> ForwardedCall<'a> {
                 field::LABELS => call.labels.push(value.entry()?),
                 field::REQUEST_ID => call.request_id = value.text()?,
                 field::IDEMPOTENT => call.idempotent = value.number()? != 0,
+                field::ACCEPT_GZIP => call.accept_gzip = value.number()? != 0,
                 field::MAY_QUEUE => call.may_queue = value.number()? != 0,
                 _ => {}
             }
@@ -193,7 +196,7 @@ mod tests {
             payload in prop::collection::vec(any::<u8>(), 0..300),
             repeated in prop::sample::select(vec![0, 1, 40]),
             remaining in prop::option::of((0..10_000_i64, 0..1_000_000_000_i32)),
-            (idempotent, may_queue) in any::<(bool, bool)>(),
+            (idempotent, may_queue, accept_gzip) in any::<(bool, bool, bool)>(),
         ) -> ForwardCall {
             let [namespace, group, action, device_id, content_type, request_id] = texts;
             let [origin, incarnation, call, epoch, route_index, attempt] = numbers;
@@ -203,7 +206,7 @@ mod tests {
                 namespace, group, action, device_id, epoch, route_index,
                 remaining: remaining.map(|(seconds, nanos)| prost_types::Duration { seconds, nanos }),
                 payload_bytes: payload.len() as u64,
-                payload, content_type, metadata, labels, request_id, idempotent,
+                payload, content_type, metadata, labels, request_id, idempotent, accept_gzip,
                 attempt: attempt as u32,
                 may_queue,
             }
@@ -228,6 +231,7 @@ mod tests {
             payload_bytes: message.payload_bytes,
             request_id: &message.request_id,
             idempotent: message.idempotent,
+            accept_gzip: message.accept_gzip,
             may_queue: message.may_queue,
             content_type: &message.content_type,
             metadata: Vec::new(),
@@ -263,6 +267,7 @@ mod tests {
                 labels: message.labels.iter().map(|(key, value)| (key.into(), value.into())).collect(),
                 payload: message.payload.clone(),
                 idempotent: message.idempotent,
+                accept_gzip: message.accept_gzip,
                 ..Call::new(&message.group, &message.action, &message.request_id)
             };
             let token = wire::token_of(message.token);

@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use rollcall_proto::device::{CloseCode, Welcome};
 use rollcall_registry::model::{ids::NodeId, profile::Profile};
 
-use super::Connection;
+use super::{Connection, slot::PayloadKey};
 use crate::{
     model::{
         call_token::CallToken,
@@ -46,6 +46,10 @@ pub(crate) enum Request {
         live: Arc<LiveSession>,
         tokens: Vec<CallToken>,
     },
+    /// Call [`Connection::check_silence`] periodically, until it returns `false`.
+    WatchForSilence,
+    /// Wait until the node has the memory for a result, and pass it to [`Connection::reserved`].
+    ReserveMemory { key: PayloadKey, bytes: u64 },
     /// A session has ended. Remove it from the table and, if it is still registered, from the
     /// registry.
     Closed { live: Arc<LiveSession>, code: CloseCode },
@@ -53,8 +57,8 @@ pub(crate) enum Request {
 
 /// The services that the node provides to a connection.
 pub(crate) trait Host: Send + Sync {
-    /// Builds the `Welcome` frame for a connection with the given heartbeat interval.
-    fn welcome(&self, heartbeat: Duration) -> Welcome;
+    /// Builds the fields of the `Welcome` frame that do not depend on the agent's `Hello`.
+    fn welcome(&self) -> Welcome;
     /// Carries out `request`. Must not block.
     fn request(&self, connection: &Arc<Connection>, request: Request);
     /// Returns `true` if the node holds its lease and may therefore serve all calls.

@@ -106,6 +106,7 @@ impl OutgoingCall {
             put_number(call::IDEMPOTENT, delivery.idempotent.into(), into);
             put_bytes(call::GROUP, delivery.group.as_bytes(), into);
             put_number(call::REPORT_START, delivery.report_start.into(), into);
+            put_number(call::ACCEPT_GZIP, delivery.accept_gzip.into(), into);
             put_length(call::PAYLOAD, payload.len(), into);
         });
         payload
@@ -143,14 +144,14 @@ mod tests {
             metadata in prop::collection::hash_map(".{0,20}", ".{0,200}", 0..4),
             payload in prop::collection::vec(any::<u8>(), 0..300),
             remaining in (0..1_u64 << 40, 0..1_000_000_000_u32),
-            flags: (bool, bool),
+            flags: (bool, bool, bool),
         ) -> (OutgoingCall, device::Call) {
             let [tag, epoch, origin, incarnation, call, payload_bytes] = numbers;
             let [group, action, request_id, content_type] = texts;
             let token = CallToken { origin: NodeId(origin), incarnation: Incarnation(incarnation), call };
             let metadata: HashMap<String, String> = metadata;
             let payload = Bytes::from(payload);
-            let (idempotent, report_start) = flags;
+            let (idempotent, report_start, accept_gzip) = flags;
             let remaining = Duration::new(remaining.0, remaining.1);
             let message = device::Call {
                 tag,
@@ -166,6 +167,7 @@ mod tests {
                 idempotent,
                 group: group.clone(),
                 report_start,
+                accept_gzip,
             };
             let delivery = Box::new(Delivery {
                 token,
@@ -176,6 +178,7 @@ mod tests {
                 headers: Headers::new(content_type, metadata),
                 idempotent,
                 report_start,
+                accept_gzip,
             });
             let (tag, epoch) = (Tag(tag), Epoch(epoch));
             (OutgoingCall { slot, tag, epoch, remaining, delivery, payload, payload_bytes }, message)

@@ -9,7 +9,10 @@ mod events;
 mod health;
 mod results;
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use hashbrown::HashMap;
@@ -18,12 +21,12 @@ use rollcall_registry::model::profile::Profile;
 use rollcall_session::{Assembly, FrameScheduler, ReceiveCredit};
 use tokio::time::Instant;
 
-use self::events::SessionEvents;
 pub(crate) use self::{
     detached::Detachment,
     events::{ClosedSlot, LateEvents},
     results::{FrameContext, FrameStatus},
 };
+use self::{events::SessionEvents, results::PartialResult};
 use super::{
     effects::Effects,
     incoming::{DeviceResult, FormerCall},
@@ -78,7 +81,7 @@ pub(crate) struct OpenSlot {
     pub(crate) device: Device<ReplyTo, Box<Delivery>>,
     /// Allocated by the session's first event.
     events: Option<Box<SessionEvents>>,
-    results: HashMap<Tag, (Box<DeviceResult>, Assembly)>,
+    results: HashMap<Tag, Box<PartialResult>>,
     /// The chunked result with tag 0 that is being reassembled. Boxed because it is rare and idle
     /// sessions must be small.
     replay: Option<Box<Replay>>,
@@ -275,6 +278,16 @@ impl OpenSlot {
         self.report(ended, outbox, effects, |ended| {
             failures::session_ended(EndCause::Superseded, ended.outcome)
         });
+    }
+
+    /// Takes a device that has sent nothing for `silence` out of routing, and fails its unsent
+    /// calls. Calls that were sent keep waiting.
+    pub(crate) fn mark_silent(&mut self, silence: Duration, outbox: &mut Outbox, effects: &mut Effects) {
+        tracing::info!(device = %self.live.key, ?silence, "device is silent: it responded neither to a call nor to a ping");
+        self.live.status.set_silent(true);
+        let mut ended = Vec::new();
+        self.device.end_unsent(&mut ended);
+        self.report(ended, outbox, effects, |_| failures::silent(silence));
     }
 
     /// Ends the session and fails all its calls.

@@ -6,14 +6,16 @@
 //!
 //! A connection waits for `Hello`, then serves any number of slots until it is closed (`ending`).
 //! Sessions that lose the connection stay in its state until they are resumed or expire
-//! (`detached`).
+//! (`detached`). `flow` controls how fast results arrive, and `silence` detects an unreachable agent.
 
 mod detached;
 mod ending;
 mod events;
+mod flow;
 mod receiving;
 mod renewal;
 mod report;
+mod silence;
 mod tick;
 mod writing;
 
@@ -28,7 +30,10 @@ pub(crate) use self::{detached::Location, writing::WriteStep};
 use self::{detached::MovedSessions, events::ClosedSlots};
 use super::{
     effects::Effects,
+    liveness::Liveness,
+    result_window::ResultWindow,
     slot::{DeliveryOptions, OpenSlot, Outbox, PayloadKey, frame},
+    transport::DeviceTransport,
 };
 use crate::{
     context::RouterContext,
@@ -73,8 +78,7 @@ enum Phase {
 /// The protocol state of one device connection.
 pub(crate) struct State {
     context: Arc<RouterContext>,
-    /// Interval between pings.
-    heartbeat: Duration,
+    transport: DeviceTransport,
     phase: Phase,
     slots: SeededMap<u32, Slot>,
     /// The slots that may have pending timers. Most devices are idle, and the sweep skips their
@@ -89,6 +93,13 @@ pub(crate) struct State {
     moved: Option<Box<MovedSessions>>,
     outbox: Outbox,
     receiving: ReceiveCredit<PayloadKey>,
+    /// `None` if the agent does not support windows.
+    window: Option<ResultWindow>,
+    liveness: Liveness,
+    /// Whether the connection is on the host's list for [`Self::check_silence`].
+    is_watched: bool,
+    /// The smoothed round-trip time of pings, or `None` before the first pong.
+    round_trip: Option<Duration>,
     openings: u64,
     pings: u64,
     last_ping: Instant,
@@ -105,13 +116,13 @@ impl State {
     /// so that connections opened together are not pinged together.
     pub(crate) fn new(
         context: Arc<RouterContext>,
-        heartbeat: Duration,
+        transport: DeviceTransport,
         now: Instant,
         quiet: Duration,
     ) -> Self {
         Self {
             context,
-            heartbeat,
+            transport,
             phase: Phase::AwaitingHello,
             slots: SeededMap::default(),
             timed: BTreeSet::new(),
@@ -120,6 +131,10 @@ impl State {
             moved: None,
             outbox: Outbox::new(limits::CHUNK_BYTES),
             receiving: ReceiveCredit::new(limits::UNCREDITED_BYTES),
+            window: None,
+            liveness: Liveness::new(now),
+            is_watched: false,
+            round_trip: None,
             openings: 0,
             pings: 0,
             last_ping: now.checked_sub(quiet).unwrap_or(now),
@@ -128,11 +143,6 @@ impl State {
             stuck_since: None,
             waker: None,
         }
-    }
-
-    /// Returns the interval between pings.
-    pub(crate) fn heartbeat(&self) -> Duration {
-        self.heartbeat
     }
 
     pub(crate) fn is_ending(&self) -> bool {
@@ -239,12 +249,17 @@ impl State {
         if self.detached.contains_key(&live.epoch) {
             return Err((reply, failures::detached().on_device(live.key.device.clone())));
         }
+        if self.liveness.is_silent() && self.location(live) == Location::Slot {
+            let failure = failures::silent(self.silence(terms.now));
+            return Err((reply, failure.on_device(live.key.device.clone())));
+        }
         let Some((outbox, open)) = self.open_slot(live.slot, live.epoch) else {
             let failure = Failure::not_executed(Reason::StaleRoute, "the device's session has ended");
             return Err((reply, failure.on_device(live.key.device.clone())));
         };
         let accepted = open.deliver(delivery, terms, reply, outbox);
         open.publish();
+        self.open_window();
         accepted
     }
 }

@@ -58,6 +58,7 @@ impl OpenSlot {
         // Unblock calls that a site loss blocked, because reconnecting proves that the device is
         // reachable.
         self.live.status.trust();
+        self.live.status.set_silent(false);
         // Reset the health state, because any outstanding probe was lost with the old connection.
         self.forget_health();
         self.health = Health::new();

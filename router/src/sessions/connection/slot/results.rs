@@ -5,14 +5,17 @@
 //! to this session, it is completed here. If it belongs to a previous session, the result is routed
 //! to its origin as a late result.
 
+use std::time::Duration;
+
 use rollcall_proto::{device, text::shortened};
 use rollcall_registry::model::ids::Epoch;
-use rollcall_session::{Assembled, Assembly, Payload, ReceiveCredit};
+use rollcall_session::{Assembled, Assembly, Flow, Payload, ReceiveCredit};
 use tokio::time::Instant;
 
 use super::{OpenSlot, Outbox, PayloadKey, Replay, health::is_probe};
 use crate::{
     limits,
+    load::reply_memory::Reservation,
     model::{
         call_token::CallToken,
         delivery::{DeliveryResult, DeviceReply, DeviceTimings, LateResult},
@@ -24,6 +27,7 @@ use crate::{
             effects::Effects,
             host::Request,
             incoming::{DeviceResult, FormerCall},
+            result_window::ResultWindow,
         },
         device::calls::Tag,
         failures,
@@ -35,8 +39,22 @@ pub(crate) struct FrameContext<'a> {
     pub(crate) now: Instant,
     pub(crate) max_payload_bytes: u64,
     pub(crate) receiving: &'a mut ReceiveCredit<PayloadKey>,
+    pub(crate) window: Option<&'a mut ResultWindow>,
+    pub(crate) round_trip: Option<Duration>,
     pub(crate) outbox: &'a mut Outbox,
     pub(crate) effects: &'a mut Effects,
+}
+
+/// A result whose chunks are still arriving.
+pub(super) struct PartialResult {
+    result: DeviceResult,
+    /// `None` once the caller has given up. The remaining chunks are then discarded.
+    assembly: Option<Assembly>,
+    /// The total length of the chunks.
+    chunk_bytes: u64,
+    /// When the first part arrived.
+    since: Instant,
+    reservation: Option<Reservation>,
 }
 
 /// The result of handling a frame.
@@ -85,27 +103,69 @@ impl OpenSlot {
             );
             return self.finish(tag, inbox, |_| Err(failure));
         }
-        let assembly = Assembly::new(std::mem::take(&mut result.payload), result.payload_bytes);
-        self.results.insert(tag, (Box::new(result), assembly));
+        let chunk_bytes = result.missing();
+        let assembly = Some(Assembly::new(std::mem::take(&mut result.payload), result.payload_bytes));
+        let partial = PartialResult { result, assembly, chunk_bytes, since: inbox.now, reservation: None };
+        self.results.insert(tag, Box::new(partial));
         FrameStatus::Expected
     }
 
     /// Handles a `Chunk` frame of a result's payload.
-    pub(crate) fn chunk(&mut self, chunk: device::Chunk, inbox: FrameContext<'_>) -> FrameStatus {
+    pub(crate) fn chunk(&mut self, chunk: device::Chunk, mut inbox: FrameContext<'_>) -> FrameStatus {
         if chunk.tag == 0 {
             return self.replayed_chunk(chunk, inbox);
         }
         let tag = Tag(chunk.tag);
-        let Some((_, assembly)) = self.results.get_mut(&tag) else { return FrameStatus::Late };
+        let Some(partial) = self.results.get_mut(&tag) else { return FrameStatus::Late };
+        let Some(assembly) = &mut partial.assembly else {
+            // The call has no caller, but its last chunk still frees the device's capacity.
+            let failure = || Failure::new(Reason::ReplyLost, Outcome::Executed, "the reply was discarded");
+            return if chunk.last { self.finish(tag, inbox, |_| Err(failure())) } else { FrameStatus::Late };
+        };
         match assembly.push(chunk.data, chunk.last) {
             Assembled::Partly => FrameStatus::Expected,
             Assembled::Mismatch => {
                 FrameStatus::Invalid("a result's chunks do not add up to its payload_bytes")
             }
             Assembled::Whole => {
-                let Some((result, assembly)) = self.results.remove(&tag) else { return FrameStatus::Late };
+                let Some(partial) = self.results.remove(&tag) else { return FrameStatus::Late };
                 inbox.receiving.end((self.live.slot, tag));
-                self.answer(*result, assembly.into_payload(), inbox)
+                if let Some(window) = &mut inbox.window {
+                    let elapsed = inbox.now.saturating_duration_since(partial.since);
+                    window.measured(partial.chunk_bytes, elapsed, inbox.round_trip);
+                }
+                let payload = partial.assembly.map(Assembly::into_payload).unwrap_or_default();
+                self.answer(partial.result, payload, inbox)
+            }
+        }
+    }
+
+    /// Returns `true` if the chunks of the result `tag` are arriving and being kept.
+    pub(crate) fn is_assembling(&self, tag: Tag) -> bool {
+        self.results.get(&tag).is_some_and(|partial| partial.assembly.is_some())
+    }
+
+    /// Holds `reservation` until the result `tag` is complete or discarded.
+    pub(crate) fn keep_reservation(&mut self, tag: Tag, reservation: Reservation) {
+        if let Some(partial) = self.results.get_mut(&tag).filter(|partial| partial.assembly.is_some()) {
+            partial.reservation = Some(reservation);
+        }
+    }
+
+    /// Frees the memory of the partial results that no caller is waiting for. A device that never
+    /// completes a result can therefore hold the node's memory only until the call's deadline.
+    pub(crate) fn discard_abandoned_results(
+        &mut self,
+        flow: Flow,
+        receiving: &mut ReceiveCredit<PayloadKey>,
+    ) {
+        for (tag, partial) in &mut self.results {
+            if self.device.waiter(*tag).is_none() && partial.assembly.take().is_some() {
+                let key = (self.live.slot, *tag);
+                receiving.end(key);
+                if partial.reservation.take().is_none() && flow == Flow::OnCredit {
+                    receiving.let_pass(key, partial.chunk_bytes);
+                }
             }
         }
     }

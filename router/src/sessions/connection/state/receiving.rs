@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use rollcall_proto::device::{
-    self, AttachRequest, CloseCode, Welcome, attach_request, attach_response::Frame,
+use rollcall_proto::{
+    device::{self, AttachRequest, CloseCode, Welcome, attach_request, attach_response::Frame},
+    duration::from_proto,
 };
 use rollcall_session::{Flow, ReceiveCredit};
 use tokio::time::Instant;
@@ -18,6 +19,7 @@ use crate::{
             effects::Effects,
             host::Request,
             incoming::{DeviceResult, IncomingFrame},
+            result_window::ResultWindow,
             slot::{FrameContext, FrameStatus, OpenSlot},
         },
         device::calls::Tag,
@@ -37,7 +39,7 @@ impl State {
     ) {
         let mut heard = None;
         for frame in frames.drain(..) {
-            self.last_heard = now;
+            self.frame_received(now);
             let slot = frame.slot();
             // Publish the load once per run of consecutive frames for the same slot.
             if heard != Some(slot) {
@@ -116,7 +118,10 @@ impl State {
             (Phase::Talking, In::Started(started)) => {
                 self.hear(slot, now, effects, |slot, inbox| slot.started(&started, inbox));
             }
-            (Phase::Talking, In::Pong(_)) => self.open_devices().for_each(|open| open.live.status.trust()),
+            (Phase::Talking, In::Pong(pong)) => {
+                self.pong_received(pong.number, now);
+                self.open_devices().for_each(|open| open.live.status.trust());
+            }
             (Phase::Talking, In::Credit(credit)) => {
                 self.outbox.add_credit((slot, Tag(credit.tag)), credit.bytes)
             }
@@ -145,8 +150,22 @@ impl State {
         if hello.credit {
             self.receiving = ReceiveCredit::new(limits::RECEIVE_CREDIT_BYTES);
             self.outbox.set_flow(Flow::OnCredit);
+            self.outbox.set_window(hello.window_bytes);
+            self.window = (hello.window_bytes > 0).then(ResultWindow::default);
         }
-        let welcome = Welcome { credit: hello.credit, ..welcome };
+        let config = &self.context.config;
+        if let Some(requested) = hello.heartbeat_interval.and_then(from_proto).filter(|time| !time.is_zero())
+        {
+            let longest = config.max_heartbeat.max(self.transport.heartbeat);
+            self.transport.heartbeat = requested.max(config.heartbeat_interval).min(longest);
+        }
+        let heartbeat = self.transport.heartbeat;
+        let welcome = Welcome {
+            credit: hello.credit,
+            heartbeat_interval: heartbeat.try_into().ok(),
+            resume_window: config.resume_window_at(heartbeat).try_into().ok(),
+            ..welcome
+        };
         self.outbox.push_control(frame(0, Frame::Welcome(welcome)));
     }
 
@@ -210,6 +229,8 @@ impl State {
             now,
             max_payload_bytes: self.context.config.max_payload_bytes as u64,
             receiving: &mut self.receiving,
+            window: self.window.as_mut(),
+            round_trip: self.round_trip,
             outbox: &mut self.outbox,
             effects,
         };

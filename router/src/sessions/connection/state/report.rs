@@ -20,6 +20,7 @@ impl State {
         };
         let state = match (open.detachment, open.live.load().intake) {
             (Some(_), _) => SessionState::Detached,
+            (None, _) if self.liveness.is_silent() => SessionState::Silent,
             (None, Intake::Nothing) => SessionState::Ejected,
             (None, Intake::Calls) => SessionState::Ready,
         };
@@ -29,6 +30,7 @@ impl State {
             state,
             connected_for: now.saturating_duration_since(open.live.since),
             silent_for: self.silence(now),
+            heartbeat: self.transport.heartbeat,
             running: open.device.occupied(),
             waiting: u32::try_from(open.device.queued()).unwrap_or(u32::MAX),
             capacity: open.device.limit(now),

@@ -10,7 +10,7 @@ impl State {
     /// Closes the connection if it has been silent or stalled for two heartbeat intervals.
     /// Otherwise sends a ping if one is due and runs the timers of its slots.
     pub(crate) fn tick(&mut self, sweep: Sweep, now: Instant, effects: &mut Effects) {
-        let interval = self.heartbeat;
+        let interval = self.transport.heartbeat;
         if self.is_ending() {
             return;
         }
@@ -36,12 +36,17 @@ impl State {
         for slot in std::mem::take(&mut self.timed) {
             if let Some(Slot::Open(open)) = self.slots.get_mut(&slot) {
                 open.tick(now, &mut self.outbox, effects);
+                open.discard_abandoned_results(self.outbox.flow(), &mut self.receiving);
                 open.publish();
                 if open.needs_ticks(now) {
                     self.timed.insert(slot);
                 }
             }
             self.free_if_retired(slot, now, effects);
+        }
+        // Every slot with calls has timers.
+        if self.timed.is_empty() {
+            self.release_window();
         }
     }
 }

@@ -5,12 +5,12 @@ use std::{
     time::Duration,
 };
 
-use rollcall_proto::device::{self, AttachResponse, attach_response::Frame};
+use rollcall_proto::device::AttachResponse;
 use rollcall_registry::model::ids::NodeId;
 use rollcall_session::Next;
 use tokio::time::Instant;
 
-use super::{Slot, State, frame};
+use super::{Slot, State};
 use crate::{
     model::call_token::CallToken,
     sessions::connection::{
@@ -26,11 +26,11 @@ impl State {
     /// wakeup of the writer. Must be called after every state change. `now` is evaluated only when
     /// the timer starts.
     pub(crate) fn settle(&mut self, now: impl FnOnce() -> Instant, effects: &mut Effects) {
-        while let Some(((slot, tag), bytes)) = self.receiving.next_credit() {
-            if !self.is_ending() {
-                let credit = device::Credit { tag: tag.0, bytes, messages: 0 };
-                self.outbox.push_control(frame(slot, Frame::Credit(credit)));
-            }
+        while let Some((key, bytes)) = self.receiving.next_credit() {
+            self.grant(key, bytes, effects);
+        }
+        if self.is_ending() {
+            self.release_window();
         }
         if self.outbox.is_idle() && !self.is_ending() {
             return;
@@ -78,6 +78,7 @@ impl State {
         match next {
             Next::Control(frame) => Some(OutgoingFrame::Other(frame)),
             Next::Chunk { key: (slot, tag), data, last } => {
+                self.liveness.payload_written(data.len(), step.now);
                 Some(OutgoingFrame::Chunk(OutgoingChunk { slot, tag, data, last }))
             }
             Next::Small((slot, tag)) => {
@@ -85,11 +86,13 @@ impl State {
                 let Some(Slot::Open(open)) = self.slots.get_mut(&slot) else { return None };
                 // Check the lease again, because it may have expired while the call was waiting.
                 let serves = |call: CallToken| step.serves(call.origin, silence);
-                let call = open.write(tag, now, serves, &mut self.outbox, effects);
-                if call.is_none() {
+                let Some(call) = open.write(tag, now, serves, &mut self.outbox, effects) else {
                     open.publish();
-                }
-                call.map(OutgoingFrame::Call)
+                    return None;
+                };
+                self.liveness.payload_written(call.payload.len(), now);
+                self.expect_response(now, effects);
+                Some(OutgoingFrame::Call(call))
             }
         }
     }

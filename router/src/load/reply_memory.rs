@@ -1,0 +1,64 @@
+//! A node's memory budget for replies that are still arriving from its devices.
+//!
+//! A quarter of the budget backs the connections' windows, which agents may fill without asking.
+//! The rest backs credit, which is granted to one whole reply at a time, in order of arrival across
+//! all connections. The two parts are separate so that unused windows can never block credit.
+
+use std::sync::Arc;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// Bytes of the budget, which are returned when this is dropped.
+pub(crate) type Reservation = OwnedSemaphorePermit;
+
+/// The budget. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(crate) struct ReplyMemory {
+    windows: Arc<Semaphore>,
+    window_bytes: usize,
+    credit: Arc<Semaphore>,
+    credit_bytes: usize,
+}
+
+impl ReplyMemory {
+    pub(crate) fn new(bytes: usize) -> Self {
+        let bytes = bytes.min(Semaphore::MAX_PERMITS);
+        let window_bytes = bytes / 4;
+        let credit_bytes = bytes - window_bytes;
+        let pool = |bytes| Arc::new(Semaphore::new(bytes));
+        Self { windows: pool(window_bytes), window_bytes, credit: pool(credit_bytes), credit_bytes }
+    }
+
+    /// Returns `true` if less than half of the budget for windows is in use.
+    pub(crate) fn has_spare_windows(&self) -> bool {
+        self.windows.available_permits() > self.window_bytes / 2
+    }
+
+    /// Reserves `bytes` for a window, if they are available.
+    pub(crate) fn try_reserve_window(&self, bytes: u32) -> Option<Reservation> {
+        Arc::clone(&self.windows).try_acquire_many_owned(bytes).ok()
+    }
+
+    /// Reserves memory for a reply of `bytes`, unless it has to wait.
+    pub(crate) fn try_reserve_reply(&self, bytes: u64) -> Option<Reservation> {
+        Arc::clone(&self.credit).try_acquire_many_owned(self.charge(bytes)).ok()
+    }
+
+    /// Waits until there is memory for a reply of `bytes`.
+    pub(crate) async fn reserve_reply(self, bytes: u64) -> Option<Reservation> {
+        let charge = self.charge(bytes);
+        // This fails only if the semaphore is closed, which it never is.
+        self.credit.acquire_many_owned(charge).await.ok()
+    }
+
+    /// Returns the number of bytes that are reserved.
+    pub(crate) fn reserved(&self) -> usize {
+        let free = self.windows.available_permits() + self.credit.available_permits();
+        self.window_bytes + self.credit_bytes - free
+    }
+
+    /// Caps a reply's size at the budget, so that a larger reply is received alone instead of never.
+    fn charge(&self, bytes: u64) -> u32 {
+        u32::try_from(bytes.min(self.credit_bytes as u64)).unwrap_or(u32::MAX)
+    }
+}

@@ -1,0 +1,176 @@
+//! Detects an unreachable device from its lack of response to a call, without waiting for
+//! heartbeats.
+//!
+//! ```text
+//! Responsive ── a call is written ──► Waiting ── a third of the timeout ──► Probing ──► Silent
+//!     ▲                                  │                                     │          │
+//!     └────────────────────── any frame ─┴─────────────────────────────────────┴──────────┘
+//! ```
+//!
+//! A slow handler does not matter, because the agent responds to the ping regardless. A slow link
+//! is tolerated in both directions. Toward the device, the timeout is extended by the time that
+//! recently written payloads may still need. From the device, any received byte restarts the wait,
+//! even if it completes no frame.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::limits;
+
+/// The liveness state of one connection. It performs no I/O and reads no clock.
+#[derive(Debug)]
+pub(crate) struct Liveness {
+    phase: Phase,
+    /// When a slow link will have delivered the payloads written so far.
+    delivered_by: Instant,
+    /// The socket's read counter at the previous check.
+    reads: u32,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// A frame has arrived since the last call was written.
+    Responsive,
+    /// Nothing has arrived since a call was written.
+    Waiting { since: Instant },
+    /// A ping was sent too.
+    Probing { until: Instant },
+    /// The ping was not answered in time.
+    Silent,
+}
+
+/// What the connection must do after a check.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LivenessAction {
+    Ping,
+    /// Stop sending calls until a frame arrives.
+    MarkSilent,
+}
+
+impl Liveness {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self { phase: Phase::Responsive, delivered_by: now, reads: 0 }
+    }
+
+    pub(crate) fn is_silent(&self) -> bool {
+        self.phase == Phase::Silent
+    }
+
+    /// Returns `true` if [`Self::check`] must be called periodically.
+    pub(crate) fn needs_checks(&self) -> bool {
+        matches!(self.phase, Phase::Waiting { .. } | Phase::Probing { .. })
+    }
+
+    /// Records that a call was written. `reads` returns the socket's read counter.
+    pub(crate) fn call_written(&mut self, now: Instant, reads: impl FnOnce() -> u32) {
+        if self.phase == Phase::Responsive {
+            self.phase = Phase::Waiting { since: now };
+            self.reads = reads();
+        }
+    }
+
+    /// Records that a frame with `bytes` of payload was written.
+    pub(crate) fn payload_written(&mut self, bytes: usize, now: Instant) {
+        if bytes >= limits::NEGLIGIBLE_FRAME_BYTES {
+            let transit = Duration::from_millis(bytes as u64 * 1_000 / limits::SLOW_LINK_BYTES_PER_SECOND);
+            self.delivered_by = (self.delivered_by.max(now) + transit).min(now + limits::MAX_TRANSIT);
+        }
+    }
+
+    /// Records that a frame arrived. Returns `true` if the device was silent until now.
+    pub(crate) fn frame_received(&mut self) -> bool {
+        std::mem::replace(&mut self.phase, Phase::Responsive) == Phase::Silent
+    }
+
+    /// Starts the wait again, because the node was paused and has not read its sockets yet.
+    pub(crate) fn restart(&mut self, now: Instant) {
+        if self.needs_checks() {
+            self.phase = Phase::Waiting { since: now };
+        }
+    }
+
+    /// Advances the timers. `reads` is the socket's read counter.
+    pub(crate) fn check(&mut self, timeout: Duration, reads: u32, now: Instant) -> Option<LivenessAction> {
+        if std::mem::replace(&mut self.reads, reads) != reads {
+            self.restart(now);
+        }
+        match self.phase {
+            Phase::Waiting { since } if now >= since + timeout / 3 => {
+                self.phase = Phase::Probing { until: self.delivered_by.max(now) + timeout * 2 / 3 };
+                Some(LivenessAction::Ping)
+            }
+            Phase::Probing { until } if now >= until => {
+                self.phase = Phase::Silent;
+                Some(LivenessAction::MarkSilent)
+            }
+            Phase::Responsive | Phase::Waiting { .. } | Phase::Probing { .. } | Phase::Silent => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Checks every 100 ms for a minute, with a timeout of 3 s. Before each check, `input` may
+    /// change the state and returns the socket's read counter. Returns the actions and their times.
+    fn run(mut input: impl FnMut(&mut Liveness, u64, Instant) -> u32) -> Vec<(u64, LivenessAction)> {
+        let start = Instant::now();
+        let mut liveness = Liveness::new(start);
+        let check = |ms| {
+            let now = start + Duration::from_millis(ms);
+            let reads = input(&mut liveness, ms, now);
+            liveness.check(Duration::from_secs(3), reads, now).map(|action| (ms, action))
+        };
+        (0..60_000).step_by(100).filter_map(check).collect()
+    }
+
+    #[test]
+    fn further_calls_do_not_delay_the_verdict() {
+        let actions = run(|liveness, _, now| {
+            liveness.call_written(now, || 0);
+            liveness.payload_written(100, now);
+            0
+        });
+        assert_eq!(actions, [(1_000, LivenessAction::Ping), (3_000, LivenessAction::MarkSilent)]);
+    }
+
+    #[test]
+    fn slow_handler_costs_one_ping() {
+        let actions = run(|liveness, ms, now| {
+            match ms {
+                0 => liveness.call_written(now, || 0),
+                2_900 => assert!(!liveness.frame_received()),
+                _ => {}
+            }
+            0
+        });
+        assert_eq!(actions, [(1_000, LivenessAction::Ping)]);
+    }
+
+    #[test]
+    fn payloads_ahead_of_the_ping_extend_the_timeout_up_to_a_limit() {
+        for (bytes, verdict) in [(64_000, 6_000), (16_000_000, 18_000)] {
+            let actions = run(|liveness, ms, now| {
+                if ms == 0 {
+                    liveness.call_written(now, || 0);
+                    liveness.payload_written(bytes, now);
+                }
+                0
+            });
+            assert_eq!(actions.last(), Some(&(verdict, LivenessAction::MarkSilent)), "{bytes} bytes");
+        }
+    }
+
+    #[test]
+    fn partial_frame_keeps_the_device_alive_while_bytes_arrive() {
+        let actions = run(|liveness, ms, now| {
+            liveness.call_written(now, || 0);
+            (ms.min(20_000) / 2_000) as u32
+        });
+        let verdicts: Vec<_> =
+            actions.iter().filter(|(_, action)| *action == LivenessAction::MarkSilent).collect();
+        assert_eq!(verdicts, [&(23_000, LivenessAction::MarkSilent)]);
+    }
+}

@@ -1,0 +1,116 @@
+//! Sizes the window within which an agent may send results without waiting for credit.
+//!
+//! Credit takes one round trip to arrive, so a window of twice the bandwidth-delay product keeps the
+//! link busy. The rate is measured on each large result. A window that is too small stalls a result
+//! for about one round trip, which makes the estimate grow to the result's size.
+//!
+//! A window occupies the node's [`ReplyMemory`] only while the connection has calls in flight, since
+//! no result can arrive otherwise. The agent is not notified when the memory is released, which
+//! would wake an idle device. It is notified before the next call if the size has changed.
+
+use std::time::Duration;
+
+use crate::{
+    limits,
+    load::reply_memory::{ReplyMemory, Reservation},
+};
+
+/// The window of one connection.
+#[derive(Debug, Default)]
+pub(crate) struct ResultWindow {
+    /// The size that the agent was last sent.
+    announced: u32,
+    /// The size that recent large results needed, or 0 if there were none.
+    needed: u32,
+    /// Backs `announced` while the connection has calls.
+    reservation: Option<Reservation>,
+}
+
+impl ResultWindow {
+    /// Reserves the window before a call is sent. Returns its size if the agent must be notified.
+    pub(crate) fn open(&mut self, memory: &ReplyMemory) -> Option<u32> {
+        let reserved = self.reserved();
+        if self.reservation.is_some() && reserved >= self.needed {
+            return None;
+        }
+        // When memory is scarce, only connections that are known to need a window get one.
+        let floor = if memory.has_spare_windows() { limits::DEFAULT_WINDOW_BYTES } else { 0 };
+        if let Some(more) = memory.try_reserve_window(self.needed.max(floor) - reserved) {
+            match &mut self.reservation {
+                Some(reservation) => reservation.merge(more),
+                None => self.reservation = Some(more),
+            }
+        }
+        let size = self.reserved();
+        (std::mem::replace(&mut self.announced, size) != size).then_some(size)
+    }
+
+    /// Releases the memory. The connection must have no calls in flight.
+    pub(crate) fn release(&mut self) {
+        self.reservation = None;
+    }
+
+    /// Records that the chunks of a result, `bytes` in total, took `elapsed` to arrive.
+    pub(crate) fn measured(&mut self, bytes: u64, elapsed: Duration, round_trip: Option<Duration>) {
+        let in_flight = match round_trip {
+            Some(round_trip) if round_trip < elapsed => bytes as f64 * round_trip.div_duration_f64(elapsed),
+            Some(_) | None => bytes as f64,
+        };
+        // Round up, so that small variations do not cause a `Window` frame each.
+        let needed = ((2.0 * in_flight) as u32).min(limits::MAX_WINDOW_BYTES).next_power_of_two();
+        // Shrink gradually, because a device's results vary in size.
+        self.needed = needed.max(self.needed / 2);
+    }
+
+    fn reserved(&self) -> u32 {
+        self.reservation.as_ref().map_or(0, |reservation| reservation.num_permits() as u32)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u32 = 1024 * 1024;
+    const ROUND_TRIP: Duration = Duration::from_millis(100);
+
+    #[test]
+    fn unchanged_window_is_announced_once() {
+        let (memory, mut window) = (ReplyMemory::new(64 * MIB as usize), ResultWindow::default());
+        assert_eq!((window.open(&memory), window.open(&memory)), (Some(MIB), None));
+        window.release();
+        assert_eq!(memory.reserved(), 0);
+        assert_eq!((window.open(&memory), memory.reserved()), (None, MIB as usize));
+    }
+
+    #[test]
+    fn window_grows_to_a_result_that_it_stalled() {
+        let (memory, mut window) = (ReplyMemory::new(64 * MIB as usize), ResultWindow::default());
+        window.open(&memory);
+        window.measured(3_000_000, ROUND_TRIP, Some(ROUND_TRIP));
+        assert_eq!((window.open(&memory), memory.reserved()), (Some(8 * MIB), 8 * MIB as usize));
+    }
+
+    #[test]
+    fn scarce_memory_goes_to_measured_need_and_is_never_exceeded() {
+        let memory = ReplyMemory::new(64 * MIB as usize);
+        let mut windows: Vec<_> = (0..10_000).map(|_| ResultWindow::default()).collect();
+        assert_eq!(windows.iter_mut().filter_map(|window| window.open(&memory)).count(), 8);
+        // 500 KB at 5 Mbit/s has 62.5 KB in flight.
+        let slow_links = windows[8..].iter_mut().filter_map(|window| {
+            window.measured(500_000, Duration::from_millis(800), Some(ROUND_TRIP));
+            window.open(&memory)
+        });
+        assert_eq!(slow_links.collect::<Vec<_>>(), [MIB / 8; 64]);
+        assert_eq!(memory.reserved(), 16 * MIB as usize);
+    }
+
+    #[test]
+    fn agent_is_told_when_its_window_is_no_longer_available() {
+        let (memory, mut window) = (ReplyMemory::new(4 * MIB as usize), ResultWindow::default());
+        assert_eq!(window.open(&memory), Some(MIB));
+        window.release();
+        let _taken = memory.try_reserve_window(MIB);
+        assert_eq!(window.open(&memory), Some(0));
+    }
+}

@@ -1,0 +1,69 @@
+//! Measures a connection's round-trip time, and acts on the decisions of `Liveness`.
+
+use tokio::time::Instant;
+
+use super::{Slot, State, Sweep};
+use crate::{
+    limits,
+    sessions::connection::{effects::Effects, host::Request, liveness::LivenessAction},
+};
+
+impl State {
+    /// Starts waiting for a sign of life, because a call was written.
+    pub(super) fn expect_response(&mut self, now: Instant, effects: &mut Effects) {
+        if !self.transport.answers_pings || self.context.config.silent_after.is_none() {
+            return;
+        }
+        self.liveness.call_written(now, || self.transport.socket.reads());
+        if !std::mem::replace(&mut self.is_watched, true) {
+            effects.requests.push(Request::WatchForSilence);
+        }
+    }
+
+    /// Records that a frame has arrived.
+    pub(super) fn frame_received(&mut self, now: Instant) {
+        self.last_heard = now;
+        if self.liveness.frame_received() {
+            for open in self.open_devices() {
+                tracing::info!(device = %open.live.key, "silent device is responding again");
+                open.live.status.set_silent(false);
+            }
+        }
+    }
+
+    /// Updates the smoothed round-trip time if `number` is that of the latest ping.
+    pub(super) fn pong_received(&mut self, number: u64, now: Instant) {
+        if number != 0 && number == self.pings {
+            let sample = now.saturating_duration_since(self.last_ping).min(limits::MAX_ROUND_TRIP);
+            self.round_trip = Some(self.round_trip.map_or(sample, |smoothed| (smoothed * 3 + sample) / 4));
+        }
+    }
+
+    /// Pings the agent or marks its devices as silent, if a call has gone unanswered. Returns `true`
+    /// if the connection needs further checks.
+    pub(crate) fn check_silence(&mut self, sweep: Sweep, now: Instant, effects: &mut Effects) -> bool {
+        if sweep == Sweep::Lenient {
+            self.liveness.restart(now);
+        }
+        let round_trips = self.round_trip.unwrap_or_default() * limits::SILENT_ROUND_TRIPS;
+        let timeout = self.context.config.silent_after.unwrap_or_default().max(round_trips);
+        match self.liveness.check(timeout, self.transport.socket.reads(), now) {
+            Some(LivenessAction::Ping) => self.probe(now),
+            Some(LivenessAction::MarkSilent) if !self.is_ending() => self.mark_silent(now, effects),
+            Some(LivenessAction::MarkSilent) | None => {}
+        }
+        self.is_watched = self.liveness.needs_checks() && !self.is_ending();
+        self.is_watched
+    }
+
+    fn mark_silent(&mut self, now: Instant, effects: &mut Effects) {
+        self.context.metrics.silences.increment(1);
+        let silence = self.silence(now);
+        for slot in self.slots.values_mut() {
+            if let Slot::Open(open) = slot {
+                open.mark_silent(silence, &mut self.outbox, effects);
+                open.publish();
+            }
+        }
+    }
+}

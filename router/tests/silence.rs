@@ -1,0 +1,144 @@
+//! Heartbeat intervals that devices choose, and the detection of a device that stops responding
+//! between two heartbeats.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use rollcall_proto::device::{self, attach_request::Frame as Up, attach_response::Frame as Down};
+use rollcall_registry::model::ids::DeviceKey;
+use rollcall_router::{Call, Outcome, Reason, SessionState};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::testbed::{
+    Cluster,
+    agent::{Agent, attach, profile},
+    call, call_to, call_within,
+    pending_call::{PendingCall, failure, invoke, reply},
+};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+async fn connect(cluster: &Cluster, heartbeat: Duration) -> Agent {
+    let hello = device::Hello { heartbeat_interval: heartbeat.try_into().ok(), ..Default::default() };
+    Agent::greet(cluster.router(1), hello).await
+}
+
+/// Attaches the device `d` with a heartbeat of five minutes, and sends it a call.
+async fn called_device(cluster: &Cluster, capacity: u32) -> (Agent, PendingCall, device::Call) {
+    let mut agent = connect(cluster, 5 * MINUTE).await;
+    agent.attach(1, attach("d", 5, 1, profile(capacity))).await;
+    let pending = invoke(cluster.router(1), call_within("d", MINUTE));
+    let received = agent.next_call().await;
+    (agent, pending, received)
+}
+
+fn state(cluster: &Cluster) -> SessionState {
+    cluster.router(1).session(&DeviceKey::new("", "d")).expect("the session should be kept").state
+}
+
+#[tokio::test(start_paused = true)]
+async fn requested_heartbeat_is_clamped_to_the_operators_limits() {
+    let cluster = Cluster::start(1).await;
+    for (requested, granted) in [(0, 5), (1, 5), (90, 90), (3_600, 300)] {
+        let welcome = connect(&cluster, Duration::from_secs(requested)).await.welcome;
+        let seconds =
+            |duration: Option<prost_types::Duration>| duration.map_or(0, |duration| duration.seconds);
+        assert_eq!(seconds(welcome.heartbeat_interval), granted, "requested {requested} s");
+        assert!(seconds(welcome.resume_window) >= 2 * granted + 2, "requested {requested} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_device_receives_only_the_pings_that_it_asked_for() {
+    let cluster = Cluster::start(1).await;
+    let mut agent = connect(&cluster, Duration::from_secs(50)).await;
+    agent.attach(1, attach("d", 5, 1, profile(1))).await;
+    agent.answers_pings = false;
+    let start = Instant::now();
+    for _ in 0..10 {
+        let Down::Ping(ping) = agent.next().await else { panic!("expected a ping") };
+        let _ = agent.say(0, Up::Pong(device::Pong { number: ping.number })).await;
+    }
+    assert!(start.elapsed() >= Duration::from_secs(9 * 50), "{:?}", start.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn silent_device_fails_new_calls_immediately_and_keeps_running_ones() {
+    let cluster = Cluster::start(1).await;
+    let router = cluster.router(1);
+    let (mut agent, running, received) = called_device(&cluster, 1).await;
+    let start = Instant::now();
+    let queued = failure(invoke(router, call_to("d"))).await;
+    assert!(start.elapsed() < Duration::from_secs(4), "{:?}", start.elapsed());
+    assert_eq!(state(&cluster), SessionState::Silent);
+    sleep(Duration::from_secs(20) - start.elapsed()).await;
+    let (by_name, by_group) =
+        (failure(invoke(router, call_to("d"))).await, failure(invoke(router, call())).await);
+    for failure in [&queued, &by_name, &by_group] {
+        assert_eq!((failure.reason, failure.outcome), (Reason::NotConnected, Outcome::NotExecuted));
+    }
+    assert!(by_name.message.contains("silent for 20 s"), "{by_name:?}");
+    assert!(by_group.message.contains("silent for 20 s"), "{by_group:?}");
+
+    let waiting = invoke(router, Call { connect_wait: MINUTE, ..call_within("d", MINUTE) });
+    sleep(Duration::from_secs(5)).await;
+    agent.answer(1, &received, Bytes::from_static(b"late")).await;
+    assert_eq!(reply(running).await.payload, "late");
+    assert_eq!(state(&cluster), SessionState::Ready);
+    let _echo = agent.echo();
+    reply(waiting).await;
+    reply(invoke(router, call())).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn group_calls_avoid_a_silent_device() {
+    let cluster = Cluster::start(1).await;
+    let (_silent, _running, _) = called_device(&cluster, 100).await;
+    let _other = Agent::attached(cluster.router(1), "e", 100).await.echo();
+    sleep(Duration::from_secs(4)).await;
+    for pending in (0..20).map(|_| invoke(cluster.router(1), call())).collect::<Vec<_>>() {
+        assert_eq!(reply(pending).await.device_id, "e");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_handler_does_not_make_its_device_silent() {
+    let cluster = Cluster::start(1).await;
+    let (mut agent, _running, _) = called_device(&cluster, 1).await;
+    // Waiting for a frame responds to pings.
+    assert!(timeout(MINUTE / 2, agent.next()).await.is_err());
+    assert_eq!(state(&cluster), SessionState::Ready);
+}
+
+#[tokio::test(start_paused = true)]
+async fn unprompted_pong_covers_a_handler_that_blocks_the_connection() {
+    let cluster = Cluster::start(1).await;
+    let (mut agent, _running, _) = called_device(&cluster, 1).await;
+    let _ = agent.say(0, Up::Pong(device::Pong { number: 0 })).await;
+    sleep(MINUTE / 2).await;
+    assert_eq!(state(&cluster), SessionState::Ready);
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_round_trips_extend_the_timeout() {
+    let cluster = Cluster::start(1).await;
+    let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
+    agent.answers_pings = false;
+    let Down::Ping(ping) = agent.next().await else { panic!("expected a ping") };
+    sleep(Duration::from_millis(1_200)).await;
+    let _ = agent.say(0, Up::Pong(device::Pong { number: ping.number })).await;
+    let _running = invoke(cluster.router(1), call_within("d", MINUTE));
+    agent.next_call().await;
+    sleep(Duration::from_secs(7)).await;
+    assert_eq!(state(&cluster), SessionState::Ready);
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(state(&cluster), SessionState::Silent);
+}
+
+#[tokio::test(start_paused = true)]
+async fn detection_can_be_turned_off() {
+    let cluster = Cluster::with(1, |config| config.silent_after = None).await;
+    let _called = called_device(&cluster, 1).await;
+    sleep(MINUTE / 2).await;
+    assert_eq!(state(&cluster), SessionState::Ready);
+}
