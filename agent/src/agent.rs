@@ -98,6 +98,25 @@ impl AgentBuilder {
         self
     }
 
+    /// Requests a heartbeat every `interval`. A long interval saves battery and traffic, but the
+    /// agent then needs up to twice as long to notice that its connection is dead.
+    ///
+    /// The node limits the interval to between its `heartbeat_interval` (5 s by default) and its
+    /// `max_heartbeat` (5 min by default).
+    #[must_use]
+    pub fn heartbeat(mut self, interval: Duration) -> Self {
+        self.site = self.site.heartbeat(interval);
+        self
+    }
+
+    /// Sets whether text replies of 1 KiB or more are compressed for callers that accept it.
+    /// Defaults to true.
+    #[must_use]
+    pub fn compression(mut self, enabled: bool) -> Self {
+        self.site = self.site.compression(enabled);
+        self
+    }
+
     /// Tries the servers in the given order until the first successful attach. By default the list
     /// is shuffled, so that devices with the same list spread over all servers.
     #[must_use]

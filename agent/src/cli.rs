@@ -18,7 +18,7 @@ use std::{
 };
 
 use anyhow::Context;
-use clap::{Args, Command, CommandFactory, Parser, ValueEnum};
+use clap::{ArgAction, Args, Command, CommandFactory, Parser, ValueEnum};
 use rollcall_proto::device::CloseCode;
 use rollcall_transport::{Access, AccessFiles, IdentityFiles, TlsError};
 use tokio::runtime::{self, Handle, Runtime};
@@ -94,6 +94,13 @@ pub struct Options {
     /// Seconds that running calls are given to finish after SIGTERM or SIGINT.
     #[arg(long, env = "ROLLCALL_AGENT_GRACE_S", value_name = "SECONDS", default_value_t = 10)]
     grace_s: u64,
+    /// Interval between heartbeats, such as 2m. A long interval saves battery and traffic. The node
+    /// limits it to its `max_heartbeat` setting. Defaults to the node's interval.
+    #[arg(long, env = "ROLLCALL_AGENT_HEARTBEAT", value_name = "DURATION", value_parser = heartbeat)]
+    heartbeat: Option<Duration>,
+    /// Compress text replies of 1 KiB or more for callers that accept it.
+    #[arg(long, env = "ROLLCALL_AGENT_COMPRESSION", value_name = "BOOL", default_value_t = true, action = ArgAction::Set)]
+    compression: bool,
     /// PEM file with the CA certificates used to verify https:// servers. Defaults to the system's
     /// CAs.
     #[arg(long, env = "ROLLCALL_AGENT_CA", value_name = "PATH")]
@@ -200,7 +207,11 @@ impl Options {
             .handlers_on(handlers)
             .device(&self.device_id)
             .namespace(&self.namespace)
+            .compression(self.compression)
             .capacity(self.capacity);
+        if let Some(interval) = self.heartbeat {
+            agent = agent.heartbeat(interval);
+        }
         for group in &self.group {
             agent = agent.group(group);
         }
@@ -328,6 +339,12 @@ fn exit_code(reason: &StopReason) -> ExitCode {
         StopReason::Refused { code: CloseCode::ProtocolError, .. } => 6,
         StopReason::Refused { .. } => 3,
     })
+}
+
+fn heartbeat(text: &str) -> Result<Duration, String> {
+    let allowed = Duration::from_secs(1)..=limits::MAX_HEARTBEAT;
+    let interval = humantime::parse_duration(text).ok().filter(|interval| allowed.contains(interval));
+    interval.ok_or_else(|| "expected a duration from 1s to 30m, such as 90s or 5m".to_owned())
 }
 
 fn pair(text: &str) -> Result<(String, String), String> {

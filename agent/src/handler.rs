@@ -2,7 +2,10 @@
 
 use std::{future::Future, pin::Pin, sync::Arc};
 
-use crate::call::{Call, HandlerError, Reply};
+use crate::{
+    call::{Call, HandlerError, Reply},
+    compression,
+};
 
 /// Handles the calls of one action.
 ///
@@ -42,12 +45,19 @@ pub(crate) type HandlerFuture = Pin<Box<dyn Future<Output = Result<Reply, Handle
 
 /// A dyn-compatible version of [`Handler`].
 pub(crate) trait DynHandler: Send + Sync {
-    /// Returns the handler's future. No handler code runs until it is polled.
-    fn start(self: Arc<Self>, call: Call) -> HandlerFuture;
+    /// Returns the handler's future. No handler code runs until it is polled. A reply of up to
+    /// `compress_up_to` bytes may be compressed.
+    fn start(self: Arc<Self>, call: Call, compress_up_to: u64) -> HandlerFuture;
 }
 
 impl<H: Handler> DynHandler for H {
-    fn start(self: Arc<Self>, call: Call) -> HandlerFuture {
-        Box::pin(async move { self.handle(call).await })
+    fn start(self: Arc<Self>, call: Call, compress_up_to: u64) -> HandlerFuture {
+        Box::pin(async move {
+            let reply = self.handle(call).await?;
+            match compression::applies(&reply, compress_up_to) {
+                true => Ok(compression::compress(reply).await),
+                false => Ok(reply),
+            }
+        })
     }
 }

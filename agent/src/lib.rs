@@ -53,6 +53,7 @@
 mod agent;
 mod call;
 pub mod cli;
+mod compression;
 mod core;
 mod device;
 mod enrolment;

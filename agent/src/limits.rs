@@ -6,8 +6,8 @@ mod deprecated;
 use std::time::Duration;
 
 pub use rollcall_session::limits::{
-    ACTIONS, CAPACITY, CHUNK_BYTES, DURATION_MAX, ERROR_MESSAGE_BYTES, EVENT_BYTES, GROUPS,
-    HEARTBEAT_INTERVAL, IDEMPOTENT_FOR, JOINED_CALLS, LABELS, NAME_BYTES, PAYLOAD_BYTES,
+    ACTIONS, CALL_WINDOW_BYTES, CAPACITY, CHUNK_BYTES, DURATION_MAX, ERROR_MESSAGE_BYTES, EVENT_BYTES,
+    GROUPS, HEARTBEAT_INTERVAL, IDEMPOTENT_FOR, JOINED_CALLS, LABELS, NAME_BYTES, PAYLOAD_BYTES,
     RECEIVE_CREDIT_BYTES, RESUME_WINDOW, RETIRE_GRACE, SILENT_INTERVALS, SMALL_FRAMES_PER_CHUNK,
     UNSENT_BYTES,
 };
@@ -25,6 +25,16 @@ pub const FRAME_BYTES: usize = 8 * 1024 * 1024;
 /// The maximum HTTP/2 frame size, large enough for a chunk and its framing. The HTTP/2 default
 /// would split a chunk into four frames, each of which costs a read.
 pub const HTTP2_FRAME_BYTES: u32 = 2 * CHUNK_BYTES as u32;
+
+/// The HTTP/2 flow control window, which holds a call of the default maximum size. It costs no
+/// memory, because the agent reads continuously, and credit bounds the payloads in transit.
+pub const HTTP2_WINDOW_BYTES: u32 = 2 * PAYLOAD_BYTES as u32;
+/// Replies up to this size are compressed in their handler's task, which takes a fraction of a
+/// millisecond. Larger ones use a blocking thread.
+pub const INLINE_COMPRESSION_BYTES: usize = 16 * 1024;
+/// The longest heartbeat interval that an agent requests, which is also the longest that a node can
+/// be configured to grant.
+pub const MAX_HEARTBEAT: Duration = Duration::from_secs(30 * 60);
 
 /// The maximum number of frames queued for one connection, which exceeds one result per call at
 /// full capacity. If the queue fills, the node is not reading and the connection is dropped.
@@ -64,7 +74,7 @@ pub const WELCOME_TIMEOUT: Duration = Duration::from_secs(10);
 /// commit.
 pub const ATTACH_TIMEOUT: Duration = Duration::from_secs(15);
 /// The interval of HTTP/2 keepalive pings, which detect a dead network path even when no heartbeat
-/// is due.
+/// is due. An agent that requests a heartbeat interval uses at least twice that interval.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The timeout for the response to an HTTP/2 keepalive ping.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);

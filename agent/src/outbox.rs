@@ -133,6 +133,11 @@ impl Outbox {
         self.lock().queue.wait_for_credit();
     }
 
+    /// Sets how many bytes of results may be sent without credit.
+    pub(crate) fn set_window(&self, bytes: u32) {
+        self.lock().queue.set_window(bytes);
+    }
+
     /// Adds `bytes` of send credit for the result identified by `slot` and `tag`.
     pub(crate) fn add_credit(&self, slot: u32, tag: u64, bytes: u64) {
         self.lock().queue.add_credit(slot, tag, bytes);

@@ -17,14 +17,14 @@ use crate::{
     limits,
     state::{AgentState, StopReason},
     stats::ConnectionStats,
-    worker::{Command, Owner, PROGRAM, Watchers, Worker, drive},
+    worker::{Command, ConnectionOptions, Owner, Watchers, Worker, drive},
 };
 
 /// Configures and starts a [`Site`].
 pub struct SiteBuilder {
     servers: Vec<String>,
     devices: Vec<Device>,
-    agent: String,
+    options: ConnectionOptions,
     order: Order,
     executor: Option<Handle>,
     access: Access,
@@ -70,7 +70,7 @@ impl Site {
         SiteBuilder {
             servers: servers.into_iter().map(Into::into).collect(),
             devices: Vec::new(),
-            agent: PROGRAM.to_owned(),
+            options: ConnectionOptions::default(),
             order: Order::Shuffled,
             executor: None,
             access: Access::default(),
@@ -90,7 +90,26 @@ impl SiteBuilder {
     /// Sets the agent name and version that nodes log. Defaults to those of this library.
     #[must_use]
     pub fn agent_name(mut self, name: impl Into<String>) -> Self {
-        self.agent = name.into();
+        self.options.agent = name.into();
+        self
+    }
+
+    /// Requests a heartbeat every `interval`. A long interval saves battery and traffic, but the
+    /// agent then needs up to twice as long to notice that its connection is dead.
+    ///
+    /// The node limits the interval to between its `heartbeat_interval` (5 s by default) and its
+    /// `max_heartbeat` (5 min by default).
+    #[must_use]
+    pub fn heartbeat(mut self, interval: Duration) -> Self {
+        self.options.heartbeat = Some(interval.min(limits::MAX_HEARTBEAT));
+        self
+    }
+
+    /// Sets whether text replies of 1 KiB or more are compressed for callers that accept it.
+    /// Defaults to true.
+    #[must_use]
+    pub fn compression(mut self, enabled: bool) -> Self {
+        self.options.compression = enabled;
         self
     }
 
@@ -156,8 +175,8 @@ impl SiteBuilder {
                 let sessions = self.devices.iter().map(session).collect();
                 let core = Core::new(rand::random_range(1..=u64::MAX), servers, sessions);
                 let owner = Owner { commands: inbox, emitted };
-                let (agent, runtime) = (self.agent, self.executor);
-                drive(Worker::new(core, self.devices, watchers, owner, agent, runtime, self.access));
+                let (options, runtime) = (self.options, self.executor);
+                drive(Worker::new(core, self.devices, watchers, owner, options, runtime, self.access));
             }
             Err(invalid) => {
                 tracing::error!(reason = %invalid, "invalid configuration: no device is attached")

@@ -20,6 +20,8 @@ pub(crate) enum Effect {
     ChunkBytes(ConnectionId, usize),
     /// Enable credit-based flow control for results on the connection.
     WaitForCredit(ConnectionId),
+    /// Set how many bytes of results the connection may send without credit.
+    Window(ConnectionId, u32),
     /// Add send credit for a result: connection, slot, tag and bytes.
     Credit(ConnectionId, u32, u64, u64),
     /// Discard the unsent chunked results of a slot.

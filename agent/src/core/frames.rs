@@ -102,6 +102,10 @@ impl Core {
                 out.push(Effect::Credit(id, slot, credit.tag, credit.bytes));
                 return false;
             }
+            (Frame::Window(window), _) => {
+                out.push(Effect::Window(id, window.bytes));
+                return false;
+            }
             // This agent never sends `Update`.
             (Frame::Updated(_), _) => return false,
             // No device uses this slot.
@@ -116,6 +120,11 @@ impl Core {
         let open = |connection: &&mut Connection| !matches!(connection.phase, Phase::Ending { .. });
         let connection = self.connections.get_mut(&id).filter(open);
         connection.map(|connection| connection.heard = now).is_some()
+    }
+
+    /// Returns the largest payload that all open connections accept.
+    pub(crate) fn max_payload(&self) -> u64 {
+        self.connections.values().map(|connection| connection.max_payload).min().unwrap_or(0)
     }
 
     /// Returns the index of the device that uses `slot`, if any.

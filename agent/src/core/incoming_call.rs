@@ -28,6 +28,7 @@ pub(crate) struct IncomingCall {
     pub(crate) idempotent: bool,
     pub(crate) group: String,
     pub(crate) report_start: bool,
+    pub(crate) accept_gzip: bool,
 }
 
 impl IncomingCall {
@@ -77,6 +78,7 @@ impl IncomingCall {
                 (field::IDEMPOTENT, Value::Number(number)) => call.idempotent = number != 0,
                 (field::GROUP, Value::Bytes(value)) => call.group = text(value)?.to_owned(),
                 (field::REPORT_START, Value::Number(number)) => call.report_start = number != 0,
+                (field::ACCEPT_GZIP, Value::Number(number)) => call.accept_gzip = number != 0,
                 _ => return Err(Unusual),
             }
         }
@@ -100,6 +102,7 @@ impl From<wire::Call> for IncomingCall {
             idempotent,
             group,
             report_start,
+            accept_gzip,
         } = call;
         Self {
             tag,
@@ -115,6 +118,7 @@ impl From<wire::Call> for IncomingCall {
             idempotent,
             group,
             report_start,
+            accept_gzip,
         }
     }
 }
@@ -130,7 +134,7 @@ mod tests {
     prop_compose! {
         fn call()(
             numbers: (u64, u64, u64),
-            flags: (bool, bool),
+            flags: (bool, bool, bool),
             texts in prop::array::uniform4(".{0,30}"),
             bytes in prop::array::uniform2(prop::collection::vec(any::<u8>(), 0..60)),
             remaining in prop::option::of((any::<i32>(), any::<i32>())),
@@ -154,6 +158,7 @@ mod tests {
                 idempotent: flags.0,
                 group,
                 report_start: flags.1,
+                accept_gzip: flags.2,
             }
         }
     }

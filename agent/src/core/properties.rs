@@ -201,6 +201,7 @@ impl World {
             Effect::ChunkBytes(..)
             | Effect::Renew(..)
             | Effect::WaitForCredit(_)
+            | Effect::Window(..)
             | Effect::Credit(..)
             | Effect::Discard(..)
             | Effect::Reply(..)

@@ -33,6 +33,8 @@ pub(super) struct ReadyCall {
     pub(super) device_id: Arc<str>,
     pub(super) emitter: Emitter,
     pub(super) deadline: Option<Instant>,
+    /// The largest reply to compress, or 0 for none.
+    pub(super) compress_up_to: u64,
 }
 
 /// The result of polling a handler for the first time.
@@ -64,8 +66,8 @@ impl ReadyCall {
 
     /// Creates the handler's future. No handler code runs until it is polled.
     fn start(self) -> HandlerFuture {
-        let Self { handler, call, namespace, device_id, emitter, deadline, .. } = self;
-        handler.start(Call {
+        let Self { handler, call, namespace, device_id, emitter, deadline, compress_up_to, .. } = self;
+        let call = Call {
             action: call.action,
             payload: call.payload,
             content_type: call.content_type,
@@ -78,7 +80,8 @@ impl ReadyCall {
             idempotent: call.idempotent,
             deadline,
             emitter,
-        })
+        };
+        handler.start(call, compress_up_to)
     }
 }
 

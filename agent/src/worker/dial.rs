@@ -1,7 +1,7 @@
 //! Opens a connection, which is one `DeviceService/Attach` RPC. The agent does the gRPC framing
 //! itself.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use http::{
     HeaderValue, Method, Request, StatusCode, Uri, Version,
@@ -11,7 +11,7 @@ use http::{
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use rollcall_proto::device::{AttachRequest, CloseCode, Credentials, Hello, attach_request::Frame};
-use rollcall_transport::{Access, KEY_REVOKED};
+use rollcall_transport::{Access, KEY_REVOKED, limits::TCP_KEEPALIVE};
 use tokio::sync::mpsc;
 use tonic::{Code, Status, body::Body};
 
@@ -24,14 +24,37 @@ use crate::{
 
 const ATTACH: &str = "/rollcall.device.v1.DeviceService/Attach";
 /// The default agent name, also sent as the user agent.
-pub(crate) const PROGRAM: &str = concat!("rollcall-agent/", env!("CARGO_PKG_VERSION"));
+const PROGRAM: &str = concat!("rollcall-agent/", env!("CARGO_PKG_VERSION"));
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
+/// The settings that apply to all connections of an agent.
+#[derive(Debug, Clone)]
+pub(crate) struct ConnectionOptions {
+    /// The agent's name and version.
+    pub(crate) agent: String,
+    /// The heartbeat interval to request, or `None` for the node's default.
+    pub(crate) heartbeat: Option<Duration>,
+    /// Whether replies are compressed for callers that accept it.
+    pub(crate) compression: bool,
+}
+
+impl Default for ConnectionOptions {
+    fn default() -> Self {
+        Self { agent: PROGRAM.to_owned(), heartbeat: None, compression: true }
+    }
+}
+
 /// Builds the first frame of a connection.
-pub(super) fn hello(agent: &str) -> AttachRequest {
-    let (protocol_min, protocol_max) = (limits::PROTOCOL_MIN, limits::PROTOCOL_MAX);
-    let hello = Hello { protocol_min, protocol_max, agent: agent.to_owned(), credit: true };
+pub(super) fn hello(options: &ConnectionOptions) -> AttachRequest {
+    let hello = Hello {
+        protocol_min: limits::PROTOCOL_MIN,
+        protocol_max: limits::PROTOCOL_MAX,
+        agent: options.agent.clone(),
+        credit: true,
+        window_bytes: limits::CALL_WINDOW_BYTES,
+        heartbeat_interval: options.heartbeat.and_then(|interval| interval.try_into().ok()),
+    };
     AttachRequest { slot: 0, frame: Some(Frame::Hello(hello)) }
 }
 
@@ -47,10 +70,11 @@ pub(super) async fn run(
     connection: ConnectionId,
     server: String,
     access: Access,
+    heartbeat: Option<Duration>,
     outbox: Arc<Outbox>,
     dialled: mpsc::UnboundedSender<Dialled>,
 ) {
-    let opened = tokio::time::timeout(limits::DIAL_TIMEOUT, open(&server, &access, outbox)).await;
+    let opened = tokio::time::timeout(limits::DIAL_TIMEOUT, open(&server, &access, heartbeat, outbox)).await;
     let opened = opened.unwrap_or_else(|_elapsed| {
         Err(Fault::transient(format!("{server} did not respond within {:?}", limits::DIAL_TIMEOUT)))
     });
@@ -58,10 +82,15 @@ pub(super) async fn run(
     let _ = dialled.send(Dialled(connection, opened));
 }
 
-async fn open(server: &str, access: &Access, outbox: Arc<Outbox>) -> Result<FrameReader, Fault> {
+async fn open(
+    server: &str,
+    access: &Access,
+    heartbeat: Option<Duration>,
+    outbox: Arc<Outbox>,
+) -> Result<FrameReader, Fault> {
     let unreachable = |error: BoxError| Fault::transient(format!("{server}: {}", root(&*error)));
     let uri = attach_uri(server).map_err(unreachable)?;
-    let mut requests = connect(&uri, access).await.map_err(unreachable)?;
+    let mut requests = connect(&uri, access, heartbeat).await.map_err(unreachable)?;
     let response = requests.send_request(request(uri, outbox, access.authorization().await)).await;
     let response = response.map_err(|error| fault(server, &Status::from_error(error.into())))?;
     let status = Status::from_header_map(response.headers()).or_else(|| http_status(response.status()));
@@ -79,13 +108,22 @@ fn attach_uri(server: &str) -> Result<Uri, BoxError> {
 
 /// Opens an HTTP/2 connection for a single request. Uses hyper directly, because tonic's channel
 /// buffers up to a megabyte of unsent chunks.
-async fn connect(uri: &Uri, access: &Access) -> Result<http2::SendRequest<OutboxBody>, BoxError> {
-    let connection = access.connector().with_unsent_bytes(limits::UNSENT_BYTES).open(uri).await?;
+async fn connect(
+    uri: &Uri,
+    access: &Access,
+    heartbeat: Option<Duration>,
+) -> Result<http2::SendRequest<OutboxBody>, BoxError> {
+    // Keepalives start only after heartbeats have stopped, so that they never wake an idle radio.
+    let quiet = heartbeat.unwrap_or_default() * limits::SILENT_INTERVALS;
+    let connector = access.connector().with_unsent_bytes(limits::UNSENT_BYTES);
+    let connection = connector.with_keepalive(quiet.max(TCP_KEEPALIVE)).open(uri).await?;
     let (requests, connection) = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
-        .keep_alive_interval(limits::KEEPALIVE_INTERVAL)
+        .keep_alive_interval(quiet.max(limits::KEEPALIVE_INTERVAL))
         .keep_alive_timeout(limits::KEEPALIVE_TIMEOUT)
         .keep_alive_while_idle(true)
+        .initial_stream_window_size(limits::HTTP2_WINDOW_BYTES)
+        .initial_connection_window_size(limits::HTTP2_WINDOW_BYTES)
         .max_frame_size(limits::HTTP2_FRAME_BYTES)
         .max_send_buf_size(limits::UNSENT_BYTES as usize)
         .handshake(TokioIo::new(connection))

@@ -173,6 +173,7 @@ mod tests {
             device_id: "d".into(),
             emitter: Emitter::of_nobody(),
             deadline: None,
+            compress_up_to: 0,
         };
         assert!(table.start(call).is_none());
     }

@@ -20,6 +20,6 @@ mod tests;
 mod turn;
 mod watch;
 
-pub(crate) use dial::{PROGRAM, root};
+pub(crate) use dial::{ConnectionOptions, root};
 pub(crate) use driver::drive;
 pub(crate) use shell::{Command, Owner, Watchers, Worker};

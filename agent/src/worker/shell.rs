@@ -13,7 +13,7 @@ use tokio::{
 
 use super::{
     begin::{FirstPoll, ReadyCall},
-    dial,
+    dial::{self, ConnectionOptions},
     frame_reader::FrameReader,
     handler_table::HandlerTable,
 };
@@ -86,7 +86,7 @@ pub(crate) struct Worker {
     stats: Vec<watch::Sender<ConnectionStats>>,
     emitters: Vec<Emitter>,
     held_events: HeldEvents,
-    agent: String,
+    options: ConnectionOptions,
     pub(super) access: Access,
 
     pub(super) started: Instant,
@@ -121,7 +121,7 @@ impl Worker {
         devices: Vec<Device>,
         watchers: Watchers,
         owner: Owner,
-        agent: String,
+        options: ConnectionOptions,
         runtime: Option<Handle>,
         access: Access,
     ) -> Self {
@@ -135,7 +135,7 @@ impl Worker {
             stats: watchers.stats,
             emitters: watchers.emitters,
             held_events: HeldEvents::default(),
-            agent,
+            options,
             access,
             started,
             at: StepContext { now: Duration::ZERO, random: 0.0 },
@@ -200,6 +200,9 @@ impl Worker {
                 self.with_outbox(connection, |outbox| outbox.set_chunk_bytes(bytes));
             }
             Effect::WaitForCredit(connection) => self.with_outbox(connection, Outbox::wait_for_credit),
+            Effect::Window(connection, bytes) => {
+                self.with_outbox(connection, |outbox| outbox.set_window(bytes))
+            }
             Effect::Credit(connection, slot, tag, bytes) => {
                 self.with_outbox(connection, |outbox| outbox.add_credit(slot, tag, bytes));
             }
@@ -238,9 +241,9 @@ impl Worker {
     fn dial(&mut self, id: ConnectionId, server: String) {
         let outbox = Arc::new(Outbox::new(self.written.0.clone()));
         // A new outbox cannot be full.
-        let _ = outbox.push(dial::hello(&self.agent), None);
-        let dialling =
-            dial::run(id, server, self.access.clone(), Arc::clone(&outbox), self.dialled.0.clone());
+        let _ = outbox.push(dial::hello(&self.options), None);
+        let (access, heartbeat) = (self.access.clone(), self.options.heartbeat);
+        let dialling = dial::run(id, server, access, heartbeat, Arc::clone(&outbox), self.dialled.0.clone());
         let dial = tokio::spawn(dialling).abort_handle();
         self.connections.push(OpenConnection { id, outbox, frames: None, dial });
     }
@@ -275,7 +278,9 @@ impl Worker {
             // Unreachable: the core only admits actions in the device's profile.
             None => return,
         };
+        let may_compress = call.accept_gzip && self.options.compression;
         self.ready = self.handlers.start(ReadyCall {
+            compress_up_to: if may_compress { self.core.max_payload() } else { 0 },
             id,
             handler,
             call,
@@ -341,6 +346,7 @@ fn wakes_a_task(effect: &Effect) -> bool {
         | Effect::ConnectionEvent(..) => true,
         Effect::ChunkBytes(..)
         | Effect::WaitForCredit(_)
+        | Effect::Window(..)
         | Effect::Credit(..)
         | Effect::Discard(..)
         | Effect::Send(..)

@@ -200,7 +200,10 @@ fn worker(node: &Node) -> (Worker, impl Sized + use<>) {
     let core = Core::new(1, vec![node.url.clone()], vec![session]);
     let ((stop, commands), (emit, emitted)) = (mpsc::channel(1), mpsc::unbounded_channel());
     let (watchers, owner) = (Watchers::default(), Owner { commands, emitted });
-    (Worker::new(core, vec![device], watchers, owner, "a".into(), None, Access::default()), (stop, emit))
+    (
+        Worker::new(core, vec![device], watchers, owner, Default::default(), None, Access::default()),
+        (stop, emit),
+    )
 }
 
 #[tokio::test]

@@ -35,13 +35,21 @@ pub struct ClientBuilder {
     pub(super) timeout: Duration,
     pub(super) attempts: u32,
     pub(super) message_bytes: usize,
+    pub(super) compression: bool,
     access: Access,
 }
 
 impl ClientBuilder {
     pub(super) fn new(nodes: Vec<String>) -> Self {
         let (timeout, attempts) = (limits::TIMEOUT, limits::ATTEMPTS);
-        Self { nodes, timeout, attempts, message_bytes: limits::MESSAGE_BYTES, access: Access::default() }
+        Self {
+            nodes,
+            timeout,
+            attempts,
+            message_bytes: limits::MESSAGE_BYTES,
+            compression: true,
+            access: Access::default(),
+        }
     }
 
     /// Sets the timeout for calls that specify none. Defaults to [`limits::TIMEOUT`].
@@ -64,6 +72,14 @@ impl ClientBuilder {
     #[must_use]
     pub fn message_bytes(mut self, bytes: usize) -> Self {
         self.message_bytes = bytes;
+        self
+    }
+
+    /// Sets whether devices may compress their replies, which the client then decompresses.
+    /// Defaults to true.
+    #[must_use]
+    pub fn compression(mut self, enabled: bool) -> Self {
+        self.compression = enabled;
         self
     }
 

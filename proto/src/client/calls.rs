@@ -22,7 +22,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tonic::{Request, Status};
 
 use super::{
-    BroadcastStream, CallError, CallStream, ClientBuilder, RetryBudget, RetryDecision, judge,
+    BroadcastStream, CallError, CallStream, ClientBuilder, RetryBudget, RetryDecision, compression, judge,
     limits::{
         ANSWER_TIMEOUT, BACKOFF_MAX, BACKOFF_MIN, BROADCAST_TIMEOUT, CONNECT_MIN, STREAM_CREDITS_MAX,
         TIMEOUT_MAX, UNSENT_RETRIES,
@@ -49,7 +49,9 @@ pub struct Client {
     timeout: Duration,
     attempts: u32,
     /// The maximum message size.
-    message_bytes: usize,
+    pub(super) message_bytes: usize,
+    /// Whether replies are requested in compressed form, and decompressed.
+    pub(super) compression: bool,
 }
 
 /// The parameters that limit the retries of a call.
@@ -69,8 +71,8 @@ impl Client {
     }
 
     pub(super) fn new(nodes: Nodes, settings: ClientBuilder, budget: RetryBudget) -> Self {
-        let ClientBuilder { timeout, attempts, message_bytes, .. } = settings;
-        Self { nodes, budget: Arc::new(budget), timeout, attempts, message_bytes }
+        let ClientBuilder { timeout, attempts, message_bytes, compression, .. } = settings;
+        Self { nodes, budget: Arc::new(budget), timeout, attempts, message_bytes, compression }
     }
 
     /// Calls one device and returns its reply.
@@ -91,6 +93,7 @@ impl Client {
         if request.idempotent && request.request_id.is_empty() {
             request.request_id = new_request_id();
         }
+        request.accept_gzip |= self.compression;
         let deadline = deadline(request.timeout, self.timeout);
         let terms = Terms { idempotent: request.idempotent, deadline, attempts: self.attempts };
         let attempt = |node: &Node, sending| {
@@ -98,7 +101,11 @@ impl Client {
             let request = InvokeRequest { timeout: left.try_into().ok(), ..request.clone() };
             async move { calls.invoke(within(request, left, sending)).await.map(tonic::Response::into_inner) }
         };
-        self.retried(terms, attempt).await
+        let reply = self.retried(terms, attempt).await?;
+        if self.compression && compression::is_compressed(&reply) {
+            return Box::pin(compression::decompress(reply, self.message_bytes)).await;
+        }
+        Ok(reply)
     }
 
     /// Opens a stream with up to `credits` concurrent calls, clamped to between 1 and 10,000.

@@ -27,6 +27,9 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The interval between HTTP/2 keepalive pings, which detect dead nodes if the network reports no
 /// error.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
+/// Compressed replies up to this size are decompressed in the calling task. Larger ones take more
+/// than a millisecond, and use a blocking thread.
+pub const INLINE_DECOMPRESSION_BYTES: usize = 32 * 1024;
 /// The timeout for a keepalive ping.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The default maximum message size: a node's default `max_payload` plus 64 KiB for the other

@@ -15,6 +15,7 @@ mod builder;
 mod call_frames;
 mod call_table;
 mod calls;
+mod compression;
 mod deprecated;
 mod error;
 pub mod limits;

@@ -16,7 +16,9 @@ use tokio::{
     time::timeout_at,
 };
 
-use super::{CallError, Client, calls::deadline, limits::UNSENT_RETRIES, node_stream::NodeStream};
+use super::{
+    CallError, Client, calls::deadline, compression, limits::UNSENT_RETRIES, node_stream::NodeStream,
+};
 use crate::api::{InvokeRequest, InvokeResponse, Outcome};
 
 /// A permit for one call in flight.
@@ -78,11 +80,15 @@ impl CallStream {
                 _ => return Err(CallError::deadline(Outcome::NotExecuted)),
             },
         };
+        request.accept_gzip |= shared.client.compression;
         let mut renewed = 0;
-        loop {
+        let decompressed = loop {
             let node_stream = Arc::clone(&shared.node_stream.lock());
             let failed = match node_stream.call(&mut request, credit, deadline).await {
-                Ok(answer) => return Ok(answer),
+                Ok(reply) if shared.client.compression && compression::is_compressed(&reply) => {
+                    break Box::pin(compression::decompress(reply, shared.client.message_bytes));
+                }
+                Ok(reply) => return Ok(reply),
                 Err(failed) => *failed,
             };
             match failed.kept.filter(|_| renewed < UNSENT_RETRIES) {
@@ -91,7 +97,8 @@ impl CallStream {
             }
             // Box the rare path, so that it does not enlarge the future of every call.
             timeout_at(deadline, Box::pin(shared.renew(&node_stream))).await.unwrap_or(Err(failed.error))?;
-        }
+        };
+        decompressed.await
     }
 }
 
