@@ -62,6 +62,7 @@ function where({ device, session, last_end: end }) {
   if (!enabled) return 'Disabled by an administrator: the device cannot attach or receive calls.';
   if (session?.state === 'SESSION_STATE_DETACHED') return `Connection to ${session.node} lost. Calls wait briefly for the device to resume.`;
   if (session?.state === 'SESSION_STATE_EJECTED') return `Connected to ${session.node}, but ejected: its handlers do not respond, so it gets no calls.`;
+  if (session?.state === 'SESSION_STATE_SILENT') return ['Silent: it gets no calls until it responds. Last seen ', moment(session.heard_time)];
   if (session) return [`Connected to ${session.node} `, moment(session.connect_time), ', last seen ', moment(session.heard_time)];
   if (device.session) return `Connected to ${device.session.node}`;
   if (end || time) return ['Session ', ended(end?.time ?? time ?? '', end?.message || reason(why))];

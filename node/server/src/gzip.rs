@@ -1,4 +1,4 @@
-//! Decompresses gzip request messages for gRPC and Connect.
+//! Parses the headers that negotiate gzip, and decompresses request messages for gRPC and Connect.
 //!
 //! A few kilobytes of gzip can expand to any size, and a crafted stream can take long without
 //! producing any output. Decompression therefore runs in small steps. After each step it checks
@@ -8,7 +8,7 @@ use std::io::{self, Write};
 
 use bytes::Bytes;
 use flate2::write::MultiGzDecoder;
-use http::HeaderValue;
+use http::{HeaderMap, HeaderValue, header::ACCEPT_ENCODING};
 use rollcall_router::{Failure, Reason};
 use rollcall_transport::{ConnectionBudget, PartialRequest};
 use thiserror::Error;
@@ -21,6 +21,16 @@ const STEP_BYTES: usize = 2 * 1024;
 
 /// The value of the headers that list the accepted codings.
 pub(crate) const ACCEPTED_CODINGS: HeaderValue = HeaderValue::from_static("gzip");
+
+/// Returns whether the `accept-encoding` header allows gzip.
+pub(crate) fn is_accepted(headers: &HeaderMap) -> bool {
+    let values = headers.get_all(ACCEPT_ENCODING).into_iter().filter_map(|value| value.to_str().ok());
+    values.flat_map(|value| value.split(',')).any(|coding| {
+        let (name, quality) = coding.split_once(';').unwrap_or((coding, ""));
+        let quality = quality.trim().strip_prefix("q=").and_then(|quality| quality.parse::<f32>().ok());
+        name.trim().eq_ignore_ascii_case("gzip") && quality != Some(0.0)
+    })
+}
 
 /// How the messages of a request are compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -175,5 +185,13 @@ pub(crate) mod tests {
         assert_linear("gzip members", 10, empty_members, |message| drop(decompress(message, 9).unwrap()));
         let message = empty_members(1_000);
         assert!(Coding::Gzip.decompress(&message, 9, &ConnectionBudget::UNCOUNTED).now_or_never().is_none());
+    }
+
+    #[test]
+    fn gzip_support_is_read_from_accept_encoding() {
+        let accepts =
+            |value: &str| is_accepted(&HeaderMap::from_iter([(ACCEPT_ENCODING, value.parse().unwrap())]));
+        assert!(accepts("gzip, deflate") && accepts("br;q=1.0, GZIP;q=0.8"));
+        assert!(!accepts("gzip;q=0") && !accepts("identity") && !is_accepted(&HeaderMap::new()));
     }
 }

@@ -20,7 +20,7 @@ pub const AFFINITY_KEY_BYTES: usize = 1024;
 /// and parameters add to that.
 pub const CONTENT_TYPE_BYTES: usize = 512;
 /// The maximum number of `metadata` entries.
-pub const METADATA_ENTRIES: usize = 64;
+pub const METADATA_ENTRIES: usize = rollcall_session::limits::METADATA_ENTRIES;
 /// The maximum total size of `metadata` keys and values. gRPC suggests the same limit for headers.
 pub const METADATA_BYTES: usize = 8 * 1024;
 /// The maximum size of a reply's `metadata` as percent-encoded headers. Node.js accepts only 16 KiB
@@ -407,6 +407,10 @@ pub const PAGE_STREAMS: u32 = 16;
 pub const DEVICE_FRAMES: usize = 32;
 /// The read buffer size of a device's WebSocket. Idle connections keep their buffer.
 pub const WEBSOCKET_READ_BYTES: usize = 4 * 1024;
+/// The size of a WebSocket's temporary read buffer, which exists only while data keeps arriving.
+pub const WEBSOCKET_READ_AHEAD_BYTES: usize = 128 * 1024;
+/// The number of messages queued between a caller's WebSocket and its `InvokeStream`.
+pub const WEBSOCKET_CALL_MESSAGES: usize = 2;
 /// The maximum size of the WebSocket frames that are coalesced into one write.
 pub const WEBSOCKET_WRITE_BYTES: usize = 16 * 1024;
 /// The default heartbeat interval over WebSocket. Browsers delay timers and messages, and each ping

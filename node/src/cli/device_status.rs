@@ -45,8 +45,13 @@ fn state(session: &SessionStatus) -> &'static str {
         SessionState::Unspecified => "unknown",
         SessionState::Ready => "ready",
         SessionState::Ejected => "ejected",
+        SessionState::Silent => "silent",
         SessionState::Detached => "detached",
     }
+}
+
+fn heartbeat(session: &SessionStatus) -> Option<Duration> {
+    session.heartbeat_interval?.try_into().ok()
 }
 
 fn as_json(status: &GetDeviceStatusResponse) -> Value {
@@ -62,6 +67,7 @@ fn as_json(status: &GetDeviceStatusResponse) -> Value {
             "running": session.running,
             "waiting": session.waiting,
             "capacity": session.capacity,
+            "heartbeat_s": heartbeat(session).map(|interval| interval.as_secs_f64()),
         })
     };
     let last_end = |end: &SessionEnd| {
@@ -115,6 +121,10 @@ fn in_words(status: &GetDeviceStatusResponse) -> String {
             ("last seen", ago(session.heard_time)),
             ("calls", format!("{} of {}, {} waiting", session.running, session.capacity, session.waiting)),
         ]);
+        facts.extend(
+            heartbeat(session)
+                .map(|interval| ("heartbeat", humantime::format_duration(interval).to_string())),
+        );
     } else {
         let state =
             if device.session.is_some() { "connected (no details from its node)" } else { "disconnected" };

@@ -103,7 +103,7 @@ impl Invoke {
             idempotent: self.idempotent,
             connect_wait: format::to_proto(self.connect_wait),
             timeout: format::to_proto(self.timeout),
-            min_index: 0,
+            ..InvokeRequest::default()
         })
     }
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::expect_used, clippy::panic, reason = "that is how a test fails")]
 
 mod backup;
+mod call_socket;
 mod commands;
 mod compression;
 mod configuration;
@@ -16,6 +17,7 @@ mod policies;
 mod ports;
 mod records;
 mod reference;
+mod reply_compression;
 mod services;
 mod statuses;
 mod support;

@@ -101,6 +101,11 @@ impl Origins {
         Origin::parse(origin).is_some_and(|origin| self.0.allowed.iter().any(|known| known.matches(origin)))
     }
 
+    /// Returns whether `request` comes from a web page that is neither trusted nor served by this node.
+    pub fn is_foreign<B>(&self, request: &Request<B>) -> bool {
+        self.distrust(request) == Some(AccessDenied::ForeignPage)
+    }
+
     /// Returns the reason to accept only a bearer token from this request, or `None` if the request
     /// is trusted.
     pub(super) fn distrust<B>(&self, request: &Request<B>) -> Option<AccessDenied> {

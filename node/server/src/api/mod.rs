@@ -2,7 +2,7 @@
 //!
 //! | module | protocol |
 //! |---|---|
-//! | `grpc` | gRPC, and Connect, which serves the gRPC services over plain HTTP |
+//! | `grpc` | gRPC, and its translations: Connect, and `InvokeStream` over WebSocket |
 //! | `http` | calls as plain HTTP requests |
 //! | `websocket` | the device protocol over WebSocket |
 //! | `sekiro` | the protocols of Sekiro's callers and devices |
@@ -23,6 +23,7 @@ pub mod http;
 pub mod openapi;
 mod port;
 pub(crate) mod probes;
+mod read_ahead;
 pub(crate) mod routes;
 pub mod sekiro;
 pub mod websocket;

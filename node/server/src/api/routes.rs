@@ -1,4 +1,4 @@
-//! The axum routes of the API port: the Connect protocol and the console.
+//! The axum routes of the API port: the Connect protocol, calls over WebSocket and the console.
 
 use std::sync::Arc;
 
@@ -6,11 +6,14 @@ use axum::{Router, middleware::from_fn_with_state, routing::any};
 
 use super::{
     browsers, console,
-    grpc::connect::{Connect, GrpcServices},
+    grpc::{
+        connect::{Connect, GrpcServices},
+        invoke_socket::{self, InvokeSocket},
+    },
     http::call_route,
     openapi,
 };
-use crate::{access::Origins, config::Settings};
+use crate::{access::Origins, config::Settings, limits::MESSAGE_OVERHEAD_BYTES};
 
 /// The dependencies of the routes.
 pub(crate) struct ApiRoutes {
@@ -23,6 +26,11 @@ pub(crate) struct ApiRoutes {
 
 /// Builds the router for all requests that are neither gRPC nor HTTP calls.
 pub(crate) fn routes(api: ApiRoutes) -> Router {
+    let socket = InvokeSocket {
+        grpc: api.grpc.clone(),
+        origins: api.origins.clone(),
+        message_bytes: api.settings.calls.max_payload_bytes + MESSAGE_OVERHEAD_BYTES,
+    };
     let connect = Connect {
         grpc: api.grpc,
         max_payload_bytes: api.settings.calls.max_payload_bytes,
@@ -31,6 +39,7 @@ pub(crate) fn routes(api: ApiRoutes) -> Router {
     let console = if api.settings.console { console::routes() } else { Router::new() };
     Router::new()
         .route(call_route::PATH, any(call_route::only_post))
+        .route(invoke_socket::PATH, any(InvokeSocket::serve).with_state(socket))
         .fallback(Connect::serve)
         .with_state(connect)
         .merge(console)

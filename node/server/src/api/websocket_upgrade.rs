@@ -32,8 +32,6 @@ use crate::{
     limits::{WEBSOCKET_READ_BYTES, WEBSOCKET_WRITE_BYTES},
 };
 
-/// The subprotocol that carries the frames of `device.proto`.
-const SUBPROTOCOL: &str = "rollcall.device.v1";
 /// The prefix of the pseudo-subprotocol that carries a token in unpadded URL-safe base64. It is
 /// never echoed in the response.
 const TOKEN_PREFIX: &str = "rollcall.bearer.";
@@ -55,7 +53,8 @@ pub(crate) enum Refused {
     NoUpgrade,
     Version,
     Key,
-    Subprotocol,
+    /// The client did not offer this subprotocol.
+    Subprotocol(&'static str),
 }
 
 /// Validates a handshake, ignoring its subprotocols.
@@ -73,13 +72,13 @@ pub(crate) fn accept_any<B>(request: &Request<B>) -> Result<Accepted, Refused> {
     Ok(Accepted { accept, subprotocol: None })
 }
 
-/// Validates a handshake that must offer [`SUBPROTOCOL`]. A token in the subprotocol list is copied
+/// Validates a handshake that must offer `subprotocol`. A token in the subprotocol list is copied
 /// to the `authorization` header, unless that is already set.
-pub(super) fn accept<B>(request: &mut Request<B>) -> Result<Accepted, Refused> {
+pub(super) fn accept<B>(request: &mut Request<B>, subprotocol: &'static str) -> Result<Accepted, Refused> {
     let accepted = accept_any(request)?;
     let headers = request.headers();
-    if !names(headers, SEC_WEBSOCKET_PROTOCOL).any(|name| name == SUBPROTOCOL) {
-        return Err(Refused::Subprotocol);
+    if !names(headers, SEC_WEBSOCKET_PROTOCOL).any(|name| name == subprotocol) {
+        return Err(Refused::Subprotocol(subprotocol));
     }
     let shown = names(headers, SEC_WEBSOCKET_PROTOCOL).find_map(|name| name.strip_prefix(TOKEN_PREFIX));
     if let Some(token) = shown.map(authorization)
@@ -87,7 +86,7 @@ pub(super) fn accept<B>(request: &mut Request<B>) -> Result<Accepted, Refused> {
     {
         request.headers_mut().insert(AUTHORIZATION, token);
     }
-    Ok(Accepted { subprotocol: Some(SUBPROTOCOL), ..accepted })
+    Ok(Accepted { subprotocol: Some(subprotocol), ..accepted })
 }
 
 /// Iterates over the items of a comma-separated header.
@@ -134,16 +133,17 @@ impl Accepted {
 impl From<Refused> for Response {
     fn from(refused: Refused) -> Self {
         let (status, why) = match refused {
-            Refused::NoUpgrade => {
-                (StatusCode::UPGRADE_REQUIRED, "this endpoint requires a WebSocket upgrade over HTTP/1.1")
-            }
+            Refused::NoUpgrade => (
+                StatusCode::UPGRADE_REQUIRED,
+                "this endpoint requires a WebSocket upgrade over HTTP/1.1".into(),
+            ),
             Refused::Version => {
-                (StatusCode::UPGRADE_REQUIRED, "unsupported WebSocket version: use version 13")
+                (StatusCode::UPGRADE_REQUIRED, "unsupported WebSocket version: use version 13".into())
             }
-            Refused::Key => (StatusCode::BAD_REQUEST, "the Sec-WebSocket-Key header is missing"),
-            Refused::Subprotocol => (
+            Refused::Key => (StatusCode::BAD_REQUEST, "the Sec-WebSocket-Key header is missing".into()),
+            Refused::Subprotocol(name) => (
                 StatusCode::BAD_REQUEST,
-                "the WebSocket handshake must offer the subprotocol rollcall.device.v1",
+                format!("the WebSocket handshake must offer the subprotocol {name}"),
             ),
         };
         let headers = [(UPGRADE, "websocket"), (SEC_WEBSOCKET_VERSION, "13")];
@@ -170,6 +170,12 @@ pub(crate) async fn open<S: AsyncRead + AsyncWrite + Unpin>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const SUBPROTOCOL: &str = "rollcall.device.v1";
+
+    fn accept(request: &mut Request<()>) -> Result<Accepted, Refused> {
+        super::accept(request, SUBPROTOCOL)
+    }
 
     /// Builds a handshake with one header replaced or omitted.
     fn handshake(header: HeaderName, value: &str) -> Request<()> {
@@ -204,8 +210,8 @@ mod tests {
             (UPGRADE, "h2c", Refused::NoUpgrade),
             (SEC_WEBSOCKET_VERSION, "8", Refused::Version),
             (SEC_WEBSOCKET_KEY, "", Refused::Key),
-            (SEC_WEBSOCKET_PROTOCOL, "", Refused::Subprotocol),
-            (SEC_WEBSOCKET_PROTOCOL, "rollcall.device.v2", Refused::Subprotocol),
+            (SEC_WEBSOCKET_PROTOCOL, "", Refused::Subprotocol(SUBPROTOCOL)),
+            (SEC_WEBSOCKET_PROTOCOL, "rollcall.device.v2", Refused::Subprotocol(SUBPROTOCOL)),
         ] {
             assert_eq!(
                 accept(&mut handshake(header.clone(), value)).unwrap_err(),

@@ -16,6 +16,7 @@
 mod admitted_call;
 mod arrival;
 mod broadcast;
+pub(crate) mod compression;
 mod error;
 mod limiter;
 pub(crate) mod memory;

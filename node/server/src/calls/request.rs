@@ -30,6 +30,8 @@ pub struct CallRequest {
     pub request_id: CompactString,
     /// Whether the call may be executed more than once under its request ID.
     pub idempotent: bool,
+    /// Whether the device may compress its reply.
+    pub accept_gzip: bool,
     /// How long to wait for a device to connect. `None` fails immediately.
     pub connect_wait: Option<Duration>,
     /// The total time allowed. `None` uses the transport deadline, or else the default timeout.

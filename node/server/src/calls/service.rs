@@ -19,6 +19,7 @@ use super::{
     Arrival, BroadcastReplies, BroadcastRequest, CallError, CallPipeline, CallRequest,
     admitted_call::{AdmittedCall, EarlyEnd},
     broadcast::BroadcastEnds,
+    compression,
     limiter::{CallLimiter, CallsInFlight},
     memory,
     policy::{CopiedCall, GroupRules, InFlightCall, Next, Policies, RuledCall},
@@ -230,7 +231,15 @@ impl CallService {
     pub fn refuse(&self, arrival: Arrival, error: impl Into<CallError>) -> CallError {
         let [request_id, namespace, group, action] = [const { CompactString::const_new("") }; 4];
         self.refused(
-            &CallMetadata { request_id, namespace, group, action, arrived: arrival.at },
+            &CallMetadata {
+                request_id,
+                namespace,
+                group,
+                action,
+                arrived: arrival.at,
+                payload_bytes: 0,
+                must_decompress: false,
+            },
             error.into(),
         )
     }
@@ -338,6 +347,13 @@ impl CallService {
         caller: &Identity,
         connection: &ConnectionBudget,
     ) -> Result<CallReply, Failure> {
+        let reply_bytes = result.as_ref().map_or(0, |reply| reply.payload.len());
+        if call.must_decompress
+            && let Ok(reply) = &mut result
+            && let Err(failure) = compression::undo(reply, self.inner.limits.max_payload_bytes)
+        {
+            result = Err(failure);
+        }
         if let Ok(reply) = &mut result
             && let Err(given_up) = memory::hold_reply(connection, reply)
         {
@@ -351,9 +367,8 @@ impl CallService {
             Err(failure) => (failure.device_id.as_deref(), None),
         };
         let elapsed = total.unwrap_or_else(|| call.arrived.elapsed());
-        self.inner.stats.ended(&ended(&call, elapsed, device_id, result.as_ref().err()), || {
-            self.inner.view.has_group(&call.namespace, &call.group)
-        });
+        let ended = EndedCall { reply_bytes, ..ended(&call, elapsed, device_id, result.as_ref().err()) };
+        self.inner.stats.ended(&ended, || self.inner.view.has_group(&call.namespace, &call.group));
         let reply = result.map_err(|failure| visible_to(caller, failure))?;
         Ok(CallReply { reply, request_id: call.request_id, cluster_id: self.cluster_id() })
     }
@@ -392,6 +407,8 @@ fn ended<'a>(
         group: &call.group,
         action: &call.action,
         request_id: &call.request_id,
+        request_bytes: call.payload_bytes as usize,
+        reply_bytes: 0,
         elapsed,
         device_id,
         failure,

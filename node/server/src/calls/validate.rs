@@ -49,6 +49,7 @@ pub fn call(request: CallRequest, arrival: Arrival, limits: &CallLimits) -> Resu
         handler_start: None,
         request_id: request_id(request.request_id),
         idempotent: request.idempotent,
+        accept_gzip: request.accept_gzip,
         connect_wait: request.connect_wait.unwrap_or_default().min(limits.max_timeout),
         min_index: LogIndex(request.min_index),
         arrived: arrival.at,

@@ -116,6 +116,23 @@ settings! {
         "A busy browser page can take seconds to respond and fewer heartbeats save battery, but proxies \
          close connections that are idle for a minute";
 
+    Advanced MAX_HEARTBEAT = "max_heartbeat", "DURATION", Duration(rollcall_router::limits::MAX_HEARTBEAT),
+        "Longest heartbeat interval that a device may request. Keep it below the idle timeout of load \
+         balancers in front of the device port",
+        "An idle device then uses less than 100 KB a day, and most mobile networks keep idle connections \
+         for longer";
+
+    Advanced SILENT_AFTER = "silent_after", "DURATION", Duration(rollcall_router::limits::SILENT_AFTER),
+        "How long a device may send nothing after a call, despite a ping, before further calls to it fail \
+         immediately. It is extended for slow links. Raise it if handlers block their agent's connection \
+         for longer. 0s leaves detection to heartbeats",
+        "Leaves two seconds after the ping for a radio to wake or a packet to be retransmitted";
+
+    Advanced REPLY_MEMORY = "reply_memory", "SIZE", Bytes(rollcall_router::limits::REPLY_MEMORY_BYTES),
+        "Memory budget for large replies that are still arriving from this node's devices. Beyond it, \
+         devices wait before they send more than the first 64 KiB of a reply",
+        "Lets 1,500 replies of half a megabyte, or 48 of the maximum size, arrive at the same time";
+
     Advanced RESUME_WINDOW = "resume_window", "DURATION", Text("auto"),
         "How long a disconnected device has to reconnect and resume its session and calls in flight. Raise \
          it for devices on unreliable networks. `auto` means two heartbeat intervals plus 2.2s, and at \
@@ -182,6 +199,12 @@ pub struct Settings {
     pub heartbeat_interval: Duration,
     /// The heartbeat interval for devices connected over WebSocket.
     pub websocket_heartbeat: Duration,
+    /// The longest heartbeat interval that a device may request.
+    pub max_heartbeat: Duration,
+    /// How long a device may send nothing after a call, or `None` to rely on heartbeats alone.
+    pub silent_after: Option<Duration>,
+    /// The memory budget for replies that are still arriving from devices.
+    pub reply_memory_bytes: usize,
     /// How long a detached session can be resumed.
     pub resume_window: Duration,
     /// The maximum number of device attachments per second.
@@ -242,6 +265,9 @@ impl Settings {
             heartbeat_interval,
             websocket_heartbeat: layers
                 .parsed(&table::WEBSOCKET_HEARTBEAT, |text| websocket_heartbeat(text, heartbeat_interval))?,
+            max_heartbeat: layers.parsed(&table::MAX_HEARTBEAT, max_heartbeat)?,
+            silent_after: layers.parsed(&table::SILENT_AFTER, silent_after)?,
+            reply_memory_bytes: layers.parsed(&table::REPLY_MEMORY, reply_memory)?,
             resume_window: layers
                 .parsed(&table::RESUME_WINDOW, |text| resume_window(text, heartbeat_interval))?,
             connect_rate: layers.parsed(&table::CONNECT_RATE, value::one_to_a_million)?,
@@ -253,6 +279,12 @@ impl Settings {
         };
         settings.agree(layers)?;
         Ok(settings)
+    }
+
+    /// Returns the idle time before TCP and HTTP/2 keepalive probes on the device port. It exceeds
+    /// every heartbeat interval, so that only connections without heartbeats are probed.
+    pub fn device_keepalive(&self) -> Duration {
+        self.max_heartbeat.max(self.websocket_heartbeat) * 2
     }
 
     /// Checks the constraints between settings.
@@ -370,6 +402,22 @@ fn websocket_heartbeat(text: &str, heartbeat_interval: Duration) -> Result<Durat
         return Ok(heartbeat_interval.max(WEBSOCKET_HEARTBEAT));
     }
     value::duration(text, Duration::from_millis(100), Duration::from_secs(300), "auto, or 100ms to 5m")
+}
+
+fn max_heartbeat(text: &str) -> Result<Duration, BadValue> {
+    value::duration(text, Duration::from_secs(1), Duration::from_secs(1_800), "1s to 30m")
+}
+
+fn silent_after(text: &str) -> Result<Option<Duration>, BadValue> {
+    const ALLOWED: &str = "0s, or 1s to 5m";
+    match value::duration(text, Duration::ZERO, Duration::from_secs(300), ALLOWED)? {
+        Duration::ZERO => Ok(None),
+        _ => value::duration(text, Duration::from_secs(1), Duration::from_secs(300), ALLOWED).map(Some),
+    }
+}
+
+fn reply_memory(text: &str) -> Result<usize, BadValue> {
+    value::size_bytes(text, 1 << 20, 1 << 40, "1MiB to 1024GiB")
 }
 
 fn resume_window(text: &str, heartbeat_interval: Duration) -> Result<Duration, BadValue> {

@@ -12,7 +12,7 @@ mod reader;
 use std::time::Duration;
 
 use rollcall_registry::Registry;
-use rollcall_router::Router;
+use rollcall_router::{DeviceTransport, Router};
 use rollcall_transport::Peer;
 use tokio_util::sync::CancellationToken;
 
@@ -28,13 +28,22 @@ pub struct DeviceBridge {
     devices: u32,
     /// The ping interval.
     heartbeat: Duration,
+    /// Whether devices respond to a ping immediately.
+    answers_pings: bool,
 }
 
 impl DeviceBridge {
     /// Creates a bridge whose connections carry at most `devices` devices and are pinged every
     /// `heartbeat`.
     pub fn new(router: Router<Registry>, devices: u32, heartbeat: Duration) -> Self {
-        Self { router, devices, heartbeat }
+        Self { router, devices, heartbeat, answers_pings: true }
+    }
+
+    /// Exempts the bridge's devices from the check for silence after a call, because they may not
+    /// respond to a ping while they are busy.
+    #[must_use]
+    pub fn with_slow_pings(self) -> Self {
+        Self { answers_pings: false, ..self }
     }
 
     /// Registers a connection that authenticated with `credential` (`None` if access control is
@@ -49,7 +58,10 @@ impl DeviceBridge {
         }
         let address = peer.and_then(|peer| peer.address);
         let remote_addr = address.map(|address| address.to_string()).unwrap_or_default();
-        let (connection, frames) = self.router.connect_with_heartbeat(&remote_addr, self.heartbeat);
+        let socket = peer.map(|peer| peer.budget.clone()).unwrap_or_default();
+        let transport =
+            DeviceTransport { heartbeat: self.heartbeat, answers_pings: self.answers_pings, socket };
+        let (connection, frames) = self.router.connect_over(&remote_addr, transport);
         let gone = CancellationToken::new();
         let (access, answers) = credential
             .clone()

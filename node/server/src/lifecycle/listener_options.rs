@@ -46,6 +46,7 @@ pub(super) fn for_callers_and_devices(settings: &Settings, certificates: &Certif
         first_request_timeout: Some(connections.attach_timeout),
         files: files.devices,
         unsent_bytes: Some(UNSENT_BYTES),
+        keepalive: settings.device_keepalive(),
         ..behind(&security.proxies.device)
     };
     let sekiro = ListenerOptions {

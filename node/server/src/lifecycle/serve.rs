@@ -112,6 +112,9 @@ fn router_config(settings: &Settings, certificates: &Certificates, events: &Even
     RouterConfig {
         node_name: settings.name.clone(),
         heartbeat_interval: settings.heartbeat_interval,
+        max_heartbeat: settings.max_heartbeat,
+        silent_after: settings.silent_after,
+        reply_memory_bytes: settings.reply_memory_bytes,
         resume_window: settings.resume_window,
         max_payload_bytes: settings.calls.max_payload_bytes,
         connects_per_second: settings.connect_rate,

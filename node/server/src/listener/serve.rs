@@ -31,8 +31,8 @@ use super::{
 use crate::{
     config::ConnectionLimits,
     limits::{
-        CONNECTION_WINDOW_BYTES, HTTP1_ENDING, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, LAST_OPENED,
-        LOCAL_RESETS, PENDING_RESETS, RETIRED_GRACE, STREAM_WINDOW_BYTES,
+        CONNECTION_WINDOW_BYTES, HTTP1_ENDING, KEEPALIVE_TIMEOUT, LAST_OPENED, LOCAL_RESETS, PENDING_RESETS,
+        RETIRED_GRACE,
     },
 };
 
@@ -47,6 +47,10 @@ pub(crate) struct ServerOptions {
     pub(crate) frame_bytes: u32,
     /// The send buffer size of an HTTP/2 stream, or `None` for hyper's default of 400 KiB.
     pub(crate) unsent_bytes: Option<u32>,
+    /// The HTTP/2 flow-control window of a stream.
+    pub(crate) stream_window_bytes: u32,
+    /// The idle time before an HTTP/2 ping.
+    pub(crate) keepalive: Duration,
     /// The paths of the methods whose HTTP/2 streams run in the task of their connection.
     pub(crate) inline: &'static [&'static str],
     /// The idle timeout of an HTTP/1.1 connection.
@@ -228,14 +232,14 @@ fn builder(options: &ServerOptions, executor: StreamExecutor, timer: HeaderTimer
     builder
         .http2()
         .timer(TokioTimer::new())
-        .keep_alive_interval(KEEPALIVE_INTERVAL)
+        .keep_alive_interval(options.keepalive)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .max_frame_size(options.frame_bytes)
         .max_header_list_size(limits.headers_bytes)
         .max_concurrent_streams(options.streams)
         .max_pending_accept_reset_streams(PENDING_RESETS)
         .max_local_error_reset_streams(LOCAL_RESETS)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_stream_window_size(options.stream_window_bytes)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
     if let Some(bytes) = options.unsent_bytes {
         builder.http2().max_send_buf_size(bytes as usize);

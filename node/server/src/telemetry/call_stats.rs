@@ -1,4 +1,4 @@
-//! Per-group call counters, and the access log of failed and slow calls.
+//! Per-group call metrics, and the access log of failed and slow calls.
 //!
 //! Callers choose group names, so both the number of metric series and the log rate are bounded.
 //! Groups without devices have a separate, smaller allowance, so that invented names cannot crowd
@@ -10,10 +10,13 @@ use std::{
 };
 
 use hashbrown::HashMap;
-use metrics::{Counter, counter};
+use metrics::{Counter, Histogram, counter, histogram};
 use rollcall_router::{Failure, Fault};
 
-use super::{log_rate::LogRate, metric_names::GROUP_CALLS};
+use super::{
+    log_rate::LogRate,
+    metric_names::{GROUP_CALL_SECONDS, GROUP_CALLS, GROUP_PAYLOAD_BYTES},
+};
 use crate::limits::{GROUPS_OF_NOBODY_SHOWN, GROUPS_SHOWN};
 
 /// The label value for groups beyond the cardinality limit.
@@ -26,6 +29,10 @@ pub struct EndedCall<'a> {
     pub group: &'a str,
     pub action: &'a str,
     pub request_id: &'a str,
+    /// The length of the request payload.
+    pub request_bytes: usize,
+    /// The length of the reply payload, after any compression by the device.
+    pub reply_bytes: usize,
     /// The time from arrival to completion, as measured on this node.
     pub elapsed: Duration,
     pub device_id: Option<&'a str>,
@@ -74,7 +81,7 @@ impl CallStats {
     /// Records a routed call. `exists` returns whether the group has any devices, and is only
     /// called for groups without dedicated counters.
     pub fn ended(&self, call: &EndedCall<'_>, exists: impl FnOnce() -> bool) {
-        self.count(call.group, call.failure.map(|failure| failure.reason.fault()), exists);
+        self.count(call, exists);
         if call.failure.is_some() || call.elapsed >= self.inner.log.slow {
             self.log(call);
         }
@@ -86,13 +93,13 @@ impl CallStats {
         self.log(call);
     }
 
-    fn count(&self, group: &str, fault: Option<Fault>, exists: impl FnOnce() -> bool) {
+    fn count(&self, call: &EndedCall<'_>, exists: impl FnOnce() -> bool) {
         if let Some(known) =
-            self.inner.groups.read().unwrap_or_else(PoisonError::into_inner).by_name.get(group)
+            self.inner.groups.read().unwrap_or_else(PoisonError::into_inner).by_name.get(call.group)
         {
-            return known.count(fault);
+            return known.count(call);
         }
-        self.add(group, exists()).as_deref().unwrap_or(&self.inner.other).count(fault);
+        self.add(call.group, exists()).as_deref().unwrap_or(&self.inner.other).count(call);
     }
 
     /// Creates dedicated counters for `group`. Returns `None` if the limit has been reached.
@@ -118,7 +125,7 @@ impl CallStats {
 
     fn log(&self, call: &EndedCall<'_>) {
         let Some(not_logged) = self.inner.lines.next() else { return };
-        let EndedCall { group, action, request_id, elapsed, device_id, failure } = *call;
+        let EndedCall { group, action, request_id, elapsed, device_id, failure, .. } = *call;
         // A `u128` would appear as a string in JSON logs.
         let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
         let device = device_id.unwrap_or_default();
@@ -141,10 +148,13 @@ impl CallStats {
     }
 }
 
-/// One group's counters.
+/// One group's metrics.
 struct Group {
     answered: Counter,
     failed: [Counter; 3],
+    request_bytes: Counter,
+    reply_bytes: Counter,
+    seconds: Histogram,
 }
 
 impl Group {
@@ -152,11 +162,18 @@ impl Group {
         let counter =
             |fault: &'static str| counter!(GROUP_CALLS, "group" => group.to_owned(), "fault" => fault);
         let failed = [Fault::Caller, Fault::Device, Fault::Cluster].map(|fault| counter(fault.as_str()));
-        Self { answered: counter(""), failed }
+        let [request_bytes, reply_bytes] = ["request", "reply"].map(
+            |direction| counter!(GROUP_PAYLOAD_BYTES, "group" => group.to_owned(), "direction" => direction),
+        );
+        let seconds = histogram!(GROUP_CALL_SECONDS, "group" => group.to_owned());
+        Self { answered: counter(""), failed, request_bytes, reply_bytes, seconds }
     }
 
-    fn count(&self, fault: Option<Fault>) {
-        match fault {
+    fn count(&self, call: &EndedCall<'_>) {
+        self.request_bytes.increment(call.request_bytes as u64);
+        self.reply_bytes.increment(call.reply_bytes as u64);
+        self.seconds.record(call.elapsed.as_secs_f64());
+        match call.failure.map(|failure| failure.reason.fault()) {
             None => self.answered.increment(1),
             Some(fault) => self.failed[fault as usize].increment(1),
         }
@@ -169,16 +186,30 @@ mod tests {
 
     use super::*;
 
+    fn answered(group: &str) -> EndedCall<'_> {
+        let (action, request_id, elapsed) = ("echo", "r1", Duration::from_millis(3));
+        EndedCall {
+            group,
+            action,
+            request_id,
+            request_bytes: 5,
+            reply_bytes: 7,
+            elapsed,
+            device_id: None,
+            failure: None,
+        }
+    }
+
     #[test]
     fn excess_groups_share_counter_and_unknown_groups_displace_none() {
         let recorder = PrometheusBuilder::new().build_recorder();
         let page = metrics::with_local_recorder(&recorder, || {
             let stats = CallStats::new(AccessLog { lines_per_second: 0, slow: Duration::MAX });
             for number in 0..GROUPS_OF_NOBODY_SHOWN + 7 {
-                stats.count(&format!("nobodys-{number}"), None, || false);
+                stats.count(&answered(&format!("nobodys-{number}")), || false);
             }
             for number in 0..GROUPS_SHOWN + 5 {
-                stats.count(&format!("group-{number}"), None, || true);
+                stats.count(&answered(&format!("group-{number}")), || true);
             }
             recorder.handle().render()
         });

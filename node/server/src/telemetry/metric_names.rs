@@ -36,6 +36,10 @@ declare_metrics! {
     Counter HTTP_CALLS = "rollcall_http_calls_total", status in HTTP_STATUSES;
     /// Routed calls that entered the cluster through this node, by group and by the party at fault
     Counter GROUP_CALLS = "rollcall_group_calls_total", group, fault;
+    /// Duration of routed calls that entered the cluster through this node, by group
+    Histogram GROUP_CALL_SECONDS = "rollcall_group_call_seconds", group;
+    /// Payload bytes of routed calls (request) and of their replies as the devices sent them (reply)
+    Counter GROUP_PAYLOAD_BYTES = "rollcall_group_payload_bytes_total", group, direction;
     /// Calls and other requests refused by a caller or group limit, by setting
     Counter RATE_LIMITED = "rollcall_calls_rate_limited_total",
         limit in ["caller_rate", "caller_in_flight", "group_rate"];

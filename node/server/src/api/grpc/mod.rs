@@ -16,6 +16,7 @@ mod events;
 pub(crate) mod framing;
 mod health_service;
 mod invoke;
+pub(crate) mod invoke_socket;
 mod layers;
 mod page;
 mod peer;

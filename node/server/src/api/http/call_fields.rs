@@ -73,6 +73,7 @@ fn unknown(name: &str) -> InvalidField {
         "group" | "action" => "must be given in the path",
         "payload" => "must be sent as the request body",
         "content_type" => "must be sent as the `content-type` header",
+        "accept_gzip" => "must be sent as the header `accept-encoding: gzip`",
         "metadata" => "must be sent in the `rollcall-metadata` header or in `rollcall-meta-NAME` headers",
         _ => {
             "is unknown; valid parameters are namespace, device_id, labels.NAME, affinity_key, \

@@ -26,8 +26,9 @@ use crate::{
         browsers,
         error::{Refusal, json::Failure as FailureResponse, status},
     },
-    calls::{Arrival, CallContext, CallRequest, CallService, InvalidField},
+    calls::{Arrival, CallContext, CallRequest, CallService, InvalidField, compression},
     config::Settings,
+    gzip,
     limits::CONTENT_TYPE_BYTES,
     listener::{
         FastPath,
@@ -146,7 +147,9 @@ impl CallRoute {
         let connection = peer.map_or(&ConnectionBudget::UNCOUNTED, |peer| &peer.budget);
         let address = peer.and_then(|peer| peer.address);
         let context = CallContext { identity: caller, connection, address, arrival, method: &POST };
-        let reply = pin!(self.calls.invoke(call, context)).await?;
+        let accept_gzip = call.accept_gzip;
+        let mut reply = pin!(self.calls.invoke(call, context)).await?;
+        let is_gzip = accept_gzip && compression::take_marker(&mut reply.reply);
         let metadata = MetadataForm::of_request(headers);
         if !metadata.fits(&reply.reply.headers)
             || reply.reply.headers.content_type().len() > CONTENT_TYPE_BYTES
@@ -156,7 +159,7 @@ impl CallRoute {
             let failure = Failure::new(Reason::ReplyLost, Outcome::Executed, message);
             return Err((&failure.on_device(reply.reply.device_id)).into());
         }
-        Ok(HttpReply { call: reply, metadata })
+        Ok(HttpReply { call: reply, metadata, is_gzip })
     }
 
     /// Records a completed call in the metrics, and converts a failure to its HTTP response.
@@ -229,7 +232,8 @@ fn call_request(uri: &Uri, headers: &HeaderMap) -> Result<CallRequest, InvalidFi
     let (group, action) = (text(group)?, text(action)?);
     let mut read = read_headers(headers)?;
     traces::adopt(|key| headers.get(key)?.to_str().ok(), &mut read);
-    let mut call = CallRequest { group, action, headers: read, ..CallRequest::default() };
+    let accept_gzip = gzip::is_accepted(headers);
+    let mut call = CallRequest { group, action, accept_gzip, headers: read, ..CallRequest::default() };
     read_query(uri.query().unwrap_or_default(), &mut call)?;
     Ok(call)
 }

@@ -12,11 +12,13 @@ use crate::{api::header_text, calls::CallReply};
 pub(super) struct HttpReply {
     pub(super) call: CallReply,
     pub(super) metadata: MetadataForm,
+    /// Whether the device compressed the payload.
+    pub(super) is_gzip: bool,
 }
 
 /// Calls `header` with each response header. Names are lowercase, and values are printable ASCII.
 pub(super) fn each(reply: &HttpReply, mut header: impl FnMut(&str, Arguments<'_>)) {
-    let HttpReply { call: CallReply { reply, request_id, cluster_id }, metadata: form } = reply;
+    let HttpReply { call: CallReply { reply, request_id, cluster_id }, metadata: form, is_gzip } = reply;
     header("rollcall-device-id", format_args!("{}", header_text::escape(&reply.device_id)));
     header("rollcall-epoch", format_args!("{}", reply.epoch.0));
     header("rollcall-node", format_args!("{}", header_text::escape(&reply.node)));
@@ -28,6 +30,9 @@ pub(super) fn each(reply: &HttpReply, mut header: impl FnMut(&str, Arguments<'_>
     let kind = reply.headers.content_type();
     if !kind.is_empty() && kind.bytes().all(|byte| byte == b'\t' || (b' '..=b'~').contains(&byte)) {
         header("content-type", format_args!("{kind}"));
+    }
+    if *is_gzip {
+        header("content-encoding", format_args!("gzip"));
     }
     match form {
         MetadataForm::List if reply.headers.metadata().next().is_none() => {}
@@ -111,7 +116,7 @@ pub(super) mod tests {
             request_id: "r1".into(),
             cluster_id: "c1".into(),
         };
-        HttpReply { call, metadata: MetadataForm::HeaderPerEntry }
+        HttpReply { call, metadata: MetadataForm::HeaderPerEntry, is_gzip: false }
     }
 
     #[test]

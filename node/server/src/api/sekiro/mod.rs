@@ -60,8 +60,8 @@ use crate::{
     config::Settings,
     devices::DeviceBridge,
     limits::{
-        FRAME_BYTES, HTTP1_IDLE_TIMEOUT, MESSAGE_OVERHEAD_BYTES, SEKIRO_HEARTBEAT,
-        UNAUTHENTICATED_MESSAGE_BYTES, WEBSOCKET_READ_BYTES,
+        FRAME_BYTES, HTTP1_IDLE_TIMEOUT, KEEPALIVE_INTERVAL, MESSAGE_OVERHEAD_BYTES, SEKIRO_HEARTBEAT,
+        STREAM_WINDOW_BYTES, UNAUTHENTICATED_MESSAGE_BYTES, WEBSOCKET_READ_BYTES,
     },
     listener::{self, ServerOptions},
 };
@@ -111,7 +111,7 @@ pub(crate) async fn serve(incoming: Incoming, sekiro: Sekiro) {
     // Sekiro clients close a connection after a minute of silence.
     let heartbeat = settings.websocket_heartbeat.min(SEKIRO_HEARTBEAT);
     let devices = Devices {
-        bridge: DeviceBridge::new(router.clone(), limits.devices, heartbeat),
+        bridge: DeviceBridge::new(router.clone(), limits.devices, heartbeat).with_slow_pings(),
         admission: admission.clone(),
         view: view.clone(),
         capacity: settings.sekiro.capacity.clone(),
@@ -143,6 +143,8 @@ pub(crate) async fn serve(incoming: Incoming, sekiro: Sekiro) {
         streams: Some(limits.streams),
         frame_bytes: FRAME_BYTES,
         unsent_bytes: None,
+        stream_window_bytes: STREAM_WINDOW_BYTES,
+        keepalive: KEEPALIVE_INTERVAL,
         inline: &[],
         idle: HTTP1_IDLE_TIMEOUT,
         max_age: None,

@@ -18,6 +18,7 @@ use hyper_util::rt::TokioIo;
 use rollcall_transport::Peer;
 
 use self::socket::Socket;
+use super::read_ahead::ReadAhead;
 use crate::{
     access::{AccessDenied, Admission, Admitted, Decision},
     devices::DeviceBridge,
@@ -26,6 +27,8 @@ use crate::{
 /// The path where devices attach.
 pub(crate) const PATH: &str = "/v1/attach";
 
+/// The subprotocol that carries the frames of `device.proto`.
+const SUBPROTOCOL: &str = "rollcall.device.v1";
 /// The gRPC method whose access rules apply.
 const ATTACH: &str = "/rollcall.device.v1.DeviceService/Attach";
 const OTHER_PATHS: &str = "this port is for devices: connect with gRPC, or with WebSocket at /v1/attach\n";
@@ -48,7 +51,7 @@ impl WebSocketDevices {
 }
 
 async fn attach(State(service): State<WebSocketDevices>, mut request: Request) -> Response {
-    let accepted = match super::websocket_upgrade::accept(&mut request) {
+    let accepted = match super::websocket_upgrade::accept(&mut request, SUBPROTOCOL) {
         Ok(accepted) => accepted,
         Err(refused) => return refused.into(),
     };
@@ -65,7 +68,7 @@ async fn attach(State(service): State<WebSocketDevices>, mut request: Request) -
     tokio::spawn(async move {
         // The upgrade fails if the client has disconnected.
         let Ok(upgraded) = upgrade.await else { return };
-        let socket = Socket::new(TokioIo::new(upgraded), service.message_bytes).await;
+        let socket = Socket::new(ReadAhead::new(TokioIo::new(upgraded)), service.message_bytes).await;
         match admitted {
             Ok(Admitted { credential, .. }) => {
                 let (reader, frames) = service.devices.connect(peer.as_ref(), credential);

@@ -190,6 +190,11 @@ impl RuledCall {
                 rule.does.apply(call);
             }
         }
+        if ruled.sampled.is_some() {
+            // A sample shows the reply to an operator, and masks the secrets in its text.
+            call.accept_gzip = false;
+            ruled.spare.iter_mut().for_each(|spare| spare.accept_gzip = false);
+        }
         (ruled, refused)
     }
 

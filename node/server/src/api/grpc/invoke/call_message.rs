@@ -65,6 +65,7 @@ fn read_usual(message: &[u8], buffer: &Bytes) -> Result<Result<CallRequest, Inva
             (field::TIMEOUT, Value::Bytes(value)) if timeout.is_none() => {
                 timeout = Some(Duration::decode(value).map_err(|_malformed| Unusual)?);
             }
+            (field::ACCEPT_GZIP, Value::Number(value)) => request.accept_gzip = value != 0,
             (field::MIN_INDEX, Value::Number(value)) => request.min_index = value,
             (field, _) if field::UNKNOWN_FIELDS.contains(&field) => {}
             _ => return Err(Unusual),
@@ -101,13 +102,13 @@ mod tests {
             payload in prop::collection::vec(any::<u8>(), 0..300),
             metadata in prop::collection::hash_map(".{0,9}", ".{0,200}", 0..3),
             labels in prop::collection::hash_map("[ab]?", ".{0,9}", 0..3),
-            (idempotent, min_index) in any::<(bool, u64)>(),
+            (idempotent, min_index, accept_gzip) in any::<(bool, u64, bool)>(),
             (connect_wait, timeout) in (duration(), duration()),
         ) -> InvokeRequest {
             let [namespace, group, action, device_id, content_type, affinity_key, request_id] = texts;
             InvokeRequest {
                 namespace, group, action, device_id, payload: payload.into(), content_type, metadata, labels, affinity_key,
-                request_id, idempotent, connect_wait, timeout, min_index,
+                request_id, idempotent, connect_wait, timeout, min_index, accept_gzip,
             }
         }
     }

@@ -165,6 +165,7 @@ pub(crate) fn call_request(request: InvokeRequest) -> Result<CallRequest, Invali
         affinity_key: request.affinity_key,
         request_id: request.request_id.into(),
         idempotent: request.idempotent,
+        accept_gzip: request.accept_gzip,
         min_index: request.min_index,
     })
 }

@@ -130,6 +130,7 @@ fn session_status(session: SessionReport, node: &str, clock: SystemTime) -> Sess
     let state = match session.state {
         rollcall_router::SessionState::Ready => SessionState::Ready,
         rollcall_router::SessionState::Ejected => SessionState::Ejected,
+        rollcall_router::SessionState::Silent => SessionState::Silent,
         rollcall_router::SessionState::Detached => SessionState::Detached,
     };
     SessionStatus {
@@ -142,6 +143,7 @@ fn session_status(session: SessionReport, node: &str, clock: SystemTime) -> Sess
         running: session.running,
         waiting: session.waiting,
         capacity: session.capacity,
+        heartbeat_interval: session.heartbeat.try_into().ok(),
     }
 }
 

@@ -75,6 +75,7 @@ fn request_of(call: &Call) -> InvokeRequest {
         affinity_key: call.affinity_key.clone().unwrap_or_default(),
         request_id: call.request_id.to_string(),
         idempotent: call.idempotent,
+        accept_gzip: call.accept_gzip,
         connect_wait: call.connect_wait.try_into().ok().filter(|_| !call.connect_wait.is_zero()),
         timeout: (call.deadline - call.arrived).try_into().ok(),
         min_index: 0,

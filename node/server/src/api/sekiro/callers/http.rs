@@ -57,7 +57,7 @@ impl Callers {
         let connection = caller.connection.clone();
         let (reply, rest) = self.invoke(caller, call, &traced, &BY_HTTP).await;
         let Some(rest) = rest else {
-            return counted_answer(reply, gzip::is_accepted(&head.headers), &connection).await;
+            return counted_answer(reply, crate::gzip::is_accepted(&head.headers), &connection).await;
         };
         let (content_type, first) = reply.into_http();
         response(&content_type, Body::from_stream(in_parts(first, rest)))

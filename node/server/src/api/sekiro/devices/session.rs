@@ -228,7 +228,11 @@ impl Session {
             // Ignore these frames: results are never chunked, tokens cannot be renewed, and the
             // profile never changes.
             Some(
-                NodeFrame::Welcome(_) | NodeFrame::Credit(_) | NodeFrame::Reauth(_) | NodeFrame::Updated(_),
+                NodeFrame::Welcome(_)
+                | NodeFrame::Credit(_)
+                | NodeFrame::Window(_)
+                | NodeFrame::Reauth(_)
+                | NodeFrame::Updated(_),
             )
             | None => {}
         }

@@ -111,7 +111,7 @@ impl Session {
             protocol_min: 1,
             protocol_max: 1,
             agent: "sekiro".to_owned(),
-            credit: false,
+            ..Hello::default()
         }));
         self.attach(effects);
     }

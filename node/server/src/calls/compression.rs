@@ -1,0 +1,29 @@
+//! Handles the marker of replies that a device has compressed. Nodes normally pass such replies on
+//! unchanged.
+
+use rollcall_router::{Failure, Outcome, Reason, Reply};
+use rollcall_session::compression::{CONTENT_ENCODING, GZIP, decompress};
+
+/// Removes the marker from the metadata of `reply`. Returns whether the reply is compressed.
+pub(crate) fn take_marker(reply: &mut Reply) -> bool {
+    let is_compressed = reply.headers.get(CONTENT_ENCODING) == Some(GZIP);
+    if is_compressed {
+        reply.headers.remove(CONTENT_ENCODING);
+    }
+    is_compressed
+}
+
+/// Decompresses `reply` if it is compressed. This is needed only if a caller that does not accept
+/// gzip repeats the idempotent call of one that does.
+///
+/// # Errors
+/// Fails if the payload is corrupt or expands to more than `max_bytes`.
+pub(super) fn undo(reply: &mut Reply, max_bytes: usize) -> Result<(), Failure> {
+    if take_marker(reply) {
+        reply.payload = decompress(&reply.payload, max_bytes).map_err(|error| {
+            let message = format!("cannot decompress the device's reply: {error}");
+            Failure::new(Reason::ReplyLost, Outcome::Executed, message).on_device(reply.device_id.clone())
+        })?;
+    }
+    Ok(())
+}
