@@ -6,6 +6,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import test from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 
 import { Client, Device } from 'rollcall-gateway';
 
@@ -24,16 +25,18 @@ async function attach(t, urls, options) {
   return device;
 }
 
-/** A proxy in front of a device port, and a function that cuts all connections through it. */
+/** A proxy in front of a node's port, which counts the bytes in both directions and can cut its connections. */
 async function cuttable(t, url) {
-  const { hostname, port } = new URL(url);
+  const { protocol, hostname, port } = new URL(url);
   const open = new Set();
   const cut = () => open.forEach((socket) => socket.destroy());
+  const traffic = { bytes: 0, connections: 0 };
   const server = createServer((device) => {
+    traffic.connections += 1;
     const node = connect(Number(port), hostname);
     for (const [from, to] of [[device, node], [node, device]]) {
       open.add(from);
-      from.pipe(to);
+      from.on('data', ({ length }) => (traffic.bytes += length)).pipe(to);
       from.on('error', () => {});
       from.on('close', () => (open.delete(from), to.destroy()));
     }
@@ -41,7 +44,20 @@ async function cuttable(t, url) {
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');
   t.after(() => (cut(), server.close()));
-  return { url: `ws://127.0.0.1:${server.address().port}`, cut };
+  return { url: `${protocol}//127.0.0.1:${server.address().port}`, cut, traffic };
+}
+
+/** Returns a client behind a proxy, once `echo` of `group` is callable and a stream is open. */
+async function multiplexing(t, group) {
+  const proxy = await cuttable(t, apis[0]);
+  const byHttp = t.mock.fn(fetch);
+  const client = new Client(proxy.url, { fetch: byHttp, multiplex: true });
+  // On a slow machine, the first calls go by HTTP while the handshake continues.
+  do {
+    byHttp.mock.resetCalls();
+    await client.call(group, 'echo', undefined, { connectWait });
+  } while (byHttp.mock.callCount());
+  return { client, ...proxy };
 }
 
 test('1,000 concurrent calls each receive their own reply', { skip }, async (t) => {
@@ -110,6 +126,58 @@ test('failures report their reason and outcome', { skip }, async (t) => {
   assert.equal((await failure('js-nobody', 'a')).reason, 'NO_DEVICE');
   assert.equal((await failure('js-fail', 'wait', undefined, { connectWait, signal: abort.signal })).reason, 'CANCELLED');
   await stopped;
+});
+
+test('calls have the same results on a stream and by HTTP', { skip }, async (t) => {
+  const actions = {
+    echo: (value) => value,
+    context: (_, { group, metadata, contentType }) => ({ group, metadata, contentType }),
+    fail: () => Promise.reject(new Error('broken')),
+    hang: (_, { signal }) => once(signal, 'abort'),
+  };
+  await attach(t, ports[0], { id: 'js-same', group: 'js-same', labels: { site: 'hz1' }, actions, onError: () => {} });
+  const calls = [
+    ['echo'], ['echo', new Uint8Array(500_000).fill(7)], ['context', 1, { metadata: { userId: 'ü' }, labels: { site: 'hz1' } }], ['fail'], ['nonsense'],
+    ['echo', 1, { device: 'nobody' }], ['echo', 1, { minIndex: 'x' }], ['echo', 1, { affinityKey: 'k', minIndex: '1' }],
+  ];
+  const [multiplexed, plain] = [await multiplexing(t, 'js-same'), new Client(apis[0], { multiplex: false })];
+  for (const [action, value, options] of calls) {
+    const [one, other] = await Promise.all([multiplexed.client, plain].map((client) => (
+      client.call('js-same', action, value, { requestId: 'r', ...options }).then(
+        ({ index, ...answer }) => ({ ...answer, hasIndex: /^[1-9]\d*$/.test(index) }),
+        (error) => ({ ...error, message: error.message }),
+      )
+    )));
+    assert.deepEqual(one, other);
+  }
+  await assert.rejects(multiplexed.client.call('js-same', 'hang', 1, { timeout: 2_000 }), { reason: 'DEADLINE', outcome: 'UNKNOWN' });
+});
+
+test('concurrent calls share a connection, and are UNKNOWN when it is lost', { skip }, async (t) => {
+  let running = 0;
+  const hang = async (_, { signal }) => ((running += 1), await once(signal, 'abort'), (running -= 1));
+  await attach(t, ports[0], { id: 'js-shared', group: 'js-shared', capacity: 100, actions: { echo: () => {}, hang } });
+  const { client, cut, traffic } = await multiplexing(t, 'js-shared');
+  const before = traffic.connections;
+  const calls = Array.from({ length: 50 }, () => client.call('js-shared', 'hang').catch(({ outcome }) => outcome));
+  while (running < 50) await sleep(10);
+  assert.ok(traffic.connections - before <= 1, `${traffic.connections - before} new connections`);
+  cut();
+  assert.deepEqual(new Set(await Promise.all(calls)), new Set(['UNKNOWN']));
+  // Losing the stream cancels its calls.
+  while (running) await sleep(10);
+});
+
+test('replies are compressed from the device to the caller', { skip }, async (t) => {
+  const rows = Array.from({ length: 10_000 }, (_, id) => ({ id, name: 'a row of a table', isOpen: true }));
+  const [uplink, downlink] = [await cuttable(t, ports[0]), await cuttable(t, apis.at(-1))];
+  await attach(t, uplink.url, { id: 'js-gzip', group: 'js-gzip', heartbeat: 300_000, actions: { rows: () => rows } });
+  for (const [multiplex, compression] of [[true, true], [true, false], [false, true], [false, false]]) {
+    uplink.traffic.bytes = downlink.traffic.bytes = 0;
+    const { value, metadata, contentType } = await new Client(downlink.url, { multiplex, compression }).call('js-gzip', 'rows', undefined, { connectWait });
+    assert.deepEqual([value, metadata, contentType], [rows, {}, 'application/json']);
+    assert.deepEqual([uplink.traffic.bytes < 100_000, downlink.traffic.bytes < 100_000], [compression, compression]);
+  }
 });
 
 test('a queued command runs when its device connects', { skip }, async (t) => {
