@@ -16,8 +16,9 @@ pub struct RouterConfig {
     pub heartbeat_interval: Duration,
     /// The longest heartbeat interval that a device may request.
     pub max_heartbeat: Duration,
-    /// How long a device may send nothing after a call before it receives no further calls, or
-    /// `None` to rely on heartbeats alone.
+    /// How long to wait for any data from a device after sending it a call. After this time, the
+    /// device is considered silent and receives no calls until it responds. If `None`, only
+    /// heartbeats detect an unresponsive device.
     pub silent_after: Option<Duration>,
     /// The memory budget for replies that are still arriving from devices, in bytes.
     pub reply_memory_bytes: usize,

@@ -32,15 +32,18 @@ fn imported(text: &str) -> Vec<String> {
 }
 
 fn visit(folder: &Path, root: &Path, wrong: &mut Vec<String>) {
-    for entry in fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path()) {
+    for entry in fs::read_dir(folder)
+        .expect("failed to read the directory")
+        .map(|entry| entry.expect("failed to read an entry").path())
+    {
         if entry.is_dir() {
             visit(&entry, root, wrong);
         } else if entry.extension().is_some_and(|extension| extension == "rs")
             && !entry.ends_with("layers.rs")
         {
-            let file = entry.strip_prefix(root).expect("it is below").display().to_string();
+            let file = entry.strip_prefix(root).expect("file should be under the root").display().to_string();
             let module = file.split(['/', '.']).next().unwrap_or_default();
-            let text = fs::read_to_string(&entry).expect("a text");
+            let text = fs::read_to_string(&entry).expect("failed to read the source file");
             let upwards = |used: &String| used != module && layer(used) <= layer(module);
             let shared = layer(module) == LAYERS.len();
             let against = |used: &String| if shared { layer(used) < LAYERS.len() } else { upwards(used) };
@@ -55,7 +58,7 @@ fn visit(folder: &Path, root: &Path, wrong: &mut Vec<String>) {
 fn no_module_imports_one_above_it() {
     let (root, mut wrong) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), Vec::new());
     visit(&root, &root, &mut wrong);
-    assert!(wrong.is_empty(), "imports against the table in lib.rs: {wrong:#?}");
+    assert!(wrong.is_empty(), "imports that violate the layer table in lib.rs: {wrong:#?}");
     let nested =
         "use crate::{\n    limits,\n    sessions::{a, b::{c, d}},\n    calls::e,\n};\nuse crate::links::f;";
     assert_eq!(imported(nested), ["limits", "sessions", "calls", "links"]);

@@ -14,8 +14,8 @@ pub use rollcall_session::limits::{
 pub const CALLS_IN_FLIGHT: usize = 200_000;
 /// Default limit on the payload of a call or reply. Larger data belongs in an object store.
 pub const PAYLOAD_BYTES: usize = rollcall_session::limits::PAYLOAD_BYTES as usize;
-/// Maximum number of nodes that a group call tries while it has not been executed. Only the last
-/// attempt may queue.
+/// Maximum number of nodes that a group call tries. Another node is tried only if the call was not
+/// executed, and only the last attempt may wait in a device's queue.
 pub const PLACEMENT_ATTEMPTS: u32 = 3;
 
 /// How long the calls of a stream reuse a cached group lookup. This is about the transit time of a
@@ -69,8 +69,8 @@ pub const CONNECTS_PER_SECOND: u32 = 500;
 /// Capacity of the token bucket for attaches, expressed as the time to fill it at the configured
 /// rate.
 pub const CONNECT_BURST: Duration = Duration::from_secs(2);
-/// Maximum number of sites that are monitored for mass disconnects. At further sites, each lost
-/// device is only detected individually.
+/// Maximum number of sites (values of the devices' `site` label) that are monitored for mass
+/// disconnects. At further sites, lost devices are only detected individually.
 pub const SITES: usize = 16_384;
 /// Minimum number of devices lost together for a site to be considered lost. Fewer could be a
 /// coincidence.
@@ -107,8 +107,9 @@ pub const LOAD_HINT_FRESH: Duration = Duration::from_secs(1);
 /// to be zero.
 pub const LOAD_HINTS: usize = 4_096;
 
-/// Number of takeovers by different agent processes that are allowed without delay, because devices
-/// do get restarted and replaced.
+/// Number of takeovers that are allowed without delay. In a takeover, an agent process replaces the
+/// session of another process with the same device ID. A few are normal, because devices do get
+/// restarted and replaced.
 pub const TAKEOVERS_FREE: u32 = 2;
 /// Initial hold time: how long an agent process is protected from being replaced once a device has
 /// had more than `TAKEOVERS_FREE` takeovers. It doubles with each takeover.
@@ -160,30 +161,36 @@ pub const OUTBOX_CONTROL_FRAMES: usize = 4_096;
 pub const UNCREDITED_BYTES: u64 = 1024 * 1024 * 1024;
 /// Default memory budget of a node for replies that are still arriving from its devices.
 pub const REPLY_MEMORY_BYTES: usize = 1024 * 1024 * 1024;
-/// The window of every connection with calls in flight, while the node has memory to spare. It
-/// covers the typical reply of half a megabyte twice.
+/// Default flow control window: the bytes of results that an agent may send without waiting for
+/// credit. Every connection with calls in flight gets at least this window while the node has spare
+/// reply memory. It holds two typical replies of half a megabyte.
 pub const DEFAULT_WINDOW_BYTES: u32 = 1024 * 1024;
-/// The largest window of a connection. It fills a path of 1 Gbit/s and 100 ms.
+/// Maximum flow control window of a connection, enough to saturate a 1 Gbit/s network path with a
+/// round-trip time of 100 ms.
 pub const MAX_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
 /// Default for the longest heartbeat interval that a device may request. At this interval, an idle
 /// TLS connection carries less than 100 KB a day.
 pub const MAX_HEARTBEAT: Duration = Duration::from_secs(300);
-/// Default time from an unanswered call until its device is considered silent. The device is
-/// pinged after a third of it, which leaves two seconds for a radio to wake or a packet to be
+/// Default time from an unanswered call until its device is considered silent. The device is pinged
+/// after a third of this time, which leaves two seconds for a radio to wake or a packet to be
 /// retransmitted.
 pub const SILENT_AFTER: Duration = Duration::from_secs(3);
-/// A device is not considered silent before this many of its round trips have passed.
+/// Lower bound on a device's silence timeout, as a multiple of its connection's round-trip time.
 pub const SILENT_ROUND_TRIPS: u32 = 6;
-/// Longer round-trip samples are shortened to this, because they measure a stall of the device
-/// rather than its network.
+/// Upper bound on a round-trip time sample. Longer samples are clamped, because they indicate a
+/// stalled device rather than network latency.
 pub const MAX_ROUND_TRIP: Duration = Duration::from_secs(2);
-/// The slowest link on which large payloads never make a device appear silent: 128 kbit/s.
+/// The bandwidth (128 kbit/s) assumed when estimating how long payloads take to reach a device. The
+/// silence timeout is extended by that estimate, so that large payloads do not make a device on a
+/// slow network appear silent.
 pub const SLOW_LINK_BYTES_PER_SECOND: u64 = 16_000;
-/// Frames below this size are assumed to take no time on a slow link.
+/// Frames below this size do not extend the silence timeout, because their transfer time is
+/// negligible.
 pub const NEGLIGIBLE_FRAME_BYTES: usize = 1_024;
-/// The longest time allowed for payloads that are ahead of a ping. A slow link takes this long for
-/// the 256 KB that the node's and the network's buffers typically hold.
+/// Maximum extension of the silence timeout for payloads that were sent before a ping. Socket and
+/// network buffers typically hold 256 KB, which takes this long to transfer at
+/// [`SLOW_LINK_BYTES_PER_SECOND`].
 pub const MAX_TRANSIT: Duration = Duration::from_secs(16);
 /// Interval between checks of the connections that have an unanswered call.
 pub const SILENCE_CHECK: Duration = Duration::from_millis(200);
@@ -207,7 +214,9 @@ pub const RECONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of calls in a resume report: `CAPACITY` running calls plus `CAPACITY` finished
 /// calls. A longer report is truncated and treated as incomplete.
 pub const RETURNED_CALLS: usize = 2 * CAPACITY as usize;
-/// Maximum number of late results queued for unreachable nodes. Beyond it, the oldest is dropped.
+/// Maximum number of late results queued for unreachable nodes. A late result is one that cannot
+/// return along its call's route, because the device reconnected or the link broke. Beyond this
+/// limit, the oldest is dropped.
 pub const QUEUED_ANSWERS: usize = 4_096;
 /// Maximum total payload size of the queued late results.
 pub const QUEUED_ANSWER_BYTES: u64 = 64 * 1024 * 1024;
@@ -229,7 +238,8 @@ pub const DRAIN_SETTLE: Duration = Duration::from_secs(1);
 /// Maximum number of sessions re-announced concurrently after a lease loss, equal to one registry
 /// batch.
 pub const ANNOUNCED_AT_ONCE: usize = 1_000;
-/// Interval at which the announcer retries while it waits for devices to respond or for a leader.
+/// Interval between attempts to re-announce sessions after a lease loss, while their devices have
+/// not responded or the cluster has no leader.
 pub const ANNOUNCE_AGAIN: Duration = Duration::from_millis(100);
 /// Maximum number of orphaned sessions (committed after their attach was abandoned) queued for
 /// closing. Further ones remain until the lease ends.
@@ -249,7 +259,7 @@ pub const LINK_CALLS: usize = 100_000;
 /// size of a busy writer. A lower value makes packets smaller, and each packet costs both nodes a
 /// wakeup and a system call.
 pub const LINK_SHARED_FRAMES: usize = 64;
-/// Number of calls in flight that add as much to a link's load as one queued frame. About a
+/// Weight of calls in a link's load: this many calls in flight count as one queued frame. About a
 /// thousand calls in flight therefore reach `LINK_SHARED_FRAMES`.
 pub const LINK_CALLS_A_FRAME: usize = 16;
 /// Maximum number of frames per packet. Batching amortises the per-message cost of HTTP/2.
@@ -259,9 +269,9 @@ pub const PACKET_FRAMES: usize = 512;
 pub const PACKET_BYTES: usize = 128 * 1024;
 /// The largest packet that a link accepts. All released versions use this limit.
 pub const LINK_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
-/// Credit for partially received payloads (those above [`CHUNK_BYTES`]) on one link. Further
-/// payloads wait at their sender without delaying small frames. A payload larger than this is
-/// transferred alone.
+/// Total flow control credit for the chunked payloads (those above [`CHUNK_BYTES`]) that are being
+/// received on one link. Further payloads wait at their sender without delaying small frames. A
+/// payload larger than this is transferred alone.
 pub const LINK_CREDIT_BYTES: u64 = 64 * 1024 * 1024;
 /// Bytes of chunked payloads that one end of a link may send without credit. This covers several
 /// replies of half a megabyte and is a sixteenth of [`LINK_CREDIT_BYTES`].

@@ -54,7 +54,8 @@ impl<R: Registrar> Observer<R> {
     ) {
         let (table, me) = (&sessions.table, sessions.table.registry.node());
         // Do not supersede a session that is being re-announced after a lease loss. The announcer
-        // handles it: the new session either results from the announcement or makes it fail.
+        // task (`sessions::attach::announce`) handles that case: the new session either results
+        // from its announcement or causes the announcement to fail.
         let announced = |replaced: &&SessionRef| sessions.attaches.is_announcing(replaced.epoch);
         if let Some(replaced) = replaced.filter(|it| it.node == me && !announced(it)) {
             let same_instance = replaced.instance == session.instance;

@@ -190,7 +190,7 @@ async fn large_call_within_the_window_needs_no_credit_and_follows_the_agents_win
 
 #[tokio::test(start_paused = true)]
 async fn idle_connection_gives_its_window_up_to_another() {
-    // There is memory for one window.
+    // A quarter of the budget is set aside for windows, which is enough for only one.
     let cluster = Cluster::with(1, |config| config.reply_memory_bytes = 4 * LARGE).await;
     let window = |bytes: usize| Down::Window(device::Window { bytes: bytes as u32 });
     let mut first = device_with_window(&cluster, "d", 1).await;
@@ -226,7 +226,7 @@ async fn begin_results(cluster: &Cluster, count: usize) -> Vec<(Agent, PendingCa
 
 #[tokio::test(start_paused = true)]
 async fn node_grants_credit_across_connections_in_order_and_within_its_budget() {
-    // There is credit for three replies.
+    // Three quarters of the budget are used for credit, which is enough for three replies.
     let cluster = Cluster::with(1, |config| config.reply_memory_bytes = 4 * LARGE).await;
     let mut devices = VecDeque::from(begin_results(&cluster, 10).await);
     while let Some((mut agent, pending, tag)) = devices.pop_front() {
@@ -241,7 +241,7 @@ async fn node_grants_credit_across_connections_in_order_and_within_its_budget() 
 
 #[tokio::test(start_paused = true)]
 async fn reply_that_stalls_holds_memory_only_until_its_deadline() {
-    // Each reply exceeds the budget, so it is received alone.
+    // Each reply exceeds the budget, so only one is received at a time.
     let cluster = Cluster::with(1, |config| config.reply_memory_bytes = LARGE / 2).await;
     let mut devices = begin_results(&cluster, 2).await;
     let (mut next, next_call, next_tag) = devices.remove(1);
@@ -252,7 +252,7 @@ async fn reply_that_stalls_holds_memory_only_until_its_deadline() {
     end_result(&mut next, next_tag).await;
     assert_eq!(reply(next_call).await.payload.len(), LARGE);
 
-    // The rest of the discarded reply frees the device's only unit of capacity.
+    // The device has a capacity of 1, which is freed only by the last chunk of the discarded reply.
     end_result(&mut stalled, stalled_tag).await;
     let _echo = stalled.echo();
     reply(invoke(cluster.router(1), call_to("d0"))).await;

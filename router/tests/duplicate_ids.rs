@@ -32,7 +32,8 @@ async fn comes(router: &Router<FakeRegistrar>, instance: u64, number: u64) -> Re
     }
 }
 
-/// Performs just enough takeovers to trigger the hold time, and returns the last agent.
+/// Performs just enough takeovers to trigger the hold time, during which further takeovers are
+/// refused, and returns the last agent.
 async fn contested(router: &Router<FakeRegistrar>) -> Agent {
     for instance in 1..=3 {
         assert!(comes(router, instance, 1).await.is_ok(), "instance {instance} should be admitted");

@@ -28,7 +28,7 @@ fn tell(target: &str, story: fn(&[u8]) -> usize, new: usize) {
     let mut rng = StdRng::seed_from_u64(SEED);
     let mut calls = 0;
     for number in 0..new {
-        println!("new story {number}");
+        println!("random input {number}");
         let mut bytes = vec![0; rng.random_range(0..LONGEST)];
         rng.fill(&mut bytes[..]);
         calls += story(&bytes);

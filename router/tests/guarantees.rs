@@ -143,7 +143,7 @@ impl Known {
     /// Decides how to handle a call that arrived on a connection whose session has `epoch`.
     fn begins(&mut self, link: u64, epoch: u64, call: &device::Call) -> Verdict {
         if call.epoch != epoch {
-            self.broken.push(format!("a call routed by epoch {} on a session of {epoch}", call.epoch));
+            self.broken.push(format!("call for epoch {} arrived on session with epoch {epoch}", call.epoch));
         }
         if self.newest.as_ref().is_some_and(|newest| call.epoch < newest.epoch) {
             return Verdict::Stale;

@@ -1,4 +1,5 @@
-//! Tests which device sessions survive when a node loses its lease and registers again.
+//! Tests which device sessions survive when a node loses its lease and registers again. The node
+//! then *announces* each responsive session, which registers the session under a new epoch.
 
 use std::time::Duration;
 

@@ -299,7 +299,8 @@ async fn overflows_to_others() {
 async fn link_with_wrong_cluster_or_target_is_refused() {
     let cluster = Cluster::start(2).await;
     let address = cluster.address(2);
-    let channel = tonic::transport::Endpoint::from_shared(format!("http://{address}")).expect("a URL");
+    let channel =
+        tonic::transport::Endpoint::from_shared(format!("http://{address}")).expect("URL should be valid");
     let channel = channel.connect().await.expect("failed to connect to the node");
     let ours = format!("{:032x}", 7);
     let theirs = format!("{:032x}", 8);

@@ -131,7 +131,7 @@ async fn call_survives_holder_failure() {
     let received_grouped = agent.next_call().await;
     let never = invoke(cluster.router(1), call_to("d"));
     agent.next_call().await;
-    // The holder reports the picked device only for long-running calls.
+    // The holder reports which device it picked for a group call only if the call is long-running.
     let told = || cluster.router(1).link(NodeId(2)).is_some_and(|link| link.picked == 1);
     wait_until("the holder reports the device picked for the group call", told).await;
     cluster.cut(2);

@@ -105,7 +105,7 @@ async fn group_calls_avoid_a_silent_device() {
 async fn slow_handler_does_not_make_its_device_silent() {
     let cluster = Cluster::start(1).await;
     let (mut agent, _running, _) = called_device(&cluster, 1).await;
-    // Waiting for a frame responds to pings.
+    // The mock agent responds to pings while it waits for a frame.
     assert!(timeout(MINUTE / 2, agent.next()).await.is_err());
     assert_eq!(state(&cluster), SessionState::Ready);
 }

@@ -62,8 +62,9 @@ pub struct CallMetadata {
     pub arrived: Instant,
     /// The length of the request payload.
     pub payload_bytes: u32,
-    /// True if the reply may be compressed although the caller does not accept that. An idempotent
-    /// call can receive the stored reply to an earlier call that did.
+    /// Whether a compressed reply must be decompressed for the caller. This applies to an
+    /// idempotent call that does not accept gzip, because it can receive the stored reply to an
+    /// earlier call that accepted gzip.
     pub must_decompress: bool,
 }
 

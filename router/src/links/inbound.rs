@@ -95,8 +95,9 @@ impl InboundLink {
         }
     }
 
-    /// Handles any frame other than a call or a call's chunk. `own` is this node's load, for
-    /// responding to a heartbeat. Returns the message that the frame completes, if any.
+    /// Handles any frame other than a call or a call's chunk. `own` contains this node's load,
+    /// which is sent in response to a heartbeat. Returns the message that the frame completes, if
+    /// any.
     ///
     /// # Errors
     /// Returns a description of the protocol violation. The link must then be closed.

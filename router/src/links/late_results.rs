@@ -212,9 +212,9 @@ impl<R: Registrar> LateResults<R> {
         if let Ok(reply) = &mut answer {
             reply.through.get_or_insert_with(|| through.into());
         }
-        // Check for a missing device report before trying to deliver the result. In the opposite
-        // order, the holder's report could arrive between the two steps, and the result would be
-        // dropped.
+        // Before trying to deliver the result, check whether the holder has yet to report which
+        // device it picked for the call. In the opposite order, the holder's report could arrive
+        // between the two steps, and the result would be dropped.
         let awaits_name = |peer: &Arc<Peer>| peer.links.iter().any(|link| link.awaits_name(token));
         let awaits_name = self.peers.all().iter().any(awaits_name);
         let Some(answer) = self.hand_to_waiter(token, &device, epoch, answer) else {

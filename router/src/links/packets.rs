@@ -142,8 +142,9 @@ impl IncomingPackets {
 pub(super) fn message_of(packet: Payload) -> Bytes {
     let mut messages = MessageReader::new(limits::LINK_MESSAGE_BYTES);
     messages.push(packet.into_bytes());
-    let message = messages.next_message().expect("a prefix").expect("a whole message");
-    assert!(messages.is_empty(), "bytes follow the message");
+    let message =
+        messages.next_message().expect("gRPC prefix should be valid").expect("message should be complete");
+    assert!(messages.is_empty(), "unexpected bytes after the message");
     message
 }
 

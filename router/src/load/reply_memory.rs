@@ -1,17 +1,18 @@
 //! A node's memory budget for replies that are still arriving from its devices.
 //!
-//! A quarter of the budget backs the connections' windows, which agents may fill without asking.
-//! The rest backs credit, which is granted to one whole reply at a time, in order of arrival across
-//! all connections. The two parts are separate so that unused windows can never block credit.
+//! A quarter of the budget is set aside for the connections' flow control windows, within which
+//! agents may send data without waiting for credit. The rest is used for credit. Each grant of
+//! credit covers a whole reply, and grants are made in order of arrival across all connections. The
+//! two parts are separate so that unused windows can never block credit.
 
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Bytes of the budget, which are returned when this is dropped.
+/// A reserved part of the budget, which is released on drop.
 pub(crate) type Reservation = OwnedSemaphorePermit;
 
-/// The budget. Cheap to clone.
+/// A handle to the node's reply memory budget. Clones share the same budget.
 #[derive(Debug, Clone)]
 pub(crate) struct ReplyMemory {
     windows: Arc<Semaphore>,
@@ -39,12 +40,13 @@ impl ReplyMemory {
         Arc::clone(&self.windows).try_acquire_many_owned(bytes).ok()
     }
 
-    /// Reserves memory for a reply of `bytes`, unless it has to wait.
+    /// Reserves memory for a reply of `bytes` bytes. Returns `None` if the memory is not available
+    /// immediately.
     pub(crate) fn try_reserve_reply(&self, bytes: u64) -> Option<Reservation> {
         Arc::clone(&self.credit).try_acquire_many_owned(self.charge(bytes)).ok()
     }
 
-    /// Waits until there is memory for a reply of `bytes`.
+    /// Reserves memory for a reply of `bytes` bytes, waiting until it is available.
     pub(crate) async fn reserve_reply(self, bytes: u64) -> Option<Reservation> {
         let charge = self.charge(bytes);
         // This fails only if the semaphore is closed, which it never is.
@@ -57,7 +59,8 @@ impl ReplyMemory {
         self.window_bytes + self.credit_bytes - free
     }
 
-    /// Caps a reply's size at the budget, so that a larger reply is received alone instead of never.
+    /// Returns the number of bytes to reserve for a reply, capped at the budget for credit. A
+    /// larger reply thus reserves that entire budget instead of waiting forever.
     fn charge(&self, bytes: u64) -> u32 {
         u32::try_from(bytes.min(self.credit_bytes as u64)).unwrap_or(u32::MAX)
     }

@@ -56,9 +56,9 @@ impl Best {
 /// that equally loaded devices are picked round-robin.
 ///
 /// The first idle device is picked immediately. Otherwise the search examines [`PICK_SAMPLE`]
-/// devices, and continues only if none of them has spare capacity. A device in slow start competes
-/// for only a percentage of calls equal to its weight. It gets other calls only if no other device
-/// has spare capacity.
+/// devices, and continues only if none of them has spare capacity. A device in slow start with a
+/// weight of N percent is a candidate for only N percent of the calls. It gets other calls only if
+/// no other device has spare capacity.
 pub(crate) fn least_loaded(
     devices: impl Iterator<Item = (usize, Load)>,
     turn: usize,

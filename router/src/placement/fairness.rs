@@ -161,17 +161,17 @@ proptest! {
             let lasts = 1 + world.random() % 39;
             world.call(number as usize % devices.len(), time, lasts);
             for node in &world.nodes {
-                prop_assert!(node.devices.iter().all(|device| device.calls <= capacity), "above capacity");
+                prop_assert!(node.devices.iter().all(|device| device.calls <= capacity), "device capacity exceeded");
             }
         }
         world.advance(time + 1_000);
-        prop_assert!(world.nodes.iter().all(|node| node.calls() == 0), "a call has no end");
+        prop_assert!(world.nodes.iter().all(|node| node.calls() == 0), "a call never ended");
         let given: Vec<u64> = world.nodes.iter().flat_map(|node| node.given.clone()).collect();
         prop_assert_eq!(given.iter().sum::<u64>() + world.refused, calls);
         let mean = given.iter().sum::<u64>() as f64 / count as f64;
         for share in &given {
             let off = (*share as f64 - mean).abs() / mean;
-            prop_assert!(off <= 0.1, "{share} of {mean} on average: {given:?}, {} refused", world.refused);
+            prop_assert!(off <= 0.1, "device got {share} calls, mean is {mean}: {given:?}, {} refused", world.refused);
         }
     }
 }

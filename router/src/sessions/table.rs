@@ -51,7 +51,8 @@ pub(crate) struct SessionTable<R> {
     pub(crate) opening: OpeningDevices,
     /// Notified when a device may have become callable.
     pub(crate) arrivals: Arrivals,
-    /// Wakes the announcer when this node may have lost or regained its lease.
+    /// Wakes the task that re-registers sessions (`attach::announce`) when this node may have lost
+    /// or regained its lease.
     pub(crate) lapsed: Arc<Notify>,
     sites: SiteWatch,
     runtime: Handle,

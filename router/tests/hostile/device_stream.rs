@@ -61,7 +61,8 @@ impl Line {
 fn hello(script: &mut Script<'_>) -> Up {
     let protocol_min = u32::from(script.rarely()) * 2;
     let (agent, credit) = (script.name(), script.flag());
-    // Derived from other choices, so that existing inputs keep their meaning.
+    // Derive the window from `agent` instead of consuming more input, so that the saved corpus
+    // still decodes to the same frames.
     let window_bytes = if agent.len() % 2 == 0 { u32::MAX } else { 0 };
     Up::Hello(device::Hello {
         protocol_min,

@@ -146,7 +146,7 @@ impl LinkService for Holder {
     ) -> Result<Response<Self::LinkStream>, Status> {
         let (answers, sent) = mpsc::channel(64);
         let link = Link { calls: request.into_inner(), answers, heard: Vec::new() };
-        self.opened.send(link).await.map_err(|_| Status::unavailable("the story is over"))?;
+        self.opened.send(link).await.map_err(|_| Status::unavailable("the fuzz run has ended"))?;
         Ok(Response::new(ReceiverStream::new(sent)))
     }
 }

@@ -41,8 +41,8 @@ impl<'a> Script<'a> {
         self.byte() % 2 == 1
     }
 
-    /// Returns `true` for 1 in 32 byte values. Errors must be rare, or every run would be rejected
-    /// early.
+    /// Returns `true` for 1 in 32 byte values. Invalid frames must be rare, or the router would
+    /// close the connection early in every run.
     pub(crate) fn rarely(&mut self) -> bool {
         self.byte() >= 248
     }

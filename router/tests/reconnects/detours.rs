@@ -15,8 +15,8 @@ async fn reply_may_arrive_before_picked_device_report() {
     let received = agent.next_call().await;
     let lost = invoke(cluster.router(1), call());
     agent.next_call().await;
-    // The holder reports the picked device only for long-running calls. Reconnect before it sends
-    // that report.
+    // The holder reports which device it picked for a group call only if the call is long-running.
+    // Reconnect before it sends that report.
     drop(agent);
     let mut agent = Agent::connect(cluster.router(3)).await;
     let mut attach = again(&first, 2, 2);

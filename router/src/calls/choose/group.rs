@@ -41,8 +41,8 @@ impl<R: Registrar> Engine<R> {
         if search.allowed == 0 {
             search.allowed = self.allowed_attempts();
         }
-        // The first `STALE_ROUTE` failure does not count as an attempt, as for calls that name a
-        // device.
+        // The first `STALE_ROUTE` failure does not count as an attempt. This matches the single
+        // redirect that a call to a named device gets.
         let made = search.tried.len() as u32 + search.moves.saturating_sub(1);
         if made >= search.allowed {
             return Err(no_device());

@@ -48,7 +48,8 @@ pub(crate) enum Request {
     },
     /// Call [`Connection::check_silence`] periodically, until it returns `false`.
     WatchForSilence,
-    /// Wait until the node has the memory for a result, and pass it to [`Connection::reserved`].
+    /// Wait until memory can be reserved for a result, and pass the reservation to
+    /// [`Connection::reserved`].
     ReserveMemory { key: PayloadKey, bytes: u64 },
     /// A session has ended. Remove it from the table and, if it is still registered, from the
     /// registry.

@@ -7,10 +7,10 @@
 //!     └────────────────────── any frame ─┴─────────────────────────────────────┴──────────┘
 //! ```
 //!
-//! A slow handler does not matter, because the agent responds to the ping regardless. A slow link
-//! is tolerated in both directions. Toward the device, the timeout is extended by the time that
-//! recently written payloads may still need. From the device, any received byte restarts the wait,
-//! even if it completes no frame.
+//! A slow handler does not matter, because the agent responds to the ping regardless. A slow
+//! network is tolerated in both directions. When sending, the timeout is extended by the estimated
+//! time that recently written payloads still need to reach the device. When receiving, any byte
+//! restarts the timeout, even if it does not complete a frame.
 
 use std::time::Duration;
 
@@ -22,7 +22,8 @@ use crate::limits;
 #[derive(Debug)]
 pub(crate) struct Liveness {
     phase: Phase,
-    /// When a slow link will have delivered the payloads written so far.
+    /// The estimated time by which the payloads written so far will have reached the device,
+    /// assuming a bandwidth of `limits::SLOW_LINK_BYTES_PER_SECOND`.
     delivered_by: Instant,
     /// The socket's read counter at the previous check.
     reads: u32,
@@ -34,7 +35,7 @@ enum Phase {
     Responsive,
     /// Nothing has arrived since a call was written.
     Waiting { since: Instant },
-    /// A ping was sent too.
+    /// A ping was sent because nothing arrived after the call. The device must respond by `until`.
     Probing { until: Instant },
     /// The ping was not answered in time.
     Silent,
@@ -83,7 +84,8 @@ impl Liveness {
         std::mem::replace(&mut self.phase, Phase::Responsive) == Phase::Silent
     }
 
-    /// Starts the wait again, because the node was paused and has not read its sockets yet.
+    /// Restarts the timeout if it is running. Called when bytes have arrived, or when the node was
+    /// paused and has not read its sockets yet.
     pub(crate) fn restart(&mut self, now: Instant) {
         if self.needs_checks() {
             self.phase = Phase::Waiting { since: now };

@@ -1,12 +1,14 @@
 //! Sizes the window within which an agent may send results without waiting for credit.
 //!
-//! Credit takes one round trip to arrive, so a window of twice the bandwidth-delay product keeps the
-//! link busy. The rate is measured on each large result. A window that is too small stalls a result
-//! for about one round trip, which makes the estimate grow to the result's size.
+//! Credit takes one round trip to arrive, so a window of twice the bandwidth-delay product keeps
+//! the link busy. The rate is measured on each large result. If the window is too small, the result
+//! stalls for about one round trip while it waits for credit. The estimated bandwidth-delay product
+//! then approaches the result's size, so the window grows.
 //!
-//! A window occupies the node's [`ReplyMemory`] only while the connection has calls in flight, since
-//! no result can arrive otherwise. The agent is not notified when the memory is released, which
-//! would wake an idle device. It is notified before the next call if the size has changed.
+//! A window occupies the node's [`ReplyMemory`] only while the connection has calls in flight,
+//! since no result can arrive otherwise. The agent is not notified when the memory is released,
+//! because that would wake an idle device. Instead, it receives a `Window` frame before the next
+//! call if the window size has changed.
 
 use std::time::Duration;
 
@@ -18,11 +20,11 @@ use crate::{
 /// The window of one connection.
 #[derive(Debug, Default)]
 pub(crate) struct ResultWindow {
-    /// The size that the agent was last sent.
+    /// The window size in the last `Window` frame sent to the agent.
     announced: u32,
-    /// The size that recent large results needed, or 0 if there were none.
+    /// The window size estimated from recent large results, or 0 if there were none.
     needed: u32,
-    /// Backs `announced` while the connection has calls.
+    /// The memory reserved for the window while the connection has calls in flight.
     reservation: Option<Reservation>,
 }
 
@@ -56,7 +58,7 @@ impl ResultWindow {
             Some(round_trip) if round_trip < elapsed => bytes as f64 * round_trip.div_duration_f64(elapsed),
             Some(_) | None => bytes as f64,
         };
-        // Round up, so that small variations do not cause a `Window` frame each.
+        // Round up, so that not every small variation causes a `Window` frame.
         let needed = ((2.0 * in_flight) as u32).min(limits::MAX_WINDOW_BYTES).next_power_of_two();
         // Shrink gradually, because a device's results vary in size.
         self.needed = needed.max(self.needed / 2);
@@ -96,7 +98,7 @@ mod tests {
         let memory = ReplyMemory::new(64 * MIB as usize);
         let mut windows: Vec<_> = (0..10_000).map(|_| ResultWindow::default()).collect();
         assert_eq!(windows.iter_mut().filter_map(|window| window.open(&memory)).count(), 8);
-        // 500 KB at 5 Mbit/s has 62.5 KB in flight.
+        // 500 KB in 800 ms is 5 Mbit/s, which gives a bandwidth-delay product of 62.5 KB.
         let slow_links = windows[8..].iter_mut().filter_map(|window| {
             window.measured(500_000, Duration::from_millis(800), Some(ROUND_TRIP));
             window.open(&memory)

@@ -280,8 +280,8 @@ impl OpenSlot {
         });
     }
 
-    /// Takes a device that has sent nothing for `silence` out of routing, and fails its unsent
-    /// calls. Calls that were sent keep waiting.
+    /// Stops routing calls to a device that has sent nothing for the duration `silence`, and fails
+    /// its unsent calls. Calls that were sent keep waiting.
     pub(crate) fn mark_silent(&mut self, silence: Duration, outbox: &mut Outbox, effects: &mut Effects) {
         tracing::info!(device = %self.live.key, ?silence, "device is silent: it responded neither to a call nor to a ping");
         self.live.status.set_silent(true);

@@ -106,14 +106,15 @@ pub(crate) struct State {
     last_heard: Instant,
     /// Whether the agent has been sent a `GoAway` asking it to move.
     sent_away: bool,
-    /// Since when frames have been waiting without the transport taking any.
+    /// The time since which queued frames have been waiting without the transport taking any of
+    /// them.
     stuck_since: Option<Instant>,
     waker: Option<std::task::Waker>,
 }
 
 impl State {
-    /// Creates the state for a new connection. The first ping is sent `quiet` earlier than usual,
-    /// so that connections opened together are not pinged together.
+    /// Creates the state for a new connection. The first ping is brought forward by the duration
+    /// `quiet`, so that connections opened together are not pinged together.
     pub(crate) fn new(
         context: Arc<RouterContext>,
         transport: DeviceTransport,

@@ -9,8 +9,10 @@ use rollcall_transport::ConnectionBudget;
 pub struct DeviceTransport {
     /// The interval between pings, unless the agent requests another.
     pub heartbeat: Duration,
-    /// Whether the device responds to a ping immediately. Otherwise it is never considered silent.
+    /// Whether devices on this transport respond to pings immediately. If `false`, silence
+    /// detection is disabled for the connection.
     pub answers_pings: bool,
-    /// The accounting of the connection's socket, which shows whether bytes are arriving.
+    /// Provides the socket's read counter, which silence detection uses to check whether bytes are
+    /// arriving.
     pub socket: ConnectionBudget,
 }

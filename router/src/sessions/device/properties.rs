@@ -1,5 +1,5 @@
 //! Property tests for the session state machine: for any sequence of inputs, the capacity is
-//! respected, each call ends exactly once, and every outcome is truthful.
+//! respected, each call ends exactly once, and every reported outcome is accurate.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -114,7 +114,8 @@ impl Model {
         self.on_device.iter().any(|tag| self.numbers[tag] == waiter)
     }
 
-    /// Ends a call with the outcome `NOT_EXECUTED`, and checks that this is true.
+    /// Ends a call with the outcome `NOT_EXECUTED`, and checks that the device cannot have received
+    /// it.
     fn end_unsent(&mut self, waiter: usize) {
         assert!(!self.has(waiter), "NOT_EXECUTED reported for a call that the device may have received");
         self.end(waiter);

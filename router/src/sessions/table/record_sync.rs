@@ -59,8 +59,8 @@ impl<R: Registrar> SessionTable<R> {
                 let same_instance = session.instance == live.instance;
                 self.superseded(live.epoch, Supersession { winner: session.epoch, same_instance });
             }
-            // The record has no valid session only because this node's lease expired. Wake the
-            // announcer, which registers the session again.
+            // The record has no valid session only because this node's lease expired. Wake the task
+            // in `attach::announce`, which registers the session again.
             None if live.incarnation != self.registry.incarnation() => self.lapsed.notify_one(),
             None => self.ended(live.epoch, CloseCode::GoingAway, "the session is no longer in the registry"),
         }

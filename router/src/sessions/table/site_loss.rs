@@ -1,4 +1,5 @@
-//! Pure rules for detecting the loss of a site, such as a failed access point or uplink.
+//! Pure rules for detecting the loss of a site, for example because its access point or uplink has
+//! failed. A site consists of the devices with the same `site` label.
 //!
 //! Detecting a single dead connection takes two heartbeat intervals, during which calls to it hang.
 //! When at least half of a site's devices are lost within a few seconds, the site is considered

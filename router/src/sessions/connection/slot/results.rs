@@ -140,7 +140,8 @@ impl OpenSlot {
         }
     }
 
-    /// Returns `true` if the chunks of the result `tag` are arriving and being kept.
+    /// Returns `true` if the chunks of the result `tag` are being reassembled rather than
+    /// discarded.
     pub(crate) fn is_assembling(&self, tag: Tag) -> bool {
         self.results.get(&tag).is_some_and(|partial| partial.assembly.is_some())
     }

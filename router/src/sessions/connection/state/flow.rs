@@ -23,8 +23,8 @@ impl State {
         }
     }
 
-    /// Sends credit for a result that the connection has admitted, as soon as the node has the
-    /// memory for it.
+    /// Sends the agent credit for a result that fits the connection's own limit, as soon as memory
+    /// for it can be reserved from the node's budget.
     pub(super) fn grant(&mut self, key: PayloadKey, bytes: u64, effects: &mut Effects) {
         // A result that is being discarded needs no memory.
         if !self.needs_memory(key) {

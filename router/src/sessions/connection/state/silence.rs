@@ -9,7 +9,7 @@ use crate::{
 };
 
 impl State {
-    /// Starts waiting for a sign of life, because a call was written.
+    /// Starts the silence timeout after a call was written, unless silence detection is disabled.
     pub(super) fn expect_response(&mut self, now: Instant, effects: &mut Effects) {
         if !self.transport.answers_pings || self.context.config.silent_after.is_none() {
             return;
@@ -31,7 +31,7 @@ impl State {
         }
     }
 
-    /// Updates the smoothed round-trip time if `number` is that of the latest ping.
+    /// Updates the smoothed round-trip time if the pong's `number` matches the latest ping.
     pub(super) fn pong_received(&mut self, number: u64, now: Instant) {
         if number != 0 && number == self.pings {
             let sample = now.saturating_duration_since(self.last_ping).min(limits::MAX_ROUND_TRIP);

@@ -44,7 +44,7 @@ impl State {
             }
             self.free_if_retired(slot, now, effects);
         }
-        // Every slot with calls has timers.
+        // Every slot with calls is in `timed`, so an empty set means that no result can arrive.
         if self.timed.is_empty() {
             self.release_window();
         }

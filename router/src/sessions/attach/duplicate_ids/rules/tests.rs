@@ -91,7 +91,7 @@ proptest! {
                 }
             }
         }
-        let doublings = 9; // Two seconds become the longest turn by then.
+        let doublings = 9; // Enough for the hold time to grow from 2 s to its maximum.
         let turns = ((now - start).as_secs() / limits::MAX_TAKEOVER_KEEP.as_secs()) as u32;
         prop_assert!(takeovers <= limits::TAKEOVERS_FREE + 1 + doublings + turns, "too many takeovers: {}", takeovers);
     }
