@@ -31,13 +31,13 @@ fn imported(text: &str) -> Vec<String> {
     modules.iter().map(first).filter(|module| !module.is_empty()).collect()
 }
 
-fn visit(folder: &Path, root: &Path, wrong: &mut Vec<String>) {
-    for entry in fs::read_dir(folder)
+fn visit(dir: &Path, root: &Path, violations: &mut Vec<String>) {
+    for entry in fs::read_dir(dir)
         .expect("failed to read the directory")
         .map(|entry| entry.expect("failed to read an entry").path())
     {
         if entry.is_dir() {
-            visit(&entry, root, wrong);
+            visit(&entry, root, violations);
         } else if entry.extension().is_some_and(|extension| extension == "rs")
             && !entry.ends_with("layers.rs")
         {
@@ -47,7 +47,7 @@ fn visit(folder: &Path, root: &Path, wrong: &mut Vec<String>) {
             let upwards = |used: &String| used != module && layer(used) <= layer(module);
             let shared = layer(module) == LAYERS.len();
             let against = |used: &String| if shared { layer(used) < LAYERS.len() } else { upwards(used) };
-            wrong.extend(
+            violations.extend(
                 imported(&text).iter().filter(|used| against(used)).map(|used| format!("{file}: {used}")),
             );
         }
@@ -56,9 +56,9 @@ fn visit(folder: &Path, root: &Path, wrong: &mut Vec<String>) {
 
 #[test]
 fn no_module_imports_one_above_it() {
-    let (root, mut wrong) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), Vec::new());
-    visit(&root, &root, &mut wrong);
-    assert!(wrong.is_empty(), "imports that violate the layer table in lib.rs: {wrong:#?}");
+    let (root, mut violations) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), Vec::new());
+    visit(&root, &root, &mut violations);
+    assert!(violations.is_empty(), "imports that violate the layer table in lib.rs: {violations:#?}");
     let nested =
         "use crate::{\n    limits,\n    sessions::{a, b::{c, d}},\n    calls::e,\n};\nuse crate::links::f;";
     assert_eq!(imported(nested), ["limits", "sessions", "calls", "links"]);

@@ -88,7 +88,7 @@ impl<R: Registrar> ApplyObserver for Observer<R> {
                 }
                 Event::Closed { device, session, cause, .. } => {
                     if session.node == sessions.table.registry.node() {
-                        let (code, message) = farewell(*cause);
+                        let (code, message) = close_reason(*cause);
                         sessions.table.ended(session.epoch, code, message);
                     }
                     sessions.table.closed_in_log(device, session, *cause);
@@ -127,7 +127,7 @@ impl<R: Registrar> ApplyObserver for Observer<R> {
 }
 
 /// Returns the close code and message for an agent whose session was closed in the registry.
-fn farewell(cause: CloseCause) -> (CloseCode, &'static str) {
+fn close_reason(cause: CloseCause) -> (CloseCode, &'static str) {
     match cause {
         CloseCause::Asked => (CloseCode::Disconnected, "an operator ended the session"),
         CloseCause::Disabled => (CloseCode::Forbidden, "an administrator disabled the device"),

@@ -122,8 +122,8 @@ async fn slow_reader_applies_backpressure() {
         called += 1;
         agent.answer(slot, &call, Bytes::new()).await;
     }
-    let most = 4 + limits::BROADCAST_CHANNEL;
-    assert!((4..=most).contains(&called), "{called} devices were called, expected 4 to {most}");
+    let max_called = 4 + limits::BROADCAST_CHANNEL;
+    assert!((4..=max_called).contains(&called), "{called} devices were called, expected 4 to {max_called}");
     agent.echo();
     assert_eq!(all(started).await.1.answered, 100, "broadcast should resume when results are read");
 }

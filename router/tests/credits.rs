@@ -65,12 +65,13 @@ async fn credit_limits_concurrent_large_replies_without_blocking_small_ones() {
         begin_result(&mut agent, call).await;
     }
     let rest = (LARGE - CHUNK_BYTES) as u64;
-    let at_once = usize::try_from(RECEIVE_CREDIT_BYTES / rest).expect("reply count should fit in usize");
+    let max_concurrent =
+        usize::try_from(RECEIVE_CREDIT_BYTES / rest).expect("reply count should fit in usize");
     let mut granted = Vec::new();
-    for _ in 0..at_once {
+    for _ in 0..max_concurrent {
         granted.push(credit(&mut agent, rest).await);
     }
-    assert!(agent.hears_nothing().await, "only {at_once} replies should receive credit");
+    assert!(agent.hears_nothing().await, "only {max_concurrent} replies should receive credit");
 
     // Other calls are not blocked, whether to this device or to another.
     let small = invoke(router, call_to("d"));

@@ -15,7 +15,7 @@ use crate::testbed::{
 };
 
 /// Attaches as the agent process `instance`. Returns the retry delay if the attach is refused.
-async fn comes(router: &Router<FakeRegistrar>, instance: u64, number: u64) -> Result<Agent, Duration> {
+async fn try_attach(router: &Router<FakeRegistrar>, instance: u64, number: u64) -> Result<Agent, Duration> {
     let mut agent = Agent::connect(router).await;
     assert!(agent.say(1, Up::Attach(attach("d", instance, number, profile(1)))).await.is_continue());
     match agent.next().await {
@@ -36,13 +36,13 @@ async fn comes(router: &Router<FakeRegistrar>, instance: u64, number: u64) -> Re
 /// refused, and returns the last agent.
 async fn contested(router: &Router<FakeRegistrar>) -> Agent {
     for instance in 1..=3 {
-        assert!(comes(router, instance, 1).await.is_ok(), "instance {instance} should be admitted");
+        assert!(try_attach(router, instance, 1).await.is_ok(), "instance {instance} should be admitted");
     }
-    comes(router, 4, 1).await.expect("fourth instance should be admitted")
+    try_attach(router, 4, 1).await.expect("fourth instance should be admitted")
 }
 
 /// Runs a responsive agent that answers pings and calls until it is superseded.
-fn is_there(mut agent: Agent) -> JoinHandle<()> {
+fn spawn_responsive(mut agent: Agent) -> JoinHandle<()> {
     tokio::spawn(async move {
         while let Some(frame) = agent.next_frame().await {
             match frame.frame {
@@ -58,19 +58,19 @@ fn is_there(mut agent: Agent) -> JoinHandle<()> {
 async fn responsive_agent_keeps_contested_id_during_hold_time() {
     let cluster = Cluster::start(1).await;
     let router = cluster.router(1);
-    let holder = is_there(contested(router).await);
-    let wait = comes(router, 5, 1).await.err().expect("takeover during the hold time should be refused");
+    let holder = spawn_responsive(contested(router).await);
+    let wait = try_attach(router, 5, 1).await.err().expect("takeover during the hold time should be refused");
     assert!(wait <= Duration::from_secs(2), "{wait:?}");
-    let knocks =
-        comes(router, 6, 1).await.err().expect("second takeover during the hold time should be refused");
-    assert!(knocks <= wait);
+    let second_wait =
+        try_attach(router, 6, 1).await.err().expect("second takeover during the hold time should be refused");
+    assert!(second_wait <= wait);
     assert_eq!(&router.invoke(call_to("d")).await.expect("call should succeed").payload[..], b"here");
     sleep(wait).await;
-    let next = comes(router, 5, 1).await.expect("takeover after the hold time should be admitted");
+    let next = try_attach(router, 5, 1).await.expect("takeover after the hold time should be admitted");
     holder.await.expect("superseded agent task should not panic");
-    let holder = is_there(next);
+    let holder = spawn_responsive(next);
     let longer =
-        comes(router, 7, 1).await.err().expect("takeover during the next hold time should be refused");
+        try_attach(router, 7, 1).await.err().expect("takeover during the next hold time should be refused");
     assert!(longer > Duration::from_secs(2), "{longer:?}");
     holder.abort();
 }
@@ -83,7 +83,9 @@ async fn unresponsive_agent_does_not_block_takeover() {
     let mut silent = vec![contested(router).await];
     for instance in 5..9 {
         silent.push(
-            comes(router, instance, 1).await.expect("takeover from an unresponsive agent should be admitted"),
+            try_attach(router, instance, 1)
+                .await
+                .expect("takeover from an unresponsive agent should be admitted"),
         );
     }
 }
@@ -93,7 +95,7 @@ async fn unresponsive_agent_receives_reason_for_takeover() {
     let cluster = Cluster::start(2).await;
     let mut asleep = contested(cluster.router(2)).await;
     assert!(
-        comes(cluster.router(1), 5, 1).await.is_ok(),
+        try_attach(cluster.router(1), 5, 1).await.is_ok(),
         "takeover from an unresponsive agent should be admitted"
     );
     match asleep.next().await {
@@ -111,6 +113,6 @@ async fn same_instance_reconnects_without_waiting() {
     let router = cluster.router(1);
     let mut former = vec![contested(router).await];
     for number in 2..6 {
-        former.push(comes(router, 4, number).await.expect("same instance should be admitted"));
+        former.push(try_attach(router, 4, number).await.expect("same instance should be admitted"));
     }
 }

@@ -19,9 +19,9 @@ use crate::testbed::{
 };
 
 #[derive(Debug, Default)]
-struct Heard(Mutex<Vec<DeviceEvent>>, Mutex<BTreeMap<String, u64>>);
+struct RecordingSink(Mutex<Vec<DeviceEvent>>, Mutex<BTreeMap<String, u64>>);
 
-impl Heard {
+impl RecordingSink {
     /// Returns the numbers of delivered and dropped events for `topic`.
     fn of(&self, topic: &str) -> (u64, u64) {
         let delivered = self.0.lock().iter().filter(|event| event.topic == topic).count();
@@ -29,7 +29,7 @@ impl Heard {
     }
 }
 
-impl EventSink for Heard {
+impl EventSink for RecordingSink {
     fn event(&self, event: DeviceEvent) {
         self.0.lock().push(event);
     }
@@ -41,11 +41,11 @@ impl EventSink for Heard {
     }
 }
 
-async fn cluster() -> (Cluster, Arc<Heard>) {
-    let heard = Arc::<Heard>::default();
-    let sink = || Some(Arc::clone(&heard) as Arc<dyn EventSink>);
+async fn cluster() -> (Cluster, Arc<RecordingSink>) {
+    let recorded = Arc::<RecordingSink>::default();
+    let sink = || Some(Arc::clone(&recorded) as Arc<dyn EventSink>);
     let cluster = Cluster::with(1, |config| config.events = sink()).await;
-    (cluster, heard)
+    (cluster, recorded)
 }
 
 fn event(topic: &str, payload: &'static str) -> Up {
@@ -55,7 +55,7 @@ fn event(topic: &str, payload: &'static str) -> Up {
 
 #[tokio::test]
 async fn events_are_delivered_in_order_with_device_details() {
-    let (cluster, heard) = cluster().await;
+    let (cluster, recorded) = cluster().await;
     let mut agent = Agent::connect(cluster.router(1)).await;
     let _ = agent.say(1, event("early", "nobody is attached")).await;
     let attached = agent.attach(1, attach("d", 1, 1, profile(4))).await;
@@ -64,10 +64,10 @@ async fn events_are_delivered_in_order_with_device_details() {
     {
         assert!(agent.say(1, event(topic, payload)).await.is_continue());
     }
-    let heard: Vec<_> = heard.0.lock().drain(..).collect();
-    let payloads: Vec<_> = heard.iter().map(|event| &event.payload[..]).collect();
+    let recorded: Vec<_> = recorded.0.lock().drain(..).collect();
+    let payloads: Vec<_> = recorded.iter().map(|event| &event.payload[..]).collect();
     assert_eq!(payloads, [&b"open"[..], b"shut"]);
-    let event = &heard[0];
+    let event = &recorded[0];
     assert_eq!((event.device.device.as_str(), event.epoch.0), ("d", attached.epoch));
     assert_eq!((event.topic.as_str(), event.content_type.as_str()), ("door", "text/plain"));
     assert!(event.profile.belongs_to("g"));
@@ -75,14 +75,14 @@ async fn events_are_delivered_in_order_with_device_details() {
 
 #[tokio::test]
 async fn flooding_device_is_rate_limited_and_still_serves_calls() {
-    let (cluster, heard) = cluster().await;
+    let (cluster, recorded) = cluster().await;
     let mut agent = Agent::attached(cluster.router(1), "d", 4).await;
-    let at_once = EVENTS_PER_SECOND as usize * EVENT_BURST.as_secs() as usize;
-    for _ in 0..3 * at_once {
+    let burst = EVENTS_PER_SECOND as usize * EVENT_BURST.as_secs() as usize;
+    for _ in 0..3 * burst {
         assert!(agent.say(1, event("door", "open")).await.is_continue());
     }
-    let taken = heard.0.lock().len();
-    assert!((at_once..2 * at_once).contains(&taken), "{taken}");
+    let taken = recorded.0.lock().len();
+    assert!((burst..2 * burst).contains(&taken), "{taken}");
     let call = invoke(cluster.router(1), call_to("d"));
     let received = agent.next_call().await;
     agent.answer(1, &received, Bytes::new()).await;
@@ -107,7 +107,7 @@ async fn welcome_reports_whether_node_forwards_events() {
 async fn rate_limited_events_are_counted_as_dropped_per_topic() {
     const EACH: u64 = 1_500;
     for ends_session in [false, true] {
-        let (cluster, heard) = cluster().await;
+        let (cluster, recorded) = cluster().await;
         let mut agent = Agent::attached(cluster.router(1), "d", 4).await;
         for topic in ["door", "light"].repeat(EACH as usize) {
             assert!(agent.say(1, event(topic, "")).await.is_continue());
@@ -117,40 +117,40 @@ async fn rate_limited_events_are_counted_as_dropped_per_topic() {
         }
         for topic in ["door", "light"] {
             let is_complete =
-                || matches!(heard.of(topic), (delivered, dropped) if delivered + dropped == EACH);
+                || matches!(recorded.of(topic), (delivered, dropped) if delivered + dropped == EACH);
             wait_until("every event is delivered or counted as dropped", is_complete).await;
-            assert!(heard.of(topic).1 > 0);
+            assert!(recorded.of(topic).1 > 0);
         }
     }
 }
 
 #[tokio::test]
 async fn event_sent_during_move_is_delivered() {
-    let (cluster, heard) = cluster().await;
+    let (cluster, recorded) = cluster().await;
     let mut old = Agent::connect(cluster.router(1)).await;
     let first = old.attach(1, attach("d", 1, 1, profile(4))).await;
     let mut new = Agent::connect(cluster.router(1)).await;
     new.attach(1, attach("d", 1, 2, profile(4))).await;
     assert!(matches!(old.next().await, Down::Superseded(notice) if notice.same_instance));
     assert!(old.say(1, event("door", "late")).await.is_continue());
-    assert_eq!(heard.of("door"), (1, 0));
-    assert_eq!(heard.0.lock()[0].epoch.0, first.epoch);
+    assert_eq!(recorded.of("door"), (1, 0));
+    assert_eq!(recorded.0.lock()[0].epoch.0, first.epoch);
 }
 
 #[tokio::test]
 async fn event_from_disabled_device_is_counted_as_dropped() {
-    let (cluster, heard) = cluster().await;
+    let (cluster, recorded) = cluster().await;
     let mut agent = Agent::attached(cluster.router(1), "d", 4).await;
     cluster.disable("d");
     assert!(matches!(agent.next().await, Down::Closed(_)));
     assert!(agent.say(1, event("door", "late")).await.is_continue());
     agent.finish();
-    assert_eq!(heard.of("door"), (0, 1));
+    assert_eq!(recorded.of("door"), (0, 1));
 }
 
 #[tokio::test]
 async fn drain_delivers_final_events_of_remaining_device() {
-    let (cluster, heard) = cluster().await;
+    let (cluster, recorded) = cluster().await;
     let mut agent = Agent::attached(cluster.router(1), "d", 4).await;
     assert!(agent.say(1, event("door", "first")).await.is_continue());
     let device = async {
@@ -160,5 +160,5 @@ async fn drain_delivers_final_events_of_remaining_device() {
         agent.finish();
     };
     tokio::join!(cluster.router(1).drain(Duration::from_secs(30)), device);
-    assert_eq!(heard.of("door"), (2, 0));
+    assert_eq!(recorded.of("door"), (2, 0));
 }

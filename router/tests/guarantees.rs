@@ -22,7 +22,7 @@ use crate::testbed::{
 
 const SCENARIOS: usize = 24;
 /// The payload that makes a handler reply immediately.
-const AT_ONCE: &[u8] = b"now";
+const IMMEDIATE: &[u8] = b"now";
 
 #[derive(Debug, Clone, Copy)]
 enum Step {
@@ -31,7 +31,7 @@ enum Step {
     Call {
         node: u64,
         named: bool,
-        at_once: bool,
+        immediate: bool,
     },
     /// Attaches the device to a node while its current connection stays open.
     Move(u64),
@@ -52,7 +52,7 @@ fn step() -> impl Strategy<Value = Step> {
     let node = || 1..=2_u64;
     prop_oneof![
         10 => (node(), any::<bool>(), any::<bool>())
-            .prop_map(|(node, named, at_once)| Step::Call { node, named, at_once }),
+            .prop_map(|(node, named, immediate)| Step::Call { node, named, immediate }),
         4 => node().prop_map(Step::Move),
         2 => Just(Step::Lose),
         3 => Just(Step::Answer),
@@ -65,7 +65,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 /// Agent state that is shared across its connections.
 #[derive(Default)]
-struct Known {
+struct AgentState {
     attaches: u64,
     newest: Option<Attached>,
     /// The running calls, each with the connection that it arrived on.
@@ -92,11 +92,11 @@ struct Link {
 async fn serve(
     mut agent: Agent,
     (number, mut epoch): (u64, u64),
-    known: Arc<Mutex<Known>>,
+    known: Arc<Mutex<AgentState>>,
     mut answers: mpsc::UnboundedReceiver<device::Call>,
 ) {
     let mut superseded = false;
-    let owes = |known: &Mutex<Known>| known.lock().running.iter().any(|(link, _)| *link == number);
+    let owes = |known: &Mutex<AgentState>| known.lock().running.iter().any(|(link, _)| *link == number);
     while !superseded || owes(&known) {
         let frame = tokio::select! {
             biased;
@@ -139,7 +139,7 @@ enum Verdict {
     Runs,
 }
 
-impl Known {
+impl AgentState {
     /// Decides how to handle a call that arrived on a connection whose session has `epoch`.
     fn begins(&mut self, link: u64, epoch: u64, call: &device::Call) -> Verdict {
         if call.epoch != epoch {
@@ -149,7 +149,7 @@ impl Known {
             return Verdict::Stale;
         }
         *self.executed.entry(call.request_id.clone()).or_default() += 1;
-        if &call.payload[..] == AT_ONCE {
+        if &call.payload[..] == IMMEDIATE {
             self.past.push(call.token.clone());
             return Verdict::Done;
         }
@@ -186,16 +186,16 @@ impl Known {
 }
 
 /// A running scenario.
-struct Scene {
+struct Scenario {
     cluster: Cluster,
-    known: Arc<Mutex<Known>>,
+    known: Arc<Mutex<AgentState>>,
     links: Vec<Link>,
     held_back: Option<u64>,
     registrations: u64,
     calls: Vec<(String, JoinHandle<Result<Reply, Failure>>)>,
 }
 
-impl Scene {
+impl Scenario {
     async fn begin() -> Self {
         let cluster = Cluster::with(2, |config| config.resume_window = Duration::from_millis(500)).await;
         let known = Arc::default();
@@ -204,7 +204,7 @@ impl Scene {
 
     async fn play(&mut self, step: Step) {
         match step {
-            Step::Call { node, named, at_once } => self.call(node, named, at_once),
+            Step::Call { node, named, immediate } => self.call(node, named, immediate),
             Step::Move(node) => self.attach(node).await,
             Step::Lose => self.lose().await,
             Step::Answer => self.answer(),
@@ -223,11 +223,11 @@ impl Scene {
         }
     }
 
-    fn call(&mut self, node: u64, named: bool, at_once: bool) {
+    fn call(&mut self, node: u64, named: bool, immediate: bool) {
         let request_id = format!("r-{}", self.calls.len());
         let call = if named { call_to("d") } else { call() };
         let deadline = call.arrived + Duration::from_secs(3);
-        let payload = Bytes::from_static(if at_once { AT_ONCE } else { b"later" });
+        let payload = Bytes::from_static(if immediate { IMMEDIATE } else { b"later" });
         let call = Call { request_id: request_id.as_str().into(), deadline, payload, ..call };
         let router = self.cluster.router(node).clone();
         self.calls.push((request_id, tokio::spawn(async move { router.invoke(call).await })));
@@ -291,13 +291,13 @@ impl Scene {
         for (request_id, call) in self.calls {
             let ended = call.await.expect("call task should not panic");
             let executed = self.known.lock().executed.get(&request_id).copied().unwrap_or_default();
-            let honest = match &ended {
+            let is_accurate = match &ended {
                 Ok(_) => executed == 1,
                 Err(failure) if failure.outcome == Outcome::NotExecuted => executed == 0,
                 Err(failure) if failure.outcome == Outcome::Executed => executed == 1,
                 Err(_) => executed <= 1,
             };
-            if !honest {
+            if !is_accurate {
                 return Err(format!("{request_id} was executed {executed} times, and ended as {ended:?}"));
             }
         }
@@ -321,11 +321,11 @@ async fn calls_run_at_most_once_and_end_with_accurate_outcome() {
             .new_tree(&mut runner)
             .expect("failed to generate a scenario")
             .current();
-        let mut scene = Scene::begin().await;
+        let mut scenario = Scenario::begin().await;
         for step in &steps {
-            scene.play(*step).await;
+            scenario.play(*step).await;
         }
-        if let Err(broken) = scene.end().await {
+        if let Err(broken) = scenario.end().await {
             panic!("{broken}\nafter {steps:#?}");
         }
     }

@@ -44,7 +44,7 @@ impl Moving {
     }
 
     /// Lets the first node apply the move, after the call has been refused.
-    async fn hear(&self) {
+    async fn apply_move(&self) {
         for _ in 0..100 {
             tokio::task::yield_now().await;
         }
@@ -68,7 +68,7 @@ async fn group_call_follows_its_only_device_to_new_node() {
     let router = moving.cluster.router(1).clone();
     let waiting = tokio::spawn(async move { router.invoke(call()).await });
     moving.refuse().await;
-    moving.hear().await;
+    moving.apply_move().await;
     moving.answer().await;
     let reply = ended(waiting).await.expect("call should succeed");
     assert_eq!((&reply.payload[..], reply.node.as_str()), (&b"there"[..], "n2"));
@@ -81,7 +81,7 @@ async fn pipelined_call_follows_device_to_new_node() {
     pipeline.start(1, call());
     let followed = async {
         moving.refuse().await;
-        moving.hear().await;
+        moving.apply_move().await;
         moving.answer().await;
     };
     let ((), ended) = tokio::join!(followed, poll_fn(|cx| pipeline.poll_ended(cx)));

@@ -132,8 +132,8 @@ async fn call_survives_holder_failure() {
     let never = invoke(cluster.router(1), call_to("d"));
     agent.next_call().await;
     // The holder reports which device it picked for a group call only if the call is long-running.
-    let told = || cluster.router(1).link(NodeId(2)).is_some_and(|link| link.picked == 1);
-    wait_until("the holder reports the device picked for the group call", told).await;
+    let is_reported = || cluster.router(1).link(NodeId(2)).is_some_and(|link| link.picked == 1);
+    wait_until("the holder reports the device picked for the group call", is_reported).await;
     cluster.cut(2);
     drop(agent);
     cluster.down(2);

@@ -284,9 +284,9 @@ async fn find<R: Registrar>(
         let labels: Vec<(&str, &str)> =
             labels.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
         let group = (!group.is_empty()).then_some(group.as_str());
-        let whom = DeviceSelector { namespace: &namespace, group, labels: &labels };
+        let selector = DeviceSelector { namespace: &namespace, group, labels: &labels };
         let mut targets = Targets::default();
-        let index = view.visit_connected(&whom, |device| targets.add(device));
+        let index = view.visit_connected(&selector, |device| targets.add(device));
         targets.shrink();
         (targets, index)
     });

@@ -217,11 +217,11 @@ impl<R: Registrar> Pipeline<R> {
             Ok(sent) => {
                 let due = active.call.deadline;
                 self.deadlines.add(due);
-                let place = self.entries.insert(Entry { id, tag, due, is_late: false, active, sent });
-                self.by_tag.insert(tag, place);
+                let key = self.entries.insert(Entry { id, tag, due, is_late: false, active, sent });
+                self.by_tag.insert(tag, key);
             }
             Err(next) => {
-                let ended = self.go_on(tag, active, next, now);
+                let ended = self.finish_or_defer(tag, active, next, now);
                 self.finished.extend(ended);
             }
         }
@@ -277,7 +277,7 @@ impl<R: Registrar> Pipeline<R> {
     /// Processes the result for call `id`. Returns `None` if the call continues with another
     /// attempt or was already cancelled.
     fn answered(&mut self, id: u64, answer: DeliveryResult, now: Instant) -> Option<FinishedCall> {
-        let entry = self.entries.get_mut(place_of(id)).filter(|entry| entry.id == id)?;
+        let entry = self.entries.get_mut(slab_key(id)).filter(|entry| entry.id == id)?;
         let result = match self.engine.receive(&mut entry.active, &mut entry.sent, answer, now) {
             Ok(reply) => Ok(self.engine.end(&entry.active, Ok(reply), now)),
             Err(next) => Err(next),
@@ -286,12 +286,18 @@ impl<R: Registrar> Pipeline<R> {
         let Entry { active, .. } = self.take(tag)?;
         match result {
             Ok(result) => Some(FinishedCall { tag, call: active.call.into(), result }),
-            Err(next) => self.go_on(tag, active, next, now),
+            Err(next) => self.finish_or_defer(tag, active, next, now),
         }
     }
 
     /// Completes a call if `next` ends it, and otherwise moves it to the slow path.
-    fn go_on(&mut self, tag: u64, active: ActiveCall, next: Next, now: Instant) -> Option<FinishedCall> {
+    fn finish_or_defer(
+        &mut self,
+        tag: u64,
+        active: ActiveCall,
+        next: Next,
+        now: Instant,
+    ) -> Option<FinishedCall> {
         if let Next::End(failure) = next {
             let result = self.engine.end(&active, Err(*failure), now);
             return Some(FinishedCall { tag, call: active.call.into(), result });
@@ -333,11 +339,11 @@ impl<R: Registrar> Pipeline<R> {
         if self.deadlines.poll_passed(cx).is_pending() {
             return false;
         }
-        let (now, mut silent) = (Instant::now(), Vec::new());
+        let (now, mut expired) = (Instant::now(), Vec::new());
         for (_, entry) in &mut self.entries {
             if entry.due <= now {
                 if entry.is_late {
-                    silent.push(entry.id);
+                    expired.push(entry.id);
                     continue;
                 }
                 entry.sent.cancel(CancelReason::Deadline);
@@ -347,12 +353,12 @@ impl<R: Registrar> Pipeline<R> {
         }
         // Do not fail a call whose result is already in `received`. `poll_ended` processes that
         // result next.
-        if !silent.is_empty() && !self.received.is_empty() {
+        if !expired.is_empty() && !self.received.is_empty() {
             let answered: HashSet<u64> = self.received.iter().map(|(id, _)| *id).collect();
-            silent.retain(|id| !answered.contains(id));
+            expired.retain(|id| !answered.contains(id));
         }
-        for id in silent {
-            let Some(entry) = self.entries.get(place_of(id)) else { continue };
+        for id in expired {
+            let Some(entry) = self.entries.get(slab_key(id)) else { continue };
             let failure = entry.sent.give_up();
             let ended = self.answered(id, Err(failure), now);
             self.finished.extend(ended);
@@ -369,13 +375,13 @@ impl<R: Registrar> Pipeline<R> {
 
     /// Removes and returns the fast-path entry for `tag`, if there is one.
     fn take(&mut self, tag: u64) -> Option<Entry> {
-        let place = self.by_tag.remove(&tag)?;
-        self.entries.try_remove(place)
+        let key = self.by_tag.remove(&tag)?;
+        self.entries.try_remove(key)
     }
 }
 
 /// Extracts the slab key from a call ID.
-fn place_of(id: u64) -> usize {
+fn slab_key(id: u64) -> usize {
     (id & u64::from(u32::MAX)) as usize
 }
 

@@ -71,8 +71,8 @@ impl<R: Registrar> Engine<R> {
             };
             // Wake up after `AWAY_RECHECK` even without a notification. A device that resumes its
             // session on another node causes no registry change, so this node is not notified.
-            let look = until.min(Instant::now() + limits::AWAY_RECHECK);
-            drop(tokio::time::timeout_at(look, arrivals.next()).await);
+            let recheck_at = until.min(Instant::now() + limits::AWAY_RECHECK);
+            drop(tokio::time::timeout_at(recheck_at, arrivals.next()).await);
             if Instant::now() >= until {
                 return Err(if until == active.call.deadline { too_late() } else { failure });
             }
@@ -131,20 +131,20 @@ impl<R: Registrar> Engine<R> {
         let mut arrivals = self.sessions.table.arrivals.watch();
         // If the last retry was refused, wait before the first check, because an immediate retry
         // would be refused too.
-        let mut looks = decision == RetryDecision::Again;
+        let mut should_check = decision == RetryDecision::Again;
         loop {
             arrivals.mark_seen();
-            if looks && self.has_taken_over(active, session_lost) {
+            if should_check && self.has_taken_over(active, session_lost) {
                 return true;
             }
-            looks = true;
+            should_check = true;
             if Instant::now() >= until {
                 return false;
             }
             // Wake up after `RETRY_RECHECK` even without a notification, because none is sent when
             // a link recovers.
-            let look = until.min(Instant::now() + limits::RETRY_RECHECK);
-            drop(tokio::time::timeout_at(look, arrivals.next()).await);
+            let recheck_at = until.min(Instant::now() + limits::RETRY_RECHECK);
+            drop(tokio::time::timeout_at(recheck_at, arrivals.next()).await);
             // Coalesce wakeups, because thousands of devices may connect at the same time.
             tokio::time::sleep_until(until.min(Instant::now() + limits::CONNECT_RECHECK)).await;
         }

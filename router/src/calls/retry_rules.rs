@@ -129,8 +129,8 @@ mod tests {
                     RetryDecision::Again => uncertain = Some(failure),
                     RetryDecision::AsBefore => {}
                     RetryDecision::Final => {
-                        let told = sum_up(failure, uncertain.take());
-                        prop_assert_eq!(told.outcome == Outcome::NotExecuted, may_have_run == 0);
+                        let reported = sum_up(failure, uncertain.take());
+                        prop_assert_eq!(reported.outcome == Outcome::NotExecuted, may_have_run == 0);
                         break;
                     }
                 }

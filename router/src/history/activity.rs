@@ -68,9 +68,9 @@ impl ActivityLog {
         }
         let ended = totals.ended.since(&self.totals.ended);
         let [failed, refused] =
-            [totals.failed - self.totals.failed, totals.refused - self.totals.refused].map(short);
+            [totals.failed - self.totals.failed, totals.refused - self.totals.refused].map(saturating_u32);
         self.push(Activity {
-            calls: short(ended.total()).saturating_add(refused),
+            calls: saturating_u32(ended.total()).saturating_add(refused),
             failures: failed.saturating_add(refused),
             p99_us: ended.p99_us(),
             devices,
@@ -93,7 +93,7 @@ impl ActivityLog {
     }
 }
 
-fn short(count: u64) -> u32 {
+fn saturating_u32(count: u64) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }
 

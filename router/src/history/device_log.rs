@@ -113,10 +113,10 @@ impl DeviceLog {
     pub(crate) fn ended(&self, device: &DeviceKey, end: SessionEnd) {
         let mut ends = self.ends.lock();
         let last = ends.write(device.clone());
-        let says_little = matches!(end.reason, EndReason::Closed | EndReason::NodeStopped);
-        let knows_more =
-            |last: &SessionEnd| last.epoch > end.epoch || (last.epoch == end.epoch && says_little);
-        if !last.as_ref().is_some_and(knows_more) {
+        let is_generic = matches!(end.reason, EndReason::Closed | EndReason::NodeStopped);
+        let takes_precedence =
+            |last: &SessionEnd| last.epoch > end.epoch || (last.epoch == end.epoch && is_generic);
+        if !last.as_ref().is_some_and(takes_precedence) {
             *last = Some(end);
         }
     }

@@ -56,12 +56,12 @@ pub(crate) struct Dialer<R> {
 impl<R: Registrar> Dialer<R> {
     /// Dials and serves the link in a loop until the task is aborted.
     pub(crate) async fn run(self) {
-        let mut pause = limits::DIAL_BACKOFF_MIN;
+        let mut backoff = limits::DIAL_BACKOFF_MIN;
         loop {
             match tokio::time::timeout(limits::DIAL_TIMEOUT, self.dial()).await {
                 Ok(Ok(answers)) => {
-                    pause = limits::DIAL_BACKOFF_MIN;
-                    let reason = self.attend(answers).await;
+                    backoff = limits::DIAL_BACKOFF_MIN;
+                    let reason = self.serve_link(answers).await;
                     self.link.broken(Instant::now() + self.context.config.resume_window);
                     self.context.metrics.link_broke(&self.target.name);
                     tracing::info!(peer = %self.target.name, reason, "lost link to peer; reconnecting");
@@ -71,11 +71,11 @@ impl<R: Registrar> Dialer<R> {
                 }
                 Err(_elapsed) => tracing::debug!(peer = %self.target.name, "timed out connecting to peer"),
             }
-            let jittered = pause.mul_f64((1.0 + rng::random::<f64>()) / 2.0);
+            let jittered = backoff.mul_f64((1.0 + rng::random::<f64>()) / 2.0);
             tokio::select! {
                 biased;
-                () = self.redial.notified() => pause = limits::DIAL_BACKOFF_MIN,
-                () = tokio::time::sleep(jittered) => pause = (pause * 2).min(limits::DIAL_BACKOFF_MAX),
+                () = self.redial.notified() => backoff = limits::DIAL_BACKOFF_MIN,
+                () = tokio::time::sleep(jittered) => backoff = (backoff * 2).min(limits::DIAL_BACKOFF_MAX),
             }
         }
     }
@@ -118,7 +118,7 @@ impl<R: Registrar> Dialer<R> {
     }
 
     /// Reads reply packets and sends heartbeats until the link breaks. Returns the reason.
-    async fn attend(&self, mut answers: IncomingPackets) -> &'static str {
+    async fn serve_link(&self, mut answers: IncomingPackets) -> &'static str {
         let traffic = self.context.metrics.traffic(&self.target.name);
         let mut ticks = tokio::time::interval(limits::LINK_HEARTBEAT / 2);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

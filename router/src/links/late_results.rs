@@ -116,10 +116,10 @@ impl<R: Registrar> OtherNodes for LateResults<R> {
     /// fail at the end of the resume window, unless the device resumes `live` again.
     fn ask(&self, live: &LiveSession, calls: Vec<CallToken>) {
         let newest = self.table.registry.view().device(&live.key).and_then(|device| device.session);
-        let knows_them = |session: &SessionView| {
+        let covers_calls = |session: &SessionView| {
             session.instance == live.instance && session.attach_number > live.attach_number
         };
-        let Some(session) = newest.filter(knows_them) else { return };
+        let Some(session) = newest.filter(covers_calls) else { return };
         if self.table.detached.has_asked(live.epoch, session.epoch) {
             return;
         }
@@ -287,8 +287,8 @@ impl<R: Registrar> LateResults<R> {
             }
         };
         // The resume report does not cover calls delivered after the attach.
-        let knows_them = live.key == question.device && question.former_epoch < live.attached_as;
-        let Some(resume_report) = live.resume_report.clone().filter(|_| knows_them) else { return };
+        let covers_calls = live.key == question.device && question.former_epoch < live.attached_as;
+        let Some(resume_report) = live.resume_report.clone().filter(|_| covers_calls) else { return };
         for token in question.tokens {
             let Some(failure) = failures::failure_after_resume(resume_report.disposition(token)) else {
                 continue;

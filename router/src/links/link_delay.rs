@@ -36,12 +36,13 @@ impl LinkDelay {
         if made_at_ms == 0 {
             return now;
         }
-        let here = millis(now.saturating_duration_since(self.zero));
-        let apart = here.saturating_sub(i64::try_from(made_at_ms).unwrap_or(i64::MAX));
-        let usual = self.fastest.map(|(least, came)| least.saturating_add((here - came) / DRIFT));
-        let late = usual.map_or(0, |usual| apart.saturating_sub(usual));
+        let local_ms = millis(now.saturating_duration_since(self.zero));
+        let offset = local_ms.saturating_sub(i64::try_from(made_at_ms).unwrap_or(i64::MAX));
+        let baseline =
+            self.fastest.map(|(least, arrived_ms)| least.saturating_add((local_ms - arrived_ms) / DRIFT));
+        let late = baseline.map_or(0, |baseline| offset.saturating_sub(baseline));
         if late <= 0 {
-            self.fastest = Some((apart, here));
+            self.fastest = Some((offset, local_ms));
         }
         let late = u64::try_from(late).unwrap_or(0).saturating_sub(ROUNDING_MS);
         now.checked_sub(Duration::from_millis(late)).unwrap_or(now)

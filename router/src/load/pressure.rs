@@ -99,8 +99,8 @@ impl Work {
 /// retry delays.
 pub(crate) fn retry_after(backlog: u64, per_second: u64) -> Duration {
     let seconds = backlog as f64 / per_second.max(1) as f64;
-    let most = limits::MAX_RETRY_AFTER.as_secs_f64();
-    Duration::from_secs_f64(seconds.min(most)).max(limits::MIN_RETRY_AFTER)
+    let max_seconds = limits::MAX_RETRY_AFTER.as_secs_f64();
+    Duration::from_secs_f64(seconds.min(max_seconds)).max(limits::MIN_RETRY_AFTER)
 }
 
 /// Lengthens `wait` by up to 50% so that callers do not retry in lockstep. `jitter` is a random
@@ -131,8 +131,8 @@ mod tests {
         assert_eq!(after(vec![late(0); 100]), 0);
         let busy = after(vec![late(250); 100]);
         assert!(!Work::Listing.is_taken_at(busy) && Work::NewDevice.is_taken_at(busy), "{busy}");
-        let drowning = after(vec![late(2_000); 100]);
-        assert!(!Work::Call.is_taken_at(drowning), "{drowning}");
+        let overloaded = after(vec![late(2_000); 100]);
+        assert!(!Work::Call.is_taken_at(overloaded), "{overloaded}");
     }
 
     #[test]

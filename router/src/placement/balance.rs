@@ -33,7 +33,7 @@ impl Balance {
         let share = total.div_ceil((nodes.len() as u64).max(1));
         let mut balance = Self { held, share, moves: Vec::new() };
         if held > share + share * BALANCE_TOLERANCE_PERCENT / 100 {
-            balance.moves = deal(held - share, share, nodes);
+            balance.moves = distribute(held - share, share, nodes);
         }
         balance
     }
@@ -41,14 +41,15 @@ impl Balance {
 
 /// Distributes `surplus` among the nodes below `share`, in proportion to their deficits. Every
 /// overloaded node uses the same proportions.
-fn deal(surplus: u64, share: u64, nodes: &[(NodeId, u64)]) -> Vec<(NodeId, u64)> {
-    let mut lacks: Vec<(NodeId, u64)> =
+fn distribute(surplus: u64, share: u64, nodes: &[(NodeId, u64)]) -> Vec<(NodeId, u64)> {
+    let mut deficits: Vec<(NodeId, u64)> =
         nodes.iter().filter(|(_, held)| *held < share).map(|(node, held)| (*node, share - held)).collect();
-    lacks.sort_unstable_by_key(|(node, lack)| (std::cmp::Reverse(*lack), node.0));
-    let all: u128 = lacks.iter().map(|(_, lack)| u128::from(*lack)).sum();
-    let part = |lack: u64| (u128::from(surplus) * u128::from(lack)).checked_div(all).unwrap_or_default();
+    deficits.sort_unstable_by_key(|(node, deficit)| (std::cmp::Reverse(*deficit), node.0));
+    let all: u128 = deficits.iter().map(|(_, deficit)| u128::from(*deficit)).sum();
+    let part =
+        |deficit: u64| (u128::from(surplus) * u128::from(deficit)).checked_div(all).unwrap_or_default();
     let parts: Vec<_> =
-        lacks.iter().map(|(node, lack)| (*node, u64::try_from(part(*lack)).unwrap_or(0))).collect();
+        deficits.iter().map(|(node, deficit)| (*node, u64::try_from(part(*deficit)).unwrap_or(0))).collect();
     // Distribute the remainder from rounding down, at most one device per node.
     let over = surplus.saturating_sub(parts.iter().map(|(_, part)| part).sum());
     let moves = parts.into_iter().zip(0..).map(|((node, part), at)| (node, part + u64::from(at < over)));
@@ -107,8 +108,8 @@ mod tests {
             }
             let share = held.iter().sum::<u64>().div_ceil(held.len() as u64);
             // Each pair of source and destination can add a rounding error of one.
-            let most = share + share / 10 + held.len() as u64;
-            prop_assert!(after.iter().all(|held| *held <= most), "still unbalanced: {held:?} became {after:?}");
+            let upper_bound = share + share / 10 + held.len() as u64;
+            prop_assert!(after.iter().all(|held| *held <= upper_bound), "still unbalanced: {held:?} became {after:?}");
         }
     }
 }

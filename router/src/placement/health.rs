@@ -29,7 +29,7 @@ pub(crate) struct Health {
     pause: Duration,
     probes: u32,
     /// Set if the agent does not implement the health action, which disables ejection.
-    mute: bool,
+    probe_unsupported: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl Health {
             next_probe: None,
             pause: limits::PROBE_PAUSE,
             probes: 0,
-            mute: false,
+            probe_unsupported: false,
         }
     }
 
@@ -136,7 +136,7 @@ impl Health {
                 None
             }
             (state, ProbeResult::Unknown) => {
-                self.mute = true;
+                self.probe_unsupported = true;
                 self.state = HealthState::Well;
                 (state == HealthState::Ejected).then_some(HealthAction::LetBack)
             }
@@ -144,7 +144,7 @@ impl Health {
     }
 
     fn suspect(&mut self, now: Instant) -> Option<HealthAction> {
-        if self.mute || self.state == HealthState::Ejected {
+        if self.probe_unsupported || self.state == HealthState::Ejected {
             return None;
         }
         if self.next_probe.is_some_and(|at| at > now) {
@@ -155,7 +155,7 @@ impl Health {
     }
 
     fn probe(&mut self, now: Instant) -> Option<HealthAction> {
-        if self.mute || self.probed.is_some() || self.next_probe.is_some_and(|at| at > now) {
+        if self.probe_unsupported || self.probed.is_some() || self.next_probe.is_some_and(|at| at > now) {
             return None;
         }
         self.probed = Some(now);

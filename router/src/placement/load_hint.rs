@@ -9,7 +9,7 @@ use crate::limits::LOAD_HINT_FRESH;
 /// The estimated number of calls on one peer's devices in one group.
 #[derive(Debug, Default)]
 pub(crate) struct LoadHint {
-    said: Option<(u64, Instant)>,
+    reported: Option<(u64, Instant)>,
     sent_since: u64,
     outstanding: u64,
 }
@@ -29,7 +29,7 @@ impl LoadHint {
     /// Records the peer's report of the group's call count, which includes calls from all origins.
     pub(crate) fn heard(&mut self, calls: u64, now: Instant) {
         // No real count exceeds this cap, and a larger value could overflow later arithmetic.
-        self.said = Some((calls.min(u32::MAX.into()), now));
+        self.reported = Some((calls.min(u32::MAX.into()), now));
         self.sent_since = 0;
     }
 
@@ -38,15 +38,16 @@ impl LoadHint {
     /// Reports expire after [`LOAD_HINT_FRESH`], so that a peer that was once full is tried again.
     pub(crate) fn estimate(&self, now: Instant) -> u64 {
         let fresh = |at: Instant| now.saturating_duration_since(at) < LOAD_HINT_FRESH;
-        let said = self.said.filter(|(_, at)| fresh(*at)).map_or(0, |(calls, _)| calls + self.sent_since);
-        said.max(self.outstanding)
+        let reported =
+            self.reported.filter(|(_, at)| fresh(*at)).map_or(0, |(calls, _)| calls + self.sent_since);
+        reported.max(self.outstanding)
     }
 
     /// Returns `true` if there are no outstanding calls and no recent report, so the hint can be
     /// evicted.
     pub(crate) fn is_idle(&self, now: Instant) -> bool {
         let age = |at: Instant| now.saturating_duration_since(at);
-        self.outstanding == 0 && self.said.is_none_or(|(_, at)| age(at) > Duration::from_secs(60))
+        self.outstanding == 0 && self.reported.is_none_or(|(_, at)| age(at) > Duration::from_secs(60))
     }
 }
 

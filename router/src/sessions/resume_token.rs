@@ -69,9 +69,9 @@ mod tests {
         ] {
             assert_ne!(original, other);
         }
-        let judge =
+        let verify =
             |token: &[u8]| is_genuine(token, &[1; 32], ClusterId(1), &DeviceKey::new("ab", "c"), Epoch(1));
-        assert!(judge(&original));
-        assert!(!judge(&original[..31]) && !judge(b"") && !judge(&token(2, 1, "ab", "c", 1)));
+        assert!(verify(&original));
+        assert!(!verify(&original[..31]) && !verify(b"") && !verify(&token(2, 1, "ab", "c", 1)));
     }
 }

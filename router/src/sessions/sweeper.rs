@@ -25,18 +25,18 @@ pub(crate) async fn sweep<R: Registrar>(sessions: Weak<DeviceSessions<R>>) {
     let mut ticks = tokio::time::interval(round.step);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut connections, mut visited) = (Vec::new(), 0);
-    let mut slept = None;
+    let mut paused_at = None;
     for step in (0..round.steps).cycle() {
         let late = ticks.tick().await.elapsed();
         let Some(sessions) = sessions.upgrade() else { return };
         let now = Instant::now();
         if late >= round.whole {
-            slept = Some(now);
+            paused_at = Some(now);
         }
         // After a pause, suspend timeouts for a whole round, so that every connection's pending
         // frames can be read first.
-        let has_slept = slept.is_some_and(|at| now.saturating_duration_since(at) < round.whole);
-        let sweep = if has_slept { Sweep::Lenient } else { Sweep::Strict };
+        let recently_paused = paused_at.is_some_and(|at| now.saturating_duration_since(at) < round.whole);
+        let sweep = if recently_paused { Sweep::Lenient } else { Sweep::Strict };
         if step == 0 {
             let context = &sessions.table.context;
             context.metrics.reply_memory.set(context.reply_memory.reserved() as f64);

@@ -36,7 +36,7 @@ use super::{connection::state::Supersession, live_device::LiveSession};
 use crate::{context::RouterContext, limits};
 
 /// Close message for an agent that loses its session because it failed a liveness check.
-const TAKEN_IN_SILENCE: &str =
+const TAKEOVER_MESSAGE: &str =
     "another agent process is taking over the device because this one did not respond to a ping";
 
 pub(crate) struct SessionTable<R> {
@@ -178,7 +178,7 @@ impl<R: Registrar> SessionTable<R> {
         tracing::debug!(%device, %epoch, "closing an unresponsive session so another agent can take over");
         match self.get(epoch) {
             // Close with `Superseded`, so that an agent that recovers is informed of the takeover.
-            Some(live) => live.connection.close(&live, CloseCode::Superseded, TAKEN_IN_SILENCE),
+            Some(live) => live.connection.close(&live, CloseCode::Superseded, TAKEOVER_MESSAGE),
             None => self.registry.close(device, epoch),
         }
     }

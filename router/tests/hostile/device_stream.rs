@@ -18,23 +18,23 @@ use super::{
 use crate::testbed::{agent::incoming, registrar::FakeRegistrar};
 
 /// The idle time after which all pending frames are assumed to have been received.
-const MOMENT: Duration = Duration::from_millis(1);
+const IDLE_TIMEOUT: Duration = Duration::from_millis(1);
 /// Maximum number of frames read per step, so that an endless stream cannot block the run.
-const HEARD: usize = 256;
+const MAX_READS: usize = 256;
 
 /// Runs the fuzz input `bytes` as an agent against a complete router. Returns the number of calls
 /// that the agent received.
 pub(crate) fn device_stream(bytes: &[u8]) -> usize {
     play(async |stage: &mut FuzzEnvironment| {
         let mut script = Script::new(bytes);
-        let mut stranger = Stranger::new(stage.router(), &mut script).await;
+        let mut fuzzed_agent = FuzzedAgent::new(stage.router(), &mut script).await;
         for _ in 0..STEPS {
             if script.is_over() {
                 break;
             }
-            stranger.step(&mut script, stage).await;
+            fuzzed_agent.step(&mut script, stage).await;
         }
-        stranger.calls.len()
+        fuzzed_agent.calls.len()
     })
 }
 
@@ -75,7 +75,7 @@ fn hello(script: &mut Script<'_>) -> Up {
 }
 
 /// The misbehaving agent's state.
-struct Stranger {
+struct FuzzedAgent {
     lines: [Line; 2],
     calls: Vec<device::Call>,
     attached: Vec<device::Attached>,
@@ -83,7 +83,7 @@ struct Stranger {
     attaches: u64,
 }
 
-impl Stranger {
+impl FuzzedAgent {
     async fn new(router: &Router<FakeRegistrar>, script: &mut Script<'_>) -> Self {
         let lines = [Line::open(router, script).await, Line::open(router, script).await];
         Self { lines, calls: Vec::new(), attached: Vec::new(), attaches: 0 }
@@ -94,7 +94,7 @@ impl Stranger {
         let byte = script.byte();
         let at = usize::from(byte % 2);
         match (byte / 2) % 64 {
-            0..=9 => self.hear(at).await,
+            0..=9 => self.read_frames(at).await,
             10..=19 => stage.call(script),
             20 | 21 => sleep(script.pause()).await,
             22 => {
@@ -113,7 +113,7 @@ impl Stranger {
                 }
                 let goes_on = line.connection.received(&mut line.held_back).await.is_continue();
                 if then > 1 {
-                    self.hear(at).await;
+                    self.read_frames(at).await;
                 }
                 if !goes_on {
                     self.lines[at] = Line::open(stage.router(), script).await;
@@ -122,9 +122,9 @@ impl Stranger {
         }
     }
 
-    async fn hear(&mut self, at: usize) {
-        for _ in 0..HEARD {
-            let next = timeout(MOMENT, self.lines[at].outgoing.recv()).await;
+    async fn read_frames(&mut self, at: usize) {
+        for _ in 0..MAX_READS {
+            let next = timeout(IDLE_TIMEOUT, self.lines[at].outgoing.recv()).await;
             match next.ok().flatten().map(OutgoingFrame::into_message).and_then(|response| response.frame) {
                 Some(Down::Call(call)) => self.calls.push(*call),
                 Some(Down::Attached(attached)) => self.attached.push(attached),

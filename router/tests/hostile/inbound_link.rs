@@ -28,9 +28,9 @@ use super::{
 use crate::testbed::agent::Agent;
 
 /// The idle time after which all pending packets are assumed to have been received.
-const MOMENT: Duration = Duration::from_millis(1);
+const IDLE_TIMEOUT: Duration = Duration::from_millis(1);
 /// Maximum number of packets read per step.
-const HEARD: usize = 256;
+const MAX_READS: usize = 256;
 /// A device that receives calls but never replies.
 const MUTE: &str = "b";
 
@@ -47,20 +47,20 @@ pub(crate) fn inbound_link(bytes: &[u8]) -> usize {
                 break;
             }
             match script.one_of(32) {
-                0..=2 => origin.hear().await,
+                0..=2 => origin.read_packets().await,
                 3..=5 => stage.call(&mut script),
                 6 | 7 => sleep(script.pause()).await,
                 8 => origin = Origin::open(stage).await,
                 9 => {
                     if let Ok(packet) = LinkRequest::decode(script.raw()) {
-                        origin.say(packet, stage).await;
+                        origin.send_packet(packet, stage).await;
                     }
                 }
                 _ => {
                     let frame = |script: &mut Script<'_>| frame(script, stage, &tokens.lock());
                     let frames = (0..=script.one_of(3)).map(|_| frame(&mut script)).collect();
                     let packet = LinkRequest { frames, made_at_ms: script.number() };
-                    origin.say(packet, stage).await;
+                    origin.send_packet(packet, stage).await;
                 }
             }
         }
@@ -111,15 +111,15 @@ impl Origin {
     }
 
     /// Sends a packet, opening a new link first if the router has closed this one.
-    async fn say(&mut self, packet: LinkRequest, stage: &FuzzEnvironment) {
+    async fn send_packet(&mut self, packet: LinkRequest, stage: &FuzzEnvironment) {
         if self.packets.send(packet).await.is_err() {
             *self = Self::open(stage).await;
         }
     }
 
-    async fn hear(&mut self) {
-        for _ in 0..HEARD {
-            if !matches!(timeout(MOMENT, self.answers.message()).await, Ok(Ok(Some(_)))) {
+    async fn read_packets(&mut self) {
+        for _ in 0..MAX_READS {
+            if !matches!(timeout(IDLE_TIMEOUT, self.answers.message()).await, Ok(Ok(Some(_)))) {
                 return;
             }
         }

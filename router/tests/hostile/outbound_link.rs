@@ -40,11 +40,11 @@ use crate::testbed::wait_until;
 
 /// The idle time after which all pending packets are assumed to have been received. It is long
 /// because the paused clock advances while packets are in transit.
-const MOMENT: Duration = Duration::from_millis(100);
+const IDLE_TIMEOUT: Duration = Duration::from_millis(100);
 /// Time allowed for the router to dial.
-const DIALLED: Duration = Duration::from_secs(30);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of packets read per step.
-const HEARD: usize = 16;
+const MAX_READS: usize = 16;
 const HOLDER: NodeId = NodeId(2);
 
 /// Runs the fuzz input `bytes` as a holder against a complete router. Returns the number of calls
@@ -58,7 +58,7 @@ pub(crate) fn outbound_link(bytes: &[u8]) -> usize {
         let server = tokio::spawn(serve(listener, Holder { opened }));
         // With a paused clock, the dial would time out before the handshake completes.
         resume();
-        let mut link = timeout(DIALLED, links.recv())
+        let mut link = timeout(DIAL_TIMEOUT, links.recv())
             .await
             .expect("router should dial the holder")
             .expect("holder should accept a link");
@@ -70,17 +70,17 @@ pub(crate) fn outbound_link(bytes: &[u8]) -> usize {
                 break;
             }
             match script.one_of(32) {
-                0..=5 => link.hear().await,
+                0..=5 => link.read_packets().await,
                 6..=13 => stage.call(&mut script),
                 14 => sleep(script.pause()).await,
                 15 => {
                     if let Ok(packet) = LinkResponse::decode(script.raw()) {
-                        link.say(packet).await;
+                        link.send_packet(packet).await;
                     }
                 }
                 _ => {
                     let frames = (0..=script.one_of(3)).map(|_| link.frame(&mut script)).collect();
-                    link.say(LinkResponse { frames }).await;
+                    link.send_packet(LinkResponse { frames }).await;
                 }
             }
             while let Ok(another) = links.try_recv() {
@@ -160,16 +160,16 @@ struct Link {
 }
 
 impl Link {
-    async fn hear(&mut self) {
-        for _ in 0..HEARD {
-            let Ok(Ok(Some(packet))) = timeout(MOMENT, self.calls.message()).await else { return };
+    async fn read_packets(&mut self) {
+        for _ in 0..MAX_READS {
+            let Ok(Ok(Some(packet))) = timeout(IDLE_TIMEOUT, self.calls.message()).await else { return };
             for CallFrame { call_id, kind } in packet.frames {
                 match kind {
                     Some(call_frame::Kind::Call(_)) => self.heard.push(call_id),
                     Some(call_frame::Kind::Beat(beat)) => {
                         let kind = Some(Kind::Beat(beat));
                         let beat = ReplyFrame { call_id, kind, group_calls: None };
-                        self.say(LinkResponse { frames: vec![beat] }).await;
+                        self.send_packet(LinkResponse { frames: vec![beat] }).await;
                     }
                     _ => {}
                 }
@@ -179,8 +179,8 @@ impl Link {
 
     /// Sends a packet. It is lost if the router has closed the link, in which case the router
     /// redials.
-    async fn say(&self, packet: LinkResponse) {
-        let _ = timeout(DIALLED, self.answers.send(Ok(packet))).await;
+    async fn send_packet(&self, packet: LinkResponse) {
+        let _ = timeout(DIAL_TIMEOUT, self.answers.send(Ok(packet))).await;
     }
 
     fn frame(&self, script: &mut Script<'_>) -> ReplyFrame {

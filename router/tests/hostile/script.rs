@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 /// Boundary values that tend to overflow sums, sizes and counts.
-const HARD: [u64; 8] = [
+const BOUNDARY_VALUES: [u64; 8] = [
     u64::MAX,
     u64::MAX - 1,
     i64::MAX as u64,
@@ -56,7 +56,7 @@ impl<'a> Script<'a> {
     pub(crate) fn number(&mut self) -> u64 {
         match self.byte() {
             byte @ 0..=239 => u64::from(byte % 20),
-            byte => HARD[usize::from(byte) % HARD.len()],
+            byte => BOUNDARY_VALUES[usize::from(byte) % BOUNDARY_VALUES.len()],
         }
     }
 

@@ -25,7 +25,7 @@ pub(crate) const STEPS: usize = 300;
 /// Maximum number of calls per run.
 const CALLS: usize = 64;
 /// Longer than any deadline, resume window or sweep interval in the environment.
-const PATIENCE: Duration = Duration::from_secs(60);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
 static WATCH: Once = Once::new();
@@ -41,14 +41,13 @@ pub(crate) struct FuzzEnvironment {
     calls: Vec<JoinHandle<Result<Reply, Failure>>>,
 }
 
-/// Runs the scenario `story` in a fresh environment and returns its result. Checks that no state
-/// has leaked.
-pub(crate) fn play<T>(story: impl AsyncFnOnce(&mut FuzzEnvironment) -> T) -> T {
+/// Runs `scenario` in a fresh environment and returns its result. Checks that no state has leaked.
+pub(crate) fn play<T>(scenario: impl AsyncFnOnce(&mut FuzzEnvironment) -> T) -> T {
     WATCH.call_once(|| {
-        let told = panic::take_hook();
+        let previous_hook = panic::take_hook();
         panic::set_hook(Box::new(move |panic| {
             PANICKED.set(true);
-            told(panic);
+            previous_hook(panic);
         }));
     });
     let runtime = Builder::new_current_thread()
@@ -56,15 +55,15 @@ pub(crate) fn play<T>(story: impl AsyncFnOnce(&mut FuzzEnvironment) -> T) -> T {
         .start_paused(true)
         .build()
         .expect("failed to build the runtime");
-    let (told, registry) = runtime.block_on(async {
+    let (output, registry) = runtime.block_on(async {
         let mut stage = FuzzEnvironment::set().await;
-        let told = story(&mut stage).await;
-        (told, stage.clear().await)
+        let output = scenario(&mut stage).await;
+        (output, stage.clear().await)
     });
     drop(runtime);
     assert!(registry.upgrade().is_none(), "router state leaked after shutdown");
     assert!(!PANICKED.get(), "a task panicked");
-    told
+    output
 }
 
 impl FuzzEnvironment {
@@ -110,10 +109,10 @@ impl FuzzEnvironment {
     async fn clear(self) -> Weak<FakeRegistrar> {
         let Self { cluster, calls } = self;
         for call in calls {
-            let ended = timeout(PATIENCE, call).await.expect("every call should end");
+            let ended = timeout(SETTLE_TIMEOUT, call).await.expect("every call should end");
             drop(ended.expect("call task should not panic"));
         }
-        let (router, until) = (cluster.router(1), Instant::now() + PATIENCE);
+        let (router, until) = (cluster.router(1), Instant::now() + SETTLE_TIMEOUT);
         let left = || (router.device_count(), router.device_calls(), router.calls_in_flight());
         while left() != (1, 0, 0) {
             assert!(

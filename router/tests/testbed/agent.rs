@@ -176,7 +176,7 @@ impl Agent {
     /// checks. Returns a shared list that collects the payloads of cancelled calls.
     pub(crate) fn hang(mut self) -> Arc<Mutex<Vec<Bytes>>> {
         let cancelled = Arc::<Mutex<Vec<Bytes>>>::default();
-        let told = Arc::clone(&cancelled);
+        let recorded = Arc::clone(&cancelled);
         tokio::spawn(async move {
             let mut running = HashMap::new();
             while let Some(frame) = self.next_frame().await {
@@ -188,7 +188,7 @@ impl Agent {
                     Some(Down::Cancel(device::Cancel { tag, .. })) => {
                         let ended = device::Cancelled { tag, executed: true, ..Default::default() };
                         let _ = self.say(frame.slot, Up::Cancelled(ended)).await;
-                        told.lock().extend(running.remove(&tag));
+                        recorded.lock().extend(running.remove(&tag));
                     }
                     _ => {}
                 }

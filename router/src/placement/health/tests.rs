@@ -42,15 +42,15 @@ impl Script {
             ["unknown"] => self.health.probed(ProbeResult::Unknown, now),
             _ => panic!("unknown input {line:?}"),
         };
-        let mut said = String::new();
+        let mut output = String::new();
         if self.health.state() != before {
-            writeln!(said, "{} {:?}", words[0], self.health.state())
+            writeln!(output, "{} {:?}", words[0], self.health.state())
                 .expect("writing to a String cannot fail");
         }
         if let Some(order) = order {
-            writeln!(said, "{} {order:?}", words[0]).expect("writing to a String cannot fail");
+            writeln!(output, "{} {order:?}", words[0]).expect("writing to a String cannot fail");
         }
-        said
+        output
     }
 }
 

@@ -66,12 +66,12 @@ impl Admission {
     fn book(&mut self, jitter: f64, now: Instant) -> Duration {
         let turn = Duration::from_secs_f64(1.0 / self.per_second);
         self.booked = self.booked.max(now + limits::MIN_RETRY_AFTER) + turn;
-        let most = limits::MAX_RETRY_AFTER;
-        if self.booked > now + most {
+        let max_delay = limits::MAX_RETRY_AFTER;
+        if self.booked > now + max_delay {
             // All retry times up to the maximum are taken, so pick a random one in the second half
             // of the range.
-            self.booked = now + most;
-            return most.mul_f64(0.5 + jitter.clamp(0.0, 1.0) / 2.0);
+            self.booked = now + max_delay;
+            return max_delay.mul_f64(0.5 + jitter.clamp(0.0, 1.0) / 2.0);
         }
         self.booked - now
     }

@@ -73,14 +73,14 @@ mod tests {
 
     #[test]
     fn new_names_with_control_characters_are_rejected() {
-        let said = |id: &str, profile| check(&DeviceKey::new("", id), &profile, None).unwrap_err();
+        let error_of = |id: &str, profile| check(&DeviceKey::new("", id), &profile, None).unwrap_err();
         let plain = profile("sign", "größe", "echo");
         assert_eq!(check(&DeviceKey::new("", "phone-1"), &plain, None), Ok(()));
         let escaped = "device_id: `phone\\n` has a control character, which is not allowed in names";
-        assert_eq!(said("phone\n", plain), escaped);
-        assert!(said("phone", profile("sign\u{1b}[2J", "hz", "echo")).starts_with("profile.groups:"));
-        assert!(said("phone", profile("sign", "\u{202e}zh", "echo")).starts_with("profile.labels:"));
-        assert!(said("phone", profile("sign", "hz", "echo\u{9b}")).starts_with("profile.actions:"));
+        assert_eq!(error_of("phone\n", plain), escaped);
+        assert!(error_of("phone", profile("sign\u{1b}[2J", "hz", "echo")).starts_with("profile.groups:"));
+        assert!(error_of("phone", profile("sign", "\u{202e}zh", "echo")).starts_with("profile.labels:"));
+        assert!(error_of("phone", profile("sign", "hz", "echo\u{9b}")).starts_with("profile.actions:"));
     }
 
     #[test]
@@ -96,7 +96,7 @@ mod tests {
             ..Assignment::default()
         };
         let owner = RecordOwner::Administrator { etag: Etag(1), assigned: Arc::new(assigned) };
-        let mended = record("phone\n", profile("sign", "hz", "echo"), owner);
-        assert_eq!(check(&mended.key, &profile("sign\n", "h\tz", "echo"), Some(&mended)), Ok(()));
+        let overridden = record("phone\n", profile("sign", "hz", "echo"), owner);
+        assert_eq!(check(&overridden.key, &profile("sign\n", "h\tz", "echo"), Some(&overridden)), Ok(()));
     }
 }

@@ -30,9 +30,9 @@ impl<W, C> Device<W, C> {
             self.mode = SessionMode::Detached;
         }
         self.end_unsent(ended);
-        let impatient: Vec<Tag> =
+        let ending_on_loss: Vec<Tag> =
             self.calls.sent().filter(|entry| entry.on_loss == OnLoss::End).map(|entry| entry.tag()).collect();
-        for tag in impatient {
+        for tag in ending_on_loss {
             let waiter = self.remove(tag).and_then(|entry| entry.waiter);
             let (stage, outcome) = (Stage::Device, Outcome::Unknown);
             ended.extend(waiter.map(|waiter| EndedCall { waiter, stage, outcome, cancel: None }));

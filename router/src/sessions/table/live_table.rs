@@ -52,15 +52,15 @@ impl Members {
         let len = self.devices.len();
         let start = turn % len.max(1);
         // Identical devices share one profile, so cache the match result for the previous profile.
-        let mut judged: Option<(&Arc<Profile>, bool)> = None;
+        let mut last_match: Option<(&Arc<Profile>, bool)> = None;
         let matching = (start..len).chain(0..start).filter_map(|at| {
             let (_, live) = self.devices.get_index(at)?;
             let profile = &live.profile;
-            let fits = match judged {
+            let fits = match last_match {
                 Some((last, fits)) if Arc::ptr_eq(last, profile) => fits,
                 _ => profile.offers(query.action) && profile.carries(query.labels.iter().copied()),
             };
-            judged = Some((profile, fits));
+            last_match = Some((profile, fits));
             fits.then(|| (at, live.load()))
         });
         devices::least_loaded(matching, turn)

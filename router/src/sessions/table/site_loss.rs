@@ -123,7 +123,7 @@ mod tests {
     /// Runs a script and returns its effects. The inputs are `TIME arrive N`, `TIME lose N`,
     /// `TIME leave N` and `TIME ask`, with times in milliseconds.
     fn run(script: &str) -> String {
-        let (start, mut sites, mut said) = (Instant::now(), Sites::default(), String::new());
+        let (start, mut sites, mut output) = (Instant::now(), Sites::default(), String::new());
         for line in script.lines() {
             let words: Vec<&str> = line.split_whitespace().collect();
             let now = start + Duration::from_millis(words[0].parse().expect("invalid time in script"));
@@ -133,18 +133,18 @@ mod tests {
                     "arrive" => sites.arrived("hz1", now),
                     "leave" => sites.left("hz1", now),
                     "lose" if sites.lost("hz1", now) == LossScope::Site => {
-                        said += &format!("{} lost; ", words[0]);
+                        output += &format!("{} lost; ", words[0]);
                     }
                     "lose" => {}
                     "ask" => {
                         let word = if sites.retry_after("hz1", now).is_some() { "shed" } else { "open" };
-                        said += &format!("{} {word}; ", words[0]);
+                        output += &format!("{} {word}; ", words[0]);
                     }
                     _ => panic!("unknown input {line:?}"),
                 }
             }
         }
-        said
+        output
     }
 
     #[test]

@@ -37,20 +37,20 @@ impl State {
         now: Instant,
         effects: &mut Effects,
     ) {
-        let mut heard = None;
+        let mut last_slot = None;
         for frame in frames.drain(..) {
             self.frame_received(now);
             let slot = frame.slot();
             // Publish the load once per run of consecutive frames for the same slot.
-            if heard != Some(slot) {
-                self.publish(heard.replace(slot));
+            if last_slot != Some(slot) {
+                self.publish(last_slot.replace(slot));
             }
             match frame {
                 IncomingFrame::Result(result) => self.result(result, now, effects),
                 IncomingFrame::Other(request) => self.request(*request, welcome.take(), now, effects),
             }
         }
-        self.publish(heard);
+        self.publish(last_slot);
     }
 
     /// Publishes the call count of the session in `slot`, if there is one.
@@ -174,9 +174,9 @@ impl State {
             return self.close_for_protocol_error(now, "received Attach for a slot that is in use", effects);
         }
         self.forget_closed_slot(slot, effects);
-        let most = self.context.config.devices_per_connection;
-        if self.slots.len() >= most as usize {
-            let message = format!("too many devices on one connection (limit {most})");
+        let limit = self.context.config.devices_per_connection;
+        if self.slots.len() >= limit as usize {
+            let message = format!("too many devices on one connection (limit {limit})");
             attach_refused(CloseCode::Overloaded);
             return self.refuse(slot, refusal(CloseCode::Overloaded, message));
         }

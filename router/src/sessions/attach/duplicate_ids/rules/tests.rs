@@ -69,12 +69,12 @@ proptest! {
     /// Covers processes that respect the retry delay as well as ones that retry continuously.
     #[test]
     fn takeovers_back_off_and_waits_are_bounded(
-        knocks in prop::collection::vec((0..3u8, 1..20_000u64), 1..600),
+        attempts in prop::collection::vec((0..3u8, 1..20_000u64), 1..600),
     ) {
         let start = Instant::now();
         let (mut duplicate_ids, mut now, mut holder) = (DuplicateIds::new(start), start, 0);
         let mut takeovers = 0_u32;
-        for (rival, pause) in knocks {
+        for (rival, pause) in attempts {
             now += Duration::from_millis(pause);
             if rival == holder {
                 continue;
