@@ -1,7 +1,7 @@
 # promtool unit tests for the alerts of a release `rel` in the namespace `ns`, with default
-# thresholds and every alert enabled. Each test lists the alerts that fire, and so asserts that no
-# others do, apart from the alerts for missing nodes in tests that define no node series.
-# rules.py renders `rules.yaml` next to a copy of this file.
+# thresholds and every alert enabled. Each test lists the alerts that must fire, and asserts that no
+# others do. Tests that define no `up` series ignore the alerts for missing nodes. rules.py renders
+# `rules.yaml` next to a copy of this file.
 rule_files: [rules.yaml]
 evaluation_interval: 1m
 tests:
@@ -238,7 +238,7 @@ tests:
         expr: count by (alertname, instance) (ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"})
         exp_samples: [{labels: '{alertname="RollcallLeaseAtRisk",instance="rel-rollcall-0"}', value: 1}]
 
-  - name: a site is lost
+  - name: many devices with the same site label disconnect together
     interval: 1m
     input_series:
       - {series: 'rollcall_sites_lost_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '0x5 1x15'}
@@ -258,7 +258,7 @@ tests:
         expr: count by (alertname, instance) (ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"})
         exp_samples: [{labels: '{alertname="RollcallFsyncSlow",instance="rel-rollcall-0"}', value: 1}]
 
-  - name: a learner's disk fills, another release's does as well, and a third is large enough
+  - name: a learner's filling disk fires the alert, but another release's disk and a slowly filling disk do not
     interval: 1m
     input_series:
       - {series: 'rollcall_data_dir_free_bytes{job="rel-rollcall",namespace="ns",instance="rel-rollcall-learner-0"}', values: '4e9-2e7x120'}
@@ -273,7 +273,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="RollcallDiskFillsIn4h",instance="rel-rollcall-learner-0"}', value: 1}
 
-  - name: two calls in a hundred fail because of the cluster
+  - name: 2% of calls fail because of cluster faults
     interval: 1m
     input_series:
       - {series: 'rollcall_calls_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",path="peer",outcome="EXECUTED",reason="",fault=""}', values: '0+9800x120'}
@@ -283,7 +283,7 @@ tests:
         expr: count by (alertname) (ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"})
         exp_samples: [{labels: '{alertname="RollcallClusterFaultBurnRate"}', value: 1}]
 
-  - name: one call a minute, of which one fails in an hour
+  - name: at one call a minute, a single failure does not fire the burn rate alert
     interval: 1m
     input_series:
       - {series: 'rollcall_calls_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",path="peer",outcome="EXECUTED",reason="",fault=""}', values: '0+1x120'}
@@ -292,7 +292,7 @@ tests:
       - {eval_time: 63m, expr: 'ALERTS{alertname="RollcallClusterFaultBurnRate"}', exp_samples: []}
       - {eval_time: 90m, expr: 'ALERTS{alertname="RollcallClusterFaultBurnRate"}', exp_samples: []}
 
-  - name: one call a minute, and all of them fail after the first hour
+  - name: at one call a minute, sustained failures fire the burn rate alert
     interval: 1m
     input_series:
       - {series: 'rollcall_calls_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",path="peer",outcome="EXECUTED",reason="",fault=""}', values: '0+1x60 60x60'}
@@ -303,7 +303,7 @@ tests:
         expr: count by (alertname) (ALERTS{alertname="RollcallClusterFaultBurnRate"})
         exp_samples: [{labels: '{alertname="RollcallClusterFaultBurnRate"}', value: 1}]
 
-  - name: calls fail because of their devices
+  - name: failures caused by devices fire no alerts
     interval: 1m
     input_series:
       - {series: 'rollcall_calls_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",path="peer",outcome="EXECUTED",reason="",fault=""}', values: '0+9800x120'}
@@ -346,7 +346,7 @@ tests:
         expr: count by (alertname, instance) (ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"})
         exp_samples: [{labels: '{alertname="RollcallPendingLeak",instance="rel-rollcall-0"}', value: 1}]
 
-  - name: two processes share the ID of one in a thousand devices, and supersede each other every five minutes
+  - name: among 1000 devices, two processes use the same device ID and supersede each other every five minutes
     interval: 1m
     input_series:
       - {series: 'rollcall_device_sessions{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '1000x60'}
@@ -382,7 +382,7 @@ tests:
     promql_expr_test:
       - {eval_time: 40m, expr: 'ALERTS{alertname="RollcallDevicesLost"}', exp_samples: []}
 
-  - name: an app hangs on a fifth of the devices
+  - name: 20% of the devices are ejected for failing their health checks
     interval: 1m
     input_series:
       - {series: 'rollcall_device_sessions{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '100x30'}

@@ -68,15 +68,15 @@ def restricted(name, objects):
         report.demand(security.get("runAsUser", 0) > 0, f"{where} has no numeric user")
         profile = security.get("seccompProfile", {}).get("type")
         report.demand(profile == "RuntimeDefault", f"{where} has no seccomp profile")
-        report.demand(spec.get("automountServiceAccountToken") is False, f"{where} mounts a token")
-        report.demand(not any(spec.get(key) for key in ("hostNetwork", "hostPID", "hostIPC")), f"{where} uses the host")
-        report.demand(not any("hostPath" in volume for volume in spec.get("volumes", [])), f"{where} mounts the host")
+        report.demand(spec.get("automountServiceAccountToken") is False, f"{where} mounts a ServiceAccount token")
+        report.demand(not any(spec.get(key) for key in ("hostNetwork", "hostPID", "hostIPC")), f"{where} uses a host namespace")
+        report.demand(not any("hostPath" in volume for volume in spec.get("volumes", [])), f"{where} mounts a hostPath volume")
         for container in containers(spec):
             own, who = container.get("securityContext", {}), f"{where}, container {container['name']}"
             report.demand(own.get("allowPrivilegeEscalation") is False, f"{who} may gain privileges")
             report.demand(own.get("capabilities", {}).get("drop") == ["ALL"], f"{who} keeps capabilities")
             ours = container["name"] in ("rollcall", "device", "call", "check")
-            report.demand(not ours or own.get("readOnlyRootFilesystem") is True, f"{who} may write its root")
+            report.demand(not ours or own.get("readOnlyRootFilesystem") is True, f"{who} has a writable root file system")
 
 
 def fits(name, objects):
@@ -94,10 +94,10 @@ def fits(name, objects):
         report.demand(all(selected(labels, selector) for labels, _ in nodes), f"{where} does not select all nodes")
         report.demand(not any(selected(labels, selector) for labels, _ in tasks), f"{where} selects a Job's pod")
         ports = {port["name"] for _, pod in nodes for port in pod["containers"][0]["ports"]}
-        report.demand(all(port["targetPort"] in ports for port in spec["ports"]), f"{where}: no such port")
+        report.demand(all(port["targetPort"] in ports for port in spec["ports"]), f"{where} targets a port that no container declares")
     for budget in of_kind(objects, "PodDisruptionBudget"):
         matched = [1 for labels, _ in nodes if selected(labels, budget["spec"]["selector"]["matchLabels"])]
-        report.demand(len(matched) == 1, f"{name}: a budget selects {len(matched)} StatefulSets")
+        report.demand(len(matched) == 1, f"{name}: a PodDisruptionBudget selects {len(matched)} StatefulSets")
     scaled = [one["metadata"]["name"] for one in of_kind(objects, "StatefulSet") if "replicas" not in one["spec"]]
     for one in of_kind(objects, "HorizontalPodAutoscaler"):
         target = one["spec"]["scaleTargetRef"]["name"]
@@ -115,7 +115,7 @@ def fits(name, objects):
         stop = hook.get("sleep", {}).get("seconds", 0) + sum(map(int, waits))
         config = spec["template"]["metadata"]["annotations"]["rollcall/config"]
         grace = int(re.search(r'drain_grace = "(\d+)s"', config)[1])
-        report.demand(pod["terminationGracePeriodSeconds"] >= stop + grace + 5, f"{where} is killed while it drains")
+        report.demand(pod["terminationGracePeriodSeconds"] >= stop + grace + 5, f"{where} has a grace period that is too short for a drain")
         for probe in ("startupProbe", "livenessProbe"):
             patience = pod["containers"][0][probe].get("terminationGracePeriodSeconds", pod["terminationGracePeriodSeconds"])
             report.demand(grace + 5 <= patience <= grace + 15, f"{where}: a pod that fails its {probe} is killed after {patience} s")
@@ -152,7 +152,7 @@ def from_the_first_release():
     defaults = yaml.safe_load((CHART / "values.yaml").read_text())["jobs"]["resources"]
     for name, _, spec in pod_specs(of_kind(objects, "Job", "Pod")):
         found = [one.get("resources") for one in containers(spec)]
-        report.demand(all(one == defaults for one in found), f"with the first release's values {name} has the resources {found}")
+        report.demand(all(one == defaults for one in found), f"with the first release's values, {name} has non-default resources: {found}")
     sets = of_kind(objects, "StatefulSet")
     for one, (name, component) in zip(sets, (("rel-rollcall", "node"), ("rel-rollcall-learner", "learner")), strict=True):
         labels = {"app.kubernetes.io/name": "rollcall", "app.kubernetes.io/instance": "rel", "app.kubernetes.io/component": component}
@@ -165,10 +165,10 @@ def from_the_first_release():
             "volumeClaimTemplates": [claim],
         }
         found = {key: one["spec"].get(key) for key in fixed}
-        report.demand((one["metadata"]["name"], found) == (name, fixed), f"Kubernetes refuses the upgrade: {found}")
+        report.demand((one["metadata"]["name"], found) == (name, fixed), f"the upgrade changes an immutable StatefulSet field: {found}")
         variables = {variable["name"] for variable in containers(one["spec"]["template"]["spec"])[0]["env"]}
         unknown = {variable for variable in variables if variable.startswith("ROLLCALL_")} - RELEASED_VARIABLES
-        report.demand(not unknown, f"{name}: the first release's image does not start with {unknown}")
+        report.demand(not unknown, f"{name}: the first release's image rejects the variables {unknown}")
 
 
 def in_parent(values, *wanted):
@@ -265,10 +265,10 @@ def main():
         report.demand(upgraded == objects, f"{name}: an upgrade renders different objects")
         by_hand = values.get("updateStrategy") == "OnDelete"
         told = "kubectl -n ns delete pod" in upgrade_notes
-        report.demand("Rollcall" in notes and told == by_hand, f"{name}: the notes are wrong about restarting pods manually")
+        report.demand("Rollcall" in notes and told == by_hand, f"{name}: NOTES.txt must mention manual pod restarts if and only if updateStrategy is OnDelete")
         rules = values.get("monitoring", {}).get("rules", {})
         lost = rules.get("enabled", False) and "runbookUrl" not in rules
-        report.demand(("runbookUrl is not a URL" in notes) == lost, f"{name}: the notes are wrong about runbookUrl")
+        report.demand(("runbookUrl is not a URL" in notes) == lost, f"{name}: NOTES.txt must warn if and only if alerts are enabled without a runbookUrl")
         print(f"rendered {name}: {len(objects)} objects")
     for problem in design.defaults(render(TRIAL)[0]):
         report.demand(False, f"default values: {problem}")

@@ -32,7 +32,7 @@ def start(objects):
     """Checks that pods start in parallel, and that only the peers and metrics Services include unready nodes."""
     for one in of_kind(objects, "StatefulSet"):
         if one["spec"]["podManagementPolicy"] != "Parallel":
-            yield f"the pods of {one['metadata']['name']} wait for each other"
+            yield f"the pods of {one['metadata']['name']} do not start in parallel"
     for service in of_kind(objects, "Service"):
         name, early = service["metadata"]["name"], service["spec"].get("publishNotReadyAddresses", False)
         if early != name.endswith(("-peers", "-metrics")):
@@ -44,7 +44,7 @@ def defaults(objects):
     for one in of_kind(objects, "StatefulSet"):
         spec, pod = one["spec"], one["spec"]["template"]["spec"]
         if set(spec["persistentVolumeClaimRetentionPolicy"].values()) != {"Retain"}:
-            yield "volumes do not outlive their pods"
+            yield "the PersistentVolumeClaim retention policy is not Retain"
         apart = pod["affinity"]["podAntiAffinity"].get("requiredDuringSchedulingIgnoredDuringExecution", [])
         over = pod.get("topologySpreadConstraints", [])
         for kind, terms, key in (("host", apart, "kubernetes.io/hostname"), ("zone", over, "topology.kubernetes.io/zone")):
@@ -90,11 +90,11 @@ def network(objects, said):
             named = named + nodes_elsewhere
             inside = [source["podSelector"]["matchLabels"] for source in sources if source not in named]
             if any(source not in sources for source in named):
-                yield f"{key} does not reach the port {port}"
+                yield f"the sources in {key} cannot connect to the port {port}"
             if not all(any(selected(labels, selector) for selector in inside) for labels in own):
-                yield f"a pod of the release does not reach the port {port}"
+                yield f"a pod of the release cannot connect to the port {port}"
             if any(selected(STRANGER, selector) for selector in inside):
-                yield f"any pod reaches the port {port}"
+                yield f"unrelated pods can connect to the port {port}"
 
 
 def task_egress(objects, values):
@@ -109,7 +109,7 @@ def task_egress(objects, values):
         rules = [rule for one in policies if selected(labels, one["podSelector"]["matchLabels"]) for rule in one["egress"]]
         ports = {port["port"] for rule in rules for port in rule.get("ports", [])}
         if not ({7400, 53} <= ports if expected else not rules):
-            yield f"{name} has the egress rules {rules}"
+            yield f"{name} has unexpected egress rules: {rules}"
 
 
 def certificates(objects):
@@ -190,7 +190,7 @@ def ways_in(objects):
 def places(objects, values):
     """Checks that every pod has the configured scheduling constraints.
 
-    Without them, a Job could stay pending in a cluster whose machines are all dedicated (tainted).
+    Without them, a Job could stay pending in a cluster whose Kubernetes nodes are all tainted.
     """
     for name, _, spec in pod_specs(objects):
         own = values.get("learners", {}) if name.endswith("-learner") else {}
@@ -231,7 +231,7 @@ def hook_events(one):
 def hooks(objects):
     """Checks that there are no rollback or uninstall hooks.
 
-    If the pod of such a hook could not run, the release would stay locked.
+    If the pod of such a hook could not run, the Helm release would be stuck in a pending state.
     """
     for one in objects:
         for event in hook_events(one) - {"post-install", "pre-upgrade", "post-upgrade", "test"}:

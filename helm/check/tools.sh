@@ -1,5 +1,5 @@
-# Sourced by `run` and `cluster`: where the tools are, and how they are installed. Each `install_*`
-# function returns immediately if its tools are present.
+# Sourced by `run` and `cluster`: defines the paths of the tools, and functions that install them.
+# Each `install_*` function returns immediately if its tools are present.
 # shellcheck shell=bash
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)

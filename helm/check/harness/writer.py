@@ -9,7 +9,7 @@ from .release import Release
 from .waiting import log, wait_until
 
 # A write counts as failed only if no attempt succeeds for this many seconds, because a single
-# attempt may fail during an election.
+# attempt may fail during a leader election.
 PATIENCE = 30
 
 

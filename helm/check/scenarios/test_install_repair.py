@@ -85,7 +85,7 @@ def test_repair_keeps_the_data_of_a_cluster_that_is_down(namespace, release):
     release.upgrade(MISSING_IMAGE | {"configCheck": False})
     namespace.kubectl("delete", "pod", "--all", "--grace-period=1", "--wait=false")
     wait_until(
-        lambda: not namespace.require("statefulsets", "rollcall")["status"].get("readyReplicas"), "none is ready"
+        lambda: not namespace.require("statefulsets", "rollcall")["status"].get("readyReplicas"), "no pod is ready"
     )
 
     release.upgrade({}, "--wait")

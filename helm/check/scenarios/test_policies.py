@@ -54,7 +54,7 @@ def test_rollback_across_revisions_and_forward_again(namespace, release):
     release.install({"policies": "policies = []"})
     release.upgrade({"policies": [denied("first")]})
     release.upgrade()
-    assert rules(release) == {"first": ["shut"]}, "an upgrade keeps the policies that it does not name"
+    assert rules(release) == {"first": ["shut"]}, "an upgrade should keep policies that its values omit"
     release.upgrade({"policies": [denied("second"), denied("*")]})
 
     for revision, expected in ((2, {"first"}), (1, set()), (4, {"second", ""}), (1, set())):
@@ -88,7 +88,8 @@ def test_rollback_does_not_wait_for_room_in_a_quota(namespace, release):
 
 
 @pytest.mark.short
-# Helm 3, because only its automatic rollback fails if the previous revision's Job still exists.
+# Use Helm 3: unlike Helm 4, its automatic rollback fails if the previous revision's Job still
+# exists.
 @pytest.mark.helm(3)
 def test_typo_is_refused_before_any_pod_is_replaced(namespace, release):
     release.install({"policies": [FAIR]}, "--wait")

@@ -70,9 +70,12 @@ def test_cronjob_prunes_and_uploads(namespace, release):
     release.install({"replicas": 1, "backup": BACKUP | {"schedule": "* * * * *", "keep": 2, "upload": upload}})
     release.wait_settled()
 
-    wait_until(lambda: namespace.require("cronjobs", "rollcall-backup")["status"].get("lastSuccessfulTime"), "it ran")
+    wait_until(
+        lambda: namespace.require("cronjobs", "rollcall-backup")["status"].get("lastSuccessfulTime"),
+        "the CronJob has succeeded",
+    )
     namespace.kubectl("patch", "cronjob", "rollcall-backup", '--patch={"spec":{"suspend":true}}')
-    wait_until(lambda: not namespace.require("cronjobs", "rollcall-backup")["status"].get("active"), "it is idle")
+    wait_until(lambda: not namespace.require("cronjobs", "rollcall-backup")["status"].get("active"), "no Job is active")
     back_up(namespace, "second")
     back_up(namespace, "third")
 

@@ -20,8 +20,8 @@ def assert_stopped_cleanly(namespace):
     assert {entry.code for entry in namespace.journal("prestop", "exited") if entry.container == "rollcall"} == {0}
 
 
-# The reinstall starts while the old pods are still terminating. The two delays cover pods that have
-# and have not yet detected the uninstall.
+# The reinstall starts while the old pods are still terminating. With no delay, the old pods have
+# not detected the uninstall yet; after 3 seconds, they have.
 @pytest.mark.parametrize("pause", [pytest.param(0, marks=pytest.mark.short), 3])
 def test_reinstall_continues_with_the_same_data(namespace, running, pause):
     device, cluster_id = running.write(), running.status()["cluster_id"]
@@ -37,8 +37,8 @@ def test_reinstall_continues_with_the_same_data(namespace, running, pause):
     assert running.status()["cluster_id"] == cluster_id
     assert device in running.devices()
 
-    # On uninstall, pods must not wait to stop one at a time. If they did, `preStopTurnSeconds`
-    # would exceed the timeout of `wait_for_no_pods`.
+    # On uninstall, the preStop hooks must not make the pods stop one at a time. If they did, they
+    # would block for `preStopTurnSeconds`, and `wait_for_no_pods` would time out.
     running.uninstall()
     namespace.wait_for_no_pods()
     assert_stopped_cleanly(namespace)

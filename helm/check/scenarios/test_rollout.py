@@ -33,7 +33,7 @@ def test_rollout_waits_for_a_node_that_is_down(namespace, release):
         release.upgrade(NEW_REVISION)
         # The StatefulSet controller deletes rollcall-2 even though rollcall-0 is down. The preStop
         # hook must keep rollcall-2 running to preserve quorum.
-        wait_until(lambda: "waiting" in namespace.logs("rollcall-2", prestop=True), "rollcall-2 waits for its turn")
+        wait_until(lambda: "waiting" in namespace.logs("rollcall-2", prestop=True), "rollcall-2's preStop hook blocks")
         release.write()
         assert not namespace.journal("exited", pod="rollcall-2")
 

@@ -67,8 +67,8 @@ def test_scale_down_check_fails_if_no_node_answers(namespace, release):
 def test_renaming_the_nodes_is_refused(namespace, release):
     release.configure(NO_NODES)
     release.install()
-    # The check must not mistake the StatefulSet of another chart, or of another alias in this
-    # release, for a renamed one.
+    # The check must not conclude that the release was renamed when it finds a StatefulSet that
+    # belongs to another chart, or to another alias of this chart in the same release.
     own = namespace.require("statefulsets", "rollcall")
     labels = own["metadata"]["labels"]
     alias_labels = labels | {"helm.sh/chart": labels["helm.sh/chart"].replace("rollcall", "rollcall-eu")}

@@ -12,8 +12,8 @@ API_URL = "https://127.0.0.1:6443"
 KUBELET_PORT = 10250
 # Not a secret: the API server is reachable only from the cluster's network namespace.
 TOKEN = "admin"
-# The namespace annotation that names the directory of the binaries that the namespace's pods run.
-# With `.TAG` appended, the annotation applies only to images with that tag.
+# A namespace annotation whose value is a directory of Rollcall binaries. The namespace's pods run
+# those binaries. With `.TAG` appended, the annotation applies only to images with that tag.
 BINARIES_ANNOTATION = "testcluster/binaries"
 
 
@@ -79,7 +79,7 @@ class Config:
         return self.directory / "server.key"
 
     def pod_address(self, number: int) -> str:
-        """Returns the IP address of the cluster's `number`th pod, so addresses are never reused."""
+        """Returns the IP address of the `number`th pod that the cluster starts. Addresses are never reused."""
         return str(ipaddress.ip_address(self.gateway) + number)
 
     def kubeconfig(self, namespace: str) -> str:

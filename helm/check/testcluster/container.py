@@ -35,7 +35,7 @@ class Runtime:
 
 
 class Container:
-    """One container of a pod, which calls `on_change` whenever its status changes."""
+    """One container of a pod. Calls `on_change` whenever the container's status changes."""
 
     def __init__(self, spec: Json, grace_period: int, journal: Journal, on_change: Callable[[], None]) -> None:
         self.spec, self.name = spec, str(spec["name"])

@@ -68,7 +68,7 @@ class Network:
         return address
 
     def detach(self, address: str) -> None:
-        """Stops tracking a pod, whose veth pair is removed together with its sandbox."""
+        """Stops tracking a pod. The kernel removes its veth pair when its sandbox is closed."""
         self._pods.pop(address, None)
 
     async def run(self) -> None:

@@ -15,7 +15,7 @@ FILE_SOURCES = ("secret", "configMap", "downwardAPI")
 
 
 class Volumes:
-    """The volumes of one pod, where unsupported volume types become empty directories."""
+    """The volumes of one pod. A volume of an unsupported type becomes an empty directory."""
 
     def __init__(self, config: Config, cache: Cache, directory: Path) -> None:
         self._config, self._cache, self._directory = config, cache, directory
