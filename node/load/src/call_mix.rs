@@ -26,7 +26,7 @@ pub struct CallMix {
     order: Order,
     /// Random bytes from which payloads are sliced.
     filler: Bytes,
-    /// The minimum registry index that nodes must have applied before they route a call.
+    /// The Raft log index that a node must have applied before it routes a call.
     pub min_index: u64,
 }
 
@@ -96,7 +96,7 @@ impl CallMix {
         Self { kinds, order, filler: filler.into(), min_index: 0 }
     }
 
-    /// Returns the distinct targets, sorted.
+    /// Returns the distinct targets (`group/action`), sorted.
     pub fn targets(&self) -> Vec<&str> {
         let mut targets: Vec<&str> = self.kinds.iter().map(|(target, _)| &**target).collect();
         targets.sort_unstable();
@@ -133,8 +133,9 @@ impl CallMix {
         (IN_FLIGHT_BYTES / largest.max(1)).max(1)
     }
 
-    /// Builds call `number` and returns it with its target, or `None` if the mix is empty. `random`
-    /// holds two numbers from 0 to 1, which select the kind and the payload size.
+    /// Builds the call with sequence number `number` and returns it with its target
+    /// (`group/action`), or `None` if the mix is empty. `random` holds two numbers from 0 to 1,
+    /// which select the kind and the payload size.
     pub fn call(&self, number: u64, random: [f64; 2]) -> Option<(Arc<str>, InvokeRequest)> {
         let at = match self.order {
             Order::InTurn => usize::try_from(number % self.kinds.len().max(1) as u64).ok()?,

@@ -26,7 +26,7 @@ const CAPACITY: u32 = 8;
 pub struct DeviceGroup {
     #[arg(skip)]
     pub group: String,
-    /// If a file omits it, the namespace of the command line applies.
+    /// The devices' namespace. If a load file omits it, the value of `--namespace` is used.
     #[arg(skip)]
     #[serde(default)]
     pub namespace: String,

@@ -107,8 +107,8 @@ impl Fleet {
     /// Waits until every device has attached, periodically passing the number attached to `show`.
     ///
     /// # Errors
-    /// Fails on timeout or if a device is refused permanently. The message includes one device's
-    /// reason.
+    /// Fails on timeout or if a device is refused permanently. The message includes the most recent
+    /// attach error.
     pub async fn attached(&self, show: impl Fn(u64)) -> Result<(), String> {
         let opened = Duration::from_secs_f64(self.connections.len() as f64 / CONNECTIONS_PER_SECOND);
         let attached = || self.counts.attached.load(Relaxed);
@@ -170,7 +170,7 @@ impl Connection {
                 network.lose();
                 Some(site)
             } else {
-                // Dropping the site cancels the devices' calls and detaches them.
+                // Dropping the connection's handle cancels the devices' calls and detaches them.
                 drop(site);
                 None
             };
@@ -207,7 +207,8 @@ impl Connection {
         })
     }
 
-    /// Waits for each device's first attach or permanent refusal, and counts it.
+    /// Waits until each device has either attached or been refused permanently, and updates the
+    /// counters.
     async fn note_attached(&self, site: &SiteHandle) {
         let counts = &self.behaviour.counts;
         for id in &self.ids {

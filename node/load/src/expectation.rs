@@ -12,7 +12,7 @@ pub struct Expectation {
     text: String,
     figure: Figure,
     is_below: bool,
-    /// In the metric's unit: seconds, a fraction from 0 to 1, a count or a rate.
+    /// The threshold, in the metric's unit: seconds, a fraction from 0 to 1, a count or a rate.
     bound: f64,
 }
 

@@ -28,12 +28,12 @@ pub const CONNECTIONS: u16 = 1_000;
 /// File descriptors reserved for uses other than connections.
 pub const OTHER_FILES: u64 = 100;
 
-/// How long after its scheduled end a test may still send calls that were delayed by the in-flight
-/// limit.
+/// The grace period after a test's scheduled end, during which calls that were delayed by the
+/// in-flight limit may still be sent.
 pub const CATCH_UP: Duration = Duration::from_secs(1);
-/// On an interrupt, unsent calls that became due within this period are not counted as failures,
-/// because a busy machine can take this long to send them. Calls that became due earlier were
-/// blocked by the in-flight limit, and do count as failures.
+/// When a test is interrupted, unsent calls that became due less than this long ago are not counted
+/// as failures, because a busy machine can take this long to send them. Calls that became due
+/// earlier were blocked by the in-flight limit, and do count as failures.
 pub const SENDING: Duration = Duration::from_millis(100);
 /// The capacity of the channel of completed calls.
 pub const ENDED_CALLS: usize = 16_384;
@@ -68,13 +68,14 @@ pub const LONGEST_TIME: Duration = Duration::from_secs(24 * 3_600);
 
 /// The maximum number of machines in a distributed test.
 pub const MACHINES: u64 = 100;
-/// The delay between the last machine joining and the start, so that every machine receives the
-/// start time first.
+/// The delay between the last machine joining a distributed test and the start of the test. It lets
+/// every machine receive the start time before that time arrives.
 pub const BEGIN_DELAY: Duration = Duration::from_secs(2);
 /// The maximum clock skew between machines.
 pub const CLOCKS_APART: Duration = Duration::from_millis(500);
-/// How long a machine may be disconnected from the cluster. Also the timeout when waiting for other
-/// machines to join, or to fetch this machine's report.
+/// In a distributed test, how long a call to another machine waits for that machine to reconnect to
+/// the cluster. Also the timeout for each request to join the test, and for the other machines to
+/// fetch this machine's report.
 pub const MACHINE_AWAY: Duration = Duration::from_secs(10);
 /// How long to wait for another machine's report after this machine has finished.
 pub const REPORT_TIMEOUT: Duration = Duration::from_secs(600);

@@ -1,10 +1,11 @@
 //! Coordinates a distributed test through the cluster under test.
 //!
-//! Each machine attaches as a device in the group `rollcall-bench` and lists that group until
-//! enough machines are present. The machine with the smallest id is the coordinator: all machines
-//! call its `begin` action, which replies with the members and the start time once the team is
-//! complete. After the test, each machine calls the `report` action of every other member and
-//! merges the reports, so all of them print the same result.
+//! A machine is one `rollcall bench --join` process. Each machine attaches as a device in the group
+//! `rollcall-bench` and lists that group until enough machines are present. The machine with the
+//! smallest id is the coordinator: all machines call its `begin` action, which replies with the
+//! members and the start time once the expected number of machines have called it. After the test,
+//! each machine calls the `report` action of every other member and merges the reports, so all of
+//! them print the same result.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 

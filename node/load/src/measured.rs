@@ -20,7 +20,7 @@ const OTHER: &str = "_other";
 pub struct EndedCall {
     /// The group and action that were called.
     pub target: Arc<str>,
-    /// The call's due time, relative to the start of the test.
+    /// The time at which the call was scheduled to be sent, relative to the start of the test.
     pub due: Duration,
     /// The time from `due` until the call was sent.
     pub late: Duration,
@@ -36,7 +36,7 @@ pub struct EndedCall {
 pub struct Reply {
     /// The size of the reply payload.
     pub bytes: usize,
-    /// The call's total time as measured by the origin node.
+    /// The call's total time as measured by the node that received it from the caller.
     pub in_cluster: Option<Duration>,
     /// The part of `in_cluster` spent on the device, including the round trip to it.
     pub at_device: Option<Duration>,
@@ -85,14 +85,14 @@ pub struct Measurements {
     pub received_bytes: u64,
     /// Latencies of successful calls, measured from their due times.
     pub latencies: Latencies,
-    /// Latencies as measured by the origin node.
+    /// Latencies as measured by the nodes that received the calls from the caller.
     pub in_cluster: Latencies,
     /// Time spent on the device, including the round trip to it.
     pub at_device: Latencies,
-    /// The delay between each call's due time and its sending.
+    /// The delay from each call's due time until the call was sent.
     pub late: Latencies,
     pub targets: BTreeMap<String, CallStats>,
-    /// The time series, by due time.
+    /// Statistics per time interval. A call belongs to the interval that contains its due time.
     pub moments: TimeSeries,
 }
 

@@ -16,8 +16,8 @@ use super::{
 const STYLE: &str = include_str!("page.css");
 /// The number of divisions on the time axis.
 const MARKS: f64 = 6.0;
-/// The quantiles labelled on the latency distribution's x-axis. The axis is logarithmic: each label
-/// has a tenth as many calls above it as the previous label.
+/// The quantiles labelled on the latency distribution's x-axis. The axis is logarithmic: from one
+/// label to the next, the fraction of slower calls decreases by a factor of ten.
 const PARTS: [(f64, &str); 6] = [
     (0.0, "0 %"),
     (0.9, "90 %"),

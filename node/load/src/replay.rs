@@ -49,8 +49,8 @@ fn read_call(line: &str) -> Result<(SystemTime, CallKind), String> {
     let took = call.elapsed.and_then(|took| Duration::try_from(took).ok()).unwrap_or_default();
     let mut request = call.request.ok_or("the call has no `request`")?;
     request.metadata.retain(|_, value| value != MASK);
-    // Clear `request_id`, or an idempotent call would get the cached reply. Clear `min_index`,
-    // which may refer to another cluster's log.
+    // Clear `request_id`, because otherwise an idempotent call would get the device's cached reply.
+    // Clear `min_index`, which may refer to another cluster's log.
     let request = InvokeRequest { request_id: String::new(), min_index: 0, ..request };
     Ok((ended.checked_sub(took).unwrap_or(ended), CallKind::new(request, None, 1.0)?))
 }

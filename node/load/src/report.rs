@@ -46,7 +46,7 @@ pub struct NodeFigures {
     pub node: String,
     /// The reason why the statistics are unavailable, or empty.
     pub problem: String,
-    /// The rate of calls that this node received as their origin.
+    /// The rate of calls that this node received directly from callers.
     pub calls_per_second: f64,
     pub failures_per_second: f64,
     /// The highest p99 latency among the node's intervals.
@@ -167,13 +167,14 @@ impl DeviceFigures {
     }
 }
 
-/// Computes each node's statistics over the activity intervals that lie entirely within the period
-/// `elapsed` before now. Returns an empty list if there is no such interval.
+/// Computes each node's statistics from its activity history, which is divided into fixed
+/// intervals. Uses only the intervals that lie entirely within the last `elapsed`. Returns an empty
+/// list if there is no such interval.
 pub fn node_figures(activity: &GetActivityResponse, elapsed: Duration) -> Vec<NodeFigures> {
     let interval = activity.interval.and_then(|interval| Duration::try_from(interval).ok());
     let interval = interval.filter(|interval| !interval.is_zero()).unwrap_or(Duration::MAX);
-    // Use one interval fewer than fit, because the newest may have ended almost a whole interval
-    // ago.
+    // Leave out one interval: the newest complete interval may have ended almost a whole interval
+    // ago, so the oldest one could have started before the test.
     let within = (elapsed.as_secs_f64() / interval.as_secs_f64()).floor() as usize;
     let count = within.saturating_sub(1);
     if count == 0 {

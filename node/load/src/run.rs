@@ -172,8 +172,8 @@ impl Counts {
         self.run
     }
 
-    /// Records the calls that were due before `until` but never sent. `sent` is the number of the
-    /// first unsent call.
+    /// Records the calls that were due before `until` but never sent. `sent` is the number of calls
+    /// sent, and therefore the index of the first unsent call.
     fn add_not_sent(&mut self, schedule: &Schedule, sent: u64, until: Duration) {
         let mut counted = sent.max(schedule.due_before(self.warm_up));
         for second in 0..=self.run.length.as_secs() {
@@ -185,8 +185,9 @@ impl Counts {
     }
 }
 
-/// Sleeps until at least `begin`, timed so that the warm-up ends on a whole second of the wall
-/// clock. Returns that second as Unix time, and the instant at which sending starts.
+/// Sleeps until `begin`, and then for up to a second more, so that the warm-up ends on a whole
+/// second of the wall clock. Returns that second as Unix time, and the instant at which sending
+/// starts.
 async fn next_second(begin: Duration, warm_up: Duration) -> (u64, Instant) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let start = (now.max(begin) + warm_up).as_secs() + 1;

@@ -6,7 +6,7 @@ use rollcall_proto::api::Node;
 
 use super::limits::{CALM_DEVICES, CALM_IN_FLIGHT, CALM_RATE};
 
-/// The cluster under test, as far as the caller's permissions reveal it.
+/// Information about the cluster under test. It may be incomplete if the caller lacks permissions.
 #[derive(Debug, Clone, Default)]
 pub struct TargetCluster {
     pub id: String,

@@ -1,5 +1,5 @@
-//! The coordinator's side of a distributed test: admits machines until the team is complete, then
-//! fixes the start time.
+//! The coordinator's side of a distributed test: admits machines (`rollcall bench --join`
+//! processes) until the expected number have joined, then sets the start time.
 
 use std::{
     collections::BTreeSet,
@@ -55,8 +55,8 @@ impl Gathering {
         Self { own: own.to_owned(), count, team: watch::Sender::default() }
     }
 
-    /// Adds `name` to the team and waits until the team is complete. Returns `None` if it was
-    /// completed without this machine.
+    /// Adds `name` to the team and waits until the team is complete. Returns `None` if the team
+    /// filled up without the machine `name`.
     pub(crate) async fn join(&self, name: &str) -> Option<Team> {
         let mut seen = self.team.subscribe();
         let _waiting = Waiting { gathering: self, name };
