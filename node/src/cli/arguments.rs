@@ -6,7 +6,7 @@ use std::{any::TypeId, path::PathBuf};
 use clap::{Arg, ArgMatches, Command, Error, error::ErrorKind, parser::ValueSource};
 use rollcall_server::config::{flags::HEADINGS, value::whole_path};
 
-/// Arguments whose values are sent as they are, and so may be empty.
+/// Arguments that may be empty, because their values are passed to the device unchanged.
 const MAY_BE_EMPTY: [&str; 2] = ["payload", "content_type"];
 
 /// Checks the arguments given on the command line, including those of subcommands.

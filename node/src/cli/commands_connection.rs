@@ -1,5 +1,5 @@
-//! A connection that survives the loss of a node, for the watches and rollouts of
-//! `rollcall commands`, which can run for hours.
+//! A client connection that reconnects and retries when a node fails. It is used by
+//! `rollcall commands watch` and `rollcall commands send --waves`, which can run for hours.
 
 use std::{error::Error, time::Duration};
 

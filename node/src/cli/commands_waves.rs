@@ -1,10 +1,11 @@
 //! `rollcall commands send --waves`: sends a command to a growing percentage of a group, and stops
 //! if too many fail.
 //!
-//! The CLI keeps no state. Each wave repeats the same request with a larger `percent`, which is
-//! safe because a device gets at most one command per key. Whether a wave has passed is computed
-//! from the cluster's command counts for that key. If the CLI exits, the rollout stops after the
-//! current wave. Running the same command line again resumes it.
+//! The CLI keeps no state. Each step of the rollout, called a wave, repeats the same request with a
+//! larger `percent`. This is safe because a device gets at most one command per idempotency key
+//! (`--command-key`). Whether a wave has passed is computed from the cluster's command counts for
+//! that key. If the CLI exits, the rollout stops after the current wave. Running the same command
+//! line again resumes it.
 
 use std::{fmt, str::FromStr, time::Duration};
 
@@ -27,8 +28,9 @@ use super::{
 const POLL: Duration = Duration::from_millis(250);
 /// The maximum interval between polls, which bounds the delay in detecting failures.
 const MAX_POLL: Duration = Duration::from_secs(2);
-/// How long a device that disconnected during its command has to reconnect before the command
-/// counts as failed. This is enough for the loss of a node or a quick device restart.
+/// How long to wait for a device that disconnected while running its command, before counting the
+/// command as failed. This is long enough to reconnect after a node failure or a quick device
+/// restart.
 const RETURN_GRACE: Duration = Duration::from_secs(30);
 
 /// The cumulative percentages of the devices that the waves reach.
@@ -57,7 +59,8 @@ impl FromStr for Waves {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum MaxFailed {
     Commands(u64),
-    /// A percentage of the commands that have reached their devices or are about to.
+    /// A percentage of the commands that have been delivered or are about to be. Commands that are
+    /// queued for disconnected devices are not counted.
     Percent(f64),
 }
 
@@ -92,9 +95,10 @@ fn percentage(text: &str) -> Result<f64, String> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verdict {
     Running,
-    /// The wave fails unless devices that disconnected during their command reconnect.
+    /// Some devices disconnected while running their command. The wave fails unless they reconnect
+    /// and reply.
     InDoubt,
-    /// Commands expired or were cancelled and none succeeded, so the wave proved nothing.
+    /// No command succeeded, and some expired or were cancelled, so the wave is inconclusive.
     Untested,
     Passed,
     Failed,
@@ -185,8 +189,8 @@ impl Rollout {
                 Verdict::InDoubt | Verdict::Failed => return Ok((Verdict::Failed, counts)),
                 verdict @ (Verdict::Passed | Verdict::Untested) => return Ok((verdict, counts)),
             }
-            // Back off in proportion to the cost of counting, so that a large rollout does not keep
-            // the node busy.
+            // Back off in proportion to the duration of the count request, so that a large rollout
+            // does not keep the node busy.
             sleep(POLL.max(began.elapsed() * 4).min(MAX_POLL)).await;
         }
     }

@@ -78,7 +78,8 @@ impl Print {
     fn run(self) -> Result<(), CliError> {
         let layers = Layers::gather(&self.flags, &Environment::of_process())?;
         output::print(&printed(&layers, self.output.output))?;
-        // Validate after printing, because the other settings help to locate a mistake.
+        // Print before validating, because seeing all the settings helps the user to fix an invalid
+        // one.
         Settings::from_layers(&layers)?;
         Ok(())
     }
@@ -87,8 +88,8 @@ impl Print {
 impl Check {
     async fn run(self) -> Result<(), CliError> {
         let NextStart { mut problems, mut warnings } = self.look().await;
-        // The variable has no `ROLLCALL_` prefix because the chart also sets it for older images,
-        // which reject unknown variables with that prefix.
+        // The variable has no `ROLLCALL_` prefix because the Helm chart also sets it for older
+        // images, which reject unknown variables with that prefix.
         let from_variable = std::env::var_os("POLICIES_FILE").filter(|path| !path.is_empty());
         if let Some(path) = self.policies.clone().or(from_variable.map(PathBuf::from)) {
             match policy_check::check_file(&path) {

@@ -145,7 +145,8 @@ fn show(
     Ok(())
 }
 
-/// Hashes of the previous stream's last events, which the next stream may deliver again.
+/// Hashes of the last events of the previous stream, used to skip duplicates. The two streams
+/// overlap briefly, so the next stream may deliver the same events.
 #[derive(Default)]
 struct Overlap {
     hasher: RandomState,

@@ -310,7 +310,8 @@ async fn set_quotas(
 }
 
 /// Removes a policy that is stored under the literal group name `*`. Earlier versions created one
-/// for `group = "*"` in a policy file, and users expect `'*' --none` to remove it.
+/// for `group = "*"` in a policy file, and users expect `rollcall groups policy '*' --none` to
+/// remove it.
 async fn remove_literal_star(client: &mut Client, namespace: &str) -> Result<(), CliError> {
     let (namespace, group) = (namespace.to_owned(), "*".to_owned());
     let request = GetGroupPolicyRequest { namespace: namespace.clone(), group: group.clone() };

@@ -3,22 +3,24 @@
 use std::time::Duration;
 
 /// How long `rollcall prestop` waits for an acknowledgement before it considers the node hung. The
-/// chart's grace period for a hung node allows for this timeout plus a drain.
+/// Helm chart's termination grace period for a hung node covers this timeout plus the time needed
+/// to drain.
 pub(super) const PRESTOP_ACK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay before `rollcall prestop` retries after losing its connection to the node.
 pub(super) const PRESTOP_RETRY: Duration = Duration::from_secs(1);
 /// How many consecutive DNS lookups must report a missing name before `rollcall prestop` treats the
-/// Service as deleted.
+/// pod's Kubernetes Service as deleted.
 pub(super) const NAME_MISSED: u32 = 2;
-/// How long `rollcall doctor` waits for one node. This covers the longest possible examination.
+/// How long `rollcall doctor` waits for one node. This exceeds the time that a node can take to run
+/// its diagnostics.
 pub(super) const DOCTOR_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of rounds of `rollcall rebalance`. Several may be needed, because devices
 /// choose their new node themselves and can overload it.
 pub(super) const REBALANCE_ROUNDS: u32 = 5;
 /// How often `rollcall rebalance` polls for progress.
 pub(super) const REBALANCE_LOOK: Duration = Duration::from_millis(500);
-/// How long `rollcall rebalance` waits after the last device was due to move. Agents connect,
-/// attach and detach within seconds.
+/// How long `rollcall rebalance` keeps waiting after the last scheduled device move. An agent needs
+/// a few seconds to connect to its new node and leave the old one.
 pub(super) const REBALANCE_SETTLE: Duration = Duration::from_secs(15);
 /// The maximum number of attempts that `rollcall cluster shrink` makes to demote a node while other
 /// membership changes are in progress. Each change takes a second or two.

@@ -1,4 +1,4 @@
-//! Sends HTTP requests to the node on this machine, locating it through its settings.
+//! Sends HTTP requests to the node on this machine, at the address given in the node's settings.
 
 use std::{
     error::Error,

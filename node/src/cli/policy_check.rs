@@ -22,8 +22,8 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<GroupPolicy>, String> {
 
 /// Returns the file's warnings, or the first error that would make every cluster reject the file.
 ///
-/// A rule that has no effect is only a warning, because a cluster that already stores the rule
-/// still accepts it.
+/// A rule that has no effect is only a warning: a cluster rejects such a rule if it is new, but
+/// accepts it if it is already stored.
 pub(super) fn check_file(path: &Path) -> Result<Vec<String>, String> {
     let mut groups = HashSet::new();
     let mut warnings = Vec::new();

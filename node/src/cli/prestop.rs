@@ -116,8 +116,8 @@ impl Prestop {
         let is_gone = error.kind() == io::ErrorKind::ConnectionRefused;
         let no_answer = CliError::Local(Exit::Unreachable, format!("cannot connect to the node: {error}"));
         Err(match problem {
-            // An unreadable setting might have changed the address, so the node may still be
-            // running.
+            // The settings could not be read completely, so the node may be running at a different
+            // address.
             Some(problem) => LocalNodeError::Unclear(problem),
             None if is_gone => LocalNodeError::Gone(no_answer),
             None => LocalNodeError::Unclear(no_answer),

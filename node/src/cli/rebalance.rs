@@ -97,7 +97,7 @@ impl Rebalance {
         Ok(answers)
     }
 
-    /// Waits until the devices that each node asked to move have left it, or until the timeout for
+    /// Waits until every device that was asked to move has left its node, or until the timeout for
     /// those moves expires.
     async fn settle(
         &self,
@@ -157,14 +157,15 @@ impl Rebalance {
     }
 }
 
-/// Whether a request only reports a node's surplus devices or also moves them.
+/// Whether a request only reports how many devices a node has above its fair share, or also moves
+/// them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mode {
     Look,
     Move,
 }
 
-/// Returns the names of the nodes that are above their share.
+/// Returns the names of the nodes that have more than their fair share of devices.
 fn surplus(nodes: &[RebalanceNodeResponse]) -> Vec<&str> {
     nodes.iter().filter(|node| node.surplus > 0).map(|node| node.node.as_str()).collect()
 }

@@ -76,8 +76,8 @@ impl Recover {
     }
 }
 
-/// The warning for `--at-next-start`. Another process is using the data directory, so the losses
-/// cannot be determined yet.
+/// The warning for `--at-next-start`. Another process is using the data directory, so the command
+/// cannot report yet which data will be lost.
 const ORDERED: &str = "At its next start, the node will create a new cluster from its data and log what was lost.\n\
     Changes that the other voters acknowledged without this node will be lost permanently.\n\
     All sessions will end, and devices will reconnect.\n\

@@ -12,8 +12,8 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::{CliError, Exit, output};
 
-/// An explicit target, so that the filter `rollcall_node` matches all of a node's log lines,
-/// whichever crate emits them.
+/// The `tracing` target of this module. It is set explicitly so that the log filter `rollcall_node`
+/// matches all of a node's log lines, whichever crate emits them.
 const LOG_TARGET: &str = "rollcall_node::cli::serve";
 
 /// Examples shown in `--help`.

@@ -125,9 +125,9 @@ fn surplus(nodes: &[Node], to: usize, pods: Option<&str>) -> Vec<String> {
     staying.into_iter().skip(to).chain(going).rev().map(str::to_owned).collect()
 }
 
-/// Returns the learners that will be removed but that the leader could promote to replace a voter.
-/// Older nodes do not report whether a learner can be promoted. Such learners are omitted if
-/// `is_check` is set, and included otherwise.
+/// Returns the learners whose pods the scale-down will remove, and which the leader could otherwise
+/// promote to replace a demoted voter. Older nodes do not report whether a learner can be promoted.
+/// Such learners are omitted if `is_check` is set, and included otherwise.
 fn candidates(nodes: &[Node], to: usize, set: &str, is_check: bool) -> Vec<String> {
     let goes = |node: &&Node| pod_number(&node.name, set).is_some_and(|number| number >= to);
     let may_vote = |node: &&Node| node.role() == NodeRole::Learner && !node.vote_withheld.unwrap_or(is_check);

@@ -26,7 +26,8 @@ pub(super) struct DemoCall {
     pub(super) timings: Timings,
 }
 
-/// Sends the calls and checks that each reply came from the expected device and holder.
+/// Sends the calls and checks that each reply came from the expected device, through the node that
+/// the device is attached to.
 pub(super) async fn call_through_every_node(
     layout: &Layout,
     overview: &Overview,

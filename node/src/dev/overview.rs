@@ -34,8 +34,8 @@ impl Overview {
         })
     }
 
-    /// Returns a device that is connected to the next node after `node`, and that node's name.
-    /// Nodes are ordered by name, wrapping around at the end.
+    /// Finds the node that follows `node` in name order, wrapping around at the end. Returns the id
+    /// of a device connected to that node, and the node's name.
     pub(super) fn held_after(&self, node: &str) -> Option<(&str, &str)> {
         let names: Vec<_> = self.nodes.iter().map(|node| node.name.as_str()).collect();
         let at = names.iter().position(|name| *name == node)?;
@@ -95,7 +95,7 @@ pub(super) fn nodes(
     titled(&format!("Nodes of cluster {}", overview.cluster.cluster_id), &table, terminal)
 }
 
-/// Formats the table of devices and their holders.
+/// Formats the table of devices and the nodes that they are attached to.
 pub(super) fn devices(overview: &Overview, terminal: &Terminal) -> String {
     let mut table = table(["DEVICE", "GROUP", "HELD BY", "EPOCH", "ACTIONS"]);
     for device in &overview.devices {

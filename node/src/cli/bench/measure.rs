@@ -238,8 +238,8 @@ async fn neighbours_in(
     }
 }
 
-/// Returns a registry index that includes all currently attached devices, or 0 if the caller may
-/// not list `group`.
+/// Returns a Raft log index at which all currently attached devices are in the registry, or 0 if
+/// the caller is not permitted to list `group`.
 async fn present_index(channel: AuthorizedChannel, group: &DeviceGroup) -> u64 {
     let request = ListDevicesRequest {
         namespace: group.namespace.clone(),
@@ -303,7 +303,7 @@ async fn hold(length: Option<Duration>, interrupt: &mut Interrupt) -> Run {
     };
     tokio::select! {
         () = end => {}
-        // An interrupt is the normal way to stop here, so it is not reported as one.
+        // Ctrl-C is the normal way to stop in this mode, so the run is not marked as interrupted.
         () = interrupt.caught() => {}
     }
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

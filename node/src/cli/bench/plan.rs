@@ -107,7 +107,8 @@ impl Bench {
         Ok((CallMix::by_share(vec![call]), devices))
     }
 
-    /// Builds the schedule of the calls. Returns `None` if there are no calls to send.
+    /// Builds the schedule of the calls. `times` holds the recorded start times for `--replay`.
+    /// Returns `None` if there are no calls to send.
     fn load(&self, calls: CallMix, times: Option<Arc<[Duration]>>) -> Result<Option<Load>, CliError> {
         if self.rate == Some(0.0) || calls.targets().is_empty() {
             return Ok(None);

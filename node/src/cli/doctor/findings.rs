@@ -1,4 +1,5 @@
-//! Derives findings from the nodes' reports. This module performs no I/O.
+//! Derives the findings of `rollcall doctor` (problems and suggested fixes) from the nodes'
+//! diagnostic reports. This module performs no I/O.
 
 use std::{collections::BTreeMap, time::SystemTime};
 

@@ -128,8 +128,8 @@ impl Upload<'_> {
     }
 }
 
-/// Rejects policies with fields that an older node, from before quotas were added, would silently
-/// drop.
+/// Rejects policies with fields that would be silently dropped by a node whose version predates
+/// quotas.
 fn check_supported_before_quotas(policies: &[GroupPolicy]) -> Result<(), CliError> {
     let needs_level = |message| {
         policy::GroupPolicy::from_api(message).is_ok_and(|it| it.feature_level() >= FeatureLevel::QUOTAS)

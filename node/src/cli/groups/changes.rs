@@ -59,7 +59,8 @@ fn changed_rules(before: &[PolicyRule], after: &[PolicyRule]) -> String {
     added.chain(removed.map(|rule| format!("-{}", rule.name))).collect::<Vec<_>>().join(" ")
 }
 
-/// Flattens `policy` into values by path, including only the rules that `other` also has.
+/// Flattens `policy` into a map from dotted field paths to values. A rule is included only if
+/// `other` has a rule with the same name.
 fn values(policy: &GroupPolicy, other: &GroupPolicy) -> Result<BTreeMap<String, String>, String> {
     let rules = policy.rules.iter().filter(|rule| find(&other.rules, &rule.name).is_some());
     let common = GroupPolicy { rules: rules.cloned().collect(), ..policy.clone() };
