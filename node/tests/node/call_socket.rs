@@ -33,7 +33,8 @@ allow = [{ may = ["invoke"], groups = ["sign"], actions = ["echo"] }]
 struct Caller(WebSocket);
 
 impl Caller {
-    /// Sends a handshake. `rest` continues the subprotocol header, and may add further headers.
+    /// Performs the WebSocket handshake. `rest` is appended to the `sec-websocket-protocol` header
+    /// line, and may contain further headers.
     async fn handshake(node: &TestNode, rest: &str) -> anyhow::Result<Self> {
         Ok(Self(websocket::connect(&node.api_addr(), "/v1/calls", &format!("{OFFER}{rest}\r\n")).await?.0))
     }
@@ -55,7 +56,7 @@ impl Caller {
         serde_json::from_str(&text).expect("a text message should be JSON")
     }
 
-    /// Sends one packet with a call for each tag, whose payload is the tag.
+    /// Sends one message that contains a call for each tag. Each call's payload is its tag.
     async fn call(&mut self, tags: impl IntoIterator<Item = u64>, action: &str) {
         let frame = |tag: u64| {
             let (group, action, payload) = ("sign".into(), action.into(), tag.to_string().into());
@@ -67,7 +68,7 @@ impl Caller {
         self.0.send(Message::binary(message)).await.expect("failed to send");
     }
 
-    /// Returns the results in the next message: each tag with its payload or the reason for its failure.
+    /// Returns the results in the next message: each tag with its reply payload or failure reason.
     async fn results(&mut self) -> Vec<(u64, Result<String, Reason>)> {
         let Message::Binary(message) = self.next().await else { panic!("expected a binary message") };
         let mut first = InvokeStreamResponse::decode(message).expect("the message should decode");
@@ -81,7 +82,8 @@ impl Caller {
         std::iter::once(first).chain(more).map(read).collect()
     }
 
-    /// Returns the reason and outcome of the final error, and checks that the node then closes.
+    /// Returns the reason and outcome of the final error, and checks that the node then closes the
+    /// socket.
     async fn final_error(&mut self) -> [Value; 2] {
         let error = self.text().await["error"].take();
         assert!(self.next().await.is_close());

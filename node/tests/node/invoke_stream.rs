@@ -323,7 +323,8 @@ async fn drain_finishes_in_flight_calls_and_refuses_new_ones() {
     stream.call(1, "wait").await;
     stream.device.holds(1).await;
     stream.node.stop();
-    // The stream keeps accepting calls until the drain reaches it.
+    // Shutdown is asynchronous, so the stream may accept a few more calls before it starts to
+    // refuse them.
     let mut tag = 2;
     let refused = loop {
         stream.call(tag, "echo").await;

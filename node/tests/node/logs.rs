@@ -184,8 +184,8 @@ async fn disk_failure_is_logged_and_stops_the_node() {
     let [api, ..] = node.serving().await;
     let client = RegistryServiceClient::new(connect(&api).await);
     let labels: HashMap<_, _> = (0..32).map(|label| (format!("label-{label}"), "x".repeat(120))).collect();
-    // Write far more than the file size limit. The writers run concurrently so that they share
-    // flushes.
+    // Write far more than the file size limit. The writers run concurrently so that their writes
+    // are batched into fewer disk flushes.
     let writing = (0..32).map(|writer| {
         let (mut client, labels) = (client.clone(), labels.clone());
         async move {

@@ -1,6 +1,6 @@
 //! Integration tests of a whole node. They share one binary because linking takes longer than
 //! running them.
-#![allow(clippy::expect_used, clippy::panic, reason = "that is how a test fails")]
+#![allow(clippy::expect_used, clippy::panic, reason = "tests report failures by panicking")]
 
 mod backup;
 mod call_socket;

@@ -13,12 +13,12 @@ use rollcall_server::api::error::status;
 /// The condition under which the client retries a call automatically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Again {
-    /// The call was not executed, or its outcome is unknown and it is idempotent.
+    /// Retry if the call was not executed, or if its outcome is unknown and it is idempotent.
     Safely,
-    /// The call was not executed, and the node provided a retry delay.
+    /// Retry if the call was not executed and the node provided a retry delay.
     WhenTold,
-    /// The outcome is unknown and the call is idempotent. A call that was not executed would only
-    /// be refused again.
+    /// Retry only if the outcome is unknown and the call is idempotent. A call that was not
+    /// executed is not retried, because it would be refused again.
     OnlyUncertain,
     Never,
 }

@@ -1,4 +1,5 @@
-//! Tests compressed replies end to end, from the Rust agent through two nodes to each kind of caller.
+//! Tests compressed replies end to end, from the Rust agent through two nodes to each kind of
+//! caller.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ fn json(items: usize) -> Bytes {
     format!("[{}0]", r#"{"sensor":"door","open":false},"#.repeat(items)).into()
 }
 
-/// Attaches a device whose action `report` replies with as many JSON items as its payload says.
+/// Attaches a device whose action `report` replies with a JSON array. The request payload is the
+/// number of items.
 async fn device(node: &TestNode, group: &str) -> AgentHandle {
     let report = |call: Call| async move {
         let items = String::from_utf8_lossy(&call.payload).parse()?;

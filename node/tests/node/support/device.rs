@@ -199,7 +199,7 @@ impl Responder {
     }
 }
 
-/// Returns the call's content type and metadata along with its payload.
+/// Builds a result that echoes the call's payload, content type and metadata.
 fn echoed(call: Call) -> CallResult {
     CallResult { content_type: call.content_type.clone(), metadata: call.metadata.clone(), ..echo(call) }
 }

@@ -192,7 +192,7 @@ pub async fn page_of(address: &str, path: &str) -> std::io::Result<(String, Stri
 /// Opens a gRPC channel to `address`.
 pub async fn connect(address: &str) -> Channel {
     Endpoint::from_shared(format!("http://{address}"))
-        .expect("a URL")
+        .expect("address should form a valid URL")
         .connect()
         .await
         .expect("failed to connect")
