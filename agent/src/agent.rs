@@ -137,7 +137,7 @@ impl AgentBuilder {
     ///
     /// Heartbeats then continue even if a handler blocks its thread. The node detects the stall by
     /// calling `rollcall.health`, which also runs on `runtime`, and routes calls to other devices
-    /// until it ends. The runtime must have its time driver enabled.
+    /// until the stall ends. The runtime must have its time driver enabled.
     #[must_use]
     pub fn handlers_on(mut self, runtime: Handle) -> Self {
         self.site = self.site.handlers_on(runtime);

@@ -5,13 +5,15 @@ use rollcall_session::compression::{self, CONTENT_ENCODING, GZIP};
 use crate::{call::Reply, limits};
 
 /// Returns true if `reply` should be compressed. A reply above `max_bytes` is left as it is, so
-/// that the payload limit does not depend on the content or the caller.
+/// that it always exceeds the payload limit, regardless of how well it compresses or whether the
+/// caller accepts gzip.
 pub(crate) fn applies(reply: &Reply, max_bytes: u64) -> bool {
     reply.payload.len() as u64 <= max_bytes
         && compression::is_compressible(&reply.payload, &reply.content_type, &reply.metadata)
 }
 
-/// Compresses and marks `reply`, or returns it unchanged if compression saves too little.
+/// Compresses `reply` and records the encoding in its metadata, or returns it unchanged if
+/// compression saves too little.
 pub(crate) async fn compress(mut reply: Reply) -> Reply {
     let payload = reply.payload.clone();
     let compressed = match payload.len() <= limits::INLINE_COMPRESSION_BYTES {

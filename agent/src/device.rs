@@ -108,8 +108,9 @@ impl Device {
     ///
     /// - `*` handles every action that has no other handler.
     /// - `rollcall.health` replaces the built-in health check, which replies immediately. If the
-    ///   handler fails, the device is ejected as if it were unresponsive. Nodes run the check only
-    ///   after calls time out, and it does not count against the capacity.
+    ///   handler fails, the node stops routing calls to the device, as if it were unresponsive.
+    ///   Nodes run the check only after calls time out, and the check does not count against the
+    ///   capacity.
     #[must_use]
     pub fn action(mut self, name: impl Into<String>, handler: impl Handler) -> Self {
         self.actions.insert(name.into(), Arc::new(handler));

@@ -109,8 +109,9 @@ pub(crate) struct Emitted {
     pub(crate) room: OwnedSemaphorePermit,
 }
 
-/// Accepted events waiting for their device's next session. During a move, the old session can end
-/// before the new one is confirmed. Each event keeps its `room` permit, which bounds the total.
+/// Accepted events waiting for their device's next session. While a device moves to another node,
+/// the old session can end before the new one is confirmed. Each event keeps its `room` permit,
+/// which bounds the total.
 #[derive(Debug, Default)]
 pub(crate) struct HeldEvents {
     /// For each device index, the time at which its oldest event was held, and its events.

@@ -45,8 +45,8 @@ pub(crate) type HandlerFuture = Pin<Box<dyn Future<Output = Result<Reply, Handle
 
 /// A dyn-compatible version of [`Handler`].
 pub(crate) trait DynHandler: Send + Sync {
-    /// Returns the handler's future. No handler code runs until it is polled. A reply of up to
-    /// `compress_up_to` bytes may be compressed.
+    /// Returns the handler's future. No handler code runs until it is polled. The reply may be
+    /// compressed if it is at most `compress_up_to` bytes long.
     fn start(self: Arc<Self>, call: Call, compress_up_to: u64) -> HandlerFuture;
 }
 

@@ -27,7 +27,8 @@ pub const FRAME_BYTES: usize = 8 * 1024 * 1024;
 pub const HTTP2_FRAME_BYTES: u32 = 2 * CHUNK_BYTES as u32;
 
 /// The HTTP/2 flow control window, which holds a call of the default maximum size. It costs no
-/// memory, because the agent reads continuously, and credit bounds the payloads in transit.
+/// memory, because the agent reads continuously, and the device protocol's own flow control bounds
+/// the payloads in transit.
 pub const HTTP2_WINDOW_BYTES: u32 = 2 * PAYLOAD_BYTES as u32;
 /// Replies up to this size are compressed in their handler's task, which takes a fraction of a
 /// millisecond. Larger ones use a blocking thread.
@@ -36,12 +37,14 @@ pub const INLINE_COMPRESSION_BYTES: usize = 16 * 1024;
 /// be configured to grant.
 pub const MAX_HEARTBEAT: Duration = Duration::from_secs(30 * 60);
 
-/// The maximum number of frames queued for one connection, which exceeds one result per call at
-/// full capacity. If the queue fills, the node is not reading and the connection is dropped.
+/// The maximum number of frames queued for one connection. It is more than a device needs to queue
+/// a result for every call at the maximum capacity. If the queue fills, the node is not reading and
+/// the connection is dropped.
 pub const OUTBOX_FRAMES: usize = 2 * CAPACITY as usize;
 /// The size of the send buffer while the transport is waiting for data.
 pub const READY_BYTES: usize = 128 * 1024;
-/// The size of the send buffer while the transport is busy. Results in the buffer count as sent.
+/// The size of the send buffer while the transport is busy. A result in the buffer is treated as
+/// sent, so its call no longer uses the device's capacity.
 pub const WRITTEN_TOGETHER_BYTES: usize = 32 * 1024;
 /// The budget for events queued on one connection, in KiB. Each event takes at least 1 KiB, so at
 /// most 4,096 events are queued.
@@ -124,7 +127,7 @@ pub const RESULT_BLOCK_BYTES: usize = 4 * 1_024;
 /// oldest are evicted first.
 pub const SENT_BYTES: u64 = 16 * 1024 * 1024;
 /// The maximum number of tokens of executed calls, which are retained while their callers may be
-/// waiting. Covers 2,000 calls per second for 30 seconds, at about 100 bytes each.
+/// waiting. Enough for 2,000 calls per second over 30 seconds. Each entry takes about 100 bytes.
 pub const ENDED_CALLS: usize = 65_536;
 
 /// The maximum number of finished idempotent calls retained for deduplication. The oldest are
@@ -140,7 +143,8 @@ pub const COMMANDS_KNOWN_FOR: Duration = Duration::from_secs(24 * 3_600);
 /// KiB.
 pub const COMMAND_RESULT_BYTES: u64 = 4 * 1024 * 1024;
 
-/// The maximum time for which the `block` handler blocks, so that a forgotten test ends by itself.
+/// The maximum time for which the `block` handler blocks, so that the device recovers even if a
+/// test is left running.
 pub const BLOCK_MAX: Duration = Duration::from_secs(600);
 /// The number of handler threads in `rollcall-agent`. One is enough, because only the `block`
 /// handler blocks its thread, and its purpose is to make the device unresponsive.

@@ -167,11 +167,11 @@ async fn cancelled_handler_is_dropped_and_cancellation_is_reported() {
     let _agent = agent(&node).action("slow", slow).start();
     let (mut connection, _) = node.attach(1).await;
     connection.call(1, "slow", Bytes::new()).await;
-    within("the handler's start", started.notified()).await;
+    within("waiting for the handler to start", started.notified()).await;
     connection.send(1, Frame::Cancel(wire::Cancel { tag: 1, ..Default::default() })).await;
     let cancelled = connection.cancelled().await;
     assert!(cancelled.tag == 1 && cancelled.executed);
-    within("the handler's end", dropped.notified()).await;
+    within("waiting for the handler to be dropped", dropped.notified()).await;
 }
 
 #[tokio::test]
@@ -236,7 +236,7 @@ async fn thousand_calls_run_concurrently() {
     for tag in 1..=1_000 {
         connection.call(tag, "wait", Bytes::from(tag.to_string())).await;
     }
-    until("all calls run", || running.load(Ordering::SeqCst) == 1_000).await;
+    until("waiting for all calls to start", || running.load(Ordering::SeqCst) == 1_000).await;
     go.add_permits(1);
     for _ in 0..1_000 {
         let result = connection.result().await;

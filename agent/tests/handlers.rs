@@ -99,7 +99,7 @@ async fn background_process_keeps_running_without_delaying_reply() {
     connection.call(1, "do", Bytes::new()).await;
     assert_eq!(&connection.result().await.payload[..], b"started\n");
     std::fs::write(&go, "").expect("failed to create the trigger file");
-    until("it has written and goes on", || Path::new(&done).exists()).await;
+    until("waiting for the background process to finish writing", || Path::new(&done).exists()).await;
 }
 
 #[tokio::test]
@@ -110,11 +110,11 @@ async fn cancel_kills_process_and_its_children() {
     let (mut connection, _child, _node) = with_action(&script).await;
     connection.call(1, "do", Bytes::new()).await;
     let read = || std::fs::read_to_string(&pids).unwrap_or_default();
-    until("the program runs", || read().split_whitespace().count() == 2).await;
+    until("waiting for the program to start", || read().split_whitespace().count() == 2).await;
     connection.send(1, Frame::Cancel(wire::Cancel { tag: 1, ..Default::default() })).await;
     assert!(connection.cancelled().await.executed);
     for pid in read().split_whitespace() {
-        until("the process is gone", || !is_alive(pid)).await;
+        until("waiting for the process to exit", || !is_alive(pid)).await;
     }
 }
 
@@ -159,7 +159,8 @@ async fn http_posts_payload_and_replies_with_body() {
     connection.call_with(1, 1, Bytes::from_static(b"hello"), call).await;
     let result = connection.result().await;
     assert_eq!((&result.payload[..], result.content_type.as_str()), (&b"sign"[..], "text/x-signature"));
-    let request = within("the request", served).await.expect("HTTP server task should not panic");
+    let request =
+        within("waiting for the HTTP request", served).await.expect("HTTP server task should not panic");
     assert!(request.starts_with("POST /sign HTTP/1.1\r\n"), "{request}");
     assert!(
         request.contains("content-type: text/plain\r\n") && request.contains("x-rollcall-action: do\r\n")
@@ -229,7 +230,8 @@ async fn sigterm_detaches_and_exits_with_0() {
     terminate(&child);
     assert!(matches!(connection.next().await, (1, attach_request::Frame::Detach(_))));
     drop(connection);
-    let status = within("the exit", child.wait()).await.expect("failed to wait for the agent");
+    let status =
+        within("waiting for the agent to exit", child.wait()).await.expect("failed to wait for the agent");
     assert_eq!(status.code(), Some(0));
 }
 
@@ -248,8 +250,9 @@ async fn permanent_refusal_sets_exit_code_and_logs_reason() {
         connection.send(1, Frame::AttachRefused(refused)).await;
         while connection.try_next().await.is_some() {}
         drop(connection);
-        let output =
-            within("the exit", child.wait_with_output()).await.expect("failed to collect the agent's output");
+        let output = within("waiting for the agent to exit", child.wait_with_output())
+            .await
+            .expect("failed to collect the agent's output");
         let lines = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(exit), "{lines}");
         assert!(lines.contains("because"), "{lines}");
@@ -266,8 +269,9 @@ async fn auth_failure_stops_agent_only_if_key_is_revoked() {
     revoked.metadata_mut().insert(KEY_REVOKED, MetadataValue::from_static("true"));
     node.refuse(revoked);
     drop(connection);
-    let output =
-        within("the exit", child.wait_with_output()).await.expect("failed to collect the agent's output");
+    let output = within("waiting for the agent to exit", child.wait_with_output())
+        .await
+        .expect("failed to collect the agent's output");
     let lines = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(5), "{lines}");
     assert!(lines.contains("ERROR") && lines.contains("not now") && lines.contains("revoked"), "{lines}");
@@ -277,7 +281,7 @@ async fn auth_failure_stops_agent_only_if_key_is_revoked() {
 async fn unwritable_log_does_not_block_calls_or_shutdown() {
     let full = std::fs::File::options().write(true).open("/dev/full").expect("failed to open /dev/full");
     for (what, stderr) in
-        [("full", Stdio::from(full)), ("closed", Stdio::piped()), ("stands still", Stdio::piped())]
+        [("full", Stdio::from(full)), ("closed", Stdio::piped()), ("never read", Stdio::piped())]
     {
         let mut node = Node::start("n1").await;
         let mut child = command(&node, &["--action", "do=echo", "--log-level", "trace"]);
@@ -296,7 +300,10 @@ async fn unwritable_log_does_not_block_calls_or_shutdown() {
         drop(connection);
         // The agent must exit even though its stderr is never read.
         assert_eq!(
-            within("the exit", child.wait()).await.expect("failed to wait for the agent").code(),
+            within("waiting for the agent to exit", child.wait())
+                .await
+                .expect("failed to wait for the agent")
+                .code(),
             Some(0),
             "{what}"
         );
@@ -322,7 +329,7 @@ async fn agent_reaps_zombies_as_pid_1() {
     unshared.args(["--fork", "--pid", "--kill-child", "--"]).kill_on_drop(true);
     let may = Command::new("unshare").args(["--fork", "--pid", "true"]).stderr(Stdio::null()).status().await;
     if !may.is_ok_and(|status| status.success()) {
-        return eprintln!("NOT RUN: no namespace of processes can be made here");
+        return eprintln!("NOT RUN: cannot create a PID namespace");
     }
     let mut node = Node::start("n1").await;
     let agent = command(&node, &["--action", "do=exec:sh -c 'sleep 0.1 &'"]);
@@ -335,7 +342,10 @@ async fn agent_reaps_zombies_as_pid_1() {
     connection.call(1, "do", Bytes::new()).await;
     connection.result().await;
     let (first, _) = children_of(unshare.id().expect("unshare should be running"))[0];
-    until("the orphan is gone", || children_of(first).iter().all(|(_, name)| name == "rollcall-agent")).await;
+    until("waiting for the orphan to be reaped", || {
+        children_of(first).iter().all(|(_, name)| name == "rollcall-agent")
+    })
+    .await;
 }
 
 #[tokio::test]

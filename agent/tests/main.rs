@@ -1,6 +1,6 @@
 //! Integration tests of the agent library and the `rollcall-agent` binary against a mock node.
 
-#![allow(clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(clippy::expect_used, clippy::panic, reason = "tests report failures by panicking")]
 
 mod calls;
 mod events;

@@ -111,7 +111,7 @@ async fn agents_with_same_server_list_start_at_random_servers() {
         .collect();
     // The chance that all 40 agents pick the same one of two servers is 2^-39.
     let both = async { (n1.welcome().await, n2.welcome().await) };
-    within("a device on each node", both).await;
+    within("waiting for a device on each node", both).await;
     drop(agents);
 }
 
@@ -122,7 +122,7 @@ async fn running_call_survives_move_to_another_node() {
     let (mut connection, _) = n1.attach(7).await;
     echoes(&mut connection, 1).await;
     connection.call(2, "wait", Bytes::new()).await;
-    within("the handler's start", begun.notified()).await;
+    within("waiting for the handler to start", begun.notified()).await;
     drop(connection);
     drop(n1);
     let (mut connection, attach) = n2.attach(8).await;
@@ -166,12 +166,12 @@ async fn idempotent_call_retried_via_another_node_runs_once() {
     };
     let (first, _) = n1.attach(1).await;
     first.send(1, call(1, 1, "x")).await;
-    within("the handler's start", begun.notified()).await;
+    within("waiting for the handler to start", begun.notified()).await;
     drop((first, n1));
     let (mut second, _) = n2.attach(2).await;
     second.send(1, call(5, 2, "x")).await;
     second.send(1, call(6, 2, "other")).await;
-    let refused = within("a refusal", second.next()).await;
+    let refused = within("waiting for a refusal", second.next()).await;
     let attach_request::Frame::Refused(refused) = refused.1 else {
         panic!("expected Refused, got {refused:?}")
     };
@@ -193,7 +193,7 @@ async fn device_moves_before_closing_connection_to_draining_node() {
     let (agent, begun, go) = waiting(&[&n1, &n2]);
     let (mut old, _) = n1.attach(7).await;
     old.call(1, "wait", Bytes::new()).await;
-    within("the handler's start", begun.notified()).await;
+    within("waiting for the handler to start", begun.notified()).await;
     old.send(0, away(CloseCode::GoingAway)).await;
     let (mut new, attach) = n2.attach(8).await;
     assert_eq!(attach.newest_epoch, 7);
@@ -266,7 +266,7 @@ async fn permanent_refusal_stops_agent_with_reason() {
         ..wire::AttachRefused::default()
     };
     connection.send(1, Frame::AttachRefused(refused)).await;
-    let reason = within("the agent's end", agent.stopped()).await;
+    let reason = within("waiting for the agent to stop", agent.stopped()).await;
     assert_eq!(reason, StopReason::Refused { code: CloseCode::Invalid, message: "groups: too long".into() });
     assert_eq!(reason.to_string(), "refused as INVALID: groups: too long");
 }
@@ -299,7 +299,7 @@ async fn agent_answers_ping_and_drops_silent_node() {
     let (_, pong) = connection.next().await;
     assert_eq!(pong, attach_request::Frame::Pong(wire::Pong { number: 42 }));
     let silent = |state: &AgentState| matches!(state, AgentState::Waiting { why, .. } if why.contains("two heartbeat"));
-    state_of(&agent, "the silence is noticed", silent).await;
+    state_of(&agent, "waiting for the heartbeat timeout", silent).await;
     node.welcome_with(welcome()).await.attach(1, 2).await;
 }
 
@@ -309,7 +309,7 @@ async fn shutdown_finishes_running_calls_then_detaches() {
     let (agent, begun, go) = waiting(&[&node]);
     let (mut connection, _) = node.attach(1).await;
     connection.call(1, "wait", Bytes::new()).await;
-    within("the handler's start", begun.notified()).await;
+    within("waiting for the handler to start", begun.notified()).await;
     let shutdown = tokio::spawn(agent.shutdown());
     let mut tag = 1;
     // Calls race with the shutdown request, so keep calling until one is refused.
@@ -329,7 +329,7 @@ async fn shutdown_finishes_running_calls_then_detaches() {
     assert!(matches!(connection.next().await, (1, attach_request::Frame::Detach(_))));
     assert!(connection.try_next().await.is_none());
     drop(connection);
-    within("the shutdown", shutdown).await.expect("shutdown should not panic");
+    within("waiting for the shutdown", shutdown).await.expect("shutdown should not panic");
 }
 
 #[tokio::test]
@@ -338,8 +338,8 @@ async fn dropping_handle_closes_connection_and_drops_handlers() {
     let (agent, begun, go) = waiting(&[&node]);
     let (mut connection, _) = node.attach(1).await;
     connection.call(1, "wait", Bytes::new()).await;
-    within("the handler's start", begun.notified()).await;
+    within("waiting for the handler to start", begun.notified()).await;
     drop(agent);
     while connection.try_next().await.is_some() {}
-    until("the handler is gone", || Arc::strong_count(&go) == 1).await;
+    until("waiting for the handler to be dropped", || Arc::strong_count(&go) == 1).await;
 }

@@ -35,7 +35,7 @@ async fn large_reply_delays_small_reply_by_few_chunks() {
     proxy.set(ProxyMode::StallUplink);
     for (tag, action) in [(1, "large"), (2, "small")] {
         connection.call(tag, action, Bytes::new()).await;
-        within("the handler", ran.notified()).await;
+        within("waiting for the handler to run", ran.notified()).await;
         sleep(FILLING).await;
     }
     proxy.set(ProxyMode::Forward);

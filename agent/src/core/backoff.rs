@@ -23,8 +23,8 @@ pub(crate) fn minute(random: f64) -> Duration {
 }
 
 /// Returns the delay after `refusals` consecutive authentication or authorization failures. Only an
-/// operator can fix these, so the delay starts short, to recover quickly from a brief mistake, and
-/// grows to a minute.
+/// operator can fix these, so the delay grows to a minute. It starts short so that the device
+/// recovers quickly from a brief misconfiguration.
 pub(crate) fn auth_backoff(refusals: u32, random: f64) -> Duration {
     REFUSED.pause(refusals, random)
 }

@@ -5,8 +5,8 @@
 //! the stages of `Stage`: it receives its payload, runs, and waits for the transport to take the
 //! result. The permit is released only then, so capacity also bounds the queued results.
 //!
-//! Within a connection a call is identified by its `Route`; across connections, by its token.
-//! Losing the connection clears the route but does not stop the handler.
+//! Within a connection a call is identified by its `Route`; across connections, by the token that
+//! the node assigned to it. Losing the connection clears the route but does not stop the handler.
 
 mod idempotent;
 mod receiving;
@@ -53,7 +53,7 @@ pub(crate) const ANY_ACTION: &str = "*";
 pub(crate) struct Admission<'a> {
     pub(crate) device: usize,
     pub(crate) profile: &'a wire::Profile,
-    /// The highest epoch that the device has held.
+    /// The highest epoch (session number) that the device has held.
     pub(crate) newest: u64,
     pub(crate) max_payload: u64,
     pub(crate) flow: Flow,

@@ -20,8 +20,8 @@ pub(crate) enum Phase {
     Open,
     /// About to be replaced. Calls continue, but no more devices attach.
     Leaving,
-    /// Its devices have moved to another connection. It delivers remaining results and refuses new
-    /// calls.
+    /// The devices have moved to another connection. This one delivers remaining results and
+    /// refuses new calls.
     Retiring { until: Duration },
     /// Flushing its last frames before closing.
     Ending { until: Duration },

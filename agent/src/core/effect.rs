@@ -61,7 +61,7 @@ pub(crate) enum ConnectionEvent {
         away: Option<Duration>,
         /// Whether the previous session was resumed.
         resumed: bool,
-        /// The number of results being replayed.
+        /// The number of buffered results that are being resent.
         replayed: usize,
         /// The total number of unsent results evicted from the replay buffer.
         given_up: u64,

@@ -110,7 +110,7 @@ enum Stopping {
 }
 
 impl Core {
-    /// Creates the state machine. It first dials on the first `Input::Tick`.
+    /// Creates the state machine. It does not dial until it receives the first `Input::Tick`.
     pub(crate) fn new(instance: u64, servers: Vec<String>, sessions: Vec<Session>) -> Self {
         Self {
             instance,
@@ -249,7 +249,8 @@ impl Core {
                 self.attach_number += 1;
                 let mut attach = session.attach(self.instance, self.attach_number);
                 self.calls.list(device, at.now, &mut attach);
-                // The lists cannot be complete while calls may still arrive on an older connection.
+                // The call lists in `Attach` cannot be complete while calls may still arrive on an
+                // older connection.
                 attach.lists_all &= alone;
                 let frame = rollcall_proto::device::attach_request::Frame::Attach(attach);
                 out.push(Effect::send(id, slot_of(device), frame));

@@ -2,13 +2,13 @@
 //!
 //! Servers are tried in rounds. A round starts with any addresses that a node recommended, then the
 //! last server that accepted a session, then the other configured and learned addresses. A server
-//! that is turning connections away comes last.
+//! that is refusing connections comes last.
 
 use std::collections::VecDeque;
 
 use crate::limits;
 
-/// The configured and learned servers.
+/// The configured servers, and those learned from the addresses that nodes advertise.
 #[derive(Debug)]
 pub(crate) struct Servers {
     own: Vec<String>,
@@ -57,8 +57,8 @@ impl Servers {
         self.round.clear();
     }
 
-    /// Records a heartbeat timeout on `server`. Its position does not change, because only the
-    /// network path may have failed.
+    /// Records a heartbeat timeout on `server`. Its position in the dial order does not change,
+    /// because only the network path may have failed.
     pub(crate) fn fell_silent(&mut self, server: &str) {
         self.silent = Some(server.to_owned());
     }

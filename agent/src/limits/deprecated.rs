@@ -46,7 +46,7 @@ pub const INBOX_BATCH: usize = 256;
 #[cfg(test)]
 mod tests {
     #[test]
-    #[expect(deprecated, reason = "that is what is tested")]
+    #[expect(deprecated, reason = "the test covers the deprecated names")]
     fn deprecated_constants_match_their_replacements() {
         assert_eq!(crate::limits::ROOM_BYTES, crate::limits::RECEIVE_CREDIT_BYTES);
         assert_eq!(crate::limits::DIAL_PATIENCE, crate::limits::DIAL_TIMEOUT);

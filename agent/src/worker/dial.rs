@@ -113,7 +113,8 @@ async fn connect(
     access: &Access,
     heartbeat: Option<Duration>,
 ) -> Result<http2::SendRequest<OutboxBody>, BoxError> {
-    // Keepalives start only after heartbeats have stopped, so that they never wake an idle radio.
+    // Send keepalives only after heartbeats have stopped, so that they do not wake a mobile
+    // device's radio between heartbeats.
     let quiet = heartbeat.unwrap_or_default() * limits::SILENT_INTERVALS;
     let connector = access.connector().with_unsent_bytes(limits::UNSENT_BYTES);
     let connection = connector.with_keepalive(quiet.max(TCP_KEEPALIVE)).open(uri).await?;

@@ -1,9 +1,10 @@
 //! Decides where handlers run, and tracks how to stop them.
 //!
 //! Most handlers reply without awaiting anything, so the worker polls each one once in its own task
-//! and spawns a task only for a handler that is still pending. A handler is *offloaded*, which means
-//! that it gets a task before its first poll, if handlers have a dedicated runtime or if recent ones
-//! were slow: either their average poll was long, or the watchdog found one blocking its thread.
+//! and spawns a task only for a handler that is still pending. A handler is *offloaded*, which
+//! means that it gets a task before its first poll, if handlers have a dedicated runtime or if
+//! recent ones were slow: either their average poll was long, or the watchdog thread (see `watch`)
+//! found one blocking its thread.
 
 use std::{
     task::{Context, Poll, ready},
@@ -35,7 +36,8 @@ pub(super) struct HandlerTable {
     /// True if `unspawned` has a handler that may block the worker's thread.
     may_block: bool,
     pending: HashMap<CallId, AbortHandle>,
-    /// Calls that were cancelled while their first poll was blocking a previous driver.
+    /// Calls that were cancelled while their first poll was blocking a task that the watchdog has
+    /// since replaced.
     stop_requested: HashSet<CallId>,
     reporter: mpsc::UnboundedSender<(CallId, HandlerOutcome)>,
     /// Holds at most one outcome per call, so the devices' capacity bounds it.

@@ -24,7 +24,7 @@ use crate::{
 };
 
 #[path = "../../tests/node/mod.rs"]
-#[allow(dead_code, reason = "the tests over real connections need the rest")]
+#[allow(dead_code, reason = "only the integration tests use the rest of this module")]
 mod node;
 
 use node::{Connection, Node};

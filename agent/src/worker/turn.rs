@@ -86,8 +86,8 @@ impl Worker {
                 );
                 self.lose(connection, Fault::transient("the node stopped reading from the connection"));
             } else if self.frames_left == 0 {
-                // The alarm is only polled when no frames are pending, so check here to avoid
-                // starving timers.
+                // The timer is polled only when no frames are pending. Check it here too, so that a
+                // steady stream of frames cannot starve it.
                 if self.core.wake_at().is_some_and(|wake| wake <= self.at.now) {
                     self.input(Input::Tick);
                 }

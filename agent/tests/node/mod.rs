@@ -58,12 +58,12 @@ impl DeviceService for Service {
         }
         let (sender, receiver) = mpsc::channel(1_024);
         let connection = Connection { frames: request.into_inner(), sender, name: self.name.clone() };
-        self.connections.send(connection).await.map_err(|_| Status::unavailable("the test is over"))?;
+        self.connections.send(connection).await.map_err(|_| Status::unavailable("the test has finished"))?;
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
 
     async fn enrol(&self, _: Request<wire::EnrolRequest>) -> Result<Response<wire::EnrolResponse>, Status> {
-        Err(Status::unimplemented("nobody enrols here"))
+        Err(Status::unimplemented("the mock node does not support enrolment"))
     }
 }
 
@@ -98,7 +98,7 @@ impl Node {
 
     /// Accepts the next connection without reading from it.
     pub(crate) async fn connection(&mut self) -> Connection {
-        within("a connection", self.connections.recv())
+        within("waiting for a connection", self.connections.recv())
             .await
             .expect("mock node should still accept connections")
     }
@@ -138,7 +138,7 @@ impl Node {
 impl Connection {
     pub(crate) async fn send(&self, slot: u32, frame: Frame) {
         let frame = AttachResponse { slot, frame: Some(frame) };
-        within("room for a frame", self.sender.send(Ok(frame)))
+        within("sending a frame", self.sender.send(Ok(frame)))
             .await
             .expect("agent should still be connected");
     }
@@ -150,7 +150,7 @@ impl Connection {
 
     /// Returns the slot and body of the next frame, or `None` if the stream has ended.
     pub(crate) async fn try_next(&mut self) -> Option<(u32, attach_request::Frame)> {
-        let frame = within("a frame", self.frames.message()).await.ok().flatten()?;
+        let frame = within("waiting for a frame", self.frames.message()).await.ok().flatten()?;
         Some((frame.slot, frame.frame.expect("frame should have a body")))
     }
 

@@ -165,7 +165,7 @@ type Table = IdempotencyTable<Key, (), ResultBody, CallId, Duration>;
 pub(super) struct Executions {
     calls: Table,
     /// Records of device commands. They are retained for longer, because the cluster redelivers a
-    /// command when the device reconnects, however long it was offline.
+    /// command when the device reconnects, which can be much later.
     commands: Table,
 }
 
