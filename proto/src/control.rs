@@ -9,8 +9,8 @@ pub fn is_control(letter: char) -> bool {
         || matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Returns true if `text` contains a character for which [`is_control`] is true. New names must not
-/// contain any.
+/// Returns true if `text` contains a character for which [`is_control`] is true. Newly created
+/// names, such as device IDs, must not contain such characters.
 pub fn has_control(text: &str) -> bool {
     text.chars().any(is_control)
 }

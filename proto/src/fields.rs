@@ -207,7 +207,8 @@ fn skipped(kind: WireType, field: u32, mut rest: &[u8]) -> Result<&[u8], Unusual
 impl<'a> Iterator for Fields<'a> {
     type Item = Result<(u32, Value<'a>), Unusual>;
 
-    /// Always inlined, because a real call would return each field through memory.
+    /// Always inlined, because a function call would return each field through memory instead of in
+    /// registers.
     #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.0.is_empty() {

@@ -1,6 +1,6 @@
 //! Tests the client against unresponsive nodes. A call that was never sent fails over to another
 //! node, and its outcome is never reported as unknown.
-#![allow(clippy::expect_used, reason = "that is how a test fails")]
+#![allow(clippy::expect_used, reason = "tests report failures by panicking")]
 
 use std::{pin::Pin, time::Duration};
 
@@ -34,14 +34,14 @@ impl InvokeService for Node {
         &self,
         _: Request<Streaming<InvokeStreamRequest>>,
     ) -> Result<Response<Self::InvokeStreamStream>, Status> {
-        Err(Status::unimplemented("only single calls"))
+        Err(Status::unimplemented("the mock node supports only unary calls"))
     }
 
     async fn broadcast(
         &self,
         _: Request<BroadcastRequest>,
     ) -> Result<Response<Self::BroadcastStream>, Status> {
-        Err(Status::unimplemented("only single calls"))
+        Err(Status::unimplemented("the mock node supports only unary calls"))
     }
 }
 

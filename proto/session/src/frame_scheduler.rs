@@ -11,9 +11,10 @@
 //! its bytes. With flow control, a payload that runs out of credit is set aside until it receives
 //! more, and blocks nothing else.
 //!
-//! Waiting for credit costs a round trip. To avoid that, the receiver can grant a standing *window*.
-//! Each new payload takes a share of the unused window as its initial credit, and returns the share
-//! when it has been sent, dropped or granted credit.
+//! Waiting for credit costs a round trip. To avoid that, the receiver can grant a *window*: a
+//! number of bytes that may be sent without waiting for credit. Each new payload takes a share of
+//! the unused window as its initial credit, and returns the share when it has been sent, dropped or
+//! granted credit.
 
 use std::{collections::VecDeque, hash::Hash, mem};
 

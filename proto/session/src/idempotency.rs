@@ -15,8 +15,8 @@
 //! An entry whose result was evicted stays in the table as `Lost`, so that a duplicate is refused
 //! rather than executed again.
 //!
-//! Both ends keep a table. A node's table covers only the calls that passed through that node,
-//! whereas a device's also covers calls from other nodes and earlier sessions.
+//! Nodes and devices each keep a table. A node's table covers only the calls that passed through
+//! that node, whereas a device's table also covers calls from other nodes and earlier sessions.
 
 use std::{collections::VecDeque, hash::Hash, ops::Add, time::Duration};
 

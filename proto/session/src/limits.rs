@@ -45,12 +45,13 @@ pub const SMALL_FRAMES_PER_CHUNK: u32 = 16;
 /// The total size of partially received payloads for which a receiver grants credit. A larger
 /// payload is admitted only while no other payload is being received.
 pub const RECEIVE_CREDIT_BYTES: u64 = 16 * 1024 * 1024;
-/// The window that an agent grants to its node. It fills a path of 300 Mbit/s and 100 ms until
-/// credit arrives.
+/// How many bytes of large payloads an agent lets its node send without waiting for credit. This
+/// keeps a 300 Mbit/s link with a round-trip time of 100 ms busy until credit arrives.
 pub const CALL_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// The maximum number of metadata entries in a call or reply.
 pub const METADATA_ENTRIES: usize = 64;
-/// Smaller replies are not compressed, because they already fit into one packet.
+/// The minimum size of a reply to compress. Smaller replies are not compressed, because they
+/// already fit into one packet.
 pub const MIN_COMPRESSED_BYTES: usize = 1024;
 /// The maximum number of calls waiting for one execution of an idempotent call.
 pub const JOINED_CALLS: usize = 64;

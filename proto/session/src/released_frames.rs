@@ -202,7 +202,7 @@ fn to_hex(bytes: &[u8]) -> String {
 }
 
 fn from_hex(text: &str) -> Vec<u8> {
-    let digits = |at: usize| u8::from_str_radix(&text[at..at + 2], 16).expect("hexadecimal digits");
+    let digits = |at: usize| u8::from_str_radix(&text[at..at + 2], 16).expect("invalid hexadecimal digits");
     (0..text.len()).step_by(2).map(digits).collect()
 }
 
@@ -219,7 +219,7 @@ fn check<M: Message + Default + PartialEq + Debug>(
     let bytes = released.get(name).unwrap_or_else(|| panic!("{name} is missing from released/frames.txt"));
     assert_eq!(&encoded, bytes, "the encoding of {name} has changed");
     assert_eq!(
-        &M::decode(&from_hex(bytes)[..]).expect("a frame"),
+        &M::decode(&from_hex(bytes)[..]).expect("failed to decode the frame"),
         frame,
         "the decoding of {name} has changed"
     );
@@ -240,9 +240,13 @@ fn released_agents_and_nodes_send_and_expect_the_same_bytes() {
         let name = down_name(&frame);
         check(&mut released, name, &AttachResponse { slot: SLOT, frame: Some(frame) });
     }
-    assert_eq!(released.len(), up_frames().len() + down_frames().len(), "each frame has one line");
+    assert_eq!(
+        released.len(),
+        up_frames().len() + down_frames().len(),
+        "the file should have one line per frame type"
+    );
     if released.len() > lines {
         let text: String = released.iter().map(|(name, bytes)| format!("{name} {bytes}\n")).collect();
-        fs::write(&path, text).expect("writable");
+        fs::write(&path, text).expect("failed to write released/frames.txt");
     }
 }

@@ -135,7 +135,8 @@ impl<C> ResultQueue<C> {
         let tag = result.tag;
         let first = (frame(slot, Frame::Result(result)), None);
         match tag {
-            // The node reserves memory for the window only while this connection has calls.
+            // A replayed result (tag 0) must not use the window of bytes that need no credit. The
+            // node reserves memory for that window only while this connection has calls in flight.
             0 => self.frames.push_large_outside_window((slot, tag), first, rest.into()),
             _ => self.frames.push_large((slot, tag), first, rest.into()),
         }

@@ -8,8 +8,7 @@ const TOKEN: u32 = 1_000;
 ///
 /// Tokens can be spent in two ways:
 ///
-/// - [`Self::take`] buys one retry with one token, which limits retries to a fixed share of the
-///   load.
+/// - [`Self::take`] spends one token per retry, which limits retries to a fixed share of the load.
 /// - [`Self::charge`] follows gRFC A6
 ///   (<https://github.com/grpc/proposal/blob/master/A6-client-retries.md>): each failure costs a
 ///   token, and retries stop while the bucket is at most half full.

@@ -4,8 +4,9 @@
 //! distinction determines the outcome if the call times out or the stream ends: a queued call was
 //! not executed and can move to another stream, whereas a sent call may have been executed.
 //!
-//! A cancelled call that was already sent keeps its tag and its credit until the node responds, so
-//! that a late result cannot be mistaken for that of a newer call.
+//! A cancelled call that was already sent keeps its tag (its identifier on the stream) and its
+//! concurrency permit until the node responds, so that a late result cannot be mistaken for that of
+//! a newer call.
 
 use std::{collections::VecDeque, task::Waker, time::Duration};
 

@@ -5,8 +5,8 @@
 //! - If the connection closed before the node read the request, the call is resent immediately, up
 //!   to `UNSENT_RETRIES` times.
 //! - If the node was unreachable, the call moves immediately to a node that it has not tried yet.
-//! - Otherwise [`judge`] decides. These retries use backoff and count against the attempt limit and
-//!   the retry budget.
+//! - Otherwise [`judge`] decides whether to retry. These retries use backoff and count against the
+//!   attempt limit and the retry budget.
 //!
 //! All attempts share the call's deadline.
 

@@ -11,7 +11,7 @@ pub(super) fn is_compressed(reply: &InvokeResponse) -> bool {
     !reply.metadata.is_empty() && reply.metadata.get(CONTENT_ENCODING).is_some_and(|coding| coding == GZIP)
 }
 
-/// Restores the payload of a compressed reply, which may expand to `max_bytes`.
+/// Restores the payload of a compressed reply, which may expand to at most `max_bytes`.
 pub(super) async fn decompress(
     mut reply: InvokeResponse,
     max_bytes: usize,

@@ -13,8 +13,8 @@ pub const BROADCAST_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long the client waits beyond the deadline for the node's error, which reports the stage in
 /// which the call timed out.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
-/// How often a stream checks for overdue calls, and thus how late they may fail. One shared timer
-/// is cheaper than one per call.
+/// How often a stream checks for overdue calls. A call may fail up to this long after it is
+/// overdue. One shared timer is cheaper than one per call.
 pub const LATE_CALLS_INTERVAL: Duration = Duration::from_millis(250);
 /// The minimum time allowed for connecting to a node before a call tries the next one. It covers
 /// the TCP, TLS and HTTP/2 handshakes on a slow network.
@@ -57,8 +57,8 @@ pub const BACKOFF_MIN: Duration = Duration::from_millis(50);
 pub const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// The capacity of the retry budget in tokens. Retries stop when half of them are used.
 pub const RETRY_TOKENS: u32 = 100;
-/// The thousandths of a token that each successful call adds to the retry budget, so ten successes
-/// allow one retry.
+/// The amount that each successful call adds to the retry budget, in thousandths of a token. Ten
+/// successes allow one retry.
 pub const RETRY_EARNS_MILLI: u32 = 100;
 /// The interval between connection attempts to an unreachable node. Calls use the other nodes in
 /// the meantime, if there are any.
@@ -69,7 +69,8 @@ pub const STREAM_CREDITS: usize = 1_000;
 /// The maximum number of concurrent calls on one stream. Nodes refuse calls beyond it.
 pub const STREAM_CREDITS_MAX: usize = 10_000;
 
-/// The maximum number of frames packed into one message. Larger packets save no further work.
+/// The maximum number of frames packed into one message (a packet). Larger packets are no more
+/// efficient.
 pub const PACKET_FRAMES: usize = 128;
 /// The size at which a packet accepts no more frames, which bounds the delay for the calls behind
 /// it.

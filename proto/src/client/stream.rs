@@ -57,8 +57,8 @@ impl CallStream {
         Ok(Self { shared: Arc::new(shared) })
     }
 
-    /// Calls a device, first waiting for a credit if the stream is at its concurrency limit. A
-    /// request without a `timeout` uses the client's timeout.
+    /// Calls a device, first waiting for another call to finish if the stream is at its concurrency
+    /// limit. A request without a `timeout` uses the client's timeout.
     ///
     /// # Errors
     ///

@@ -66,7 +66,8 @@ pub struct Connection {
     goaway: GoawayDetector,
     /// The value of the `listener` metric label.
     listener: &'static str,
-    /// Dropped with the connection, which notifies the server. See [`Self::holding`].
+    /// Dropping this sender notifies the server that the connection has closed. See
+    /// [`Self::holding`].
     _open: Option<mpsc::Sender<Infallible>>,
 }
 

@@ -5,8 +5,8 @@
 //! keeps one caller from exhausting a node.
 //!
 //! Memory is charged by wrapping a `Bytes` in an owner that releases the charge when the last clone
-//! is dropped. Messages below `UNCOUNTED_BYTES` are not charged, because the stream limit bounds
-//! them.
+//! is dropped. Messages below `UNCOUNTED_BYTES` are not charged, because the limit on concurrent
+//! streams already bounds their total size.
 
 use std::{
     mem,

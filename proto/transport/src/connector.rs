@@ -239,7 +239,8 @@ impl Connector {
         let mut handshakes = FuturesUnordered::new();
         while addresses.remaining() > 0 || !handshakes.is_empty() {
             // Give a pending handshake its share of the remaining time before trying the next
-            // address. It keeps running after that, because a busy server queues connections.
+            // address. The handshake keeps running after that, because a busy server queues
+            // connections.
             let share = match handshakes.is_empty() {
                 true => Duration::ZERO,
                 false => end.saturating_duration_since(Instant::now()) / (addresses.remaining() as u32 + 1),

@@ -55,8 +55,8 @@ impl FirstRequestTimeout {
     ) -> Poll<Option<&'static str>> {
         ready!(self.timer.as_mut().poll(cx));
         Poll::Ready(match self.missing {
-            // Check for activity first, because a Sekiro client's first message can be shorter than
-            // `PREFACE_BYTES`.
+            // Check for activity first, because the first message of a client that uses the Sekiro
+            // protocol can be shorter than `PREFACE_BYTES`.
             _ if budget.is_active() => None,
             0 => Some("idle"),
             _ => Some("no greeting"),

@@ -3,7 +3,8 @@
 //! Each accepted socket passes through these stages, cheapest first:
 //!
 //! 1. It is closed if the process is close to its file descriptor limit.
-//! 2. The per-address limits are checked. For a trusted proxy, this waits until stage 4.
+//! 2. The per-address limits are checked. For a connection from a trusted proxy, the check is
+//!    deferred until stage 4 has provided the client's address.
 //! 3. If the listener has a rate limit, the socket waits in a `FairQueue`.
 //! 4. The PROXY header is read and the TLS handshake is performed, where they apply. This runs in a
 //!    separate task with timeouts, so a slow client delays no other.

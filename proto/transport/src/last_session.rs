@@ -40,8 +40,8 @@ impl LastSession {
         Self { path, key, session: Mutex::new(session) }
     }
 
-    /// Records a new session. It is written to disk only when the cluster changes, because any
-    /// session of a cluster serves as proof.
+    /// Records a new session. It is written to disk only if it belongs to a different cluster than
+    /// the previous session, because any session of a cluster serves as proof.
     pub(crate) fn remember(&self, cluster_id: &str, epoch: u64, resume_token: &[u8]) {
         let resume_token = URL_SAFE_NO_PAD.encode(resume_token);
         let session = Session { cluster_id: cluster_id.to_owned(), epoch, resume_token };

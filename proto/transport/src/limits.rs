@@ -36,11 +36,11 @@ pub const CONNECT_BURST: Duration = Duration::from_secs(10);
 pub const QUEUE_WAIT: Duration = Duration::from_secs(3);
 /// The burst allowance of the accept queue, which compensates for a timer resolution of 1 to 2 ms.
 pub const QUEUE_BURST: Duration = Duration::from_millis(10);
-/// The size of the address table below which idle entries are not removed. Each takes about 60
-/// bytes.
+/// The size of the per-address limit table below which idle entries are not removed. Each entry
+/// takes about 60 bytes.
 pub const MIN_ADDRESSES_SWEPT: usize = 1_024;
-/// The bytes that a client must send first: the length of the HTTP/2 preface. Any legitimate
-/// HTTP/1.1 request is longer.
+/// The number of bytes that a new client must send before the handshake timeout. It is the length
+/// of the HTTP/2 preface. Any legitimate HTTP/1.1 request is longer.
 pub const PREFACE_BYTES: usize = 24;
 /// The first byte of a TLS connection (RFC 8446, section 5.1). No text protocol starts with it.
 pub const TLS_HANDSHAKE: u8 = 22;
