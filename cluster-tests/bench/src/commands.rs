@@ -49,9 +49,10 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     ];
     let mut report = options.report.begin("Device commands", figures).await?;
     report.note(format!(
-        "each command is a request of its own, with a payload of {PAYLOAD_BYTES} bytes, and is on the disks of a majority before it is answered"
+        "each command is a separate request with a payload of {PAYLOAD_BYTES} bytes, and is acknowledged once a majority of nodes has written it to disk"
     ));
-    // Do not wait for the clusters of running tests. The report shows the machine's load instead.
+    // Start even if tests are running other clusters on this machine. The report includes the load
+    // average, which reveals such interference.
     let cluster = ClusterPlan::of(3).beside_another().flag("connect-rate", "1000000").start().await?;
     make_known(&cluster).await?;
     let etcd = match Etcd::start().await {

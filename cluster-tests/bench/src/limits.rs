@@ -22,7 +22,7 @@ pub(crate) const CHILD_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Number of concurrent closed-loop callers.
 pub(crate) const CALLERS: usize = 256;
-/// Maximum number of calls in flight when callers pipeline.
+/// Maximum number of calls in flight when callers pipeline their calls on streams.
 pub(crate) const PIPELINED: usize = 1_024;
 /// Connection counts to try. Each side of a comparison uses its best one.
 pub(crate) const CONNECTIONS: [usize; 3] = [1, 2, 4];
@@ -86,7 +86,7 @@ pub(crate) const SLOW_CONNECTIONS: usize = 500;
 pub(crate) const HALF_OPEN: usize = 10_000;
 /// Duration of the `bench hermes` load before the outage. It exceeds the longest call.
 pub(crate) const HERMES_CALM: Duration = Duration::from_secs(30);
-/// Duration of the access point's outage.
+/// Duration of the simulated access point outage in `bench hermes`.
 pub(crate) const HERMES_DEAD: Duration = Duration::from_secs(60);
 /// Duration of the load after the outage.
 pub(crate) const HERMES_AFTER: Duration = Duration::from_secs(30);
@@ -94,11 +94,14 @@ pub(crate) const HERMES_AFTER: Duration = Duration::from_secs(30);
 pub(crate) const SIGNATURE_RATE: f64 = 2_000.0;
 /// Long calls per second in `bench hermes`.
 pub(crate) const BUSINESS_RATE: f64 = 250.0;
-/// Capacity of a phone: twice its concurrent long calls, plus headroom for short calls.
+/// Capacity of a simulated phone in `bench hermes`: twice its concurrent long calls, plus headroom
+/// for short calls.
 pub(crate) const PHONE_CAPACITY: u32 = 256;
-/// Interval between app restarts at a site. Each app restarts about twice in three minutes.
+/// Interval between restarts of a phone app at each `bench hermes` site. Each app restarts about
+/// twice in three minutes.
 pub(crate) const APP_RESTART: Duration = Duration::from_secs(3);
-/// Number of workers of the lock-based dispatcher, as in Rollcall's predecessor.
+/// Number of workers in the baseline that dispatches calls under a Redis lock, as in Rollcall's
+/// predecessor.
 pub(crate) const DISPATCHERS: usize = 20;
 /// Retry delays to try for a contended lock. The benchmark uses the best one.
 pub(crate) const LOCK_RETRIES: [Duration; 3] =
@@ -148,11 +151,11 @@ pub(crate) const ATTACH_AGAIN: Duration = Duration::from_secs(1);
 pub(crate) const RECORDS_AT_ONCE: usize = 1_000_000;
 /// Memory used by one connected device, in its node and the simulating process together.
 pub(crate) const SESSION_BYTES: u64 = 3 * 1024;
-/// Divisor that limits the memory of connected devices to a share of the free memory. Snapshots and
-/// listings need the rest.
+/// Connected devices may use at most the free memory divided by this value. Snapshots and listings
+/// need the rest.
 pub(crate) const FREE_MEMORY_SHARE: u64 = 2;
-/// Time that a cluster must be idle before it is measured, because a node's overload state lasts
-/// for another second after the load ends.
+/// How long a cluster must be idle before it is measured. A node still considers itself overloaded
+/// for one second after the load ends.
 pub(crate) const GROWTH_SETTLED: Duration = Duration::from_secs(3);
 /// Duration of the slow start, which ramps reconnected devices up to their full share of calls.
 /// Nodes update each device several times during the ramp.

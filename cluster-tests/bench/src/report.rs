@@ -154,7 +154,7 @@ impl Report {
     /// Adds a sample to the figure `name`.
     pub(crate) fn add(&mut self, name: &str, sample: f64) {
         let Some(figure) = self.figures.iter_mut().find(|figure| figure.name == name) else {
-            return self.note(format!("{name} is measured and not declared: {sample}"));
+            return self.note(format!("{name} was measured, but is not a declared figure: {sample}"));
         };
         figure.samples.push(sample);
         let line = format!("{name} {}: {} {}", ordinal(figure.samples.len()), number(sample), figure.unit);

@@ -56,9 +56,9 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let mut figures: Vec<_> = wanted.iter().flat_map(|attack| figures_of(attack)).collect();
     figures.extend(is_obeyed_wanted.then(|| Figure::new(RULES_LATENCY, "ms").goal(Bound::AtMost(1_000.0))));
     let mut report = options.report.begin("Calls under attack", figures).await?;
-    report.note(format!("{SMALL_RATE} calls a second through the attacked node, by TLS"));
+    report.note(format!("{SMALL_RATE} calls per second through the attacked node, over TLS"));
     report.note(
-        "attackers have credentials that may do anything, a fixed rate, and the lowest priority (nice 19)",
+        "attackers have unrestricted credentials, send at a fixed rate and run at the lowest priority (nice 19)",
     );
     let setup = Setup::start().await?;
     for _ in 0..options.rounds {

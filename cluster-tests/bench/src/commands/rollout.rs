@@ -1,5 +1,6 @@
-//! `bench commands --rollout N`: measures the time to deliver a command to each of N connected
-//! devices, and the time to cancel a second rollout while the devices are offline.
+//! `bench commands --rollout N`: measures the time to deliver a rollout (one command for each
+//! device of a group) to N connected devices, and the time to cancel a second rollout while the
+//! devices are offline.
 
 use std::{
     process::ExitCode,
@@ -40,7 +41,7 @@ pub(crate) async fn run(report: &ReportOptions, devices: u64) -> anyhow::Result<
     ];
     let mut report = report.begin("A rollout of device commands", figures).await?;
     report.note(format!(
-        "{devices} simulated devices of one group on 3 nodes, each of which sends a group 1,000 commands a second at most"
+        "{devices} simulated devices in one group on 3 nodes; each node delivers at most 1,000 commands per second to a group"
     ));
     let cluster = ClusterPlan::of(3).beside_another().flag("connect-rate", "1000000").start().await?;
     let sites = attach(&cluster, devices).await?;
@@ -86,7 +87,8 @@ pub(crate) async fn run(report: &ReportOptions, devices: u64) -> anyhow::Result<
     Ok(code)
 }
 
-/// Attaches the devices in sites of equal size, spread evenly over the nodes.
+/// Attaches the devices, divided evenly among shared connections (`Site`s) that are spread evenly
+/// over the nodes.
 async fn attach(cluster: &Cluster, devices: u64) -> anyhow::Result<Vec<SiteHandle>> {
     let urls = cluster.device_urls();
     let count = devices.div_ceil(SLOTS.into()).next_multiple_of(urls.len() as u64).min(devices);

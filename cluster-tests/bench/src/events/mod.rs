@@ -40,10 +40,11 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let figures = vec![Figure::new(OURS, "events/s").beside(NATS), Figure::new(NATS, "events/s")];
     let mut report = options.report.begin("Events", figures).await?;
     report.note(format!(
-        "{} devices over {EVENT_CONNECTIONS} connections, a subscriber on each of three nodes; payloads of {PAYLOAD_BYTES} bytes; none is lost",
+        "{} devices over {EVENT_CONNECTIONS} connections, a subscriber on each of three nodes; payloads of {PAYLOAD_BYTES} bytes; no events are lost",
         options.devices
     ));
-    // Do not wait for the clusters of running tests. The report shows the machine's load instead.
+    // Start even if tests are running other clusters on this machine. The report includes the load
+    // average, which reveals such interference.
     let cluster = ClusterPlan::of(3).beside_another().start().await?;
     let mut ours = of_rollcall(&cluster, options.devices).await?;
     let mut nats = match of_nats(options.devices).await {

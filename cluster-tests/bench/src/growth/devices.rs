@@ -1,5 +1,5 @@
 //! Child process that simulates the devices of one cluster size. Many devices share each
-//! connection, as they do behind site controllers.
+//! connection, as they do when one controller connects all devices at a location.
 //!
 //! Every device first attaches and detaches once, which creates its record in the registry. A
 //! subset then attaches again and stays connected.
@@ -87,7 +87,7 @@ pub(crate) struct Options {
 pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     ensure!(options.groups > 0 && !options.nodes.is_empty(), "at least one group and one node are required");
     // Attach numbers must increase, because the registry refuses an older attach from the same
-    // instance.
+    // agent instance.
     let attaches = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_micros())?;
     let agent = Arc::new(Agent { options, instance: attaches, attaches: AtomicU64::new(attaches) });
     let mut commands = commands();

@@ -59,7 +59,8 @@ pub(super) const COLUMNS: &[Column] = &[
 pub(super) async fn measure(size: Size, connected_percent: u64) -> anyhow::Result<Vec<f64>> {
     let cluster = start(size.nodes).await?;
     let urls = cluster.device_urls();
-    // The called devices attach to the first two nodes, because the last node is restarted below.
+    // The devices that receive calls attach to the first two nodes, because the last node is
+    // restarted below.
     let called = called::start(&urls[..2], None).await?;
     let mut devices = Devices::start(&urls, size.groups)?;
     let created = devices.create(size.devices).await?;
@@ -115,7 +116,8 @@ pub(super) async fn measure(size: Size, connected_percent: u64) -> anyhow::Resul
 /// Bootstraps a cluster of three nodes, and adds more until it has `nodes`.
 async fn start(nodes: u16) -> anyhow::Result<Cluster> {
     let founders = u16::try_from(FOUNDERS)?;
-    // Do not wait for the clusters of running tests. The report shows the machine's load instead.
+    // Start even if tests are running other clusters on this machine. The report includes the load
+    // average, which reveals such interference.
     let plan = ClusterPlan::of(founders).beside_another().flag("connect-rate", "1000000");
     let mut cluster = plan.start().await?;
     for _ in founders..nodes {

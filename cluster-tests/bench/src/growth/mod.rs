@@ -56,17 +56,17 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     ensure!(counts.min() > Some(&0), "--records, --groups and --at must be at least 1");
     let mut report = options.report.begin("Growth", Vec::new()).await?;
     report.note(
-        "each size is a cluster of its own; devices are in a process of their own, many on each connection",
+        "each size uses a new cluster; devices run in a separate process, with many devices per connection",
     );
     report.note(format!(
-        "unless a table says otherwise: {} devices in {GROWTH_GROUPS} groups, {FOUNDERS} nodes",
+        "defaults for the dimensions that a table does not vary: {} devices in {GROWTH_GROUPS} groups, {FOUNDERS} nodes",
         options.at
     ));
     report.note(
-        "in brackets: how much faster than the work a figure has grown since the row above, bold from 1.5 on",
+        "in brackets: a figure's growth since the previous row, divided by its expected growth; bold if 1.5 or more",
     );
     report.note(
-        "curves are logarithmic: one that ends at its highest step has grown as much as the work, or tenfold",
+        "curves are logarithmic: the highest step means growth in proportion to the workload, or tenfold if that is larger",
     );
     let usual = Size { devices: options.at, groups: GROWTH_GROUPS, nodes: u16::try_from(FOUNDERS)? };
     let by_devices = options.records.iter().map(|devices| (*devices, Size { devices: *devices, ..usual }));

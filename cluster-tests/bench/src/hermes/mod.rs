@@ -1,7 +1,8 @@
 //! `bench hermes`: reproduces the workload under which Rollcall's predecessor collapsed.
 //!
-//! Fifty phones serve short signature calls, and business calls that take 20 s and return 500 KB.
-//! Their apps restart regularly, and a failed access point cuts off 20 of the phones for a minute.
+//! Fifty phones serve two kinds of call: short "signature" calls, and "business" calls that take 20
+//! s and return 500 KB. Their apps restart regularly, and a failed access point cuts off 20 of the
+//! phones for a minute.
 //!
 //! The goals are that no result arrives after its deadline, that signature calls to the other 30
 //! phones keep their success rate and at most double their p99 latency, and that the three nodes
@@ -27,14 +28,14 @@ use devices::Sites;
 use nodes::ResourceMeter;
 use tally::{Kind, Phase, Tally};
 
-const LATE: &str = "calls answered past their deadline";
-const CALM_GOOD: &str = "signatures of the 30, before: answered";
-const DEAD_GOOD: &str = "signatures of the 30, meanwhile: answered";
-const CALM_P99: &str = "signatures of the 30, before, p99";
-const DEAD_P99: &str = "signatures of the 30, meanwhile, p99";
-const BUSINESS: &str = "business calls of the 30, meanwhile: answered";
-const CPU: &str = "processor time of three nodes, of one core";
-const RSS: &str = "memory of three nodes at most";
+const LATE: &str = "calls completed after their deadline";
+const CALM_GOOD: &str = "healthy site, signature success before outage";
+const DEAD_GOOD: &str = "healthy site, signature success during outage";
+const CALM_P99: &str = "healthy site, signature p99 before outage";
+const DEAD_P99: &str = "healthy site, signature p99 during outage";
+const BUSINESS: &str = "healthy site, business success during outage";
+const CPU: &str = "CPU usage of three nodes (100% is one core)";
+const RSS: &str = "peak memory of three nodes";
 
 /// Options of `bench hermes`.
 #[derive(Debug, Args)]

@@ -44,10 +44,11 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     ];
     let mut report = options.report.begin("Calls by HTTP", figures).await?;
     report.note(format!(
-        "{CALLERS} callers, each with a connection of its own by HTTP/1.1; payloads of {} bytes",
+        "{CALLERS} callers, each with a dedicated HTTP/1.1 connection; payloads of {} bytes",
         limits::PAYLOAD_BYTES
     ));
-    // Do not wait for the clusters of running tests. The report shows the machine's load instead.
+    // Start even if tests are running other clusters on this machine. The report includes the load
+    // average, which reveals such interference.
     let cluster = ClusterPlan::of(3).beside_another().start().await?;
     let _devices = devices::start(&cluster.device_urls(), None).await?;
     let (_raw, raw) = raw_echo::start().await?;

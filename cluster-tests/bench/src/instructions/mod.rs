@@ -55,14 +55,14 @@ struct Plan {
 
 const WHOLE: Plan = Plan {
     title: "Instructions per call",
-    method: "caller, nodes and agent together, on one thread with a clock that stands still; each round is a new process",
+    method: "caller, nodes and agent together, on one thread with a paused clock; each round uses a new process",
     routes: &Route::ALL,
     stations: &[Station::Whole],
 };
 
 const BY_PROCESS: Plan = Plan {
     title: "Instructions per call, by process",
-    method: "each process has one worker thread; other work on the machine moves these counts",
+    method: "each process has one worker thread; other load on the machine affects these counts",
     routes: &[Route::Forwarded, Route::Local],
     stations: &[Station::Caller, Station::Entry, Station::Holder, Station::Agent],
 };
@@ -87,8 +87,8 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
         }
     }
     let mut report = options.report.begin(plan.title, figures).await?;
-    report.note("counted by callgrind, without the kernel's part; the number in a name is that of the calls in flight");
-    report.note("under callgrind each reading of the clock is a system call");
+    report.note("counted by callgrind, excluding the kernel; the number in each name is the number of calls in flight");
+    report.note("under callgrind, every clock read is a system call");
     report.note(plan.method);
     for _ in 0..options.rounds {
         let mut setup = if options.by_process { Setup::apart().await? } else { Setup::one_thread().await? };

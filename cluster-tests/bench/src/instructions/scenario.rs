@@ -28,7 +28,7 @@ enum Method {
 /// The destination of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Route {
-    /// A device on the origin node.
+    /// A device on the node that receives the call from the caller.
     Local,
     /// A device on another node.
     Forwarded,

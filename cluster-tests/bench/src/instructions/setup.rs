@@ -1,4 +1,5 @@
-//! Starts the processes under callgrind and measures runs of calls in them.
+//! Starts the processes under callgrind, sends batches of calls through them, and measures the cost
+//! per call.
 
 use std::path::Path;
 

@@ -42,8 +42,8 @@ struct Site {
 impl Site {
     async fn connect(url: &str, number: u64) -> anyhow::Result<Self> {
         let connection = RawDevice::open(url).await?;
-        // Use the same instance in every round, with increasing attach numbers. A new instance that
-        // took over the same devices would be throttled.
+        // Use the same instance in every round, with increasing attach numbers. The nodes would
+        // throttle a new agent instance that took over the same devices.
         let attaches = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_micros())?;
         Ok(Self { number, instance: number + 1, connection, attaches })
     }

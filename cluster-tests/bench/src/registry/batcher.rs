@@ -1,5 +1,6 @@
-//! Measures session changes through the batcher. Three registries run in separate processes, each
-//! driven by in-process callers.
+//! Measures the throughput and latency of session changes (opens and closes), which the registry
+//! batches into Raft entries. Three registries run in separate processes, each driven by in-process
+//! callers.
 
 use std::{net::TcpListener, path::Path, time::Instant};
 

@@ -33,7 +33,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let mut progress = File::create(&options.progress).with_context(|| format!("cannot write {path}"))?;
     writeln!(progress, "# {}", rollcall_cluster_tests::build_under_test()?)?;
     writeln!(progress, "seconds\tchanges_per_s\tresident_mib\tdisk_mib")?;
-    eprintln!("progress goes to {path}");
+    eprintln!("writing progress to {path}");
     let mut lines = Vec::new();
     let mut registries = Registries::start().await?;
     let begun = Instant::now();
@@ -58,7 +58,9 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
 
 /// Describes the trend of `bytes` and whether it is flat.
 fn verdict(bytes: &[u64]) -> String {
-    let Some(trend) = Trend::of(bytes) else { return "too short to tell".to_owned() };
+    let Some(trend) = Trend::of(bytes) else {
+        return "the run was too short to determine a trend".to_owned();
+    };
     let verdict = if trend.is_flat() { "reached" } else { "MISSED" };
     let (before, last, growth) = (trend.before >> 20, trend.last >> 20, trend.growth_percent());
     format!("at most {before} MiB, then {last} MiB: {growth:+.1} %; goal flat: {verdict}")

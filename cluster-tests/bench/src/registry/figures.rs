@@ -1,20 +1,22 @@
 //! The figures of `bench registry`, their goals, and the functions that measure them.
 //!
-//! Results of past optimization work on the goals that are hard to reach:
+//! Findings from past optimization work on the goals that are hard to reach. A *change* is the
+//! opening or closing of a session.
 //!
 //! - Changes per second: using one encoding for the proposal, log and followers, columnar batches,
 //!   and 2,000 changes per entry saved a fifth of the CPU time per change. Reaching 200,000/s
 //!   requires 24,000 outstanding changes.
-//! - Ratio to etcd with 3,072 outstanding: waiting a millisecond for the callers of the previous
-//!   large batch (`BATCH_REGROUP`) raised the ratio by half, because the first callers to return
-//!   used to form a separate batch. The remaining cost is per round: the flush, wakeups of sled's
-//!   seven threads, and one network round trip. With 24,000 outstanding, the two CPUs are the
-//!   limit, at about 20 times etcd's rate. Applying takes a quarter of the CPU time and the log a
-//!   fifth.
-//! - p99 of one change: sled's batches cost a write, a wait and a wakeup for their manifest, so the
-//!   log is written without them.
-//! - Lookups: each single lookup stalls on a cache miss for its row, while the tags are prefetched.
-//!   Huge pages make lookups 1.3 to 1.7 times as fast, but increase the memory per idle connection.
+//! - Ratio to etcd with 3,072 outstanding: after a large batch, the registry waits a millisecond
+//!   (`BATCH_REGROUP`) for its callers to submit their next changes. This raised the ratio by 50%,
+//!   because the fastest callers used to end up in a separate batch. The remaining cost is per Raft
+//!   commit: the disk flush, wakeups of the seven threads of sled (the log store), and one network
+//!   round trip. With 24,000 outstanding, the two CPUs are the limit, at about 20 times etcd's
+//!   rate. Applying entries takes a quarter of the CPU time, and writing the log a fifth.
+//! - p99 of one change: each sled batch needs an extra write, wait and wakeup for its manifest, so
+//!   the log does not use sled batches.
+//! - Lookups: each single lookup stalls on a cache miss for the device's row, whereas the hash
+//!   table's tags are prefetched. Huge pages make lookups 1.3 to 1.7 times as fast, but increase
+//!   the memory per idle connection.
 
 use anyhow::Context;
 use rollcall_cluster_tests::ClusterPlan;
@@ -149,7 +151,7 @@ fn split<T>(result: anyhow::Result<T>) -> (Option<T>, Option<anyhow::Error>) {
     }
 }
 
-/// Measures session changes through the batcher, interleaved with etcd and Redis.
+/// Measures the throughput and latency of session changes, interleaved with etcd and Redis.
 pub(crate) async fn changes(report: &mut Report, rounds: usize) -> anyhow::Result<()> {
     let peers = Peers::start(report).await;
     let mut registries = Registries::start().await?;
@@ -171,8 +173,8 @@ pub(crate) async fn changes(report: &mut Report, rounds: usize) -> anyhow::Resul
 
 /// Measures attaches over device connections to real nodes.
 pub(crate) async fn attaches(report: &mut Report, rounds: usize) -> anyhow::Result<()> {
-    // Do not wait for the clusters of running tests. Lift the connect rate limit, because the
-    // figure is the nodes' attach capacity rather than their admission rate.
+    // Start even if tests are running other clusters on this machine. Lift the connect rate limit,
+    // because the figure is the nodes' attach capacity rather than their admission rate.
     let plan = ClusterPlan::of(3).beside_another().flag("connect-rate", "1000000");
     let cluster = plan.start().await?;
     let urls: Vec<String> = cluster.device_urls().into_iter().flat_map(|url| [url.clone(), url]).collect();

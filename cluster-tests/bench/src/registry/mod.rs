@@ -36,7 +36,7 @@ pub(crate) struct Options {
 
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let mut report = options.report.begin("Registry", figures::declared()).await?;
-    report.note("nodes and peers share one disk");
+    report.note("the nodes and the baseline servers share one disk");
     let wanted = |part: &str| part.contains(&options.only);
     if wanted("changes") {
         figures::changes(&mut report, options.rounds).await?;

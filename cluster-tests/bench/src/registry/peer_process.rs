@@ -53,7 +53,7 @@ pub(crate) fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
 
 /// Waits until `port` accepts connections on 127.0.0.1.
 pub(crate) async fn listens(port: u16) -> anyhow::Result<()> {
-    let what = format!("port {port} is served");
+    let what = format!("port {port} accepts connections");
     wait_until(&what, rollcall_cluster_tests::SPREAD_TIMEOUT, async || {
         TcpStream::connect(("127.0.0.1", port))
             .await

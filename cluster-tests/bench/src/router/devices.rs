@@ -28,7 +28,8 @@ pub(crate) fn group(node: usize) -> String {
     format!("on-n{}", node + 1)
 }
 
-/// The group of high-capacity devices. Their holder is not the origin node.
+/// The group of high-capacity devices. They attach to a node other than the one that the callers
+/// use.
 pub(crate) const WIDE: &str = "wide";
 /// The action that replies after `CALL_LASTS`.
 pub(crate) const WAIT: &str = "wait";

@@ -6,24 +6,25 @@
 //!   or channel of its own. On every hop, several calls share one message, which both ends encode
 //!   and decode as raw bytes. With 1,024 in flight, the caller and agent use 30% of the CPU time
 //!   and the kernel 20%. No module of the nodes reaches 4%, and memory copies take 6%. One thread
-//!   per process, one device per node instead of four, and other sizes for short packets did not
-//!   help.
-//! - Unary calls against the raw echo: half of a call's cost is the work that the echo also does in
-//!   the caller and server, and the rest is two extra hops. Running calls in their connection's
-//!   task saves CPU time in the nodes. A runtime per core with pinned connections did not help,
-//!   because a call still crosses threads between the caller's connection and the device's.
-//! - Large replies: links forward a payload without copying. The origin node copies it once to
-//!   reassemble the chunks (2%). Raising the devices' frame size from 16 to 64 KiB gained an
-//!   eighth.
+//!   per process, one device per node instead of four, and different size limits for packed
+//!   messages did not help.
+//! - Unary calls against the raw echo: half of a call's cost is client and server work that the
+//!   echo baseline has too. The other half is the two extra hops, to the device's node and on to
+//!   the device. Running calls in their connection's task saves CPU time in the nodes. A runtime
+//!   per core with pinned connections did not help, because a call still crosses threads between
+//!   the caller's connection and the device's.
+//! - Large replies: nodes forward a payload to each other without copying. The caller's node copies
+//!   it once to reassemble the chunks (2%). Raising the devices' frame size from 16 to 64 KiB
+//!   improved throughput by an eighth.
 //! - Small calls alongside large ones: on two busy CPUs they wait for the scheduler rather than
 //!   behind queued bytes. Smaller windows and send buffers have no effect here, but a large effect
 //!   on a slow link (`UNSENT_BYTES`).
 //! - Attaches against raw connections: an attach is also written to three disks before it is
 //!   acknowledged, and so is the end of its session. The devices' process uses a third of the CPU
-//!   time, and half of their node's share is spent in the kernel.
+//!   time, and their node spends half of its CPU time in the kernel.
 //! - Memory per idle connection: h2 allocates three buffers of unconfigurable size and touches one
-//!   page of each. Its tables and hyper's futures add 9 KB, and the session, its tasks and its row
-//!   4 KB.
+//!   page of each. Its tables and hyper's futures add 9 KB, and the session, its tasks and its
+//!   registry row 4 KB.
 //! - Memory per device on a shared connection: the session and its row take about 1 KB. The rest is
 //!   bounded buffers of the log, watches and allocator, which this small number of devices only
 //!   begins to fill.

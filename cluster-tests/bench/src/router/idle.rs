@@ -17,8 +17,8 @@ use crate::{
     report::Report,
 };
 
-/// Measures each kind of connection once. The smallest footprint goes first, because a node reuses
-/// freed memory, which would hide the growth in a smaller measurement.
+/// Measures each kind of connection once. The kind that needs the least memory goes first: a node
+/// reuses freed memory, so an earlier, larger measurement would hide its growth.
 pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
     let nodes = &setup.cluster.nodes;
     let (shared, own) = (SHARED_CONNECTIONS * SLOTS as usize, IDLE_CONNECTIONS);

@@ -50,7 +50,7 @@ pub(crate) struct Options {
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let mut report = options.report.begin("Calls", figures::declared()).await?;
     report.note(format!(
-        "payloads of {} bytes; all programs have the same allocator and threads",
+        "payloads of {} bytes; all processes use the same allocator and number of threads",
         limits::PAYLOAD_BYTES
     ));
     let setup = Setup::start(&mut report, &options.only).await?;

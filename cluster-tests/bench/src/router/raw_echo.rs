@@ -70,7 +70,7 @@ impl InvokeService for Echo {
         &self,
         _: Request<Streaming<InvokeStreamRequest>>,
     ) -> Result<Response<Self::InvokeStreamStream>, Status> {
-        Err(Status::unimplemented("the yardstick is unary"))
+        Err(Status::unimplemented("the echo server supports only unary calls"))
     }
     type BroadcastStream = Empty<Result<rollcall_proto::api::BroadcastResponse, Status>>;
 
@@ -78,6 +78,6 @@ impl InvokeService for Echo {
         &self,
         _: Request<BroadcastRequest>,
     ) -> Result<Response<Self::BroadcastStream>, Status> {
-        Err(Status::unimplemented("the yardstick is unary"))
+        Err(Status::unimplemented("the echo server supports only unary calls"))
     }
 }

@@ -21,7 +21,7 @@ use crate::{children::Helper, limits, load, report::Report};
 /// The running cluster and the baselines that it is compared with.
 pub(crate) struct Setup {
     pub(crate) cluster: Cluster,
-    /// API URL of the origin node of all calls.
+    /// API URL of the origin node, to which callers send all calls.
     pub(crate) entry: String,
     /// URL of the raw echo server.
     pub(crate) raw: String,
@@ -51,8 +51,8 @@ impl Setup {
     /// Starts all processes, checks that the devices are on the expected nodes, and tunes the
     /// connection counts.
     pub(crate) async fn start(report: &mut Report, only: &str) -> anyhow::Result<Self> {
-        // Do not wait for the clusters of running tests. Lift the connect rate limit, because the
-        // figures measure the nodes' capacity rather than their admission rate.
+        // Start even if tests are running other clusters on this machine. Lift the connect rate
+        // limit, because the figures measure the nodes' capacity rather than their admission rate.
         let plan = ClusterPlan::of(3).beside_another().flag("connect-rate", "1000000");
         let cluster = plan.start().await?;
         let devices = devices::start(&cluster.device_urls(), None).await?;
@@ -87,7 +87,7 @@ impl Setup {
             match RedisLock::start().await {
                 Ok(dispatcher) => {
                     let retry = dispatcher.retry();
-                    report.note(format!("best pause before the Redis lock is tried again: {retry:?}"));
+                    report.note(format!("best retry delay for the Redis lock: {retry:?}"));
                     self.redis_lock = Some(dispatcher);
                 }
                 Err(error) => report.not_run("Redis", &format!("{error:#}")),

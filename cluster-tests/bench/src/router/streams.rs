@@ -1,5 +1,5 @@
-//! Measures the throughput of `InvokeStream`, compared with NATS at the same concurrency and with
-//! the lock-based dispatcher.
+//! Measures the throughput of `InvokeStream`, compared with NATS at the same concurrency and with a
+//! dispatcher that takes a Redis lock for each call.
 
 use super::{
     figures::{NATS, NATS_DEEP, REDIS_LOCK, STREAM, STREAM_DEEP, STREAM_LOCAL, STREAM_NOBODY},

@@ -4,8 +4,8 @@
 /// Memory per device record and session on each replica, including indexes. Source:
 /// `bench registry`, "memory per session row".
 pub(super) const ROW_BYTES: f64 = 110.0;
-/// Memory per connected device on its holder. Source: results.md, Calls, "memory per idle device by
-/// WebSocket".
+/// Memory per connected device on the node that it is connected to. Source: results.md, Calls,
+/// "memory per idle device by WebSocket".
 pub(super) const CONNECTION_BYTES: f64 = 9_185.0;
 /// Memory of a node without devices. Source: results.md, Soak, resident memory.
 pub(super) const NODE_BYTES: f64 = 128.0 * 1024.0 * 1024.0;

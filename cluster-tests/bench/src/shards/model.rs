@@ -36,7 +36,7 @@ pub(super) struct World {
     pub(super) seed: u64,
 }
 
-/// How device rows are sharded and replicated.
+/// How the registry's rows, one per device, are sharded and replicated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Design {
     /// A single Raft group. Every node stores every row.
@@ -76,7 +76,7 @@ impl Design {
     pub(super) fn needs(self, world: &World) -> [Need; 7] {
         let (logs, nodes) = (self.logs() as f64, world.nodes as f64);
         // The fraction of all rows on the fullest node, the followers per log, and the number of
-        // leader nodes.
+        // nodes that lead a log.
         let (part, followers, leaders) = match self {
             Self::OwnNodes(logs) => {
                 let placement = Placement::draw(logs, world.nodes, ZONES, world.seed);

@@ -19,10 +19,10 @@ use crate::{
 };
 
 const EMPTY: &str = "memory of a node without devices";
-const CONNECTION: &str = "its memory per connected device, by TLS";
-const SHARED: &str = "its memory per device on a shared connection";
-const REPLICA: &str = "memory of every node per device";
-const DISK: &str = "disk of every node per device, at most";
+const CONNECTION: &str = "memory per device with its own TLS connection";
+const SHARED: &str = "memory per device on a shared TLS connection";
+const REPLICA: &str = "replicated memory per device on each node";
+const DISK: &str = "peak disk usage per device on each node";
 
 /// Delay between attaching devices and measuring memory, long enough for each to respond to a ping.
 const QUIET: Duration = Duration::from_secs(6);
@@ -79,8 +79,8 @@ async fn growth(node: &Node, certificates: &Path, connections: usize, each: usiz
     Ok(grown / (connections * each) as f64)
 }
 
-/// Measures the replicated state per device, which every node stores regardless of the holder: the
-/// record and session in memory, in the log and in snapshots.
+/// Measures the replicated state per device, which every node stores regardless of where the device
+/// is connected: the record and session in memory, in the log and in snapshots.
 async fn replicas(report: &mut Report) -> anyhow::Result<()> {
     let mut registries = Registries::start().await?;
     let folder = registries.folder().to_owned();
@@ -116,6 +116,6 @@ fn needed(report: &Report, devices: f64) -> Option<String> {
     let memory = |held: f64| (replica + held * of(CONNECTION).unwrap_or_default()) / MIB;
     let (all, one_lost, disk) = (memory(devices / 3.0), memory(devices / 2.0), devices * of(DISK)? / MIB);
     Some(format!(
-        "{devices} devices on three nodes: {all:.0} MiB of memory each, {one_lost:.0} MiB when one of them is lost, {disk:.0} MiB of disk"
+        "{devices} devices on three nodes: {all:.0} MiB of memory each, {one_lost:.0} MiB after losing one node, {disk:.0} MiB of disk"
     ))
 }

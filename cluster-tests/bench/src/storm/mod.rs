@@ -3,11 +3,11 @@
 //! The benchmark measures the time until the devices are attached again, and the p99 latency of
 //! calls to other devices. The goal is that this latency at most doubles.
 //!
-//! Nodes limit the rate of new connections, and `--connect-rate` overrides the limit. At 500 per
-//! second, the p99 of other calls is a fifth of that without a limit, but reconnecting takes twice
-//! as long. At 1,000 per second, half of the CPU time goes to the devices themselves, which share
-//! two cores with the nodes. Leaving waiting connections in the kernel's accept queue avoids that
-//! cost, but lets a single address starve all others.
+//! Nodes limit the rate of new connections, and `--connect-rate` overrides the limit. A limit of
+//! 500 per second cuts the p99 latency of other calls to a fifth of its value without a limit, but
+//! reconnecting takes twice as long. At 1,000 per second, half of the CPU time goes to the devices
+//! themselves, which share two cores with the nodes. Leaving waiting connections in the kernel's
+//! accept queue avoids that cost, but lets a single address starve all others.
 
 pub(crate) mod devices;
 
@@ -29,10 +29,10 @@ use crate::{
     },
 };
 
-const CALM: &str = "calls to other devices, before, p99";
-const STORMY: &str = "calls to other devices, meanwhile, p99";
-const BACK: &str = "until all devices are attached again";
-const HALF: &str = "until half of them are";
+const CALM: &str = "calls to other devices before the storm, p99";
+const STORMY: &str = "calls to other devices during the storm, p99";
+const BACK: &str = "time until all devices have reattached";
+const HALF: &str = "time until half of the devices have reattached";
 
 /// Options of `bench storm`.
 #[derive(Debug, Args)]
