@@ -88,7 +88,7 @@ impl Outbox {
     /// Returns [`Full`] if too many frames are queued.
     pub(crate) fn push(&self, frame: AttachRequest, room: Option<OwnedSemaphorePermit>) -> Result<(), Full> {
         let mut state = self.lock();
-        if state.is_open_for_all() {
+        if state.can_bypass_queue() {
             write(frame, &mut state.ready);
             return Ok(());
         }
@@ -112,7 +112,7 @@ impl Outbox {
         result: CallResult,
     ) -> Result<Option<CallId>, Full> {
         let mut state = self.lock();
-        if result.body.len() <= state.chunk_bytes && state.is_open_for_all() {
+        if result.body.len() <= state.chunk_bytes && state.can_bypass_queue() {
             result.write(slot, &mut state.ready);
             return Ok(call);
         }
@@ -151,8 +151,8 @@ impl Outbox {
     /// Wakes the transport if there is anything to send. Called once per batch of frames.
     pub(crate) fn flush(&self) {
         let mut state = self.lock();
-        let has_news = !state.ready.is_empty() || !state.queue.is_idle() || state.has_ended;
-        let transport = state.transport.take_if(|_| has_news);
+        let has_output = !state.ready.is_empty() || !state.queue.is_idle() || state.has_ended;
+        let transport = state.transport.take_if(|_| has_output);
         drop(state);
         if let Some(transport) = transport {
             transport.wake();
@@ -184,7 +184,7 @@ impl Outbox {
 impl State {
     /// Returns whether a frame can bypass the queue: no queued frame must precede it, and the send
     /// buffer is not full.
-    fn is_open_for_all(&self) -> bool {
+    fn can_bypass_queue(&self) -> bool {
         let bytes =
             if self.transport.is_some() { limits::READY_BYTES } else { limits::WRITTEN_TOGETHER_BYTES };
         self.queue.is_idle() && self.ready.len() < bytes

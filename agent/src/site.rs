@@ -256,8 +256,8 @@ impl SiteHandle {
         for device in &self.devices {
             let mut state = device.state.clone();
             let last = state.wait_for(|state| state.stopped().is_some()).await;
-            let said = last.ok().and_then(|state| state.stopped().cloned());
-            reason = reason.or(said);
+            let stop_reason = last.ok().and_then(|state| state.stopped().cloned());
+            reason = reason.or(stop_reason);
         }
         reason.unwrap_or(StopReason::Shutdown)
     }

@@ -155,12 +155,12 @@ async fn cancelled_handler_is_dropped_and_cancellation_is_reported() {
     }
     let mut node = Node::start("n1").await;
     let (started, dropped) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-    let (said, watch) = (Arc::clone(&started), Arc::clone(&dropped));
+    let (start_signal, watch) = (Arc::clone(&started), Arc::clone(&dropped));
     let slow = move |_: Call| {
-        let (said, watch) = (Arc::clone(&said), Dropped(Arc::clone(&watch)));
+        let (start_signal, watch) = (Arc::clone(&start_signal), Dropped(Arc::clone(&watch)));
         async move {
             let _watch = watch;
-            said.notify_one();
+            start_signal.notify_one();
             std::future::pending().await
         }
     };

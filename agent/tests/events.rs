@@ -43,7 +43,7 @@ async fn device_and_handler_events_are_sent_before_shutdown() {
     let (mut events, mut results) = (0, 0);
     for _ in 0..2 {
         match connection.next().await {
-            (1, Frame::Event(said)) if said.name == "progress" => events += 1,
+            (1, Frame::Event(emitted)) if emitted.name == "progress" => events += 1,
             (1, Frame::Result(result)) if &result.payload[..] == b"done" => results += 1,
             other => panic!("{other:?}"),
         }

@@ -327,8 +327,9 @@ fn children_of(parent: u32) -> Vec<(u32, String)> {
 async fn agent_reaps_zombies_as_pid_1() {
     let mut unshared = Command::new("unshare");
     unshared.args(["--fork", "--pid", "--kill-child", "--"]).kill_on_drop(true);
-    let may = Command::new("unshare").args(["--fork", "--pid", "true"]).stderr(Stdio::null()).status().await;
-    if !may.is_ok_and(|status| status.success()) {
+    let probe =
+        Command::new("unshare").args(["--fork", "--pid", "true"]).stderr(Stdio::null()).status().await;
+    if !probe.is_ok_and(|status| status.success()) {
         return eprintln!("NOT RUN: cannot create a PID namespace");
     }
     let mut node = Node::start("n1").await;

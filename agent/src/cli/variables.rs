@@ -18,7 +18,7 @@ pub(super) fn parse<O: CommandFactory + FromArgMatches>(
     variable: impl Fn(&OsStr) -> Option<OsString>,
 ) -> Result<O, Error> {
     let from_env = flags(&O::command(), &given, variable);
-    let asked = given.clone();
+    let original = given.clone();
     // Insert before the given arguments, because anything after `--` is not parsed as a flag.
     let program = given.len().min(1);
     given.splice(program..program, from_env);
@@ -26,7 +26,7 @@ pub(super) fn parse<O: CommandFactory + FromArgMatches>(
     let plain = O::command().mut_args(|arg| arg.env(Resettable::Reset));
     let mut matches = plain.try_get_matches_from(given).map_err(|error| match error.kind() {
         // Render help from the original command, which lists the variables.
-        ErrorKind::DisplayHelp => O::command().try_get_matches_from(asked).err().unwrap_or(error),
+        ErrorKind::DisplayHelp => O::command().try_get_matches_from(original).err().unwrap_or(error),
         _ => error,
     })?;
     O::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut O::command()))

@@ -205,10 +205,10 @@ impl Core {
             }
             let retry_in = self.retry_in(device, now);
             let session = &mut self.sessions[device];
-            let told_when = session.retry_at > now + limits::IDLE_CONNECTION;
+            let retry_reported = session.retry_at > now + limits::IDLE_CONNECTION;
             let state = match session.unreported.take() {
                 Some((code, message)) => AgentState::Refused { code, message, retry_in },
-                None if told_when => continue,
+                None if retry_reported => continue,
                 None if Reconnect::from(fault.code) == Reconnect::Slowly => {
                     AgentState::Refused { code: fault.code, message: fault.message.clone(), retry_in }
                 }

@@ -35,7 +35,7 @@ impl Core {
         at: StepContext,
         out: &mut Vec<Effect>,
     ) -> bool {
-        if !self.hear(id, at.now) {
+        if !self.note_received(id, at.now) {
             return false;
         }
         match (frame, self.device_on(slot)) {
@@ -116,7 +116,7 @@ impl Core {
 
     /// Records that a frame was received. Returns false if the connection is closing or unknown, in
     /// which case the frame must be ignored.
-    fn hear(&mut self, id: ConnectionId, now: Duration) -> bool {
+    fn note_received(&mut self, id: ConnectionId, now: Duration) -> bool {
         let open = |connection: &&mut Connection| !matches!(connection.phase, Phase::Ending { .. });
         let connection = self.connections.get_mut(&id).filter(open);
         connection.map(|connection| connection.heard = now).is_some()
@@ -141,7 +141,7 @@ impl Core {
         now: Duration,
         out: &mut Vec<Effect>,
     ) {
-        if !self.hear(id, now) {
+        if !self.note_received(id, now) {
             return;
         }
         let Some(device) = self.device_on(slot) else { return };

@@ -18,7 +18,7 @@ pub(super) fn variables(metadata: &HashMap<String, String>) -> Vec<(String, Stri
     if metadata.is_empty() {
         return Vec::new();
     }
-    let (mut variables, _) = apart(metadata, |key, value| {
+    let (mut variables, _) = partition_by_name(metadata, |key, value| {
         let name = match key {
             "" => return None,
             key if TRACE.contains(&key) => key.to_ascii_uppercase(),
@@ -43,7 +43,7 @@ pub(super) fn inherited() -> impl Iterator<Item = OsString> {
 /// Returns `x-rollcall-metadata-KEY` for each entry that is valid as a header, and
 /// `x-rollcall-metadata` with the remaining entries as JSON.
 pub(super) fn headers(metadata: &HashMap<String, String>) -> HeaderMap {
-    let (headers, others) = apart(metadata, |key, value| {
+    let (headers, others) = partition_by_name(metadata, |key, value| {
         let name = match key {
             "" => return None,
             key if TRACE.contains(&key) => key.to_owned(),
@@ -67,7 +67,7 @@ type Entry<'a> = (&'a String, &'a String);
 
 /// Partitions `metadata` into the entries that `named` maps to a unique name, and those that have
 /// no valid name or collide with another entry.
-fn apart<'a, N: Eq + Hash, V>(
+fn partition_by_name<'a, N: Eq + Hash, V>(
     metadata: &'a HashMap<String, String>,
     named: impl Fn(&str, &str) -> Option<(N, V)>,
 ) -> (Vec<(N, V)>, Vec<Entry<'a>>) {

@@ -108,7 +108,7 @@ impl PendingHandler {
     /// is dropped soon after the call's deadline, in case the node's `Cancel` does not arrive.
     pub(super) fn spawn(self, runtime: &Handle, guard: OutcomeGuard) {
         let Self { running, deadline, registration, .. } = self;
-        let until = deadline.map_or_else(|| Instant::now() + FOR_EVER, |at| at + limits::DEADLINE_SLACK);
+        let until = deadline.map_or_else(|| Instant::now() + NO_DEADLINE, |at| at + limits::DEADLINE_SLACK);
         runtime.spawn(async move {
             let mut guard = guard;
             let running = timeout_at(until, AssertUnwindSafe(running).catch_unwind());
@@ -123,7 +123,7 @@ impl PendingHandler {
 
 /// The timeout for a call without a deadline: longer than any caller waits, but too short to
 /// overflow an `Instant`.
-const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+const NO_DEADLINE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Reports a handler's outcome on drop, so that it is reported even if the task is never polled.
 pub(super) struct OutcomeGuard {

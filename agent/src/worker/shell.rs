@@ -222,7 +222,7 @@ impl Worker {
             Effect::Drop(connection) => self.connections.retain(|open| open.id != connection),
             Effect::Start(id, device, call, deadline) => self.start(id, device, call, deadline),
             Effect::Abort(call) => self.handlers.stop(call),
-            Effect::State(device, state) => self.tell(device, state),
+            Effect::State(device, state) => self.publish_state(device, state),
             Effect::ConnectionEvent(device, event) => self.count(device, event),
             Effect::Done => self.has_stopped = true,
         }
@@ -232,9 +232,9 @@ impl Worker {
         self.connections.iter().find(|open| open.id == connection).map(|open| &open.outbox)
     }
 
-    fn with_outbox(&self, connection: ConnectionId, tell: impl FnOnce(&Outbox)) {
+    fn with_outbox(&self, connection: ConnectionId, update: impl FnOnce(&Outbox)) {
         if let Some(outbox) = self.outbox(connection) {
-            tell(outbox);
+            update(outbox);
         }
     }
 
@@ -310,7 +310,7 @@ impl Worker {
         }
     }
 
-    fn tell(&mut self, device: usize, state: AgentState) {
+    fn publish_state(&mut self, device: usize, state: AgentState) {
         if state.is_attached() || matches!(state, AgentState::Stopped(_)) {
             let held = self.held_events.release(device, self.at.now);
             if self.core.event_route(device).is_some() {

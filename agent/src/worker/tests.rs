@@ -152,12 +152,12 @@ async fn refused_device_reattaches_promptly_while_another_is_busy() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cpu_bound_handlers_run_on_all_threads() {
     let mut node = Node::start("n1").await;
-    let (running, most) = <(Arc<AtomicUsize>, Arc<AtomicUsize>)>::default();
-    let most_at_once = Arc::clone(&most);
+    let (running, peak) = <(Arc<AtomicUsize>, Arc<AtomicUsize>)>::default();
+    let peak_concurrency = Arc::clone(&peak);
     let compute = move |call: Call| {
-        let (running, most) = (Arc::clone(&running), Arc::clone(&most));
+        let (running, peak) = (Arc::clone(&running), Arc::clone(&peak));
         async move {
-            most.fetch_max(running.fetch_add(1, Relaxed) + 1, Relaxed);
+            peak.fetch_max(running.fetch_add(1, Relaxed) + 1, Relaxed);
             thread::sleep(Duration::from_millis(1));
             running.fetch_sub(1, Relaxed);
             Ok(Reply::from(call.payload))
@@ -174,7 +174,7 @@ async fn cpu_bound_handlers_run_on_all_threads() {
             connection.result().await;
         }
     }
-    assert_eq!(most_at_once.load(Relaxed), 2);
+    assert_eq!(peak_concurrency.load(Relaxed), 2);
 }
 
 #[tokio::test]

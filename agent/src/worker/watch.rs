@@ -38,7 +38,7 @@ struct Turns {
 struct Running {
     number: u64,
     /// The number of checks that have seen this turn.
-    looks: u32,
+    checks: u32,
     worker: Arc<Shared>,
 }
 
@@ -51,7 +51,7 @@ impl Turn {
         let mut turns = lock();
         turns.last += 1;
         let number = turns.last;
-        turns.running.push(Running { number, looks: 0, worker: Arc::clone(worker) });
+        turns.running.push(Running { number, checks: 0, worker: Arc::clone(worker) });
         let was_asleep = std::mem::take(&mut turns.is_asleep);
         drop(turns);
         if was_asleep && let Some(watcher) = &*WATCHER {
@@ -86,9 +86,9 @@ fn watch() {
             continue;
         }
         seen = turns.last;
-        turns.running.iter_mut().for_each(|turn| turn.looks += 1);
-        let held_up: Vec<Running> = turns.running.extract_if(.., |turn| turn.looks > 1).collect();
+        turns.running.iter_mut().for_each(|turn| turn.checks += 1);
+        let blocked: Vec<Running> = turns.running.extract_if(.., |turn| turn.checks > 1).collect();
         drop(turns);
-        held_up.iter().for_each(|turn| turn.worker.replace_driver());
+        blocked.iter().for_each(|turn| turn.worker.replace_driver());
     }
 }

@@ -64,7 +64,7 @@ impl Calls {
 
     /// Returns whether there is a record of an earlier call with the same key.
     pub(super) fn is_known(&mut self, same: &IdempotentCall, now: Duration) -> bool {
-        self.executions.of(same.lasts).find(&same.key, same.digest, now).is_some()
+        self.executions.of(same.is_command).find(&same.key, same.digest, now).is_some()
     }
 
     /// Handles a retry by sending the stored result, joining the running execution or refusing the
@@ -77,7 +77,7 @@ impl Calls {
         now: Duration,
         out: &mut Vec<Effect>,
     ) -> bool {
-        let (reason, message) = match self.executions.of(same.lasts).find(&same.key, same.digest, now) {
+        let (reason, message) = match self.executions.of(same.is_command).find(&same.key, same.digest, now) {
             None => return false,
             Some(Known::Answered(body)) => {
                 let result = CallRef::new(route, call).result(body.clone());
@@ -181,8 +181,8 @@ impl Default for Executions {
 }
 
 impl Executions {
-    fn of(&mut self, lasts: bool) -> &mut Table {
-        if lasts { &mut self.commands } else { &mut self.calls }
+    fn of(&mut self, is_command: bool) -> &mut Table {
+        if is_command { &mut self.commands } else { &mut self.calls }
     }
 
     /// Removes expired records.
@@ -198,7 +198,7 @@ pub(super) struct IdempotentCall {
     key: Key,
     digest: Digest,
     /// True for a device command, the only kind of call for which nodes set `report_start`.
-    lasts: bool,
+    is_command: bool,
 }
 
 impl IdempotentCall {
@@ -208,16 +208,16 @@ impl IdempotentCall {
         (call.idempotent && !call.request_id.is_empty()).then(|| Self {
             key: (device, call.request_id.as_str().into()),
             digest: call_digest(&call.action, [&call.payload[..]]),
-            lasts: call.report_start,
+            is_command: call.report_start,
         })
     }
 
     fn begin(self, executions: &mut Executions, call: CallId, now: Duration) -> Option<Box<Execution>> {
-        let Self { key, digest, lasts } = self;
-        let executions = executions.of(lasts);
+        let Self { key, digest, is_command } = self;
+        let executions = executions.of(is_command);
         let Begun::Execute(id, _) = executions.begin(key.clone(), digest, (), now) else { return None };
         executions.started(&key, id, call);
-        Some(Box::new(Execution { key, lasts, id }))
+        Some(Box::new(Execution { key, is_command, id }))
     }
 }
 
@@ -225,7 +225,7 @@ impl IdempotentCall {
 #[derive(Debug)]
 pub(super) struct Execution {
     key: Key,
-    lasts: bool,
+    is_command: bool,
     id: ExecutionId,
 }
 
@@ -237,6 +237,6 @@ impl Execution {
             Some(body) => Ending::Executed(body.detached(), body.len() as u64),
             None => Ending::Void,
         };
-        executions.of(self.lasts).finish(&self.key, self.id, ending, now);
+        executions.of(self.is_command).finish(&self.key, self.id, ending, now);
     }
 }
