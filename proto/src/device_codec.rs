@@ -13,7 +13,7 @@ use tonic_prost::ProstCodec;
 /// needed.
 const BUFFER_BYTES: usize = 512;
 /// How many bytes of ready frames are batched into one write. This is tonic's default.
-const TOGETHER_BYTES: usize = 32 * 1024;
+const BATCH_BYTES: usize = 32 * 1024;
 
 /// A protobuf codec with small per-stream buffers.
 #[derive(Debug, Clone)]
@@ -45,5 +45,5 @@ where
 }
 
 fn buffers() -> BufferSettings {
-    BufferSettings::new(BUFFER_BYTES, TOGETHER_BYTES)
+    BufferSettings::new(BUFFER_BYTES, BATCH_BYTES)
 }

@@ -118,13 +118,13 @@ pub struct MessageReader {
     /// A partial message from earlier pieces, including its prefix.
     begun: BytesMut,
     /// The maximum message size.
-    most: usize,
+    max_bytes: usize,
 }
 
 impl MessageReader {
-    /// Creates a reader that accepts messages of up to `most` bytes.
-    pub fn new(most: usize) -> Self {
-        Self { piece: Bytes::new(), begun: BytesMut::new(), most }
+    /// Creates a reader that accepts messages of up to `max_bytes` bytes.
+    pub fn new(max_bytes: usize) -> Self {
+        Self { piece: Bytes::new(), begun: BytesMut::new(), max_bytes }
     }
 
     /// Adds the next piece. Call this only after [`Self::next_message`] has returned `None`.
@@ -201,7 +201,7 @@ impl MessageReader {
     fn length_of(&self, begun: &[u8]) -> Result<Option<usize>, InvalidMessage> {
         let Some(Prefix { flags, length }) = Prefix::parse(begun) else { return Ok(None) };
         match flags {
-            0 if length <= self.most => Ok(Some(length)),
+            0 if length <= self.max_bytes => Ok(Some(length)),
             0 => Err(InvalidMessage::TooLong(length)),
             _ => Err(InvalidMessage::Compressed),
         }

@@ -16,8 +16,8 @@ pub fn say(headers: &mut MetadataMap, bytes: usize) {
 /// Returns the smaller of `own` and the limit that the peer announced in `headers`, or `own` if it
 /// announced none.
 pub fn agreed(headers: &MetadataMap, own: usize) -> usize {
-    let said = headers.get(MESSAGE_BYTES).and_then(|value| value.to_str().ok()?.parse().ok());
-    said.map_or(own, |said: usize| said.min(own))
+    let announced = headers.get(MESSAGE_BYTES).and_then(|value| value.to_str().ok()?.parse().ok());
+    announced.map_or(own, |announced: usize| announced.min(own))
 }
 
 #[cfg(test)]

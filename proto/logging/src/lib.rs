@@ -22,7 +22,7 @@ use tracing_subscriber::fmt::MakeWriter;
 
 /// How long shutdown waits for the queue to be flushed: slightly longer than the worker's own
 /// one-second timeout.
-const LAST_LINES: Duration = Duration::from_millis(1_500);
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// A writer for `tracing_subscriber::fmt().with_writer` that queues events for standard error.
 #[derive(Debug, Clone)]
@@ -68,7 +68,7 @@ impl Drop for LogGuard {
             let _ = ended.send(());
         });
         if flush.is_ok() {
-            let _ = end.recv_timeout(LAST_LINES);
+            let _ = end.recv_timeout(FLUSH_TIMEOUT);
         }
     }
 }

@@ -270,8 +270,8 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
             self.wait_for_turn(large);
             return Some(Next::Small(first));
         }
-        let most = usize::try_from(large.credit).unwrap_or(usize::MAX).min(self.chunk_bytes);
-        let data = large.rest.payload.take(most);
+        let max_bytes = usize::try_from(large.credit).unwrap_or(usize::MAX).min(self.chunk_bytes);
+        let data = large.rest.payload.take(max_bytes);
         large.credit -= data.len() as u64;
         let (key, last) = (large.key, large.rest.payload.is_empty());
         if last {

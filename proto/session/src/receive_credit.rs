@@ -27,7 +27,7 @@ struct Arriving<K> {
     admitted: HashMap<K, u64>,
     waiting: VecDeque<(K, u64)>,
     /// Credit that has been granted but not yet sent.
-    untold: VecDeque<(K, u64)>,
+    unsent_credit: VecDeque<(K, u64)>,
 }
 
 /// A sender without flow control exceeded the limit on partially received payloads.
@@ -70,8 +70,8 @@ impl<K: Copy + Eq + Hash> ReceiveCredit<K> {
         let limit = self.limit;
         let Some(arriving) = &mut self.arriving else { return };
         match arriving.admitted.remove(&key) {
-            // Keep any granted credit in `untold`, because the sender is still waiting for it. The
-            // chunks that it then sends are discarded.
+            // Keep any granted credit in `unsent_credit`, because the sender is still waiting for
+            // it. The chunks that it then sends are discarded.
             Some(bytes) => arriving.taken -= bytes,
             None => arriving.waiting.retain(|(waiting, _)| *waiting != key),
         }
@@ -90,14 +90,14 @@ impl<K: Copy + Eq + Hash> ReceiveCredit<K> {
         if !arriving.admitted.contains_key(&key)
             && !arriving.waiting.iter().any(|(waiting, _)| *waiting == key)
         {
-            arriving.untold.push_back((key, missing));
+            arriving.unsent_credit.push_back((key, missing));
         }
     }
 
     /// Returns the next credit to send. After calling any other method, call this until it returns
     /// `None`.
     pub fn next_credit(&mut self) -> Option<(K, u64)> {
-        let next = self.arriving.as_mut()?.untold.pop_front();
+        let next = self.arriving.as_mut()?.unsent_credit.pop_front();
         if next.is_none() {
             self.free_if_empty();
         }
@@ -106,13 +106,13 @@ impl<K: Copy + Eq + Hash> ReceiveCredit<K> {
 
     /// Frees the state once it is empty. If no payload is admitted, none can be waiting either.
     fn free_if_empty(&mut self) {
-        self.arriving.take_if(|arriving| arriving.admitted.is_empty() && arriving.untold.is_empty());
+        self.arriving.take_if(|arriving| arriving.admitted.is_empty() && arriving.unsent_credit.is_empty());
     }
 }
 
 impl<K> Default for Arriving<K> {
     fn default() -> Self {
-        Self { taken: 0, admitted: HashMap::new(), waiting: VecDeque::new(), untold: VecDeque::new() }
+        Self { taken: 0, admitted: HashMap::new(), waiting: VecDeque::new(), unsent_credit: VecDeque::new() }
     }
 }
 
@@ -132,7 +132,7 @@ impl<K: Copy + Eq + Hash> Arriving<K> {
         {
             self.waiting.pop_front();
             self.admit(key, bytes);
-            self.untold.push_back((key, bytes));
+            self.unsent_credit.push_back((key, bytes));
         }
     }
 }

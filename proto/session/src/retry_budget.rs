@@ -15,7 +15,7 @@ const TOKEN: u32 = 1_000;
 #[derive(Debug)]
 pub struct RetryBudget {
     milli: AtomicU32,
-    most_milli: u32,
+    max_milli: u32,
     earns_milli: u32,
 }
 
@@ -24,15 +24,15 @@ impl RetryBudget {
     /// token.
     #[must_use]
     pub fn new(tokens: u32, earns_milli: u32) -> Self {
-        let most_milli = tokens.saturating_mul(TOKEN);
-        Self { milli: AtomicU32::new(most_milli), most_milli, earns_milli }
+        let max_milli = tokens.saturating_mul(TOKEN);
+        Self { milli: AtomicU32::new(max_milli), max_milli, earns_milli }
     }
 
     /// Adds the fraction of a token that one call earns. Skips the atomic write while the bucket is
     /// full, which is the usual case.
     pub fn earn(&self) {
-        if self.milli.load(Ordering::Relaxed) < self.most_milli {
-            let earned = |milli: u32| Some(milli.saturating_add(self.earns_milli).min(self.most_milli));
+        if self.milli.load(Ordering::Relaxed) < self.max_milli {
+            let earned = |milli: u32| Some(milli.saturating_add(self.earns_milli).min(self.max_milli));
             // Cannot fail, because the closure always returns `Some`.
             let _ = self.milli.fetch_update(Ordering::Relaxed, Ordering::Relaxed, earned);
         }
@@ -54,7 +54,7 @@ impl RetryBudget {
     pub fn charge(&self) -> bool {
         let spent = |milli: u32| Some(milli.saturating_sub(TOKEN));
         let before = self.milli.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spent);
-        before.is_ok_and(|before| before.saturating_sub(TOKEN) > self.most_milli / 2)
+        before.is_ok_and(|before| before.saturating_sub(TOKEN) > self.max_milli / 2)
     }
 }
 

@@ -23,7 +23,7 @@ use crate::{
 /// and sent in a separate message.
 const COPIED_BYTES: usize = 4 * 1024;
 /// An upper bound on the framing overhead around a request.
-const AROUND_BYTES: usize = 32;
+const FRAMING_BYTES: usize = 32;
 
 /// An encoded `InvokeRequest`.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -47,7 +47,7 @@ impl EncodedCall {
 
     /// Returns an upper bound on the size of a message that contains only this call.
     pub(super) fn message_len(&self) -> usize {
-        self.head.len() + self.payload.len() + AROUND_BYTES
+        self.head.len() + self.payload.len() + FRAMING_BYTES
     }
 
     /// Writes the frame that starts this call. The caller must append `self.payload`.

@@ -267,8 +267,8 @@ fn within<T>(message: T, left: Duration, sending: SendTracker) -> Request<T> {
     request
 }
 
-pub(super) fn deadline(asked: Option<prost_types::Duration>, default: Duration) -> Instant {
-    Instant::now() + asked.and_then(from_proto).unwrap_or(default).min(TIMEOUT_MAX)
+pub(super) fn deadline(requested: Option<prost_types::Duration>, default: Duration) -> Instant {
+    Instant::now() + requested.and_then(from_proto).unwrap_or(default).min(TIMEOUT_MAX)
 }
 
 fn new_request_id() -> String {

@@ -172,8 +172,8 @@ impl Stream for Outgoing {
     }
 }
 
-fn too_large(bytes: usize, most: usize) -> CallError {
-    let message = format!("the call is {bytes} bytes, which exceeds the message size limit of {most} bytes");
+fn too_large(bytes: usize, limit: usize) -> CallError {
+    let message = format!("the call is {bytes} bytes, which exceeds the message size limit of {limit} bytes");
     CallError::local(Code::OutOfRange, Reason::PayloadTooLarge, Outcome::NotExecuted, message)
 }
 
@@ -201,7 +201,7 @@ impl Drop for Reader {
 /// Delivers results to their calls and expires overdue calls, until the stream ends.
 async fn read(mut reader: Reader, mut answers: Streaming<Bytes>) {
     let table = reader.table.clone();
-    let mut look = pin!(sleep(LATE_CALLS_INTERVAL));
+    let mut timer = pin!(sleep(LATE_CALLS_INTERVAL));
     let why = loop {
         tokio::select! {
             // Poll for results first, so that a result that has already arrived is never reported
@@ -219,10 +219,10 @@ async fn read(mut reader: Reader, mut answers: Streaming<Bytes>) {
                     break Status::internal(format!("failed to decode a message from the node: {error}"));
                 }
             }
-            () = &mut look => {
+            () = &mut timer => {
                 let now = Instant::now();
                 table.change(|table| table.end_late(now));
-                look.as_mut().reset(now + LATE_CALLS_INTERVAL);
+                timer.as_mut().reset(now + LATE_CALLS_INTERVAL);
             }
         }
     };

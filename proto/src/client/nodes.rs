@@ -25,7 +25,7 @@ pub(super) struct Node {
     uri: Uri,
     /// The background task that probes the node while it is unreachable, so that calls can skip it.
     /// `None` while the node is reachable.
-    away: Mutex<Option<JoinSet<()>>>,
+    probe: Mutex<Option<JoinSet<()>>>,
 }
 
 /// The nodes of a client, shared by its clones.
@@ -46,7 +46,7 @@ impl Node {
         connector: Connector,
         endpoint: &Endpoint,
     ) -> Self {
-        Self { channel, calls, connector, uri: endpoint.uri().clone(), away: Mutex::default() }
+        Self { channel, calls, connector, uri: endpoint.uri().clone(), probe: Mutex::default() }
     }
 }
 
@@ -64,7 +64,7 @@ impl Nodes {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         let count = self.nodes.len();
         let order = (0..count).map(|step| turn.wrapping_add(step) % count);
-        let rank = |at: usize| (self.nodes[at].away.lock().is_some(), Some(NodeIndex(at)) == former);
+        let rank = |at: usize| (self.nodes[at].probe.lock().is_some(), Some(NodeIndex(at)) == former);
         // Ties go to the first node in round-robin order.
         let at = order.min_by_key(|at| rank(*at)).unwrap_or_default();
         (NodeIndex(at), &self.nodes[at])
@@ -73,13 +73,13 @@ impl Nodes {
     /// Marks a node as unreachable and starts probing it, unless it is the only node.
     pub(super) fn unreachable(&self, index: NodeIndex) {
         let node = &self.nodes[index.0];
-        let mut away = node.away.lock();
-        if away.is_some() || self.nodes.len() == 1 {
+        let mut probe = node.probe.lock();
+        if probe.is_some() || self.nodes.len() == 1 {
             return;
         }
         let (nodes, connector, uri) = (Arc::downgrade(&self.nodes), node.connector.clone(), node.uri.clone());
         // The task is aborted when the nodes are dropped or a call reaches this node.
-        away.get_or_insert_default().spawn(async move {
+        probe.get_or_insert_default().spawn(async move {
             loop {
                 sleep(REDIAL_INTERVAL).await;
                 if connector.open(&uri).await.is_ok() {
@@ -87,14 +87,14 @@ impl Nodes {
                 }
             }
             if let Some(nodes) = nodes.upgrade() {
-                *nodes[index.0].away.lock() = None;
+                *nodes[index.0].probe.lock() = None;
             }
         });
     }
 
     /// Marks a node as reachable and stops probing it.
     pub(super) fn reached(&self, index: NodeIndex) {
-        *self.nodes[index.0].away.lock() = None;
+        *self.nodes[index.0].probe.lock() = None;
     }
 }
 

@@ -45,11 +45,11 @@ struct Shared {
 }
 
 impl CallStream {
-    pub(super) async fn open(client: Client, most: usize) -> Result<Self, CallError> {
+    pub(super) async fn open(client: Client, max_credits: usize) -> Result<Self, CallError> {
         let node_stream = Mutex::new(Arc::new(client.node_stream().await?));
         let shared = Shared {
             client,
-            credits: Arc::new(Semaphore::new(most)),
+            credits: Arc::new(Semaphore::new(max_credits)),
             node_stream,
             renewing: tokio::sync::Mutex::default(),
             renewals: AtomicU64::new(0),
@@ -103,15 +103,17 @@ impl CallStream {
 }
 
 impl Shared {
-    /// Replaces the stream `over` with a new one, unless another call already has. Concurrent
+    /// Replaces the stream `stale` with a new one, unless another call already has. Concurrent
     /// callers share the result of one attempt.
-    async fn renew(&self, over: &Arc<NodeStream>) -> Result<(), CallError> {
-        let asked = self.renewals.load(Ordering::Acquire);
+    async fn renew(&self, stale: &Arc<NodeStream>) -> Result<(), CallError> {
+        let renewals_before = self.renewals.load(Ordering::Acquire);
         let mut failed = self.renewing.lock().await;
-        if !Arc::ptr_eq(&self.node_stream.lock(), over) {
+        if !Arc::ptr_eq(&self.node_stream.lock(), stale) {
             return Ok(());
         }
-        if let Some(error) = failed.as_ref().filter(|_| self.renewals.load(Ordering::Acquire) != asked) {
+        if let Some(error) =
+            failed.as_ref().filter(|_| self.renewals.load(Ordering::Acquire) != renewals_before)
+        {
             return Err(error.clone());
         }
         let opened = self.client.node_stream().await;

@@ -37,7 +37,7 @@ struct Shared {
     reads: AtomicU32,
     identity: OnceLock<IdentityPermit>,
     /// The memory limit in bytes.
-    most: u64,
+    max_bytes: u64,
     /// The bytes of partially received requests. They are counted separately, so that complete
     /// requests cannot prevent partial ones from finishing.
     arriving: AtomicU64,
@@ -55,14 +55,15 @@ impl ConnectionBudget {
     /// The default budget, as a constant that can be borrowed.
     pub const UNCOUNTED: Self = Self(None);
 
-    /// Creates a budget with a memory limit of `most` bytes, or without a limit if it is `None`.
-    pub fn new(most: Option<u64>) -> Self {
+    /// Creates a budget with a memory limit of `max_bytes` bytes, or without a limit if it is
+    /// `None`.
+    pub fn new(max_bytes: Option<u64>) -> Self {
         Self(Some(Arc::new(Shared {
             is_active: AtomicBool::default(),
             has_received: AtomicBool::default(),
             reads: AtomicU32::default(),
             identity: OnceLock::new(),
-            most: most.unwrap_or(u64::MAX),
+            max_bytes: max_bytes.unwrap_or(u64::MAX),
             arriving: AtomicU64::default(),
             held: AtomicU64::default(),
             unauthenticated: Arc::new(UnauthenticatedLimiter::new()),
@@ -153,7 +154,7 @@ impl ConnectionBudget {
 
     fn hold(&self, bytes: Bytes, limit_factor: u64) -> Result<Bytes, OverLimit> {
         let Some(shared) = &self.0 else { return Ok(bytes) };
-        if shared.held.load(Relaxed) >= shared.most.saturating_mul(limit_factor) {
+        if shared.held.load(Relaxed) >= shared.max_bytes.saturating_mul(limit_factor) {
             return Err(OverLimit);
         }
         Ok(Self::count(shared, bytes))
@@ -224,7 +225,7 @@ impl PartialRequest {
             return Ok(());
         }
         let all = shared.arriving.fetch_add(bytes - former, Relaxed) + (bytes - former);
-        if all > shared.most { Err(OverLimit) } else { Ok(()) }
+        if all > shared.max_bytes { Err(OverLimit) } else { Ok(()) }
     }
 }
 

@@ -7,7 +7,7 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use crate::{AccessFiles, PeerCertificate, files::certificates, read_text, reloading};
 
 /// Tokens with a shorter lifetime, in seconds, are assumed to be renewed automatically.
-const RENEWED_BY_MACHINES: u64 = 86_400;
+const SHORT_LIFETIME_SECONDS: u64 = 86_400;
 
 impl AccessFiles {
     /// Returns a description and the expiry time of the client certificate, the CAs and the token.
@@ -38,7 +38,7 @@ fn token_end(token: &str) -> Option<SystemTime> {
     let claims: serde_json::Value = serde_json::from_slice(&claims).ok()?;
     let end = claims["exp"].as_u64()?;
     let is_short =
-        claims["iat"].as_u64().is_some_and(|since| end.saturating_sub(since) < RENEWED_BY_MACHINES);
+        claims["iat"].as_u64().is_some_and(|since| end.saturating_sub(since) < SHORT_LIFETIME_SECONDS);
     (!is_short).then(|| SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(end)))?
 }
 

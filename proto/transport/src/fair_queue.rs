@@ -159,20 +159,20 @@ mod tests {
         ) {
             let start = Instant::now();
             let (mut queue, mut now) = (FairQueue::new(rate, start), start);
-            let (mut came, mut turned_away, mut went) = (0, 0, 0);
+            let (mut pushed, mut rejected, mut popped) = (0, 0, 0);
             for (pause_ms, from, takes) in steps {
                 now += Duration::from_millis(pause_ms);
-                came += 1;
-                turned_away += usize::from(queue.push(address(from), came).is_some());
-                went += (0..takes).filter(|_| queue.pop(now).is_some()).count();
-                prop_assert_eq!(queue.waiting(), came - turned_away - went);
+                pushed += 1;
+                rejected += usize::from(queue.push(address(from), pushed).is_some());
+                popped += (0..takes).filter(|_| queue.pop(now).is_some()).count();
+                prop_assert_eq!(queue.waiting(), pushed - rejected - popped);
                 prop_assert!(queue.waiting() <= rate as usize * QUEUE_WAIT.as_secs() as usize);
                 prop_assert_eq!(queue.waiting(), queue.lines.values().map(VecDeque::len).sum::<usize>());
                 prop_assert!(queue.lines.values().all(|line| !line.is_empty()));
                 prop_assert_eq!(queue.order.len(), queue.lines.len());
             }
             let elapsed = (now - start + QUEUE_BURST).as_secs_f64();
-            prop_assert!(went as f64 <= f64::from(rate) * elapsed + 2.0, "{went} items in {elapsed} s exceed the rate of {rate}/s");
+            prop_assert!(popped as f64 <= f64::from(rate) * elapsed + 2.0, "{popped} items in {elapsed} s exceed the rate of {rate}/s");
         }
     }
 }

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 #[derive(Debug, Clone)]
 pub struct IdentityLimiter {
     /// The limit per identity. 0 means unlimited.
-    most: u32,
+    max_connections: u32,
     /// Contains only identities with at least one connection.
     counts: Arc<Mutex<HashMap<Arc<str>, u32>>>,
 }
@@ -23,16 +23,16 @@ pub(crate) struct IdentityPermit {
 }
 
 impl IdentityLimiter {
-    /// Creates a limiter that allows `most` connections per identity. 0 means unlimited.
-    pub fn new(most: u32) -> Self {
-        Self { most, counts: Arc::default() }
+    /// Creates a limiter that allows `max_connections` connections per identity. 0 means unlimited.
+    pub fn new(max_connections: u32) -> Self {
+        Self { max_connections, counts: Arc::default() }
     }
 
     /// Admits a connection for `name`, or returns `None` if that identity is at its limit.
     pub(crate) fn admit(&self, name: &str) -> Option<IdentityPermit> {
         let mut counts = self.counts.lock();
         let name = match counts.get_key_value(name) {
-            Some((_, count)) if self.most > 0 && *count >= self.most => return None,
+            Some((_, count)) if self.max_connections > 0 && *count >= self.max_connections => return None,
             Some((known, _)) => Arc::clone(known),
             None => name.into(),
         };

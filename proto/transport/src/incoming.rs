@@ -241,7 +241,7 @@ impl AcceptLoop {
     }
 
     async fn accept(&mut self, stream: TcpStream) {
-        if self.options.files.is_some_and(|most| files_below(&stream) >= most) {
+        if self.options.files.is_some_and(|max_files| files_below(&stream) >= max_files) {
             return self.too_many_files();
         }
         let from = stream.peer_addr().ok();

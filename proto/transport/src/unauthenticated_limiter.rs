@@ -20,7 +20,7 @@ pub(crate) struct UnauthenticatedLimiter {
     /// The number of unauthenticated requests in progress.
     requests: AtomicU32,
     /// The number of failed authentication attempts.
-    wrong: AtomicU32,
+    failures: AtomicU32,
     /// True once any attempt has succeeded, which disables throttling. A proxy's connection carries
     /// many callers, and one caller with bad credentials must not lock out the rest.
     is_proven: AtomicBool,
@@ -31,10 +31,10 @@ pub(crate) struct UnauthenticatedLimiter {
 
 impl UnauthenticatedLimiter {
     pub(crate) fn new() -> Self {
-        let [requests, wrong] = [0, 0].map(AtomicU32::new);
+        let [requests, failures] = [0, 0].map(AtomicU32::new);
         Self {
             requests,
-            wrong,
+            failures,
             since: Instant::now(),
             next_ms: AtomicU64::default(),
             is_proven: AtomicBool::default(),
@@ -53,7 +53,7 @@ impl UnauthenticatedLimiter {
     /// Records the result of an authentication attempt.
     pub(crate) fn checked(&self, accepted: bool) {
         if !accepted {
-            self.wrong.fetch_add(1, Relaxed);
+            self.failures.fetch_add(1, Relaxed);
         } else if !self.is_proven.load(Relaxed) {
             self.is_proven.store(true, Relaxed);
         }
@@ -62,7 +62,7 @@ impl UnauthenticatedLimiter {
     /// Returns true if new credentials may be verified now. While throttled, this consumes the
     /// current interval's attempt.
     pub(crate) fn may_check(&self) -> bool {
-        if self.is_proven.load(Relaxed) || self.wrong.load(Relaxed) < BAD_CREDENTIALS {
+        if self.is_proven.load(Relaxed) || self.failures.load(Relaxed) < BAD_CREDENTIALS {
             return true;
         }
         let now = u64::try_from(self.since.elapsed().as_millis()).unwrap_or(u64::MAX);

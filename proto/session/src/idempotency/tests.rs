@@ -135,12 +135,12 @@ proptest! {
         let mut table = IdempotencyTable::<u8, (u32, u8), u8, (), Duration>::new(bounds());
         let mut running: HashMap<u8, (ExecutionId, u8)> = HashMap::new();
         let mut waiters: Vec<(u8, ExecutionId, WaiterId)> = Vec::new();
-        let (mut came, mut ended) = (0_u32, std::collections::HashSet::new());
+        let (mut calls_begun, mut ended) = (0_u32, std::collections::HashSet::new());
         for input in inputs {
             match input {
                 Input::Call { key, payload } => {
-                    came += 1;
-                    match table.begin(key, digest(payload), (came, payload), now) {
+                    calls_begun += 1;
+                    match table.begin(key, digest(payload), (calls_begun, payload), now) {
                         Begun::Execute(execution, id) => {
                             prop_assert!(running.insert(key, (execution, payload)).is_none(), "two concurrent executions for one key");
                             waiters.push((key, execution, id));
@@ -196,6 +196,6 @@ proptest! {
                 prop_assert!(ended.insert(waiter), "waiter completed twice");
             }
         }
-        prop_assert_eq!(ended.len(), came as usize, "every waiter should complete");
+        prop_assert_eq!(ended.len(), calls_begun as usize, "every waiter should complete");
     }
 }
