@@ -54,14 +54,14 @@ impl Helper {
 
     /// Writes `line` to the child's stdin.
     pub(crate) async fn send(&mut self, line: &str) -> anyhow::Result<()> {
-        let said = self.input.write_all(format!("{line}\n").as_bytes()).await;
-        said.with_context(|| format!("failed to write to child process {}", self.name))
+        let written = self.input.write_all(format!("{line}\n").as_bytes()).await;
+        written.with_context(|| format!("failed to write to child process {}", self.name))
     }
 
     /// Reads the next line from the child's stdout, waiting at most `CHILD_TIMEOUT`.
     pub(crate) async fn recv(&mut self) -> anyhow::Result<String> {
-        let heard = timeout(CHILD_TIMEOUT, self.output.next_line()).await;
-        let line = heard.with_context(|| format!("timed out waiting for output from {}", self.name))??;
+        let received = timeout(CHILD_TIMEOUT, self.output.next_line()).await;
+        let line = received.with_context(|| format!("timed out waiting for output from {}", self.name))??;
         line.with_context(|| format!("child process {} closed its stdout", self.name))
     }
 
@@ -72,8 +72,8 @@ impl Helper {
 
     /// Reads the next line and fails unless it equals `line`.
     pub(crate) async fn expect(&mut self, line: &str) -> anyhow::Result<()> {
-        let heard = self.recv().await?;
-        ensure!(heard == line, "{} sent {heard:?}, expected {line:?}", self.name);
+        let received = self.recv().await?;
+        ensure!(received == line, "{} sent {received:?}, expected {line:?}", self.name);
         Ok(())
     }
 }

@@ -292,12 +292,12 @@ impl Report {
 
     fn json(&self) -> Value {
         let goal = |figure: &Figure, goal: &Goal| {
-            let judged = self.check(figure, goal);
+            let checked = self.check(figure, goal);
             json!({
                 "against": goal.against,
                 "bound": goal.bound.map(Bound::text),
-                "median": judged.map(|(spread, _)| spread.median),
-                "reached": judged.filter(|_| goal.bound.is_some()).map(|(_, verdict)| verdict == "reached"),
+                "median": checked.map(|(spread, _)| spread.median),
+                "reached": checked.filter(|_| goal.bound.is_some()).map(|(_, verdict)| verdict == "reached"),
             })
         };
         let figure = |figure: &Figure| {
@@ -382,7 +382,7 @@ mod tests {
             "| a | 6.00 | 6.00 .. 6.00 | /s | |",
             "| divided by: b | 3.00 | 3.00 .. 3.00 | | >= 2.00: reached |",
         ] {
-            assert!(section.lines().any(|said| said == line), "missing line {line:?} in:\n{section}");
+            assert!(section.lines().any(|actual| actual == line), "missing line {line:?} in:\n{section}");
         }
     }
 

@@ -140,8 +140,8 @@ mod tests {
     #[test]
     fn table_highlights_figures_growing_faster_than_workload() {
         let mut table = SizeTable::new("devices", COLUMNS);
-        let said = table.add(1_000, 1_000.0, vec![1.0, 500.0, 4_000.0]);
-        assert_eq!(said, "1,000 devices: restart 1.00 s, call 500 µs, attaches 4,000 /s");
+        let summary = table.add(1_000, 1_000.0, vec![1.0, 500.0, 4_000.0]);
+        assert_eq!(summary, "1,000 devices: restart 1.00 s, call 500 µs, attaches 4,000 /s");
         table.add(10_000, 10_000.0, vec![5.0, 550.0, 4_000.0]);
         table.add(100_000, 100_000.0, vec![100.0, 550.0, 1_000.0]);
         let text = table.markdown();

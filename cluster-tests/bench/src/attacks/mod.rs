@@ -52,9 +52,10 @@ pub(crate) struct Options {
 /// Runs the benchmark. Each round measures the selected attacks in sequence.
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let wanted: Vec<_> = ATTACKS.iter().filter(|attack| attack.during.contains(&options.only)).collect();
-    let is_obeyed_wanted = RULES_LATENCY.contains(&options.only);
+    let wants_rules_latency = RULES_LATENCY.contains(&options.only);
     let mut figures: Vec<_> = wanted.iter().flat_map(|attack| figures_of(attack)).collect();
-    figures.extend(is_obeyed_wanted.then(|| Figure::new(RULES_LATENCY, "ms").goal(Bound::AtMost(1_000.0))));
+    figures
+        .extend(wants_rules_latency.then(|| Figure::new(RULES_LATENCY, "ms").goal(Bound::AtMost(1_000.0))));
     let mut report = options.report.begin("Calls under attack", figures).await?;
     report.note(format!("{SMALL_RATE} calls per second through the attacked node, over TLS"));
     report.note(
@@ -65,7 +66,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
         for attack in &wanted {
             setup.measure(attack, &mut report).await?;
         }
-        if is_obeyed_wanted {
+        if wants_rules_latency {
             rules_latency::measure(&setup.cluster, &mut report).await?;
         }
     }

@@ -90,10 +90,10 @@ impl AttackPattern {
             Kind::SlowReaders => {
                 let message = grpc_message(&unary::large(&devices::group(1)));
                 // The client never extends the initial flow-control window of 64 KiB.
-                let asked = move |stream| {
+                let request_stream = move |stream| {
                     [opened(stream), frame(FrameKind::Data, END_STREAM, stream, &message)].concat()
                 };
-                Self { every: 20 * QUICK, ..Self::of_streams(1, asked) }
+                Self { every: 20 * QUICK, ..Self::of_streams(1, request_stream) }
             }
             Kind::BadTokens => {
                 let mut block = request;
@@ -111,13 +111,16 @@ impl AttackPattern {
                 ..Self::slow(Vec::new(), Vec::new())
             },
             Kind::DeviceFrames => {
-                let said = |frame| grpc_message(&AttachRequest { slot: 1, frame: Some(frame) });
-                let hello =
-                    said(Frame::Hello(Hello { protocol_min: 1, protocol_max: 1, ..Default::default() }));
+                let encode_frame = |frame| grpc_message(&AttachRequest { slot: 1, frame: Some(frame) });
+                let hello = encode_frame(Frame::Hello(Hello {
+                    protocol_min: 1,
+                    protocol_max: 1,
+                    ..Default::default()
+                }));
                 let opened = frame(FrameKind::Headers, END_HEADERS, 1, &headers(ATTACH));
                 // An attach without a device ID is always refused. The client's flow-control window
                 // admits only the first 64 KiB of refusals.
-                let attach = said(Frame::Attach(Attach::default()));
+                let attach = encode_frame(Frame::Attach(Attach::default()));
                 let begin = [opened, frame(FrameKind::Data, 0, 1, &hello)].concat();
                 Self::of_frames(25, begin, frame(FrameKind::Data, 0, 1, &attach))
             }

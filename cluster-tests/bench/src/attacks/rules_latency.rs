@@ -29,26 +29,26 @@ pub(super) async fn measure(cluster: &Cluster, report: &mut Report) -> anyhow::R
     let apis: Vec<_> = apis.collect::<anyhow::Result<_>>()?;
     // Open the connections before measuring.
     try_join_all(apis.iter().map(|api| wait_permission(api, true))).await?;
-    for (owner, may) in [("kiosk", false), ("shop", true)] {
+    for (owner, allowed) in [("kiosk", false), ("shop", true)] {
         let request = SetAccessRulesRequest { text: rules(owner), ..Default::default() };
         cluster.nodes[0].api()?.cluster.set_access_rules(request).await?;
         let stored = Instant::now();
-        try_join_all(apis.iter().map(|api| wait_permission(api, may))).await?;
+        try_join_all(apis.iter().map(|api| wait_permission(api, allowed))).await?;
         report.add(RULES_LATENCY, stored.elapsed().as_secs_f64() * 1e3);
     }
     Ok(())
 }
 
-/// Waits until the node allows (`may` is `true`) or denies calls with the token.
-async fn wait_permission(api: &Api, may: bool) -> anyhow::Result<()> {
-    let look = async {
+/// Waits until the node allows (`allowed` is `true`) or denies calls with the token.
+async fn wait_permission(api: &Api, allowed: bool) -> anyhow::Result<()> {
+    let polling = async {
         // The group has no devices, so an authorized call fails too, but with a different code.
         let is_denied = async || {
             api.call(call("sign", "echo")).await.is_err_and(|status| status.code() == Code::PermissionDenied)
         };
-        while is_denied().await == may {
+        while is_denied().await == allowed {
             sleep(SAMPLE_INTERVAL).await;
         }
     };
-    timeout(END_TIMEOUT, look).await.with_context(|| format!("{} still enforces the old rules", api.node))
+    timeout(END_TIMEOUT, polling).await.with_context(|| format!("{} still enforces the old rules", api.node))
 }

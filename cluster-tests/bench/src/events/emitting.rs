@@ -49,7 +49,8 @@ pub(crate) async fn devices(options: Options) -> anyhow::Result<()> {
         emitters.push(site.emitter("default", &id).context("the device is missing from its site")?);
     }
     let payload = payload();
-    obey(options.devices, async |device: usize| Ok(emitters[device].emit(TOPIC, payload.clone())?)).await
+    run_commands(options.devices, async |device: usize| Ok(emitters[device].emit(TOPIC, payload.clone())?))
+        .await
 }
 
 /// Runs the child process that publishes to NATS. Each publisher has a dedicated subject, which
@@ -62,7 +63,7 @@ pub(crate) async fn publishers(options: Options) -> anyhow::Result<()> {
     let subject = |number| Subject::from(format!("{TOPIC}.{}", name(number)));
     let subjects: Vec<_> = (0..options.devices).map(subject).collect();
     let payload = payload();
-    obey(options.devices, async |number: usize| {
+    run_commands(options.devices, async |number: usize| {
         let client = &clients[number % EVENT_CONNECTIONS];
         Ok(client.publish(subjects[number].clone(), payload.clone()).await?)
     })
@@ -71,7 +72,10 @@ pub(crate) async fn publishers(options: Options) -> anyhow::Result<()> {
 
 /// Reads event counts from stdin, one per line, and emits that many events, cycling through the
 /// emitters.
-async fn obey(devices: usize, mut emit: impl AsyncFnMut(usize) -> anyhow::Result<()>) -> anyhow::Result<()> {
+async fn run_commands(
+    devices: usize,
+    mut emit: impl AsyncFnMut(usize) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
     let (mut lines, mut next) = (commands(), (0..devices).cycle());
     send("ready");
     while let Some(events) = lines.next_line().await? {

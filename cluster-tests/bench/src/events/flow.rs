@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Interval for polling the number of received events.
-const LOOK_EVERY: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Time allowed for the initial probe events to reach all subscribers before they are sent again.
 const FIRST_TIMEOUT: Duration = Duration::from_millis(200);
 
@@ -32,7 +32,7 @@ pub(super) struct Flow {
     source: Helper,
     emitted: u64,
     /// Number of events received by each subscriber.
-    heard: Vec<Arc<AtomicU64>>,
+    received: Vec<Arc<AtomicU64>>,
     subscribers: JoinSet<anyhow::Result<()>>,
 }
 
@@ -43,7 +43,7 @@ impl Flow {
         arguments.extend_from_slice(servers);
         let mut source = Helper::start(&arguments)?;
         source.expect("ready").await?;
-        Ok(Self { source, emitted: 0, heard: Vec::new(), subscribers: JoinSet::new() })
+        Ok(Self { source, emitted: 0, received: Vec::new(), subscribers: JoinSet::new() })
     }
 
     /// Adds a subscriber that counts the items of `events`.
@@ -51,12 +51,12 @@ impl Flow {
     where
         S: Stream<Item = anyhow::Result<()>> + Send + Unpin + 'static,
     {
-        let heard = Arc::new(AtomicU64::new(0));
-        self.heard.push(heard.clone());
+        let received = Arc::new(AtomicU64::new(0));
+        self.received.push(received.clone());
         self.subscribers.spawn(async move {
             while let Some(event) = events.next().await {
                 event?;
-                heard.fetch_add(1, Relaxed);
+                received.fetch_add(1, Relaxed);
             }
             bail!("a subscription ended unexpectedly")
         });
@@ -66,13 +66,13 @@ impl Flow {
     pub(super) async fn connected(&mut self) -> anyhow::Result<()> {
         let events = EVENT_CONNECTIONS as u64;
         wait_until("every subscriber receives events from every connection", SPREAD_TIMEOUT, async || {
-            self.heard.iter().for_each(|heard| heard.store(0, Relaxed));
+            self.received.iter().for_each(|received| received.store(0, Relaxed));
             self.emit(events).await?;
             sleep(FIRST_TIMEOUT).await;
-            let heard: Vec<_> = self.heard.iter().map(|heard| heard.load(Relaxed)).collect();
+            let received: Vec<_> = self.received.iter().map(|received| received.load(Relaxed)).collect();
             ensure!(
-                heard.iter().all(|heard| *heard == events),
-                "expected {events} events per subscriber, received {heard:?}"
+                received.iter().all(|received| *received == events),
+                "expected {events} events per subscriber, received {received:?}"
             );
             self.emitted = events;
             Ok(())
@@ -83,12 +83,12 @@ impl Flow {
     /// Measures the events per second received by the slowest subscriber. Fails if any event is
     /// lost.
     pub(super) async fn rate(&mut self) -> anyhow::Result<f64> {
-        self.go_on(WARM_UP).await?;
-        let (from, begun) = (self.heard_by_all(), Instant::now());
-        self.go_on(SAMPLE).await?;
-        let rate = (self.heard_by_all() - from) as f64 / begun.elapsed().as_secs_f64();
+        self.run_for(WARM_UP).await?;
+        let (from, begun) = (self.received_by_all(), Instant::now());
+        self.run_for(SAMPLE).await?;
+        let rate = (self.received_by_all() - from) as f64 / begun.elapsed().as_secs_f64();
         let rest = timeout(END_TIMEOUT, async {
-            while self.heard_by_all() < self.emitted {
+            while self.received_by_all() < self.emitted {
                 self.pause().await?;
             }
             anyhow::Ok(())
@@ -97,10 +97,10 @@ impl Flow {
         Ok(rate)
     }
 
-    async fn go_on(&mut self, time: Duration) -> anyhow::Result<()> {
+    async fn run_for(&mut self, time: Duration) -> anyhow::Result<()> {
         let begun = Instant::now();
         while begun.elapsed() < time {
-            while self.emitted < self.heard_by_all() + EVENTS_OUTSTANDING {
+            while self.emitted < self.received_by_all() + EVENTS_OUTSTANDING {
                 self.emit(EVENTS_AT_ONCE).await?;
             }
             self.pause().await?;
@@ -113,13 +113,13 @@ impl Flow {
         self.source.send(&events.to_string()).await
     }
 
-    fn heard_by_all(&self) -> u64 {
-        self.heard.iter().map(|heard| heard.load(Relaxed)).min().unwrap_or_default()
+    fn received_by_all(&self) -> u64 {
+        self.received.iter().map(|received| received.load(Relaxed)).min().unwrap_or_default()
     }
 
     /// Waits for one polling interval. Fails if a subscriber has failed.
     async fn pause(&mut self) -> anyhow::Result<()> {
-        if let Ok(Some(ended)) = timeout(LOOK_EVERY, self.subscribers.join_next()).await {
+        if let Ok(Some(ended)) = timeout(POLL_INTERVAL, self.subscribers.join_next()).await {
             ended??;
         }
         Ok(())

@@ -83,7 +83,7 @@ pub(super) async fn measure(size: Size, connected_percent: u64) -> anyhow::Resul
     let (first_page, all_pages) = list(channel, size.devices).await?;
     let last = cluster.nodes.last().context("the cluster has no nodes")?;
     let (snapshot, bytes) = save_snapshot(last).await?;
-    let most_memory = max_memory_mib(&cluster, most_resident_bytes)?;
+    let peak_memory = max_memory_mib(&cluster, most_resident_bytes)?;
     last.kill9()?;
     let restart = start_and_wait(last, size.devices).await?;
     last.kill9()?;
@@ -98,7 +98,7 @@ pub(super) async fn measure(size: Size, connected_percent: u64) -> anyhow::Resul
     Ok(vec![
         connected as f64,
         memory,
-        most_memory,
+        peak_memory,
         created,
         attached,
         look_up,
@@ -129,11 +129,11 @@ async fn start(nodes: u16) -> anyhow::Result<Cluster> {
 
 /// Returns the highest memory usage of any node, in MiB.
 fn max_memory_mib(cluster: &Cluster, memory: impl Fn(u32) -> anyhow::Result<u64>) -> anyhow::Result<f64> {
-    let mut most = 0;
+    let mut max_bytes = 0;
     for node in &cluster.nodes {
-        most = most.max(memory(node.pid()?)?);
+        max_bytes = max_bytes.max(memory(node.pid()?)?);
     }
-    Ok(most as f64 / MIB)
+    Ok(max_bytes as f64 / MIB)
 }
 
 /// Returns the number of devices to keep connected: `percent` of all devices, limited by free

@@ -93,8 +93,8 @@ impl Counter {
 
     fn command(&self, words: &[&str]) -> anyhow::Result<()> {
         let output = Command::new("vgdb").arg(format!("--pid={}", self.pid)).args(words).output()?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "vgdb {words:?} failed for process {}: {said}", self.pid);
+        let message = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "vgdb {words:?} failed for process {}: {message}", self.pid);
         Ok(())
     }
 }

@@ -61,9 +61,9 @@ pub(crate) async fn round_trips<C: Caller>(mut caller: C, window: Duration) -> a
     let mut took = Vec::new();
     let begun = Instant::now();
     while begun.elapsed() < window {
-        let asked = Instant::now();
+        let call_start = Instant::now();
         caller.call().await?;
-        took.push(asked.elapsed());
+        took.push(call_start.elapsed());
     }
     Ok(Latencies::of(took))
 }

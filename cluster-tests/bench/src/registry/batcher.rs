@@ -57,14 +57,14 @@ impl Registries {
     /// Opens `sessions` sessions, spread over all nodes. Returns the rate per second.
     pub(crate) async fn fill(&mut self, sessions: u64) -> anyhow::Result<f64> {
         let (each, begun) = (sessions / self.nodes.len() as u64, Instant::now());
-        self.tell_all(&format!("fill {each}")).await?;
+        self.send_to_all(&format!("fill {each}")).await?;
         Ok(sessions as f64 / begun.elapsed().as_secs_f64())
     }
 
     /// Takes a snapshot on all nodes concurrently. Returns the elapsed seconds.
     pub(crate) async fn snapshot(&mut self) -> anyhow::Result<f64> {
         let begun = Instant::now();
-        self.tell_all("snapshot").await?;
+        self.send_to_all("snapshot").await?;
         Ok(begun.elapsed().as_secs_f64())
     }
 
@@ -75,8 +75,8 @@ impl Registries {
         let node = self.add()?;
         node.expect("joined").await?;
         node.send("sessions").await?;
-        let said: Value = serde_json::from_str(&node.recv().await?)?;
-        let has = said["sessions"].as_u64().context("the node's reply has no session count")?;
+        let reply: Value = serde_json::from_str(&node.recv().await?)?;
+        let has = reply["sessions"].as_u64().context("the node's reply has no session count")?;
         ensure!(has >= sessions, "the new node has only {has} of {sessions} sessions after joining");
         Ok(begun.elapsed().as_secs_f64())
     }
@@ -84,7 +84,7 @@ impl Registries {
     /// Returns the cluster's changes per second with `outstanding` changes in flight in total.
     pub(crate) async fn rate(&mut self, outstanding: usize, millis: u128) -> anyhow::Result<f64> {
         let each = outstanding / self.nodes.len();
-        let answers = self.tell_all(&format!("closed {each} {millis}")).await?;
+        let answers = self.send_to_all(&format!("closed {each} {millis}")).await?;
         let rates: Option<Vec<f64>> = answers.iter().map(|answer| answer["rate"].as_f64()).collect();
         Ok(rates.context("a node's reply has no rate")?.iter().sum())
     }
@@ -93,7 +93,7 @@ impl Registries {
     /// total of `rate` changes per second.
     pub(crate) async fn latency(&mut self, rate: usize, millis: u128) -> anyhow::Result<(f64, f64)> {
         let each = rate.div_ceil(self.nodes.len());
-        let answers = self.tell_all(&format!("open {each} {millis}")).await?;
+        let answers = self.send_to_all(&format!("open {each} {millis}")).await?;
         let figure = |name: &str| -> anyhow::Result<Vec<f64>> {
             answers
                 .iter()
@@ -125,11 +125,11 @@ impl Registries {
         self.scratch.discard()
     }
 
-    async fn tell_all(&mut self, command: &str) -> anyhow::Result<Vec<Value>> {
-        let asked = self.nodes.iter_mut().map(async |node| {
+    async fn send_to_all(&mut self, command: &str) -> anyhow::Result<Vec<Value>> {
+        let requests = self.nodes.iter_mut().map(async |node| {
             node.send(command).await?;
             anyhow::Ok(serde_json::from_str::<Value>(&node.recv().await?)?)
         });
-        try_join_all(asked).await
+        try_join_all(requests).await
     }
 }

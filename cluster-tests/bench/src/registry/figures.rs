@@ -187,23 +187,23 @@ pub(crate) async fn attaches(report: &mut Report, rounds: usize) -> anyhow::Resu
 /// Measures the tables in a child process.
 pub(crate) async fn tables(report: &mut Report) -> anyhow::Result<()> {
     let mut helper = Helper::start(&["tables".to_owned(), SESSIONS.to_string()])?;
-    let said: Value = serde_json::from_str(&helper.recv().await?)?;
+    let output: Value = serde_json::from_str(&helper.recv().await?)?;
     let number =
         |value: &Value| value.as_f64().context("expected a number in the output of the tables process");
     for (name, key) in
         [(READS, "reads_per_s"), (LOOK_UPS, "look_ups_per_s"), (LOOK_UPS_TOGETHER, "look_ups_together_per_s")]
     {
         for look_ups in
-            said[key].as_array().context("the output of the tables process has no lookup rates")?
+            output[key].as_array().context("the output of the tables process has no lookup rates")?
         {
             report.add(name, number(look_ups)?);
         }
     }
-    let snapshot = &said["snapshot"];
+    let snapshot = &output["snapshot"];
     let figures = [
-        (LOOK_UPS_BESIDE, &said["look_ups_beside_per_s"]),
-        (OPENS, &said["opens_per_s"]),
-        (ROW, &said["row_bytes"]),
+        (LOOK_UPS_BESIDE, &output["look_ups_beside_per_s"]),
+        (OPENS, &output["opens_per_s"]),
+        (ROW, &output["row_bytes"]),
         (PAUSE, &snapshot["pause_ms"]),
         (SLOWEST, &snapshot["slowest_batch_ms"]),
         (SLOWEST_BEFORE, &snapshot["slowest_batch_before_ms"]),

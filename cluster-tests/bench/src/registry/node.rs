@@ -70,7 +70,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     let callers = Callers { registry, first: options.number << 32, profiles: subject::profiles() };
     let mut commands = commands();
     while let Some(line) = commands.next_line().await? {
-        send(callers.obey(&line).await?);
+        send(callers.execute(&line).await?);
     }
     Ok(())
 }
@@ -85,7 +85,7 @@ struct Callers {
 impl Callers {
     /// Executes one command: `closed CALLERS MILLIS`, `open RATE MILLIS`, `fill SESSIONS`,
     /// `snapshot` or `sessions`.
-    async fn obey(&self, line: &str) -> anyhow::Result<serde_json::Value> {
+    async fn execute(&self, line: &str) -> anyhow::Result<serde_json::Value> {
         let words: Vec<&str> = line.split(' ').collect();
         match words[..] {
             ["closed", callers, millis] => {

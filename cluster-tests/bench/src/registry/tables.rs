@@ -35,11 +35,11 @@ use crate::children::send;
 
 const NODES: u64 = 3;
 /// Number of lookups per sample.
-const ASKED: usize = 4_000_000;
+const LOOKUPS: usize = 4_000_000;
 /// Number of devices per batched lookup.
 const BURST: usize = 128;
 /// Duration of the measurement of lookups during concurrent session opens.
-const TOGETHER: Duration = Duration::from_secs(3);
+const CONCURRENT_DURATION: Duration = Duration::from_secs(3);
 
 /// Runs all measurements and sends the results to the parent as one line of JSON.
 pub(crate) fn measure(sessions: u64) -> anyhow::Result<()> {
@@ -166,36 +166,38 @@ fn step(at: usize) -> usize {
 /// each address depends on the previous read.
 fn read_memory(bytes: usize) -> f64 {
     let words = black_box(vec![1_usize; (bytes / size_of::<usize>()).max(1)]);
-    let ran_before = on_core();
-    black_box((0..ASKED).fold(0, |at, _| step(at).wrapping_add(words[(at >> 33) % words.len()])));
-    ASKED as f64 / (on_core() - ran_before).as_secs_f64()
+    let ran_before = thread_cpu_time();
+    black_box((0..LOOKUPS).fold(0, |at, _| step(at).wrapping_add(words[(at >> 33) % words.len()])));
+    LOOKUPS as f64 / (thread_cpu_time() - ran_before).as_secs_f64()
 }
 
 /// Measures random lookups per second of CPU time.
 fn look_up(log: &Log, ids: &[String], round: usize) -> anyhow::Result<f64> {
     let view = log.state.view();
     // Lay out the IDs in lookup order, so that cache misses on the IDs are not measured.
-    let asked: Vec<compact_str::CompactString> = walk(ids, round).take(ASKED).map(Into::into).collect();
-    let ran_before = on_core();
-    let held = asked.iter().filter(|id| matches!(view.route("default", id), Route::Held { .. })).count();
-    let took = on_core() - ran_before;
-    ensure!(held == asked.len(), "{} sessions were not found", asked.len() - held);
-    Ok(asked.len() as f64 / took.as_secs_f64())
+    let lookup_ids: Vec<compact_str::CompactString> =
+        walk(ids, round).take(LOOKUPS).map(Into::into).collect();
+    let ran_before = thread_cpu_time();
+    let held = lookup_ids.iter().filter(|id| matches!(view.route("default", id), Route::Held { .. })).count();
+    let took = thread_cpu_time() - ran_before;
+    ensure!(held == lookup_ids.len(), "{} sessions were not found", lookup_ids.len() - held);
+    Ok(lookup_ids.len() as f64 / took.as_secs_f64())
 }
 
 /// Like `look_up`, but in batches. Calls do not use batched lookups yet.
 fn look_up_together(log: &Log, ids: &[String], round: usize) -> anyhow::Result<f64> {
     let view = log.state.view();
-    let asked: Vec<compact_str::CompactString> = walk(ids, round).take(ASKED).map(Into::into).collect();
-    let ran_before = on_core();
+    let lookup_ids: Vec<compact_str::CompactString> =
+        walk(ids, round).take(LOOKUPS).map(Into::into).collect();
+    let ran_before = thread_cpu_time();
     let mut held = 0;
-    for burst in asked.chunks(BURST) {
+    for burst in lookup_ids.chunks(BURST) {
         let devices = burst.iter().map(|id| ("default", id.as_str()));
         view.routes_to(devices, |_, route| held += usize::from(matches!(route, Route::Held { .. })));
     }
-    let took = on_core() - ran_before;
-    ensure!(held == asked.len(), "{} sessions were not found", asked.len() - held);
-    Ok(asked.len() as f64 / took.as_secs_f64())
+    let took = thread_cpu_time() - ran_before;
+    ensure!(held == lookup_ids.len(), "{} sessions were not found", lookup_ids.len() - held);
+    Ok(lookup_ids.len() as f64 / took.as_secs_f64())
 }
 
 /// Writes a snapshot while applying batches. Returns its duration, size and restore time, and how
@@ -251,10 +253,10 @@ fn look_up_while_applying(
     let view = log.state.view();
     let stop = Arc::new(AtomicBool::new(false));
     let (stopped, ids) = (Arc::clone(&stop), Arc::new(ids));
-    let asked = Arc::clone(&ids);
+    let lookup_ids = Arc::clone(&ids);
     let reader = std::thread::spawn(move || {
         let (mut look_ups, begun) = (0_u64, Instant::now());
-        for id in walk(&asked, 3) {
+        for id in walk(&lookup_ids, 3) {
             black_box(view.route("default", id));
             look_ups += 1;
             if stopped.load(Ordering::Relaxed) {
@@ -264,7 +266,7 @@ fn look_up_while_applying(
         look_ups as f64 / begun.elapsed().as_secs_f64()
     });
     let started = Instant::now();
-    churn(&mut log, &ids, &profiles, || started.elapsed() > TOGETHER);
+    churn(&mut log, &ids, &profiles, || started.elapsed() > CONCURRENT_DURATION);
     stop.store(true, Ordering::Relaxed);
     reader.join().ok().context("the reader panicked")
 }
@@ -276,7 +278,7 @@ fn resident_bytes() -> u64 {
 }
 
 /// Returns this thread's CPU time, which is less sensitive to other load than wall-clock time.
-fn on_core() -> Duration {
+fn thread_cpu_time() -> Duration {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     Duration::from_nanos(text.split_whitespace().next().and_then(|run| run.parse().ok()).unwrap_or(0))
 }

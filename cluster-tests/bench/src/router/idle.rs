@@ -77,16 +77,16 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
         let mut device: RawDevice =
             opening.join_next().await.context("no connection attempt is pending")???;
         open += 1;
-        tokio::spawn(async move {
-            while device.recv_within(FOR_EVER).await.is_ok_and(|heard| heard.is_some()) {}
-        });
+        tokio::spawn(
+            async move { while device.recv_within(FOREVER).await.is_ok_and(|frame| frame.is_some()) {} },
+        );
     }
     send("attached");
     parent_gone().await;
     Ok(())
 }
 
-const FOR_EVER: std::time::Duration = std::time::Duration::from_secs(24 * 60 * 60);
+const FOREVER: std::time::Duration = std::time::Duration::from_secs(24 * 60 * 60);
 
 async fn connect(server: String, slots: u32) -> anyhow::Result<RawDevice> {
     let mut device = RawDevice::handshake(&server).await?;

@@ -55,7 +55,7 @@ async fn beside_a_device(setup: &Setup, reading: Reading) -> anyhow::Result<f64>
         });
     }
     tasks.spawn(async move {
-        while reading == Reading::Always && device.recv().await.is_ok_and(|heard| heard.is_some()) {}
+        while reading == Reading::Always && device.recv().await.is_ok_and(|frame| frame.is_some()) {}
         // Keep the connection open without reading from it.
         std::future::pending::<()>().await;
         drop(device);

@@ -64,8 +64,8 @@ pub(crate) fn table(options: &Options) -> String {
             need if need.used() > 1.0 => format!("**{}**", number(need.needed)),
             need => number(need.needed),
         });
-        let (what, unit, most) = (first.what, first.unit, number(first.allowed));
-        rows.push(format!("| {what}, {unit} | {most} | {} |", cells.join(" | ")));
+        let (what, unit, limit) = (first.what, first.unit, number(first.allowed));
+        rows.push(format!("| {what}, {unit} | {limit} | {} |", cells.join(" | ")));
     }
     let asked = designs.map(|design| design.asked(&world));
     for (at, (what, _)) in asked[0].iter().enumerate() {

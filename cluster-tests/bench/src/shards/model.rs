@@ -100,7 +100,7 @@ impl Design {
         let sent = attaches(a_zone) * CHANGE_BYTES * followers / leaders;
         let changes = connected * CHANGES_AN_HOUR / 3_600.0 / logs;
         let heartbeats = HEARTBEATS * logs * followers / leaders;
-        let most_heartbeats = CALLS_OF_A_PROCESSOR * world.processors * HEARTBEAT_PART;
+        let max_heartbeats = CALLS_OF_A_PROCESSOR * world.processors * HEARTBEAT_PART;
         let need = |what, unit, needed, allowed| Need { what, unit, needed, allowed };
         [
             need("memory of the fullest node", "GiB", memory / GIB, world.node_memory / GIB),
@@ -109,7 +109,7 @@ impl Design {
             need("a lost zone's devices back", "s", back(a_zone), RECOVERY_SECONDS),
             need("a leader sends meanwhile", "MB/s", sent / 1e6, NETWORK_BYTES / 1e6),
             need("changes in each log", "/s", changes, ATTACHES_OF_A_LOG),
-            need("a leader's heartbeats", "/s", heartbeats, most_heartbeats),
+            need("a leader's heartbeats", "/s", heartbeats, max_heartbeats),
         ]
     }
 

@@ -85,9 +85,9 @@ async fn replicas(report: &mut Report) -> anyhow::Result<()> {
     let mut registries = Registries::start().await?;
     let folder = registries.folder().to_owned();
     let (before, _) = registries.footprint()?;
-    let while_filled = most_bytes(&folder, registries.fill(SESSIONS)).await?;
+    let while_filled = peak_bytes(&folder, registries.fill(SESSIONS)).await?;
     let (filled, _) = registries.footprint()?;
-    let while_saved = most_bytes(&folder, registries.snapshot()).await?;
+    let while_saved = peak_bytes(&folder, registries.snapshot()).await?;
     let (saved, _) = registries.footprint()?;
     let copies = (SESSIONS * FOUNDERS as u64) as f64;
     report.add(REPLICA, filled.max(saved).saturating_sub(before) as f64 / copies);
@@ -96,14 +96,14 @@ async fn replicas(report: &mut Report) -> anyhow::Result<()> {
 }
 
 /// Returns the peak size of `folder` while `done` runs.
-async fn most_bytes<T>(folder: &Path, done: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<u64> {
+async fn peak_bytes<T>(folder: &Path, done: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<u64> {
     tokio::pin!(done);
-    let mut most = 0;
+    let mut peak = 0;
     loop {
         tokio::select! {
-            done = &mut done => return done.map(|_| most),
+            done = &mut done => return done.map(|_| peak),
             // Ignore errors, because files may be deleted during the scan.
-            () = sleep(SAMPLE_INTERVAL) => most = most.max(folder_bytes(folder).unwrap_or_default()),
+            () = sleep(SAMPLE_INTERVAL) => peak = peak.max(folder_bytes(folder).unwrap_or_default()),
         }
     }
 }
