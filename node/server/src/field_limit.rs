@@ -14,10 +14,10 @@ use rollcall_proto::{
 use thiserror::Error;
 
 /// The maximum number of fields in a message, including nested ones. The largest valid messages
-/// stay below it: a packet of 10,000 calls, and the three call lists of a device with the maximum
-/// capacity.
+/// stay below it: an `InvokeStream` message with 10,000 calls, and a device frame with three lists
+/// of calls, each as long as the maximum device capacity.
 pub(crate) const MAX_FIELDS: usize = 500_000;
-/// The same as prost's recursion limit.
+/// The maximum nesting depth of a message, equal to prost's recursion limit.
 const MAX_DEPTH: u32 = 100;
 
 static TYPES: LazyLock<DescriptorPool> =

@@ -39,7 +39,7 @@ pub(crate) enum Coding {
     Gzip,
 }
 
-/// A request names a compression that nodes do not implement.
+/// The error for a request that uses an unsupported compression algorithm.
 #[derive(Debug, Error)]
 #[error("unsupported compression `{0}`: use gzip or identity")]
 pub(crate) struct UnsupportedCoding(String);

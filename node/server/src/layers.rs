@@ -12,7 +12,7 @@ const FRONTS: [&str; 7] = ["console", "grpc", "http", "openapi", "probes", "seki
 /// The modules of `api` that combine the front ends, and so may import them.
 const ABOVE_FRONTS: [&str; 2] = ["port", "routes"];
 
-/// Parses the rows of the table in `lib.rs`, top first.
+/// Parses the table in `lib.rs`. Returns the module names of each layer, highest layer first.
 fn layers() -> Vec<Vec<&'static str>> {
     let rows = include_str!("lib.rs").lines().filter_map(|line| line.strip_prefix("//! | `"));
     rows.filter_map(|row| row.split_once("` |")).map(|(modules, _)| modules.split("`, `").collect()).collect()
@@ -116,7 +116,7 @@ fn modules_import_only_downwards() {
             wrong.extend(imports.iter().map(|import| format!("{file} imports {import}")));
         }
     }
-    assert!(wrong.is_empty(), "imports against the tables in lib.rs and api/mod.rs: {wrong:#?}");
+    assert!(wrong.is_empty(), "imports violate the layering in lib.rs and api/mod.rs: {wrong:#?}");
 }
 
 #[test]

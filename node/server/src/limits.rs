@@ -72,9 +72,10 @@ pub const SUBSCRIBERS: usize = 1_000;
 pub const SUBSCRIBER_EVENTS: usize = 16_384;
 /// The maximum size of one subscriber's queue. An event in several queues is stored only once.
 pub const SUBSCRIBER_BYTES: usize = 8 * 1024 * 1024;
-/// The maximum total size of all subscriber queues, not counting [`SUBSCRIBER_SHARE_BYTES`] for
-/// each. A shared event counts once per queue, because subscribers that stalled at different times
-/// share nothing. At this limit, queues cannot grow beyond [`SUBSCRIBER_SHARE_BYTES`].
+/// The maximum total size of all subscriber queues, not counting the first
+/// [`SUBSCRIBER_SHARE_BYTES`] of each queue. An event in several queues counts once per queue,
+/// because the queues of subscribers that stalled at different times have no events in common. At
+/// this limit, queues cannot grow beyond [`SUBSCRIBER_SHARE_BYTES`].
 pub const SUBSCRIBERS_BYTES: usize = 512 * 1024 * 1024;
 /// The queue size guaranteed to each subscriber, enough for several of the largest events.
 pub const SUBSCRIBER_SHARE_BYTES: usize = 512 * 1024;
@@ -86,11 +87,11 @@ pub const RELAY_BYTES: usize = 32 * 1024 * 1024;
 pub const RELAY_MESSAGE_EVENTS: usize = 256;
 /// The size at which a message of events to another node is considered full.
 pub const RELAY_MESSAGE_BYTES: usize = 256 * 1024;
-/// The maximum size of a node's list of subscriptions. It fits the worst case, because rejecting
-/// the list would cut the node off from all remote events.
+/// The maximum size of the list of subscriptions that a node sends to other nodes. It is sized for
+/// the largest possible list, because a node whose list is rejected receives no remote events.
 pub const RELAY_LIST_BYTES: usize = SUBSCRIBERS * (LABELS * (2 * LABEL_BYTES + 16) + 1_024);
-/// How long a new subscription waits for unresponsive nodes. Such a node either loses its lease
-/// soon or learns of the subscription later.
+/// How long a new subscription waits for the other nodes to acknowledge it. A node that does not
+/// respond in time either loses its lease soon or receives the subscription later.
 pub const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The maximum number of policies with a webhook. Each is an event subscriber on every node.
@@ -105,7 +106,7 @@ pub const WEBHOOK_SECRETS: usize = 4;
 pub const WEBHOOK_BATCH_EVENTS: usize = 500;
 /// The maximum size of the events in one webhook request, well below the common 1 MiB body limit.
 pub const WEBHOOK_BATCH_BYTES: usize = 512 * 1024;
-/// How long an event waits for others to be batched with.
+/// How long a webhook batch waits for more events before it is sent.
 pub const WEBHOOK_BATCH_WAIT: Duration = Duration::from_secs(1);
 /// The timeout of a webhook request.
 pub const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -152,8 +153,9 @@ pub const MAX_COMMAND_ATTEMPTS: u32 = 100;
 pub const COMMAND_CHANGES_QUEUED: usize = 4_096;
 /// The delay before proposing the result of an attempt again if no leader accepted it.
 pub const COMMAND_CHANGE_RETRY: Duration = Duration::from_millis(500);
-/// How long a lagging node waits to apply its own committed command change. It is generous, because
-/// the node cannot proceed without the change.
+/// How long a node waits for its replica to apply a device command change that the node proposed
+/// and the cluster has committed. It is generous, because the node cannot proceed without the
+/// change.
 pub const COMMAND_CHANGE_APPLIED: Duration = Duration::from_secs(60);
 /// The initial backoff after an attempt without a reply. It doubles up to [`MAX_COMMAND_RETRY`].
 pub const COMMAND_RETRY: Duration = Duration::from_secs(1);
@@ -164,8 +166,8 @@ pub const MAX_COMMAND_RETRY: Duration = Duration::from_secs(60);
 pub const COMMAND_SCAN: Duration = Duration::from_secs(60);
 /// The number of devices scanned before yielding to other tasks, about a millisecond of work.
 pub const COMMAND_SCAN_DEVICES: usize = 1_000;
-/// The batch size in which a new watch reads device commands. It is large because every batch scans
-/// all commands.
+/// The number of device commands that a new watch reads per batch. It is large because every batch
+/// scans all commands.
 pub const COMMANDS_READ: usize = 50_000;
 /// The number of Raft entries with command changes retained for slow watchers. A watcher that falls
 /// further behind receives all commands again. An entry can hold 2,000 changes of 300 bytes, so a
@@ -195,16 +197,17 @@ pub const RATE_BURST: Duration = Duration::from_secs(1);
 /// The maximum number of entries per rate limit table, at about 100 bytes each. Further callers or
 /// groups share one entry until others become idle.
 pub const RATES_KEPT: usize = 10_000;
-/// The maximum debt that a rate limit accumulates when other nodes admit excess calls. This bounds
-/// how long such a burst can block later calls.
+/// The maximum debt of a rate limit, expressed as time at the sustained rate. Debt accumulates when
+/// other nodes admit more calls than the limit allows, so this bounds how long such a burst can
+/// block later calls.
 pub const RATE_DEBT: Duration = Duration::from_secs(5);
 /// The interval between usage reports to other nodes. Reports at this rate are cheap, and the delay
 /// is too short for people to notice.
 pub const USAGE_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a usage report stays valid. It spans several intervals to tolerate lost reports.
 pub const USAGE_EXPIRES: Duration = Duration::from_secs(1);
-/// The maximum number of accounts per usage report, at up to 600 bytes each. The others wait for a
-/// later report.
+/// The maximum number of entries per usage report. An entry holds the usage of one counter of a
+/// `limit` rule and takes up to 600 bytes. The remaining entries are sent in a later report.
 pub const USAGES_REPORTED: usize = 2_000;
 /// The retry delay suggested when too many calls are in flight. It is a guess, but most calls end
 /// sooner.
@@ -214,8 +217,8 @@ pub const IN_FLIGHT_RETRY_AFTER: Duration = Duration::from_millis(100);
 /// indefinitely. It is below the throughput of a poor mobile network.
 pub const REQUEST_BYTES_PER_SECOND: u64 = 16 * 1024;
 
-/// How often a node polls the registry for changed access rules. A poll is a single load, and
-/// changes should apply within a second.
+/// How often a node polls the registry for changed access rules. A poll is a single read from
+/// memory, and changes should apply within a second.
 pub const STORED_RULES_LOOK: Duration = Duration::from_millis(200);
 
 /// The interval of HTTP/2 pings on idle connections, which detect dead peers and refresh NAT state.
@@ -237,20 +240,22 @@ pub const POLICY_CHANGE_ATTEMPTS: u32 = 5;
 pub const POLICY_CHANGES_AT_ONCE: usize = 32;
 /// The maximum number of rules with a dedicated metric series. The rest are counted as `_other`.
 pub const RULES_SHOWN: usize = 1_000;
-/// The load, in percent, at which low-priority calls are shed: before reconnecting devices are
-/// refused, and well before other calls are.
+/// The load, in percent, at which low-priority calls are shed. It is below the load at which
+/// reconnecting devices are refused, and well below the load at which other calls are refused.
 pub const LOW_PRIORITY_PRESSURE: u32 = 70;
 /// The retry delay suggested for a shed call. Load drops within a second or two of shedding.
 pub const LOW_PRIORITY_RETRY_AFTER: Duration = Duration::from_secs(2);
-/// The number of probes that must succeed to close a half-open breaker. A single probe could
-/// succeed by chance.
+/// The number of probes that must succeed to close a half-open circuit breaker. A single probe
+/// could succeed by chance.
 pub const BREAKER_PROBES: u32 = 3;
 
-/// The maximum number of copies in flight per node. Beyond it, calls are not copied.
+/// The maximum number of calls in flight per node that `copy` policy rules have created. Beyond it,
+/// calls are not copied.
 pub const COPIES_IN_FLIGHT: usize = 256;
 /// The maximum payload size of a copied call, which bounds all copies in flight to 16 MiB.
 pub const COPY_BYTES: usize = 64 * 1024;
-/// The maximum number of samples per namespace and node. New samples evict the oldest.
+/// The maximum number of calls sampled by policy rules that a node stores per namespace. New
+/// samples evict the oldest.
 pub const SAMPLES: usize = 1_000;
 /// The maximum total size of the samples on a node.
 pub const SAMPLES_BYTES: usize = 8 * 1024 * 1024;
@@ -260,12 +265,13 @@ pub const SAMPLE_PAYLOAD_BYTES: usize = 16 * 1024;
 /// The maximum number of groups with dedicated call metrics, at four series each. The rest are
 /// counted as `_other`.
 pub const GROUPS_SHOWN: usize = 200;
-/// The number of additional groups without devices that get dedicated call metrics, enough to
-/// reveal mistyped group names.
+/// The number of groups without devices that get dedicated call metrics, in addition to
+/// [`GROUPS_SHOWN`]. This is enough to reveal mistyped group names.
 pub const GROUPS_OF_NOBODY_SHOWN: usize = 20;
 /// The capacity of the log queue, in lines. Further lines are dropped and counted.
 pub const LOG_LINES: usize = 16_384;
-/// Histogram buckets for durations in seconds, from an in-memory call to the longest typical one.
+/// Histogram buckets for durations in seconds, from a call with no network delay to the longest
+/// typical call.
 pub const SECONDS_BUCKETS: &[f64] =
     &[0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 20.0, 30.0, 60.0];
 /// Histogram buckets for counts, from a single change to a full batch.
@@ -296,8 +302,8 @@ pub const REVIEW_SPREAD: Duration = Duration::from_secs(5);
 pub const REAUTH_BEFORE: Duration = Duration::from_secs(60);
 /// The maximum length of a token that a device sends for renewal. Longer ones are ignored.
 pub const TOKEN_BYTES: usize = 16 * 1024;
-/// How long a device may stay connected after being notified that its credential has ended, enough
-/// to reconnect and attach again.
+/// How long a device may stay connected after being notified that its credential is no longer
+/// valid. This is long enough for it to reconnect and attach again.
 pub const CREDENTIAL_END_GRACE: Duration = Duration::from_secs(1);
 /// The minimum interval between two requests for a new token.
 pub const REAUTH_AGAIN: Duration = Duration::from_secs(5);
@@ -324,7 +330,8 @@ pub const MAX_KEYS_RETRY: Duration = Duration::from_secs(10);
 /// The initial backoff after a failed key fetch. It is short because outages are often brief, and
 /// doubles up to [`MAX_KEYS_RETRY`].
 pub const MIN_KEYS_RETRY: Duration = Duration::from_secs(1);
-/// The minimum interval after a successful key fetch, however many tokens use unknown keys.
+/// The minimum interval between a successful key fetch and the next fetch, regardless of how many
+/// tokens are signed with unknown keys.
 pub const MIN_KEYS_INTERVAL: Duration = Duration::from_secs(10);
 /// The timeout of a key fetch.
 pub const KEYS_FETCH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -362,7 +369,8 @@ pub const PREFLIGHT_KEPT: Duration = Duration::from_secs(7_200);
 /// The maximum number of patterns in `allowed_origins`. Each browser request is checked against all
 /// of them.
 pub const MAX_ORIGINS: usize = 64;
-/// A node warns at startup if its open file limit is lower. Each device connection needs a file.
+/// The open file limit below which a node warns at startup. Each device connection needs a file
+/// descriptor.
 pub const MIN_OPEN_FILES: u64 = 65_536;
 /// The number of file descriptors reserved for the node's own use, capped at a quarter of the open
 /// file limit. Half of the reserve covers nine peers with ten connections each, plus probes and
@@ -373,14 +381,16 @@ pub const OPEN_FILES_RESERVED: u64 = 512;
 pub const FSYNC_BYTES: usize = 4096;
 /// The number of writes in the disk benchmark, which reports their median.
 pub const FSYNC_TRIES: usize = 5;
-/// An fsync that takes longer is reported as slow. etcd recommends 10 ms at the 99th percentile.
+/// The duration above which an fsync is reported as slow. etcd recommends 10 ms at the 99th
+/// percentile.
 pub const FSYNC_SLOW: Duration = Duration::from_millis(20);
 /// The timeout of a diagnostic DNS lookup.
 pub const NAME_TIMEOUT: Duration = Duration::from_secs(2);
-/// A DNS lookup that takes longer is reported as slow, since it could make a node miss an election.
+/// The duration above which a DNS lookup is reported as slow, since such a delay could make a node
+/// miss an election.
 pub const NAME_SLOW: Duration = Duration::from_millis(250);
-/// A larger clock difference between nodes is reported. Device records expire by the wall clock, by
-/// default a day after the device disconnects.
+/// The clock difference between nodes above which a warning is reported. Device records expire by
+/// the wall clock, by default a day after the device disconnects.
 pub const MAX_CLOCK_SKEW: Duration = Duration::from_secs(2);
 
 /// The TCP accept backlog, sized to absorb a reconnect storm.
@@ -475,10 +485,10 @@ pub const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
 /// The HTTP/2 flow-control window per connection.
 pub const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 
-/// The maximum number of unapplied log entries for a node to be ready.
+/// The maximum number of unapplied log entries that a node may have and still be ready.
 pub const MAX_APPLY_LAG: u64 = 10_000;
-/// A node is not ready while a disk write has taken longer than this. The value equals the lease
-/// duration, and exceeds the latency of any disk that is merely slow.
+/// How long a disk write may be pending before the node is reported as not ready. The value equals
+/// the lease duration, and exceeds the latency of any disk that is merely slow.
 pub const MAX_WRITE_TIME: Duration = Duration::from_secs(3);
 /// How often readiness is evaluated.
 pub const READINESS_INTERVAL: Duration = Duration::from_millis(250);
@@ -490,16 +500,17 @@ pub const QUORUM_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The maximum number of log entries by which other voters may lag when a voter stops. Under load,
 /// some entries are always in flight.
 pub const MAX_QUORUM_CHECK_LAG: u64 = 100;
-/// How long a voter waits for another to return while all voters are down or stopping. A deleted
-/// pod restarts within seconds, so if none returns, the whole cluster is being stopped.
+/// How long a stopping voter waits for another voter to return while all voters are down or
+/// stopping. A deleted pod restarts within seconds, so if none returns, the whole cluster is being
+/// stopped.
 pub const CLUSTER_STOPS_AFTER: Duration = Duration::from_secs(15);
 /// A node that `rollcall prestop` has cleared for shutdown stops itself after this time if it has
 /// received no signal.
 pub const STOP_EXPECTED_WITHIN: Duration = Duration::from_secs(120);
 /// The maximum number of concurrent `rollcall prestop` connections. Further ones wait.
 pub const PRESTOP_CLIENTS: usize = 16;
-/// How long a stopping node tries to leave the cluster. The Helm chart allows 15 s beyond the
-/// drain.
+/// How long a stopping node tries to leave the cluster. The Helm chart's termination grace period
+/// leaves 15 s after the drain.
 pub const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a drain reports its progress.
 pub const DRAIN_SHOWN: Duration = Duration::from_millis(250);

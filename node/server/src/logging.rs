@@ -105,9 +105,9 @@ fn parse(filter: &str) -> Result<EnvFilter, ParseError> {
 
 /// Expands `filter` into the directives to install.
 ///
-/// A plain `info` silences openraft, which logs ten lines per second about an unreachable node that
-/// the registry already reports once. The audit log is always enabled, so that nobody can hide an
-/// action by changing the filter first.
+/// The filter `info` restricts openraft to errors, because openraft logs ten lines per second about
+/// an unreachable node, which the registry already reports once. The audit log is always enabled,
+/// so that nobody can hide an action by changing the filter first.
 fn directives(filter: &str) -> String {
     let filter = if filter == "info" { "info,openraft=error" } else { filter };
     let aliases = filter.split(',').filter_map(aliased);

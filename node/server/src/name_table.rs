@@ -16,7 +16,8 @@ type Shard<T> = RwLock<HashMap<CompactString, Arc<T>>>;
 /// A bounded map from names to values, sharded to reduce lock contention.
 ///
 /// When a shard is full, its idle entries are evicted. If none is idle, further names share one
-/// overflow value, so inventing names neither exhausts memory nor evades a limit.
+/// overflow value, so a client that sends many distinct names can neither exhaust memory nor evade
+/// a limit.
 #[derive(Debug)]
 pub(crate) struct NameTable<T> {
     shards: Box<[Shard<T>]>,

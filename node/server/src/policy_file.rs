@@ -134,8 +134,8 @@ fn read_amount(field: &str, value: &Value) -> Option<u64> {
     text.parse().ok().or_else(size)
 }
 
-/// Returns the mask of the fields that a file controls: all that this version supports. Fields that
-/// only a newer node has are left unchanged.
+/// Returns the update mask for applying a policy file. It lists every `GroupPolicy` field that this
+/// version supports, so fields that only a newer node supports are left unchanged.
 pub fn fields() -> Result<FieldMask, String> {
     Ok(FieldMask {
         paths: descriptor("GroupPolicy")?.fields().map(|field| field.name().to_owned()).collect(),
@@ -155,8 +155,9 @@ pub fn message_to_json(name: &str, message: &impl Message) -> Result<Value, Stri
     json.serialize_with_options(serde_json::value::Serializer, &options).map_err(|error| error.to_string())
 }
 
-/// Rejects an empty list in the conditions of an `allow` or `deny`. Protobuf cannot distinguish it
-/// from an absent one, so a generated list that happens to be empty would match every call.
+/// Rejects an empty list in the conditions of an `allow` or `deny` rule. Protobuf cannot
+/// distinguish it from an absent one, so a generated list that happens to be empty would match
+/// every call.
 fn check_empty_lists(policy: &Value, place: &str) -> Result<(), String> {
     let rules = policy["rules"].as_array().into_iter().flatten().enumerate();
     for (at, rule) in rules.filter(|(_, rule)| !rule["allow"].is_null() || !rule["deny"].is_null()) {

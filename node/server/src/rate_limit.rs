@@ -44,7 +44,7 @@ impl Rate {
         taken.or_else(next).map(drop)
     }
 
-    /// Returns what [`Self::take`] would return, without charging the request.
+    /// Like [`Self::take`], but does not charge the request.
     pub(crate) fn check(&self, per_second: u32, burst: Duration, now_ns: u64) -> Result<(), Duration> {
         let Some(distance) = Duration::from_secs(1).checked_div(per_second) else { return Ok(()) };
         advance(self.due_ns.load(Relaxed), distance, burst, now_ns).map(drop)
@@ -57,8 +57,8 @@ impl Rate {
         let _ = self.due_ns.fetch_update(Relaxed, Relaxed, previous);
     }
 
-    /// Unconditionally charges `count` requests that another node admitted. The resulting debt is
-    /// capped at `most`.
+    /// Unconditionally charges `count` requests that another node admitted. The theoretical arrival
+    /// time advances to at most `most` ahead of `now_ns`.
     pub(crate) fn charge(&self, count: u32, per_second: u32, most: Duration, now_ns: u64) {
         let Some(distance) = Duration::from_secs(1).checked_div(per_second) else { return };
         let (cost_ns, most_ns) = (nanoseconds(distance.saturating_mul(count)), nanoseconds(most));
@@ -71,7 +71,8 @@ impl Rate {
     }
 }
 
-/// Returns the theoretical arrival time after one more request, or the delay until it conforms.
+/// Returns the theoretical arrival time after one more request, or the delay until that request
+/// would be within the limit.
 fn advance(due_ns: u64, distance: Duration, burst: Duration, now_ns: u64) -> Result<u64, Duration> {
     let due_ns = due_ns.max(now_ns).saturating_add(nanoseconds(distance));
     match (due_ns - now_ns).saturating_sub(nanoseconds(burst)) {
@@ -122,7 +123,8 @@ impl Default for RateLimiter {
 }
 
 impl RateLimiter {
-    /// Returns the usage of `name`. Entries without debt or requests in flight may be evicted.
+    /// Returns the usage of `name`. An entry may be evicted if its full burst is available and it
+    /// has no requests in flight.
     pub(crate) fn usage(&self, name: &str) -> Arc<NameUsage> {
         self.names.get(name, |usage| usage.rate.is_paid_off(self.now_ns()))
     }

@@ -9,10 +9,11 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// How many times larger the second input is.
 const GROWTH: u32 = 10;
-/// The allowed increase in cost per unit of input. Linear code measures about 1, sorting and
-/// doubling buffers up to 2, and quadratic code [`GROWTH`].
+/// The allowed increase in cost per unit of input. The factor is about 1 for linear code, up to 2
+/// for code that sorts or doubles its buffers, and [`GROWTH`] for quadratic code.
 const TOLERANCE: u32 = 4;
-/// The number of measurements. Taking their minimum discards interrupts and cold caches.
+/// The number of measurements. Taking their minimum removes the noise from interrupts and cold
+/// caches.
 const SAMPLES: usize = 5;
 /// Costs below these values are too small to compare.
 const CPU_NOISE: Duration = Duration::from_micros(200);
