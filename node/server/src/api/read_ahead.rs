@@ -1,7 +1,8 @@
 //! A read buffer that exists only while data keeps arriving.
 //!
-//! tungstenite reads no more per system call than its permanent buffer holds, which is small so that
-//! idle connections are cheap. A large message would therefore take hundreds of reads.
+//! Each read by tungstenite is limited to the size of its permanent buffer, which is kept small so
+//! that idle connections use little memory. Without read-ahead, a large message would take hundreds
+//! of system calls.
 
 use std::{
     io,
@@ -14,7 +15,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 use crate::limits::WEBSOCKET_READ_AHEAD_BYTES;
 
-/// Wraps a connection. After a read has filled its caller's buffer, the next one uses a larger buffer.
+/// Wraps a connection. After a read has filled its caller's buffer, the next read uses a larger
+/// buffer.
 pub(crate) struct ReadAhead<S> {
     inner: S,
     /// Bytes that were read ahead. Unallocated while the connection is idle.

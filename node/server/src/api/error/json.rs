@@ -221,8 +221,8 @@ mod tests {
 
     #[test]
     fn error_body_includes_connect_details() {
-        let failure =
-            rollcall_router::Failure::not_executed(Reason::NotConnected, "it is away").on_device("phone-9");
+        let failure = rollcall_router::Failure::not_executed(Reason::NotConnected, "device is offline")
+            .on_device("phone-9");
         let (response, body) = failed(&failure);
         assert_eq!(response.status(), StatusCode::NOT_FOUND);
         assert_eq!(body["code"], "failed_precondition");

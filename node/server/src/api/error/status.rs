@@ -39,7 +39,7 @@ pub mod kind {
     pub const CHANGE_NOT_APPLIED: ErrorKind = kind(Code::Aborted, "REPLICA_BEHIND");
     /// The request must be sent to the node given in the `node` and `api_addr` metadata.
     pub const OTHER_NODE: ErrorKind = kind(Code::FailedPrecondition, "OTHER_NODE");
-    /// The request is addressed to another node, which does not exist.
+    /// The request is addressed to a node that does not exist.
     pub const NO_SUCH_OTHER_NODE: ErrorKind = kind(Code::NotFound, "OTHER_NODE");
     /// The session's epoch differs from the requested one. The `epoch` metadata has the current
     /// value.

@@ -39,7 +39,7 @@ pub(super) enum Groups<'a> {
 pub(super) enum Scope {
     /// No condition: the caller administers the whole namespace.
     Namespace,
-    /// The device must have no other groups when the change is applied.
+    /// When the change is applied, the device must not belong to any group outside this list.
     Groups(DeviceKey, Vec<CompactString>),
 }
 
@@ -92,7 +92,7 @@ pub(super) fn permit<T>(
 ///
 /// The caller must administer either the whole namespace or every affected group. The affected
 /// groups are the device's current groups, its new groups, and the groups that its device key
-/// allows. The key counts because it outlives the device's record.
+/// allows. The key's groups are included because the key outlives the device's record.
 pub(super) async fn authorize_device<T: Sync>(
     request: &Request<T>,
     cluster: &Registry,
@@ -105,8 +105,8 @@ pub(super) async fn authorize_device<T: Sync>(
     if who.may(Verb::Administer, &device.namespace, None) {
         return Ok(Scope::Namespace);
     }
-    // Catch up first, because the device may have just joined or left the caller's groups through
-    // another node.
+    // Catch up with the leader first, because the device may have just joined or left the caller's
+    // groups through another node.
     catch_up(cluster).await?;
     let view = cluster.view();
     let may_administer = |group: &CompactString| who.may(Verb::Administer, &device.namespace, Some(group));

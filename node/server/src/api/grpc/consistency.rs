@@ -33,8 +33,8 @@ pub(super) async fn fresh(cluster: &Registry, consistency: i32, min_index: u64) 
 /// Waits until the local replica has applied every change that any node has acknowledged.
 ///
 /// Call this before validating a change against the replica: the caller may have just created the
-/// device, command or token through another node. During an election, this waits as long as the
-/// change itself would.
+/// device, command or token through another node. While there is no leader, this retries for up to
+/// `CHANGE_TIMEOUT`, as the change itself would.
 ///
 /// # Errors
 /// Fails like [`fresh`], with the outcome `NOT_EXECUTED`.
@@ -52,8 +52,8 @@ pub(super) async fn catch_up(cluster: &Registry) -> Result<(), Refusal> {
     })
 }
 
-/// Returns the cluster ID for responses, or an empty string if the cluster has not been founded
-/// yet.
+/// Returns the cluster ID for responses, or an empty string if the cluster has not been
+/// bootstrapped yet.
 pub(super) fn cluster_id(cluster: &Registry) -> String {
     cluster.view().cluster_id().map(|id| id.to_string()).unwrap_or_default()
 }

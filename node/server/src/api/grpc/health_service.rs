@@ -24,7 +24,8 @@ pub struct HealthApi {
     readiness: watch::Receiver<Readiness>,
 }
 
-/// Services whose health is the node's readiness. The empty name is the server as a whole.
+/// The services that report the node's readiness as their health. The empty name stands for the
+/// server as a whole.
 const BY_READINESS: &[&str] = &[
     "",
     "readiness",

@@ -1,8 +1,8 @@
 //! The metadata of calls and replies in HTTP headers, in two forms.
 //!
-//! `rollcall-meta-NAME: VALUE` is convenient, but HTTP lowers the case of header names, and nginx
-//! drops request headers with `_`, `.` or `%` in their names. `rollcall-metadata: NAME=VALUE,…`
-//! puts the names into a header value, where they arrive unchanged.
+//! `rollcall-meta-NAME: VALUE` is convenient, but HTTP does not preserve the case of header names,
+//! and nginx drops request headers with `_`, `.` or `%` in their names. `rollcall-metadata:
+//! NAME=VALUE,…` puts the names into a header value, where they arrive unchanged.
 
 use std::{
     collections::{HashMap, HashSet},

@@ -111,8 +111,8 @@ where
     }
 }
 
-/// Returns whether the device closed the connection for good, because it stopped or its page was
-/// unloaded. Any other close code means that it will reconnect.
+/// Returns whether the device closed the connection permanently, because it stopped or its web page
+/// was unloaded. Any other close code means that it will reconnect.
 fn is_final(close: Option<&CloseFrame>) -> bool {
     close.is_none_or(|close| {
         matches!(close.code, WebSocketCode::Normal | WebSocketCode::Away | WebSocketCode::Status)

@@ -18,7 +18,7 @@ use crate::{
 /// Converts a command to its API message, which includes the result but not the payload.
 pub(super) fn command(known: &DeviceCommand, rules: &CommandRules) -> api::Command {
     let request = &known.request;
-    // An attempt that was not counted never reached the device.
+    // If `attempts` is 0, the last attempt never reached the device, so its times are omitted.
     let sent = known.last_attempt.as_ref().filter(|_| known.attempts > 0);
     api::Command {
         command_id: known.id.to_string(),

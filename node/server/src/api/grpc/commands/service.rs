@@ -81,8 +81,8 @@ impl CommandApi {
     /// If the request names a single device and the local replica already contains that device, the
     /// command is stored without catching up with the leader first. This keeps latency low.
     async fn store(&self, asked: &CommandRequest) -> Result<StoredCommands, Refusal> {
-        // Some commands may have been stored. Return the key, so that a retry does not duplicate
-        // them.
+        // Some commands may have been stored. Include the request's idempotency key in the error,
+        // so that a retry with that key does not duplicate them.
         let with_key = |refusal: Refusal| refusal.with("key", asked.key.as_str());
         let refusal = |error| match error {
             StoreError::Change(_) => with_key(error.into()),

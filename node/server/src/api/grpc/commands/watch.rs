@@ -22,8 +22,9 @@ type Sender = mpsc::Sender<Result<WatchCommandsResponse, Status>>;
 
 /// Opens a watch.
 ///
-/// The stream yields all matching commands, then an empty message as a marker, then changes. It
-/// ends when the client disconnects, `connection_end` resolves or the node has `drained`.
+/// The stream yields all matching commands, then an empty message that marks the end of this
+/// listing, and then changes. It ends when the client disconnects, `connection_end` resolves or the
+/// node has `drained`.
 ///
 /// # Errors
 /// Fails if a request field is invalid.

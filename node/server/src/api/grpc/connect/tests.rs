@@ -98,7 +98,7 @@ async fn json_is_transcoded_to_and_from_protobuf() {
 #[tokio::test]
 async fn streams_use_json_lines_or_connect_frames() {
     let event = WatchDevicesResponse { device: Some(phone()), ..Default::default() }.encode_to_vec();
-    let (seen, end) = (Seen::default(), Status::unavailable("the node stops"));
+    let (seen, end) = (Seen::default(), Status::unavailable("shutting down"));
     let router = service(vec![event.clone(), event.clone()], end, seen);
     let (status, _, body) = ask(router.clone(), WATCH, "application/json", "").await;
     let lines: Vec<Value> =
@@ -107,7 +107,7 @@ async fn streams_use_json_lines_or_connect_frames() {
     assert_eq!(lines[1]["device"]["device_id"], "phone-1");
     assert_eq!(
         (&lines[2]["error"]["code"], &lines[2]["error"]["message"]),
-        (&json!("unavailable"), &json!("the node stops"))
+        (&json!("unavailable"), &json!("shutting down"))
     );
 
     let (_, kind, body) = ask(router.clone(), WATCH, "application/connect+proto", frame(0, b"")).await;
@@ -126,7 +126,7 @@ async fn streams_use_json_lines_or_connect_frames() {
 
 #[tokio::test]
 async fn body_is_not_read_when_headers_are_refused() {
-    let router = service(Vec::new(), Status::permission_denied("not you"), Seen::default());
+    let router = service(Vec::new(), Status::permission_denied("denied"), Seen::default());
     let unread = Body::from_stream(futures::stream::poll_fn(
         |_| -> std::task::Poll<Option<Result<Bytes, Infallible>>> {
             panic!("request body should not be read")
@@ -136,7 +136,7 @@ async fn body_is_not_read_when_headers_are_refused() {
     let body: Value = serde_json::from_slice(&body).unwrap();
     assert_eq!(
         (status, &body["code"], &body["message"]),
-        (403, &json!("permission_denied"), &json!("not you"))
+        (403, &json!("permission_denied"), &json!("denied"))
     );
 }
 

@@ -167,7 +167,7 @@ mod tests {
     async fn lost_stream_is_distinguished_from_clean_end() {
         let frame = || Ok(IncomingFrame::from(pong()));
         assert_eq!(read(0, None).await, [frame()]);
-        assert_eq!(read(0, Some(Status::cancelled("given up"))).await, [frame()]);
+        assert_eq!(read(0, Some(Status::cancelled("cancelled"))).await, [frame()]);
         assert_eq!(read(0, Some(Status::unavailable("lost"))).await, [frame(), Err(Code::Unavailable)]);
         assert_eq!(read(1, None).await[0], Err(Code::Internal));
     }

@@ -1,8 +1,9 @@
 //! `rollcall.peer.v1.EventRelayService`: relays events of this node's devices to subscribers on
 //! other nodes.
 //!
-//! A subscribing node streams versioned lists of its interests. Each list replaces the previous one
-//! and is acknowledged with its version. Matching events flow back on the same stream.
+//! A subscribing node streams versioned lists of its interests, which are the event filters of its
+//! subscribers. Each list replaces the previous one and is acknowledged with its version. Matching
+//! events flow back on the same stream.
 
 use std::{future::poll_fn, pin::Pin, sync::Arc};
 

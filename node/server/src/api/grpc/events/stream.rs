@@ -1,8 +1,9 @@
 //! The response stream of `SubscribeEvents`, which ends without losing events.
 //!
 //! When its connection is about to close, the stream stays subscribed for a short handover period.
-//! During that time, other nodes stop routing queue events to it, and the client can open a new
-//! subscription. The stream then unsubscribes, flushes its buffered events and ends with a status.
+//! During that time, other nodes stop routing events to it if it is a member of a queue (a set of
+//! subscribers that share events), and the client can open a new subscription. The stream then
+//! unsubscribes, flushes its buffered events and ends with a status.
 
 use std::{
     pin::Pin,
@@ -29,7 +30,7 @@ const HANDOVER: Duration = Duration::from_secs(2);
 /// The time that other nodes need to stop routing a queue's events to a departing member.
 const QUEUE_HANDOVER: Duration = Duration::from_millis(250);
 
-/// Who must be notified before a stream ends, which determines the handover period.
+/// The party that must be notified before a stream ends. It determines the handover period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum EndNotice {
     None,

@@ -19,8 +19,8 @@ use super::service::{call_request, duration};
 use crate::calls::{CallRequest, Headers, InvalidField};
 
 /// If the receive buffer is larger than this and the payload fills less than half of it, the
-/// payload is copied instead of sliced. Full packets from Rollcall's own client stay below this
-/// size.
+/// payload is copied instead of sliced. The largest batches of calls that Rollcall's own client
+/// sends stay below this size.
 const SHARED_BYTES: usize = 64 * 1024;
 
 /// Decodes `message`, which must be a slice of `buffer`. The inner error reports an invalid field,
@@ -126,7 +126,7 @@ mod tests {
                 // Concatenated messages decode as one message with repeated fields.
                 request.encode(&mut bytes).expect("encoding into a Vec cannot fail");
                 put_number(further, 300, &mut bytes);
-                put_bytes(further, b"of a newer caller", &mut bytes);
+                put_bytes(further, b"unknown field", &mut bytes);
             }
             let [read, expected] = both(bytes);
             prop_assert!(read.is_some());

@@ -32,7 +32,7 @@ struct ResultMessage {
     answers: usize,
 }
 
-/// An upper bound on the tags and length prefixes that surround a result.
+/// An upper bound on the size of the tags and length prefixes that surround a result.
 const AROUND_BYTES: usize = 32;
 
 /// Encoded results that the transport has not taken yet.
@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn packed_results_decode_as_one_message() {
-        let failure = Failure::new(Reason::NoDevice, Outcome::NotExecuted, "nobody is there");
+        let failure = Failure::new(Reason::NoDevice, Outcome::NotExecuted, "no such device");
         let results = vec![Ok(reply(0)), Ok(reply(100)), Err(failure), Ok(reply(COPIED_BYTES))];
         let expected = results.clone().into_iter().zip(0..).map(|(result, number)| {
             let result = match result {

@@ -256,8 +256,8 @@ impl InvokeStream {
 
     async fn end(self, refusal: Refusal) {
         let responses = self.responses.clone();
-        // Free the stream's state first, because a caller that does not read may never take the
-        // status.
+        // Free the stream's state first, because sending the status can block indefinitely if the
+        // caller has stopped reading.
         drop(self);
         // Sending fails only if the caller has disconnected.
         let _ = responses.send(Err(refusal.into())).await;

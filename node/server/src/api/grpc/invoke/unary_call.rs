@@ -1,7 +1,7 @@
 //! A fast path for unary `Invoke`, which accounts for nearly all requests.
 //!
 //! A single future does the work that the middleware, the router and the generated server do for
-//! other methods, and skips whatever a call does not need.
+//! other methods, and skips the steps that a call does not need.
 
 use std::{
     net::SocketAddr,

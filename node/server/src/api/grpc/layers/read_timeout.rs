@@ -35,8 +35,8 @@ pub struct ReadTimeoutLayer {
 }
 
 impl ReadTimeoutLayer {
-    /// Allows each message `timeout`, plus additional time for its size; see
-    /// [`REQUEST_BYTES_PER_SECOND`].
+    /// Creates a layer that gives each message `timeout` to arrive, plus additional time
+    /// proportional to its size; see [`REQUEST_BYTES_PER_SECOND`].
     pub fn new(timeout: Duration) -> Self {
         Self { timeout }
     }
@@ -50,7 +50,8 @@ impl<S> Layer<S> for ReadTimeoutLayer {
     }
 }
 
-/// A request extension that marks a body on which these limits are already enforced.
+/// A request extension that marks a body whose read timeout and memory limit are already enforced
+/// elsewhere.
 #[derive(Debug, Clone, Copy)]
 pub struct ReadTimeoutApplied;
 

@@ -40,7 +40,7 @@ use crate::{
 pub(crate) const GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 const GRPC_ACCEPT_ENCODING: HeaderName = HeaderName::from_static("grpc-accept-encoding");
 
-/// The largest message of a method that is not a call: gRPC's usual default.
+/// The message size limit of methods other than calls, equal to gRPC's usual default.
 const DEFAULT_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 
 /// The methods of the API by path.

@@ -202,7 +202,7 @@ fn judge_assigned(
     Ok(())
 }
 
-/// Parses an etag. An empty string matches any version and yields `None`.
+/// Parses an etag. An empty string matches any version of the record and yields `None`.
 pub(crate) fn read_etag(text: &str) -> Result<Option<Etag>, InvalidField> {
     if text.is_empty() {
         return Ok(None);

@@ -65,7 +65,7 @@ pub(crate) async fn gather(
     }
 }
 
-/// Synthesises the end of a session that was lost with its node, since that node cannot report it.
+/// Builds the `SessionEnd` of a session whose node went down, since that node cannot report it.
 fn lost_with_node(view: &RegistryView, key: &DeviceKey, device: &Device) -> Option<SessionEnd> {
     let node = convert::node_name(view.device(key)?.lost_with?, view);
     Some(SessionEnd {

@@ -96,8 +96,8 @@ pub(crate) async fn set(
     };
     let check = || check_counts(&[(wanted(), wanted().change(cluster.view())?)], cluster.view());
     if let Err(refusal) = check() {
-        // Catch up and check again before failing. The replica may be stale if another node has
-        // just changed the fields that this request leaves unchanged.
+        // Catch up with the leader and check again before failing. The replica may be stale if
+        // another node has just changed the fields that this request leaves unchanged.
         fresh(cluster, Consistency::Linearizable as i32, 0).await.map_err(|_no_leader| refusal)?;
         check()?;
     }
@@ -113,8 +113,8 @@ pub(crate) async fn apply(
 ) -> Result<ApplyGroupPoliciesResponse, Refusal> {
     let replaced = replaced_fields(request.update_mask)?;
     let _admitted = webhooks.admit(&request.policies).await;
-    // Catch up, so that the request is compared with the latest policies. A dry run ignores a
-    // failure to catch up, so that it also works without a leader.
+    // Catch up with the leader, so that the request is compared with the latest policies. A dry run
+    // ignores a failure to catch up, so that it also works without a leader.
     if request.dry_run {
         let _ = fresh(cluster, Consistency::Linearizable as i32, 0).await;
     } else {
@@ -163,7 +163,7 @@ pub(crate) async fn apply(
 /// Validates the parts of a policy that do not depend on the cluster's state, and converts it.
 ///
 /// # Errors
-/// The first invalid field.
+/// Returns the first invalid field.
 pub fn parse_policy(policy: &api::GroupPolicy) -> Result<GroupPolicy, InvalidField> {
     validate::name("namespace", &policy.namespace)?;
     validate::name("group", &policy.group)?;
@@ -250,8 +250,8 @@ impl WantedPolicy<'_> {
         let mut attempts = 1;
         loop {
             let change = self.change(cluster.view())?;
-            // Check the namespace's share again, because concurrent requests may have used it up
-            // since the initial check.
+            // Check the namespace's share of the policy limit again, because concurrent requests
+            // may have used it up since the initial check.
             quotas::check_policy_shares(&[&change], cluster.view())?;
             match change.make(cluster).await {
                 Ok(index) => return Ok((change.after(), index)),
@@ -287,9 +287,9 @@ impl Change {
         let policy = before.replace(&new, replaced).and_then(quotas::without_empty).map_err(invalid)?;
         check_size(&policy.to_api(namespace, group))?;
         let present = (view.feature_level() >= FeatureLevel::OPEN_GROUP_POLICIES).then(|| before.etag());
-        // If the request changes nothing according to this replica, expect the replica's etag
-        // instead of the request's. Otherwise a stale replica could commit an outdated policy,
-        // including fields that the author may not change.
+        // If the request changes nothing according to this replica, use the replica's etag as the
+        // precondition instead of the request's etag. Otherwise a stale replica could commit an
+        // outdated policy, including fields that the author may not change.
         let expect = read_etag(&wanted.etag)?.filter(|_| before != policy).or(present);
         let change = Self { group: GroupKey::new(namespace, group), before, policy, expect };
         validate::plain("group", &wanted.group, || {

@@ -112,8 +112,8 @@ impl Watcher {
         }
     }
 
-    /// Ends the stream with `end`. The latest cursor is sent first, because with a narrow filter
-    /// the client's last cursor may already be too old to resume from.
+    /// Ends the stream with `end`. The latest cursor is sent first, because a client whose filter
+    /// matches few events may otherwise hold a cursor that is too old to resume from.
     async fn finish(self, end: Refusal) {
         let cursor = self.skipped.map(|cursor| Ok(cursor_only(Some(cursor))));
         for message in cursor.into_iter().chain([Err(end.into())]) {

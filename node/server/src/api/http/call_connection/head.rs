@@ -1,4 +1,5 @@
-//! Parses small calls from the bytes of an HTTP/1.1 connection.
+//! Parses small calls (up to `SMALL_CALL_BYTES`, including headers) from the bytes of an HTTP/1.1
+//! connection.
 //!
 //! To rule out request smuggling, the parser accepts only unambiguous requests. Anything that two
 //! parsers might interpret differently is left to hyper.

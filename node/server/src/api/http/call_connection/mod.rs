@@ -1,4 +1,5 @@
-//! A fast path for HTTP/1.1 connections that make small calls, as nearly all HTTP callers do.
+//! A fast path for HTTP/1.1 connections that make small calls (up to `SMALL_CALL_BYTES`, including
+//! headers), as nearly all HTTP callers do.
 //!
 //! hyper's per-request processing would take longer than such a call itself, so this module parses
 //! the requests and writes the responses directly. Pipelined calls run concurrently, and their

@@ -13,8 +13,8 @@ use super::*;
 
 const IDLE: Duration = Duration::from_secs(600);
 
-/// Echoes payloads. The action `together` waits for three concurrent calls, `never` does not reply,
-/// and `long` returns a large payload.
+/// Echoes payloads. The payload `together` waits for three concurrent calls, `never` does not
+/// reply, `later` replies after one second, and `long` returns a large payload.
 struct Echo {
     together: Barrier,
     /// Cancelled when a `never` call is dropped or a `later` call ends.

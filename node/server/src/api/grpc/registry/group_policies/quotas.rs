@@ -65,7 +65,8 @@ pub(super) fn without_empty(policy: GroupPolicy) -> Result<GroupPolicy, InvalidP
 
 /// Refuses changes that would take a namespace beyond its share of [`GROUP_POLICIES`].
 ///
-/// A namespace's own policy is always accepted, because it holds the quota that raises the share.
+/// The namespace-wide policy, which has no group, is always accepted, because it holds the quota
+/// that raises the share.
 pub(super) fn check_policy_shares(changes: &[&Change], view: &RegistryView) -> Result<(), Refusal> {
     let mut by_namespace: BTreeMap<&str, Vec<&Change>> = BTreeMap::new();
     for change in changes {
