@@ -32,7 +32,8 @@ impl Arrival {
         self.deadline_within(timeout, limits.default_timeout, limits.max_timeout)
     }
 
-    /// Like [`Self::call_deadline`], with an explicit `default` timeout and the maximum `most`.
+    /// Like [`Self::call_deadline`], but with an explicit default timeout (`default`) and maximum
+    /// timeout (`most`).
     pub fn deadline_within(&self, timeout: Option<Duration>, default: Duration, most: Duration) -> Instant {
         let by_transport = self.deadline.map(|deadline| deadline.saturating_duration_since(self.at));
         let by_transport = by_transport.map(|budget| {

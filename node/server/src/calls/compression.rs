@@ -1,10 +1,11 @@
-//! Handles the marker of replies that a device has compressed. Nodes normally pass such replies on
-//! unchanged.
+//! Handles replies that a device has compressed. A `CONTENT_ENCODING` entry in the metadata marks
+//! such a reply, and nodes normally forward it unchanged.
 
 use rollcall_router::{Failure, Outcome, Reason, Reply};
 use rollcall_session::compression::{CONTENT_ENCODING, GZIP, decompress};
 
-/// Removes the marker from the metadata of `reply`. Returns whether the reply is compressed.
+/// Removes the compression marker from the metadata of `reply`. Returns whether the reply is
+/// compressed.
 pub(crate) fn take_marker(reply: &mut Reply) -> bool {
     let is_compressed = reply.headers.get(CONTENT_ENCODING) == Some(GZIP);
     if is_compressed {
@@ -14,7 +15,7 @@ pub(crate) fn take_marker(reply: &mut Reply) -> bool {
 }
 
 /// Decompresses `reply` if it is compressed. This is needed only if a caller that does not accept
-/// gzip repeats the idempotent call of one that does.
+/// gzip repeats an idempotent call that was first made with gzip accepted.
 ///
 /// # Errors
 /// Fails if the payload is corrupt or expands to more than `max_bytes`.

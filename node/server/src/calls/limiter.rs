@@ -29,7 +29,7 @@ struct Tables {
     groups: RateLimiter,
 }
 
-/// Counts the calls that one request or stream holds against `caller_in_flight`. Any that remain
+/// The calls of one request or stream that count towards `caller_in_flight`. Any remaining calls
 /// are released on drop.
 #[derive(Debug, Default)]
 pub(super) struct CallsInFlight {

@@ -36,7 +36,8 @@ pub struct CallRequest {
     pub connect_wait: Option<Duration>,
     /// The total time allowed. `None` uses the transport deadline, or else the default timeout.
     pub timeout: Option<Duration>,
-    /// The minimum registry index to route by, for read-your-writes consistency.
+    /// The minimum log index that the registry must have applied before the call is routed, for
+    /// read-your-writes consistency.
     pub min_index: u64,
 }
 

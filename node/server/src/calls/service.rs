@@ -247,7 +247,8 @@ impl CallService {
     /// Runs all admission checks. On success, the call has been added to `in_flight`.
     ///
     /// # Errors
-    /// Returns an [`EarlyEnd`], already recorded, if the call is refused or a rule replies to it.
+    /// Returns an [`EarlyEnd`] if the call is refused or a rule replies to it. The call has then
+    /// already been recorded in the metrics and the access log.
     pub(super) fn admit(
         &self,
         mut request: CallRequest,
@@ -423,8 +424,8 @@ fn not_permitted(context: CallContext<'_>, group: &str, action: &str) -> Failure
     Failure::not_executed(Reason::PermissionDenied, "this request is not permitted by the access rules")
 }
 
-/// Redacts a failure for `caller`. Without cluster-wide `invoke`, a caller must not learn whether a
-/// named device is disabled, belongs to another group or does not exist.
+/// Redacts a failure for `caller`. Without the cluster-wide `invoke` permission, a caller must not
+/// learn whether a named device is disabled, belongs to another group or does not exist.
 fn visible_to(caller: &Identity, failure: Failure) -> Failure {
     let tells = matches!(failure.reason, Reason::NoDevice | Reason::DeviceDisabled);
     match &failure.device_id {

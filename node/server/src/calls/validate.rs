@@ -128,8 +128,8 @@ pub fn plain(field: &'static str, text: &str, is_old: impl FnOnce() -> bool) -> 
     Err(InvalidField::new(field, format!("`{}` has a control character, which is not allowed", escape(text))))
 }
 
-/// Validates a name that selects exactly one group or namespace. A `*` is accepted only in a name
-/// that `exists`, because devices may choose such names.
+/// Validates a name that selects exactly one group or namespace. A name that contains `*` is
+/// accepted only if `exists` returns true, because devices may choose such names.
 ///
 /// # Errors
 /// Fails if the name is too long or is a pattern, which would silently select nothing.

@@ -117,8 +117,8 @@ impl Layers {
         problems.into_iter().next().map_or(Ok(layers), Err)
     }
 
-    /// Like [`Self::gather`], but skips what is invalid and returns all errors alongside the
-    /// result.
+    /// Like [`Self::gather`], but skips invalid files and settings, and returns all errors
+    /// alongside the result.
     pub fn gather_lenient(flags: &SettingFlags, environment: &Environment) -> (Self, Vec<ConfigError>) {
         let (mut layers, mut problems) = (Self { values: BTreeMap::new() }, Vec::new());
         let config =

@@ -197,7 +197,8 @@ impl SecuritySettings {
     }
 }
 
-/// Uses one setting for all three per-address limits, for listeners with few connections.
+/// Builds the per-address limits of a listener that expects few connections. The value of `setting`
+/// is used for all three limits.
 fn few(layers: &Layers, setting: &'static Setting) -> Result<AddressLimits, ConfigError> {
     let count = layers.parsed(setting, value::up_to_a_million)?;
     Ok(AddressLimits { connections: count, per_second: count, handshakes: count })

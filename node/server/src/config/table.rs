@@ -52,8 +52,8 @@ pub enum DefaultValue {
     /// The value of an environment variable, or empty if it is unset. The variable has no
     /// `ROLLCALL_` prefix, so older versions that lack the setting still start when it is set.
     Variable(&'static str),
-    /// The listener's address if it is bound to a specific IP, otherwise the host name and its
-    /// port.
+    /// The listener's address if it is bound to a specific IP, otherwise the host name and the
+    /// listener's port.
     Advertised(&'static Setting),
 }
 

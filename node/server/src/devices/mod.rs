@@ -39,8 +39,8 @@ impl DeviceBridge {
         Self { router, devices, heartbeat, answers_pings: true }
     }
 
-    /// Exempts the bridge's devices from the check for silence after a call, because they may not
-    /// respond to a ping while they are busy.
+    /// Disables the `silent_after` check for the bridge's devices, because they may not respond to
+    /// a ping while they are running a call.
     #[must_use]
     pub fn with_slow_pings(self) -> Self {
         Self { answers_pings: false, ..self }

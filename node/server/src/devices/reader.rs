@@ -61,8 +61,8 @@ impl AccessCheck {
         (Box::new(Self { access, answers, reauth }), receiver)
     }
 
-    /// Appends `frame` to `frames` if it is permitted. A device that causes refusals faster than it
-    /// reads them is disconnected.
+    /// Appends `frame` to `frames` if it is permitted. Otherwise, a refusal may be queued for the
+    /// device, which is disconnected if that queue is full.
     fn filter(&mut self, frame: IncomingFrame, frames: &mut Vec<IncomingFrame>) -> ControlFlow<End> {
         let decision = match &frame {
             IncomingFrame::Result(_) => FrameDecision::Pass,
