@@ -47,10 +47,10 @@ const BACKOFF: Backoff =
     Backoff { min: RELAY_BACKOFF_MIN, max: RELAY_BACKOFF_MAX, jitter: Backoff::HALF_RANDOM };
 
 /// How long a stream is still read after its node is marked down. The node's last events may arrive
-/// after that Raft entry.
+/// after the Raft entry that marks it down.
 const LAST_EVENTS: Duration = Duration::from_secs(2);
-/// How long a stopping node waits for its subscribers to move. Their streams end within 2.5 s
-/// unless they have stopped reading.
+/// How long a stopping node waits for its subscribers to move to other nodes. Their streams end
+/// within 2.5 s unless they have stopped reading.
 const SUBSCRIBERS_MOVE: Duration = Duration::from_secs(4);
 
 /// Identifies one incarnation of another node, with its peer address.
@@ -97,7 +97,7 @@ async fn follow_nodes(hub: EventHub, cluster: Registry, connector: Connector) {
     }
 }
 
-/// The follower tasks, one per other node.
+/// The [`Follower`] tasks, each of which receives the events of one other node.
 struct Followed {
     hub: EventHub,
     /// Dropping a guard ends its task.
@@ -261,7 +261,7 @@ mod tests {
 
     #[test]
     fn relay_reconnect_uses_backoff_with_jitter() {
-        let broken = Status::unavailable("the node has ended");
+        let broken = Status::unavailable("the node has stopped");
         let [soonest, latest] = [0.0, 1.0].map(|random| pause_after(&broken, 3, random));
         assert!(soonest < latest && latest <= RELAY_BACKOFF_MAX, "{soonest:?}, {latest:?}");
         assert!(pause_after(&broken, 0, 1.0) < soonest, "backoff should grow with the number of failures");

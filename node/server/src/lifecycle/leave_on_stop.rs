@@ -5,8 +5,8 @@ use rollcall_registry::{Registrar, Registry, model::node::Promotion};
 
 use crate::{config::LeaveOnStop, limits::LEAVE_TIMEOUT};
 
-/// Leaves the cluster if `who` includes this node. With `Learners`, a node that an operator has
-/// demoted remains a member until the operator removes it.
+/// Leaves the cluster if the `leave_on_stop` mode applies to this node. With `Learners`, a node
+/// that an operator has demoted remains a member until the operator removes it.
 pub(super) async fn leave_if_configured(cluster: &Registry, who: LeaveOnStop) {
     let status = cluster.status();
     let is_spare =

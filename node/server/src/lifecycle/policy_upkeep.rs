@@ -18,7 +18,7 @@ use crate::{
     security::request_to_peer,
 };
 
-/// The maximum number of reports queued per node. This is enough to ride out one slow response, and
+/// The maximum number of reports queued per node. This is enough to tolerate one slow response, and
 /// older reports would be useless.
 const REPORTS_QUEUED: usize = 8;
 
@@ -71,8 +71,8 @@ impl Peers {
                 tokio::spawn(send(cluster.clone(), connector.clone(), address, receiver));
                 reports
             });
-            // If the queue is full, drop the report. The receiving node's limits then miss the
-            // calls in that report.
+            // If the queue is full, drop the report. The receiving node then does not count the
+            // calls in that report against its limits.
             let _ = reports.try_send(report.clone());
         }
     }

@@ -238,8 +238,9 @@ pub(super) fn serve_peers(
     let names = PeerNames { view: cluster.view().clone() };
     let layers = (InterceptorLayer::new(names), ReadTimeoutLayer::new(limits.request_timeout));
     let grpc = layers.layer(routes.prepare());
-    // Streams between nodes run in their own tasks rather than inline. A link's writer yields so
-    // that other tasks can fill its packets.
+    // Streams between nodes run in their own tasks rather than inline. The writer of a link (the
+    // stream that forwards calls to another node) yields so that other tasks can add frames to its
+    // next packet.
     let options = ServerOptions {
         limits: *limits,
         streams: None,
@@ -257,8 +258,8 @@ pub(super) fn serve_peers(
 
 /// Spawns the server for health probes and metrics, which runs until it is aborted.
 pub(super) fn serve_pages(incoming: Incoming, pages: ProbeState, limits: ConnectionLimits) -> Running {
-    // Use a short idle timeout, or connections leaked by scrapers would exhaust their address's
-    // limit.
+    // Use a short idle timeout, or connections leaked by scrapers would exhaust the per-address
+    // connection limit.
     let idle = limits.request_timeout;
     let options = ServerOptions {
         limits,

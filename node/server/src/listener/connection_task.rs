@@ -64,7 +64,7 @@ impl Shared {
 impl StreamExecutor {
     /// Sets whether the next stream runs inline. The executor cannot see requests, so the service
     /// sets this just before hyper calls the executor. The only future that can be spawned in
-    /// between, a `CONNECT` tunnel, may run in either place.
+    /// between, a `CONNECT` tunnel, may run either inline or in its own task.
     pub(super) fn set_next_inline(&self, is_inline: bool) {
         self.0.is_next_inline.store(is_inline, Ordering::Relaxed);
     }
@@ -84,7 +84,8 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for StreamE
     }
 }
 
-/// Wakes one part of the task by setting its bit. The parts wake each other constantly, and Tokio
+/// Wakes one part of the task (the connection or its inline streams) by setting its state bit, and
+/// wakes the task itself only if it is not running. The parts wake each other constantly, and Tokio
 /// would wake another worker thread each time the task woke itself.
 struct BitWaker {
     shared: Arc<Shared>,

@@ -20,8 +20,8 @@ use rollcall_transport::ConnectionBudget;
 pub(super) struct HeaderTimer {
     timeout: Duration,
     budget: ConnectionBudget,
-    /// Set by hyper's first call, which it makes only for HTTP/1.1. Later calls are for subsequent
-    /// requests.
+    /// Set when hyper first calls `sleep_until`, which it does only for HTTP/1.1. Any later call is
+    /// for a subsequent request on the connection.
     is_http1: Arc<AtomicBool>,
 }
 
@@ -44,7 +44,8 @@ impl Timer for HeaderTimer {
 
     /// hyper calls this when it starts to wait for headers.
     fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Sleep>> {
-        // Reset the flag, so that the previous request's bytes do not start the header timeout.
+        // Calling `has_received` clears its flag, so that the previous request's bytes do not start
+        // the header timeout.
         self.budget.has_received();
         let is_idle = self.is_http1.swap(true, Relaxed);
         let sleep = match is_idle {

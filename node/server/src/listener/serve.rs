@@ -59,7 +59,7 @@ pub(crate) struct ServerOptions {
     pub(crate) max_age: Option<Duration>,
 }
 
-/// Serves a new connection without hyper for as long as its requests permit that.
+/// Serves a new connection without hyper, until a request arrives that only hyper can handle.
 pub(crate) trait FastPath: Send + Sync + 'static {
     /// Resolves to the connection if hyper must take it over, or to `None` once it has ended.
     fn serve_connection(

@@ -1,8 +1,8 @@
 //! Per-group call metrics, and the access log of failed and slow calls.
 //!
 //! Callers choose group names, so both the number of metric series and the log rate are bounded.
-//! Groups without devices have a separate, smaller allowance, so that invented names cannot crowd
-//! out real groups.
+//! Groups without devices have a separate, smaller allowance, so that calls to nonexistent groups
+//! cannot use up the series of real groups.
 
 use std::{
     sync::{Arc, PoisonError, RwLock},
@@ -206,7 +206,7 @@ mod tests {
         let page = metrics::with_local_recorder(&recorder, || {
             let stats = CallStats::new(AccessLog { lines_per_second: 0, slow: Duration::MAX });
             for number in 0..GROUPS_OF_NOBODY_SHOWN + 7 {
-                stats.count(&answered(&format!("nobodys-{number}")), || false);
+                stats.count(&answered(&format!("unknown-{number}")), || false);
             }
             for number in 0..GROUPS_SHOWN + 5 {
                 stats.count(&answered(&format!("group-{number}")), || true);

@@ -145,7 +145,8 @@ declare_metrics! {
 }
 
 const RESULTS: [&str; 2] = ["done", "failed"];
-/// The device listener is absent because it uses the certificate of `services`.
+/// The values of the `listener` label: the API, HTTP and peer listeners. The device listener is
+/// absent because it uses the API listener's certificate (`services`).
 const TLS_LISTENERS: [&str; 3] = ["services", "pages", "peers"];
 const HTTP_STATUSES: [&str; 12] =
     ["200", "400", "401", "403", "404", "408", "409", "413", "424", "429", "500", "503"];
