@@ -177,7 +177,7 @@ async fn prestop_timeout_is_reported_by_cli_and_node() -> anyhow::Result<()> {
     ensure!(status.code() == Some(1), "{status}");
     ensure!(waiting.output().contains("gave up after 3s: "), "{}", waiting.output());
     asked.logged("`rollcall prestop` gave up waiting").await?;
-    noted(&asked, &["administrative act", "of this machine", "prestop", "given up"]).await?;
+    noted(&asked, &["administrative action", "of this machine", "prestop", "given up"]).await?;
     down.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
     cluster.finish().await

@@ -99,7 +99,7 @@ async fn denial_does_not_reveal_whether_the_target_exists() -> anyhow::Result<()
     let create = CreateDeviceRequest { device_id: "theirs".into(), ..Default::default() };
     secured.cluster.nodes[0].api()?.registry.clone().create_device(create).await?;
     let node = &secured.cluster.nodes[0];
-    let act = ["administrative act", "certificate:harness", "127.0.0.1", "device default/theirs", "Ok"];
+    let act = ["administrative action", "certificate:harness", "127.0.0.1", "device default/theirs", "Ok"];
     noted(node, &act).await?;
     noted(node, &["refused", "token:shop", "127.0.0.1", "invoke echo of bank"]).await?;
     others.shutdown().await;

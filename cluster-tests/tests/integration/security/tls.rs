@@ -204,7 +204,7 @@ async fn node_claiming_another_cluster_is_refused_and_audited() -> anyhow::Resul
     }
     let answer = timeout(MOMENT, peer.beat(request)).await.context("heartbeat request timed out")?.map(drop);
     refused(&answer, Code::FailedPrecondition)?;
-    noted(node, &["speak with this cluster", "127.0.0.1", "another cluster's node"]).await?;
+    noted(node, &["connect as a peer", "127.0.0.1", "another cluster's node"]).await?;
     cluster.finish().await
 }
 

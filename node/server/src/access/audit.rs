@@ -38,7 +38,7 @@ pub(crate) fn refused(refused: &Refused<'_>) {
 /// Logs an administrative action by the local Unix user with ID `user`.
 pub(crate) fn done_here(user: u32, what: &str, outcome: &str) {
     let who = local_user_name(user);
-    tracing::info!(target: "audit", who, what, object = "", outcome, "administrative act");
+    tracing::info!(target: "audit", who, what, object = "", outcome, "administrative action");
 }
 
 /// Records that a request by the local Unix user with ID `user` was denied.
@@ -105,11 +105,11 @@ impl Drop for AdminAction {
             // Already recorded by `refused`, which is rate-limited.
             Some(Outcome::Refused) => {}
             Some(Outcome::Answered(outcome)) => {
-                tracing::info!(target: "audit", who, from, what, object, %outcome, "administrative act");
+                tracing::info!(target: "audit", who, from, what, object, %outcome, "administrative action");
             }
             None => {
                 let outcome = "not known";
-                tracing::info!(target: "audit", who, from, what, object, outcome, "administrative act");
+                tracing::info!(target: "audit", who, from, what, object, outcome, "administrative action");
             }
         }
     }

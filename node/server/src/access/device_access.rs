@@ -132,7 +132,7 @@ impl AttachedDevice {
     }
 
     fn record_refusal(&self, identity: &Identity, from: Option<SocketAddr>) {
-        let what = format!("be {}, with these groups", self.device);
+        let what = format!("attach as device {} with the requested groups", self.device);
         audit::refused(&Refused { who: &identity.name, from, what: &what, why: "not permitted" });
     }
 }

@@ -18,8 +18,10 @@ pub(super) fn kept_reply(reply: Reply, command: DeviceCommandId, cluster_id: Str
     if bytes <= COMMAND_PAYLOAD_BYTES && message.encoded_len() - bytes <= 2 * METADATA_BYTES {
         return DeviceCommandResult::Response(message.encode_to_vec().into());
     }
-    let problem =
-        format!("the answer has {bytes} bytes, {COMMAND_PAYLOAD_BYTES} are kept of a device command");
+    let problem = format!(
+        "the reply or its metadata is too large to store: the payload has {bytes} bytes, and the limit \
+         for a device command is {COMMAND_PAYLOAD_BYTES} bytes"
+    );
     kept_failure(Failure::new(Reason::PayloadTooLarge, Outcome::Executed, problem).on_device(device))
 }
 

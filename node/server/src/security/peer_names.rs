@@ -42,7 +42,7 @@ impl Interceptor for PeerNames {
         if self.is_foreign(request.metadata()) {
             // Only audit the request here. The service refuses it with an error that the sender can
             // interpret.
-            refused("speak with this cluster", "another cluster's node");
+            refused("connect as a peer", "another cluster's node");
         }
         let source = request.metadata().get(SOURCE_ID).and_then(|id| id.to_str().ok()?.parse().ok());
         let known = source.and_then(|id| self.view.node(NodeId(id)));
