@@ -117,8 +117,8 @@ def fits(name, objects):
         grace = int(re.search(r'drain_grace = "(\d+)s"', config)[1])
         report.demand(pod["terminationGracePeriodSeconds"] >= stop + grace + 5, f"{where} has a grace period that is too short for a drain")
         for probe in ("startupProbe", "livenessProbe"):
-            patience = pod["containers"][0][probe].get("terminationGracePeriodSeconds", pod["terminationGracePeriodSeconds"])
-            report.demand(grace + 5 <= patience <= grace + 15, f"{where}: a pod that fails its {probe} is killed after {patience} s")
+            probe_grace = pod["containers"][0][probe].get("terminationGracePeriodSeconds", pod["terminationGracePeriodSeconds"])
+            report.demand(grace + 5 <= probe_grace <= grace + 15, f"{where}: a pod that fails its {probe} is killed after {probe_grace} s")
         known = set()
         for variable in pod["containers"][0]["env"]:
             for used in re.findall(r"\$\((\w+)\)", variable.get("value", "")):
@@ -220,9 +220,9 @@ def names_are_short_enough():
     for one in render(values, release="r" * 53)[0]:
         # A StatefulSet's pods get a label with its name, a hyphen and a ten-character revision
         # hash. That label must fit in 63 characters.
-        most = 52 if one["kind"] == "StatefulSet" else 63
+        limit = 52 if one["kind"] == "StatefulSet" else 63
         name = one["metadata"]["name"]
-        report.demand(len(name) <= most, f"{one['kind']} {name}: the name has {len(name)} characters")
+        report.demand(len(name) <= limit, f"{one['kind']} {name}: the name has {len(name)} characters")
 
 
 def versions_agree():
@@ -237,9 +237,9 @@ def refused(name, error):
         return
     by_schema = [line for line in re.findall(r"^ *- (at .*)$", error, re.MULTILINE) if not line.endswith("'allOf' failed")]
     reasons = by_schema or [error.split("): ", 1)[-1]]
-    said = re.findall(r"^# refused: (.+)$", (CHART / "ci" / f"{name}.yaml").read_text(), re.MULTILINE)
-    if report.demand(reasons == said, f"{name}.yaml expects the errors {said}, but got {reasons}"):
-        print(f"refused {name}: {said[0]}")
+    expected = re.findall(r"^# refused: (.+)$", (CHART / "ci" / f"{name}.yaml").read_text(), re.MULTILINE)
+    if report.demand(reasons == expected, f"{name}.yaml expects the errors {expected}, but got {reasons}"):
+        print(f"refused {name}: {expected[0]}")
 
 
 def main():
@@ -263,9 +263,9 @@ def main():
         valid(name, objects, custom)
         upgraded, upgrade_notes = render(values, upgrade=True)
         report.demand(upgraded == objects, f"{name}: an upgrade renders different objects")
-        by_hand = values.get("updateStrategy") == "OnDelete"
-        told = "kubectl -n ns delete pod" in upgrade_notes
-        report.demand("Rollcall" in notes and told == by_hand, f"{name}: NOTES.txt must mention manual pod restarts if and only if updateStrategy is OnDelete")
+        is_manual = values.get("updateStrategy") == "OnDelete"
+        mentions_restart = "kubectl -n ns delete pod" in upgrade_notes
+        report.demand("Rollcall" in notes and mentions_restart == is_manual, f"{name}: NOTES.txt must mention manual pod restarts if and only if updateStrategy is OnDelete")
         rules = values.get("monitoring", {}).get("rules", {})
         lost = rules.get("enabled", False) and "runbookUrl" not in rules
         report.demand(("runbookUrl is not a URL" in notes) == lost, f"{name}: NOTES.txt must warn if and only if alerts are enabled without a runbookUrl")

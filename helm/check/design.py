@@ -8,7 +8,7 @@ import re
 from rendering import containers, covers, nodes_and_tasks, of_kind, pod_specs, selected, variables
 
 # The labels of a pod outside the release.
-STRANGER = {"app.kubernetes.io/name": "stranger"}
+UNRELATED_POD = {"app.kubernetes.io/name": "stranger"}
 
 
 def problems(objects, values):
@@ -18,8 +18,8 @@ def problems(objects, values):
     yield from task_egress(objects, values.get("networkPolicy", {}))
     yield from certificates(objects)
     yield from protocols(objects)
-    yield from ways_in(objects)
-    yield from places(objects, values)
+    yield from ingresses_and_routes(objects)
+    yield from scheduling(objects, values)
     yield from tasks(objects, values)
     yield from hooks(objects)
     for one in of_kind(objects, "StatefulSet"):
@@ -59,30 +59,30 @@ def admitted(policy, port):
     return None if any("from" not in rule for rule in rules) else [source for rule in rules for source in rule["from"]]
 
 
-def network(objects, said):
-    """Checks the ingress rules of the NetworkPolicy against `said`, the `networkPolicy` values.
+def network(objects, policy_values):
+    """Checks the ingress rules of the NetworkPolicy against `policy_values`, the `networkPolicy` values.
 
     Each port must admit the release's pods that need it and the sources configured for it. A
     restricted port must not admit unrelated pods.
     """
     nodes, helpers = ([labels for labels, _ in pods] for pods in nodes_and_tasks(objects))
-    others = said.get("peersFrom", [])
-    ways = {
+    others = policy_values.get("peersFrom", [])
+    allowed = {
         "peer": ("peersFrom", nodes, others),
         "api": ("apiFrom", nodes + helpers, others),
         "device": ("deviceFrom", helpers, []),
         "http": ("metricsFrom", [], []),
     }
     if any(one["metadata"]["name"].endswith("-sekiro") for one in of_kind(objects, "Service")):
-        ways["sekiro"] = ("sekiroFrom", [], [])
+        allowed["sekiro"] = ("sekiroFrom", [], [])
     for policy in of_kind(objects, "NetworkPolicy"):
         if "Ingress" not in policy["spec"]["policyTypes"]:
             continue
         subject = policy["spec"]["podSelector"]["matchLabels"]
         if [labels for labels in nodes + helpers if selected(labels, subject)] != nodes:
             yield "the NetworkPolicy does not select exactly the nodes"
-        for port, (key, own, nodes_elsewhere) in ways.items():
-            sources, named = admitted(policy, port), said.get(key, [])
+        for port, (key, own, nodes_elsewhere) in allowed.items():
+            sources, named = admitted(policy, port), policy_values.get(key, [])
             if sources is None:
                 if named or port == "peer":
                     yield f"the port {port} is open to all sources"
@@ -93,7 +93,7 @@ def network(objects, said):
                 yield f"the sources in {key} cannot connect to the port {port}"
             if not all(any(selected(labels, selector) for selector in inside) for labels in own):
                 yield f"a pod of the release cannot connect to the port {port}"
-            if any(selected(STRANGER, selector) for selector in inside):
+            if any(selected(UNRELATED_POD, selector) for selector in inside):
                 yield f"unrelated pods can connect to the port {port}"
 
 
@@ -117,13 +117,13 @@ def certificates(objects):
     names = {one["spec"]["secretName"]: one["spec"].get("dnsNames", []) for one in of_kind(objects, "Certificate")}
     if not names:
         return
-    told = {("an argument", word) for _, _, spec in pod_specs(objects) for one in containers(spec) for word in one["args"]}
+    addresses = {("an argument", word) for _, _, spec in pod_specs(objects) for one in containers(spec) for word in one["args"]}
     for one in of_kind(objects, "StatefulSet"):
         pod = one["spec"]["template"]["spec"]
         secrets = {volume["name"]: volume["secret"]["secretName"] for volume in pod["volumes"] if "secret" in volume}
         for at in range(one["spec"].get("replicas", 1)):
-            told |= set(variables(pod["containers"][0], f"{one['metadata']['name']}-{at}").items())
-    for name, text in told:
+            addresses |= set(variables(pod["containers"][0], f"{one['metadata']['name']}-{at}").items())
+    for name, text in addresses:
         shown = names[secrets["peer-tls" if "PEER" in name else "tls"]]
         for host in re.findall(r"(?:https://|^)([a-z0-9.-]+):[0-9]+$", text):
             if not covers(shown, host):
@@ -135,19 +135,19 @@ def protocols(objects):
     probe = of_kind(objects, "StatefulSet")[0]["spec"]["template"]["spec"]["containers"][0]["livenessProbe"]
     tls = probe["httpGet"]["scheme"] == "HTTPS"
     config = of_kind(objects, "StatefulSet")[0]["spec"]["template"]["metadata"]["annotations"]["rollcall/config"]
-    said = {"grpc": None if tls else "kubernetes.io/h2c", "websocket": "kubernetes.io/wss" if tls else "kubernetes.io/ws"}
+    expected = {"grpc": None if tls else "kubernetes.io/h2c", "websocket": "kubernetes.io/wss" if tls else "kubernetes.io/ws"}
     for service in of_kind(objects, "Service"):
         name = service["metadata"]["name"]
         for port in service["spec"]["ports"]:
-            if not name.endswith("-headless") and port.get("appProtocol") != said.get(port["name"]):
+            if not name.endswith("-headless") and port.get("appProtocol") != expected.get(port["name"]):
                 yield f"Service {name} declares {port['name']} as {port.get('appProtocol')}"
         if not tls and name.endswith(("-api", "-device")) and f'"http://{name}:*"' not in config:
             yield f"allowed_origins lacks http://{name}"
     for ingress in of_kind(objects, "Ingress"):
         name, annotations = ingress["metadata"]["name"], ingress["metadata"]["annotations"]
-        spoken = annotations["nginx.ingress.kubernetes.io/backend-protocol"]
-        if spoken != ("HTTP" if name.endswith("-websocket") else "GRPC") + ("S" if tls else ""):
-            yield f"Ingress {name} uses the backend protocol {spoken}"
+        protocol = annotations["nginx.ingress.kubernetes.io/backend-protocol"]
+        if protocol != ("HTTP" if name.endswith("-websocket") else "GRPC") + ("S" if tls else ""):
+            yield f"Ingress {name} uses the backend protocol {protocol}"
     hosts = [rule["host"] for one in of_kind(objects, "Ingress") for rule in one["spec"]["rules"]
              if not one["metadata"]["name"].endswith("-device")]
     hosts += [host for one in of_kind(objects, "HTTPRoute") for host in one["spec"].get("hostnames", [])]
@@ -161,7 +161,7 @@ def protocols(objects):
             yield f"{route['kind']} {route['metadata']['name']}: its BackendTLSPolicies do not match the nodes' TLS setting"
 
 
-def ways_in(objects):
+def ingresses_and_routes(objects):
     """Checks that every Ingress and route targets an existing port, and allows long-lived calls and connections."""
     ports = {(one["metadata"]["name"], port[key]) for one in of_kind(objects, "Service")
              for port in one["spec"]["ports"] for key in ("name", "port")}
@@ -187,7 +187,7 @@ def ways_in(objects):
                 yield f"HTTPRoute {route['metadata']['name']} has a request timeout"
 
 
-def places(objects, values):
+def scheduling(objects, values):
     """Checks that every pod has the configured scheduling constraints.
 
     Without them, a Job could stay pending in a cluster whose Kubernetes nodes are all tainted.

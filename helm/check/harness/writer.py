@@ -10,7 +10,7 @@ from .waiting import log, wait_until
 
 # A write counts as failed only if no attempt succeeds for this many seconds, because a single
 # attempt may fail during a leader election.
-PATIENCE = 30
+WRITE_TIMEOUT = 30
 
 
 class Writer:
@@ -55,6 +55,6 @@ class Writer:
                 continue
             log(f"write attempt failed: {result.stderr.strip()}")
             self.failed_attempts += 1
-            if time.monotonic() - last_outcome > PATIENCE:
+            if time.monotonic() - last_outcome > WRITE_TIMEOUT:
                 self.failed_writes += 1
                 last_outcome = time.monotonic()
