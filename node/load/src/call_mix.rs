@@ -116,10 +116,10 @@ impl CallMix {
 
     /// Returns the distinct actions that the mix calls in a group.
     pub fn actions_of(&self, namespace: &str, group: &str) -> Vec<String> {
-        let is_of_it = |request: &&InvokeRequest| {
+        let is_in_group = |request: &&InvokeRequest| {
             request.group == group && namespace_or_default(&request.namespace) == namespace
         };
-        let requests = self.kinds.iter().map(|(_, kind)| &kind.request).filter(is_of_it);
+        let requests = self.kinds.iter().map(|(_, kind)| &kind.request).filter(is_in_group);
         let mut actions: Vec<_> = requests.map(|request| request.action.clone()).collect();
         actions.sort_unstable();
         actions.dedup();

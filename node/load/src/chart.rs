@@ -8,8 +8,8 @@ const WIDTH: f64 = 760.0;
 const HEIGHT: f64 = 200.0;
 /// The left margin, which holds the y-axis labels.
 const LEFT: f64 = 70.0;
-const BELOW: f64 = 22.0;
-const ABOVE: f64 = 8.0;
+const BOTTOM: f64 = 22.0;
+const TOP: f64 = 8.0;
 
 /// A series of points from left to right. A missing value leaves a gap in the line.
 pub(crate) struct Curve {
@@ -34,41 +34,41 @@ pub(crate) fn chart(
 ) -> String {
     let values = curves.iter().flat_map(|curve| &curve.points).filter_map(|(_, value)| *value);
     let top = round_up(values.fold(0.0, f64::max));
-    let across = |part: f64| LEFT + part * (WIDTH - LEFT);
-    let up = |value: f64| ABOVE + (1.0 - value / top) * (HEIGHT - ABOVE);
+    let to_x = |part: f64| LEFT + part * (WIDTH - LEFT);
+    let to_y = |value: f64| TOP + (1.0 - value / top) * (HEIGHT - TOP);
     let mut svg = String::new();
     // Writing to a `String` cannot fail.
     let _ = write!(svg, "<figure><figcaption>{}", escape(title));
     for curve in curves {
         let _ = write!(svg, " <span class=\"{}\">{}</span>", curve.class, escape(curve.name));
     }
-    let _ = write!(svg, "</figcaption><svg viewBox=\"0 0 {WIDTH} {}\" role=\"img\">", HEIGHT + BELOW);
+    let _ = write!(svg, "</figcaption><svg viewBox=\"0 0 {WIDTH} {}\" role=\"img\">", HEIGHT + BOTTOM);
     for part in [0.0, 0.5, 1.0] {
-        let (y, words) = (up(top * part), escape(&show(top * part)).into_owned());
+        let (y, label) = (to_y(top * part), escape(&show(top * part)).into_owned());
         let _ = write!(svg, "<path class=\"rule\" d=\"M{LEFT} {y:.1}H{WIDTH}\"/>");
-        let _ = write!(svg, "<text x=\"{}\" y=\"{:.1}\" class=\"scale\">{words}</text>", LEFT - 8.0, y + 4.0);
+        let _ = write!(svg, "<text x=\"{}\" y=\"{:.1}\" class=\"scale\">{label}</text>", LEFT - 8.0, y + 4.0);
     }
-    for (part, words) in marks {
-        let (x, y, words) = (across(*part), HEIGHT + BELOW - 4.0, escape(words));
-        let _ = write!(svg, "<text x=\"{x:.1}\" y=\"{y}\" class=\"mark\">{words}</text>");
+    for (part, label) in marks {
+        let (x, y, label) = (to_x(*part), HEIGHT + BOTTOM - 4.0, escape(label));
+        let _ = write!(svg, "<text x=\"{x:.1}\" y=\"{y}\" class=\"mark\">{label}</text>");
     }
     for curve in curves {
         let (mut line, mut step) = (String::new(), 'M');
         for (part, value) in &curve.points {
             if let Some(value) = value {
                 // The zero-length segment draws an isolated point as a dot.
-                let _ = write!(line, "{step}{:.1} {:.1}h0", across(*part), up(*value));
+                let _ = write!(line, "{step}{:.1} {:.1}h0", to_x(*part), to_y(*value));
             }
             step = if value.is_some() { 'L' } else { 'M' };
         }
         let _ = write!(svg, "<path class=\"{}\" d=\"{line}\"/>", curve.class);
     }
     let width = (WIDTH - LEFT) / notes.len().max(1) as f64;
-    for (part, words) in notes {
-        let (x, words) = (across(*part) - width / 2.0, escape(words));
+    for (part, label) in notes {
+        let (x, label) = (to_x(*part) - width / 2.0, escape(label));
         let _ = write!(
             svg,
-            "<rect x=\"{x:.1}\" y=\"0\" width=\"{width:.1}\" height=\"{HEIGHT}\"><title>{words}</title></rect>"
+            "<rect x=\"{x:.1}\" y=\"0\" width=\"{width:.1}\" height=\"{HEIGHT}\"><title>{label}</title></rect>"
         );
     }
     svg + "</svg></figure>\n"

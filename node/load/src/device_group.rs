@@ -16,7 +16,7 @@ use super::{
 pub const HEADING: &str = "Simulated devices";
 /// The default minimum number of connections per group, so that every node of a small cluster gets
 /// at least one.
-const FEW_CONNECTIONS: u32 = 8;
+const MIN_CONNECTIONS: u32 = 8;
 /// The default number of concurrent calls per device.
 const CAPACITY: u32 = 8;
 
@@ -133,8 +133,8 @@ impl DeviceGroup {
 
     /// Returns the number of connections that the devices share.
     pub fn connections(&self) -> u32 {
-        let few = FEW_CONNECTIONS.max(self.count.div_ceil(DEVICES_OF_CONNECTION)).min(self.count);
-        self.connections.unwrap_or(few)
+        let default_count = MIN_CONNECTIONS.max(self.count.div_ceil(DEVICES_OF_CONNECTION)).min(self.count);
+        self.connections.unwrap_or(default_count)
     }
 
     /// Returns the number of devices on each connection.
@@ -191,8 +191,8 @@ mod tests {
             ),
             (DeviceGroup { group: String::new(), ..usual }, "name `` must be"),
         ] {
-            let said = group.check().expect_err(expected);
-            assert!(said.starts_with(expected), "{said}");
+            let error = group.check().expect_err(expected);
+            assert!(error.starts_with(expected), "{error}");
         }
     }
 }

@@ -71,7 +71,7 @@ struct Behaviour {
 
 /// One connection and its devices.
 struct Connection {
-    place: Arc<DeviceEndpoints>,
+    endpoints: Arc<DeviceEndpoints>,
     ids: Vec<String>,
     behaviour: Arc<Behaviour>,
     stop: CancellationToken,
@@ -79,8 +79,9 @@ struct Connection {
 
 impl Fleet {
     /// Starts connecting all devices, at [`CONNECTIONS_PER_SECOND`].
-    pub fn start(place: DeviceEndpoints, groups: Vec<DeviceGroup>) -> Self {
-        let (place, counts, stop) = (Arc::new(place), Arc::<Counts>::default(), CancellationToken::new());
+    pub fn start(endpoints: DeviceEndpoints, groups: Vec<DeviceGroup>) -> Self {
+        let (endpoints, counts, stop) =
+            (Arc::new(endpoints), Arc::<Counts>::default(), CancellationToken::new());
         let mut fleet = Self { connections: JoinSet::new(), counts, stop, devices: 0 };
         for group in groups {
             let mut filler = vec![0; group.reply_size.as_ref().map_or(0, Sizes::largest)];
@@ -92,8 +93,8 @@ impl Fleet {
                 let first = fleet.devices + 1;
                 fleet.devices += u64::from(share);
                 let connection = Connection {
-                    place: Arc::clone(&place),
-                    ids: (first..=fleet.devices).map(|number| place.ids.id(number)).collect(),
+                    endpoints: Arc::clone(&endpoints),
+                    ids: (first..=fleet.devices).map(|number| endpoints.ids.id(number)).collect(),
                     behaviour: Arc::clone(&behaviour),
                     stop: fleet.stop.clone(),
                 };
@@ -156,7 +157,7 @@ impl Connection {
         let begin = async {
             sleep(delay).await;
             let site = self.start(&network);
-            self.note_attached(&site).await;
+            self.count_attached(&site).await;
             site
         };
         let Some(mut site) = stopped.run_until_cancelled(begin).await else { return };
@@ -165,7 +166,7 @@ impl Connection {
                 break;
             }
             counts.departures.fetch_add(1, Relaxed);
-            let left = if is_drawn(group.network_loss_percent) {
+            let left = if with_probability(group.network_loss_percent) {
                 counts.network_losses.fetch_add(1, Relaxed);
                 network.lose();
                 Some(site)
@@ -187,7 +188,7 @@ impl Connection {
     }
 
     fn start(&self, network: &Network) -> SiteHandle {
-        let DeviceEndpoints { servers, access, .. } = &*self.place;
+        let DeviceEndpoints { servers, access, .. } = &*self.endpoints;
         let site = Site::builder(servers.iter().cloned())
             .access(access.clone().with_network(network.clone()))
             .agent_name(concat!("rollcall-bench/", env!("CARGO_PKG_VERSION")));
@@ -209,7 +210,7 @@ impl Connection {
 
     /// Waits until each device has either attached or been refused permanently, and updates the
     /// counters.
-    async fn note_attached(&self, site: &SiteHandle) {
+    async fn count_attached(&self, site: &SiteHandle) {
         let counts = &self.behaviour.counts;
         for id in &self.ids {
             let Some(mut state) = site.state(&self.behaviour.group.namespace, id) else { continue };
@@ -239,7 +240,7 @@ pub fn problem_of(state: &AgentState) -> Option<String> {
 }
 
 /// Returns `true` with a probability of `percent` percent.
-fn is_drawn(percent: f64) -> bool {
+fn with_probability(percent: f64) -> bool {
     rand::random::<f64>() * 100.0 < percent
 }
 
@@ -249,7 +250,7 @@ impl Behaviour {
         if let Some(service_time) = &self.group.service_time {
             sleep(service_time.draw(rand::random())).await;
         }
-        if is_drawn(self.group.fail_percent) {
+        if with_probability(self.group.fail_percent) {
             self.counts.failed.fetch_add(1, Relaxed);
             return Err(HandlerError::new("a simulated failure"));
         }

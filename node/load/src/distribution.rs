@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::limits::LONGEST_TIME;
 
 /// Exponential values are capped at this multiple of the mean, which affects one value in 22,000.
-const MOST_MEANS: f64 = 10.0;
+const MAX_MEAN_MULTIPLE: f64 = 10.0;
 
 /// The syntax, as shown in error messages.
 const GRAMMAR: &str = "VALUE, FROM..TO, exp:MEAN or p50=VALUE,p99=VALUE";
@@ -49,7 +49,7 @@ impl Distribution {
     fn at(&self, part: f64) -> f64 {
         match self {
             Self::Between(from, to) => from + (to - from) * part,
-            Self::Exponential(mean) => mean * (-(1.0 - part).ln()).min(MOST_MEANS),
+            Self::Exponential(mean) => mean * (-(1.0 - part).ln()).min(MAX_MEAN_MULTIPLE),
             Self::Percentiles(points) => {
                 let mut before = (0.0, 0.0);
                 for point in points {
@@ -209,8 +209,8 @@ mod tests {
             ("p50=2s,p99=1s", "`p50=2s,p99=1s`: percentiles"),
             ("p101=1s", "`p101=1s`: percentiles"),
         ] {
-            let said = text.parse::<Times>().expect_err(text);
-            assert!(said.starts_with(expected), "{said}");
+            let error = text.parse::<Times>().expect_err(text);
+            assert!(error.starts_with(expected), "{error}");
         }
         assert!("1 parsec".parse::<Sizes>().unwrap_err().contains("such as 4KiB"));
     }

@@ -66,7 +66,7 @@ impl Expectation {
         let is_met = found
             .as_ref()
             .is_some_and(|(value, _)| if self.is_below { *value < self.bound } else { *value > self.bound });
-        let found = found.map_or_else(|| "no call was answered".to_owned(), |(_, words)| words);
+        let found = found.map_or_else(|| "no call was answered".to_owned(), |(_, formatted)| formatted);
         Verdict { expected: self.text.clone(), found, is_met }
     }
 }
@@ -189,8 +189,8 @@ mod tests {
             ("failed<few", "`few` is not a number"),
             ("failed<inf", "`inf` is not a number"),
         ] {
-            let said = text.parse::<Expectation>().expect_err(text);
-            assert!(said.starts_with(expected), "{said}");
+            let error = text.parse::<Expectation>().expect_err(text);
+            assert!(error.starts_with(expected), "{error}");
         }
     }
 }

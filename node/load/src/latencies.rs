@@ -6,12 +6,12 @@ use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
 /// Significant digits of the histograms for a whole test, for an error of at most 0.1%.
-const WHOLE_DIGITS: u8 = 3;
+const HIGH_PRECISION_DIGITS: u8 = 3;
 /// Significant digits of the many per-target and per-interval histograms, for an error of at most
 /// 1%.
-const PART_DIGITS: u8 = 2;
+const LOW_PRECISION_DIGITS: u8 = 2;
 /// Latencies are clamped to this value, which exceeds any call timeout.
-const MOST_MICROS: u64 = 100 * 3_600 * 1_000_000;
+const MAX_MICROS: u64 = 100 * 3_600 * 1_000_000;
 
 /// An HDR histogram of latencies in microseconds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -32,14 +32,14 @@ struct Stored {
 /// Creates a low-precision histogram, for one target or interval.
 impl Default for Latencies {
     fn default() -> Self {
-        Self { digits: PART_DIGITS, counts: None }
+        Self { digits: LOW_PRECISION_DIGITS, counts: None }
     }
 }
 
 impl Latencies {
     /// Creates a high-precision histogram, for a whole test.
     pub fn of_whole() -> Self {
-        Self { digits: WHOLE_DIGITS, counts: None }
+        Self { digits: HIGH_PRECISION_DIGITS, counts: None }
     }
 
     /// Records one latency.
@@ -53,7 +53,7 @@ impl Latencies {
         }
         if let Some(counts) = &mut self.counts {
             // The histogram grows as needed, and the clamp bounds its size.
-            let _ = counts.record_n(micros.min(MOST_MICROS), calls);
+            let _ = counts.record_n(micros.min(MAX_MICROS), calls);
         }
     }
 
@@ -87,7 +87,7 @@ impl From<Latencies> for Stored {
 
 impl From<Stored> for Latencies {
     fn from(stored: Stored) -> Self {
-        let mut latencies = Self { digits: stored.digits.clamp(1, WHOLE_DIGITS), counts: None };
+        let mut latencies = Self { digits: stored.digits.clamp(1, HIGH_PRECISION_DIGITS), counts: None };
         stored.calls_by_us.iter().for_each(|(micros, calls)| latencies.add_micros(*micros, *calls));
         latencies
     }

@@ -160,8 +160,8 @@ mod tests {
             ("service_time", "time", "unknown field `time`"),
             ("exp:20ms", "exp:20", "`20` is not a duration such as 20ms"),
         ] {
-            let said = read(&FILE.replace(good, bad), "default").expect_err(bad);
-            assert!(said.contains(expected), "{said}");
+            let error = read(&FILE.replace(good, bad), "default").expect_err(bad);
+            assert!(error.contains(expected), "{error}");
         }
         assert!(read("", "default").unwrap_err().contains("neither"));
         let many = "[[devices]]\ngroup = \"a\"\ncount = 150000\n".repeat(2);

@@ -46,7 +46,7 @@ pub struct Machines {
     team: Team,
     report: watch::Sender<Option<Bytes>>,
     /// The names of the machines that have fetched this machine's report.
-    taken_by: watch::Sender<HashSet<Bytes>>,
+    fetched_by: watch::Sender<HashSet<Bytes>>,
 }
 
 impl Machines {
@@ -58,14 +58,14 @@ impl Machines {
     /// device, or if the clocks differ too much.
     pub async fn join(
         count: usize,
-        place: DeviceEndpoints,
+        endpoints: DeviceEndpoints,
         client: Client,
         channel: AuthorizedChannel,
         show: impl Fn(String),
     ) -> Result<(Self, Duration), String> {
         let name = format!("bench-{}-{:08x}", host_name(), rand::random::<u32>());
-        let (report, taken_by) = (watch::Sender::default(), watch::Sender::default());
-        let agent = start(&name, place, count, report.clone(), taken_by.clone());
+        let (report, fetched_by) = (watch::Sender::default(), watch::Sender::default());
+        let agent = start(&name, endpoints, count, report.clone(), fetched_by.clone());
         let mut state = agent.state();
         let attached = state.wait_for(|state| state.is_attached() || state.stopped().is_some());
         if !matches!(timeout(ATTACH_TIMEOUT, attached).await, Ok(Ok(state)) if state.is_attached()) {
@@ -73,12 +73,12 @@ impl Machines {
                 problem_of(&agent.state().borrow()).unwrap_or_else(|| "no node responded".to_owned());
             return Err(format!("{name} cannot join the group {GROUP}: {problem}"));
         }
-        let mut machines = Self { agent, client, name, team: Team::default(), report, taken_by };
+        let mut machines = Self { agent, client, name, team: Team::default(), report, fetched_by };
         let (mut registry, mut shown) = (RegistryServiceClient::new(channel), 0);
         loop {
             let present = match present(&mut registry).await {
                 Ok(present) => present,
-                Err(status) if is_final(status.code()) => {
+                Err(status) if is_permanent(status.code()) => {
                     let why = status.message();
                     return Err(format!("cannot list the devices of group {GROUP}: {why}"));
                 }
@@ -97,7 +97,7 @@ impl Machines {
             let first =
                 present.iter().min().filter(|_| present.len() >= count && present.contains(&machines.name));
             if let Some(first) = first {
-                match machines.ask(first, BEGIN, MACHINE_AWAY).await {
+                match machines.invoke_machine(first, BEGIN, MACHINE_AWAY).await {
                     Ok(team) => {
                         machines.team =
                             serde_json::from_slice(&team).map_err(|error| format!("{first}: {error}"))?;
@@ -106,7 +106,7 @@ impl Machines {
                             .map(|begin| (machines, begin))
                             .map_err(|why| format!("invalid start time from {first}: {why}"));
                     }
-                    Err(error) if is_final(error.code) => {
+                    Err(error) if is_permanent(error.code) => {
                         return Err(format!("cannot call {first}: {error}"));
                     }
                     Err(error) => show(format!("waiting for {first}: {error}")),
@@ -133,10 +133,10 @@ impl Machines {
                 report.map_err(|error| format!("invalid report from {other}: {error}"))?,
             ));
         }
-        let (mut taken_by, others) = (self.taken_by.subscribe(), self.others().count());
-        let all_have_it = taken_by.wait_for(|taken_by| taken_by.len() >= others);
+        let (mut fetched_by, others) = (self.fetched_by.subscribe(), self.others().count());
+        let all_fetched = fetched_by.wait_for(|fetched_by| fetched_by.len() >= others);
         // Time out, because a machine that has died will never fetch the report.
-        let _ = timeout(MACHINE_AWAY, all_have_it).await;
+        let _ = timeout(MACHINE_AWAY, all_fetched).await;
         self.agent.shutdown_within(MACHINE_AWAY).await;
         merge(reports)
     }
@@ -148,16 +148,21 @@ impl Machines {
     async fn report_of(&self, machine: &str) -> Result<Bytes, CallError> {
         let end = Instant::now() + REPORT_TIMEOUT;
         loop {
-            match self.ask(machine, REPORT, REPORT_TIMEOUT).await {
+            match self.invoke_machine(machine, REPORT, REPORT_TIMEOUT).await {
                 // Retry, because the cluster caps call timeouts and may shed calls while other
                 // machines are still generating load.
-                Err(error) if is_passing(&error) && Instant::now() < end => sleep(SHOWN).await,
+                Err(error) if is_transient(&error) && Instant::now() < end => sleep(SHOWN).await,
                 answer => return answer,
             }
         }
     }
 
-    async fn ask(&self, machine: &str, action: &str, timeout: Duration) -> Result<Bytes, CallError> {
+    async fn invoke_machine(
+        &self,
+        machine: &str,
+        action: &str,
+        timeout: Duration,
+    ) -> Result<Bytes, CallError> {
         let request = InvokeRequest {
             group: GROUP.to_owned(),
             device_id: machine.to_owned(),
@@ -185,22 +190,22 @@ async fn present(registry: &mut RegistryServiceClient<AuthorizedChannel>) -> Res
 }
 
 /// Returns whether fetching a report should be retried after `error`.
-fn is_passing(error: &CallError) -> bool {
+fn is_transient(error: &CallError) -> bool {
     error.reason == Reason::Deadline || error.code == Code::ResourceExhausted
 }
 
 /// Returns whether an error is permanent.
-fn is_final(code: Code) -> bool {
+fn is_permanent(code: Code) -> bool {
     matches!(code, Code::PermissionDenied | Code::Unauthenticated | Code::InvalidArgument)
 }
 
 /// Starts the agent that represents this machine in the cluster.
 fn start(
     name: &str,
-    place: DeviceEndpoints,
+    endpoints: DeviceEndpoints,
     count: usize,
     report: watch::Sender<Option<Bytes>>,
-    taken_by: watch::Sender<HashSet<Bytes>>,
+    fetched_by: watch::Sender<HashSet<Bytes>>,
 ) -> AgentHandle {
     let gathering = Arc::new(Gathering::new(name, count));
     let gather = move |call: Call| {
@@ -211,23 +216,23 @@ fn start(
             Ok::<_, HandlerError>(Reply::from(serde_json::to_vec(&team)?))
         }
     };
-    let give_report = move |call: Call| {
-        let (mut report, taken_by) = (report.subscribe(), taken_by.clone());
+    let serve_report = move |call: Call| {
+        let (mut report, fetched_by) = (report.subscribe(), fetched_by.clone());
         async move {
             let report = report.wait_for(Option::is_some).await.ok().and_then(|report| report.clone());
-            taken_by.send_modify(|taken_by| {
-                taken_by.insert(call.payload);
+            fetched_by.send_modify(|fetched_by| {
+                fetched_by.insert(call.payload);
             });
             report.map(Reply::from).ok_or_else(|| HandlerError::new("the test ended without a report"))
         }
     };
-    Agent::builder(place.servers)
-        .access(place.access)
+    Agent::builder(endpoints.servers)
+        .access(endpoints.access)
         .agent_name(concat!("rollcall-bench/", env!("CARGO_PKG_VERSION")))
         .device(name)
         .group(GROUP)
         .capacity(2 * MACHINES as u32)
         .action(BEGIN, gather)
-        .action(REPORT, give_report)
+        .action(REPORT, serve_report)
         .start()
 }

@@ -18,7 +18,7 @@ const STYLE: &str = include_str!("page.css");
 const MARKS: f64 = 6.0;
 /// The quantiles labelled on the latency distribution's x-axis. The axis is logarithmic: from one
 /// label to the next, the fraction of slower calls decreases by a factor of ten.
-const PARTS: [(f64, &str); 6] = [
+const QUANTILES: [(f64, &str); 6] = [
     (0.0, "0 %"),
     (0.9, "90 %"),
     (0.99, "99 %"),
@@ -41,7 +41,7 @@ pub fn page(report: &Report, verdicts: &[Verdict]) -> String {
         let _ = writeln!(body, "<p>{}</p>", escape(&sentence));
     }
     body += &by_time(report);
-    body += &by_part(report);
+    body += &by_percentile(report);
     tables(report, verdicts).iter().for_each(|table| body += &table_element(table));
     format!(
         "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n\
@@ -127,9 +127,9 @@ fn note(at: f64, part: &CallStats) -> String {
 }
 
 /// Renders the latency distribution, with most of the width given to the tail.
-fn by_part(report: &Report) -> String {
-    let last = PARTS.len() as f64 - 1.0;
-    let places = (0..=STEPS * (PARTS.len() as u32 - 1)).map(|step| f64::from(step) / f64::from(STEPS));
+fn by_percentile(report: &Report) -> String {
+    let last = QUANTILES.len() as f64 - 1.0;
+    let places = (0..=STEPS * (QUANTILES.len() as u32 - 1)).map(|step| f64::from(step) / f64::from(STEPS));
     let places: Vec<f64> = places.collect();
     let curves = [
         ("end to end", "usual", &report.calls.latencies),
@@ -144,10 +144,10 @@ fn by_part(report: &Report) -> String {
         Curve { name, class, points: points.collect() }
     });
     let marks: Vec<Mark> =
-        (0_u32..).zip(PARTS).map(|(at, (_, words))| (f64::from(at) / last, words.to_owned())).collect();
-    let notes = PARTS.into_iter().enumerate().filter_map(|(at, (part, words))| {
+        (0_u32..).zip(QUANTILES).map(|(at, (_, label))| (f64::from(at) / last, label.to_owned())).collect();
+    let notes = QUANTILES.into_iter().enumerate().filter_map(|(at, (part, label))| {
         let time = report.calls.latencies.percentile(part)?;
-        Some((at as f64 / last, format!("{words} of the calls took {} or less", in_words(time))))
+        Some((at as f64 / last, format!("{label} of the calls took {} or less", in_words(time))))
     });
     let notes: Vec<Mark> = notes.collect();
     chart("Latency by percentile", &curves, millis, &marks, &notes)

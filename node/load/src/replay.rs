@@ -110,8 +110,8 @@ mod tests {
             (good.replace("\"time\"", "\"rule\""), "line 1: the call has no `time`"),
             ("{}".to_owned(), "line 1: the call has no `time`"),
         ] {
-            let said = read(&text).expect_err(expected);
-            assert!(said.starts_with(expected), "{said}");
+            let error = read(&text).expect_err(expected);
+            assert!(error.starts_with(expected), "{error}");
         }
     }
 }

@@ -228,11 +228,11 @@ mod tests {
     #[test]
     fn merge_error_names_incompatible_reports() {
         let other = Report { cluster_id: "d".into(), ..report(1_000, 10.0) };
-        let said = merged([report(1_000, 10.0), other]).unwrap_err();
-        assert!(said.starts_with("1.json and 2.json are from different clusters: c and d;"), "{said}");
+        let error = merged([report(1_000, 10.0), other]).unwrap_err();
+        assert!(error.starts_with("1.json and 2.json are from different clusters: c and d;"), "{error}");
         // The order of the reports does not matter.
         for starts in [[1_000, 1_005, 1_011], [1_011, 1_000, 1_005], [1_005, 1_011, 1_000]] {
-            let said = merged(starts.map(|start| report(start, 10.0))).unwrap_err();
+            let error = merged(starts.map(|start| report(start, 10.0))).unwrap_err();
             let name = |start: u64| starts.iter().position(|one| *one == start).map(|at| at + 1).unwrap();
             let expected = format!(
                 "{}.json and {}.json were not measured at the same time: 10.0 s from 1970-01-01T00:16:40Z and \
@@ -240,7 +240,7 @@ mod tests {
                 name(1_000),
                 name(1_011)
             );
-            assert!(said.starts_with(&expected), "{said}");
+            assert!(error.starts_with(&expected), "{error}");
         }
         assert!(merged([report(0, 1.0), report(u64::MAX, 1.0)]).unwrap_err().contains("from 9999-12-31"));
     }

@@ -110,8 +110,8 @@ pub async fn run(
     let length = load.length().saturating_sub(load.warm_up);
     let mut counts = Counts { run: Run { start, length, ..Run::default() }, warm_up: load.warm_up, ended: 0 };
     let mut batch = Vec::with_capacity(ENDED_BATCH);
-    let mut looks = interval(SHOWN);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = interval(SHOWN);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             count = ended_calls.recv_many(&mut batch, ENDED_BATCH) => {
@@ -120,7 +120,7 @@ pub async fn run(
                 }
                 batch.drain(..).for_each(|call| counts.add(call));
             }
-            _ = looks.tick() => {
+            _ = ticks.tick() => {
                 let in_flight = sent.load(Relaxed).saturating_sub(counts.ended);
                 show(&Progress { calls: &counts.run.calls, in_flight, elapsed: begun.elapsed() });
             }
@@ -207,7 +207,7 @@ struct Sender {
 impl Sender {
     /// Sends all calls and waits for them to complete.
     async fn run(self, mut due_calls: Option<mpsc::Receiver<Duration>>) {
-        let room = Arc::new(Semaphore::new(self.load.in_flight));
+        let slots = Arc::new(Semaphore::new(self.load.in_flight));
         let end = self.begun + self.load.length();
         // Allow overdue calls a short time to catch up.
         let last = end + CATCH_UP;
@@ -220,8 +220,8 @@ impl Sender {
                     None => break,
                 },
             };
-            let place = timeout_at(last.into(), Arc::clone(&room).acquire_owned()).await;
-            let (Ok(Ok(place)), now) = (place, Instant::now()) else { break };
+            let permit = timeout_at(last.into(), Arc::clone(&slots).acquire_owned()).await;
+            let (Ok(Ok(permit)), now) = (permit, Instant::now()) else { break };
             if now >= last || due.is_none() && now >= end {
                 break;
             }
@@ -236,7 +236,7 @@ impl Sender {
                 let (bytes, late) = (request.payload.len(), due_at.elapsed());
                 let result = caller.call(number, request).await;
                 let took = due_at.elapsed();
-                drop(place);
+                drop(permit);
                 // The receiver is gone after an interrupt.
                 let _ = ended.send(EndedCall { target, due, late, took, bytes, result }).await;
             });

@@ -73,7 +73,7 @@ pub fn as_json(report: &Report, verdicts: &[Verdict]) -> Result<Value, serde_jso
 pub fn sentences(report: &Report) -> Vec<String> {
     let calls = &report.calls;
     let (ended, failed) = (calls.ended(), calls.failed());
-    let mut said = vec![format!(
+    let mut lines = vec![format!(
         "{ended} calls in {:.1} s, {:.1} replies per second: {} answered, {failed} failed ({:.3} %)",
         report.seconds,
         report.rate(),
@@ -81,7 +81,7 @@ pub fn sentences(report: &Report) -> Vec<String> {
         report.failed_part() * 100.0,
     )];
     if calls.fallbacks > 0 {
-        said.push(format!(
+        lines.push(format!(
             "{} calls ({:.3} %) got a reply from a fallback rule, and count neither as answered nor as failed",
             calls.fallbacks,
             report.fallback_part() * 100.0,
@@ -89,17 +89,17 @@ pub fn sentences(report: &Report) -> Vec<String> {
     }
     if calls.sent_bytes + calls.received_bytes > 0 {
         let (sent, received) = (ByteSize(calls.sent_bytes), ByteSize(calls.received_bytes));
-        said.push(format!("payloads: {sent} sent, {received} received"));
+        lines.push(format!("payloads: {sent} sent, {received} received"));
     }
     if report.callers > 1 {
-        said.push(format!("combined results of {} processes", report.callers));
+        lines.push(format!("combined results of {} processes", report.callers));
     }
     if report.unfinished > 0 {
-        said.push(format!("{} calls were in flight when the test was interrupted", report.unfinished));
+        lines.push(format!("{} calls were in flight when the test was interrupted", report.unfinished));
     }
     if let Some(late) = calls.late.percentile(0.99).filter(|late| *late > LATE) {
         let late = in_words(late);
-        said.push(format!(
+        lines.push(format!(
             "1 % of the calls were sent at least {late} behind schedule: --in-flight may be too low, or this \
              machine too slow"
         ));
@@ -109,13 +109,13 @@ pub fn sentences(report: &Report) -> Vec<String> {
             0 => String::new(),
             losses => format!(", {losses} of them by network loss"),
         };
-        said.push(format!(
+        lines.push(format!(
             "{} simulated devices on {} connections received {} calls and deliberately failed {}; \
              {} simulated disconnects{lost}",
             devices.devices, devices.connections, devices.calls, devices.failed, devices.departures
         ));
     }
-    said
+    lines
 }
 
 /// Returns the non-empty tables of a report.

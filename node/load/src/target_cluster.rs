@@ -110,8 +110,8 @@ mod tests {
             (Demand { devices: 1_001, ..at(1.0) }, "more than 1000 simulated devices"),
             (Demand { neighbours: 3, devices: 1, ..at(1.0) }, "3 devices are connected"),
         ] {
-            let said = real.objection(demand).expect(expected);
-            assert!(said.contains(expected), "{said}");
+            let reason = real.objection(demand).expect(expected);
+            assert!(reason.contains(expected), "{reason}");
         }
     }
 }

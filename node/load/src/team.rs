@@ -61,9 +61,9 @@ impl Gathering {
         let mut seen = self.team.subscribe();
         let _waiting = Waiting { gathering: self, name };
         self.team.send_if_modified(|team| {
-            let own_place = usize::from(name != self.own && !team.machines.contains(&self.own));
-            let has_place = team.begin == 0 && team.machines.len() + own_place < self.count;
-            let is_new = has_place && team.machines.insert(name.to_owned());
+            let reserved_slots = usize::from(name != self.own && !team.machines.contains(&self.own));
+            let has_slot = team.begin == 0 && team.machines.len() + reserved_slots < self.count;
+            let is_new = has_slot && team.machines.insert(name.to_owned());
             if is_new && team.machines.len() >= self.count {
                 team.begin = millis(now() + BEGIN_DELAY);
             }

@@ -52,15 +52,15 @@ mod tests {
     async fn calls_are_never_released_before_their_due_time() {
         let begun = Instant::now();
         let mut due_calls = start(Schedule::constant(100.0, Duration::from_millis(95)), begun).unwrap();
-        let mut said = Vec::new();
+        let mut due_millis = Vec::new();
         while let Some(due) = due_calls.recv().await {
             assert!(
                 begun.elapsed() >= due,
                 "call due at {due:?} was released early, after {:?}",
                 begun.elapsed()
             );
-            said.push(due.as_millis());
+            due_millis.push(due.as_millis());
         }
-        assert_eq!(said, [0, 10, 20, 30, 40, 50, 60, 70, 80, 90]);
+        assert_eq!(due_millis, [0, 10, 20, 30, 40, 50, 60, 70, 80, 90]);
     }
 }

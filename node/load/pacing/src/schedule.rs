@@ -25,12 +25,12 @@ impl Schedule {
     }
 
     /// Creates a schedule from sorted `times`, relative to the first call. A `speed` of 2 replays
-    /// them in half the time. The schedule is as long as the recording, but no longer than `most`.
-    pub fn recorded(times: Arc<[Duration]>, speed: f64, most: Option<Duration>) -> Self {
+    /// them in half the time. The schedule is as long as the recording, but no longer than `max`.
+    pub fn recorded(times: Arc<[Duration]>, speed: f64, max: Option<Duration>) -> Self {
         let last = times.last().map_or(Duration::ZERO, |last| last.div_f64(speed));
         // The schedule's end is exclusive, so extend it past the last call.
         let whole = last + Duration::from_millis(1);
-        let length = most.map_or(whole, |most| most.min(whole));
+        let length = max.map_or(whole, |max| max.min(whole));
         Self { pace: Pace::Recorded(times, speed), length }
     }
 
@@ -68,21 +68,21 @@ impl Schedule {
     pub fn busiest_second(&self) -> f64 {
         match &self.pace {
             Pace::Constant(per_second) => *per_second,
-            Pace::Recorded(times, speed) => most_within(times, Duration::from_secs(1).mul_f64(*speed)) as f64,
+            Pace::Recorded(times, speed) => max_within(times, Duration::from_secs(1).mul_f64(*speed)) as f64,
         }
     }
 }
 
 /// Returns the highest number of the sorted `times` within any window of `length`.
-fn most_within(times: &[Duration], length: Duration) -> usize {
-    let (mut first, mut most) = (0, 0);
+fn max_within(times: &[Duration], length: Duration) -> usize {
+    let (mut first, mut max) = (0, 0);
     for (at, time) in times.iter().enumerate() {
         while times[first] + length <= *time {
             first += 1;
         }
-        most = most.max(at + 1 - first);
+        max = max.max(at + 1 - first);
     }
-    most
+    max
 }
 
 #[cfg(test)]

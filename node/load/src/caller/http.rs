@@ -18,7 +18,7 @@ use crate::measured::{CallFailure, Reply};
 
 /// The characters to percent-encode in paths, queries and headers: all but alphanumerics, `-`, `.`
 /// and `_`.
-const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
 /// The HTTP response header that carries the `rollcall-fallback` metadata.
 const FALLBACK_HEADER: &str = "rollcall-meta-rollcall-fallback";
@@ -79,9 +79,9 @@ impl HttpCaller {
         call: InvokeRequest,
         timeout: Duration,
     ) -> Result<Request<Full<Bytes>>, http::Error> {
-        let plain = |text: &str| utf8_percent_encode(text, PLAIN).to_string();
+        let encode = |text: &str| utf8_percent_encode(text, ESCAPED).to_string();
         let node = node.trim_end_matches('/');
-        let mut url = format!("{node}/v1/groups/{}/actions/{}", plain(&call.group), plain(&call.action));
+        let mut url = format!("{node}/v1/groups/{}/actions/{}", encode(&call.group), encode(&call.action));
         // Writing to a `String` cannot fail.
         let _ = write!(url, "?timeout={}us&idempotent={}", timeout.as_micros(), call.idempotent);
         let fields = [
@@ -91,7 +91,7 @@ impl HttpCaller {
             ("request_id", &call.request_id),
         ];
         for (name, value) in fields.into_iter().filter(|(_, value)| !value.is_empty()) {
-            let _ = write!(url, "&{name}={}", plain(value));
+            let _ = write!(url, "&{name}={}", encode(value));
         }
         if let Some(wait) = call.connect_wait.and_then(|wait| Duration::try_from(wait).ok()) {
             let _ = write!(url, "&connect_wait={}us", wait.as_micros());
@@ -100,14 +100,14 @@ impl HttpCaller {
             let _ = write!(url, "&min_index={}", call.min_index);
         }
         for (name, value) in &call.labels {
-            let _ = write!(url, "&labels.{}={}", plain(name), plain(value));
+            let _ = write!(url, "&labels.{}={}", encode(name), encode(value));
         }
         let mut request = Request::post(url);
         if !call.content_type.is_empty() {
             request = request.header(header::CONTENT_TYPE, &call.content_type);
         }
         for (name, value) in &call.metadata {
-            request = request.header(format!("rollcall-meta-{}", plain(name)), plain(value));
+            request = request.header(format!("rollcall-meta-{}", encode(name)), encode(value));
         }
         if let Some(authorization) = &self.authorization {
             request = request.header(header::AUTHORIZATION, authorization);
@@ -133,11 +133,11 @@ fn read(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Result<Reply, C
             is_fallback,
         });
     }
-    let said = serde_json::from_slice::<FailureBody>(body).ok();
-    let said = said.filter(|said| !said.reason.is_empty() && !said.outcome.is_empty());
-    Err(said.map_or_else(
+    let parsed = serde_json::from_slice::<FailureBody>(body).ok();
+    let parsed = parsed.filter(|parsed| !parsed.reason.is_empty() && !parsed.outcome.is_empty());
+    Err(parsed.map_or_else(
         || failure(&format!("HTTP_{}", status.as_u16()), "UNKNOWN"),
-        |said| CallFailure { reason: said.reason, outcome: said.outcome },
+        |parsed| CallFailure { reason: parsed.reason, outcome: parsed.outcome },
     ))
 }
 
@@ -167,8 +167,8 @@ mod tests {
         };
         assert_eq!(answer, expected);
         let busy = br#"{"reason":"DEVICE_BUSY","outcome":"NOT_EXECUTED","message":"m","details":[]}"#;
-        let said = read(StatusCode::TOO_MANY_REQUESTS, &headers, busy).unwrap_err();
-        assert_eq!(said, failure("DEVICE_BUSY", "NOT_EXECUTED"));
+        let parsed = read(StatusCode::TOO_MANY_REQUESTS, &headers, busy).unwrap_err();
+        assert_eq!(parsed, failure("DEVICE_BUSY", "NOT_EXECUTED"));
         let proxy = read(StatusCode::BAD_GATEWAY, &headers, b"<html>").unwrap_err();
         assert_eq!(proxy, failure("HTTP_502", "UNKNOWN"));
     }
