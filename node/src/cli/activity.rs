@@ -13,7 +13,7 @@ use super::{
 };
 
 /// The period that the table summarises.
-const SHOWN: Duration = Duration::from_secs(60);
+const WINDOW: Duration = Duration::from_secs(60);
 
 /// Fetches and prints the activity of all nodes.
 pub(super) async fn show(nodes: &client::Nodes, output: Output) -> Result<(), CliError> {
@@ -32,7 +32,7 @@ pub(super) async fn show(nodes: &client::Nodes, output: Output) -> Result<(), Cl
 
 fn seconds(activity: &GetActivityResponse) -> f64 {
     let interval = activity.interval.and_then(|interval| Duration::try_from(interval).ok());
-    interval.unwrap_or(SHOWN).as_secs_f64().max(1.0)
+    interval.unwrap_or(WINDOW).as_secs_f64().max(1.0)
 }
 
 fn as_json(activity: &GetActivityResponse) -> Value {
@@ -57,7 +57,7 @@ fn as_json(activity: &GetActivityResponse) -> Value {
 /// Summarises a node's most recent intervals. The highest p99 among the intervals approximates the
 /// p99 of the whole period.
 fn row(node: &NodeActivity, interval: f64) -> [String; 6] {
-    let count = ((SHOWN.as_secs_f64() / interval) as usize).max(1);
+    let count = ((WINDOW.as_secs_f64() / interval) as usize).max(1);
     let newest = |values: &[u32]| values[values.len().saturating_sub(count)..].to_vec();
     let calls = newest(&node.calls);
     let rate = |values: &[u32]| {

@@ -25,11 +25,14 @@ pub(super) fn check(command: &Command, matches: &ArgMatches) -> Result<(), Error
             } else {
                 continue;
             };
-            let words = format!("{} {problem}", name(arg));
-            return Err(Error::raw(ErrorKind::InvalidValue, words).with_cmd(command));
+            let text = format!("{} {problem}", name(arg));
+            return Err(Error::raw(ErrorKind::InvalidValue, text).with_cmd(command));
         }
     }
-    match matches.subcommand().and_then(|(name, below)| Some((command.find_subcommand(name)?, below))) {
+    match matches
+        .subcommand()
+        .and_then(|(name, sub_matches)| Some((command.find_subcommand(name)?, sub_matches)))
+    {
         Some((command, matches)) => check(command, matches),
         None => Ok(()),
     }
@@ -67,8 +70,8 @@ mod tests {
             (&["cluster", "transfer-leadership", "--to", ""], "--to"),
             (&["nodes", "list", "--addr", ""], "--addr"),
         ] {
-            let said = problem(line).unwrap_or_else(|| panic!("{line:?} should be rejected"));
-            assert!(said.starts_with(&format!("error: {named} is empty")), "{said}");
+            let message = problem(line).unwrap_or_else(|| panic!("{line:?} should be rejected"));
+            assert!(message.starts_with(&format!("error: {named} is empty")), "{message}");
         }
         assert_eq!(problem(&["invoke", "doors", "open", "", "--content-type", ""]), None);
         assert_eq!(problem(&["serve", "--join", "", "--advertise-device-addr="]), None);
@@ -76,9 +79,9 @@ mod tests {
 
     #[test]
     fn unexpanded_tilde_in_path_is_rejected() {
-        let said =
+        let message =
             problem(&["nodes", "list", "--ca=~/ca.pem"]).expect("path starting with `~` should be rejected");
-        assert!(said.starts_with("error: --ca = `~/ca.pem`: `~` is only expanded by shells"), "{said}");
+        assert!(message.starts_with("error: --ca = `~/ca.pem`: `~` is only expanded by shells"), "{message}");
         assert_eq!(problem(&["nodes", "list", "--ca=./~/ca.pem"]), None);
     }
 }

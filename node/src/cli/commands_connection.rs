@@ -20,7 +20,7 @@ pub(super) struct Connection {
     nodes: Nodes,
     client: Client,
     /// How long to keep retrying one request.
-    patience: Duration,
+    retry_timeout: Duration,
 }
 
 impl Connection {
@@ -28,9 +28,9 @@ impl Connection {
     ///
     /// # Errors
     /// Fails if no node is reachable. This is not retried, because the address is probably wrong.
-    pub(super) async fn open(nodes: Nodes, patience: Duration) -> Result<Self, CliError> {
+    pub(super) async fn open(nodes: Nodes, retry_timeout: Duration) -> Result<Self, CliError> {
         let client = CommandServiceClient::new(nodes.connect().await?);
-        Ok(Self { nodes, client, patience })
+        Ok(Self { nodes, client, retry_timeout })
     }
 
     /// Opens a new connection, which also reloads the credentials. Keeps the existing connection if
@@ -44,7 +44,7 @@ impl Connection {
     /// Sends an idempotent request, reconnecting and retrying after transient errors.
     ///
     /// # Errors
-    /// Fails on a permanent error, or if transient errors last longer than `patience`.
+    /// Fails on a permanent error, or if transient errors last longer than `retry_timeout`.
     pub(super) async fn retry<Q: Clone, R, F: Future<Output = Result<Response<R>, Status>>>(
         &mut self,
         request: Q,
@@ -57,7 +57,7 @@ impl Connection {
                 Ok(response) => return Ok(response.into_inner()),
                 Err(status) => status,
             };
-            if !is_transient(&status) || began.elapsed() >= self.patience {
+            if !is_transient(&status) || began.elapsed() >= self.retry_timeout {
                 return Err(status.into());
             }
             if !std::mem::replace(&mut is_reported, true) {

@@ -1,7 +1,7 @@
 //! Formats device commands as text and JSON.
 
 use rollcall_proto::{
-    api::{Command, CountCommandsResponse, SendCommandResponse, command::Result as Kept},
+    api::{Command, CountCommandsResponse, SendCommandResponse, command::Result as StoredResult},
     client::CallError,
 };
 use serde_json::{Value, json};
@@ -26,8 +26,8 @@ pub(super) fn time(at: Option<prost_types::Timestamp>) -> String {
 pub(super) fn answer(command: &Command) -> String {
     match &command.result {
         _ if !command.held_by.is_empty() => format!("held back by rule `{}`", command.held_by),
-        Some(Kept::Response(response)) => format::first_line(&response.payload),
-        Some(Kept::Failure(failure)) => {
+        Some(StoredResult::Response(response)) => format::first_line(&response.payload),
+        Some(StoredResult::Failure(failure)) => {
             let error = CallError::from(failure.clone());
             format!("{}: {}", error.reason_name, error.message)
         }
@@ -79,8 +79,10 @@ pub(super) fn in_words(command: &Command) -> String {
 pub(super) fn as_json(command: &Command) -> Value {
     let time = |at: Option<prost_types::Timestamp>| at.map(|at| at.to_string());
     let (response, failure) = match &command.result {
-        Some(Kept::Response(response)) => (Some(invoke::as_json(response)), None),
-        Some(Kept::Failure(failure)) => (None, Some(format::failure(&CallError::from(failure.clone())))),
+        Some(StoredResult::Response(response)) => (Some(invoke::as_json(response)), None),
+        Some(StoredResult::Failure(failure)) => {
+            (None, Some(format::failure(&CallError::from(failure.clone()))))
+        }
         None => (None, None),
     };
     json!({
@@ -117,10 +119,10 @@ mod tests {
             ..SendCommandResponse::default()
         };
         assert_eq!(count_in_words(&sent(0)), "5 commands with key update-7");
-        let said = count_in_words(&sent(2));
+        let summary = count_in_words(&sent(2));
         assert!(
-            ["2 devices", "too many", "another command"].iter().all(|part| said.contains(part)),
-            "{said}"
+            ["2 devices", "too many", "another command"].iter().all(|part| summary.contains(part)),
+            "{summary}"
         );
     }
 }

@@ -105,7 +105,7 @@ enum Verdict {
 }
 
 impl MaxFailed {
-    fn judge(self, counts: &CountCommandsResponse) -> Verdict {
+    fn evaluate(self, counts: &CountCommandsResponse) -> Verdict {
         let total = counts.succeeded + counts.failed + counts.unanswered + counts.active;
         let is_exceeded_by = |failed: u64| match self {
             Self::Commands(max) => failed > max,
@@ -182,7 +182,7 @@ impl Rollout {
             if counts.cancelled > cancelled {
                 return Ok((Verdict::Running, counts));
             }
-            match self.max_failed.judge(&counts) {
+            match self.max_failed.evaluate(&counts) {
                 Verdict::Running => {}
                 Verdict::InDoubt
                     if in_doubt_since.get_or_insert_with(Instant::now).elapsed() < RETURN_GRACE => {}
@@ -282,7 +282,7 @@ mod tests {
 
     #[test]
     fn wave_fails_once_exceeding_failure_limit_is_certain() {
-        let judge = |succeeded, failed, unanswered, active| {
+        let evaluate = |succeeded, failed, unanswered, active| {
             // Commands queued for disconnected devices must not lower the failure percentage.
             let counts = CountCommandsResponse {
                 succeeded,
@@ -292,12 +292,12 @@ mod tests {
                 queued: 900,
                 ..Default::default()
             };
-            MaxFailed::Percent(2.0).judge(&counts)
+            MaxFailed::Percent(2.0).evaluate(&counts)
         };
-        assert_eq!(judge(0, 2, 0, 98), Verdict::Running);
-        assert_eq!(judge(0, 3, 0, 97), Verdict::Failed);
-        assert_eq!(judge(98, 2, 0, 0), Verdict::Passed);
-        assert_eq!(judge(97, 2, 1, 0), Verdict::InDoubt);
-        assert_eq!(judge(0, 0, 0, 0), Verdict::Passed);
+        assert_eq!(evaluate(0, 2, 0, 98), Verdict::Running);
+        assert_eq!(evaluate(0, 3, 0, 97), Verdict::Failed);
+        assert_eq!(evaluate(98, 2, 0, 0), Verdict::Passed);
+        assert_eq!(evaluate(97, 2, 1, 0), Verdict::InDoubt);
+        assert_eq!(evaluate(0, 0, 0, 0), Verdict::Passed);
     }
 }

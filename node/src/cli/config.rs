@@ -93,7 +93,7 @@ impl Check {
         let from_variable = std::env::var_os("POLICIES_FILE").filter(|path| !path.is_empty());
         if let Some(path) = self.policies.clone().or(from_variable.map(PathBuf::from)) {
             match policy_check::check_file(&path) {
-                Ok(doubts) => warnings.extend(doubts),
+                Ok(policy_warnings) => warnings.extend(policy_warnings),
                 Err(problem) => problems.push(problem),
             }
         }
@@ -110,11 +110,11 @@ impl Check {
         if problems.is_empty() {
             return Ok(());
         }
-        let words = format!(
+        let message = format!(
             "a node would not start, or not work as intended, with these settings (problems found: {})",
             problems.len()
         );
-        Err(CliError::Local(Exit::Usage, words))
+        Err(CliError::Local(Exit::Usage, message))
     }
 
     async fn look(&self) -> NextStart {

@@ -51,9 +51,9 @@ impl CredentialArgs {
             (Some(certificate), Some(key)) => Some(IdentityFiles { certificate, key }),
             (None, None) => None,
             _ => {
-                let words = "a certificate and its key go together: set both --cert and --key (or \
+                let message = "a certificate and its key go together: set both --cert and --key (or \
                              ROLLCALL_CERT and ROLLCALL_KEY)";
-                return Err(CliError::Usage(words.to_owned()));
+                return Err(CliError::Usage(message.to_owned()));
             }
         };
         let ca = file(&self.ca, "ROLLCALL_CA")?;

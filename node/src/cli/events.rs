@@ -183,10 +183,10 @@ fn as_json(event: &Event) -> Value {
 }
 
 fn in_words(event: &Event) -> String {
-    let said = match format::disconnect_reason(event.disconnect_reason()) {
+    let detail = match format::disconnect_reason(event.disconnect_reason()) {
         Some(reason) => reason.to_owned(),
         None => format::first_line(&event.payload),
     };
-    let line = format!("{:<24}  {:<24}  {said}", event.device_id, event.topic);
+    let line = format!("{:<24}  {:<24}  {detail}", event.device_id, event.topic);
     line.trim_end().to_owned()
 }

@@ -14,30 +14,31 @@ pub(super) fn shown_by(command: Command) -> Command {
 }
 
 fn described(command: Command, path: &str) -> Command {
-    let below: Vec<_> = command.get_subcommands().map(|below| below.get_name().to_owned()).collect();
+    let subcommands: Vec<_> =
+        command.get_subcommands().map(|subcommand| subcommand.get_name().to_owned()).collect();
     let takes_arguments = command.get_positionals().next().is_some();
-    let command = if below.is_empty() || takes_arguments {
+    let command = if subcommands.is_empty() || takes_arguments {
         command.after_long_help(examples_of(path))
     } else {
         command
     };
-    below.iter().fold(command, |command, name| {
-        command.mut_subcommand(name, |below| described(below, &format!("{path} {name}")))
+    subcommands.iter().fold(command, |command, name| {
+        command.mut_subcommand(name, |subcommand| described(subcommand, &format!("{path} {name}")))
     })
 }
 
 fn examples_of(path: &str) -> String {
-    let is_of_it =
+    let is_for_command =
         |line: &&&str| line.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '));
     let examples = EXAMPLES
         .iter()
-        .filter(is_of_it)
-        .fold("Examples:".to_owned(), |text, line| text + "\n  " + &folded(line));
+        .filter(is_for_command)
+        .fold("Examples:".to_owned(), |text, line| text + "\n  " + &wrap(line));
     format!("{examples}\n\n{EXIT_CODES}")
 }
 
 /// Wraps a long command line using shell line continuations.
-fn folded(line: &str) -> String {
+fn wrap(line: &str) -> String {
     let mut width = 0;
     line.split(' ').fold(String::new(), |text, word| {
         width += word.len() + 1;

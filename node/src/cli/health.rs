@@ -31,16 +31,17 @@ pub struct Health {
 impl Health {
     pub(super) async fn run(self) -> Result<(), CliError> {
         let path = if self.live { "/livez" } else { "/readyz" };
-        let late = || CliError::Local(Exit::Unreachable, format!("no response within {:?}", self.timeout));
-        let asked = async {
+        let timed_out =
+            || CliError::Local(Exit::Unreachable, format!("no response within {:?}", self.timeout));
+        let request = async {
             let (status, lines) = self.local.ask(Method::GET, path).await?;
             Ok::<_, CliError>((status, lines.all().await.join("\n")))
         };
-        let (status, said) = timeout(self.timeout, asked).await.map_err(|_| late())??;
+        let (status, body) = timeout(self.timeout, request).await.map_err(|_| timed_out())??;
         if status == 200 {
-            output::print(&said)?;
+            output::print(&body)?;
             return Ok(());
         }
-        Err(CliError::Local(Exit::Refused, format!("not ready: {said}")))
+        Err(CliError::Local(Exit::Refused, format!("not ready: {body}")))
     }
 }

@@ -114,16 +114,16 @@ pub(super) enum LocalNodeError {
 impl LocalNodeError {
     fn of(address: SocketAddr, error: &(dyn Error + 'static)) -> Self {
         let problem = innermost(error);
-        let said =
+        let cli_error =
             CliError::Local(Exit::Unreachable, format!("the node at {address} does not respond: {problem}"));
-        if is_refused(error) { Self::Gone(said) } else { Self::Unclear(said) }
+        if is_refused(error) { Self::Gone(cli_error) } else { Self::Unclear(cli_error) }
     }
 }
 
 /// Returns whether `error` or one of its sources is a refused connection.
 fn is_refused(error: &(dyn Error + 'static)) -> bool {
-    let says_so = |error: &io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
-    error.downcast_ref().is_some_and(says_so) || error.source().is_some_and(is_refused)
+    let has_refused_kind = |error: &io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
+    error.downcast_ref().is_some_and(has_refused_kind) || error.source().is_some_and(is_refused)
 }
 
 impl From<LocalNodeError> for CliError {

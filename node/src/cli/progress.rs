@@ -8,7 +8,7 @@ use tokio::time::interval;
 use super::CliError;
 
 /// How often the progress is updated.
-const LOOK: Duration = Duration::from_millis(100);
+const UPDATE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs `work` on the blocking thread pool.
 pub(super) async fn blocking<T: Send + 'static>(
@@ -26,7 +26,7 @@ pub(super) async fn waiting<T: Send + 'static>(
     let spinner = ProgressBar::new_spinner()
         .with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()))
         .with_message(what);
-    spinner.enable_steady_tick(LOOK);
+    spinner.enable_steady_tick(UPDATE_INTERVAL);
     let done = blocking(work).await;
     spinner.finish_and_clear();
     done
@@ -43,15 +43,15 @@ pub(super) async fn reading<T: Send + 'static>(
         return waiting("reading", work).await;
     }
     // The cloned handle shares the file offset with the original.
-    let (mut same, bar) = (file.try_clone()?, bar("reading", bytes));
-    let (mut work, mut looks) = (pin!(blocking(work)), interval(LOOK));
+    let (mut handle, bar) = (file.try_clone()?, bar("reading", bytes));
+    let (mut work, mut ticks) = (pin!(blocking(work)), interval(UPDATE_INTERVAL));
     loop {
         tokio::select! {
             done = &mut work => {
                 bar.finish_and_clear();
                 return done;
             }
-            _ = looks.tick() => bar.set_position(same.stream_position().unwrap_or_default()),
+            _ = ticks.tick() => bar.set_position(handle.stream_position().unwrap_or_default()),
         }
     }
 }

@@ -46,14 +46,14 @@ struct Target {
 impl Rebalance {
     pub(super) async fn run(self) -> Result<(), CliError> {
         let mut targets = self.targets().await?;
-        let before = self.ask(&mut targets, Mode::Look).await?;
+        let before = self.request_all(&mut targets, Mode::Report).await?;
         let mut after = before.clone();
         if !self.dry_run {
             for _ in 0..REBALANCE_ROUNDS {
                 if surplus(&after).is_empty() {
                     break;
                 }
-                let asked = self.ask(&mut targets, Mode::Move).await?;
+                let asked = self.request_all(&mut targets, Mode::Move).await?;
                 if asked.iter().all(|node| node.asked == 0) {
                     break;
                 }
@@ -84,13 +84,17 @@ impl Rebalance {
         Ok(targets)
     }
 
-    async fn ask(&self, targets: &mut [Target], what: Mode) -> Result<Vec<RebalanceNodeResponse>, CliError> {
+    async fn request_all(
+        &self,
+        targets: &mut [Target],
+        what: Mode,
+    ) -> Result<Vec<RebalanceNodeResponse>, CliError> {
         let mut answers = Vec::new();
         for target in targets {
             let request = RebalanceNodeRequest {
                 name: target.name.clone(),
                 per_second: self.rate,
-                dry_run: what == Mode::Look,
+                dry_run: what == Mode::Report,
             };
             answers.push(target.client.rebalance_node(request).await?.into_inner());
         }
@@ -109,7 +113,7 @@ impl Rebalance {
         let (end, bar) =
             (Instant::now() + over + REBALANCE_SETTLE, bar(asked.iter().map(|node| node.asked).sum()));
         loop {
-            let now = self.ask(targets, Mode::Look).await?;
+            let now = self.request_all(targets, Mode::Report).await?;
             let moved = asked
                 .iter()
                 .zip(&now)
@@ -161,7 +165,7 @@ impl Rebalance {
 /// them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mode {
-    Look,
+    Report,
     Move,
 }
 

@@ -31,7 +31,7 @@ pub struct Serve {
 
 impl Serve {
     pub(super) async fn run(self) -> Result<(), CliError> {
-        leave_no_core();
+        disable_core_dumps();
         lifecycle::raise_file_limit();
         exit_on_critical_panic(Exit::Fault.code().into());
         let layers = Layers::gather(&self.flags, &Environment::of_process())?;
@@ -54,7 +54,7 @@ impl Serve {
 
 /// Disables core dumps, which would write keys and payloads to disk. Only the soft limit is
 /// lowered, so an operator can raise it for the running process.
-fn leave_no_core() {
+fn disable_core_dumps() {
     let limit = getrlimit(Resource::Core);
     if let Err(error) = setrlimit(Resource::Core, Rlimit { current: Some(0), ..limit }) {
         output::tell(&format!(

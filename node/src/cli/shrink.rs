@@ -23,7 +23,7 @@ pub(super) const EXAMPLES: &[&str] = &[
 ];
 
 /// The delay before retrying a demotion that conflicted with another membership change.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Arguments of `rollcall cluster shrink`.
 #[derive(Debug, Args)]
@@ -120,18 +120,19 @@ fn surplus(nodes: &[Node], to: usize, pods: Option<&str>) -> Vec<String> {
     let votes = |node: &&Node| matches!(node.role(), NodeRole::Leader | NodeRole::Voter);
     let mut voters: Vec<&str> = nodes.iter().filter(votes).map(|node| node.name.as_str()).collect();
     voters.sort_by_key(|name| by_number(name));
-    let goes = |name: &&str| pods.and_then(|set| pod_number(name, set)).is_some_and(|number| number >= to);
-    let (going, staying): (Vec<&str>, Vec<&str>) = voters.into_iter().partition(goes);
-    staying.into_iter().skip(to).chain(going).rev().map(str::to_owned).collect()
+    let is_removed =
+        |name: &&str| pods.and_then(|set| pod_number(name, set)).is_some_and(|number| number >= to);
+    let (removed, staying): (Vec<&str>, Vec<&str>) = voters.into_iter().partition(is_removed);
+    staying.into_iter().skip(to).chain(removed).rev().map(str::to_owned).collect()
 }
 
 /// Returns the learners whose pods the scale-down will remove, and which the leader could otherwise
 /// promote to replace a demoted voter. Older nodes do not report whether a learner can be promoted.
 /// Such learners are omitted if `is_check` is set, and included otherwise.
 fn candidates(nodes: &[Node], to: usize, set: &str, is_check: bool) -> Vec<String> {
-    let goes = |node: &&Node| pod_number(&node.name, set).is_some_and(|number| number >= to);
+    let is_removed = |node: &&Node| pod_number(&node.name, set).is_some_and(|number| number >= to);
     let may_vote = |node: &&Node| node.role() == NodeRole::Learner && !node.vote_withheld.unwrap_or(is_check);
-    nodes.iter().filter(goes).filter(may_vote).map(|node| node.name.clone()).collect()
+    nodes.iter().filter(is_removed).filter(may_vote).map(|node| node.name.clone()).collect()
 }
 
 /// Returns the ordinal of the pod `name` if it belongs to the StatefulSet `set`.
@@ -156,7 +157,7 @@ async fn demote(channel: AuthorizedChannel, name: &str) -> Result<(), CliError> 
             Err(status)
                 if tries < SHRINK_TRIES && matches!(status.code(), Code::Aborted | Code::Unavailable) =>
             {
-                sleep(ASK_AGAIN).await;
+                sleep(RETRY_DELAY).await;
             }
             Err(status) => return Err(status.into()),
         }

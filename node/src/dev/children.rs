@@ -117,7 +117,7 @@ impl Child {
         // Use a separate process group, so that Ctrl-C reaches only this process, which then stops
         // the nodes cleanly.
         command.process_group(0).kill_on_drop(true);
-        forget_settings(&mut command);
+        remove_settings_from_env(&mut command);
         command.env(LIFELINE_VARIABLE, "1");
         let mut process = command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
         let pid = process.id().context("the node process has no pid")?;
@@ -133,8 +133,8 @@ impl Child {
         }
     }
 
-    async fn stopped_within(&mut self, patience: Duration) -> bool {
-        timeout(patience, self.process.wait()).await.is_ok()
+    async fn stopped_within(&mut self, limit: Duration) -> bool {
+        timeout(limit, self.process.wait()).await.is_ok()
     }
 
     fn log_tail(&self) -> String {
@@ -148,7 +148,7 @@ impl Child {
 
 /// Removes `ROLLCALL_*` variables from the child's environment, since one set of settings cannot
 /// suit all three nodes.
-fn forget_settings(command: &mut process::Command) {
+fn remove_settings_from_env(command: &mut process::Command) {
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("ROLLCALL_") {
             command.env_remove(name);

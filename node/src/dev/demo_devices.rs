@@ -68,9 +68,9 @@ impl DemoDevices {
 
     /// Detaches all devices.
     pub(super) async fn shutdown(self) {
-        let goodbyes =
+        let shutdowns =
             self.agents.into_iter().map(|(_, agent)| agent.shutdown_within(Duration::from_secs(1)));
-        futures::future::join_all(goodbyes).await;
+        futures::future::join_all(shutdowns).await;
     }
 }
 

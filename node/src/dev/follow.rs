@@ -16,15 +16,15 @@ pub(super) async fn forever(
     terminal: &Terminal,
 ) {
     let mut seen = Seen { leader: leader(layout).await, devices: devices.states().into_iter().collect() };
-    let mut looks = interval(limits::LOOK_EVERY * 3);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = interval(limits::LOOK_EVERY * 3);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             (name, pid, status) = children.one_ended() => {
                 terminal.say(format!("{name} (pid {pid}) has exited ({status}). To restart it:"));
                 terminal.show(&format!("    {}\n", children.command(&name).unwrap_or_default()));
             }
-            _ = looks.tick() => seen.look(layout, devices, terminal).await,
+            _ = ticks.tick() => seen.look(layout, devices, terminal).await,
         }
     }
 }

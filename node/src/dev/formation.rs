@@ -42,16 +42,16 @@ async fn ready(node: &NodePorts, layout: &Layout) -> anyhow::Result<String> {
     let mut client = ClusterServiceClient::new(channel(node)?);
     let name = &node.name;
     let cluster = client.get_cluster(quick(GetClusterRequest {})).await;
-    let cluster = cluster.map_err(|status| said(name, &status))?.into_inner();
+    let cluster = cluster.map_err(|status| status_error(name, &status))?.into_inner();
     ensure!(!cluster.leader.is_empty() && cluster.has_quorum, "{name} has no leader yet");
     let nodes = client.list_nodes(quick(ListNodesRequest::default())).await;
-    let nodes = nodes.map_err(|status| said(name, &status))?.into_inner().nodes;
+    let nodes = nodes.map_err(|status| status_error(name, &status))?.into_inner().nodes;
     let up = nodes.iter().filter(|node| node.state() == NodeState::Up).count();
     ensure!(up == layout.nodes.len(), "{name} sees {up} of {} nodes up", layout.nodes.len());
     Ok(cluster.leader)
 }
 
-fn said(name: &str, status: &tonic::Status) -> anyhow::Error {
+fn status_error(name: &str, status: &tonic::Status) -> anyhow::Error {
     match status.code() {
         tonic::Code::Unavailable => anyhow::anyhow!("{name} is not listening yet"),
         code => anyhow::anyhow!("{name} returned {code:?}: {}", status.message()),
@@ -71,30 +71,30 @@ pub(super) fn quick<T>(message: T) -> tonic::Request<T> {
     request
 }
 
-/// Polls `look` until it succeeds or `patience` elapses. Prints the reason for waiting when it
+/// Polls `check` until it succeeds or `timeout` elapses. Prints the reason for waiting when it
 /// changes, and periodically otherwise.
 pub(super) async fn until<T>(
     what: &str,
-    patience: Duration,
+    timeout: Duration,
     terminal: &Terminal,
-    mut look: impl AsyncFnMut() -> anyhow::Result<T>,
+    mut check: impl AsyncFnMut() -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     let begun = Instant::now();
-    let (mut said, mut said_at) = (String::new(), begun);
+    let (mut last_printed, mut last_printed_at) = (String::new(), begun);
     loop {
-        let observed = match look().await {
+        let observed = match check().await {
             Ok(seen) => return Ok(seen),
             Err(observed) => observed,
         };
-        if begun.elapsed() > patience {
+        if begun.elapsed() > timeout {
             return Err(
-                observed.context(format!("gave up after {} s of waiting until {what}", patience.as_secs()))
+                observed.context(format!("gave up after {} s of waiting until {what}", timeout.as_secs()))
             );
         }
         let line = format!("waiting until {what}: {observed:#}");
-        if line != said || said_at.elapsed() > limits::STILL_WAITING {
+        if line != last_printed || last_printed_at.elapsed() > limits::STILL_WAITING {
             terminal.say(line.clone());
-            (said, said_at) = (line, Instant::now());
+            (last_printed, last_printed_at) = (line, Instant::now());
         }
         sleep(limits::LOOK_EVERY).await;
     }

@@ -24,7 +24,7 @@ pub(super) struct NodePorts {
 }
 
 /// The first node uses the default ports. Each further node's ports are `STEP` higher.
-const USUAL_BASE: u16 = 7_400;
+const DEFAULT_BASE: u16 = 7_400;
 const STEP: u16 = 10;
 
 impl Layout {
@@ -44,7 +44,7 @@ impl Layout {
 
     /// Uses the default ports, falling back to free ones if any is in use.
     pub(super) fn on_usual_ports(args: &DevArgs, terminal: &Terminal) -> anyhow::Result<Self> {
-        let usual = Self::from(USUAL_BASE);
+        let usual = Self::from(DEFAULT_BASE);
         let Some(taken) = usual.taken() else { return Ok(usual) };
         // The cluster stores its nodes' addresses, so they must not change while the data directory
         // is kept.
@@ -72,7 +72,7 @@ impl Layout {
     }
 
     fn from(base: u16) -> Self {
-        let place = |number: u16| {
+        let ports_of = |number: u16| {
             let first = base + number * STEP;
             NodePorts {
                 name: format!("n{}", number + 1),
@@ -82,7 +82,7 @@ impl Layout {
                 http: first + 3,
             }
         };
-        Self { nodes: (0..3).map(place).collect() }
+        Self { nodes: (0..3).map(ports_of).collect() }
     }
 
     /// Returns the first port that is already in use.
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn first_node_uses_documented_ports() {
-        let first = Layout::from(USUAL_BASE).nodes.remove(0);
+        let first = Layout::from(DEFAULT_BASE).nodes.remove(0);
         assert_eq!((first.api, first.device, first.peer, first.http), (7400, 7401, 7402, 7403));
     }
 

@@ -48,7 +48,7 @@ impl Overview {
 pub(super) async fn look(layout: &Layout) -> anyhow::Result<Overview> {
     let mut last = None;
     for node in &layout.nodes {
-        match look_from(node).await {
+        match fetch_from(node).await {
             Ok(overview) => return Ok(overview),
             Err(error) => last = Some(error),
         }
@@ -56,7 +56,7 @@ pub(super) async fn look(layout: &Layout) -> anyhow::Result<Overview> {
     Err(last.context("there are no nodes to query")?)
 }
 
-async fn look_from(node: &NodePorts) -> anyhow::Result<Overview> {
+async fn fetch_from(node: &NodePorts) -> anyhow::Result<Overview> {
     let channel = channel(node)?;
     let mut client = ClusterServiceClient::new(channel.clone());
     let cluster = client.get_cluster(quick(GetClusterRequest {})).await?.into_inner();
@@ -77,19 +77,19 @@ pub(super) fn nodes(
     let mut table = table(["NODE", "ROLE", "STATE", "PID", "API", "DEVICES", "PEERS", "HTTP"]);
     for node in &overview.nodes {
         let pid = children.pid(&node.name).map_or("-".to_owned(), |pid| pid.to_string());
-        let place = layout.nodes.iter().find(|place| place.name == node.name);
+        let ports = layout.nodes.iter().find(|ports| ports.name == node.name);
         let port = |of: fn(&NodePorts) -> u16| {
-            place.map_or("-".to_owned(), |place| format!("127.0.0.1:{}", of(place)))
+            ports.map_or("-".to_owned(), |ports| format!("127.0.0.1:{}", of(ports)))
         };
         table.add_row([
             node.name.clone(),
             role(node.role()).to_owned(),
             state(node.state()).to_owned(),
             pid,
-            port(|place| place.api),
-            port(|place| place.device),
-            port(|place| place.peer),
-            port(|place| place.http),
+            port(|ports| ports.api),
+            port(|ports| ports.device),
+            port(|ports| ports.peer),
+            port(|ports| ports.http),
         ]);
     }
     titled(&format!("Nodes of cluster {}", overview.cluster.cluster_id), &table, terminal)

@@ -48,23 +48,23 @@ impl Bench {
         }
 
         let mut interrupt = Interrupt::catch()?;
-        let Plan { load: asked, devices, route } = plan;
+        let Plan { load: planned, devices, route } = plan;
         let (mut fleet, mut machines, mut min_index) = (None, None, 0);
         if !devices.is_empty() {
             let started = tokio::select! {
-                started = attach(self.place(&cluster, &devices)?, devices.clone()) => started?,
+                started = attach(self.endpoints(&cluster, &devices)?, devices.clone()) => started?,
                 () = interrupt.caught() => return Ok(Exit::Interrupted.into()),
             };
             fleet = Some(started);
             min_index = present_index(channel.clone(), &devices[0]).await;
         }
-        let mut done = match asked {
+        let mut done = match planned {
             Some(mut load) => {
                 load.calls.min_index = min_index;
                 let caller = Caller::open(route, clients).await?;
                 if let Some(count) = self.join {
                     let (joined, begin) = tokio::select! {
-                        joined = self.join(count, self.place(&cluster, &[])?, channel.clone()) => joined?,
+                        joined = self.join(count, self.endpoints(&cluster, &[])?, channel.clone()) => joined?,
                         () = interrupt.caught() => return Ok(Exit::Interrupted.into()),
                     };
                     (machines, load.begin) = (Some(joined), begin);
@@ -147,7 +147,7 @@ impl Bench {
     async fn join(
         &self,
         count: usize,
-        place: DeviceEndpoints,
+        endpoints: DeviceEndpoints,
         channel: AuthorizedChannel,
     ) -> Result<(Machines, Duration), CliError> {
         let shown = RefCell::<String>::default();
@@ -157,7 +157,7 @@ impl Bench {
                 shown.replace(line);
             }
         };
-        Machines::join(count, place, self.nodes.client()?, channel, show).await.map_err(refused)
+        Machines::join(count, endpoints, self.nodes.client()?, channel, show).await.map_err(refused)
     }
 
     /// Returns the ids of the simulated devices. The default prefix includes the host name, so that
@@ -172,16 +172,21 @@ impl Bench {
     ///
     /// # Errors
     /// Fails if no device address is available.
-    fn place(&self, cluster: &TargetCluster, devices: &[DeviceGroup]) -> Result<DeviceEndpoints, CliError> {
-        let told = cluster.nodes.iter().map(|node| &node.device_addr).filter(|address| !address.is_empty());
+    fn endpoints(
+        &self,
+        cluster: &TargetCluster,
+        devices: &[DeviceGroup],
+    ) -> Result<DeviceEndpoints, CliError> {
+        let advertised =
+            cluster.nodes.iter().map(|node| &node.device_addr).filter(|address| !address.is_empty());
         let servers = match &self.device_addr[..] {
-            [] => told.map(|address| self.nodes.url_of(address)).collect(),
+            [] => advertised.map(|address| self.nodes.url_of(address)).collect(),
             given => given.to_vec(),
         };
         if servers.is_empty() {
-            let words = "cannot determine the nodes' device addresses (none is advertised, or these \
+            let message = "cannot determine the nodes' device addresses (none is advertised, or these \
                          credentials may not list nodes): set --device-addr";
-            return Err(CliError::Usage(words.to_owned()));
+            return Err(CliError::Usage(message.to_owned()));
         }
         Ok(DeviceEndpoints { servers, access: self.nodes.load_access()?, ids: self.ids(devices) })
     }
@@ -253,12 +258,12 @@ async fn present_index(channel: AuthorizedChannel, group: &DeviceGroup) -> u64 {
 }
 
 /// Starts the devices and waits until all of them are attached.
-async fn attach(place: DeviceEndpoints, groups: Vec<DeviceGroup>) -> Result<Fleet, CliError> {
+async fn attach(endpoints: DeviceEndpoints, groups: Vec<DeviceGroup>) -> Result<Fleet, CliError> {
     let bar = bar(
         "{bar:30} {pos}/{len} simulated devices are attached",
         groups.iter().map(|group| u64::from(group.count)).sum(),
     );
-    let fleet = Fleet::start(place, groups);
+    let fleet = Fleet::start(endpoints, groups);
     let attached = fleet.attached(|count| bar.set_position(count)).await;
     bar.finish_and_clear();
     attached.map_err(refused)?;
@@ -274,7 +279,7 @@ fn refused(problem: String) -> CliError {
 async fn call(load: Load, caller: Caller, interrupt: &mut Interrupt) -> Result<Run, CliError> {
     let bar = bar("{bar:30} {msg}", u64::try_from(load.length().as_millis()).unwrap_or(u64::MAX));
     let shown = Cell::new((0, Duration::ZERO));
-    let look = |progress: &Progress<'_>| {
+    let on_progress = |progress: &Progress<'_>| {
         let Progress { calls, in_flight, elapsed } = progress;
         let (answered_before, before) = shown.replace((calls.answered, *elapsed));
         let rate = (calls.answered - answered_before) as f64
@@ -286,7 +291,7 @@ async fn call(load: Load, caller: Caller, interrupt: &mut Interrupt) -> Result<R
             calls.failed()
         ));
     };
-    let done = run(load, caller, interrupt, look).await;
+    let done = run(load, caller, interrupt, on_progress).await;
     bar.finish_and_clear();
     Ok(done?)
 }

@@ -141,9 +141,9 @@ fn speed(text: &str) -> Result<f64, String> {
     within(text, 0.001, 1_000.0)
 }
 
-fn within(text: &str, least: f64, most: f64) -> Result<f64, String> {
-    let number = text.parse::<f64>().ok().filter(|number| (least..=most).contains(number));
-    number.ok_or_else(|| format!("expected a number from {least} to {most}"))
+fn within(text: &str, min: f64, max: f64) -> Result<f64, String> {
+    let number = text.parse::<f64>().ok().filter(|number| (min..=max).contains(number));
+    number.ok_or_else(|| format!("expected a number from {min} to {max}"))
 }
 
 /// Reads a text file of at most `FILE_BYTES`. The path may be `/dev/stdin`.

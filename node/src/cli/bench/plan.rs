@@ -64,8 +64,8 @@ impl Bench {
             return Err(CliError::Usage("--rate 0 sends no calls, so it requires --devices".to_owned()));
         }
         if load.is_none() && self.join.is_some() {
-            let words = "--join is only for machines that send calls: omit it with --rate 0";
-            return Err(CliError::Usage(words.to_owned()));
+            let message = "--join is only for machines that send calls: omit it with --rate 0";
+            return Err(CliError::Usage(message.to_owned()));
         }
         self.refuse_unused_flags(load.as_ref(), &devices, has_payload).map_err(CliError::Usage)?;
         let route = Route {
@@ -126,13 +126,13 @@ impl Bench {
                 LoadMode::Open(Schedule::recorded(times, self.speed.unwrap_or(1.0), self.duration))
             }
         };
-        let most = calls.most_in_flight();
-        let usual =
+        let limit = calls.most_in_flight();
+        let default_in_flight =
             if self.transport == Some(Transport::Http) { IN_FLIGHT_BY_HTTP } else { IN_FLIGHT_AT_RATE };
-        let in_flight = self.in_flight.unwrap_or(usual.min(most));
-        if in_flight > most {
+        let in_flight = self.in_flight.unwrap_or(default_in_flight.min(limit));
+        if in_flight > limit {
             return Err(CliError::Usage(format!(
-                "--in-flight {in_flight} would use too much memory: the limit for this payload size is {most}"
+                "--in-flight {in_flight} would use too much memory: the limit for this payload size is {limit}"
             )));
         }
         Ok(Some(Load { drive, calls, in_flight, warm_up, begin: Duration::ZERO }))
@@ -157,7 +157,7 @@ impl Plan {
 
     /// Describes the plan, with one line for the calls and one for each group of simulated devices.
     pub(super) fn in_words(&self) -> Vec<String> {
-        let mut said = Vec::new();
+        let mut lines = Vec::new();
         if let Some(load) = &self.load {
             let targets = load.calls.targets();
             let called = match &targets[..] {
@@ -176,15 +176,15 @@ impl Plan {
                 Transport::Http => "HTTP",
             };
             let length = humantime::format_duration(Duration::from_millis(load.length().as_millis() as u64));
-            said.push(format!("{pace} to {called} for {length}, over {by}"));
+            lines.push(format!("{pace} to {called} for {length}, over {by}"));
         }
-        said.extend(self.devices.iter().map(|group| {
+        lines.extend(self.devices.iter().map(|group| {
             let DeviceGroup { count, namespace, group: name, .. } = group;
             let time = group.service_time.as_ref().map_or("immediately".to_owned(), |times| format!("in {times}"));
             let connections = group.connections();
             format!("{count} simulated devices in {namespace}/{name} on {connections} connections, replying {time}")
         }));
-        said
+        lines
     }
 
     /// Returns the number of file descriptors that the test needs.

@@ -77,7 +77,7 @@ mod tests {
             devices: 20,
             ..NodeFigures::default()
         };
-        let away =
+        let unreachable_node =
             NodeFigures { node: "n2".into(), problem: "it does not answer".into(), ..NodeFigures::default() };
         let mut report = Report {
             callers: 2,
@@ -85,7 +85,7 @@ mod tests {
             start: 1_000,
             seconds: 10.0,
             unfinished: 1,
-            nodes: vec![node, away],
+            nodes: vec![node, unreachable_node],
             devices: Some(devices),
             ..Report::default()
         };
@@ -114,13 +114,13 @@ mod tests {
     fn text_report_matches_golden_file() {
         let expected = ["p99<50ms", "failed<0.1%"].map(|text| text.parse::<Expectation>().unwrap());
         let report = measured();
-        let said = in_words(&report, &expected.map(|expected| expected.judge(&report))) + "\n";
+        let text_report = in_words(&report, &expected.map(|expected| expected.judge(&report))) + "\n";
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("load/src/golden/report.txt");
         if env::var_os("UPDATE_GOLDEN").is_some() {
-            fs::write(&path, &said).unwrap();
+            fs::write(&path, &text_report).unwrap();
         }
         assert_eq!(
-            said,
+            text_report,
             fs::read_to_string(path).unwrap(),
             "report differs from the golden file; set UPDATE_GOLDEN=1 to regenerate the file"
         );

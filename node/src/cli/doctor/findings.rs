@@ -196,16 +196,16 @@ fn differences(reports: &[NodeReport<'_>]) -> Vec<Finding> {
     let mut found = Vec::new();
     let mut add =
         |severity, what: String, todo| found.push(Finding { severity, about: "nodes".into(), what, todo });
-    let well: Vec<_> =
+    let healthy: Vec<_> =
         reports.iter().filter_map(|report| Some((report.node, report.examined.ok()?))).collect();
-    let ahead = well.iter().map(|(_, examined)| examined.ahead_s);
+    let ahead = healthy.iter().map(|(_, examined)| examined.ahead_s);
     let skew = ahead.clone().fold(f64::MIN, f64::max) - ahead.fold(f64::MAX, f64::min);
     if skew > MAX_CLOCK_SKEW.as_secs_f64() {
         add(Severity::Bad, format!("clocks are {skew:.1} s apart"), "run NTP on all machines");
     }
     let mut versions: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     let mut settings: BTreeMap<&str, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
-    for (node, examined) in &well {
+    for (node, examined) in &healthy {
         versions.entry(&examined.answer.version).or_default().push(&node.name);
         for (key, value) in
             examined.answer.common_settings.iter().filter_map(|setting| setting.split_once('='))
@@ -240,7 +240,7 @@ fn listed(values: &BTreeMap<&str, Vec<&str>>) -> String {
 mod tests {
     use super::*;
 
-    fn well() -> Examination {
+    fn healthy() -> Examination {
         let answer = ExamineNodeResponse {
             version: "1".into(),
             ready: true,
@@ -263,7 +263,7 @@ mod tests {
 
     fn found(cluster: &GetClusterResponse, second: Result<&Examination, &String>) -> Vec<(Severity, String)> {
         let node = |name: &str| Node { name: name.into(), role: NodeRole::Voter as i32, ..Node::default() };
-        let (nodes, first) = ([node("n1"), node("n2")], well());
+        let (nodes, first) = ([node("n1"), node("n2")], healthy());
         let reports = [
             NodeReport { node: &nodes[0], examined: Ok(&first) },
             NodeReport { node: &nodes[1], examined: second },
@@ -276,7 +276,7 @@ mod tests {
 
     #[test]
     fn healthy_cluster_has_no_findings() {
-        assert_eq!(found(&cluster(), Ok(&well())), []);
+        assert_eq!(found(&cluster(), Ok(&healthy())), []);
     }
 
     #[test]
@@ -333,7 +333,7 @@ mod tests {
             ),
         ];
         for (change, severity, what) in problems {
-            let mut second = well();
+            let mut second = healthy();
             change(&mut second);
             assert_eq!(found(&cluster(), Ok(&second)), [(severity, what.to_owned())]);
         }

@@ -38,10 +38,10 @@ pub struct Doctor {
 
 impl Doctor {
     pub(super) async fn run(self) -> Result<(), CliError> {
-        self.watch.repeat(async || self.look().await).await
+        self.watch.repeat(async || self.report_once().await).await
     }
 
-    async fn look(&self) -> Result<(), CliError> {
+    async fn report_once(&self) -> Result<(), CliError> {
         let channel = self.nodes.connect().await?;
         let cluster =
             ClusterServiceClient::new(channel.clone()).get_cluster(GetClusterRequest {}).await?.into_inner();
@@ -70,7 +70,7 @@ impl Doctor {
 
 /// Examines a node and measures its clock offset from the local clock.
 async fn examine(nodes: &client::Nodes, node: &Node) -> Result<Examination, String> {
-    let asked = async {
+    let query = async {
         let channel = nodes.connect_to(&node.api_addr).await.map_err(|error| error.to_string())?;
         let mut client = ClusterServiceClient::new(channel);
         // Warm up the connection, so that its setup time is not counted as clock offset.
@@ -86,13 +86,13 @@ async fn examine(nodes: &client::Nodes, node: &Node) -> Result<Examination, Stri
         };
         Ok(Examination { answer, ahead_s })
     };
-    timeout(DOCTOR_TIMEOUT, asked).await.unwrap_or_else(|_| Err("timed out".to_owned()))
+    timeout(DOCTOR_TIMEOUT, query).await.unwrap_or_else(|_| Err("timed out".to_owned()))
 }
 
 fn in_words(reports: &[NodeReport<'_>], findings: &[Finding]) -> String {
     let rows = reports.iter().map(|report| match report.examined {
         Err(problem) => {
-            let [name, role, state] = who(report.node);
+            let [name, role, state] = identity_cells(report.node);
             let none = String::new;
             [
                 name,
@@ -107,7 +107,7 @@ fn in_words(reports: &[NodeReport<'_>], findings: &[Finding]) -> String {
             ]
         }
         Ok(Examination { answer, ahead_s }) => {
-            let [name, role, state] = who(report.node);
+            let [name, role, state] = identity_cells(report.node);
             let ready = if answer.ready { "yes" } else { "NO" };
             [
                 name,
@@ -140,7 +140,7 @@ fn in_words(reports: &[NodeReport<'_>], findings: &[Finding]) -> String {
 
 const HEADER: [&str; 9] = ["node", "role", "state", "ready", "version", "clock", "fsync", "lag", "lease"];
 
-fn who(node: &Node) -> [String; 3] {
+fn identity_cells(node: &Node) -> [String; 3] {
     [node.name.clone(), format::role(node).to_owned(), format::state(node).to_owned()]
 }
 

@@ -27,10 +27,10 @@ impl Authority {
     pub(super) fn open_or_make(folder: &Path, name: &str, title: &str, days: u32) -> anyhow::Result<Self> {
         let (certificate, key) = (folder.join(format!("{name}.pem")), folder.join(format!("{name}-key.pem")));
         if !key.exists() {
-            let made = KeyPair::generate()?;
+            let key_pair = KeyPair::generate()?;
             let params = authority(title, days.max(1) * 10);
-            write(&key, made.serialize_pem().as_bytes(), 0o600)?;
-            write(&certificate, params.self_signed(&made)?.pem().as_bytes(), 0o644)?;
+            write(&key, key_pair.serialize_pem().as_bytes(), 0o600)?;
+            write(&certificate, params.self_signed(&key_pair)?.pem().as_bytes(), 0o644)?;
         }
         let pem = |path: &Path| {
             rollcall_transport::read_text(path).with_context(|| format!("cannot read {}", path.display()))
@@ -44,7 +44,7 @@ impl Authority {
     pub(super) fn issue(&self, folder: &Path, leaf: &Leaf, days: u32) -> anyhow::Result<()> {
         let key = KeyPair::generate()?;
         let mut params = leaf.params().with_context(|| format!("{}: a host name is invalid", leaf.name))?;
-        holds(&mut params, days);
+        set_validity(&mut params, days);
         let certificate = params.signed_by(&key, &self.issuer)?;
         write(&folder.join(format!("{}-key.pem", leaf.name)), key.serialize_pem().as_bytes(), 0o600)?;
         write(&folder.join(format!("{}.pem", leaf.name)), certificate.pem().as_bytes(), 0o644)
@@ -57,11 +57,11 @@ fn authority(title: &str, days: u32) -> CertificateParams {
     params.distinguished_name.push(DnType::CommonName, title);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    holds(&mut params, days);
+    set_validity(&mut params, days);
     params
 }
 
-fn holds(params: &mut CertificateParams, days: u32) {
+fn set_validity(params: &mut CertificateParams, days: u32) {
     let now = SystemTime::now();
     params.not_before = (now - BACKDATED).into();
     params.not_after = (now + DAY * days).into();
@@ -70,10 +70,10 @@ fn holds(params: &mut CertificateParams, days: u32) {
 /// Replaces a file atomically, so that readers see either the old or the new contents.
 fn write(path: &Path, contents: &[u8], mode: u32) -> anyhow::Result<()> {
     let written = || {
-        let beside = path.with_extension("new");
-        let _ = fs::remove_file(&beside);
-        OpenOptions::new().write(true).create_new(true).mode(mode).open(&beside)?.write_all(contents)?;
-        fs::rename(&beside, path)
+        let temporary = path.with_extension("new");
+        let _ = fs::remove_file(&temporary);
+        OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?.write_all(contents)?;
+        fs::rename(&temporary, path)
     };
     written().with_context(|| format!("cannot write {}", path.display()))
 }
