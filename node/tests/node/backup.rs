@@ -75,8 +75,8 @@ async fn backup_can_be_inspected_and_restored_unless_corrupt() {
     assert_eq!((&saved["devices"], &saved["file"]), (&Value::from(1), &Value::from(file.as_str())));
     let inspected = json(&rollcall(&["snapshot", "inspect", &file, "--output", "json"]).await);
     assert_eq!(saved, inspected);
-    let words = rollcall(&["snapshot", "inspect", &file]).await;
-    assert!(String::from_utf8_lossy(&words.stdout).contains("1 known, 1 connected"), "{words:?}");
+    let text_output = rollcall(&["snapshot", "inspect", &file]).await;
+    assert!(String::from_utf8_lossy(&text_output.stdout).contains("1 known, 1 connected"), "{text_output:?}");
 
     let data_dir = path("data");
     let restore = ["snapshot", "restore", &file, "--data-dir", &data_dir, "--name", "n9", "--output", "json"];

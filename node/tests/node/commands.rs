@@ -94,8 +94,8 @@ async fn empty_variables_and_trailing_newlines_are_ignored() {
 #[tokio::test]
 async fn every_command_shows_examples_in_its_help() {
     for command in leaves(&Cli::command(), "rollcall") {
-        let is_of_it = |line: &&&str| format!("{line} ").starts_with(&format!("{command} "));
-        assert!(EXAMPLES.iter().find(is_of_it).is_some(), "`{command}` has no example");
+        let is_for_command = |line: &&&str| format!("{line} ").starts_with(&format!("{command} "));
+        assert!(EXAMPLES.iter().find(is_for_command).is_some(), "`{command}` has no example");
     }
     let help = out(&run(&["devices", "disconnect", "--help"]).await);
     assert!(help.contains("Examples:\n  rollcall devices disconnect phone-1 --epoch 7"), "{help}");
@@ -104,8 +104,8 @@ async fn every_command_shows_examples_in_its_help() {
 #[tokio::test]
 async fn help_shows_details_exit_codes_and_grouped_options() {
     let help = out(&run(&["drain", "--help"]).await);
-    for said in ["To preserve the quorum", "Exit codes:\n  0    success"] {
-        assert!(help.contains(said), "{said:?} is missing in {help}");
+    for expected in ["To preserve the quorum", "Exit codes:\n  0    success"] {
+        assert!(help.contains(expected), "{expected:?} is missing in {help}");
     }
     let (own, rest) = help.split_once("\nAccess:\n").expect("help should have an Access section");
     let (access, _) = rest.split_once("\nExamples:\n").expect("Examples should follow the Access section");
@@ -177,18 +177,18 @@ async fn config_check_reports_all_errors() {
         "drain_grase = '1s'\nvoters = 4\nmax_timeout = 'soon'\ndefault_timeout = '10m'\ninsecure = true";
     std::fs::write(&path, wrong).expect("failed to write the configuration file");
     let output = run(&["config", "check", "--config", &file]).await;
-    let said = out(&output);
-    assert_eq!((code(&output), said.lines().count()), (2, 3), "{said}");
+    let printed = out(&output);
+    assert_eq!((code(&output), printed.lines().count()), (2, 3), "{printed}");
     for finding in ["did you mean `drain_grace`?", "voters = `4`", "max_timeout = `soon`"] {
-        assert!(said.contains(finding), "{finding}: {said}");
+        assert!(printed.contains(finding), "{finding}: {printed}");
     }
 
     let absent =
         "tls_cert = '/absent/cert'\ntls_key = '/absent/key'\naccess = '/absent/rules'\ninsecure = true";
     std::fs::write(&path, absent).expect("failed to write the configuration file");
     let output = run(&["config", "check", "--config", &file, "--output", "json"]).await;
-    let said: Value = serde_json::from_str(&out(&output)).expect("JSON");
-    assert_eq!((code(&output), said["findings"].as_array().map(Vec::len)), (2, Some(2)), "{said}");
+    let printed: Value = serde_json::from_str(&out(&output)).expect("JSON");
+    assert_eq!((code(&output), printed["findings"].as_array().map(Vec::len)), (2, Some(2)), "{printed}");
     let output = run(&["config", "check", "--config", &file, "--without-files"]).await;
     assert_eq!((code(&output), out(&output).as_str()), (0, "Nothing is wrong.\n"));
 }
@@ -264,9 +264,9 @@ async fn unreachable_nodes_exit_with_3() {
     let (one, other) = (free(), free());
     let output = run(&["nodes", "list", "--addr", &format!("http://{one},http://{other}")]).await;
     assert_eq!(code(&output), 3);
-    let said = err(&output);
-    assert!(said.contains(&one.to_string()) && said.contains(&other.to_string()), "{said}");
-    assert!(said.contains("hint: --addr"), "{said}");
+    let printed = err(&output);
+    assert!(printed.contains(&one.to_string()) && printed.contains(&other.to_string()), "{printed}");
+    assert!(printed.contains("hint: --addr"), "{printed}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -322,9 +322,9 @@ async fn refused_call_exits_with_1_and_prints_reason_and_hint() {
     let node = TestNode::ready(&[]).await;
     let output = ask(&node, &["invoke", "sign", "echo"]).await;
     assert_eq!((code(&output), out(&output).as_str()), (1, ""));
-    let said = err(&output);
-    assert!(said.starts_with("rollcall: FAILED_PRECONDITION NO_DEVICE (NOT_EXECUTED): "), "{said}");
-    assert!(said.contains("hint: `rollcall devices list"), "{said}");
+    let printed = err(&output);
+    assert!(printed.starts_with("rollcall: FAILED_PRECONDITION NO_DEVICE (NOT_EXECUTED): "), "{printed}");
+    assert!(printed.contains("hint: `rollcall devices list"), "{printed}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -433,9 +433,12 @@ async fn cli_sets_and_shows_group_policy() {
     let nothing = out(&ask(&node, &["groups", "policy", "sign"]).await);
     assert!(nothing.contains("max timeout      -"), "{nothing}");
 
-    let say = ["groups", "policy", "sign", "--max-timeout", "1500ms", "--output", "json"];
-    let said: Value = serde_json::from_str(&out(&ask(&node, &say).await)).expect("JSON");
-    assert_eq!((&said["max_timeout_seconds"], &said["default_timeout_seconds"]), (&1.5.into(), &Value::Null));
+    let set_timeout = ["groups", "policy", "sign", "--max-timeout", "1500ms", "--output", "json"];
+    let printed: Value = serde_json::from_str(&out(&ask(&node, &set_timeout).await)).expect("JSON");
+    assert_eq!(
+        (&printed["max_timeout_seconds"], &printed["default_timeout_seconds"]),
+        (&1.5.into(), &Value::Null)
+    );
     let policies = out(&ask(&node, &["groups", "policies"]).await);
     assert!(policies.contains("sign   -                1s 500ms"), "{policies}");
     let odd = ask(&node, &["groups", "policy", "sign", "--max-timeout", "25h"]).await;

@@ -344,15 +344,15 @@ fn zone_defaults_to_pod_zone() {
     let pod = || Case::new().variable("POD_ZONE", "a");
     assert_eq!([zone(Case::new()), zone(pod())], ["", "a"]);
     assert_eq!(zone(pod().variable("ROLLCALL_ZONE", "b")), "b");
-    let said = Case::new().variable("POD_ZONE", "dc1/rack4").error();
-    assert!(said.starts_with("zone = `dc1/rack4` from $POD_ZONE: "), "{said}");
+    let message = Case::new().variable("POD_ZONE", "dc1/rack4").error();
+    assert!(message.starts_with("zone = `dc1/rack4` from $POD_ZONE: "), "{message}");
 }
 
 #[test]
 fn password_in_url_is_rejected_and_redacted() {
     let case = Case::new().variable("ROLLCALL_OTLP_ENDPOINT", "https://me:secret@collector:4317");
-    let said = case.error();
-    assert!(said.contains("otlp_endpoint") && !said.contains("secret"), "{said}");
+    let message = case.error();
+    assert!(message.contains("otlp_endpoint") && !message.contains("secret"), "{message}");
     let shown = case.layers().expect("configuration sources should load").get(&table::OTLP_ENDPOINT).shown();
     assert_eq!(shown, "https://***@collector:4317");
 }

@@ -28,16 +28,16 @@ use super::support::{
     node::TestNode,
 };
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-struct Conversation {
+struct TestStream {
     node: TestNode,
     device: WireDevice,
     requests: Option<mpsc::Sender<InvokeStreamRequest>>,
     answers: Streaming<InvokeStreamResponse>,
 }
 
-impl Conversation {
+impl TestStream {
     async fn open() -> Self {
         Self::with(&[]).await
     }
@@ -72,7 +72,7 @@ impl Conversation {
     }
 
     async fn answer(&mut self) -> InvokeStreamResponse {
-        let answer = timeout(PATIENCE, self.answers.message()).await;
+        let answer = timeout(TIMEOUT, self.answers.message()).await;
         answer
             .expect("timed out waiting for a result")
             .expect("stream should not fail")
@@ -102,7 +102,7 @@ impl Conversation {
 
     /// Waits for the stream to end and returns its final status.
     async fn end(&mut self) -> Result<(), Status> {
-        let end = timeout(PATIENCE, self.answers.message())
+        let end = timeout(TIMEOUT, self.answers.message())
             .await
             .expect("timed out waiting for the stream to end")?;
         assert_eq!(end, None);
@@ -112,7 +112,7 @@ impl Conversation {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replies_arrive_out_of_order_with_their_tags() {
-    let mut stream = Conversation::open().await;
+    let mut stream = TestStream::open().await;
     stream.call(7, "wait").await;
     stream.call(8, "echo").await;
     assert_eq!(stream.response().await.payload, "8");
@@ -124,7 +124,7 @@ async fn replies_arrive_out_of_order_with_their_tags() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_call_does_not_end_the_stream() {
-    let mut stream = Conversation::open().await;
+    let mut stream = TestStream::open().await;
     stream.call(1, "dance").await;
     let failure = stream.failure(1).await;
     assert_eq!((failure.reason(), failure.code), (Why::ActionUnknown, Code::Unimplemented as i32));
@@ -170,7 +170,7 @@ async fn frames_are_packed_when_both_ends_support_packing() {
         .await
         .expect("failed to send the packet");
     let answer =
-        timeout(PATIENCE, opened.into_inner().message()).await.expect("timed out waiting for a result");
+        timeout(TIMEOUT, opened.into_inner().message()).await.expect("timed out waiting for a result");
     let answer = answer.expect("stream should not fail").expect("stream should not end");
     let tags: Vec<_> = std::iter::once(answer.tag).chain(answer.more.iter().map(|more| more.tag)).collect();
     assert_eq!(tags, [1, 2, 3]);
@@ -187,9 +187,10 @@ async fn reply_above_caller_message_limit_fails_only_that_call() {
         .invoke_stream(opening)
         .await
         .expect("failed to open the stream");
-    let said = opened.metadata().get(MESSAGE_BYTES).expect("node should advertise its message size limit");
+    let advertised =
+        opened.metadata().get(MESSAGE_BYTES).expect("node should advertise its message size limit");
     assert_eq!(
-        said.to_str().expect("header should be ASCII"),
+        advertised.to_str().expect("header should be ASCII"),
         ((16 << 20) + MESSAGE_OVERHEAD_BYTES).to_string()
     );
     let mut answers = opened.into_inner();
@@ -200,7 +201,7 @@ async fn reply_above_caller_message_limit_fails_only_that_call() {
             .send(InvokeStreamRequest { tag, kind: Some(Kind::Call(call.into())) })
             .await
             .expect("failed to send the frame");
-        let answer = timeout(PATIENCE, answers.message()).await.expect("timed out waiting for a result");
+        let answer = timeout(TIMEOUT, answers.message()).await.expect("timed out waiting for a result");
         match answer.expect("stream should not fail").expect("stream should not end").result {
             Some(StreamResult::Failure(failure)) => {
                 assert_eq!((tag, failure.reason()), (1, Why::PayloadTooLarge))
@@ -214,7 +215,7 @@ async fn reply_above_caller_message_limit_fails_only_that_call() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cancel_fails_the_call_and_reaches_the_device() {
-    let mut stream = Conversation::open().await;
+    let mut stream = TestStream::open().await;
     stream.call(1, "wait").await;
     stream.device.holds(1).await;
     stream.send(1, Kind::Cancel(CancelCall {})).await;
@@ -233,7 +234,7 @@ async fn cancel_fails_the_call_and_reaches_the_device() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn duplicate_in_flight_tag_is_rejected() {
-    let mut stream = Conversation::open().await;
+    let mut stream = TestStream::open().await;
     stream.call(1, "wait").await;
     stream.call(1, "echo").await;
     let failure = stream.failure(1).await;
@@ -244,7 +245,7 @@ async fn duplicate_in_flight_tag_is_rejected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tag_stays_in_use_during_fallback_to_another_group() {
-    let mut stream = Conversation::open().await;
+    let mut stream = TestStream::open().await;
     let source = Some(fallback_rule::Source::Group("sign".to_owned()));
     let kind = policy_rule::Kind::Fallback(FallbackRule { source, ..FallbackRule::default() });
     let rule = PolicyRule { name: "elsewhere".to_owned(), when: None, kind: Some(kind) };
@@ -264,26 +265,26 @@ async fn tag_stays_in_use_during_fallback_to_another_group() {
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_above_stream_limit_are_refused_individually() {
     // Use a long timeout, because the first call stays in flight until the last one arrives.
-    let mut stream = Conversation::with(&[(&table::DEFAULT_TIMEOUT, "5m")]).await;
-    let most = STREAM_CALLS as u64;
-    for tag in 0..most {
+    let mut stream = TestStream::with(&[(&table::DEFAULT_TIMEOUT, "5m")]).await;
+    let max_calls = STREAM_CALLS as u64;
+    for tag in 0..max_calls {
         stream.call(tag, "wait").await;
     }
     stream.device.holds(STREAM_CALLS).await;
-    stream.call(most, "echo").await;
-    let failure = stream.failure(most).await;
+    stream.call(max_calls, "echo").await;
+    let failure = stream.failure(max_calls).await;
     assert_eq!((failure.reason(), failure.code), (Why::Overloaded, Code::ResourceExhausted as i32));
     stream.device.release(STREAM_CALLS);
-    for _ in 0..most {
+    for _ in 0..max_calls {
         stream.response().await;
     }
-    stream.call(most, "echo").await;
-    assert_eq!(stream.response().await.payload, most.to_string());
+    stream.call(max_calls, "echo").await;
+    assert_eq!(stream.response().await.payload, max_calls.to_string());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn closing_request_side_lets_in_flight_calls_finish() {
-    let mut stream = Conversation::open().await;
+    let mut stream = TestStream::open().await;
     stream.call(1, "wait").await;
     stream.device.holds(1).await;
     stream.requests = None;
@@ -294,11 +295,11 @@ async fn closing_request_side_lets_in_flight_calls_finish() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dropping_the_stream_cancels_in_flight_calls() {
-    let stream = Conversation::open().await;
+    let stream = TestStream::open().await;
     stream.call(1, "wait").await;
     stream.call(2, "wait").await;
     stream.device.holds(2).await;
-    let Conversation { node: _node, device, requests, answers } = stream;
+    let TestStream { node: _node, device, requests, answers } = stream;
     drop((requests, answers));
     device.holds(0).await;
     assert_eq!(*device.cancelled.borrow(), 2);
@@ -306,7 +307,7 @@ async fn dropping_the_stream_cancels_in_flight_calls() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn shutdown_ends_idle_stream_with_shutting_down() {
-    let mut stream = Conversation::open().await;
+    let mut stream = TestStream::open().await;
     stream.call(1, "echo").await;
     stream.response().await;
     stream.node.stop();
@@ -319,7 +320,7 @@ async fn shutdown_ends_idle_stream_with_shutting_down() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn drain_finishes_in_flight_calls_and_refuses_new_ones() {
-    let mut stream = Conversation::with(&[(&table::DRAIN_GRACE, "15s")]).await;
+    let mut stream = TestStream::with(&[(&table::DRAIN_GRACE, "15s")]).await;
     stream.call(1, "wait").await;
     stream.device.holds(1).await;
     stream.node.stop();
@@ -342,7 +343,7 @@ async fn drain_finishes_in_flight_calls_and_refuses_new_ones() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_frame_ends_stream_with_payload_too_large() {
-    let mut stream = Conversation::with(&[(&table::MAX_PAYLOAD, "1MiB")]).await;
+    let mut stream = TestStream::with(&[(&table::MAX_PAYLOAD, "1MiB")]).await;
     stream.call_with(1, "echo", vec![0; 5 << 20].into()).await;
     let status = stream.end().await.expect_err("stream should end with an error");
     let info =
@@ -352,7 +353,7 @@ async fn oversized_frame_ends_stream_with_payload_too_large() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn caller_in_flight_limit_refuses_calls_until_one_finishes() {
-    let mut stream = Conversation::with(&[(&table::CALLER_IN_FLIGHT, "2")]).await;
+    let mut stream = TestStream::with(&[(&table::CALLER_IN_FLIGHT, "2")]).await;
     stream.call(1, "wait").await;
     stream.call(2, "wait").await;
     stream.device.holds(2).await;
@@ -369,7 +370,7 @@ async fn caller_in_flight_limit_refuses_calls_until_one_finishes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_above_group_rate_are_rate_limited() {
-    let mut stream = Conversation::with(&[(&table::GROUP_RATE, "1")]).await;
+    let mut stream = TestStream::with(&[(&table::GROUP_RATE, "1")]).await;
     stream.call(1, "echo").await;
     stream.response().await;
     // If the machine stalls for a second, the next call is admitted too, so repeat until one is
@@ -388,11 +389,12 @@ async fn calls_above_group_rate_are_rate_limited() {
 }
 
 /// The smallest permitted `connection_bytes`, which fits two calls with the maximum payload.
-const NARROW: [(&Setting, &str); 2] = [(&table::MAX_PAYLOAD, "64KiB"), (&table::CONNECTION_BYTES, "256KiB")];
+const SMALL_BUDGET: [(&Setting, &str); 2] =
+    [(&table::MAX_PAYLOAD, "64KiB"), (&table::CONNECTION_BYTES, "256KiB")];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connection_above_memory_limit_refuses_new_calls() {
-    let mut stream = Conversation::with(&NARROW).await;
+    let mut stream = TestStream::with(&SMALL_BUDGET).await;
     for tag in 1..=5 {
         stream.call_with(tag, "wait", vec![0; 60_000].into()).await;
     }
@@ -415,7 +417,7 @@ async fn connection_above_memory_limit_refuses_new_calls() {
 #[tokio::test(flavor = "multi_thread")]
 async fn unread_replies_are_dropped_and_reported_as_executed() {
     const CALLS: usize = 200;
-    let mut stream = Conversation::with(&NARROW).await;
+    let mut stream = TestStream::with(&SMALL_BUDGET).await;
     for tag in 0..CALLS as u64 {
         stream.call(tag, "blob").await;
     }

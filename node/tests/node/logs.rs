@@ -25,7 +25,7 @@ use super::support::{
 };
 
 /// The timeout for each log line and each call.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// A shell wrapper that sets the open file limit below the recommended value, but high enough for
 /// the node to start.
 const FEW_FILES: &str = "ulimit -n 256 && exec \"$0\" \"$@\"";
@@ -67,7 +67,7 @@ impl Logging {
     /// object.
     async fn line(&mut self, message: &str) -> Value {
         loop {
-            let line = timeout(PATIENCE, self.lines.next_line()).await;
+            let line = timeout(TIMEOUT, self.lines.next_line()).await;
             let line = line.unwrap_or_else(|_| panic!("timed out waiting for the log message `{message}`"));
             let line = line.expect("UTF-8").expect("node should keep running");
             let line: Value =
@@ -90,7 +90,7 @@ impl Logging {
 
 async fn call(api: &Channel, action: &str) -> Result<(), tonic::Status> {
     let request = InvokeRequest { group: "sign".into(), action: action.into(), ..Default::default() };
-    let answer = timeout(PATIENCE, InvokeServiceClient::new(api.clone()).invoke(request)).await;
+    let answer = timeout(TIMEOUT, InvokeServiceClient::new(api.clone()).invoke(request)).await;
     answer.expect("call timed out").map(drop)
 }
 
@@ -144,9 +144,9 @@ async fn unread_log_drops_lines_without_blocking_calls() {
             return;
         }
     }
-    let give_up = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !has_dropped_lines(&http).await {
-        assert!(Instant::now() < give_up, "no log line was dropped, so the test is inconclusive");
+        assert!(Instant::now() < deadline, "no log line was dropped, so the test is inconclusive");
         sleep(Duration::from_millis(100)).await;
     }
 }
@@ -170,7 +170,7 @@ async fn dev_node_stops_when_stdin_closes() {
     drop(node.child.stdin.take());
     node.line("the node has stopped").await;
     assert!(
-        timeout(PATIENCE, node.child.wait())
+        timeout(TIMEOUT, node.child.wait())
             .await
             .expect("timed out waiting for the node to exit")
             .expect("failed to wait for the node")
@@ -201,7 +201,7 @@ async fn disk_failure_is_logged_and_stops_the_node() {
     let writing = tokio::spawn(join_all(writing));
     let failed = node.line("the Raft log failed").await;
     assert_eq!(failed["level"], "ERROR", "{failed}");
-    let ended = timeout(PATIENCE, node.child.wait())
+    let ended = timeout(TIMEOUT, node.child.wait())
         .await
         .expect("timed out waiting for the node to exit")
         .expect("failed to wait for the node");

@@ -65,9 +65,9 @@ async fn with_stored(id: &str, group: &str) -> Place {
     drop(registry);
     server.abort();
     // The registry's tasks hold the data directory lock briefly after shutdown.
-    let give_up = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + Duration::from_secs(20);
     while DataDir::open(&place.data_dir(), &place.name).is_err() {
-        assert!(Instant::now() < give_up, "timed out waiting for the data directory lock");
+        assert!(Instant::now() < deadline, "timed out waiting for the data directory lock");
         sleep(Duration::from_millis(10)).await;
     }
     place
@@ -84,9 +84,9 @@ async fn new_names_with_control_characters_are_rejected() {
         &["invoke", "sign", "echo", "--request-id", HOSTILE],
     ] {
         let refused = ask(&node, line).await;
-        let said = err(&refused);
-        assert!(code(&refused) == 1 && said.contains("has a control character"), "{line:?}: {said}");
-        assert!(said.lines().all(|line| !line.contains(|letter: char| letter.is_control())), "{said:?}");
+        let stderr = err(&refused);
+        assert!(code(&refused) == 1 && stderr.contains("has a control character"), "{line:?}: {stderr}");
+        assert!(stderr.lines().all(|line| !line.contains(|letter: char| letter.is_control())), "{stderr:?}");
     }
 }
 

@@ -16,7 +16,7 @@ enum Again {
     /// Retry if the call was not executed, or if its outcome is unknown and it is idempotent.
     Safely,
     /// Retry if the call was not executed and the node provided a retry delay.
-    WhenTold,
+    WithRetryDelay,
     /// Retry only if the outcome is unknown and the call is idempotent. A call that was not
     /// executed is not retried, because it would be refused again.
     OnlyUncertain,
@@ -38,7 +38,7 @@ fn expected(reason: Reason) -> Again {
         | Reason::QueueFull
         | Reason::SiteLost
         | Reason::Overloaded
-        | Reason::RateLimited => Again::WhenTold,
+        | Reason::RateLimited => Again::WithRetryDelay,
         Reason::ReplyLost => Again::OnlyUncertain,
         Reason::NoDevice
         | Reason::NotConnected
@@ -56,7 +56,7 @@ fn expected(reason: Reason) -> Again {
     }
 }
 
-fn is_sent_again(failure: &Failure, idempotent: bool) -> bool {
+fn is_retried(failure: &Failure, idempotent: bool) -> bool {
     let by_status = CallError::from(status::of_failure(failure));
     let by_stream = CallError::from(status::to_proto(failure.clone()));
     assert_eq!(by_status, by_stream, "status and stream failure should decode to the same error");
@@ -72,27 +72,27 @@ fn retry_decision_matches_table_for_every_reason() {
     for reason in Reason::ALL {
         let [not_executed, unknown, executed] =
             Outcome::ALL.map(|outcome| Failure::new(reason, outcome, "words"));
-        let told = not_executed.clone().retry_after(Duration::from_millis(40));
+        let with_delay = not_executed.clone().retry_after(Duration::from_millis(40));
         let again = expected(reason);
         for idempotent in [true, false] {
             let safely = again == Again::Safely;
-            assert_eq!(is_sent_again(&not_executed, idempotent), safely, "{reason}");
-            let when_told = safely || again == Again::WhenTold;
+            assert_eq!(is_retried(&not_executed, idempotent), safely, "{reason}");
+            let is_retried_with_delay = safely || again == Again::WithRetryDelay;
             assert_eq!(
-                is_sent_again(&told, idempotent),
-                when_told,
+                is_retried(&with_delay, idempotent),
+                is_retried_with_delay,
                 "wrong decision for {reason} with retry_after"
             );
-            assert!(!is_sent_again(&executed, idempotent), "executed call should not be retried: {reason}");
+            assert!(!is_retried(&executed, idempotent), "executed call should not be retried: {reason}");
         }
         let uncertain = matches!(again, Again::Safely | Again::OnlyUncertain);
         assert_eq!(
-            is_sent_again(&unknown, true),
+            is_retried(&unknown, true),
             uncertain,
             "wrong decision for idempotent call with unknown outcome: {reason}"
         );
         assert!(
-            !is_sent_again(&unknown, false),
+            !is_retried(&unknown, false),
             "non-idempotent call with unknown outcome should not be retried: {reason}"
         );
     }

@@ -66,13 +66,13 @@ async fn watch_reports_record_creation_updates_and_deletion() {
     assert_eq!(kind(&mut changes).await.0, DeviceEventKind::Disconnected);
     assert_eq!(kind(&mut changes).await.0, DeviceEventKind::Updated);
     let mut ended = held.ended;
-    let told = tokio::time::timeout(Duration::from_secs(5), ended.wait_for(Option::is_some)).await;
-    let told = told
+    let ending = tokio::time::timeout(Duration::from_secs(5), ended.wait_for(Option::is_some)).await;
+    let ending = ending
         .expect("timed out waiting for the session to end")
         .expect("device should report the end of its session")
         .clone();
     let code = rollcall_proto::device::CloseCode::Forbidden;
-    assert!(matches!(&told, Some(Ending::Closed(closed)) if closed.code() == code), "{told:?}");
+    assert!(matches!(&ending, Some(Ending::Closed(closed)) if closed.code() == code), "{ending:?}");
 
     let delete = DeleteDeviceRequest { device_id: "pad".into(), ..Default::default() };
     client.delete_device(delete).await.expect("DeleteDevice should succeed");

@@ -254,12 +254,12 @@ async fn watch_reports_device_connect_and_disconnect() {
     assert_eq!(closed.cursor.expect("event should contain a cursor").index, ended.index);
 
     let mut ended = held.ended;
-    let told = tokio::time::timeout(Duration::from_secs(5), ended.wait_for(Option::is_some)).await;
-    let told = told
+    let ending = tokio::time::timeout(Duration::from_secs(5), ended.wait_for(Option::is_some)).await;
+    let ending = ending
         .expect("timed out waiting for the session to end")
         .expect("device should report the end of its session")
         .clone();
-    assert!(matches!(told, Some(Ending::Closed(_))), "{told:?}");
+    assert!(matches!(ending, Some(Ending::Closed(_))), "{ending:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -410,12 +410,12 @@ async fn graceful_shutdown_sends_go_away_and_succeeds() {
     client.invoke(call("echo")).await.expect("call should succeed");
     node.stop();
     let mut ended = held.ended;
-    let told = tokio::time::timeout(Duration::from_secs(5), ended.wait_for(Option::is_some)).await;
-    let told = told
+    let ending = tokio::time::timeout(Duration::from_secs(5), ended.wait_for(Option::is_some)).await;
+    let ending = ending
         .expect("timed out waiting for GoAway")
         .expect("device should report the end of its session")
         .clone();
-    assert!(matches!(told, Some(Ending::GoAway(_))), "{told:?}");
+    assert!(matches!(ending, Some(Ending::GoAway(_))), "{ending:?}");
     node.ended().await.expect("node should shut down cleanly");
 }
 
@@ -425,7 +425,7 @@ async fn node_without_quorum_stays_ready_and_serves_local_requests() {
     let _held = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
     let other = node.joined_by_another().await;
     let mut cluster = ClusterServiceClient::new(node.api().await);
-    let give_up = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + Duration::from_secs(30);
     while cluster
         .get_cluster(GetClusterRequest {})
         .await
@@ -434,7 +434,7 @@ async fn node_without_quorum_stays_ready_and_serves_local_requests() {
         .voters
         < 2
     {
-        assert!(Instant::now() < give_up, "timed out waiting for the second node to become a voter");
+        assert!(Instant::now() < deadline, "timed out waiting for the second node to become a voter");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     other.stop();

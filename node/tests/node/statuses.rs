@@ -145,10 +145,10 @@ fn long_message_is_truncated_to_fit_trailers_keeping_its_end() {
             assert!(!status.message().contains(char::REPLACEMENT_CHARACTER));
             // Python's grpcio-status rejects a status whose message differs from the copy in its
             // details.
-            let said = pb::Status::decode(status.details())
+            let details_message = pb::Status::decode(status.details())
                 .expect("details should decode as google.rpc.Status")
                 .message;
-            assert_eq!(said, status.message());
+            assert_eq!(details_message, status.message());
         }
     }
 }

@@ -18,7 +18,7 @@ fn request() -> CallRequest {
     CallRequest { group: "sign".into(), action: "echo".into(), ..CallRequest::default() }
 }
 
-fn judge(request: CallRequest) -> Result<Call, InvalidField> {
+fn validate_call(request: CallRequest) -> Result<Call, InvalidField> {
     validate::call(request, Arrival::now(None), &LIMITS)
 }
 
@@ -28,7 +28,7 @@ fn entries(count: usize, length: usize) -> HashMap<String, String> {
 
 #[test]
 fn minimal_call_gets_default_values() {
-    let call = judge(request()).expect("call should be valid");
+    let call = validate_call(request()).expect("call should be valid");
     assert_eq!(call.namespace, "default");
     assert_eq!(call.device_id, None);
     assert_eq!(call.affinity_key, None);
@@ -38,21 +38,24 @@ fn minimal_call_gets_default_values() {
 
 #[test]
 fn excessive_durations_are_clamped_to_max_timeout() {
-    let ages = Some(Duration::MAX);
-    let call =
-        judge(CallRequest { timeout: ages, connect_wait: ages, ..request() }).expect("call should be valid");
+    let forever = Some(Duration::MAX);
+    let call = validate_call(CallRequest { timeout: forever, connect_wait: forever, ..request() })
+        .expect("call should be valid");
     assert_eq!(call.deadline - call.arrived, LIMITS.max_timeout);
     assert_eq!(call.connect_wait, LIMITS.max_timeout);
 }
 
 #[test]
 fn missing_request_id_is_generated() {
-    let (one, other) =
-        (judge(request()).expect("call should be valid"), judge(request()).expect("call should be valid"));
+    let (one, other) = (
+        validate_call(request()).expect("call should be valid"),
+        validate_call(request()).expect("call should be valid"),
+    );
     assert_eq!(one.request_id.len(), 24);
     assert!(!one.request_id.is_heap_allocated());
     assert_ne!(one.request_id, other.request_id);
-    let named = judge(CallRequest { request_id: "r-1".into(), ..request() }).expect("call should be valid");
+    let named =
+        validate_call(CallRequest { request_id: "r-1".into(), ..request() }).expect("call should be valid");
     assert_eq!(named.request_id, "r-1");
 }
 
@@ -93,7 +96,7 @@ fn validation_error_names_the_field() {
         (CallRequest { timeout: Some(Duration::ZERO), ..request() }, "timeout: must be positive"),
     ];
     for (request, expected) in cases {
-        let invalid = judge(request).expect_err(expected);
+        let invalid = validate_call(request).expect_err(expected);
         assert_eq!(invalid.to_string(), expected);
         assert_eq!(invalid.reason(), Reason::InvalidArgument);
     }
@@ -101,9 +104,9 @@ fn validation_error_names_the_field() {
 
 #[test]
 fn oversized_payload_fails_with_payload_too_large() {
-    let most = judge(CallRequest { payload: vec![0; 1024].into(), ..request() });
-    assert_eq!(most.expect("payload at the limit should be accepted").payload.len(), 1024);
-    let invalid = judge(CallRequest { payload: vec![0; 1025].into(), ..request() })
+    let at_limit = validate_call(CallRequest { payload: vec![0; 1024].into(), ..request() });
+    assert_eq!(at_limit.expect("payload at the limit should be accepted").payload.len(), 1024);
+    let invalid = validate_call(CallRequest { payload: vec![0; 1025].into(), ..request() })
         .expect_err("payload above the limit should be rejected");
     assert_eq!(invalid.to_string(), "payload: 1025 bytes, at most 1024 are allowed");
     assert_eq!(invalid.reason(), Reason::PayloadTooLarge);

@@ -139,7 +139,7 @@ async fn reconnected_device_resumes_session_and_delivers_reply() {
 #[tokio::test(flavor = "multi_thread")]
 async fn close_code_determines_whether_session_can_resume() {
     let node = TestNode::ready(&[]).await;
-    for (code, comes_back) in [(4000, true), (1000, false), (1001, false)] {
+    for (code, is_resumed) in [(4000, true), (1000, false), (1001, false)] {
         let first = profile(&format!("phone-{code}"));
         let (mut ours, attached) = connect(&node, &first).await;
         let close = CloseFrame { code: WebSocketCode::from(code), reason: "".into() };
@@ -149,7 +149,7 @@ async fn close_code_determines_whether_session_can_resume() {
             "node should acknowledge close code {code}"
         );
         let (_, attached) = connect(&node, &first.returning(&attached)).await;
-        assert_eq!(attached.resumed, comes_back, "{code}");
+        assert_eq!(attached.resumed, is_resumed, "{code}");
     }
 }
 

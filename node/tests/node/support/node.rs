@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint};
 
 /// The timeout when waiting for a condition.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A node's name, addresses and temporary directory.
 pub struct Place {
@@ -149,7 +149,7 @@ impl TestNode {
 
     /// Polls `path` until the response has `status` and its body starts with `beginning`.
     pub async fn wait_for_page(&self, path: &str, status: &str, beginning: &str) {
-        let give_up = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             // The connection is refused until the node is listening.
             let (line, body) = page_of(&self.place.http_addr(), path).await.unwrap_or_default();
@@ -158,7 +158,7 @@ impl TestNode {
             }
             assert!(!self.task.is_finished(), "node stopped unexpectedly");
             assert!(
-                Instant::now() < give_up,
+                Instant::now() < deadline,
                 "timed out waiting for {path} to return {status} `{beginning}`; last response: {line} \
                  `{body}`"
             );
@@ -173,7 +173,7 @@ impl TestNode {
 
     /// Waits for the node to stop.
     pub async fn ended(self) -> Result<lifecycle::Ended, ServeError> {
-        let ended = tokio::time::timeout(PATIENCE, self.task).await;
+        let ended = tokio::time::timeout(TIMEOUT, self.task).await;
         ended.expect("timed out waiting for the node to stop").expect("node task should not panic")
     }
 }
