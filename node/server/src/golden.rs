@@ -6,12 +6,12 @@
 
 use std::{env, fs, path::Path};
 
-/// Runs every script in `folder`, which is relative to the crate root. For each script, `begin`
+/// Runs every script in `directory`, which is relative to the crate root. For each script, `begin`
 /// creates an interpreter that maps an input line to zero or more newline-terminated output lines.
-pub(crate) fn play<R: FnMut(&str) -> String>(folder: &str, begin: impl Fn() -> R) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
+pub(crate) fn play<R: FnMut(&str) -> String>(directory: &str, begin: impl Fn() -> R) {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join(directory);
     let update = env::var_os("UPDATE_GOLDEN").is_some();
-    for entry in fs::read_dir(folder).expect("failed to read the script directory") {
+    for entry in fs::read_dir(directory).expect("failed to read the script directory") {
         let path = entry.expect("failed to read a directory entry").path();
         let text = fs::read_to_string(&path).expect("failed to read the script");
         let (mut run, mut written) = (begin(), Vec::new());

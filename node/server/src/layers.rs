@@ -8,9 +8,9 @@ use std::{
 
 /// The front ends in `api`. They must not import each other, and shared modules must not import
 /// them.
-const FRONTS: [&str; 7] = ["console", "grpc", "http", "openapi", "probes", "sekiro", "websocket"];
+const FRONT_ENDS: [&str; 7] = ["console", "grpc", "http", "openapi", "probes", "sekiro", "websocket"];
 /// The modules of `api` that combine the front ends, and so may import them.
-const ABOVE_FRONTS: [&str; 2] = ["port", "routes"];
+const ABOVE_FRONT_ENDS: [&str; 2] = ["port", "routes"];
 
 /// Parses the table in `lib.rs`. Returns the module names of each layer, highest layer first.
 fn layers() -> Vec<Vec<&'static str>> {
@@ -23,8 +23,8 @@ fn is_allowed(layers: &[Vec<&str>], from: &[String], to: &[String]) -> bool {
     let depth = |module: &String| layers.iter().position(|layer| layer.contains(&module.as_str()));
     match (from, to) {
         ([api, from, ..], [also_api, to, ..]) if api == "api" && also_api == "api" => {
-            let is_shared = !FRONTS.contains(&to.as_str()) && !ABOVE_FRONTS.contains(&to.as_str());
-            from == to || is_shared || ABOVE_FRONTS.contains(&from.as_str())
+            let is_shared = !FRONT_ENDS.contains(&to.as_str()) && !ABOVE_FRONT_ENDS.contains(&to.as_str());
+            from == to || is_shared || ABOVE_FRONT_ENDS.contains(&from.as_str())
         }
         ([from, ..], [to, ..]) if from != to => {
             depth(to).is_none_or(|to| depth(from).is_some_and(|from| from < to))

@@ -21,18 +21,18 @@ type Shard<T> = RwLock<HashMap<CompactString, Arc<T>>>;
 #[derive(Debug)]
 pub(crate) struct NameTable<T> {
     shards: Box<[Shard<T>]>,
-    most_per_shard: usize,
+    max_per_shard: usize,
     hasher: RandomState,
-    others: Arc<T>,
+    overflow: Arc<T>,
 }
 
 impl<T: Default> NameTable<T> {
-    pub(crate) fn new(most: usize) -> Self {
+    pub(crate) fn new(max_entries: usize) -> Self {
         Self {
             shards: (0..SHARDS).map(|_| RwLock::default()).collect(),
-            most_per_shard: most.div_ceil(SHARDS),
+            max_per_shard: max_entries.div_ceil(SHARDS),
             hasher: RandomState::new(),
-            others: Arc::default(),
+            overflow: Arc::default(),
         }
     }
 
@@ -44,10 +44,10 @@ impl<T: Default> NameTable<T> {
             return Arc::clone(known);
         }
         let mut known = shard.write();
-        if known.len() >= self.most_per_shard && !known.contains_key(name) {
+        if known.len() >= self.max_per_shard && !known.contains_key(name) {
             known.retain(|_, value| Arc::strong_count(value) > 1 || !is_idle(value));
-            if known.len() >= self.most_per_shard {
-                return Arc::clone(&self.others);
+            if known.len() >= self.max_per_shard {
+                return Arc::clone(&self.overflow);
             }
         }
         Arc::clone(known.entry(name.into()).or_default())
@@ -76,7 +76,7 @@ mod tests {
         fill(&table, false);
         assert!(known(&table) <= SHARDS);
         let newcomer = table.get("one more", |busy| !busy.load(Relaxed));
-        assert!(!Arc::ptr_eq(&newcomer, &table.others));
+        assert!(!Arc::ptr_eq(&newcomer, &table.overflow));
     }
 
     #[test]
@@ -84,7 +84,7 @@ mod tests {
         let table = NameTable::new(SHARDS);
         fill(&table, true);
         assert!(known(&table) <= SHARDS);
-        assert!(Arc::ptr_eq(&table.get("one more", |busy| !busy.load(Relaxed)), &table.others));
+        assert!(Arc::ptr_eq(&table.get("one more", |busy| !busy.load(Relaxed)), &table.overflow));
     }
 
     #[test]

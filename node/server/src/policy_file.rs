@@ -158,13 +158,13 @@ pub fn message_to_json(name: &str, message: &impl Message) -> Result<Value, Stri
 /// Rejects an empty list in the conditions of an `allow` or `deny` rule. Protobuf cannot
 /// distinguish it from an absent one, so a generated list that happens to be empty would match
 /// every call.
-fn check_empty_lists(policy: &Value, place: &str) -> Result<(), String> {
+fn check_empty_lists(policy: &Value, location: &str) -> Result<(), String> {
     let rules = policy["rules"].as_array().into_iter().flatten().enumerate();
     for (at, rule) in rules.filter(|(_, rule)| !rule["allow"].is_null() || !rule["deny"].is_null()) {
         let is_empty = |name: &&str| rule["when"][*name].as_array().is_some_and(Vec::is_empty);
         if let Some(name) = ["callers", "actions", "addresses"].into_iter().find(is_empty) {
             return Err(format!(
-                "{place}.rules[{at}].when.{name}: an empty list would match all calls: \
+                "{location}.rules[{at}].when.{name}: an empty list would match all calls: \
                  omit it if that is intended"
             ));
         }
@@ -172,20 +172,20 @@ fn check_empty_lists(policy: &Value, place: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn read_policy(policy: Value, place: &str) -> Result<GroupPolicy, String> {
-    check_empty_lists(&policy, place)?;
-    let policy: GroupPolicy = read_message(descriptor("GroupPolicy")?, policy, place)?;
+fn read_policy(policy: Value, location: &str) -> Result<GroupPolicy, String> {
+    check_empty_lists(&policy, location)?;
+    let policy: GroupPolicy = read_message(descriptor("GroupPolicy")?, policy, location)?;
     Ok(GroupPolicy { group: read_group(&policy.group).to_owned(), ..policy })
 }
 
 fn read_message<T: Message + Default>(
     message: MessageDescriptor,
     mut value: Value,
-    place: &str,
+    location: &str,
 ) -> Result<T, String> {
-    check_message(&message, &mut value, place)?;
-    let read = DynamicMessage::deserialize(message, value).map_err(|error| format!("{place}: {error}"))?;
-    read.transcode_to().map_err(|error| format!("{place}: {error}"))
+    check_message(&message, &mut value, location)?;
+    let read = DynamicMessage::deserialize(message, value).map_err(|error| format!("{location}: {error}"))?;
+    read.transcode_to().map_err(|error| format!("{location}: {error}"))
 }
 
 fn descriptor(name: &str) -> Result<MessageDescriptor, String> {
@@ -195,9 +195,9 @@ fn descriptor(name: &str) -> Result<MessageDescriptor, String> {
 
 /// Checks field names and types so that errors can name their location, and converts human-readable
 /// durations and sizes to protobuf's JSON form.
-fn check_message(message: &MessageDescriptor, value: &mut Value, place: &str) -> Result<(), String> {
+fn check_message(message: &MessageDescriptor, value: &mut Value, location: &str) -> Result<(), String> {
     let Value::Object(fields) = value else {
-        return Err(format!("{place} must be a table with {}", names(message)));
+        return Err(format!("{location} must be a table with {}", names(message)));
     };
     for oneof in message.oneofs() {
         let set: Vec<String> = oneof
@@ -206,14 +206,14 @@ fn check_message(message: &MessageDescriptor, value: &mut Value, place: &str) ->
             .map(|field| format!("`{}`", field.name()))
             .collect();
         if set.len() > 1 {
-            return Err(format!("{place} has {}: only one of them is allowed", set.join(" and ")));
+            return Err(format!("{location} has {}: only one of them is allowed", set.join(" and ")));
         }
     }
     for (name, value) in fields {
         let Some(field) = message.get_field_by_name(name) else {
-            return Err(format!("{place}.{name} is unknown; expected {}", names(message)));
+            return Err(format!("{location}.{name} is unknown; expected {}", names(message)));
         };
-        check_field(&field, value, &format!("{place}.{name}"))?;
+        check_field(&field, value, &format!("{location}.{name}"))?;
     }
     Ok(())
 }
@@ -223,23 +223,25 @@ fn names(message: &MessageDescriptor) -> String {
     if names.is_empty() { "no fields".to_owned() } else { names.join(", ") }
 }
 
-fn check_field(field: &FieldDescriptor, value: &mut Value, place: &str) -> Result<(), String> {
+fn check_field(field: &FieldDescriptor, value: &mut Value, location: &str) -> Result<(), String> {
     match (value, field.kind()) {
         (Value::Array(items), kind) if field.is_list() => {
             let mut items = items.iter_mut().enumerate();
-            items.try_for_each(|(at, item)| check_value(&kind, item, &format!("{place}[{at}]")))
+            items.try_for_each(|(at, item)| check_value(&kind, item, &format!("{location}[{at}]")))
         }
-        (_, _) if field.is_list() => Err(format!("{place} must be a list: [...]")),
+        (_, _) if field.is_list() => Err(format!("{location} must be a list: [...]")),
         (Value::Object(entries), Kind::Message(entry)) if field.is_map() => {
             let kind = entry.map_entry_value_field().kind();
-            entries.iter_mut().try_for_each(|(key, item)| check_value(&kind, item, &format!("{place}.{key}")))
+            entries
+                .iter_mut()
+                .try_for_each(|(key, item)| check_value(&kind, item, &format!("{location}.{key}")))
         }
-        (_, _) if field.is_map() => Err(format!("{place} must be a table of names and values")),
-        (value, kind) => check_value(&kind, value, place),
+        (_, _) if field.is_map() => Err(format!("{location} must be a table of names and values")),
+        (value, kind) => check_value(&kind, value, location),
     }
 }
 
-fn check_value(kind: &Kind, value: &mut Value, place: &str) -> Result<(), String> {
+fn check_value(kind: &Kind, value: &mut Value, location: &str) -> Result<(), String> {
     let (fits, expected) = match kind {
         Kind::Message(message) if message.full_name() == "google.protobuf.Duration" => {
             let time = value.as_str().and_then(|text| humantime::parse_duration(text).ok());
@@ -248,19 +250,19 @@ fn check_value(kind: &Kind, value: &mut Value, place: &str) -> Result<(), String
             }
             (time.is_some(), "a duration such as \"5s\" or \"500ms\"")
         }
-        Kind::Message(message) => return check_message(message, value, place),
+        Kind::Message(message) => return check_message(message, value, location),
         Kind::Bool => (value.is_boolean(), "true or false"),
         Kind::Uint32 => {
             (value.as_u64().is_some_and(|number| u32::try_from(number).is_ok()), "a non-negative integer")
         }
         Kind::Uint64 => {
-            let amount = read_amount(place, value);
+            let amount = read_amount(location, value);
             if let Some(amount) = amount {
                 *value = amount.into();
             }
             (
                 amount.is_some(),
-                if is_size(place) { "a size such as \"64MiB\"" } else { "a non-negative integer" },
+                if is_size(location) { "a size such as \"64MiB\"" } else { "a non-negative integer" },
             )
         }
         Kind::Double => (value.is_number(), "a number"),
@@ -268,7 +270,7 @@ fn check_value(kind: &Kind, value: &mut Value, place: &str) -> Result<(), String
         Kind::String | Kind::Bytes => (value.is_string(), "a string"),
         _ => (true, ""),
     };
-    if fits { Ok(()) } else { Err(format!("{place} must be {expected}, not {value}")) }
+    if fits { Ok(()) } else { Err(format!("{location} must be {expected}, not {value}")) }
 }
 
 #[cfg(test)]
@@ -366,11 +368,12 @@ mod tests {
             ("name = \"closed\"", "deny = {}", "policies[0].rules[1] has `deny` and `fallback`"),
             ("[[policies]]", "[[policy]]", "TOML parse error"),
         ] {
-            let said = super::read(&FILE.replace(good, bad)).expect_err(bad);
-            assert!(said.starts_with(expected), "{said}");
+            let error_text = super::read(&FILE.replace(good, bad)).expect_err(bad);
+            assert!(error_text.starts_with(expected), "{error_text}");
         }
-        let said = super::read("[[policies]]\nrules = 5").expect_err("numeric `rules` should be rejected");
-        assert!(said.starts_with("policies[0].rules must be a list"), "{said}");
+        let error_text =
+            super::read("[[policies]]\nrules = 5").expect_err("numeric `rules` should be rejected");
+        assert!(error_text.starts_with("policies[0].rules must be a list"), "{error_text}");
     }
 
     #[test]

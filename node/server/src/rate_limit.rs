@@ -38,31 +38,31 @@ impl Rate {
     /// # Errors
     /// Returns the delay before a retry if the rate is exceeded.
     pub(crate) fn take(&self, per_second: u32, burst: Duration, now_ns: u64) -> Result<(), Duration> {
-        let Some(distance) = Duration::from_secs(1).checked_div(per_second) else { return Ok(()) };
-        let next = |due_ns| advance(due_ns, distance, burst, now_ns);
+        let Some(interval) = Duration::from_secs(1).checked_div(per_second) else { return Ok(()) };
+        let next = |due_ns| advance(due_ns, interval, burst, now_ns);
         let taken = self.due_ns.fetch_update(Relaxed, Relaxed, |due_ns| next(due_ns).ok());
         taken.or_else(next).map(drop)
     }
 
     /// Like [`Self::take`], but does not charge the request.
     pub(crate) fn check(&self, per_second: u32, burst: Duration, now_ns: u64) -> Result<(), Duration> {
-        let Some(distance) = Duration::from_secs(1).checked_div(per_second) else { return Ok(()) };
-        advance(self.due_ns.load(Relaxed), distance, burst, now_ns).map(drop)
+        let Some(interval) = Duration::from_secs(1).checked_div(per_second) else { return Ok(()) };
+        advance(self.due_ns.load(Relaxed), interval, burst, now_ns).map(drop)
     }
 
     /// Reverts a successful [`Self::take`], for a request that another limit has refused.
     pub(crate) fn refund(&self, per_second: u32) {
-        let Some(distance) = Duration::from_secs(1).checked_div(per_second) else { return };
-        let previous = |due_ns: u64| Some(due_ns.saturating_sub(nanoseconds(distance)));
+        let Some(interval) = Duration::from_secs(1).checked_div(per_second) else { return };
+        let previous = |due_ns: u64| Some(due_ns.saturating_sub(nanoseconds(interval)));
         let _ = self.due_ns.fetch_update(Relaxed, Relaxed, previous);
     }
 
     /// Unconditionally charges `count` requests that another node admitted. The theoretical arrival
-    /// time advances to at most `most` ahead of `now_ns`.
-    pub(crate) fn charge(&self, count: u32, per_second: u32, most: Duration, now_ns: u64) {
-        let Some(distance) = Duration::from_secs(1).checked_div(per_second) else { return };
-        let (cost_ns, most_ns) = (nanoseconds(distance.saturating_mul(count)), nanoseconds(most));
-        let next = |due_ns: u64| Some(due_ns.max(now_ns).saturating_add(cost_ns).min(now_ns + most_ns));
+    /// time advances to at most `limit` ahead of `now_ns`.
+    pub(crate) fn charge(&self, count: u32, per_second: u32, limit: Duration, now_ns: u64) {
+        let Some(interval) = Duration::from_secs(1).checked_div(per_second) else { return };
+        let (cost_ns, limit_ns) = (nanoseconds(interval.saturating_mul(count)), nanoseconds(limit));
+        let next = |due_ns: u64| Some(due_ns.max(now_ns).saturating_add(cost_ns).min(now_ns + limit_ns));
         let _ = self.due_ns.fetch_update(Relaxed, Relaxed, next);
     }
 
@@ -73,8 +73,8 @@ impl Rate {
 
 /// Returns the theoretical arrival time after one more request, or the delay until that request
 /// would be within the limit.
-fn advance(due_ns: u64, distance: Duration, burst: Duration, now_ns: u64) -> Result<u64, Duration> {
-    let due_ns = due_ns.max(now_ns).saturating_add(nanoseconds(distance));
+fn advance(due_ns: u64, interval: Duration, burst: Duration, now_ns: u64) -> Result<u64, Duration> {
+    let due_ns = due_ns.max(now_ns).saturating_add(nanoseconds(interval));
     match (due_ns - now_ns).saturating_sub(nanoseconds(burst)) {
         0 => Ok(due_ns),
         excess_ns => Err(Duration::from_nanos(excess_ns)),
@@ -89,12 +89,12 @@ pub(crate) struct NameUsage {
 }
 
 impl NameUsage {
-    /// Adds a request in flight, limited to `most` (0 means unlimited).
+    /// Adds a request in flight, limited to `limit` (0 means unlimited).
     ///
     /// # Errors
     /// Fails if the limit has been reached.
-    pub(crate) fn begin(&self, most: u32) -> Result<(), ()> {
-        let next = |count: u32| (most == 0 || count < most).then(|| count.saturating_add(1));
+    pub(crate) fn begin(&self, limit: u32) -> Result<(), ()> {
+        let next = |count: u32| (limit == 0 || count < limit).then(|| count.saturating_add(1));
         self.in_flight.fetch_update(Relaxed, Relaxed, next).map(drop).map_err(drop)
     }
 
@@ -180,11 +180,11 @@ mod tests {
 
     #[test]
     fn remote_usage_is_charged_up_to_bound() {
-        let (rate, most) = (Rate::default(), Duration::from_secs(5));
-        rate.charge(15, 10, most, 0);
+        let (rate, limit) = (Rate::default(), Duration::from_secs(5));
+        rate.charge(15, 10, limit, 0);
         assert_eq!(passed(&rate, 0), 0);
         assert_eq!(passed(&rate, SECOND_NS), 5);
-        rate.charge(u32::MAX, 1, most, SECOND_NS);
+        rate.charge(u32::MAX, 1, limit, SECOND_NS);
         assert_eq!(passed(&rate, 6 * SECOND_NS), 10);
     }
 }

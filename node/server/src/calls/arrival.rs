@@ -32,15 +32,14 @@ impl Arrival {
         self.deadline_within(timeout, limits.default_timeout, limits.max_timeout)
     }
 
-    /// Like [`Self::call_deadline`], but with an explicit default timeout (`default`) and maximum
-    /// timeout (`most`).
-    pub fn deadline_within(&self, timeout: Option<Duration>, default: Duration, most: Duration) -> Instant {
+    /// Like [`Self::call_deadline`], but with explicit default and maximum timeouts.
+    pub fn deadline_within(&self, timeout: Option<Duration>, default: Duration, max: Duration) -> Instant {
         let by_transport = self.deadline.map(|deadline| deadline.saturating_duration_since(self.at));
         let by_transport = by_transport.map(|budget| {
             budget.saturating_sub((budget / limits::DEADLINE_SLACK_SHARE).min(limits::DEADLINE_SLACK))
         });
         let asked = [by_transport, timeout].into_iter().flatten().min();
-        self.at + asked.unwrap_or(default).min(most)
+        self.at + asked.unwrap_or(default).min(max)
     }
 }
 

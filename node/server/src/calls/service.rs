@@ -356,9 +356,9 @@ impl CallService {
             result = Err(failure);
         }
         if let Ok(reply) = &mut result
-            && let Err(given_up) = memory::hold_reply(connection, reply)
+            && let Err(over_budget) = memory::hold_reply(connection, reply)
         {
-            result = Err(given_up);
+            result = Err(over_budget);
         }
         if let Some(trace) = trace {
             self.inner.traces.end(trace, &call, &result);
@@ -427,9 +427,9 @@ fn not_permitted(context: CallContext<'_>, group: &str, action: &str) -> Failure
 /// Redacts a failure for `caller`. Without the cluster-wide `invoke` permission, a caller must not
 /// learn whether a named device is disabled, belongs to another group or does not exist.
 fn visible_to(caller: &Identity, failure: Failure) -> Failure {
-    let tells = matches!(failure.reason, Reason::NoDevice | Reason::DeviceDisabled);
+    let reveals_device = matches!(failure.reason, Reason::NoDevice | Reason::DeviceDisabled);
     match &failure.device_id {
-        Some(device) if tells && !caller.may_everywhere(Verb::Invoke) => {
+        Some(device) if reveals_device && !caller.may_everywhere(Verb::Invoke) => {
             let hidden = Failure::not_executed(Reason::NotConnected, "the device is not connected");
             hidden.on_device(device.clone())
         }

@@ -79,7 +79,7 @@ pub fn broadcast(
     labels(&request.labels)?;
     positive("timeout", request.timeout)?;
     positive("device_timeout", request.device_timeout)?;
-    let or = |asked: u32, most: u32| if asked == 0 { most } else { asked };
+    let or = |asked: u32, limit: u32| if asked == 0 { limit } else { asked };
     Ok(Broadcast {
         namespace: namespace(&request.namespace).into(),
         group: request.group.into(),
@@ -194,12 +194,12 @@ pub fn headers(headers: &Headers) -> Result<(), InvalidField> {
 /// Validates the size of a field.
 ///
 /// # Errors
-/// Fails if `bytes` exceeds `most`.
-pub fn at_most(field: &'static str, bytes: usize, most: usize) -> Result<(), InvalidField> {
-    if bytes <= most {
+/// Fails if `bytes` exceeds `limit`.
+pub fn at_most(field: &'static str, bytes: usize, limit: usize) -> Result<(), InvalidField> {
+    if bytes <= limit {
         return Ok(());
     }
-    Err(InvalidField::new(field, format!("{bytes} bytes, at most {most} are allowed")))
+    Err(InvalidField::new(field, format!("{bytes} bytes, at most {limit} are allowed")))
 }
 
 /// Validates an optional duration.

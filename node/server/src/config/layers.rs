@@ -232,7 +232,7 @@ impl Layers {
             table::find_variable(name).is_some_and(|setting| setting.variable() == *name)
         });
         for (name, text) in variables {
-            if !name.starts_with(VARIABLE_PREFIX) || is_no_setting(name, text) {
+            if !name.starts_with(VARIABLE_PREFIX) || is_unrelated_variable(name, text) {
                 continue;
             }
             let Some(text) = trimmed(text) else { continue };
@@ -298,7 +298,7 @@ fn written(value: &toml::Value) -> Result<String, BadValue> {
 /// A Service named `rollcall` or `rollcall-api` gives every pod `ROLLCALL_PORT=tcp://…`,
 /// `ROLLCALL_API_SERVICE_HOST=…` and so on. See
 /// <https://kubernetes.io/docs/concepts/services-networking/service/#environment-variables>.
-fn is_no_setting(name: &str, text: &str) -> bool {
+fn is_unrelated_variable(name: &str, text: &str) -> bool {
     let of_service = name.ends_with("_SERVICE_HOST")
         || name.ends_with("_SERVICE_PORT")
         || name.contains("_SERVICE_PORT_")

@@ -187,8 +187,8 @@ impl SecuritySettings {
             insecure,
             allowed_origins: layers.parsed(&table::ALLOWED_ORIGINS, origins)?,
             addresses,
-            peer_addresses: few(layers, &table::PEER_CONNECTIONS)?,
-            http_addresses: few(layers, &table::HTTP_CONNECTIONS)?,
+            peer_addresses: uniform_limits(layers, &table::PEER_CONNECTIONS)?,
+            http_addresses: uniform_limits(layers, &table::HTTP_CONNECTIONS)?,
             proxies: Proxies {
                 api: layers.parsed(&table::API_TRUSTED_PROXIES, networks)?,
                 device: layers.parsed(&table::DEVICE_TRUSTED_PROXIES, networks)?,
@@ -199,7 +199,7 @@ impl SecuritySettings {
 
 /// Builds the per-address limits of a listener that expects few connections. The value of `setting`
 /// is used for all three limits.
-fn few(layers: &Layers, setting: &'static Setting) -> Result<AddressLimits, ConfigError> {
+fn uniform_limits(layers: &Layers, setting: &'static Setting) -> Result<AddressLimits, ConfigError> {
     let count = layers.parsed(setting, value::up_to_a_million)?;
     Ok(AddressLimits { connections: count, per_second: count, handshakes: count })
 }

@@ -277,7 +277,7 @@ impl Settings {
             traces: calls::traces(layers)?,
             log: LogSettings::from_layers(layers)?,
         };
-        settings.agree(layers)?;
+        settings.check_constraints(layers)?;
         Ok(settings)
     }
 
@@ -288,7 +288,7 @@ impl Settings {
     }
 
     /// Checks the constraints between settings.
-    fn agree(&self, layers: &Layers) -> Result<(), ConfigError> {
+    fn check_constraints(&self, layers: &Layers) -> Result<(), ConfigError> {
         if self.resume_window < RouterConfig::min_resume_window(self.heartbeat_interval) {
             return Err(conflict(
                 layers,

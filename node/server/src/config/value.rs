@@ -150,32 +150,32 @@ pub fn whole_path(path: &Path) -> Result<&Path, BadValue> {
     Ok(path)
 }
 
-/// Parses a duration such as `30s` in the range `least..=most`.
+/// Parses a duration such as `30s` in the range `min..=max`.
 pub(super) fn duration(
     text: &str,
-    least: Duration,
-    most: Duration,
+    min: Duration,
+    max: Duration,
     allowed: &'static str,
 ) -> Result<Duration, BadValue> {
     let duration = humantime::parse_duration(text)
         .map_err(|error| BadValue::new(format!("not a duration: {error}"), allowed))?;
-    if duration < least || duration > most {
+    if duration < min || duration > max {
         return Err(BadValue::new("out of range", allowed));
     }
     Ok(duration)
 }
 
-/// Parses a size such as `16MiB` in the range `least..=most` bytes.
+/// Parses a size such as `16MiB` in the range `min..=max` bytes.
 pub(super) fn size_bytes(
     text: &str,
-    least: usize,
-    most: usize,
+    min: usize,
+    max: usize,
     allowed: &'static str,
 ) -> Result<usize, BadValue> {
     let size: bytesize::ByteSize = text.parse().map_err(|_| BadValue::new("not a size", allowed))?;
     usize::try_from(size.as_u64())
         .ok()
-        .filter(|size| (least..=most).contains(size))
+        .filter(|size| (min..=max).contains(size))
         .ok_or_else(|| BadValue::new("out of range", allowed))
 }
 

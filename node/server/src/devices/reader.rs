@@ -141,8 +141,8 @@ impl DeviceReader {
                         break Some(End::Broken);
                     }
                 }
-                let room = frames.len() < DEVICE_FRAMES;
-                match room.then(|| requests.next().now_or_never()).flatten() {
+                let has_capacity = frames.len() < DEVICE_FRAMES;
+                match has_capacity.then(|| requests.next().now_or_never()).flatten() {
                     Some(more) => next = more,
                     None => break None,
                 }

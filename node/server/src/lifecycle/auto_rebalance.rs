@@ -13,12 +13,12 @@ use crate::limits::BALANCE_LOOK;
 
 /// Periodically moves surplus devices, at `per_second` devices per second. Never returns.
 pub(super) async fn rebalance_forever(cluster: Registry, router: Router<Registry>, per_second: u32) {
-    let mut calm = NodeSetTracker::default();
-    let mut looks = interval(BALANCE_LOOK);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut node_set = NodeSetTracker::default();
+    let mut ticks = interval(BALANCE_LOOK);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        looks.tick().await;
-        if !calm.since_the_last_look(cluster.view().nodes().iter().map(|node| &**node)) {
+        ticks.tick().await;
+        if !node_set.is_unchanged(cluster.view().nodes().iter().map(|node| &**node)) {
             continue;
         }
         let held = router.balance().held;
@@ -45,10 +45,10 @@ struct NodeSetTracker {
 
 impl NodeSetTracker {
     /// Returns whether no node has changed since the previous call.
-    fn since_the_last_look<'a>(&mut self, nodes: impl Iterator<Item = &'a NodeView>) -> bool {
+    fn is_unchanged<'a>(&mut self, nodes: impl Iterator<Item = &'a NodeView>) -> bool {
         let now: Vec<_> = nodes.map(|node| (node.id, node.incarnation, node.up, node.draining)).collect();
-        let calm = now == self.seen;
+        let is_stable = now == self.seen;
         self.seen = now;
-        calm
+        is_stable
     }
 }

@@ -107,10 +107,10 @@ struct Followed {
 impl Followed {
     /// Starts a follower for each new node incarnation, and stops those of incarnations that ended.
     fn review(&mut self, nodes: &[Arc<NodeView>], cluster: &Registry, connector: &Connector) {
-        let life = |node: &NodeView| (node.id, node.incarnation, node.addresses.peer.clone());
+        let incarnation_of = |node: &NodeView| (node.id, node.incarnation, node.addresses.peer.clone());
         let (hub, mut gone) = (self.hub.clone(), Vec::new());
         self.tasks.retain(|known, _| {
-            let stays = nodes.iter().any(|node| life(node) == *known);
+            let stays = nodes.iter().any(|node| incarnation_of(node) == *known);
             if !stays {
                 gone.push(known.0);
             }
@@ -118,7 +118,7 @@ impl Followed {
         });
         gone.into_iter().for_each(|node| hub.reached(node, None));
         for node in nodes {
-            self.tasks.entry(life(node)).or_insert_with(|| {
+            self.tasks.entry(incarnation_of(node)).or_insert_with(|| {
                 hub.reached(node.id, Some(Acknowledged::Knows(0)));
                 let follower = Follower {
                     hub: hub.clone(),

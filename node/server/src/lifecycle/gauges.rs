@@ -20,14 +20,14 @@ pub(super) async fn keep_gauges_of_cluster(cluster: Registry) {
         ticks.tick().await;
         let status = cluster.status();
         let counts = cluster.view().counts();
-        let beside = RegistryFigures {
+        let figures = RegistryFigures {
             failure_tolerance: failure_tolerance(&status, cluster.view()),
             lease_remaining: cluster.lease_remaining(),
             devices: counts.devices,
             sessions: counts.sessions,
             commands: cluster.view().device_command_counts(),
         };
-        gauges.show(&status, beside);
+        gauges.show(&status, figures);
     }
 }
 

@@ -7,11 +7,11 @@ use crate::{config::LeaveOnStop, limits::LEAVE_TIMEOUT};
 
 /// Leaves the cluster if the `leave_on_stop` mode applies to this node. With `Learners`, a node
 /// that an operator has demoted remains a member until the operator removes it.
-pub(super) async fn leave_if_configured(cluster: &Registry, who: LeaveOnStop) {
+pub(super) async fn leave_if_configured(cluster: &Registry, mode: LeaveOnStop) {
     let status = cluster.status();
     let is_spare =
         cluster.view().node(status.node).is_some_and(|node| node.promotion == Promotion::Automatic);
-    let leaves = match who {
+    let leaves = match mode {
         LeaveOnStop::Never => false,
         LeaveOnStop::Learners => is_spare && status.learners.contains(&status.node),
         LeaveOnStop::Always => true,

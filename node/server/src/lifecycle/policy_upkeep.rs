@@ -43,10 +43,10 @@ pub(super) async fn keep_up(policies: Policies, cluster: Registry, connector: Co
         };
         // Send one empty report after the last call ends and after a restart, so that the other
         // nodes release this node's calls in flight.
-        let is_like_last = report.usages.is_empty() && last.usages.is_empty();
-        if !is_like_last || report.incarnation != last.incarnation {
+        let is_still_empty = report.usages.is_empty() && last.usages.is_empty();
+        if !is_still_empty || report.incarnation != last.incarnation {
             nodes.retain(|node| node.id != cluster.node());
-            peers.tell(&nodes, &report);
+            peers.send_report(&nodes, &report);
         }
         last = report;
     }
@@ -60,7 +60,7 @@ struct Peers {
 }
 
 impl Peers {
-    fn tell(&mut self, nodes: &[Arc<NodeView>], report: &ReportUsageRequest) {
+    fn send_report(&mut self, nodes: &[Arc<NodeView>], report: &ReportUsageRequest) {
         let name = |node: &NodeView| (node.id, node.addresses.peer.clone());
         self.reports.retain(|known, _| nodes.iter().any(|node| name(node) == *known));
         for node in nodes {

@@ -175,13 +175,13 @@ impl Node {
         stop: CancellationToken,
     ) -> Result<Self, ServeError> {
         let (progress, progressed) = watch::channel(Progress::default());
-        let (judged, readiness) = watch::channel(Readiness::NotReady(vec!["starting".to_owned()]));
+        let (readiness_sender, readiness) = watch::channel(Readiness::NotReady(vec!["starting".to_owned()]));
         let close_rest = CancellationToken::new();
         tokio::spawn(critical_task(keep_judging(
             cluster.clone(),
             certificates.connector.clone(),
             progressed,
-            judged,
+            readiness_sender,
             close_rest.clone(),
         )));
         let mut background = vec![
@@ -247,7 +247,7 @@ impl Node {
         let http = serve_pages(http, pages, settings.connections);
         let others = OtherNodes::new(cluster.clone(), certificates.connector.clone());
         // Peers query each other's status through the same service that callers use.
-        let asked = ClusterApi {
+        let cluster_api = ClusterApi {
             cluster: cluster.clone(),
             router: router.clone(),
             readiness: readiness.clone(),
@@ -261,7 +261,7 @@ impl Node {
             peer,
             &cluster,
             &router,
-            (asked, policies.clone(), events.clone()),
+            (cluster_api, policies.clone(), events.clone()),
             &settings.connections,
             closing,
         )];

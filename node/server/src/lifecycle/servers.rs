@@ -220,7 +220,7 @@ pub(super) fn serve_peers(
     incoming: Incoming,
     cluster: &Registry,
     router: &Router<Registry>,
-    (asked, policies, events): (ClusterApi, Policies, EventHub),
+    (cluster_api, policies, events): (ClusterApi, Policies, EventHub),
     limits: &ConnectionLimits,
     stop: CancellationToken,
 ) -> Running {
@@ -234,7 +234,7 @@ pub(super) fn serve_peers(
     let routes = routes.add_service(relay);
     // Expose only this method. A node's certificate outlives its membership, so it must not grant
     // administrative access.
-    let routes = routes.add_service(SingleMethod::new(ClusterServiceServer::new(asked), GET_CLUSTER));
+    let routes = routes.add_service(SingleMethod::new(ClusterServiceServer::new(cluster_api), GET_CLUSTER));
     let names = PeerNames { view: cluster.view().clone() };
     let layers = (InterceptorLayer::new(names), ReadTimeoutLayer::new(limits.request_timeout));
     let grpc = layers.layer(routes.prepare());

@@ -108,8 +108,9 @@ impl RequestBody {
             let frame = match self.begun {
                 None => self.body.frame().await,
                 Some(begun) => {
-                    let long = Duration::from_millis(self.bytes as u64 * 1_000 / REQUEST_BYTES_PER_SECOND);
-                    let frame = timeout_at(begun + self.timeout + long, self.body.frame()).await;
+                    let size_allowance =
+                        Duration::from_millis(self.bytes as u64 * 1_000 / REQUEST_BYTES_PER_SECOND);
+                    let frame = timeout_at(begun + self.timeout + size_allowance, self.body.frame()).await;
                     frame.map_err(|_elapsed| {
                         counter!(REQUESTS_TOO_SLOW).increment(1);
                         BodyError::TooSlow

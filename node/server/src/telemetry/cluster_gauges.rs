@@ -28,7 +28,7 @@ pub struct ClusterGauges {
 
 impl ClusterGauges {
     /// Sets the gauges. A leader whose whole term falls between two calls is not counted.
-    pub fn show(&mut self, status: &ClusterStatus, beside: RegistryFigures) {
+    pub fn show(&mut self, status: &ClusterStatus, figures: RegistryFigures) {
         let flag = |on: bool| f64::from(u8::from(on));
         let leader = status.leader.map(|leader| (status.term, leader.0));
         if leader.is_some() && leader != self.led_by {
@@ -49,12 +49,12 @@ impl ClusterGauges {
         gauge!(LOG_BYTES).set(status.log_bytes as f64);
         gauge!(VOTERS).set(status.voters.len() as f64);
         gauge!(LEARNERS).set(status.learners.len() as f64);
-        gauge!(FAILURE_TOLERANCE).set(beside.failure_tolerance as f64);
-        gauge!(LEASE_REMAINING).set(beside.lease_remaining.as_secs_f64());
+        gauge!(FAILURE_TOLERANCE).set(figures.failure_tolerance as f64);
+        gauge!(LEASE_REMAINING).set(figures.lease_remaining.as_secs_f64());
         gauge!(FEATURE_LEVEL).set(f64::from(status.feature_level.0));
-        gauge!(REGISTRY_DEVICES).set(beside.devices as f64);
-        gauge!(REGISTRY_SESSIONS).set(beside.sessions as f64);
-        gauge!(DEVICE_COMMANDS_OPEN).set(beside.commands.open as f64);
-        gauge!(DEVICE_COMMANDS_BYTES).set(beside.commands.bytes as f64);
+        gauge!(REGISTRY_DEVICES).set(figures.devices as f64);
+        gauge!(REGISTRY_SESSIONS).set(figures.sessions as f64);
+        gauge!(DEVICE_COMMANDS_OPEN).set(figures.commands.open as f64);
+        gauge!(DEVICE_COMMANDS_BYTES).set(figures.commands.bytes as f64);
     }
 }

@@ -15,13 +15,13 @@ pub(super) struct LogRate {
     per_second: u32,
     began: Instant,
     rate: Rate,
-    left_out: AtomicU64,
+    suppressed: AtomicU64,
 }
 
 impl LogRate {
     /// Allows `per_second` lines per second. 0 suppresses all lines.
     pub(super) fn new(per_second: u32) -> Self {
-        Self { per_second, began: Instant::now(), rate: Rate::default(), left_out: AtomicU64::new(0) }
+        Self { per_second, began: Instant::now(), rate: Rate::default(), suppressed: AtomicU64::new(0) }
     }
 
     /// Returns `None` if the next line must be suppressed, or else the number of lines suppressed
@@ -32,10 +32,10 @@ impl LogRate {
 
     fn next_at(&self, now_ns: u64) -> Option<u64> {
         if self.per_second == 0 || self.rate.take(self.per_second, RATE_BURST, now_ns).is_err() {
-            self.left_out.fetch_add(1, Relaxed);
+            self.suppressed.fetch_add(1, Relaxed);
             return None;
         }
-        Some(self.left_out.swap(0, Relaxed))
+        Some(self.suppressed.swap(0, Relaxed))
     }
 }
 

@@ -53,8 +53,8 @@ static PAGES: LazyLock<HashMap<&str, Page>> = LazyLock::new(|| {
 /// Returns the console's routes, including a redirect from `/`.
 pub(crate) fn routes() -> Router {
     Router::new()
-        .route("/", get(to_the_console))
-        .route("/console", get(to_the_console))
+        .route("/", get(redirect_to_console))
+        .route("/console", get(redirect_to_console))
         .route("/console/", get(async |headers: HeaderMap| file("index.html", &headers)))
         .route(
             "/console/{name}",
@@ -64,7 +64,7 @@ pub(crate) fn routes() -> Router {
 
 /// Redirects to the console. The location is relative, to support proxies that serve the API under
 /// a path prefix. The redirect is temporary because the console can be disabled.
-async fn to_the_console() -> Response {
+async fn redirect_to_console() -> Response {
     let headers = [(header::LOCATION, "console/"), (header::CACHE_CONTROL, "no-cache")];
     (StatusCode::TEMPORARY_REDIRECT, headers).into_response()
 }
@@ -126,9 +126,9 @@ mod tests {
         // The directory also holds the configuration of the console's linters.
         let is_served =
             |name: &String| [".html", ".css", ".js", ".svg"].iter().any(|end| name.ends_with(end));
-        let there: BTreeSet<_> = names.filter(is_served).collect();
+        let on_disk: BTreeSet<_> = names.filter(is_served).collect();
         let served: BTreeSet<_> = FILES.iter().map(|(name, _)| (*name).to_owned()).collect();
-        assert_eq!(there, served, "console directory (left) should match the list in files.rs (right)");
+        assert_eq!(on_disk, served, "console directory (left) should match the list in files.rs (right)");
     }
 
     #[tokio::test]

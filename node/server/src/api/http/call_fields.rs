@@ -141,8 +141,8 @@ mod tests {
         let request = messages.find(|message| message.name() == "InvokeRequest").unwrap();
         for field in &request.field {
             let name = if field.name() == "labels" { "labels.a" } else { field.name() };
-            let said = read(&format!("{name}=%21")).err().unwrap_or_default();
-            assert!(!said.contains("is unknown"), "{said}");
+            let error_text = read(&format!("{name}=%21")).err().unwrap_or_default();
+            assert!(!error_text.contains("is unknown"), "{error_text}");
         }
     }
 
@@ -173,8 +173,8 @@ mod tests {
             ("timeout=5s&device_id", "device_id: must not be empty"),
             ("device_id=%ff", "query: is not valid percent-encoded UTF-8"),
         ] {
-            let said = read(query).expect_err(query);
-            assert!(said.starts_with(expected), "{said}");
+            let error_text = read(query).expect_err(query);
+            assert!(error_text.starts_with(expected), "{error_text}");
         }
         let many: String = (0..1_000).map(|number| format!("labels.{number}=&")).collect();
         assert!(read(&many).is_err());

@@ -12,7 +12,7 @@ struct Socket {
     addresses: Vec<usize>,
     /// How many bytes each upcoming write accepts (0 means `Pending`). Later writes accept
     /// everything.
-    rooms: VecDeque<usize>,
+    write_limits: VecDeque<usize>,
     is_flushed: bool,
 }
 
@@ -26,12 +26,12 @@ impl AsyncWrite for Socket {
         _cx: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let room = self.rooms.pop_front().unwrap_or(usize::MAX);
-        if room == 0 {
+        let write_limit = self.write_limits.pop_front().unwrap_or(usize::MAX);
+        if write_limit == 0 {
             return Poll::Pending;
         }
         let mut bytes = parts.iter().map(|part| &**part).collect::<Vec<_>>().concat();
-        bytes.truncate(room);
+        bytes.truncate(write_limit);
         self.addresses = parts.iter().map(|part| part.as_ptr().addr()).collect();
         self.is_flushed = false;
         let written = bytes.len();
@@ -120,10 +120,10 @@ proptest! {
     #[test]
     fn partial_writes_deliver_all_bytes_in_order(
         frames in prop::collection::vec((0..20_usize, 0..BATCHED_WRITE_BYTES + 9, any::<bool>()), 0..8),
-        rooms in prop::collection::vec(prop_oneof![Just(0), 1..30_usize, 1..100_000_usize], 0..20),
+        write_limits in prop::collection::vec(prop_oneof![Just(0), 1..30_usize, 1..100_000_usize], 0..20),
     ) {
         let (mut io, mut all) = (connection(false), Vec::new());
-        io.0.lock().io.rooms = rooms.into();
+        io.0.lock().io.write_limits = write_limits.into();
         for (head, data, ends_turn) in frames {
             let start = all.len();
             all.extend((start..start + head + data).map(|at| (at % 251) as u8));

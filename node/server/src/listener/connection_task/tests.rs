@@ -21,7 +21,7 @@ use tokio::{
 
 use super::*;
 
-const A_WHILE: Duration = Duration::from_secs(1);
+const SHORT_WAIT: Duration = Duration::from_secs(1);
 /// Larger than the frames that h2 coalesces by itself.
 const REPLY_BYTES: usize = 1_000;
 
@@ -88,9 +88,9 @@ impl Testbed {
         let (writes, permits) = (Arc::<AtomicUsize>::default(), Arc::new(Semaphore::new(0)));
         let io = BatchedWrites::new(Counted(far, Arc::clone(&writes)), Arc::default());
         let executor = StreamExecutor::default();
-        let (told, weak) = (executor.clone(), Arc::downgrade(&permits));
+        let (service_executor, weak) = (executor.clone(), Arc::downgrade(&permits));
         let service = service_fn(move |request: Request<Incoming>| {
-            told.set_next_inline(request.uri().path() != "/apart");
+            service_executor.set_next_inline(request.uri().path() != "/apart");
             answer(request.uri().path().to_owned(), weak.upgrade().unwrap())
         });
         let mut builder = server::Builder::new(executor.clone());
@@ -116,10 +116,10 @@ impl Testbed {
     /// this took.
     async fn answer_together(&self, requests: usize) -> usize {
         let replies: Vec<_> = (0..requests).map(|_| self.get("/wait")).collect();
-        sleep(A_WHILE).await;
+        sleep(SHORT_WAIT).await;
         let before = self.writes.load(Ordering::Relaxed);
         self.permits.add_permits(requests);
-        for reply in timeout(A_WHILE, join_all(replies)).await.expect("all replies should be sent") {
+        for reply in timeout(SHORT_WAIT, join_all(replies)).await.expect("all replies should be sent") {
             assert_eq!(reply.unwrap().unwrap(), self.server.id().to_string());
         }
         self.writes.load(Ordering::Relaxed) - before
@@ -148,7 +148,8 @@ async fn only_marked_streams_run_inline() {
 async fn panic_resets_only_its_own_stream() {
     let testbed = Testbed::start(1 << 20).await;
     let waiting = testbed.get("/wait");
-    let panicked = timeout(A_WHILE, testbed.get("/panic")).await.expect("panicking stream should be reset");
+    let panicked =
+        timeout(SHORT_WAIT, testbed.get("/panic")).await.expect("panicking stream should be reset");
     assert!(panicked.unwrap().is_err());
     testbed.permits.add_permits(1);
     assert!(waiting.await.unwrap().is_ok());
@@ -166,13 +167,13 @@ async fn busy_stream_does_not_starve_other_streams_or_tasks() {
 async fn task_and_streams_end_when_client_disconnects() {
     let testbed = Testbed::start(1 << 20).await;
     let waiting = testbed.get("/wait");
-    sleep(A_WHILE).await;
+    sleep(SHORT_WAIT).await;
     assert_eq!(Arc::strong_count(&testbed.permits), 2);
     let Testbed { requests, client, server, permits, .. } = testbed;
     drop(requests);
     waiting.abort();
     client.abort();
-    timeout(A_WHILE, server).await.expect("connection task should end").unwrap();
+    timeout(SHORT_WAIT, server).await.expect("connection task should end").unwrap();
     assert_eq!(Arc::strong_count(&permits), 1);
 }
 
@@ -218,7 +219,7 @@ async fn panic_while_dropping_stream_does_not_end_connection() {
         let _kept = &panics;
         Poll::Ready(())
     }));
-    let connection = sleep(A_WHILE).map(Ok);
+    let connection = sleep(SHORT_WAIT).map(Ok);
     let task = ConnectionTask::new(connection, BatchedWrites::new(sink(), Arc::default()), executor);
     assert!(tokio::spawn(task).await.is_ok());
 }

@@ -286,8 +286,8 @@ impl ClusterService for ClusterApi {
     ) -> Result<Response<SetAccessRulesResponse>, Status> {
         let bytes = request.get_ref().text.len();
         audit::about(request.extensions(), || format!("rules of {bytes} bytes"));
-        let standing = request.extensions().get::<SessionCredential>().cloned();
-        let set = access_rules::set(&self.cluster, standing, request.into_inner()).await?;
+        let credential = request.extensions().get::<SessionCredential>().cloned();
+        let set = access_rules::set(&self.cluster, credential, request.into_inner()).await?;
         Ok(Response::new(set))
     }
 }

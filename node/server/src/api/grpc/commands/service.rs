@@ -60,7 +60,7 @@ impl CommandApi {
     }
 
     /// Fails if the node is overloaded. Lists and watches are the first requests to be shed.
-    fn has_time(&self) -> Result<(), Status> {
+    fn check_overload(&self) -> Result<(), Status> {
         self.router.admit_listing().map_err(|failure| status::of_failure(&failure))
     }
 
@@ -272,7 +272,7 @@ impl CommandService for CommandApi {
         &self,
         request: Request<ListCommandsRequest>,
     ) -> Result<Response<ListCommandsResponse>, Status> {
-        self.has_time()?;
+        self.check_overload()?;
         permit(&request, Verb::Read, &request.get_ref().namespace, &request.get_ref().group)?;
         Ok(Response::new(self.page(request.into_inner()).await?))
     }
@@ -301,7 +301,7 @@ impl CommandService for CommandApi {
         // Load shedding does not apply to counting by key. Clients need the counts to stop a bad
         // rollout, which may be the cause of the overload.
         if request.get_ref().key.is_empty() {
-            self.has_time()?;
+            self.check_overload()?;
         }
         permit(&request, Verb::Read, &request.get_ref().namespace, &request.get_ref().group)?;
         let request = request.into_inner();
@@ -351,7 +351,7 @@ impl CommandService for CommandApi {
         &self,
         request: Request<WatchCommandsRequest>,
     ) -> Result<Response<Self::WatchCommandsStream>, Status> {
-        self.has_time()?;
+        self.check_overload()?;
         permit(&request, Verb::Watch, &request.get_ref().namespace, &request.get_ref().group)?;
         let connection_end = connection_end(&request, &self.closing);
         let drained = self.closing.drained.clone();

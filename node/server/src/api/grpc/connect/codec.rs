@@ -20,7 +20,7 @@ pub(super) async fn to_proto(message: MessageDescriptor, json: Bytes) -> Result<
     if json.is_empty() {
         return Ok(Vec::new());
     }
-    aside(json.len(), move || {
+    offload_if_large(json.len(), move || {
         // Estimate the number of fields by counting commas. They separate all fields and list
         // elements, and never occur in base64 payloads.
         if json.len() > MAX_FIELDS && json.iter().filter(|byte| **byte == b',').count() >= MAX_FIELDS {
@@ -41,7 +41,7 @@ pub(super) async fn to_proto(message: MessageDescriptor, json: Bytes) -> Result<
 /// # Errors
 /// Fails if `proto` is not a valid encoding of `message`.
 pub(super) async fn to_json(message: MessageDescriptor, proto: Bytes) -> Result<Vec<u8>, String> {
-    aside(proto.len(), move || descriptors::to_json(message, proto)).await
+    offload_if_large(proto.len(), move || descriptors::to_json(message, proto)).await
 }
 
 /// Formats a parse error, and adds a hint if the parser's message does not suggest a fix.
@@ -56,7 +56,7 @@ fn explain(error: &serde_json::Error) -> String {
 
 /// Runs `work` inline for small inputs, and otherwise on the blocking pool, so that it does not
 /// delay other requests.
-async fn aside<T: Send + 'static>(
+async fn offload_if_large<T: Send + 'static>(
     bytes: usize,
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {

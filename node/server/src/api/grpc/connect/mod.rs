@@ -119,7 +119,7 @@ impl Connect {
             head.extensions.insert(JsonMessages);
         }
         let body = RequestBody::new(body, self.request_timeout, connection.clone());
-        let max_bytes = self.most_bytes(&method, &encoding);
+        let max_bytes = self.max_message_bytes(&method, &encoding);
         let reader = MessageReader { encoding, coding, max_bytes, connection: connection.clone() };
         let body =
             if is_stream { request::of_messages(body, reader) } else { request::of_message(body, reader) };
@@ -129,7 +129,7 @@ impl Connect {
 
     /// Returns the size limit of a request message. Only calls carry large payloads, which base64
     /// inflates by a third.
-    fn most_bytes(&self, method: &MethodDescriptor, encoding: &Encoding) -> usize {
+    fn max_message_bytes(&self, method: &MethodDescriptor, encoding: &Encoding) -> usize {
         if method.parent_service().name() != "InvokeService" {
             return JSON_REQUEST_BYTES;
         }

@@ -157,10 +157,10 @@ async fn invalid_request_error_names_the_cause() {
         ),
         ("/rollcall.peer.v1.RaftService/Append", "application/json", "", 404, "unknown path"),
     ] {
-        let (code, _, said) = ask(router.clone(), path, kind, body).await;
-        let said: Value = serde_json::from_slice(&said).unwrap();
-        assert_eq!((code, &said["outcome"]), (status, &json!("NOT_EXECUTED")), "{said}");
-        assert!(said["message"].as_str().unwrap().contains(message), "{said}");
+        let (code, _, error_body) = ask(router.clone(), path, kind, body).await;
+        let error_body: Value = serde_json::from_slice(&error_body).unwrap();
+        assert_eq!((code, &error_body["outcome"]), (status, &json!("NOT_EXECUTED")), "{error_body}");
+        assert!(error_body["message"].as_str().unwrap().contains(message), "{error_body}");
     }
     let large = vec![b' '; JSON_REQUEST_BYTES + 1];
     assert_eq!(ask(router, LIST, "application/json", large).await.0, 400);

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// The number of events sent between checks for the end of the current phase.
-const EVENTS_A_CHECK: u32 = 64;
+const EVENTS_PER_CHECK: u32 = 64;
 /// The time between the `ending` message and the end of the stream. It allows for a TLS handshake
 /// and a new subscription.
 const HANDOVER: Duration = Duration::from_secs(2);
@@ -115,7 +115,7 @@ impl Stream for EventStream {
                 }
                 Phase::Ended => return Poll::Ready(None),
             }
-            if self.sent_since_check < EVENTS_A_CHECK
+            if self.sent_since_check < EVENTS_PER_CHECK
                 && let Poll::Ready(next) = self.subscription.poll_next(cx)
             {
                 self.sent_since_check += 1;

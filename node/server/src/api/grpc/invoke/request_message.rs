@@ -10,17 +10,17 @@ use rollcall_proto::grpc_messages::{PREFIX_BYTES, Prefix};
 use tonic::Status;
 use tower::BoxError;
 
-/// Reads a message of at most `most` bytes.
+/// Reads a message of at most `max_bytes` bytes.
 ///
 /// # Errors
 /// Fails unless the body contains exactly one complete, uncompressed message within the limit, or
 /// if the body itself fails.
-pub(super) async fn read<B>(mut body: Pin<&mut B>, most: usize) -> Result<Bytes, Status>
+pub(super) async fn read<B>(mut body: Pin<&mut B>, max_bytes: usize) -> Result<Bytes, Status>
 where
     B: Body<Data = Bytes, Error = BoxError>,
 {
     let mut first = next(&mut body).await?.unwrap_or_default();
-    check(&first, most)?;
+    check(&first, max_bytes)?;
     let mut all = BytesMut::new();
     while let Some(part) = next(&mut body).await? {
         if all.is_empty() {
@@ -28,7 +28,7 @@ where
             all.extend_from_slice(&first);
         }
         all.extend_from_slice(&part);
-        check(&all, most)?;
+        check(&all, max_bytes)?;
     }
     if !all.is_empty() {
         first = all.freeze();
@@ -65,16 +65,16 @@ fn needed(received: &[u8]) -> Option<usize> {
 
 /// Rejects a compressed or oversized message as soon as its prefix has arrived.
 #[allow(clippy::result_large_err)]
-fn check(received: &[u8], most: usize) -> Result<(), Status> {
+fn check(received: &[u8], max_bytes: usize) -> Result<(), Status> {
     if received.first().is_some_and(|flag| *flag != 0) {
         return Err(Status::internal(
             "the message is compressed, but the request has no `grpc-encoding` header",
         ));
     }
     let length = needed(received).map_or(0, |needed| needed - PREFIX_BYTES);
-    if length > most {
+    if length > max_bytes {
         return Err(Status::out_of_range(format!(
-            "the message has {length} bytes, the limit is {most} bytes"
+            "the message has {length} bytes, the limit is {max_bytes} bytes"
         )));
     }
     Ok(())
@@ -92,10 +92,10 @@ mod tests {
 
     use super::*;
 
-    fn read_parts(bytes: &[u8], part: usize, most: usize) -> Result<Bytes, Code> {
+    fn read_parts(bytes: &[u8], part: usize, max_bytes: usize) -> Result<Bytes, Code> {
         let frames = bytes.chunks(part).map(|part| Ok(Frame::data(Bytes::copy_from_slice(part))));
         let body = StreamBody::new(iter(frames.collect::<Vec<Result<_, BoxError>>>()));
-        futures::executor::block_on(read(pin!(body), most)).map_err(|status| status.code())
+        futures::executor::block_on(read(pin!(body), max_bytes)).map_err(|status| status.code())
     }
 
     fn framed(flag: u8, message: &[u8]) -> Vec<u8> {

@@ -33,13 +33,13 @@ struct ResultMessage {
 }
 
 /// An upper bound on the size of the tags and length prefixes that surround a result.
-const AROUND_BYTES: usize = 32;
+const FRAMING_BYTES: usize = 32;
 
 /// Encoded results that the transport has not taken yet.
 #[derive(Debug)]
 pub(super) struct ResultQueue {
     /// The maximum number of results per message.
-    most: usize,
+    max_results: usize,
     /// The maximum size of a message.
     message_bytes: usize,
     /// Messages that accept no further results.
@@ -60,7 +60,7 @@ impl ResultQueue {
     pub(super) fn new(is_packed: bool, message_bytes: usize) -> Self {
         Self {
             message_bytes,
-            most: if is_packed { STREAM_PACKET_FRAMES } else { 1 },
+            max_results: if is_packed { STREAM_PACKET_FRAMES } else { 1 },
             complete: VecDeque::new(),
             open: ResultMessage::default(),
             len: 0,
@@ -85,7 +85,7 @@ impl ResultQueue {
             Ok(answer) => {
                 reply_message::write(&answer, &mut self.part);
                 let bytes = self.part.len() + answer.reply.payload.len();
-                if bytes + AROUND_BYTES > self.message_bytes {
+                if bytes + FRAMING_BYTES > self.message_bytes {
                     // Fail only this call. An oversized message would end the stream and all its
                     // calls.
                     return self.push(tag, Err(too_large(bytes, self.message_bytes)));
@@ -100,8 +100,8 @@ impl ResultQueue {
         };
         let bytes = self.open.bytes.len() + self.part.len() + payload.len();
         // A result that exceeds the packet size is sent in a message of its own.
-        let fits = bytes + AROUND_BYTES <= STREAM_PACKET_BYTES.min(self.message_bytes);
-        if self.open.answers == self.most || self.open.answers > 0 && !fits {
+        let fits = bytes + FRAMING_BYTES <= STREAM_PACKET_BYTES.min(self.message_bytes);
+        if self.open.answers == self.max_results || self.open.answers > 0 && !fits {
             self.complete_open();
         }
         if self.open.answers == 0 {
@@ -138,8 +138,9 @@ impl ResultQueue {
     }
 }
 
-fn too_large(bytes: usize, most: usize) -> Failure {
-    let message = format!("the reply and its metadata have {bytes} bytes, the message limit is {most} bytes");
+fn too_large(bytes: usize, max_bytes: usize) -> Failure {
+    let message =
+        format!("the reply and its metadata have {bytes} bytes, the message limit is {max_bytes} bytes");
     Failure::new(Reason::PayloadTooLarge, Outcome::Executed, message)
 }
 

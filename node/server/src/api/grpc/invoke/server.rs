@@ -61,10 +61,11 @@ impl Service<Request<Body>> for InvokeServer {
         if request.uri().path() != INVOKE_STREAM {
             return self.others.call(request);
         }
-        let (api, most) = (self.api.clone(), self.message_bytes);
+        let (api, max_bytes) = (self.api.clone(), self.message_bytes);
         Box::pin(async move {
-            let mut server = Grpc::new(EncodedMessages).apply_max_message_size_config(Some(most), Some(most));
-            Ok(server.streaming(Streams(api, most), request).await)
+            let mut server =
+                Grpc::new(EncodedMessages).apply_max_message_size_config(Some(max_bytes), Some(max_bytes));
+            Ok(server.streaming(Streams(api, max_bytes), request).await)
         })
     }
 }

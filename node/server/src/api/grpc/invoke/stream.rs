@@ -109,7 +109,7 @@ impl InvokeStream {
                 }
                 () = &mut gone => return,
             }
-            self.hand_over();
+            self.send_queued_results();
             if has_drained {
                 let refusal = self.cut_short();
                 return self.end(refusal).await;
@@ -225,7 +225,7 @@ impl InvokeStream {
     }
 
     /// Sends as many queued results as the transport can accept without waiting.
-    fn hand_over(&mut self) {
+    fn send_queued_results(&mut self) {
         while !self.answers.is_empty()
             && let Ok(permit) = self.responses.try_reserve()
             && let Some(message) = self.answers.take()

@@ -79,7 +79,7 @@ where
         let path = request.uri().path();
         let is_timed = request.extensions().get::<ReadTimeoutApplied>().is_some();
         let progress = if is_timed || OWN_TIMEOUTS.contains(&path) {
-            Progress::of_nobody()
+            Progress::untimed()
         } else if !streams_requests(path) {
             Progress::of_one(Instant::now())
         } else {
@@ -142,7 +142,7 @@ where
                 && let Some(data) = frame.data_ref()
             {
                 this.progress.received(data, Instant::now);
-                if this.arriving.resize(this.progress.room()).is_err() {
+                if this.arriving.resize(this.progress.required_bytes()).is_err() {
                     return Poll::Ready(Some(Err(too_large().into())));
                 }
             }
@@ -217,7 +217,7 @@ enum Messages {
     /// A stream of messages, each timed separately.
     Many,
     /// The body is not inspected, because it is timed elsewhere.
-    Unseen,
+    Untimed,
 }
 
 impl Progress {
@@ -229,13 +229,13 @@ impl Progress {
         Self { messages: Messages::Many, begun: None, bytes: 0, whole: 0, scanner: MessageScanner::default() }
     }
 
-    fn of_nobody() -> Self {
-        Self { messages: Messages::Unseen, ..Self::of_messages() }
+    fn untimed() -> Self {
+        Self { messages: Messages::Untimed, ..Self::of_messages() }
     }
 
     /// Records the arrival of `data`. Calls `now` only if the data leaves a new message incomplete.
     fn received(&mut self, mut data: &[u8], now: impl FnOnce() -> Instant) {
-        if self.messages == Messages::Unseen {
+        if self.messages == Messages::Untimed {
             return;
         }
         while !data.is_empty() {
@@ -256,14 +256,14 @@ impl Progress {
 
     /// Returns the memory that the current message needs. The decoder allocates its full size up
     /// front.
-    fn room(&self) -> u64 {
+    fn required_bytes(&self) -> u64 {
         self.bytes.max(self.whole)
     }
 
     /// Returns the deadline of the incomplete message, if there is one.
     fn due(&self, timeout: Duration) -> Option<Instant> {
-        let long = Duration::from_millis(self.bytes * 1_000 / REQUEST_BYTES_PER_SECOND);
-        Some(self.begun? + timeout + long)
+        let size_allowance = Duration::from_millis(self.bytes * 1_000 / REQUEST_BYTES_PER_SECOND);
+        Some(self.begun? + timeout + size_allowance)
     }
 }
 
@@ -348,9 +348,9 @@ mod tests {
 
     #[test]
     fn streams_with_dedicated_timeouts_are_exempt() {
-        let mut progress = Progress::of_nobody();
+        let mut progress = Progress::untimed();
         progress.received(&[0, 0, 1], Instant::now);
-        assert_eq!((progress.due(TIMEOUT), progress.room()), (None, 0));
+        assert_eq!((progress.due(TIMEOUT), progress.required_bytes()), (None, 0));
         assert!(
             OWN_TIMEOUTS.iter().all(|path| streams_requests(path)),
             "OWN_TIMEOUTS should list only client-streaming methods"
@@ -371,14 +371,14 @@ mod tests {
     fn required_capacity_follows_length_prefix() {
         let mut one = Progress::of_one(Instant::now());
         one.received(&[0, 0, 1], Instant::now);
-        assert_eq!(one.room(), 3);
+        assert_eq!(one.required_bytes(), 3);
         one.received(&[0, 0, 7], Instant::now);
-        assert_eq!(one.room(), 5 + 0x1_0000);
+        assert_eq!(one.required_bytes(), 5 + 0x1_0000);
         let mut many = Progress::of_messages();
         many.received(&[0, 0, 0, 0, 1, 7, 0, 0, 0, 1, 0], Instant::now);
-        assert_eq!(many.room(), 5 + 0x100);
+        assert_eq!(many.required_bytes(), 5 + 0x100);
         many.received(&[7; 0x100], Instant::now);
-        assert_eq!(many.room(), 0);
+        assert_eq!(many.required_bytes(), 0);
     }
 
     proptest! {

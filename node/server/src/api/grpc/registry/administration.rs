@@ -41,7 +41,7 @@ pub(crate) async fn create(
     validate::device(&request.namespace, &request.device_id)?;
     validate::plain("namespace", &request.namespace, || false)?;
     validate::plain("device_id", &request.device_id, || false)?;
-    judge_assigned(&request.groups, &request.labels, None)?;
+    validate_assigned(&request.groups, &request.labels, None)?;
     for group in &request.groups {
         validate::literal("groups", group, || cluster.view().has_group(&request.namespace, group))?;
     }
@@ -65,7 +65,7 @@ pub(crate) async fn update(
     validate::device(&request.namespace, &request.device_id)?;
     let device = DeviceKey::new(&request.namespace, &request.device_id);
     let known = cluster.view().device(&device).map(|known| known.profile);
-    judge_assigned(&request.groups, &request.labels, known.as_deref())?;
+    validate_assigned(&request.groups, &request.labels, known.as_deref())?;
     for group in &request.groups {
         validate::literal("groups", group, || cluster.view().has_group(&request.namespace, group))?;
     }
@@ -180,7 +180,7 @@ impl Mask {
 
 /// Validates the groups and labels assigned to a device. `known` is the device's current profile,
 /// if it has one.
-fn judge_assigned(
+fn validate_assigned(
     groups: &[String],
     labels: &HashMap<String, String>,
     known: Option<&Profile>,

@@ -40,18 +40,18 @@ pub(crate) async fn gather(
     let clock = wall_clock();
     for answer in answers {
         match answer.answer {
-            Ok(answer) => known.push(by_clock(answer, clock)),
+            Ok(answer) => known.push(to_local_clock(answer, clock)),
             Err(problem) => unanswered.push(UnansweredNode { node: answer.node.to_string(), problem }),
         }
     }
     let lost = lost_with_node(cluster.view(), &key, &device);
     let ends = known.iter_mut().filter_map(|known| known.last_end.take());
-    let last_end = lost.or_else(|| ends.max_by_key(|end| (end.epoch, knows_why(end))));
+    let last_end = lost.or_else(|| ends.max_by_key(|end| (end.epoch, is_from_holder(end))));
     let mut failed_calls: Vec<_> =
         known.iter_mut().flat_map(|it| std::mem::take(&mut it.failed_calls)).collect();
     failed_calls.sort_by_key(|call| std::cmp::Reverse(call.time.map(|time| (time.seconds, time.nanos))));
     failed_calls.truncate(FAILED_CALLS);
-    failed_calls.iter_mut().for_each(|call| hide_from(caller, &key.namespace, call));
+    failed_calls.iter_mut().for_each(|call| redact_for(caller, &key.namespace, call));
     GetDeviceStatusResponse {
         session: known.into_iter().filter_map(|known| known.session).max_by_key(|session| session.epoch),
         last_end,
@@ -78,12 +78,12 @@ fn lost_with_node(view: &RegistryView, key: &DeviceKey, device: &Device) -> Opti
 }
 
 /// Returns whether `end` was reported by the session's holder, which has the exact reason.
-fn knows_why(end: &SessionEnd) -> bool {
+fn is_from_holder(end: &SessionEnd) -> bool {
     !end.remote_addr.is_empty()
 }
 
 /// Redacts the request ID and error message unless `caller` may invoke the same action.
-fn hide_from(caller: &Identity, namespace: &str, call: &mut FailedCall) {
+fn redact_for(caller: &Identity, namespace: &str, call: &mut FailedCall) {
     let group = Some(call.group.as_str()).filter(|group| !group.is_empty());
     if !caller.may_invoke(namespace, group, &call.action) {
         call.request_id.clear();
@@ -104,7 +104,7 @@ pub(crate) fn describe(
     let last_end = router.last_end(device).map(|end| SessionEnd {
         time: at(end.at),
         reason: end.reason.to_proto() as i32,
-        message: in_words(end.reason.to_proto()).to_owned(),
+        message: describe_reason(end.reason.to_proto()).to_owned(),
         node: convert::node_name(end.node, cluster.view()),
         epoch: end.epoch.0,
         remote_addr: end.remote_addr.to_string(),
@@ -149,7 +149,7 @@ fn session_status(session: SessionReport, node: &str, clock: SystemTime) -> Sess
 
 /// Translates the timestamps in another node's response to the local clock, which removes clock
 /// skew.
-fn by_clock(mut answer: DescribeDeviceResponse, ours: SystemTime) -> DescribeDeviceResponse {
+fn to_local_clock(mut answer: DescribeDeviceResponse, ours: SystemTime) -> DescribeDeviceResponse {
     let Some(theirs) = answer.clock.and_then(|clock| SystemTime::try_from(clock).ok()) else { return answer };
     let moved = |time: &mut Option<Timestamp>| {
         let then = time.take().and_then(|time| SystemTime::try_from(time).ok());
@@ -168,7 +168,7 @@ fn by_clock(mut answer: DescribeDeviceResponse, ours: SystemTime) -> DescribeDev
 }
 
 /// Returns a human-readable description of `reason`.
-fn in_words(reason: DisconnectReason) -> &'static str {
+fn describe_reason(reason: DisconnectReason) -> &'static str {
     match reason {
         DisconnectReason::Unspecified => "",
         DisconnectReason::Closed => "the node closed the session; the reason is no longer available",
@@ -208,7 +208,7 @@ mod tests {
             clock: Some(theirs.into()),
             ..DescribeDeviceResponse::default()
         };
-        let session = by_clock(answer, ours).session.unwrap();
+        let session = to_local_clock(answer, ours).session.unwrap();
         assert_eq!(session.connect_time, Some((ours - Duration::from_secs(60)).into()));
         assert_eq!(session.heard_time, Some((ours - Duration::from_secs(1)).into()));
     }
@@ -222,7 +222,7 @@ mod tests {
         let call = FailedCall { request_id: "r-1".into(), failure: Some(failure), ..FailedCall::default() };
         let seen_by = |caller: &Identity| {
             let mut call = call.clone();
-            hide_from(caller, "default", &mut call);
+            redact_for(caller, "default", &mut call);
             (call.request_id, call.failure.unwrap().message)
         };
         assert_eq!(seen_by(&Identity::everybody()), ("r-1".to_owned(), "a secret".to_owned()));

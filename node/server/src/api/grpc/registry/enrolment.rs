@@ -59,7 +59,7 @@ pub(crate) async fn invite(
     request: InviteDeviceRequest,
     scope: Scope,
 ) -> Result<InviteDeviceResponse, Refusal> {
-    let (invitation, at) = judge(request)?;
+    let (invitation, at) = parse_invitation(request)?;
     let (view, namespace) = (cluster.view(), invitation.namespace.as_str());
     let is_old = || view.device(&DeviceKey::new(namespace, &invitation.device)).is_some();
     validate::plain("device_id", &invitation.device, is_old)?;
@@ -75,7 +75,7 @@ pub(crate) async fn invite(
     Ok(InviteDeviceResponse { token, enrolment: Some(enrolment), index, cluster_id: cluster_id(cluster) })
 }
 
-fn judge(request: InviteDeviceRequest) -> Result<(EnrolmentToken, UnixMillis), InvalidField> {
+fn parse_invitation(request: InviteDeviceRequest) -> Result<(EnrolmentToken, UnixMillis), InvalidField> {
     validate::device(&request.namespace, &request.device_id)?;
     let (namespace, device) = (validate::namespace(&request.namespace), &request.device_id);
     if namespace.contains('/') {
@@ -161,7 +161,7 @@ pub(crate) async fn revoke(
 /// reached.
 fn refusal(name: &str, error: &AdminError) -> Refusal {
     match error {
-        AdminError::Refused(words) => Refusal::new(kind::TOO_MANY_ENROLMENTS, words),
+        AdminError::Refused(message) => Refusal::new(kind::TOO_MANY_ENROLMENTS, message),
         error => Refusal::of_administration(name, error),
     }
 }
@@ -188,11 +188,11 @@ pub(crate) async fn redeem(
     let (who, what) = (format!("one-time token {}", enrol.token), format!("enrol {}", enrol.device));
     let refused = || {
         audit::refused(&Refused { who: &who, from, what: &what, why: "bad one-time token" });
-        let words = "the one-time token is not accepted for this device: it is unknown, expired, \
+        let message = "the one-time token is not accepted for this device: it is unknown, expired, \
             already used, or was issued for another device";
-        Refusal::of_reason(Reason::Unauthenticated, Outcome::NotExecuted, words)
+        Refusal::of_reason(Reason::Unauthenticated, Outcome::NotExecuted, message)
     };
-    if !is_good(cluster.view(), &enrol).await {
+    if !is_token_valid(cluster.view(), &enrol).await {
         return Err(refused());
     }
     let device = enrol.device.clone();
@@ -210,7 +210,7 @@ pub(crate) async fn redeem(
 
 /// Checks the token against the local replica, so that guessed tokens never reach the Raft log.
 /// Waits briefly for an unknown token, in case the replica is behind.
-async fn is_good(view: &RegistryView, enrol: &EnrolDevice) -> bool {
+async fn is_token_valid(view: &RegistryView, enrol: &EnrolDevice) -> bool {
     let until = Instant::now() + ENROLMENT_TOKEN_WAIT;
     loop {
         let bound = view.enrolment(&enrol.device);

@@ -202,9 +202,9 @@ fn show(policy: &GroupPolicy, namespace: &str, group: &str) -> api::GroupPolicy 
 fn check_counts(changes: &[(WantedPolicy<'_>, Change)], view: &RegistryView) -> Result<(), Refusal> {
     let new = changes.iter().filter(|(_, change)| change.is_new()).count();
     if new > 0 && view.group_policies() + new > GROUP_POLICIES {
-        let words =
+        let error_text =
             format!("at most {GROUP_POLICIES} groups may have a policy: remove unused policies first");
-        return Err(Refusal::new(kind::TOO_MANY_GROUP_POLICIES, words));
+        return Err(Refusal::new(kind::TOO_MANY_GROUP_POLICIES, error_text));
     }
     quotas::check_policy_shares(&changes.iter().map(|(_, change)| change).collect::<Vec<_>>(), view)?;
     let quota = |namespace: &str| {

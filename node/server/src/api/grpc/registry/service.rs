@@ -70,7 +70,7 @@ impl RegistryApi {
     }
 
     /// Fails if the node is overloaded. Lists and watches are the first requests to be shed.
-    fn has_time(&self) -> Result<(), Status> {
+    fn check_overload(&self) -> Result<(), Status> {
         self.router.admit_listing().map_err(|failure| status::of_failure(&failure))
     }
 
@@ -113,7 +113,7 @@ impl RegistryService for RegistryApi {
         &self,
         request: Request<ListDevicesRequest>,
     ) -> Result<Response<ListDevicesResponse>, Status> {
-        self.has_time()?;
+        self.check_overload()?;
         let asked = request.get_ref();
         permit(&request, Verb::Read, &asked.namespace, &asked.group)?;
         Ok(Response::new(self.device_page(request.into_inner()).await?))
@@ -123,7 +123,7 @@ impl RegistryService for RegistryApi {
         &self,
         request: Request<ListGroupsRequest>,
     ) -> Result<Response<ListGroupsResponse>, Status> {
-        self.has_time()?;
+        self.check_overload()?;
         permit(&request, Verb::Read, &request.get_ref().namespace, "")?;
         Ok(Response::new(self.group_page(request.into_inner()).await?))
     }
@@ -134,7 +134,7 @@ impl RegistryService for RegistryApi {
         &self,
         request: Request<WatchDevicesRequest>,
     ) -> Result<Response<Self::WatchDevicesStream>, Status> {
-        self.has_time()?;
+        self.check_overload()?;
         let asked = request.get_ref();
         permit(&request, Verb::Watch, &asked.namespace, group_filter(&asked.group))?;
         let connection_end = connection_end(&request, &self.closing);
@@ -262,7 +262,7 @@ impl RegistryService for RegistryApi {
         request: Request<ListGroupPoliciesRequest>,
     ) -> Result<Response<ListGroupPoliciesResponse>, Status> {
         permit(&request, Verb::Read, &request.get_ref().namespace, "")?;
-        self.has_time()?;
+        self.check_overload()?;
         let mut response = group_policies::list(&self.cluster, request.get_ref())?;
         hide_secrets(&request, &mut response.policies);
         Ok(Response::new(response))
@@ -313,7 +313,7 @@ impl RegistryService for RegistryApi {
     ) -> Result<Response<GetNamespaceUsageResponse>, Status> {
         let namespace = &request.get_ref().namespace;
         permit(&request, Verb::Read, namespace, "")?;
-        self.has_time()?;
+        self.check_overload()?;
         check_scope(self.cluster.view(), validate::namespace(namespace), "")?;
         let resources = self.usage.of(validate::namespace(namespace));
         Ok(Response::new(GetNamespaceUsageResponse { resources, node: self.cluster.status().name }))
@@ -346,7 +346,7 @@ impl RegistryService for RegistryApi {
         request: Request<ListEnrolmentsRequest>,
     ) -> Result<Response<ListEnrolmentsResponse>, Status> {
         permit(&request, Verb::Read, &request.get_ref().namespace, "")?;
-        self.has_time()?;
+        self.check_overload()?;
         Ok(Response::new(enrolment::list(&self.cluster, request.get_ref())?))
     }
 

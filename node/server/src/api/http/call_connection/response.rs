@@ -12,7 +12,8 @@ use super::CallResult;
 use crate::api::{browsers, http::reply_headers};
 
 /// The precomputed output of [`browsers::add_headers`] for a request without `origin`.
-const FOR_PROGRAMS: &[u8] = b"vary: origin\r\ncache-control: no-store\r\nx-content-type-options: nosniff\r\n\
+const NON_BROWSER_HEADERS: &[u8] =
+    b"vary: origin\r\ncache-control: no-store\r\nx-content-type-options: nosniff\r\n\
     content-security-policy: sandbox; default-src 'none'\r\n";
 
 /// Writes the responses of one connection.
@@ -34,7 +35,7 @@ impl ResponseWriter {
             Ok(reply) => {
                 self.head.extend_from_slice(b"HTTP/1.1 200 OK\r\n");
                 reply_headers::each(&reply, |name, value| line(&mut self.head, name, value));
-                self.head.extend_from_slice(FOR_PROGRAMS);
+                self.head.extend_from_slice(NON_BROWSER_HEADERS);
                 reply.call.reply.payload
             }
             Err(mut response) => {
@@ -49,12 +50,12 @@ impl ResponseWriter {
             }
         };
         line(&mut self.head, "content-length", format_args!("{}", body.len()));
-        self.tell_time();
+        self.write_date();
         self.head.extend_from_slice(if is_last { b"connection: close\r\n\r\n" } else { b"\r\n" });
         self.head.as_slice().chain(body)
     }
 
-    fn tell_time(&mut self) {
+    fn write_date(&mut self) {
         let now = SystemTime::now();
         let second = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
         if self.date.is_empty() || second != self.second {
