@@ -14,7 +14,7 @@ export const SEND_AHEAD_BYTES = 2 * CHUNK_BYTES;
 /** The node's window: how many bytes of call chunks it may send without credit. */
 export const WINDOW_BYTES = 4 * 1024 * 1024;
 /** In Node.js, outgoing messages are combined into writes of about this size. */
-export const WRITE_BYTES = 32 * 1024;
+export const WRITE_BYTES = 2 * CHUNK_BYTES;
 /** Minimum size of a reply that is worth compressing. */
 export const COMPRESSED_BYTES = 1_024;
 /** Polling interval for a full socket, because browsers have no drain event. */

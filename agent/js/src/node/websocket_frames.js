@@ -13,16 +13,21 @@ const CONTROL_BYTES = 125;
 const HEAD_BYTES = 14;
 /** A buffer that has grown beyond this size is released after use. */
 const RETAINED_BYTES = 2 * 1024 * 1024;
-/** From this size on, a payload is masked four bytes at a time. */
-const WORDWISE_BYTES = 256;
+/** From this size on, a payload is masked eight bytes at a time. */
+const WORDWISE_BYTES = 512;
+/**
+ * Where the first frame starts in a reused buffer. Large buffers share their alignment, and on some
+ * AMD CPUs `memcpy` is eight times slower if its target is only a header's length further on.
+ */
+const FIRST_OFFSET = 64;
 
 const EMPTY = new Uint8Array();
 
 /** Random masking keys, generated in bulk. */
 const keys = new Uint8Array(4_096);
 let keysUsed = keys.length;
-const keyBytes = new Uint8Array(4);
-const keyWord = new Int32Array(keyBytes.buffer);
+const keyBytes = new Uint8Array(8);
+const keyWord = new BigInt64Array(keyBytes.buffer);
 
 /** Allocates a buffer without clearing it. @param {number} length */
 const allocate = (length) => new Uint8Array(Buffer.allocUnsafeSlow(length).buffer, 0, length);
@@ -73,7 +78,7 @@ export class FrameWriter {
   /** Allows the frames that were taken to be overwritten. */
   recycle() {
     if (this.length) return;
-    this.#start = this.#end = 0;
+    this.#start = this.#end = FIRST_OFFSET;
     if (this.#bytes.length > RETAINED_BYTES) this.#bytes = EMPTY;
   }
 
@@ -81,7 +86,7 @@ export class FrameWriter {
   #reserve(bytes) {
     if (this.#end + bytes <= this.#bytes.length) return;
     const { length } = this;
-    const larger = allocate(2 * (length + bytes));
+    const larger = allocate(FIRST_OFFSET + 2 * (length + bytes));
     larger.set(this.#bytes.subarray(this.#start, this.#end));
     this.#bytes = larger;
     this.#start = 0;
@@ -97,31 +102,25 @@ export class FrameWriter {
  */
 function mask(bytes, start, end) {
   // Rotate the key, so that its index is that of a byte within an aligned word.
-  for (let at = start - 4; at < start; at += 1) keyBytes[at & 3] = bytes[at];
+  for (let at = start - 4; at < start; at += 1) keyBytes[at & 3] = keyBytes[4 + (at & 3)] = bytes[at];
   let at = start;
   if (end - start >= WORDWISE_BYTES) {
-    for (; at & 3; at += 1) bytes[at] ^= keyBytes[at & 3];
-    const words = new Int32Array(bytes.buffer, at, ((end - at) >>> 5) * 8);
-    maskWords(words, keyWord[0]);
+    for (; at & 7; at += 1) bytes[at] ^= keyBytes[at & 3];
+    const words = new BigInt64Array(bytes.buffer, at, ((end - at) >>> 5) * 4);
+    maskWords(words);
     at += words.byteLength;
   }
   for (; at < end; at += 1) bytes[at] ^= keyBytes[at & 3];
 }
 
-/**
- * @param {Int32Array} words a multiple of eight words, because the loop is unrolled
- * @param {number} key
- */
-function maskWords(words, key) {
-  for (let at = 0, { length } = words; at < length; at += 8) {
+/** @param {BigInt64Array} words a multiple of four words, because the loop is unrolled */
+function maskWords(words) {
+  const key = keyWord[0];
+  for (let at = 0, { length } = words; at < length; at += 4) {
     words[at] ^= key;
     words[at + 1] ^= key;
     words[at + 2] ^= key;
     words[at + 3] ^= key;
-    words[at + 4] ^= key;
-    words[at + 5] ^= key;
-    words[at + 6] ^= key;
-    words[at + 7] ^= key;
   }
 }
 
