@@ -2,7 +2,8 @@
 
 The device's link starts to drop all packets, and the device is then called by name ten times a
 second. Devices that are merely slow are called at the same time, and none of their calls may fail.
-Every device has a link of its own.
+The exception is a handler that blocks a package's event loop, and with it the connection: the
+device then counts as silent, and the refused calls are only reported. Every device has its own link.
 """
 
 import argparse
@@ -14,7 +15,7 @@ from dataclasses import dataclass
 
 from harness.devices import Device, Library, finish_slow_start, start_device
 from harness.errors import BenchmarkError
-from harness.http_client import HttpClient
+from harness.http_client import HttpClient, Response
 from harness.links import Link, Shape, start_link
 from harness.nodes import start_node
 from harness.options import positive_int
@@ -80,7 +81,7 @@ async def run(lab: Lab, options: argparse.Namespace) -> None:
 
     detection = Table("Time from the first swallowed call until calls by name fail immediately:")
     slow = {(case, library): (await start(library, case.shape))[0] for case in SLOW_CASES for library in Library}
-    failures: dict[tuple[SlowCase, Library], list[str]] = {key: [] for key in slow}
+    failures: dict[tuple[SlowCase, Library], list[Response]] = {key: [] for key in slow}
     for _ in range(options.rounds):
         dark = {library: await start(library, Shape()) for library in Library}
         await finish_slow_start()
@@ -96,14 +97,16 @@ async def run(lab: Lab, options: argparse.Namespace) -> None:
     report_failures(failures)
 
 
-def report_failures(failures: dict[tuple[SlowCase, Library], list[str]]) -> None:
-    """Prints the failed calls to slow devices, and fails if there are any."""
+def report_failures(failures: dict[tuple[SlowCase, Library], list[Response]]) -> None:
+    """Prints the failed calls to slow devices, and fails if any is unexpected."""
     table = Table("Failed calls to devices that are slow but alive, in all rounds:")
     examples = []
     for (case, library), errors in failures.items():
         figure = f"{library}, {case.name}"
-        table.add(figure, len(errors), None, goal=Goal("value", "≤", 0))
-        examples += [f"{figure}: {error}" for error in errors[:1]]
+        blocks_connection = case.action == "block" and library is not Library.RUST
+        table.add(figure, len(errors), None, goal=None if blocks_connection else Goal("value", "≤", 0))
+        unexpected = [error for error in errors if not (blocks_connection and b"has been silent" in error.body)]
+        examples += [f"{figure}: {error.describe()}" for error in unexpected[:1]]
     table.print()
     if examples:
         raise BenchmarkError("\n".join(["calls to live devices failed:", *examples]))
@@ -137,14 +140,14 @@ async def time_to_detect(client: HttpClient, device: Device, link: Link) -> floa
     return detected
 
 
-async def failed_calls(client: HttpClient, device: Device, case: SlowCase) -> list[str]:
-    """Makes the slow call with small calls beside it, and describes those that failed."""
+async def failed_calls(client: HttpClient, device: Device, case: SlowCase) -> list[Response]:
+    """Makes the slow call with small calls beside it, and returns those that failed."""
     failures = []
 
     async def call(action: str, payload: bytes) -> None:
         response = await client.request("POST", device.path(action), payload)
         if response.status != 200 or (action == "echo" and response.body != payload):
-            failures.append(response.describe())
+            failures.append(response)
 
     async with asyncio.TaskGroup() as tasks:
         slow_call = tasks.create_task(call(case.action, case.payload))

@@ -123,10 +123,11 @@ async def start_contenders(lab: Lab, node: Node, shape: Shape, seed: int) -> lis
     contenders = []
     for library in LIBRARIES:
         device = await start_device(lab, node, library, link.interface, link=link)
-        contenders.append(Contender(library, node.client(accept_gzip=True), device.path))
-    for name in (HTTP, HTTP_GZIP):
-        client = HttpClient(link.far_address, HTTP_SERVER_PORT, accept_gzip=name == HTTP_GZIP)
-        contenders.append(Contender(name, client, "/{}".format))
+        contenders.append(Contender(library, node.client().accepting_gzip(), device.path))
+    # TCP leaves slow start earlier on a connection that has lost packets before. Both HTTP
+    # contenders share their connections, so that these have the same history as a device's.
+    http = HttpClient(link.far_address, HTTP_SERVER_PORT)
+    contenders += [Contender(HTTP, http, "/{}".format), Contender(HTTP_GZIP, http.accepting_gzip(), "/{}".format)]
     for contender in contenders:
         await asyncio.gather(*(contender.fetch(SMALL) for _ in range(WARM_CONNECTIONS)))
         await contender.fetch(JSON)

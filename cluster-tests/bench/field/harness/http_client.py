@@ -4,6 +4,7 @@ It sends each request in one write and never retries, so a measured call is exac
 """
 
 import asyncio
+import copy
 import gzip
 import ssl
 import time
@@ -33,12 +34,18 @@ class Response:
 class HttpClient:
     """A pool of connections to one server. Each request uses the most recently used idle connection."""
 
-    def __init__(self, host: str, port: int, *, tls: ssl.SSLContext | None = None, accept_gzip: bool = False) -> None:
+    def __init__(self, host: str, port: int, *, tls: ssl.SSLContext | None = None) -> None:
         self._host = host
         self._port = port
         self._tls = tls
-        self._headers = f"host: {host}:{port}\r\n" + ("accept-encoding: gzip\r\n" if accept_gzip else "")
+        self._headers = f"host: {host}:{port}\r\n"
         self._idle: list[_Connection] = []
+
+    def accepting_gzip(self) -> "HttpClient":
+        """Returns a client that shares this client's connections, and accepts compressed replies."""
+        client = copy.copy(self)
+        client._headers += "accept-encoding: gzip\r\n"
+        return client
 
     async def call(self, path: str, payload: bytes, expected: bytes) -> float:
         """Posts `payload`, verifies the reply, and returns the latency in seconds."""

@@ -27,9 +27,9 @@ class Node:
         """The port of the device listener, which is also reachable over emulated links."""
         return self.api_port + 1
 
-    def client(self, *, accept_gzip: bool = False) -> HttpClient:
+    def client(self) -> HttpClient:
         """Returns a new client of the API listener."""
-        return HttpClient(LOOPBACK, self.api_port, tls=self._tls(), accept_gzip=accept_gzip)
+        return HttpClient(LOOPBACK, self.api_port, tls=self._tls())
 
     async def is_ready(self) -> bool:
         """Returns the result of the readiness probe."""
