@@ -201,14 +201,16 @@ impl Options {
         })
     }
 
-    fn start(&self, access: Access, handlers: Handle) -> AgentHandle {
+    fn start(&self, access: Access, handlers: Option<Handle>) -> AgentHandle {
         let mut agent = Agent::builder(&self.server)
             .access(access)
-            .handlers_on(handlers)
             .device(&self.device_id)
             .namespace(&self.namespace)
             .compression(self.compression)
             .capacity(self.capacity);
+        if let Some(runtime) = handlers {
+            agent = agent.handlers_on(runtime);
+        }
         if let Some(interval) = self.heartbeat {
             agent = agent.heartbeat(interval);
         }
@@ -219,7 +221,7 @@ impl Options {
             agent = agent.label(key, value);
         }
         for (name, handler) in &self.action {
-            agent = agent.any_action(name.clone(), Arc::clone(&handler.0));
+            agent = agent.any_action(name.clone(), Arc::clone(&handler.handler));
         }
         agent.start()
     }
@@ -229,14 +231,19 @@ impl Options {
 struct Handlers(Option<Runtime>);
 
 impl Handlers {
-    fn start() -> std::io::Result<Self> {
+    /// Starts the runtime if one of the `actions` blocks. Otherwise handlers share the connection's
+    /// runtime, which saves two thread switches per call.
+    fn start(actions: &[(String, Chosen)]) -> std::io::Result<Self> {
+        if !actions.iter().any(|(_, handler)| handler.blocks) {
+            return Ok(Self(None));
+        }
         let mut runtime = runtime::Builder::new_multi_thread();
         runtime.worker_threads(limits::HANDLER_THREADS).thread_name("handlers").enable_all();
         runtime.build().map(|runtime| Self(Some(runtime)))
     }
 
-    fn handle(&self) -> Handle {
-        self.0.as_ref().map_or_else(Handle::current, |runtime| runtime.handle().clone())
+    fn handle(&self) -> Option<Handle> {
+        self.0.as_ref().map(|runtime| runtime.handle().clone())
     }
 }
 
@@ -287,7 +294,7 @@ async fn run_until(options: Options, signal: impl Future<Output = &'static str>)
             },
         },
     };
-    let handlers = Handlers::start().context("failed to start the handler runtime")?;
+    let handlers = Handlers::start(&options.action).context("failed to start the handler runtime")?;
     let mut lines = options.emit_lines.clone().map(Lines::read);
     loop {
         let agent = options.start(access.clone(), handlers.handle());

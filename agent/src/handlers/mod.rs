@@ -13,11 +13,21 @@ mod program;
 use std::sync::Arc;
 
 pub use self::{block::Block, echo::Echo, exec::Exec, health::Health, http::Http};
-use crate::handler::DynHandler;
+use crate::handler::{DynHandler, Handler};
 
 /// A built-in handler selected by [`parse`].
 #[derive(Clone)]
-pub struct Chosen(pub(crate) Arc<dyn DynHandler>);
+pub struct Chosen {
+    pub(crate) handler: Arc<dyn DynHandler>,
+    /// Whether the handler blocks its thread.
+    pub(crate) blocks: bool,
+}
+
+impl Chosen {
+    fn non_blocking(handler: impl Handler) -> Self {
+        Self { handler: Arc::new(handler), blocks: false }
+    }
+}
 
 /// An error in a handler specification.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -40,18 +50,18 @@ pub enum InvalidHandler {
 /// Fails if the handler is unknown, its command or URL is invalid, or its program cannot be run.
 pub fn parse(text: &str) -> Result<Chosen, InvalidHandler> {
     if text == "echo" {
-        return Ok(Chosen(Arc::new(Echo)));
+        return Ok(Chosen::non_blocking(Echo));
     }
     if text == "block" {
-        return Ok(Chosen(Arc::new(Block)));
+        return Ok(Chosen { handler: Arc::new(Block), blocks: true });
     }
     if let Some(command) = text.strip_prefix("exec:") {
         let exec = Exec::parse(command)?;
         exec.check()?;
-        return Ok(Chosen(Arc::new(exec)));
+        return Ok(Chosen::non_blocking(exec));
     }
     if text.starts_with("http://") {
-        return Ok(Chosen(Arc::new(Http::parse(text)?)));
+        return Ok(Chosen::non_blocking(Http::parse(text)?));
     }
     Err(InvalidHandler::Unknown(text.to_owned()))
 }
