@@ -42,6 +42,8 @@ impl Record {
         for _ in 0..frames {
             let (slot, mut frame) = connection.next().await;
             match &mut frame {
+                // Released nodes ignore this field, which is newer than the recording.
+                attach_request::Frame::Hello(hello) => hello.window_bytes = 0,
                 attach_request::Frame::Attach(attach) => attach.instance = INSTANCE,
                 attach_request::Frame::Refused(refused) => refused.message.clear(),
                 _ => {}

@@ -1,7 +1,7 @@
 //! The set of open device connections on this node.
 
 use std::sync::{
-    Arc,
+    Arc, Weak,
     atomic::{AtomicU64, Ordering},
 };
 
@@ -15,7 +15,7 @@ pub(crate) struct Connections {
     by_id: Mutex<SeededMap<u64, Arc<Connection>>>,
     next_id: AtomicU64,
     /// The connections with a recent call, which are checked for silence. Each appears at most once.
-    watched: Mutex<Vec<Arc<Connection>>>,
+    watched: Mutex<Vec<Weak<Connection>>>,
 }
 
 impl Connections {
@@ -46,15 +46,15 @@ impl Connections {
     }
 
     /// Adds `connection` to the connections that are checked for silence.
-    pub(crate) fn watch(&self, connection: Arc<Connection>) {
-        self.watched.lock().push(connection);
+    pub(crate) fn watch(&self, connection: &Arc<Connection>) {
+        self.watched.lock().push(Arc::downgrade(connection));
     }
 
     /// Runs `check` on each watched connection, and stops watching those for which it returns
     /// `false`.
-    pub(crate) fn check_watched(&self, check: impl FnMut(&Arc<Connection>) -> bool) {
+    pub(crate) fn check_watched(&self, mut check: impl FnMut(&Arc<Connection>) -> bool) {
         let mut watched = std::mem::take(&mut *self.watched.lock());
-        watched.retain(check);
+        watched.retain(|connection| connection.upgrade().is_some_and(|connection| check(&connection)));
         self.watched.lock().append(&mut watched);
     }
 

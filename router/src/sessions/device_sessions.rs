@@ -121,7 +121,7 @@ impl<R: Registrar> Host for DeviceSessions<R> {
                     sink.dropped(*events);
                 }
             }
-            Request::WatchForSilence => self.connections.watch(Arc::clone(connection)),
+            Request::WatchForSilence => self.connections.watch(connection),
             Request::ReserveMemory { key, bytes } => {
                 let context = &self.table.context;
                 context.metrics.reply_memory_waits.increment(1);
