@@ -1,12 +1,12 @@
 //! Heartbeat intervals that devices choose, and the detection of a device that stops responding
 //! between two heartbeats.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering, time::Duration};
 
 use bytes::Bytes;
 use rollcall_proto::device::{self, attach_request::Frame as Up, attach_response::Frame as Down};
 use rollcall_registry::model::ids::DeviceKey;
-use rollcall_router::{Call, Outcome, Reason, SessionState};
+use rollcall_router::{Call, Outcome, Reason, SessionState, limits::FAST_HEARTBEAT_CONNECTIONS};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::testbed::{
@@ -45,6 +45,34 @@ async fn requested_heartbeat_is_clamped_to_the_operators_limits() {
             |duration: Option<prost_types::Duration>| duration.map_or(0, |duration| duration.seconds);
         assert_eq!(seconds(welcome.heartbeat_interval), granted, "requested {requested} s");
         assert!(seconds(welcome.resume_window) >= 2 * granted + 2, "requested {requested} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn connections_beyond_the_first_thousand_get_a_relaxed_heartbeat() {
+    let cluster = Cluster::start(1).await;
+    let mut agents = Vec::new();
+    for _ in 0..=FAST_HEARTBEAT_CONNECTIONS {
+        agents.push(Agent::connect(cluster.router(1)).await);
+    }
+    // A device can still request the shortest interval.
+    agents.push(connect(&cluster, Duration::from_secs(5)).await);
+    let last = &agents[FAST_HEARTBEAT_CONNECTIONS - 1..];
+    let seconds: Vec<_> =
+        last.iter().filter_map(|agent| Some(agent.welcome.heartbeat_interval?.seconds)).collect();
+    assert_eq!(seconds, [5, 15, 5]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_without_a_lease_keeps_serving_a_device_with_a_long_heartbeat() {
+    let cluster = Cluster::start(1).await;
+    let mut agent = connect(&cluster, 5 * MINUTE).await;
+    agent.attach(1, attach("d", 5, 1, profile(1))).await;
+    let _echo = agent.echo();
+    cluster.registrar(1).leased.store(false, Ordering::Relaxed);
+    for _ in 0..3 {
+        sleep(MINUTE / 4).await;
+        reply(invoke(cluster.router(1), call_to("d"))).await;
     }
 }
 

@@ -30,11 +30,8 @@ pub(super) const WITHOUT_MARGIN: Mutation = Mutation {
 };
 
 /// The holder never checks whether its lease has expired.
-pub(super) const WITHOUT_END: Mutation = Mutation {
-    description: "lease expiry ignored",
-    switch: Failpoint::LeaseUnwatched,
-    ..WITHOUT_MARGIN
-};
+pub(super) const WITHOUT_END: Mutation =
+    Mutation { description: "lease expiry ignored", switch: Failpoint::LeaseUnwatched, ..WITHOUT_MARGIN };
 
 /// How long calls continue after the lease has expired. Without the lease margin, a holder whose
 /// clock is slow by a ninth overruns its lease by slightly more than this.

@@ -271,6 +271,11 @@ impl Connection {
         self.step(|state, now, effects| state.tick(sweep, now, effects));
     }
 
+    /// See [`State::ping_at_shortest_interval`].
+    pub(crate) fn ping_at_shortest_interval(self: &Arc<Self>) {
+        self.step(|state, now, _| state.ping_at_shortest_interval(now));
+    }
+
     /// See [`State::check_silence`].
     pub(crate) fn check_silence(self: &Arc<Self>, sweep: Sweep) -> bool {
         self.step(|state, now, effects| state.check_silence(sweep, now, effects))

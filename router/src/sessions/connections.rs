@@ -31,6 +31,10 @@ impl Connections {
         connection
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.by_id.lock().len()
+    }
+
     pub(crate) fn get(&self, id: u64) -> Option<Arc<Connection>> {
         self.by_id.lock().get(&id).cloned()
     }

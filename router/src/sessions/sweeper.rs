@@ -51,9 +51,15 @@ pub(crate) async fn sweep<R: Registrar>(sessions: Weak<DeviceSessions<R>>) {
             (connections, visited) = (sessions.connections.ids(), 0);
         }
         let until = connections.len() * (step as usize + 1) / round.steps as usize;
+        // A node without a lease calls only devices that were active recently, so it pings all of
+        // them at the shortest interval.
+        let is_isolated = !sessions.table.registry.lease_held();
         for id in &connections[visited..until] {
             if let Some(connection) = sessions.connections.get(*id) {
                 connection.tick(sweep);
+                if is_isolated {
+                    connection.ping_at_shortest_interval();
+                }
             }
         }
         visited = until;

@@ -103,11 +103,13 @@ settings! {
          unlimited",
         "Callers spread to new or restarted nodes within half an hour, with little disruption";
 
-    Advanced HEARTBEAT_INTERVAL = "heartbeat_interval", "DURATION", Duration(rollcall_router::limits::HEARTBEAT_INTERVAL),
-        "Interval between heartbeats to each device. A device that is silent for two intervals is \
-         considered disconnected. Raise it to save battery and bandwidth; lower it to detect failures \
-         sooner",
-        "Detects a dead device within 10 s and costs a few bytes per second per device";
+    Advanced HEARTBEAT_INTERVAL = "heartbeat_interval", "DURATION", Text("auto"),
+        "Interval between heartbeats to each device, unless the device requests a longer one. After two \
+         intervals without data, either side considers the connection lost. Raise it to save CPU and \
+         bandwidth; lower it so that devices leave a failed machine sooner. `auto` means 5s for a node's \
+         first 1,000 connections and 15s for further ones",
+        "Devices leave a failed machine within 10 to 30 s, and the heartbeats of 10,000 connections cost a \
+         few percent of a core";
 
     Advanced WEBSOCKET_HEARTBEAT = "websocket_heartbeat", "DURATION", Text("auto"),
         "Heartbeat interval for devices connected over WebSocket. Their resume window is extended by twice \
@@ -197,6 +199,8 @@ pub struct Settings {
     pub max_connection_age: Option<Duration>,
     /// The interval between heartbeats to each device.
     pub heartbeat_interval: Duration,
+    /// The heartbeat interval for the further connections of a node that has many, if it differs.
+    pub relaxed_heartbeat: Option<Duration>,
     /// The heartbeat interval for devices connected over WebSocket.
     pub websocket_heartbeat: Duration,
     /// The longest heartbeat interval that a device may request.
@@ -236,7 +240,8 @@ impl Settings {
     /// # Errors
     /// Returns the first invalid value or conflict between two settings.
     pub fn from_layers(layers: &Layers) -> Result<Self, ConfigError> {
-        let heartbeat_interval = layers.parsed(&table::HEARTBEAT_INTERVAL, heartbeat)?;
+        let fixed_heartbeat = layers.parsed(&table::HEARTBEAT_INTERVAL, heartbeat)?;
+        let heartbeat_interval = fixed_heartbeat.unwrap_or(rollcall_router::limits::HEARTBEAT_INTERVAL);
         let calls = CallLimits::from_layers(layers)?;
         let settings = Self {
             name: layers.parsed(&table::NAME, value::node_name)?,
@@ -263,6 +268,9 @@ impl Settings {
             webhooks: WebhookSettings::from_layers(layers)?,
             max_connection_age: layers.parsed(&table::MAX_CONNECTION_AGE, max_connection_age)?,
             heartbeat_interval,
+            relaxed_heartbeat: fixed_heartbeat
+                .is_none()
+                .then_some(rollcall_router::limits::RELAXED_HEARTBEAT),
             websocket_heartbeat: layers
                 .parsed(&table::WEBSOCKET_HEARTBEAT, |text| websocket_heartbeat(text, heartbeat_interval))?,
             max_heartbeat: layers.parsed(&table::MAX_HEARTBEAT, max_heartbeat)?,
@@ -284,7 +292,7 @@ impl Settings {
     /// Returns the idle time before TCP and HTTP/2 keepalive probes on the device port. It exceeds
     /// every heartbeat interval, so that only connections without heartbeats are probed.
     pub fn device_keepalive(&self) -> Duration {
-        self.max_heartbeat.max(self.websocket_heartbeat) * 2
+        self.max_heartbeat.max(self.websocket_heartbeat).max(self.relaxed_heartbeat.unwrap_or_default()) * 2
     }
 
     /// Checks the constraints between settings.
@@ -393,8 +401,12 @@ fn max_connection_age(text: &str) -> Result<Option<Duration>, BadValue> {
     }
 }
 
-fn heartbeat(text: &str) -> Result<Duration, BadValue> {
-    value::duration(text, Duration::from_millis(100), Duration::from_secs(300), "100ms to 5m")
+fn heartbeat(text: &str) -> Result<Option<Duration>, BadValue> {
+    if text == "auto" {
+        return Ok(None);
+    }
+    value::duration(text, Duration::from_millis(100), Duration::from_secs(300), "auto, or 100ms to 5m")
+        .map(Some)
 }
 
 fn websocket_heartbeat(text: &str, heartbeat_interval: Duration) -> Result<Duration, BadValue> {

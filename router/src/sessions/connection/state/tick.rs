@@ -49,4 +49,13 @@ impl State {
             self.release_window();
         }
     }
+
+    /// Sends a ping if one would be due on a connection with the node's shortest heartbeat interval.
+    pub(crate) fn ping_at_shortest_interval(&mut self, now: Instant) {
+        // Do not pile up pings for an agent that is not reading.
+        let is_due = now.saturating_duration_since(self.last_ping) >= self.context.config.heartbeat_interval;
+        if is_due && self.outbox.queued_control() == 0 {
+            self.probe(now);
+        }
+    }
 }
