@@ -192,6 +192,7 @@ test('frame encoding matches the released golden frames', () => {
       GoAway: { code: 1, reconnectAfter: duration, preferAddrs: ['n2:7401'], message: 'drain' },
       Closed: { code: 13, message: 'does not read', retryAfter: duration },
       Updated: { updateNumber: 4 },
+      Window: { bytes: 70_000 },
     },
   };
   const released = readFileSync(new URL('proto/session/released/frames.txt', project), 'utf8').trim().split('\n');
