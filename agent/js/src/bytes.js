@@ -37,20 +37,25 @@ export class ByteBuffer {
 }
 
 const SLAB_BYTES = 4_096;
+/** The number and the range of sizes of the released buffers that a pool keeps. */
+const SPARES = 4;
+const SPARE_BYTES = { min: 32 * 1024, max: 2 * 1024 * 1024 };
 
 /**
- * Copies small byte strings into shared slabs, because an `ArrayBuffer` is expensive to allocate
- * and collect. A copy keeps its slab in memory and exposes it as `buffer`, so never pass one to
- * user code.
+ * Copies bytes without allocating an `ArrayBuffer` each time, which is expensive to collect. Small
+ * copies share slabs, and large ones reuse released buffers. A copy exposes other data through its
+ * `buffer`, so never pass one to user code.
  */
 export class BytePool {
   #buffer = new ArrayBuffer(0);
   #used = SLAB_BYTES;
+  /** @type {ArrayBuffer[]} */
+  #spares = [];
 
   /** @param {Uint8Array} bytes */
   copy(bytes) {
     const { length } = bytes;
-    if (!length || length > SLAB_BYTES / 8) return new Uint8Array(bytes);
+    if (!length || length > SLAB_BYTES / 8) return this.#copyLarge(bytes);
     if (this.#used + length > SLAB_BYTES) {
       this.#buffer = new ArrayBuffer(SLAB_BYTES);
       this.#used = 0;
@@ -58,6 +63,22 @@ export class BytePool {
     const copy = new Uint8Array(this.#buffer, this.#used, length);
     copy.set(bytes);
     this.#used += length;
+    return copy;
+  }
+
+  /** Offers a buffer for reuse. Nothing may refer to it afterwards. @param {Uint8Array} bytes */
+  release({ buffer, length }) {
+    if (length < SPARE_BYTES.min || length > SPARE_BYTES.max) return;
+    if (this.#spares.push(/** @type {ArrayBuffer} */ (buffer)) > SPARES) this.#spares.shift();
+  }
+
+  /** @param {Uint8Array} bytes */
+  #copyLarge(bytes) {
+    const { length } = bytes;
+    const at = this.#spares.findIndex(({ byteLength }) => length <= byteLength && byteLength <= 1.25 * length);
+    if (at < 0) return new Uint8Array(bytes);
+    const copy = new Uint8Array(this.#spares.splice(at, 1)[0], 0, length);
+    copy.set(bytes);
     return copy;
   }
 }

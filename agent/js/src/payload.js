@@ -57,6 +57,9 @@ function copyOf(data) {
   return new Uint8Array(new Uint8Array(buffer, byteOffset, byteLength));
 }
 
+/** Allows a later payload to overwrite one that nothing refers to any more. @param {Uint8Array} payload */
+export const releasePayload = (payload) => pool.release(payload);
+
 /** Built-in types that `JSON.stringify` preserves even if they have no enumerable properties. */
 const PRESERVED = new Set(['Object', 'Array', 'String', 'Number', 'Boolean']);
 

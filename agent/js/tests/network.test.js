@@ -142,3 +142,21 @@ test('a cached or replayed result keeps its marker', async (t) => {
   const { tag, metadata, payload } = await next.next('result');
   assert.deepEqual([tag, metadata, gunzipSync(payload).length], [0, MARKER, 1_024]);
 });
+
+test('reusing the buffers of evicted results corrupts neither cached nor replayed ones', async (t) => {
+  let calls = 0;
+  const { node, line } = await attachDevice(t, { actions: { fill: () => new Uint8Array(60_000).fill((calls += 1)) } });
+  const isFilled = ({ payload }, byte) => Buffer.alloc(60_000, byte).equals(payload);
+  const cached = { idempotent: true, requestId: 'r' };
+  // These results exceed the replay buffer of 16 MiB.
+  for (let tag = 1; tag <= 300; tag += 1) {
+    line.call(tag, 'fill', '', tag === 1 ? cached : {});
+    assert.ok(isFilled(await line.next('result'), tag));
+  }
+  line.call(301, 'fill', '', cached);
+  assert.ok(isFilled(await line.next('result'), 1));
+  line.cut();
+  const next = await node.accept();
+  const { finished } = await next.attach({ resumed: true, welcome: { chunkBytes: 65_536 } });
+  for (const token of finished.slice(0, -1)) assert.ok(isFilled(await next.next('result'), Number(text(token).slice(1))));
+});

@@ -12,6 +12,8 @@ export class Assembly {
    */
   constructor(first, expected) {
     this.#buffer = new ByteBuffer(Math.max(expected, first.length));
+    // Room for the first part only, because `reserve` usually follows.
+    this.#buffer.reserve(first.length);
     this.#buffer.append(first);
     this.#expected = expected;
   }

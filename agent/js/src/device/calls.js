@@ -367,7 +367,9 @@ export class Calls {
     const { connection, token, epoch } = pending;
     const result = { tag: connection ? pending.tag : 0, token, epoch, payload, payloadBytes, contentType, metadata, error };
     pending.result = result;
-    if (connection) return connection.reply(result, () => this.#sent(pending));
+    // The result of an idempotent call is also cached, and shared with its duplicates.
+    const isUnshared = !!pending.run && pending.run.key === undefined;
+    if (connection) return connection.reply(result, () => this.#sent(pending, isUnshared));
     this.#home()?.reply(result);
     this.#sent(pending);
   }
@@ -376,12 +378,13 @@ export class Calls {
    * Ends a call and buffers its result. Sent results are buffered too, because a dead connection
    * accepts frames without an error.
    * @param {PendingCall} pending
+   * @param {boolean} [ownsPayload] no queue or cache refers to the result's payload
    */
-  #sent(pending) {
+  #sent(pending, ownsPayload) {
     const { token, result } = pending;
     // Keep the record while the caller may be waiting, because a node treats a call that `Attach`
     // does not list as never started.
-    this.#ended.add(token, now(), Math.max(this.awaitedFor, KEPT_FOR), result);
+    this.#ended.add(token, now(), Math.max(this.awaitedFor, KEPT_FOR), result, ownsPayload);
     this.#release(pending);
   }
 

@@ -4,9 +4,10 @@
 // therefore marked incomplete whenever a record was evicted early.
 /** @import { WholeResult } from './result_queue.js' */
 import { ENDED_CALLS, KEPT_BYTES, KEPT_RESULTS } from '../limits.js';
+import { releasePayload } from '../payload.js';
 import { Queue } from '../queue.js';
 
-/** @typedef {{ token: Uint8Array, until: number, result?: WholeResult }} EndedCall */
+/** @typedef {{ token: Uint8Array, until: number, result?: WholeResult, ownsPayload: boolean }} EndedCall */
 
 /** Finished calls, oldest first. */
 export class EndedCalls {
@@ -24,12 +25,13 @@ export class EndedCalls {
    * @param {number} now
    * @param {number} keptFor
    * @param {WholeResult} [result] the result to buffer for replay after a reconnect
+   * @param {boolean} [ownsPayload] no queue or cache refers to the result's payload
    */
-  add(token, now, keptFor, result) {
+  add(token, now, keptFor, result, ownsPayload = false) {
     this.#expire(now);
     if (!token.length) return;
     const until = now + keptFor;
-    const call = { token, until, result };
+    const call = { token, until, result, ownsPayload };
     this.#calls.push(call);
     if (result) {
       this.#kept.push(call);
@@ -57,6 +59,7 @@ export class EndedCalls {
   results(until) {
     return this.#kept.items().map((call) => {
       call.until = until;
+      call.ownsPayload = false;
       return { .../** @type {WholeResult} */ (call.result), tag: 0 };
     });
   }
@@ -70,6 +73,8 @@ export class EndedCalls {
   #evictResult() {
     const call = /** @type {EndedCall} */ (this.#kept.shift());
     this.#bytes -= call.result?.payload.length ?? 0;
+    // Buffered results are old when they are evicted, so only a full garbage collection would free them.
+    if (call.result && call.ownsPayload) releasePayload(call.result.payload);
     call.result = undefined;
   }
 
