@@ -30,8 +30,27 @@ class World:
         self.asked: list[tuple[int, int]] = []
         self.starts: Counter[bytes] = Counter()
         self.is_done = False
+        #: The plain calls that were admitted, with their connections, by id.
+        self.plain: dict[int, tuple[int, wire.Call]] = {}
+
+    def give_plain(self, event: ev.Input) -> bool:
+        """Offers an input to the table of plain calls, as the worker does. Returns True if the table took it."""
+        match event:
+            case ev.Received(connection, _, wire.Call() as call):
+                if call_id := self.core.plain.admit(connection, call, self.now):
+                    self.plain[call_id] = (connection, call)
+                    self.take(ev.Start(call_id, call, None))
+                    return True
+            case ev.Finished(call_id, ev.Reply(payload)) if call_id in self.plain:
+                connection, call = self.plain[call_id]
+                if self.core.plain.finish(call, payload, "", self.now):
+                    self.take(ev.SendResult(connection, None, wire.Result(call.tag)))
+                    return True
+        return False
 
     def give(self, event: ev.Input) -> None:
+        if self.give_plain(event):
+            return
         if isinstance(event, ev.Lost):
             del self.open[event.connection]
         for effect in self.core.handle(event, self.now, self.random.random()):
@@ -110,7 +129,8 @@ class World:
                     frame = end
         if frame is not None and connection in self.open:
             self.give(ev.Received(connection, 1, frame))
-        self.give(ev.Tick())
+        if draw.random() < 0.5:
+            self.give(ev.Tick())
 
 
 @pytest.mark.parametrize("block", range(6))

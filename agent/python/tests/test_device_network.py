@@ -76,7 +76,7 @@ def test_heartbeat_is_requested() -> None:
 @pytest.mark.parametrize("heartbeat", [0, -1, "5m", True, float("nan")])
 def test_invalid_heartbeat_is_rejected(heartbeat) -> None:
     with pytest.raises((TypeError, ValueError), match="heartbeat must"):
-        asyncio.run(echoing().serve("ws://127.0.0.1:1", heartbeat=heartbeat))
+        asyncio.run(asyncio.wait_for(echoing().serve("ws://127.0.0.1:1", heartbeat=heartbeat), TIMEOUT))
 
 
 def test_long_heartbeat_sets_timeout_and_retention() -> None:

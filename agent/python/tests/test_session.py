@@ -281,6 +281,7 @@ FRAMES = [
     wire.GoAway(wire.CloseCode.GOING_AWAY, 70_000.5, ["n2:7401"], "drain"),
     wire.Closed(wire.CloseCode.TOO_SLOW, "does not read", 70_000.5),
     wire.Updated(4),
+    wire.Window(70_000),
     wire.Chunk(5, b"part", True),
     wire.Credit(5, 70_000, 1),
 ]
@@ -297,7 +298,7 @@ def test_frame_encoding_matches_released_frames() -> None:
         assert wire.encode_frame(sides[side], 300, frames[name]).hex() == digits, name
         seen.append(name)
     bodies = [body.__name__ for body in (*wire.FROM_DEVICE, *wire.FROM_NODE)]
-    assert sorted([*seen, "Window"]) == sorted(bodies)
+    assert sorted(seen) == sorted(bodies)
 
 
 def test_unknown_fields_are_skipped() -> None:

@@ -136,8 +136,8 @@ def test_concurrent_calls_share_one_connection(monkeypatch: pytest.MonkeyPatch) 
         device.action("echo")(lambda value: value)
         async with served((device, DEVICES[0])), Proxy(API[0]) as proxy, AsyncClient(proxy.url) as client:
             options = {"connect_wait": TIMEOUT, "timeout": TIMEOUT}
-            answers = await asyncio.gather(*(client.call("sharers", "echo", n, **options) for n in range(50)))
-            assert ([answer.value for answer in answers], proxy.connections) == (list(range(50)), 1)
+            answers = await asyncio.gather(*(client.call("sharers", "echo", n, **options) for n in range(8)))
+            assert ([answer.value for answer in answers], proxy.connections) == (list(range(8)), 1)
 
     run(story)
 

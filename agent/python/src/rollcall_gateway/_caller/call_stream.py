@@ -50,6 +50,7 @@ class CallStream(WebSocket):
         #: The tag of the newest call. Tags are never reused.
         self.last_tag = 0
         self._last_written_tag = 0
+        #: Two parts for each frame: its head, and its payload, which is not copied until the flush.
         self._batch: list[bytes] = []
         self._batch_bytes = 0
         self._is_flush_scheduled = False
@@ -73,13 +74,14 @@ class CallStream(WebSocket):
         if self._token_expiry != math.inf and time.time() + timeout + limits.TOKEN_MARGIN > self._token_expiry:
             return None
         tag = self.last_tag + 1
-        frame = encode_call(tag, call, timeout, accept_gzip=self._accept_gzip)
-        if len(frame) > self._call_bytes:
+        head = encode_call(tag, call, timeout, accept_gzip=self._accept_gzip)
+        size = len(head) + len(call.payload)
+        if size > self._call_bytes:
             return None
-        if self._batch_bytes + len(frame) > self._call_bytes:
+        if self._batch_bytes + size > self._call_bytes:
             self._flush()
         self.last_tag = tag
-        self._queue(frame, is_alone=not pending)
+        self._queue(head, call.payload, is_alone=not pending)
         future: asyncio.Future[StreamResult] = asyncio.Future(loop=self._loop)
         pending[tag] = (future, deadline)
         if self._is_idle:
@@ -94,7 +96,7 @@ class CallStream(WebSocket):
             frame = encode_cancel(tag)
             if self._batch_bytes + len(frame) > self._call_bytes:
                 self._flush()
-            self._queue(frame, is_alone=False)
+            self._queue(frame, b"", is_alone=False)
 
     def retire(self) -> None:
         """Takes no new calls, and closes the stream once its pending calls have ended."""
@@ -169,10 +171,10 @@ class CallStream(WebSocket):
             else:
                 self.ended(f"was ended by the node: {error.get('reason') or error.get('code')}: {message}")
 
-    def _queue(self, frame: bytes, *, is_alone: bool) -> None:
-        self._batch.append(frame)
-        self._batch_bytes += len(frame)
-        if is_alone or self._batch_bytes >= limits.BATCH_BYTES or len(self._batch) >= limits.BATCH_FRAMES:
+    def _queue(self, head: bytes, payload: bytes, *, is_alone: bool) -> None:
+        self._batch += (head, payload)
+        self._batch_bytes += len(head) + len(payload)
+        if is_alone or self._batch_bytes >= limits.BATCH_BYTES or len(self._batch) >= 2 * limits.BATCH_FRAMES:
             self._flush()
         elif not self._is_flush_scheduled:
             self._is_flush_scheduled = True

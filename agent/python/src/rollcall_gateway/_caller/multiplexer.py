@@ -198,11 +198,13 @@ class Multiplexer:
             await asyncio.wait([stream.ready], timeout=limits.HANDSHAKE_TIMEOUT)
         finally:
             self._opening = None
-            if stream.is_open:
+            # A stream that has already taken calls must finish them, even if it was retired since.
+            was_opened = stream.is_open or stream.last_tag > 0
+            if was_opened:
                 self._replace(stream)
             else:
                 transport.abort()
-        if not stream.is_open:
+        if not was_opened:
             # A node that rejects a token, is overloaded or is restarting may soon accept a handshake.
             status = handshake.status
             is_temporary = stream.ready.done() and (status in (0, 101, 401, 403, 429, 502, 503, 504))

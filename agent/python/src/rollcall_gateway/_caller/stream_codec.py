@@ -91,7 +91,7 @@ _REPLY_KEYS = keys_of(InvokeResponse)
 
 
 def encode_call(tag: int, call: Invocation, timeout: float, *, accept_gzip: bool) -> bytes:
-    """Encodes a call as an entry of `FramePacket.frames`."""
+    """Encodes a call as an entry of `FramePacket.frames`, up to its payload, which must follow."""
     payload = call.payload
     fields = _common_fields(call.group, call.action, call.content_type, timeout, accept_gzip)
     if call.options:
@@ -99,7 +99,7 @@ def encode_call(tag: int, call: Invocation, timeout: float, *, accept_gzip: bool
     payload_size = cached_varint(len(payload))
     size = len(fields) + 1 + len(payload_size) + len(payload)
     head = b"\x08%b\x12%b" % (varint(tag), cached_varint(size))
-    return b"".join((b"\x0a", cached_varint(len(head) + size), head, fields, b"\x2a", payload_size, payload))
+    return b"".join((b"\x0a", cached_varint(len(head) + size), head, fields, b"\x2a", payload_size))
 
 
 def encode_cancel(tag: int) -> bytes:
@@ -107,9 +107,9 @@ def encode_cancel(tag: int) -> bytes:
     return delimited(1, encode_uint(1, tag) + delimited(3, b""))
 
 
-def encode_packet(frames: list[bytes], size: int) -> bytes:
-    """Encodes an `InvokeStreamRequest` from `frames`, which have `size` bytes in total."""
-    return b"".join((b"\x22", cached_varint(size), *frames))
+def encode_packet(parts: list[bytes], size: int) -> bytes:
+    """Encodes an `InvokeStreamRequest` from the `parts` of its frames, which have `size` bytes in total."""
+    return b"".join((b"\x22", cached_varint(size), *parts))
 
 
 @lru_cache(maxsize=256)

@@ -8,6 +8,9 @@ from typing import Generic, TypeVar
 
 K = TypeVar("K", bound=Hashable)
 
+#: Smaller chunks share a buffer, so that memory does not depend on the number of chunks.
+_SMALL_PART_BYTES = 4_096
+
 
 class ReceiveCredit(Generic[K]):
     """Grants credit to bound the memory of partially received payloads. `K` identifies a payload.
@@ -74,8 +77,7 @@ class Assembly:
     """Reassembles a payload from its chunks."""
 
     def __init__(self, first: bytes, expected: int) -> None:
-        # One buffer, so that memory does not depend on the number of parts.
-        self._payload = bytearray(first)
+        self._parts: list[bytes | bytearray] = [first]
         self._missing = expected - len(first)
 
     def push(self, part: bytes, *, last: bool) -> bytes | None:
@@ -87,5 +89,10 @@ class Assembly:
         self._missing -= len(part)
         if self._missing < 0 or (self._missing == 0) != last:
             raise ValueError("a payload's chunks do not add up to its announced length")
-        self._payload += part
-        return bytes(self._payload) if last else None
+        if len(part) >= _SMALL_PART_BYTES:
+            self._parts.append(part)
+        elif isinstance(tail := self._parts[-1], bytearray):
+            tail += part
+        else:
+            self._parts.append(bytearray(part))
+        return b"".join(self._parts) if last else None

@@ -87,15 +87,22 @@ class FrameReader:
         Raises:
             BadFrame: A frame is invalid or too large.
         """
-        if self._partial:
-            self._partial += received
-            if len(self._partial) < self._needed:
-                return []
-            data = bytes(self._partial)
-            self._partial.clear()
-        else:
-            data = bytes(received)
-        messages = []
+        messages: list[tuple[int, bytes]] = []
+        data = memoryview(received)
+        while self._partial and data:
+            # Copy only the rest of the incomplete frame, and parse the following ones in place.
+            missing = self._needed - len(self._partial)
+            self._partial += data[:missing]
+            data = data[missing:]
+            if len(self._partial) == self._needed:
+                frame = memoryview(self._partial)
+                self._partial = bytearray()
+                self._parse(frame, messages)
+        self._parse(data, messages)
+        return messages
+
+    def _parse(self, data: memoryview, messages: list[tuple[int, bytes]]) -> None:
+        """Appends the messages in `data` to `messages`, and keeps an incomplete last frame."""
         at = 0
         total = len(data)
         while (end := at + 2) <= total:
@@ -115,14 +122,13 @@ class FrameReader:
             if end > total:
                 break
             if data[at] == _FINAL | BINARY and not self._opcode:
-                messages.append((BINARY, data[start:end]))
-            elif message := self._assemble(data[at], data[start:end]):
+                messages.append((BINARY, data[start:end].tobytes()))
+            elif message := self._assemble(data[at], data[start:end].tobytes()):
                 messages.append(message)
             at = end
         if at < total:
-            self._partial += memoryview(data)[at:]
+            self._partial += data[at:]
             self._needed = end - at
-        return messages
 
     def _assemble(self, first_byte: int, payload: bytes) -> tuple[int, bytes] | None:
         """Handles a control frame, a text frame or a fragment. Returns the message if it is complete."""
