@@ -168,7 +168,11 @@ fn is_ping(text: &str) -> bool {
 /// Ends the stream because of `error`. Its calls in flight may have been executed.
 fn failed(reason: Reason, error: &dyn std::fmt::Display) -> End {
     let message = format!("closing the WebSocket: {error}");
-    End::Error(Refusal::of_reason(reason, Outcome::Unknown, message).into())
+    End::Error(
+        Refusal::of_reason(reason, Outcome::Unknown, message)
+            .with("outcome", Outcome::Unknown.as_str())
+            .into(),
+    )
 }
 
 /// Sends the stream's results, pongs and keepalive pings until the stream ends.
