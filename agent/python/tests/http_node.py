@@ -25,8 +25,8 @@ class Answer:
     status: int = 200
     body: bytes = b""
     headers: dict[str, str] = field(default_factory=lambda: dict(OK))
-    #: Messages to stream instead of a body. None drops the connection; otherwise it stays open
-    #: after the last one.
+    #: If set, the response is a stream of these messages instead of `body`. A `None` item closes
+    #: the connection. Without one, the connection stays open after the last message.
     messages: Iterable[dict[str, Any] | None] | None = None
 
 
@@ -48,7 +48,7 @@ class HttpNode:
 
 @contextmanager
 def http_node(answer: Callable[[Request], Answer | None]) -> Iterator[HttpNode]:
-    """Serves requests with the given function. A None response drops the connection."""
+    """Responds to each request with the result of `answer`. If that is None, closes the connection instead."""
     taken = HttpNode()
 
     class Handler(BaseHTTPRequestHandler):

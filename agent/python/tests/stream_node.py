@@ -108,7 +108,8 @@ class StreamNode:
 
     def __init__(self) -> None:
         self.url = ""
-        #: "accept", "swallow", "no ready", or the bytes with which to respond before closing.
+        #: How to handle a WebSocket handshake: "accept" it, "swallow" it (never respond), accept it
+        #: but send "no ready" message, or respond with the given bytes and close the connection.
         self.handshake: str | bytes = "accept"
         self.message_bytes = 16 * 1024 * 1024
         self.handshakes = 0

@@ -1,4 +1,4 @@
-"""Runs those golden scripts of the Rust agent that involve a single device."""
+"""Runs the Rust agent's single-device golden scripts against the Python state machine."""
 
 import re
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Tests a device's use of the network: windows, heartbeats, signs of life and the order of results."""
+"""Tests flow control windows, heartbeats, unprompted `Pong` frames (signs of life) and the order of results."""
 
 import asyncio
 import select

@@ -116,7 +116,7 @@ errors = st.builds(call_with, st.sampled_from(KINDS), values)
 
 @contextmanager
 def logged():
-    """The formatted records of the package's logger, encoded as a log file would."""
+    """Collects the package's formatted log records, and checks that each can be encoded as UTF-8."""
     lines = []
 
     class Strict(logging.Handler):
@@ -132,7 +132,7 @@ def logged():
 
 
 def results_of(*bodies):
-    """The results of running each body in a thread and in the event loop. The device must survive them all."""
+    """Runs each function as a handler, in a thread and in the event loop, and checks that the device survives."""
     device, results = Device("board-1", group="boards", capacity=1), []
 
     async def in_loop(index):

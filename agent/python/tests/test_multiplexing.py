@@ -32,7 +32,7 @@ ENDED_BY_DRAIN = {"error": {"reason": "SHUTTING_DOWN", "outcome": "NOT_EXECUTED"
 
 @pytest.fixture(autouse=True)
 def patient_handshake(monkeypatch):
-    """Keeps calls from going by HTTP only because the machine is slow."""
+    """Raises the timeouts, so that calls do not fall back to HTTP on a slow machine."""
     monkeypatch.setattr(limits, "HANDSHAKE_WAIT", 20.0)
     monkeypatch.setattr(limits, "HANDSHAKE_TIMEOUT", 20.0)
     monkeypatch.setattr(limits, "PING_AFTER", 60.0)
@@ -131,7 +131,7 @@ def test_calls_of_one_turn_share_messages_and_get_their_own_replies() -> None:
         stream = await opened(node, client)
         calls = [start(client, b"%d" % number) for number in range(20)]
         frames = [await stream.next() for _ in calls]
-        # The first call is alone on the stream, so it does not wait for the end of the turn.
+        # The stream has no pending calls, so the first call is sent without waiting for a batch.
         assert [count for _, count in stream.messages] == [1, 1, 19]
         *more, first = (InvokeStreamResponse(frame.tag, InvokeResponse(frame.call.payload)) for frame in frames)
         first.more = [encode(result) for result in more]

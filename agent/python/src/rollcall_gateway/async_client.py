@@ -206,7 +206,8 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
             left = deadline - time.monotonic()
             if left <= 0:
                 return TOO_LATE
-            # Whole milliseconds let calls share their encoded fields.
+            # Round the timeout to milliseconds, so that calls can reuse the cached encoding of
+            # their common fields.
             if stream and (future := stream.start(call, round(left, 3), deadline)):
                 tag = stream.last_tag
                 try:
@@ -234,7 +235,7 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
             response = await asyncio.wait_for(_converse(streams, request), left + limits.ANSWER_TIMEOUT)
             return response
         except asyncio.TimeoutError:
-            # The host may be down, so its other pooled connections are suspect too.
+            # The host may be down, so close the other pooled connections to it too.
             pool.close(node)
             return Broken(f"timed out waiting for a response from {node.authority}", was_sent=True, reason=DEADLINE)
         except (OSError, BadResponse) as error:

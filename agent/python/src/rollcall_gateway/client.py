@@ -162,7 +162,7 @@ class Client(Caller[Answer, Stream[DeviceEvent]]):
                 response = reader.feed(connection.recv(256 * 1024))
             return response
         except TimeoutError:
-            # The host may be down, so its other pooled connections are suspect too.
+            # The host may be down, so close the other pooled connections to it too.
             self._pool.close(node)
             return Broken(f"timed out waiting for a response from {node.authority}", was_sent, DEADLINE)
         except (OSError, BadResponse) as error:

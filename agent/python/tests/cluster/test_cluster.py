@@ -175,7 +175,7 @@ def test_calls_and_commands_preserve_metadata_names() -> None:
 
 
 class Proxy:
-    """A network path that can be cut."""
+    """A TCP proxy that counts connections and bytes, and can abort its connections."""
 
     def __init__(self, url: str) -> None:
         self._scheme, _, address = url.partition("://")

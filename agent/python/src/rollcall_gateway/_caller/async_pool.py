@@ -22,7 +22,7 @@ class Pool:
     def __init__(self, connections: int, multiplexers: list[Multiplexer]) -> None:
         #: One permit for each call in flight.
         self.permits = Permits(connections)
-        #: One for each node, or none if multiplexing is off.
+        #: One multiplexer for each node. Empty if multiplexing is off.
         self.multiplexers = multiplexers
         #: Idle connections, with the most recently used last.
         self._idle: list[tuple[float, Node, Streams]] = []

@@ -52,7 +52,7 @@ class Answer:
 def new_answer(
     payload: bytes, content_type: str, metadata: dict[str, str], device_id: str, node: str, request_id: str, index: int
 ) -> Answer:
-    """Creates an `Answer` in a third of the time that the constructor of a frozen dataclass takes."""
+    """Creates an `Answer` without the frozen dataclass's constructor, which is three times slower."""
     answer = object.__new__(Answer)
     fields = answer.__dict__
     fields["payload"] = payload

@@ -56,7 +56,8 @@ class CallStream(WebSocket):
         self._is_flush_scheduled = False
         self._timer: asyncio.TimerHandle | None = None
         self._is_idle = True
-        #: The start of the current silence; None if anything has arrived since the last check.
+        #: The time since which nothing has been received; None if data has arrived since the last
+        #: check.
         self._silent_since: float | None = None
         self._pinged_at: float | None = None
 
@@ -210,7 +211,7 @@ class CallStream(WebSocket):
             self.retire()
 
     def _expire(self, now: float) -> None:
-        """Fails the calls for which the node has not even reported a timeout."""
+        """Fails the calls that are past their deadline, but for which the node has sent no result."""
         overdue = now - limits.ANSWER_TIMEOUT + limits.STREAM_CHECK_INTERVAL
         for tag in [tag for tag, (_, deadline) in self._pending.items() if deadline <= overdue]:
             self.cancel(tag)

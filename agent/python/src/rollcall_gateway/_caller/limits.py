@@ -43,8 +43,8 @@ IDLE_CONNECTIONS = 100
 IDLE_TIMEOUT = 50.0
 #: Maximum size of response headers. Metadata is limited to 8 KiB, but grows when percent-encoded.
 HEADER_BYTES = 64 * 1024
-#: Maximum size of a response body or of one line of a stream: the largest payload that a node
-#: allows, in Base64.
+#: Maximum size of a response body or of one line of a stream. It fits the largest payload that a
+#: node allows, encoded in Base64.
 BODY_BYTES = 384 * 1024 * 1024
 #: If the metadata headers would exceed this size, the fallback headers for older nodes are omitted.
 METADATA_HEADER_BYTES = 16 * 1024
@@ -56,25 +56,30 @@ TOKEN_SHARE = 0.9
 
 #: Maximum size of a decompressed reply: the largest payload that a node can be set to allow.
 DECOMPRESSED_BYTES = 256 * 1024 * 1024
-#: An `AsyncClient` decompresses in a thread if a reply exceeds either size, which takes about a millisecond.
+#: An `AsyncClient` decompresses a reply in a thread if its compressed or decompressed size exceeds
+#: these limits. Decompressing that much data takes about a millisecond.
 INLINE_COMPRESSED_BYTES = 64 * 1024
 INLINE_DECOMPRESSED_BYTES = 512 * 1024
 
 #: Timeout for the WebSocket handshake of a call stream, including the node's `ready` message.
 HANDSHAKE_TIMEOUT = 5.0
-#: Calls wait for a handshake that is younger than this, and then use HTTP while it continues.
+#: How long after the start of a handshake calls wait for it. After that, they use HTTP while the
+#: handshake continues.
 HANDSHAKE_WAIT = 1.0
 #: The fraction of its remaining time that a call may wait for a handshake.
 HANDSHAKE_SHARE = 0.25
-#: How long calls use HTTP after a node or proxy has shown that it has no call streams.
+#: How long calls use HTTP after a handshake has shown that the node or a proxy does not support
+#: call streams.
 NO_WEBSOCKETS_FOR = 60.0
 #: How long calls use HTTP after a handshake failed for a temporary reason.
 HANDSHAKE_RETRY = 2.0
 #: Minimum interval between replacements of a stream because the token has changed.
 STREAM_REPLACE_INTERVAL = 5.0
-#: A call uses a stream only if its token outlasts the call by this much, to allow for clock skew.
+#: A call uses a stream only if the token is valid for at least this long after the deadline of the
+#: call, to allow for clock skew.
 TOKEN_MARGIN = 10.0
-#: How often a call that a stream has declined is sent again without counting as a retry.
+#: How many times a call is resent, without counting as a retry, if its stream was ending and did
+#: not execute it.
 RESENDS = 4
 #: The node's limit on calls in flight on one stream.
 STREAM_CALLS = 10_000
@@ -85,9 +90,10 @@ STREAM_BUFFER_BYTES = 4 * 1024 * 1024
 #: A batch is sent when it reaches either limit, so that the node can work while the next one fills.
 BATCH_BYTES = 64 * 1024
 BATCH_FRAMES = 32
-#: The interval at which a stream with pending calls checks deadlines and silence.
+#: The interval at which a stream with pending calls checks their deadlines and whether the node is
+#: still responding.
 STREAM_CHECK_INTERVAL = 0.25
-#: Silence after which a stream with pending calls pings the node.
+#: A stream with pending calls pings the node after receiving nothing for this long.
 PING_AFTER = 2.0
-#: Further silence after which the stream takes no new calls.
+#: If nothing arrives for this long after the ping, the stream accepts no new calls.
 PONG_TIMEOUT = 3.0

@@ -1,7 +1,8 @@
 """Opens and replaces the call stream to one node, and decides when calls go by HTTP instead.
 
-Opening has two phases. A failure to connect is reported like that of an HTTP request, so an unreachable node costs one
-connection attempt. After a failed handshake, nothing has been sent, and calls use HTTP for a while.
+Opening has two phases. If connecting fails, the call does not also try HTTP, so an unreachable node
+costs only one connection attempt. If the WebSocket handshake fails, no call has been sent yet, and
+calls use HTTP until the next handshake is allowed.
 """
 
 from __future__ import annotations
@@ -143,7 +144,7 @@ class Multiplexer:
         connected = opening.connected.result()
         if isinstance(connected, Broken):
             return connected
-        # A proxy may swallow the handshake, so leave the call most of its time for HTTP.
+        # A proxy may never respond to the handshake, so keep most of the call's time for HTTP.
         now = time.monotonic()
         patience = min(connected + limits.HANDSHAKE_WAIT - now, (deadline - now) * limits.HANDSHAKE_SHARE)
         if patience > 0 and not opening.stream.ready.done():
@@ -167,7 +168,8 @@ class Multiplexer:
 
     def _begin(self, token: str | None) -> _Opening | None:
         now = time.monotonic()
-        # A function may return a different token for each call, which must not cost a handshake each.
+        # Limit the rate of handshakes, because a token function may return a new token for each
+        # call.
         if now < self._delay.until or (self.stream and self.stream.is_open and now < self._replace_from):
             return None
         expiry = token_expiry(token)

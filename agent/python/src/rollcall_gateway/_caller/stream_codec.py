@@ -215,7 +215,8 @@ def _result(frame: InvokeStreamResponse) -> tuple[int, Answer | CallError]:
         raise MalformedFrame(f"the result of call {frame.tag} has neither a reply nor a failure")
     return frame.tag, _OUTCOMES.get(failure.outcome, PerhapsExecuted)(
         failure.message,
-        # A reason from a newer node has no name here. It must not be empty, which means a connection error.
+        # Use a placeholder for an unknown reason from a newer node, because an empty reason
+        # indicates a connection error.
         reason=REASONS[failure.reason] if failure.reason < len(REASONS) else f"REASON_{failure.reason}",
         code=CODES[failure.code] if failure.code < len(CODES) else "unknown",
         device_id=failure.device_id or None,

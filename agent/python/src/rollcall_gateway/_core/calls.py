@@ -81,14 +81,14 @@ class Calls:
         return max(profile.capacity, 1) - self._busy[False]
 
     def reserve_id(self, connection: int, tag: int) -> int:
-        """Returns an id for a plain call, or 0 if a call in this table has the same route."""
+        """Returns an id for a call that `PlainCalls` tracks, or 0 if a call in this table has the same route."""
         if self._routes and (connection, tag) in self._routes:
             return 0
         self._last += 1
         return self._last
 
     def adopt(self, call_id: int, route: Route, call: Call, arrived: float) -> None:
-        """Adds a plain call whose handler is running."""
+        """Takes over a call from `PlainCalls` while its handler is running."""
         deadline = None if call.remaining is None else arrived + call.remaining
         self._add(call_id, Entry(call, Execution([Caller(route, call.token, call.epoch)]), deadline))
 
@@ -190,7 +190,7 @@ class Calls:
     def finished(
         self, call_id: int, outcome: Reply | Failed | None, max_payload: int, home: int | None, now: float
     ) -> Iterator[Effect]:
-        """Delivers a handler's outcome. Results of calls from earlier connections are sent on `home`."""
+        """Delivers a handler's outcome. Results of calls from earlier connections use the connection `home`."""
         entry = self._table.get(call_id)
         if entry is None:
             return
@@ -309,7 +309,7 @@ class Calls:
         yield Start(call_id, call, entry.deadline)
 
     def _deliver(self, waiter: Caller, result: Result, home: int | None, now: float) -> Iterator[Effect]:
-        """Sends a result that holds no capacity, or buffers it until there is a connection."""
+        """Sends or, without a connection, buffers a result whose call no longer counts against the capacity."""
         answer = waiter.answer(result)
         connection = waiter.route.connection if waiter.route else home
         if connection is None:

@@ -167,7 +167,7 @@ class Connections:
         self._primary, self._next = self._next, None
 
     def _end_idle(self, now: float) -> Iterator[Effect]:
-        """Closes retired connections without pending results, and idle ones on which no attach is due soon.
+        """Closes retiring connections without pending results, and unattached ones if no attach is due soon.
 
         The device learns of its new session before the old node does. Until the old node confirms
         the move, calls from it may be in transit, and closing the connection would leave them

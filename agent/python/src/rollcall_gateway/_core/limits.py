@@ -33,16 +33,20 @@ IDLE_CONNECTION = 5.0
 #: How long a handler may run past its deadline. The node tracks the deadline more accurately, and
 #: normally cancels the call first.
 DEADLINE_SLACK = 0.5
-#: A handler that takes longer may have blocked the event loop. The node probes a device that sends
-#: nothing for about a second after a call.
+#: A handler that runs longer than this may have blocked the event loop, so its action is marked as
+#: slow. The device sends a `Pong` before it starts a slow action. Otherwise the node, which pings a
+#: device that sends nothing for about a second after a call, could consider it unresponsive.
 PROMPT_HANDLER = 0.25
-#: How long one slow call marks its action as slow.
+#: How long an action stays marked as slow after one of its handlers was slow.
 SLOW_ACTION_FOR = 60.0
-#: A connection that received nothing for this long is idle.
+#: A connection that has received nothing for this long is idle. On an idle connection, the device
+#: sends a `Pong` before it starts a handler, even if the action is not slow.
 ACTIVE_CONNECTION = 1.0
-#: Larger replies are compressed in a thread. This size takes about a millisecond.
+#: Replies above this size are compressed in a thread, so that they do not block the event loop.
+#: Compressing this many bytes takes about a millisecond.
 INLINE_COMPRESSION_BYTES = 64 * 1024
-#: Limit on unsent bytes in the transport, and again in the socket. A small frame cannot overtake them.
+#: Maximum unsent bytes in the asyncio transport's buffer and, separately, in the kernel's socket
+#: buffer. It is small because a new frame, however urgent, has to wait behind these bytes.
 UNSENT_BYTES = 32 * 1024
 #: Default grace period for running handlers during shutdown.
 STOP_GRACE = 10.0
@@ -64,8 +68,8 @@ REPLAY_FOR = 60.0
 SENT_RESULTS = 256
 #: Maximum total size of the retained sent results.
 SENT_BYTES = 16 * 1024 * 1024
-#: Heartbeat intervals within which a node detects a dead connection: two of silence, plus one for
-#: its periodic check.
+#: The number of heartbeat intervals that a node needs to detect a dead connection: two without any
+#: frame, plus one until its next periodic check.
 NOTICED_INTERVALS = 3
 #: Maximum number of finished calls whose tokens are remembered while a caller may still be waiting.
 ENDED_CALLS = 65_536

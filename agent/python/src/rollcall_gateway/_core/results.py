@@ -67,7 +67,7 @@ class ReplayBuffer:
         return [result.token for result, _, _ in (*self._sent.results, *self._unsent.results)]
 
     def replay(self, until: float) -> list[Result]:
-        """Returns all buffered results for replay, and retains the unsent ones as sent until `until`."""
+        """Returns all buffered results for replay. Unsent ones move to the sent queue and expire at `until`."""
         results = [result for result, _, _ in (*self._sent.results, *self._unsent.results)]
         while self._unsent.results:
             self._sent.push(self._unsent.pop(), until)
@@ -77,8 +77,8 @@ class ReplayBuffer:
 class EndedCalls:
     """The tokens of recently finished calls.
 
-    A node treats a call that a complete `Attach` does not list as never started, so this list must
-    be marked incomplete whenever it evicts a call early.
+    If an `Attach` declares its lists of calls complete, the node concludes that any unlisted call
+    never started. This list must therefore be marked incomplete whenever it evicts a call early.
     """
 
     def __init__(self) -> None:

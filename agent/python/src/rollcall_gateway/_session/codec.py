@@ -98,7 +98,7 @@ def varint(value: int) -> bytes:
     return bytes(out)
 
 
-#: `varint` for values that recur, such as lengths.
+#: A memoized `varint`, for values that recur, such as lengths.
 cached_varint = lru_cache(maxsize=4_096)(varint)
 
 

@@ -291,7 +291,7 @@ class Ping:
 
 @dataclass
 class Pong:
-    """The response to a `Ping`, or with number 0 an unprompted sign of life."""
+    """The response to a `Ping`. A device also sends `Pong` with number 0 unprompted, to show that it is alive."""
 
     number: int = uint(1)
 

@@ -1,5 +1,6 @@
 """The client side of an open WebSocket (RFC 6455), shared by devices and callers.
 
-The `websockets` library spends more time on each message than the rest of a call takes. These modules instead parse
-all messages of a read together, and write many messages with one system call.
+The per-message overhead of the `websockets` library exceeds the cost of the rest of a call. These
+modules instead parse all messages from one socket read together, and write many messages with one
+system call.
 """

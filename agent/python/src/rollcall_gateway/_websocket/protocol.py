@@ -45,7 +45,7 @@ class WebSocket(asyncio.BufferedProtocol, ABC):
 
     @abstractmethod
     def ended(self, why: str) -> None:
-        """Handles the end of the connection, unless `abort` ended it. `why` completes "the connection …"."""
+        """Handles the end of the connection, unless `abort` ended it. `why` is a phrase such as "was closed"."""
 
     def take_over(self, transport: asyncio.Transport, received: bytes, buffer_bytes: int) -> None:
         """Starts to serve `transport`, on which `received` has already arrived after the handshake."""

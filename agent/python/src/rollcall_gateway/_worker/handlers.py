@@ -72,7 +72,7 @@ class Action:
         self.is_async = is_async(function)
         #: The number of arguments to pass: 0, 1 (the value) or 2 (the value and the `Call`).
         self.arity = _arity(function)
-        #: The time from which the handler is expected to return promptly; infinite until it has run.
+        #: The time until which the handler is assumed to be slow; infinite until it has run once.
         self.prompt_from = math.inf
         if self.arity > 2:
             raise TypeError(
@@ -165,7 +165,7 @@ class Handlers:
         run.task = create_handler_task(self._loop, self._run(run))
 
     def schedule_turn(self) -> None:
-        """Schedules `_end_turn` behind the first steps of the handlers that were just started."""
+        """Schedules `_end_turn` to run after the first step of each handler that was just started."""
         if not self._is_turn_scheduled and (self._started or self._finished):
             self._is_turn_scheduled = True
             self._loop.call_soon(self._end_turn)
@@ -256,7 +256,7 @@ class Handlers:
         self._finish(run, outcome)
 
     async def _check_health(self) -> Reply:
-        """Passes through the event loop and, if there are plain functions, the thread pool, to detect a hang."""
+        """Runs a health check. If any handler is a plain function, waits for a free thread to detect a hung pool."""
         if not all(action.is_async for action in list(self._actions.values())):
             await asyncio.wrap_future(self._threads.submit(lambda: None))
         return Reply(b"")

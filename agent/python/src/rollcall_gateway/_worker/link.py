@@ -45,7 +45,7 @@ class Link(WebSocket):
         self.event_room = EventRoom()
         #: Events that any thread has emitted and charged to `event_room`, until `queue_events` takes them.
         self.emitted: deque[Event] = deque()
-        #: The time until which the connection counts as active.
+        #: The time at which the connection becomes idle, unless it receives more data.
         self.active_until = 0.0
         self._server = server
         self._report = report
@@ -53,7 +53,7 @@ class Link(WebSocket):
         self._loop = asyncio.get_running_loop()
         self._is_ending = False
         self._is_flush_scheduled = False
-        #: True if a sign of life was sent since the last read.
+        #: True if an unprompted `Pong` was sent since the last read.
         self._has_shown_life = False
         self._dialling = asyncio.create_task(self._dial(dialler))
 
@@ -77,7 +77,7 @@ class Link(WebSocket):
             self.write()
 
     def show_life(self) -> None:
-        """Writes `Pong{0}` immediately, once for all the calls of a read."""
+        """Writes an unprompted `Pong` immediately, to show that the device is alive. Sends at most one per read."""
         if self.is_writable and not self._has_shown_life:
             self._has_shown_life = True
             self.frames.add(_SIGN_OF_LIFE)

@@ -41,6 +41,6 @@ def compressed(reply: Reply) -> Reply:
 
 
 def failure_of(action: str, error: BaseException, context: str = "") -> Failed:
-    """Logs an exception and describes it for the caller. `context` explains one that the handler did not raise."""
+    """Logs an exception and describes it for the caller. `context` is set if the handler did not raise it."""
     log_exception(f"the handler of {action!r} failed" + (f": {context}" if context else ""), error)
     return Failed(describe(error) + (f" ({context})" if context else ""))

@@ -66,8 +66,9 @@ async def _guarded(coroutine: Coroutine[Any, Any, Any], handler: Handler) -> Any
     try:
         return await coroutine
     except (SystemExit, KeyboardInterrupt) as error:
-        # Let the exit propagate if a signal caused it or the handler has already returned. Programs
-        # restart on request by exiting from a task after the reply.
+        # Let the exit propagate if a signal caused it or the handler has already returned. A
+        # handler that restarts the program typically replies first, and then exits from a
+        # background task.
         if handler.is_finished or is_from_signal(error):
             raise
         raise RuntimeError(f"a task of the handler raised {describe(error)}") from error

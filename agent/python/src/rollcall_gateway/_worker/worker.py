@@ -185,7 +185,8 @@ class Worker:
     def _start(self, link: Link, call_id: int, call: Call, deadline: float | None, now: float) -> None:
         action = self._handlers.action_of(call.action)
         if action and (now < action.prompt_from or now > link.active_until):
-            # The handler may block the event loop, which could then not respond to the node's probe.
+            # The handler may block the event loop, and so delay the response to a ping from the
+            # node.
             link.show_life()
         compress_up_to = self._max_payload if call.accept_gzip and self._compresses else 0
         self._handlers.start(Run(call_id, call, action, now, deadline, compress_up_to))
