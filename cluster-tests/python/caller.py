@@ -98,7 +98,7 @@ def failure_of(call):
         answer = call()
     except grpc.RpcError as error:
         return error.code().name, *told(error)
-    raise AssertionError(f"it succeeded: {answer}")
+    raise AssertionError(f"the call succeeded unexpectedly: {answer}")
 
 
 def without_a_pause(calls, group, kind):
@@ -126,6 +126,7 @@ def without_a_pause(calls, group, kind):
                 answered(request, seen)
                 seen["answered"] += 1
             except grpc.RpcError as error:
+                # The reason is empty if the error came from gRPC itself rather than from a node.
                 seen[f"{error.code().name}, {told(error)[0] or 'without a word of a node'}: {error.details()}"] += 1
         return seen
 

@@ -29,16 +29,17 @@ USES_PACKAGES = True
 CALL_INTERVAL_SECONDS = 0.1
 IMMEDIATE_SECONDS = 0.1
 GIVE_UP_SECONDS = 60
-# Exceeds the number of swallowed calls, so that none is refused for lack of capacity.
+# Exceeds the number of calls that are lost on the link, so that none is refused for lack of
+# capacity.
 CAPACITY = 1024
-# A reply proves that the device is alive, so a slow device is first left alone for longer than a
-# node needs to consider it silent.
+# A reply proves that the device is alive, so the small calls start only after this delay. It is
+# longer than a node needs to consider an unresponsive device silent.
 QUIET_SECONDS = 4
 
 
 @dataclass(frozen=True)
 class SlowCase:
-    """A call that keeps a live device or its link busy, and the interval of the small calls beside it."""
+    """A call that keeps a live device or its link busy, and the interval between concurrent small calls."""
 
     name: str
     shape: Shape
@@ -79,7 +80,7 @@ async def run(lab: Lab, options: argparse.Namespace) -> None:
         )
         return device, link
 
-    detection = Table("Time from the first swallowed call until calls by name fail immediately:")
+    detection = Table("Time from the first lost call until calls by name fail immediately:")
     slow = {(case, library): (await start(library, case.shape))[0] for case in SLOW_CASES for library in Library}
     failures: dict[tuple[SlowCase, Library], list[Response]] = {key: [] for key in slow}
     for _ in range(options.rounds):
@@ -141,7 +142,7 @@ async def time_to_detect(client: HttpClient, device: Device, link: Link) -> floa
 
 
 async def failed_calls(client: HttpClient, device: Device, case: SlowCase) -> list[Response]:
-    """Makes the slow call with small calls beside it, and returns those that failed."""
+    """Makes the slow call and concurrent small calls, and returns the failed responses."""
     failures = []
 
     async def call(action: str, payload: bytes) -> None:

@@ -90,13 +90,13 @@ async def run(lab: Lab, options: argparse.Namespace) -> None:
     async with asyncio.TaskGroup() as tasks:
         seeds = range(options.seed * options.links, (options.seed + 1) * options.links)
         starting = [tasks.create_task(start_contenders(lab, node, shape, seed)) for seed in seeds]
-    # Rotating the order spreads any effect of a predecessor over all contenders.
+    # Rotate the order on each link, so that no contender always runs first or last.
     links = [rotate(task.result(), index) for index, task in enumerate(starting)]
 
     document = content.generate(JSON)[0]
     factor = len(document) / len(gzip.compress(document, http_server.GZIP_LEVEL))
     plain = Table(f"Latency on {options.links} links with {shape}:", "Plain HTTP")
-    compressed = Table(f"The same beside HTTP with gzip, which shrinks the JSON {factor:.1f} times:", HTTP_GZIP)
+    compressed = Table(f"Latency compared with HTTP with gzip, which shrinks the JSON {factor:.1f} times:", HTTP_GZIP)
     for _ in range(options.rounds):
         samples: Samples = defaultdict(list)
         for phase in (measure_alone, measure_mixed):
@@ -124,8 +124,9 @@ async def start_contenders(lab: Lab, node: Node, shape: Shape, seed: int) -> lis
     for library in LIBRARIES:
         device = await start_device(lab, node, library, link.interface, link=link)
         contenders.append(Contender(library, node.client().accepting_gzip(), device.path))
-    # TCP leaves slow start earlier on a connection that has lost packets before. Both HTTP
-    # contenders share their connections, so that these have the same history as a device's.
+    # TCP leaves slow start earlier on a connection that has lost packets before. The two HTTP
+    # contenders share their connections, so that these have seen as much traffic and loss as the
+    # connection of a device.
     http = HttpClient(link.far_address, HTTP_SERVER_PORT)
     contenders += [Contender(HTTP, http, "/{}".format), Contender(HTTP_GZIP, http.accepting_gzip(), "/{}".format)]
     for contender in contenders:
@@ -143,7 +144,7 @@ async def measure_alone(contenders: list[Contender], samples: Samples) -> None:
 
 
 async def measure_mixed(contenders: list[Contender], samples: Samples) -> None:
-    """Measures small calls beside large replies and long calls."""
+    """Measures small calls while large replies and long-running calls are in flight."""
 
     async def sample(row: str, contender: Contender, request: bytes, delay: float) -> None:
         await asyncio.sleep(delay)
@@ -151,7 +152,8 @@ async def measure_mixed(contenders: list[Contender], samples: Samples) -> None:
         samples[row, contender.name].append(latency)
 
     schedule = ((MIXED_SMALL, SMALL, SMALL_INTERVAL_SECONDS), (MIXED_JSON, JSON, JSON_INTERVAL_SECONDS))
-    # The long calls put nothing on the link while they wait, so they may outlast their contender's turn.
+    # The long-running calls cause no traffic while they wait, so they may still be running when the
+    # next contender is measured.
     async with asyncio.TaskGroup() as long_calls:
         for contender in contenders:
             for _ in range(LONG_CALLS):

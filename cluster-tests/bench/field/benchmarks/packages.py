@@ -59,7 +59,7 @@ async def run(lab: Lab, options: argparse.Namespace) -> None:
         )
     await finish_slow_start()
 
-    rates = Table(f"Calls per second, beside {tools.NATS_PYTHON} and {tools.NATS_JAVASCRIPT}:", "NATS")
+    rates = Table(f"Calls per second, compared with {tools.NATS_PYTHON} and {tools.NATS_JAVASCRIPT}:", "NATS")
     cpu = Table("CPU time per call:", "NATS")
     for _ in range(options.rounds):
         for library, (rollcall, nats) in pairs.items():

@@ -1,4 +1,4 @@
-"""A minimal HTTP/1.1 client with keep-alive connections, used for both Rollcall and its peers.
+"""A minimal HTTP/1.1 client with keep-alive connections, used for both Rollcall and the baseline servers.
 
 It sends each request in one write and never retries, so a measured call is exactly one exchange.
 """

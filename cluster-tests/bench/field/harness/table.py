@@ -9,7 +9,7 @@ from typing import Literal
 
 @dataclass(frozen=True)
 class Goal:
-    """A bound on a row's value, or on its ratio to the peer."""
+    """A bound on a row's value, or on its ratio to the peer, the system that Rollcall is compared with."""
 
     subject: Literal["value", "ratio"]
     relation: Literal["≤", "≥"]

@@ -1,4 +1,4 @@
-"""Finds external programs, and installs the dependencies of the packages and their peers."""
+"""Finds external programs, and installs the dependencies of the Rollcall packages and the NATS clients."""
 
 import os
 import shutil

@@ -1,1 +1,1 @@
-"""The devices, callers, peers and network emulators that the benchmarks run as processes."""
+"""The devices, callers, baseline servers and network emulators that the benchmarks run as processes."""
