@@ -4,7 +4,9 @@ export type Texts = Record<string, string>;
 /** Labels or metadata as an argument. Numbers and booleans are converted to strings. */
 export type TextsInput = Readonly<Record<string, string | number | bigint | boolean>> | ReadonlyMap<string, string | number | bigint | boolean>;
 
-/** The address of a node, or a list of addresses. A string may hold several, separated by commas. */
+/**
+ * The address of a node, or a list of addresses. A string may hold several, separated by commas.
+ */
 export type Addresses = string | URL | Iterable<string | URL>;
 
 /** A WebSocket class, such as the browser's `WebSocket` or the class from the `ws` package. */
@@ -165,8 +167,8 @@ export interface ClientOptions {
   /** The default namespace of requests. Defaults to `default`. */
   namespace?: string;
   /**
-   * Sends calls over one WebSocket per node, and by HTTP where that is not possible. If `false`,
-   * each call is an HTTP request. Defaults to `true`, unless `fetch` is set.
+   * Sends calls over one WebSocket per node, and falls back to HTTP where that is not possible. If
+   * `false`, each call is an HTTP request. Defaults to `true`, unless `fetch` is set.
    */
   multiplex?: boolean;
   /** Lets devices compress their replies, which the client decompresses. Defaults to `true`. */

@@ -1,6 +1,6 @@
-// The entry point for Node.js. It has the same API as index.js, with these replacements: a WebSocket
-// client that works in every supported version and reports why a connection failed, a `fetch` for
-// subscriptions that has no idle timeout, and zlib for compression.
+// The entry point for Node.js. It has the same API as index.js, with these replacements: a
+// WebSocket client that works in every supported version and reports why a connection failed, a
+// `fetch` for subscriptions that has no idle timeout, and zlib for compression.
 import { AsyncLocalStorage } from 'node:async_hooks';
 
 import { Client as AnyClient } from './src/client/client.js';

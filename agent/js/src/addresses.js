@@ -16,7 +16,8 @@ export function parseUrl(address) {
 
 /**
  * Returns the base URL of each node, without a trailing slash or `/v1/attach`.
- * @param {unknown} urls a string or a `URL`, or a list of them; a string may hold several, separated by commas
+ * @param {unknown} urls a string or a `URL`, or a list of them; a string may hold several,
+ *   separated by commas
  * @param {readonly string[]} schemes the accepted URL schemes; error messages suggest the first one
  */
 export function baseUrls(urls, schemes) {

@@ -1,5 +1,6 @@
-// Validates the arguments of the public API. Each function returns the value in the type that the protocol needs, or throws a
-// TypeError that names the argument. For optional arguments, `undefined` and `null` mean absent.
+// Validates the arguments of the public API. Each function returns the value in the type that the
+// protocol needs, or throws a TypeError that names the argument. For optional arguments,
+// `undefined` and `null` mean absent.
 import { WARNED_OPTIONS } from './limits.js';
 import { typeOf } from './payload.js';
 import { isWellFormed } from './text.js';
@@ -123,7 +124,10 @@ export function metadataOf(value) {
   return isAbsent(value) ? undefined : textsOf('metadata', entriesOf('metadata', value).filter(([, item]) => !isAbsent(item)));
 }
 
-/** The option `device`, or its alias `deviceId`. @param {{ device?: unknown, deviceId?: unknown }} options */
+/**
+ * The option `device`, or its alias `deviceId`.
+ * @param {{ device?: unknown, deviceId?: unknown }} options
+ */
 export function deviceOf({ device, deviceId }) {
   const id = optional(name, 'device', device);
   const alias = optional(name, 'deviceId', deviceId);

@@ -22,7 +22,10 @@ export const advised = (wait, random = Math.random()) => wait * (1 + random / 10
 export const DIAL = /** @type {const} */ ({ min: 200, max: 30_000, jitter: [0.5, 1] });
 /** Backoff after a refusal that an operator has to fix, such as rejected credentials. */
 export const REFUSED = /** @type {const} */ ({ min: 2_000, max: 60_000, jitter: [0.5, 1] });
-/** Delay after `SUPERSEDED`, so that two processes do not keep displacing each other. */
+/**
+ * Delay after `SUPERSEDED`, so that two processes with the same device id do not keep displacing
+ * each other.
+ */
 export const MINUTE = /** @type {const} */ ({ min: 60_000, max: 60_000, jitter: [1, 1.5] });
 /** How long a caller uses HTTP after a WebSocket handshake has failed. */
 export const HANDSHAKE = /** @type {const} */ ({ min: 1_000, max: 60_000, jitter: [0.8, 1.2] });

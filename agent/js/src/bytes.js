@@ -22,7 +22,10 @@ export class ByteBuffer {
     this.length = length;
   }
 
-  /** Grows the capacity to `bytes`, or to the maximum size if that is less. @param {number} bytes */
+  /**
+   * Grows the capacity to `bytes`, or to the maximum size if that is less.
+   * @param {number} bytes
+   */
   reserve(bytes) {
     const capacity = Math.min(bytes, this.#maxBytes);
     if (capacity <= this.#bytes.length) return;
@@ -37,7 +40,7 @@ export class ByteBuffer {
 }
 
 const SLAB_BYTES = 4_096;
-/** The number and the range of sizes of the released buffers that a pool keeps. */
+/** How many released buffers a pool keeps for reuse, and the sizes that it accepts. */
 const SPARES = 4;
 const SPARE_BYTES = { min: 32 * 1024, max: 2 * 1024 * 1024 };
 

@@ -1,5 +1,6 @@
-// Describes and logs values that user code has thrown. Any operation on such a value can throw again: it may lack a prototype, have
-// throwing getters, or be a revoked Proxy. No function here throws.
+// Describes and logs values that user code has thrown. Any operation on such a value can throw
+// again: it may lack a prototype, have throwing getters, or be a revoked Proxy. No function here
+// throws.
 
 /**
  * Describes a thrown value.
@@ -63,7 +64,8 @@ export function logError(context, thrown) {
 }
 
 /**
- * Calls user code and logs its exception or rejection, either of which would otherwise end a Node.js process.
+ * Calls user code and logs its exception or rejection, either of which would otherwise end a
+ * Node.js process.
  * @param {string} name
  * @param {() => unknown} callback
  */

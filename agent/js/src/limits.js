@@ -76,15 +76,20 @@ export const KEPT_FOR = 60_000;
 
 /** Default heartbeat interval, unless `Welcome` specifies one. */
 export const HEARTBEAT_INTERVAL = 20_000;
-/** Minimum of the option `heartbeat`. A smaller value was probably meant in seconds. */
+/** Minimum value of the `heartbeat` option. A smaller value was probably meant in seconds. */
 export const HEARTBEAT_MIN = 1_000;
-/** A handler that ends within this time cannot make the node consider the device silent. */
+/**
+ * A handler that returns within this time is considered fast: it cannot delay a `Pong` long enough
+ * for the node to consider the device unresponsive.
+ */
 export const PROMPT_HANDLER = 250;
 /** How long an action that has blocked the event loop is expected to do so again. */
 export const BLOCKING_KNOWN_FOR = 60_000;
-/** Maximum age of the latest unprompted `Pong` when a prompt handler starts. */
+/** Maximum age of the latest unsolicited `Pong` when a fast handler starts. */
 export const ALIVE_INTERVAL = 1_000;
-/** After a handler has blocked the event loop for this long, results are written without batching. */
+/**
+ * After a handler has blocked the event loop for this long, results are written without batching.
+ */
 export const BATCH_DELAY = 1;
 /** Heartbeat intervals of silence after which the connection is dropped. */
 export const SILENT_INTERVALS = 2;
@@ -123,7 +128,10 @@ export const LEARNED_SERVERS = 32;
 
 /** Maximum size of an incoming message. Ample for a chunk, or a call's names and metadata. */
 export const MESSAGE_BYTES = 8 * 1024 * 1024;
-/** Maximum queued frames for a node that does not read: four per call at the highest capacity. */
+/**
+ * Maximum queued frames for a node that does not read: four per call at the maximum device
+ * capacity.
+ */
 export const QUEUED_FRAMES = 4 * 65_536;
 /** Maximum size of a subscription message: the largest payload in Base64, with headroom. */
 export const LINE_BYTES = 2 * PAYLOAD_BYTES;
@@ -156,11 +164,16 @@ export const RETRY_TOKENS = 100;
 /** Tokens added to the retry budget per successful call, so ten successes allow one retry. */
 export const RETRY_EARNS = 0.1;
 
-/** The largest payload that a node can be configured to allow. Bounds replies that arrive by HTTP. */
+/**
+ * The largest payload that a node can be configured to allow. Bounds replies received over HTTP.
+ */
 export const REPLY_BYTES = 256 * 1024 * 1024;
 /** Maximum size of a message on a call stream: the largest reply, with headroom. */
 export const REPLY_MESSAGE_BYTES = REPLY_BYTES + 1024 * 1024;
-/** Larger calls go by HTTP, because they would delay the other calls on a stream. */
+/**
+ * Maximum size of a call on a stream. Larger calls use HTTP, because they would delay the other
+ * calls on a stream.
+ */
 export const STREAM_CALL_BYTES = 1024 * 1024;
 /** The node's limit on the calls in flight on one stream. */
 export const STREAM_CALLS = 10_000;
@@ -168,23 +181,28 @@ export const STREAM_CALLS = 10_000;
 export const STREAM_BYTES = 32 * 1024 * 1024;
 /** A batch of calls is split into messages of about this size. */
 export const PACKET_BYTES = 32 * 1024;
-/** Maximum streams per node, including those that only finish their calls. */
+/** Maximum streams per node, including retired ones that are still finishing their calls. */
 export const STREAMS = 16;
-/** How long calls wait for a stream's handshake before they take another route. */
+/** How long calls wait for a stream's handshake before they use another node or HTTP. */
 export const HANDSHAKE_WAIT = 1_000;
 /** Timeout for a stream's handshake, which continues after calls have stopped waiting for it. */
 export const HANDSHAKE_TIMEOUT = 5_000;
-/** Minimum age of a stream before another token replaces it, so that handshakes stay rare. */
+/**
+ * Minimum age of a stream before a token change causes it to be replaced, so that handshakes stay
+ * rare.
+ */
 export const TOKEN_CHANGE_INTERVAL = 1_000;
 /** A token must outlive a call on a stream by this much, to allow for clock skew. */
 export const TOKEN_MARGIN = 5_000;
-/** Maximum times that a call is resent on a stream without having run, before it goes by HTTP. */
+/**
+ * Maximum times that a call is resent on a stream without having run, before it falls back to HTTP.
+ */
 export const RESENDS = 3;
 /** Interval at which a stream with calls in flight checks their deadlines and its liveness. */
 export const STREAM_TICK = 250;
-/** Silence after which a stream with calls in flight pings the node. */
+/** Time without incoming data after which a stream with calls in flight pings the node. */
 export const STREAM_PING_AFTER = 2_000;
-/** Silence after which a stream takes no new calls. */
+/** Time without incoming data after which a stream accepts no new calls. */
 export const STREAM_SILENT_AFTER = 5_000;
 /** Idle time after which a stream is closed. */
 export const STREAM_IDLE = 30_000;

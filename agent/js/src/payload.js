@@ -12,7 +12,10 @@ const utf8 = new TextDecoder('utf-8', { fatal: true });
 
 /** @typedef {{ payload: Uint8Array<ArrayBuffer>, contentType: string }} Payload */
 
-/** The built-in type of a value. Unlike `instanceof`, it also recognizes values from other realms. @param {unknown} value */
+/**
+ * The built-in type of a value. Unlike `instanceof`, it also recognizes values from other realms.
+ * @param {unknown} value
+ */
 export const typeOf = (value) => Object.prototype.toString.call(value).slice('[object '.length, -1);
 
 /**
@@ -57,7 +60,10 @@ function copyOf(data) {
   return new Uint8Array(new Uint8Array(buffer, byteOffset, byteLength));
 }
 
-/** Allows a later payload to overwrite one that nothing refers to any more. @param {Uint8Array} payload */
+/**
+ * Returns a payload's buffer to the pool. Nothing may refer to the payload afterwards.
+ * @param {Uint8Array} payload
+ */
 export const releasePayload = (payload) => pool.release(payload);
 
 /** Built-in types that `JSON.stringify` preserves even if they have no enumerable properties. */

@@ -3,7 +3,7 @@ import type { WebSocketConstructor } from '../index.js';
 
 /** A WebSocket. Only the package's own client for Node.js has the optional members. */
 export interface Socket extends InstanceType<WebSocketConstructor> {
-  /** The total received so far, including parts of incomplete messages. */
+  /** The number of bytes received so far, including parts of incomplete messages. */
   readonly bytesReceived?: number;
   /** Called when a full send buffer has emptied. */
   ondrain?: (() => void) | null;
@@ -22,7 +22,9 @@ export type Gunzip = (data: Uint8Array, maxBytes: number) => Promise<Uint8Array>
 export interface ClientPlatform {
   /** Opens the WebSocket of a call stream. Absent if the runtime has no WebSocket. */
   openSocket?: (url: string, protocol: string, token: string) => Socket;
-  /** Runs `flush` at the end of this turn, or as early as possible if `isUrgent`. */
+  /**
+   * Runs `flush` at the end of this event loop iteration, or as early as possible if `isUrgent`.
+   */
   schedule: (flush: () => void, isUrgent: boolean) => void;
   gunzip?: Gunzip;
   /** The `fetch` implementation for streaming responses. */

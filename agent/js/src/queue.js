@@ -1,5 +1,6 @@
 /**
- * A FIFO queue with amortized constant-time operations. `Array.prototype.shift` is linear for large arrays.
+ * A FIFO queue with amortized constant-time operations. `Array.prototype.shift` is linear for large
+ * arrays.
  * @template T
  */
 export class Queue {

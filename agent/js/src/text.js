@@ -1,4 +1,5 @@
-// Strings with lone surrogates have no UTF-8 encoding. `TextEncoder` and `URLSearchParams` silently replace them with U+FFFD.
+// Strings with lone surrogates have no UTF-8 encoding. `TextEncoder` and `URLSearchParams` silently
+// replace them with U+FFFD.
 
 /** With the `u` flag, a surrogate pair is one code point and does not match. */
 const LONE_SURROGATES = /[\ud800-\udfff]/gu;

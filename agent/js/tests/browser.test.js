@@ -93,7 +93,7 @@ test('a connection blocked by Content-Security-Policy reports the likely causes'
   assert.match(why, /cannot connect to ws:.*the page's Content-Security-Policy does not allow the address/);
 });
 
-test('a browser client calls and subscribes without newer APIs', { skip }, async (t) => {
+test('calls and subscriptions work without the APIs that the oldest supported browsers lack', { skip }, async (t) => {
   const next = await open(t, `
     const client = new Client(location.origin, { token: async () => 'secret' });
     const abort = new AbortController();
@@ -131,7 +131,7 @@ test('a browser client multiplexes calls, and asks for gzip only if it can decom
   assert.deepEqual(messages.map(({ frames }) => frames), [1, 50]);
 });
 
-test('a browser device compresses replies, and announces itself before a handler blocks', { skip }, async (t) => {
+test('a browser device compresses replies, and sends a Pong before running a blocking handler', { skip }, async (t) => {
   const node = await MockNode.start(t);
   // The handler `block` never returns.
   await open(t, `new Device('${node.url}', { id: 'tab-1', group: 'pages', actions: { large: () => 'a'.repeat(1e6), block() { for (;;); } } });`);

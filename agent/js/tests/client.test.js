@@ -89,7 +89,7 @@ test('retries an UNKNOWN outcome only if idempotent, with the same request id', 
   assert.equal(once.requests.length, 1);
 });
 
-test('accepts a policy rule reply without a device id', async (t) => {
+test('accepts a reply without a device id, as produced by a group policy rule', async (t) => {
   const { url } = await serve(t, (response) => reply(response, 'no reader is here', { 'rollcall-device-id': '', 'content-type': 'text/plain' }));
   const { value, deviceId } = await new Client(url).call('g', 'a');
   assert.deepEqual([value, deviceId], ['no reader is here', '']);

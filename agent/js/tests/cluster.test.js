@@ -1,5 +1,6 @@
-// Devices and callers against real nodes. cluster-tests/tests/integration/libraries/javascript.rs starts them and names their addresses,
-// separated by commas: ROLLCALL_API (http://…) and ROLLCALL_DEVICES (ws://…).
+// Tests devices and callers against real nodes.
+// cluster-tests/tests/integration/libraries/javascript.rs starts the nodes and passes their
+// comma-separated addresses in ROLLCALL_API (http://…) and ROLLCALL_DEVICES (ws://…).
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -17,7 +18,7 @@ const [apis, ports] = [api.split(','), devices.split(',')];
 /** How long calls wait for a device's registration to reach all nodes, in milliseconds. */
 const connectWait = 20_000;
 
-/** Attaches a device until the test has ended. */
+/** Attaches a device that is closed after the test. */
 async function attach(t, urls, options) {
   const device = new Device(urls, options);
   t.after(() => device.close({ grace: 0 }));
@@ -25,7 +26,10 @@ async function attach(t, urls, options) {
   return device;
 }
 
-/** A proxy in front of a node's port, which counts the bytes in both directions and can cut its connections. */
+/**
+ * A proxy in front of a node's port, which counts the bytes in both directions and can cut its
+ * connections.
+ */
 async function cuttable(t, url) {
   const { protocol, hostname, port } = new URL(url);
   const open = new Set();
@@ -52,7 +56,7 @@ async function multiplexing(t, group) {
   const proxy = await cuttable(t, apis[0]);
   const byHttp = t.mock.fn(fetch);
   const client = new Client(proxy.url, { fetch: byHttp, multiplex: true });
-  // On a slow machine, the first calls go by HTTP while the handshake continues.
+  // On a slow machine, the first calls use HTTP while the handshake continues.
   do {
     byHttp.mock.resetCalls();
     await client.call(group, 'echo', undefined, { connectWait });
@@ -128,7 +132,7 @@ test('failures report their reason and outcome', { skip }, async (t) => {
   await stopped;
 });
 
-test('calls have the same results on a stream and by HTTP', { skip }, async (t) => {
+test('calls have the same results on a stream and over HTTP', { skip }, async (t) => {
   const actions = {
     echo: (value) => value,
     context: (_, { group, metadata, contentType }) => ({ group, metadata, contentType }),
@@ -153,7 +157,7 @@ test('calls have the same results on a stream and by HTTP', { skip }, async (t) 
   await assert.rejects(multiplexed.client.call('js-same', 'hang', 1, { timeout: 2_000 }), { reason: 'DEADLINE', outcome: 'UNKNOWN' });
 });
 
-test('concurrent calls share a connection, and are UNKNOWN when it is lost', { skip }, async (t) => {
+test('concurrent calls share a connection, and fail with an UNKNOWN outcome when it is lost', { skip }, async (t) => {
   let running = 0;
   const hang = async (_, { signal }) => ((running += 1), await once(signal, 'abort'), (running -= 1));
   await attach(t, ports[0], { id: 'js-shared', group: 'js-shared', capacity: 100, actions: { echo: () => {}, hang } });
@@ -251,7 +255,7 @@ test('calls and commands preserve metadata names', { skip }, async (t) => {
   }
 });
 
-test("the manual's examples work", { skip }, async (t) => {
+test("the JavaScript examples in the documentation work", { skip }, async (t) => {
   const page = (section) => readFileSync(new URL(`../../../docs/${section}/javascript.md`, import.meta.url), 'utf8');
   const manual = page('devices') + page('calling');
   const [device, caller, command, subscriber] = [...manual.matchAll(/^```js\n(.*?)^```/gms)].map(([, code]) =>
@@ -269,7 +273,8 @@ test("the manual's examples work", { skip }, async (t) => {
   };
   const said = async (code) => Buffer.concat(await run(code).stdout.toArray()).toString();
   run(device);
-  // Wait until the device is reachable through every node, because the examples may use any of them.
+  // Wait until the device is reachable through every node, because the examples may use any of
+  // them.
   for (const api of apis) {
     await new Client([api]).call('boards', 'add', { a: 0, b: 0 }, { connectWait });
   }

@@ -165,14 +165,14 @@ withDevice('large payloads are chunked with credit-based flow control', plain, a
   line.send({ slot: 1, credit: { tag: 1, bytes: 16 } });
   const parts = [await line.next('chunk'), await line.next('chunk')];
   assert.deepEqual(parts.map(({ data, last }) => [text(data), last]), [[long.slice(10, 20), false], [long.slice(20), true]]);
-  // Chunks that do not add up cause a reconnect.
+  // Chunks that do not add up to the announced length cause a reconnect.
   line.call(3, 'echo', 'abc', { payloadBytes: 26 });
   await line.next('credit');
   line.send({ slot: 1, chunk: { tag: 3, data: Buffer.from('d'), last: true } });
   assert.equal(await line.closed.next('the connection to close'), 4_000);
 });
 
-test('an oversized reply fails with its size', async (t) => {
+test('an oversized reply fails with an error that reports its size', async (t) => {
   const node = await MockNode.start(t);
   start(t, node.url, { actions: { large: () => new Uint8Array(101) } });
   const line = await node.accept();
@@ -243,7 +243,7 @@ test('reconnects and delivers results on the new connection', async (t) => {
   assert.deepEqual(states.map(({ name }) => name), ['attached', 'waiting', 'attached']);
 });
 
-test('Attach lists a call that finished offline while its caller may still wait', async (t) => {
+test('Attach lists a call that finished during a disconnect, as long as its caller may still be waiting', async (t) => {
   const gate = door();
   const node = await MockNode.start(t);
   const clock = performance.now.bind(performance);
@@ -294,7 +294,7 @@ test('an idempotent call runs once', async (t) => {
   assert.equal(runs, 1);
 });
 
-test('GoAway attaches to another node before closing the old connection', async (t) => {
+test('after GoAway, the device attaches to another node before closing the old connection', async (t) => {
   const gate = door();
   const [one, other] = [await MockNode.start(t), await MockNode.start(t)];
   const actions = { wait: async () => (await gate.opened, 'done'), now: () => 'now' };
@@ -314,7 +314,7 @@ test('GoAway attaches to another node before closing the old connection', async 
   assert.equal(
     (await old.next('refused')).reason,
     RefusedReason.STALE_EPOCH,
-    'old connection should refuse calls after the move',
+    'old connection should refuse calls once the new one is attached',
   );
   old.send({ slot: 1, superseded: { winnerEpoch: 2n, sameInstance: true } });
   gate.open();
@@ -399,7 +399,7 @@ test('a closing device does not reconnect after GoAway', async (t) => {
   line.send({ goAway: { code: 1, reconnectAfter: { seconds: 0n, nanos: 1_000_000 } } });
   line.send({ ping: { number: 2n } });
   await line.next('pong');
-  // Wait longer than the delay after which the device would move.
+  // Wait longer than the delay after which the device would reconnect.
   await new Promise((resolve) => setTimeout(resolve, 50));
   gate.open();
   assert.equal(text((await line.next('result')).payload), '"done"');
@@ -436,7 +436,7 @@ test('the constructor rejects invalid addresses and options', () => {
   for (const [url, lacking] of bad) assert.throws(() => new Device(url, { ...options, ...lacking }), TypeError, `${url}`);
 });
 
-test('dials preferred nodes, then the last good node, then the rest', () => {
+test('dials preferred nodes, then the node of the last successful attach, then the rest', () => {
   const servers = new Servers(['wss://a:1', 'https://b:1/', 'wss://c:1/rollcall'], true);
   const next = (times) => Array.from({ length: times }, () => servers.next(0).slice(6));
   assert.deepEqual(next(3), ['a:1/v1/attach', 'b:1/v1/attach', 'c:1/rollcall/v1/attach']);

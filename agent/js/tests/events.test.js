@@ -75,7 +75,7 @@ test('sends Started only for calls that request it', async (t) => {
   const same = { idempotent: true, requestId: 'r' };
   line.call(1, 'work', 'x', { ...same, reportStart: true });
   assert.deepEqual(await line.next('started'), { tag: 1 });
-  // A call that joins the execution also gets `Started`, but only if it requested it.
+  // A duplicate call that joins the running execution also gets `Started` if it sets `reportStart`.
   line.call(2, 'work', 'x', same);
   line.call(3, 'work', 'x', { ...same, reportStart: true });
   assert.deepEqual(await line.next('started'), { tag: 3 });

@@ -59,7 +59,7 @@ const workloads = {
 };
 
 for (const [name, run] of Object.entries(workloads)) {
-  test(`work is linear in the ${name}`, () => {
+  test(`CPU time is linear in the number of ${name}`, () => {
     // Both measurements process the same total input, so their ratio is 1 for linear work and up to
     // 100 for quadratic work. The small inputs run first to warm up the JIT compiler, whose threads
     // count as CPU time.
@@ -69,7 +69,7 @@ for (const [name, run] of Object.entries(workloads)) {
   });
 }
 
-test('fragments and lines beyond the limit are refused', () => {
+test('invalid WebSocket fragments and oversized messages and lines are rejected', () => {
   const frames = new FrameReader(4);
   frames.read(Buffer.from([0x02, 3, 1, 2, 3]));
   assert.throws(() => frames.read(Buffer.from([0x00, 2, 4, 5])), /5 bytes is too large/);
@@ -96,7 +96,7 @@ test('line parsing is independent of chunk boundaries', () => {
   }), { seed: 1 });
 });
 
-test('an Attach can list the calls of a device at the highest capacity', () => {
+test('an Attach frame can list all calls of a device with the maximum capacity', () => {
   const running = Array(65_536 + 16_384).fill(Uint8Array.of(1));
   assert.equal(decode(AttachRequest, encode(AttachRequest, { attach: { running } })).attach.running.length, running.length);
 });

@@ -156,7 +156,7 @@ test('a JSON value arrives unchanged, lone surrogates included', async () => {
   }), { seed: 1 });
 });
 
-test('a value that JSON would silently lose is refused', async () => {
+test('a value that JSON.stringify would silently discard is rejected', async () => {
   const lost = [
     new Map([[1, 2]]), new Set([1]), NaN, -Infinity, Object(NaN), new Date(NaN), 1n, /a/, new Error('a'), [1].values(), runInNewContext('new Map()'),
     Readable.from([1]),
@@ -175,12 +175,12 @@ test('binary data from another realm stays binary', async () => {
   }
 });
 
-test('text is decoded by its charset', () => {
+test('text is decoded with the charset of its content type', () => {
   assert.equal(fromPayload(Uint8Array.of(0xe9), 'text/plain; charset=ISO-8859-1'), 'é');
   assert.equal(fromPayload(Uint8Array.of(0x22, 0xd6, 0xd0, 0x22), 'application/json;charset="GBK"'), '中');
 });
 
-test('a handler can copy its context, replace the signal, and first read it after the abort', async (t) => {
+test('a handler can copy its context and replace the signal, and a signal first read after cancellation is aborted', async (t) => {
   let resume;
   let seen;
   const wait = async (_, call) => {

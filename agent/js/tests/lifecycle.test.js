@@ -1,4 +1,4 @@
-// Changes to a running device: new actions, and close() from within a handler.
+// Tests changes to a running device: new actions, and close() from within a handler.
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { setImmediate as settled } from 'node:timers/promises';
@@ -43,7 +43,7 @@ test('a handler added to the actions object is registered at the next heartbeat'
   assert.deepEqual((await line.next('update')).profile.actions, ['late']);
 });
 
-test('action() rejects invalid names, missing handlers and excess actions', async (t) => {
+test('action() rejects invalid names, missing handlers and more than 256 actions', async (t) => {
   const { device } = await attachDevice(t, {});
   for (const name of ['', 'x'.repeat(129), 'a\nb', '\ud83d', undefined]) assert.throws(() => device.action(name, () => {}), TypeError);
   assert.throws(() => device.action('a'), /must be a function/);

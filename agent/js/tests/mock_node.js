@@ -1,4 +1,5 @@
-// A mock node on loopback: a WebSocket server for devices that a test scripts.
+// A mock node on loopback: a WebSocket server that devices connect to, and whose frames are
+// controlled by the test.
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
@@ -82,7 +83,7 @@ class Line {
     return attach;
   }
 
-  /** Sends a call whose payload is text, or the first part of it. */
+  /** Sends a `Call` frame with `text` as its payload, or as the first chunk of its payload. */
   call(tag, action, text = '', fields = {}) {
     const payload = Buffer.from(text);
     const call = { tag, token: Buffer.from(`t${tag}`), epoch: 1n, action, payload, payloadBytes: payload.length, ...fields };

@@ -1,5 +1,5 @@
-// Tests what a device does to suit slow and metered networks: windows, heartbeats, liveness and
-// compression.
+// Tests the device features for slow and metered networks: flow-control windows, heartbeats,
+// liveness signals and compression.
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { Socket } from 'node:net';
@@ -18,7 +18,7 @@ import { attachDevice } from './mock_node.js';
 const text = (bytes) => Buffer.from(bytes).toString();
 const MARKER = { 'rollcall-content-encoding': 'gzip' };
 
-test('payloads within the windows need no credit', async (t) => {
+test('chunks within the flow-control window are sent without waiting for credit', async (t) => {
   const { line } = await attachDevice(t, { actions: { echo: (value) => value } });
   assert.equal(line.hello.windowBytes, 4 * 1024 * 1024);
   line.send({ window: { bytes: 10 } });
@@ -31,7 +31,7 @@ test('payloads within the windows need no credit', async (t) => {
   assert.equal(text((await line.next('chunk')).data), 'abcd');
 });
 
-test('the option heartbeat is validated and requested, and TCP keepalive is off', async (t) => {
+test('the heartbeat option is validated and sent in Hello, and TCP keepalive is off', async (t) => {
   const keepAlive = t.mock.method(Socket.prototype, 'setKeepAlive').mock;
   const { line } = await attachDevice(t, { heartbeat: 300_500 });
   assert.deepEqual(line.hello.heartbeatInterval, { seconds: 300n, nanos: 500_000_000 });
@@ -41,7 +41,10 @@ test('the option heartbeat is validated and requested, and TCP keepalive is off'
   }
 });
 
-/** Attaches a device through a fake socket, with a stopped clock. `sent` lists the frames that it has flushed. */
+/**
+ * Attaches a device through a fake socket, with a frozen clock. `sent` lists the frames that the
+ * device has flushed.
+ */
 async function simulate(t, actions, welcome) {
   const clock = { now: 1 };
   t.mock.method(performance, 'now', () => clock.now);
@@ -62,7 +65,7 @@ async function simulate(t, actions, welcome) {
   return { clock, device, socket, sent, call };
 }
 
-test('a device with a heartbeat of five minutes sends nothing, and waits ten for a frame', async (t) => {
+test('with a five-minute heartbeat, an idle device sends nothing and times out after ten minutes without a frame', async (t) => {
   const { clock, device, socket, sent } = await simulate(t, {}, { heartbeatInterval: { seconds: 300n } });
   const stateAfter = (seconds) => {
     for (let second = 0; second < seconds; second += 1) {
@@ -76,7 +79,7 @@ test('a device with a heartbeat of five minutes sends nothing, and waits ten for
   assert.deepEqual([sent, stateAfter(2)], [[], 'waiting']);
 });
 
-test('a Pong is flushed before a handler that may block, and rarely before a prompt one', async (t) => {
+test('a Pong is flushed before a handler that may block, but at most once per second before fast handlers', async (t) => {
   const seen = [];
   const pongs = () => void seen.push(sent.splice(0).filter(({ pong }) => pong?.number === 0n).length);
   const { clock, sent, call } = await simulate(t, { quick: pongs, block: () => (pongs(), void (clock.now += 5_000)) });
@@ -91,7 +94,7 @@ test('a Pong is flushed before a handler that may block, and rarely before a pro
   assert.deepEqual(await turn('block'), [1]);
 });
 
-test('an action is prompt after a quick call, but not for a minute after it has blocked', () => {
+test('an action is classified as fast after a short call, except for one minute after it has blocked the event loop', () => {
   const prompt = new PromptActions();
   const after = (blockedFor, duration, now) => (prompt.record('a', blockedFor, duration, now), prompt.has('a', now));
   assert.deepEqual([prompt.has('a', 0), after(0, 1, 0), after(0, 900, 1), after(0, 1, 2)], [false, true, false, true]);
@@ -108,7 +111,7 @@ const replies = {
 };
 
 for (const [name, options] of [['zlib', {}], ['CompressionStream', { Device: BrowserDevice, WebSocket: NodeWebSocket }]]) {
-  test(`${name} compresses the replies that the protocol names`, async (t) => {
+  test(`${name} compresses only text replies of at least 1 KiB that become smaller`, async (t) => {
     const { line } = await attachDevice(t, { ...options, actions: replies });
     const expanded = {};
     for (const action of Object.keys(replies)) {
@@ -130,7 +133,7 @@ test('a reply is not compressed unless both the caller and the device allow it',
   }
 });
 
-test('a cached or replayed result keeps its marker', async (t) => {
+test('a cached or replayed compressed result keeps its rollcall-content-encoding metadata', async (t) => {
   const { node, line } = await attachDevice(t, { actions: replies });
   for (const tag of [1, 2]) {
     line.call(tag, 'json', '', { acceptGzip: true, idempotent: true, requestId: 'r' });
@@ -143,7 +146,7 @@ test('a cached or replayed result keeps its marker', async (t) => {
   assert.deepEqual([tag, metadata, gunzipSync(payload).length], [0, MARKER, 1_024]);
 });
 
-test('reusing the buffers of evicted results corrupts neither cached nor replayed ones', async (t) => {
+test('reusing the buffers of evicted results does not corrupt cached or replayed results', async (t) => {
   let calls = 0;
   const { node, line } = await attachDevice(t, { actions: { fill: () => new Uint8Array(60_000).fill((calls += 1)) } });
   const isFilled = ({ payload }, byte) => Buffer.alloc(60_000, byte).equals(payload);

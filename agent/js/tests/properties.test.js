@@ -1,5 +1,5 @@
-// Checks invariants against a simulated node that calls, cancels and loses connections at random,
-// from a seed.
+// Checks a device's invariants against a simulated node that sends calls, cancels them and drops
+// connections in a seeded random order.
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { setImmediate as settled } from 'node:timers/promises';
@@ -77,7 +77,7 @@ class World {
       this.running.set(id, () => {
         this.running.delete(id);
         if (this.#random(4)) resolve('x'.repeat(this.#random(3) * 20));
-        else reject(new Error('by chance'));
+        else reject(new Error('random failure'));
       });
       // Some handlers honour the abort signal, and some ignore it.
       if (this.#random(2)) signal.addEventListener('abort', () => this.running.get(id)?.());

@@ -7,8 +7,9 @@ import { readFileSync } from 'node:fs';
 export const project = new URL('../../../', import.meta.url);
 
 /**
- * Runs a script. Each command is a function of its words that returns its effects, one per line.
- * Skips blocks with unsupported commands, and returns those commands.
+ * Runs a script. `commands` maps each command name to a function that takes the command's arguments
+ * and returns its effects, one per output line. Skips blocks with unsupported commands, and returns
+ * those commands.
  */
 export function play(name, commands, commandOf = (words) => words.shift()) {
   const script = readFileSync(new URL(`proto/session/scripts/${name}`, project), 'utf8');

@@ -1,4 +1,4 @@
-// A mock node that serves call streams, and replies to calls by HTTP with the text `http`.
+// A mock node that serves call streams, and replies to HTTP calls with the text `http`.
 import { WebSocketServer } from 'ws';
 
 import { decode, encode, table } from '../src/wire/codec.js';

@@ -1,4 +1,4 @@
-// Tests multiplexed calls against a mock node, and the cases in which calls go by HTTP instead.
+// Tests multiplexed calls against a mock node, and the cases in which calls fall back to HTTP.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -29,14 +29,17 @@ async function until(condition) {
   while (!condition()) await settled();
 }
 
-/** Stops the clock and the client's timers, so that a slow machine cannot trigger a timeout. Returns a function that advances both. */
+/**
+ * Freezes the clock and the client's timers, so that a slow machine cannot trigger a timeout.
+ * Returns a function that advances both.
+ */
 function stopTime(t) {
   let now = 0;
   t.mock.method(performance, 'now', () => now);
   const timers = new Set();
   const [set, clear] = [setTimeout, clearTimeout];
   t.mock.method(globalThis, 'setTimeout', (callback, ms, ...rest) => {
-    // `fetch` and the mock node need real timers, because they keep them from one test to the next.
+    // `fetch` and the mock node need real timers, because their timers outlive a single test.
     if (!new Error().stack.includes('/src/client/')) return set(callback, ms, ...rest);
     const timer = { callback, at: now + ms, unref() {} };
     timers.add(timer);
@@ -51,7 +54,7 @@ function stopTime(t) {
   };
 }
 
-/** Starts a node and a client with one call in flight, and stops the time. */
+/** Starts a node and a client with one call in flight, and freezes the clock. */
 async function calling(t, { node: nodeOptions, client: clientOptions, call: callOptions } = {}) {
   const node = await serveStreams(t, nodeOptions);
   const advance = stopTime(t);
@@ -84,7 +87,7 @@ test('maps call options to the request and the response to the reply', async (t)
   assert.equal(answer.metadata.traceid, '21°');
 });
 
-test('a failure has the same fields as by HTTP', async (t) => {
+test('a failure on a stream has the same fields as one over HTTP', async (t) => {
   const { call, stream, frame: { tag } } = await calling(t);
   stream.send({ tag, failure: { code: 2, reason: 13, outcome: 3, message: 'broken', deviceId: 'd1', node: 'n2', retryAfter: { nanos: 250e6 } } });
   await assert.rejects(call, {
@@ -92,13 +95,13 @@ test('a failure has the same fields as by HTTP', async (t) => {
   });
 });
 
-test('the names of reasons match failure.proto', () => {
+test('the failure reason names match failure.proto', () => {
   const proto = readFileSync(new URL('proto/rollcall/v1/failure.proto', project), 'utf8');
   const declared = [...proto.matchAll(/^ {2}REASON_(\w+) = (\d+);/gm)].map(([, name, number]) => [Number(number), name]);
   assert.deepEqual([...REASONS.entries()].slice(1), declared.slice(1));
 });
 
-test('the calls of one turn share messages of bounded size, and results arrive in any order', async (t) => {
+test('calls made in one event loop iteration are batched into size-limited messages, and results may arrive in any order', async (t) => {
   const { client, call, stream, frame } = await calling(t);
   const calls = times(50, (_, at) => route(client, new Uint8Array(1_000).fill(at)));
   const frames = await times(50, () => stream.next());
@@ -110,7 +113,7 @@ test('the calls of one turn share messages of bounded size, and results arrive i
   await call;
 });
 
-test('retries follow the same rules as by HTTP', async (t) => {
+test('retries on a stream follow the same rules as over HTTP', async (t) => {
   for (const [failure, idempotent, attempts] of [
     [{ code: 14, reason: 19, outcome: 1 }, false, 4], [{ code: 8, reason: 7, outcome: 1 }, false, 1],
     [{ code: 10, reason: 12, outcome: 2 }, false, 1], [{ code: 10, reason: 12, outcome: 2 }, true, 4],
@@ -144,10 +147,10 @@ test('a call without a result fails shortly after its deadline', async (t) => {
 for (const [name, end] of [
   ['a lost connection', (stream) => stream.tcp.destroy()],
   ['an expired token', (stream) => stream.end({ code: 'unauthenticated', reason: 'UNAUTHENTICATED', outcome: 'NOT_EXECUTED' })],
-  ['a shutdown that names no outcome', (stream) => stream.end({ code: 'unavailable', reason: 'SHUTTING_DOWN' })],
+  ['a shutdown error without an outcome', (stream) => stream.end({ code: 'unavailable', reason: 'SHUTTING_DOWN' })],
   ['a malformed message', (stream) => stream.socket.send(Uint8Array.of(0x12, 9))],
 ]) {
-  test(`after ${name}, calls are UNKNOWN and only idempotent ones are retried`, async (t) => {
+  test(`after ${name}, pending calls have an UNKNOWN outcome and only idempotent ones are retried`, async (t) => {
     const { node, advance, client, call, stream } = await calling(t);
     const repeatable = route(client, 1, { idempotent: true });
     const first = await stream.next();
@@ -162,10 +165,11 @@ for (const [name, end] of [
   });
 }
 
-test('refused calls move to a new stream without a retry, while running ones finish', async (t) => {
+test('calls refused by a draining node are resent on a new stream without counting as retries, while running calls finish', async (t) => {
   const { node, advance, client, call, stream, frame } = await calling(t);
   advance(1_500);
-  // These are more calls than the retry budget allows, and the stopped timers allow no backoff.
+  // These are more calls than the retry budget allows, and a backoff would never end because the
+  // timers are frozen.
   const calls = times(200, () => route(client));
   for (const refused of await times(200, () => stream.next())) stream.refuse(refused);
   const next = await node.accept();
@@ -176,7 +180,7 @@ test('refused calls move to a new stream without a retry, while running ones fin
   assert.equal(await stream.closed.next('the stream to close'), 1_000);
 });
 
-test('unread calls are resent after a shutdown', async (t) => {
+test('calls are resent after a shutdown error with the outcome NOT_EXECUTED', async (t) => {
   const { node, advance, call, stream } = await calling(t);
   advance(1_500);
   stream.end({ code: 'unavailable', reason: 'SHUTTING_DOWN', outcome: 'NOT_EXECUTED' });
@@ -185,14 +189,14 @@ test('unread calls are resent after a shutdown', async (t) => {
   assert.equal((await call).value, 'stream');
 });
 
-test('a node that refuses every call on a stream is called by HTTP', async (t) => {
+test('the client falls back to HTTP if a node refuses every call on a stream', async (t) => {
   const node = await serveStreams(t, { onCall: (stream, frame) => stream.refuse(frame) });
   stopTime(t);
   const client = new Client(node.url);
   assert.deepEqual([await route(client), await route(client), node.streams.length], ['http', 'http', 1]);
 });
 
-test('calls to an older node go by HTTP, with handshakes at growing intervals', async (t) => {
+test('calls to a node without stream support use HTTP, and the handshake is retried with backoff', async (t) => {
   const { url, handshakes } = await serve(t, (response) => response.writeHead(200, { 'rollcall-request-id': 'r' }).end());
   const advance = stopTime(t);
   let opened = 0;
@@ -214,7 +218,7 @@ test('calls to an older node go by HTTP, with handshakes at growing intervals', 
   assert.deepEqual(seen, [1, 1, 2, 2, 3]);
 });
 
-test('a swallowed handshake delays only the first calls, and only for part of their timeout', async (t) => {
+test('a WebSocket handshake that gets no response delays only the first calls, and only for part of their timeout', async (t) => {
   const node = await serveStreams(t, { swallows: true });
   const advance = stopTime(t);
   const client = new Client(node.url);
@@ -228,7 +232,7 @@ test('a swallowed handshake delays only the first calls, and only for part of th
   assert.equal(await route(client), 'http');
 });
 
-test('a call whose handshake gets no response moves to another node', async (t) => {
+test('a call fails over to another node if the WebSocket handshake gets no response', async (t) => {
   const [working, silent] = [await serveStreams(t, replying), await serveStreams(t, { swallows: true })];
   const advance = stopTime(t);
   const client = new Client([working.url, silent.url]);
@@ -238,7 +242,7 @@ test('a call whose handshake gets no response moves to another node', async (t) 
   assert.deepEqual([await Promise.all(calls), silent.requests.length], [['stream', 'stream'], 0]);
 });
 
-test('multiplex: false and a custom fetch open no WebSocket', async (t) => {
+test('no WebSocket is opened with multiplex: false, or by default with a custom fetch', async (t) => {
   const node = await serveStreams(t, replying);
   stopTime(t);
   const routes = [];
@@ -247,7 +251,7 @@ test('multiplex: false and a custom fetch open no WebSocket', async (t) => {
   for (const name of ['multiplex', 'compression']) assert.throws(() => new Client(node.url, { [name]: 'no' }), /must be true or false/);
 });
 
-test('calls that a stream cannot carry go by HTTP', async (t) => {
+test('oversized calls and calls with an invalid minIndex fall back to HTTP', async (t) => {
   const [usual, small] = [await serveStreams(t, replying), await serveStreams(t, { ...replying, messageBytes: 2_000 })];
   stopTime(t);
   const routes = (node, sizes) => Promise.all(sizes.map((size) => route(new Client(node.url), new Uint8Array(size))));
@@ -257,7 +261,7 @@ test('calls that a stream cannot carry go by HTTP', async (t) => {
   assert.equal(await route(new Client(usual.url), 1, { minIndex: '-1' }), 'http');
 });
 
-test('calls beyond the memory of a stream go by HTTP', async (t) => {
+test('calls that exceed the memory limit of a stream fall back to HTTP', async (t) => {
   const { client, stream } = await calling(t, { node: { messageBytes: 10_000 } });
   const calls = Array.from({ length: 5 }, () => route(client, new Uint8Array(9_000)));
   assert.equal(await calls[4], 'http');
@@ -266,7 +270,7 @@ test('calls beyond the memory of a stream go by HTTP', async (t) => {
   assert.ok(stream.messages.every(({ bytes }) => bytes <= 10_000));
 });
 
-test('a full stream is replaced', async (t) => {
+test('a new stream is opened when the current one reaches its limit on calls in flight', async (t) => {
   const { node, client, stream } = await calling(t);
   for (let calls = 1; calls < 10_000; calls += 1) client.call('g', 'a').catch(() => {});
   const beyond = route(client);
@@ -290,7 +294,7 @@ test('a new token opens a new stream, and the old one finishes its calls', async
   assert.deepEqual([stream.headers.authorization, next.headers.authorization], ['Bearer one', 'Bearer two']);
 });
 
-test('a call that could outlive its token goes by HTTP', async (t) => {
+test('a call that could outlive its token falls back to HTTP', async (t) => {
   const node = await serveStreams(t, replying);
   stopTime(t);
   const claims = Buffer.from(JSON.stringify({ sub: 'ü>>>???', exp: Date.now() / 1_000 + 600 })).toString('base64url');
@@ -298,7 +302,7 @@ test('a call that could outlive its token goes by HTTP', async (t) => {
   assert.deepEqual([await route(client), await route(client, 1, { timeout: 600_000 })], ['stream', 'http']);
 });
 
-test('a silent stream is pinged and then takes no new calls, but keeps its pending ones', async (t) => {
+test('an unresponsive stream is pinged and then gets no new calls, but its pending calls can still complete', async (t) => {
   const { node, advance, client, call, stream, frame } = await calling(t);
   advance(2_500);
   assert.equal(await stream.texts.next('a ping'), '{"ping":{}}');
@@ -310,7 +314,7 @@ test('a silent stream is pinged and then takes no new calls, but keeps its pendi
   assert.deepEqual([await later, (await call).value], ['stream', 'late']);
 });
 
-test('a slow download is not silence', async (t) => {
+test('a stream that is slowly receiving a message is not treated as unresponsive', async (t) => {
   const node = await serveStreams(t);
   const advance = stopTime(t);
   let socket;
@@ -359,7 +363,7 @@ test('a stream keeps a process alive only while it has calls', async (t) => {
 });
 
 for (const [name, gunzip] of [['zlib', clientPlatform.gunzip], ['DecompressionStream', webGunzip()]]) {
-  test(`${name} expands replies, and a corrupt or oversized one fails only its call`, async (t) => {
+  test(`${name} decompresses replies, and a corrupt or oversized one fails only its call`, async (t) => {
     const onCall = (stream, { tag, call: { payload } }) => stream.send({ tag, response: { payload, contentType: 'text/plain', metadata: { [MARKER]: 'gzip', a: 'b' } } });
     const node = await serveStreams(t, { onCall, messageBytes: 500_000 });
     t.mock.method(performance, 'now', () => 0);
@@ -374,12 +378,12 @@ for (const [name, gunzip] of [['zlib', clientPlatform.gunzip], ['DecompressionSt
   });
 }
 
-test('compression: false does not accept gzip on a stream', async (t) => {
+test('with compression: false, calls on a stream do not request gzip', async (t) => {
   const { frame } = await calling(t, { client: { compression: false } });
   assert.equal(frame.call.acceptGzip, false);
 });
 
-test('replies by HTTP are compressed unless compression is false', async (t) => {
+test('replies over HTTP are compressed unless compression is false', async (t) => {
   const { url, requests } = await serve(t, (response, { bytes, query }) => {
     const marker = query.device_id === 'cached' ? { 'rollcall-metadata': `${MARKER}=gzip` } : { 'content-encoding': 'gzip' };
     response.writeHead(200, { 'rollcall-request-id': 'r', 'content-type': 'text/plain', ...marker }).end(bytes);

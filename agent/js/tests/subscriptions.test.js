@@ -19,7 +19,7 @@ async function first(iterable) {
 }
 
 for (const [name, subscribe] of [['events()', (client) => client.events()], ['commands.watch()', (client) => client.commands.watch()]]) {
-  test(`${name} reopens with a fresh token, although the token function fails or lags`, async (t) => {
+  test(`${name} reopens with a fresh token, even if the token function first fails or returns the expired token`, async (t) => {
     const { url, requests } = await serve(t, (response, { headers }, number) => {
       if (number === 1) response.end(lines({}, expired));
       else if (headers.authorization === 'Bearer old') fail(response, 401, unauthenticated);
@@ -31,7 +31,7 @@ for (const [name, subscribe] of [['events()', (client) => client.events()], ['co
     assert.deepEqual(requests.map(({ headers }) => headers.authorization), ['Bearer old', 'Bearer old', 'Bearer new']);
   });
 
-  test(`${name} ends when its iterator returns during a wait`, async (t) => {
+  test(`${name} ends when return() is called while next() is pending`, async (t) => {
     let closed;
     const { url } = await serve(t, (response) => {
       closed = once(response, 'close');

@@ -10,7 +10,7 @@ import { decode, encode } from '../src/wire/codec.js';
 import { decodeFrame, encodeFrame } from '../src/wire/frame_codec.js';
 import { AttachRequest, AttachResponse } from '../src/wire/frames.js';
 
-/** Lengths around those at which a length prefix or a WebSocket header grows. */
+/** Lengths near the boundaries at which a length prefix or a WebSocket header needs more bytes. */
 const length = fc.oneof(fc.nat(300), fc.integer({ min: 16_300, max: 16_400 }), fc.integer({ min: 65_530, max: 65_540 }));
 const bytes = length.map((size) => new Uint8Array(size).map((_, at) => at * 7 + size));
 const text = fc.oneof(fc.string({ maxLength: 80, size: 'max' }), fc.string({ unit: 'binary' }));
@@ -29,7 +29,7 @@ const messageOf = (table) => fc.record(Object.fromEntries(table.map(({ name, kin
 ))), { noNullPrototype: true });
 const fieldOf = (table, field) => messageOf(table.find(({ name }) => name === field).kind);
 
-test('any Call survives encoding and both decoders', () => {
+test('any Call round-trips through both the table-driven and the dedicated decoder', () => {
   fc.assert(fc.property(fieldOf(AttachResponse, 'call'), (call) => {
     const encoded = encode(AttachResponse, { slot: 1, call });
     assert.deepEqual(decode(AttachResponse, encoded).call, call);
@@ -37,7 +37,7 @@ test('any Call survives encoding and both decoders', () => {
   }), { seed: 1 });
 });
 
-test('both encoders produce the same Result', () => {
+test('the table-driven and dedicated encoders produce the same bytes for a Result', () => {
   fc.assert(fc.property(fieldOf(AttachRequest, 'result'), fc.boolean(), (fields, isReply) => {
     const frame = { slot: 1, result: isReply ? { ...fields, error: undefined } : fields };
     assert.deepEqual(encodeFrame(frame).slice(), encode(AttachRequest, frame));

@@ -61,7 +61,8 @@ function pathSegment(what, value) {
 }
 
 /**
- * Decodes a reply, after decompressing it if it is marked. Throws or rejects with a `CallError`.
+ * Decodes a reply, after decompressing it if its metadata marks it as gzip. Throws or rejects with
+ * a `CallError`.
  * @param {Reply} reply
  * @param {Gunzip | undefined} gunzip
  * @param {number} maxBytes the limit on the decompressed size

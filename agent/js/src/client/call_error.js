@@ -46,7 +46,10 @@ const NEVER_SENT =
 
 /** How undici reports a proxy that refused to open a tunnel, so that no node was reached. */
 const NO_TUNNEL = /^Proxy response \(\d+\) !== 200/;
-/** Statuses for a request whose URL or headers are too long. No server forwards or executes such a request. */
+/**
+ * Statuses for a request whose URL or headers are too long. No server forwards or executes such a
+ * request.
+ */
 const HEAD_TOO_LARGE = [414, 431];
 
 /**
@@ -120,7 +123,7 @@ export const ofFailure = ({ code, reason, outcome, message, deviceId, node, retr
 });
 
 /**
- * True if a node did not run a call because it is ending the connection.
+ * True if a call did not run because the node is shutting down the connection.
  * @param {{ reason?: string, outcome?: string }} error
  */
 export const isShutdown = ({ reason, outcome }) => reason === 'SHUTTING_DOWN' && outcome === 'NOT_EXECUTED';

@@ -1,11 +1,12 @@
 // One WebSocket that carries many calls: `GET /v1/calls` in docs/calling/http.md.
 //
-// Calls are queued, and written as one batch at the end of the turn. A stream is retired when it
-// should take no new calls, and closes when its last call has ended.
+// Calls are queued, and written as one batch at the end of the event loop iteration. A retired
+// stream accepts no new calls, and closes when its last call has ended.
 //
 // Calls have no timers of their own. While any are in flight, one periodic tick expires those whose
-// result is overdue, and pings a silent node. Silence is counted in ticks rather than by the clock,
-// so that a blocked event loop is not mistaken for a dead connection.
+// result is overdue, and pings the node if it has sent nothing for a while. That time is counted in
+// ticks rather than by the clock, so that a blocked event loop is not mistaken for a dead
+// connection.
 /** @import { ClientPlatform, Socket } from '../platform.js' */
 /** @import { CallFields, CallResult, Reply } from '../wire/invoke.js' */
 import { bytesOf } from '../bytes.js';
@@ -35,7 +36,8 @@ const PING = '{"ping":{}}';
  * @property {number} bytes
  * @property {number} deadline
  * @property {boolean} isSent
- * @property {((result: StreamResult) => void) | undefined} resolve unset once the caller has a result
+ * @property {((result: StreamResult) => void) | undefined} resolve unset once the caller has a
+ *   result
  * @property {(() => void) | undefined} unsubscribe
  */
 
@@ -43,8 +45,8 @@ const PING = '{"ping":{}}';
  * The callbacks through which a stream reports changes of its state.
  * @typedef {object} Owner
  * @property {() => void} ready the handshake has succeeded
- * @property {(isFault: boolean) => void} retired it takes no new calls; `isFault` is true if the
- *   cause is the node or the network
+ * @property {(isFault: boolean) => void} retired the stream accepts no new calls; `isFault` is true
+ *   if the cause is the node or the network
  * @property {() => void} closed
  */
 
@@ -68,7 +70,11 @@ export class CallStream {
   #bytes = 0;
   /** The number of `#calls` that a caller is waiting for. */
   #awaited = 0;
-  /** The calls to write in the next batch. One that is already sent is to be cancelled. @type {StreamCall[]} */
+  /**
+   * The calls to write in the next batch. For a call that was already sent, a cancellation is
+   * written instead.
+   * @type {StreamCall[]}
+   */
   #batch = [];
   #isRetired = false;
   #isClosed = false;
@@ -99,7 +105,7 @@ export class CallStream {
     try {
       this.#socket = this.#platform.openSocket?.(`${this.#url.replace(/^http/, 'ws')}/v1/calls`, PROTOCOL, token);
     } catch {
-      // Browsers throw if the page may not connect. HTTP reports a better error.
+      // Browsers throw if the page may not connect. The HTTP fallback reports a better error.
     }
     const socket = this.#socket;
     if (!socket) return this.#fail('the handshake failed');
@@ -110,17 +116,23 @@ export class CallStream {
     this.#setTimer(HANDSHAKE_TIMEOUT, () => this.#fail('the handshake timed out'));
   }
 
-  /** True if the stream has the most calls that a node allows. */
+  /** True if the stream has reached the node's limit on calls in flight. */
   get isFull() {
     return this.#calls.size >= STREAM_CALLS;
   }
 
-  /** True if the idle timer is overdue, as it is after the process was suspended. @param {number} now */
+  /**
+   * True if the idle timer is overdue, as it is after the process was suspended.
+   * @param {number} now
+   */
   isStale(now) {
     return !this.#awaited && now - this.#activeAt > this.#idleTimeout + STREAM_SILENT_AFTER;
   }
 
-  /** True if a call of this size fits into a message and into the stream's memory. @param {number} bytes */
+  /**
+   * True if a call of this size fits into one message and within the stream's memory limit.
+   * @param {number} bytes
+   */
   hasRoom(bytes) {
     // The node's memory budget for a connection is a multiple of its payload limit.
     const limit = Math.min(STREAM_BYTES, 4 * this.messageBytes);
@@ -128,7 +140,7 @@ export class CallStream {
   }
 
   /**
-   * Queues a call. The stream must be ready, and have room for it.
+   * Queues a call. The stream must be ready, and `hasRoom` must be true for the call.
    * @param {CallFields} fields
    * @param {number} bytes
    * @param {number} deadline
@@ -149,7 +161,7 @@ export class CallStream {
   }
 
   /**
-   * Takes no new calls, and closes when the current ones have ended.
+   * Stops accepting calls, and closes the stream when the current ones have ended.
    * @param {boolean} [isFault]
    */
   retire(isFault = false) {
@@ -337,7 +349,10 @@ export class CallStream {
   }
 }
 
-/** Parses a text message. Unknown messages are ignored, whatever their format. @param {string} text */
+/**
+ * Parses a text message. Unknown messages are ignored, whatever their format.
+ * @param {string} text
+ */
 function parseText(text) {
   try {
     return JSON.parse(text) ?? {};

@@ -1,4 +1,5 @@
-// The names of the numbers in a `Failure`, in numerical order, as they appear in JSON errors.
+// Maps the enum values in a protobuf `Failure` to the names that JSON errors use. Each array is
+// indexed by the numeric value.
 
 /** gRPC status codes, spelled as in the Connect protocol. */
 export const CODES = [

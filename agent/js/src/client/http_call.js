@@ -68,7 +68,8 @@ async function readReply(response, url) {
     const message = `the reply was truncated${isExpanded ? ' or cannot be decompressed' : ''}: ${describe(cause)}`;
     throw new CallError({ message, reason: 'REPLY_LOST', outcome: 'EXECUTED', deviceId, cause });
   });
-  // An older node that delivers a cached, compressed reply leaves its marker in the metadata.
+  // An older node that delivers a cached, compressed reply reports the encoding in the metadata.
+  // Keep that entry only if the payload still needs to be decompressed.
   const metadata = readMetadata(headers);
   if (isExpanded && !GZIP_MAGIC.every((byte, at) => payload[at] === byte)) delete metadata[CONTENT_ENCODING];
   return { payload, contentType: headers.get('content-type') ?? '', metadata, deviceId, node: header('node'), requestId: header('request-id'), index: header('index') };

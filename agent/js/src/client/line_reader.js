@@ -1,4 +1,5 @@
-// Splits a byte stream into lines of UTF-8. Each byte is scanned once, however the stream is chunked.
+// Splits a byte stream into lines of UTF-8. Each byte is scanned once, however the stream is
+// chunked.
 import { ByteBuffer } from '../bytes.js';
 
 const NEWLINE = 10;

@@ -1,5 +1,6 @@
-// Metadata in HTTP headers. `rollcall-meta-NAME` loses the case of a name, and proxies drop it if the name contains `_` or `.`.
-// `rollcall-metadata: NAME=VALUE,…` preserves any name, but older nodes ignore it. Requests therefore carry such names in both forms.
+// Metadata in HTTP headers. `rollcall-meta-NAME` loses the case of a name, and proxies drop it if
+// the name contains `_` or `.`. `rollcall-metadata: NAME=VALUE,…` preserves any name, but older
+// nodes ignore it. Requests therefore carry such names in both forms.
 import { METADATA_HEADER_BYTES } from '../limits.js';
 import { withLowerCaseAliases } from '../metadata.js';
 import { asciiLowerCase } from '../text.js';
@@ -50,7 +51,11 @@ export function readMetadata(headers) {
   return withLowerCaseAliases(Object.fromEntries([...own, ...exact].map((item) => item.map(decodeHeader))));
 }
 
-/** Decodes percent-encoding. A malformed value, such as one that a proxy has added, is returned unchanged. @param {string} text */
+/**
+ * Decodes percent-encoding. A malformed value, such as one that a proxy has added, is returned
+ * unchanged.
+ * @param {string} text
+ */
 export function decodeHeader(text) {
   try {
     return decodeURIComponent(text);

@@ -5,8 +5,9 @@
 // budget. Subscriptions are limited by the deadline only. retry.js decides which failures are safe
 // to retry.
 //
-// Each attempt of a call is offered to the node's streams first, and goes by HTTP if they decline
-// it. A call that a stream returns without having run it is resent, which is not a retry.
+// Each attempt of a call uses a WebSocket stream to the node if possible, and otherwise HTTP. If a
+// stream fails and the call is known not to have run, the call is resent without counting as a
+// retry.
 /** @import { Addresses, Answer, ClientOptions } from '../../index.js' */
 /** @import { ClientPlatform } from '../platform.js' */
 /** @import { CallFields } from '../wire/invoke.js' */
@@ -25,7 +26,8 @@ import { mayRetry, RetryBudget, sumUp } from './retry.js';
 import { Streams } from './streams.js';
 
 /**
- * A node that failed to respond has `isAway` set. From `tryAt` on, one request at a time probes it.
+ * A node that failed to respond has `isAway` set. After the time `tryAt`, one request at a time
+ * probes that node.
  * @typedef {{ url: string, isAway: boolean, tryAt: number, streams: Streams | undefined }} Node
  */
 
@@ -46,7 +48,8 @@ import { Streams } from './streams.js';
  */
 
 /**
- * A call, and the detours that it has taken so far.
+ * A call, with the number of times it was resent and whether it has skipped a node whose handshake
+ * was slow.
  * @typedef {{ call: CallFields, isIdempotent: boolean, resends: number, hasSkippedNode: boolean }} CallRequest
  */
 
@@ -135,7 +138,7 @@ export class Nodes {
     for (let attempt = 0; ; ) {
       const node = this.#next(former);
       former = node;
-      // Any node can serve a stream, so give up early on one that hangs.
+      // Any node can serve a subscription, so give up early on a node that hangs.
       const until = isEndless ? Math.min(deadline, performance.now() + BEGIN_TIMEOUT) : deadline;
       const result = await this.#attempt(node, request, until, signal);
       if (result === AGAIN) continue;
@@ -210,8 +213,8 @@ export class Nodes {
   }
 
   /**
-   * Decides whether a call that a stream did not run starts over, preferably on another node. If
-   * not, it goes to `node` by HTTP.
+   * Returns true if a call that a stream did not run should be attempted again, preferably on
+   * another node. Otherwise the call is sent to `node` over HTTP.
    * @param {Node} node
    * @param {CallRequest} request
    * @param {'resend' | 'slow' | 'http'} why

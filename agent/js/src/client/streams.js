@@ -2,7 +2,7 @@
 //
 // At most one stream is current and takes new calls. It is replaced when the token changes, when it
 // is full, or when the node retires it. Calls wait briefly for its handshake. After a handshake has
-// failed, calls go by HTTP without waiting, and further handshakes are tried with backoff.
+// failed, calls use HTTP without waiting, and further handshakes are tried with backoff.
 /** @import { ClientPlatform } from '../platform.js' */
 /** @import { CallFields } from '../wire/invoke.js' */
 /** @import { StreamResult } from './call_stream.js' */
@@ -13,11 +13,14 @@ import { callBytes } from '../wire/invoke.js';
 import { onAbort } from './abort.js';
 import { CallStream } from './call_stream.js';
 
-/** Matches a `minIndex` that fits into 64 bits. By HTTP, the node reports why another is invalid. */
+/**
+ * Matches a `minIndex` that fits into 64 bits. A call with any other value is sent over HTTP, so
+ * that the node reports the error.
+ */
 const INDEX = /^\d{1,19}$/;
 
 /**
- * `http` means that the call was not sent and should go by HTTP. `slow` means the same, but the
+ * `http` means that the call was not sent and should use HTTP. `slow` means the same, but the
  * handshake got no response in time, so the node may be unreachable.
  * @typedef {StreamResult | 'http' | 'slow'} Routed
  */
@@ -33,7 +36,10 @@ export class Streams {
   /** @type {CallStream | undefined} */
   #current;
   #currentToken = '';
-  /** The streams that are not closed, and a promise of that for each. @type {Map<CallStream, Promise<void>>} */
+  /**
+   * The open streams, each with a promise that resolves when it closes.
+   * @type {Map<CallStream, Promise<void>>}
+   */
   #open = new Map();
   #idleTimeout = FIRST_STREAM_IDLE;
   /** Wakes the calls that wait for the current handshake. @type {Set<() => void>} */
@@ -53,7 +59,7 @@ export class Streams {
   }
 
   /**
-   * Sends a call on a stream, if it can.
+   * Sends a call on a stream, or returns `http` or `slow` if no stream can carry it.
    * @param {CallFields} call
    * @param {string} token
    * @param {number} deadline
@@ -83,8 +89,8 @@ export class Streams {
   }
 
   /**
-   * True if `token` remains valid for `ms`. A stream ends with its token, which would leave the
-   * outcome of a call unknown.
+   * True if `token` remains valid for `ms`. The node closes a stream when its token expires, which
+   * would leave the outcome of a call unknown.
    * @param {string} token
    * @param {number} ms
    */
@@ -147,7 +153,8 @@ export class Streams {
   }
 
   /**
-   * Waits until the current handshake ends or `signal` is aborted. Resolves to true after `timeout`.
+   * Waits until the current handshake ends or `signal` is aborted. Resolves to true after
+   * `timeout`.
    * @param {number} timeout
    * @param {AbortSignal | undefined} signal
    * @returns {Promise<boolean>}

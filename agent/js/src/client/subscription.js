@@ -31,8 +31,8 @@ export class Subscription {
    * @param {Nodes} nodes
    * @param {string} method
    * @param {object} message
-   * @param {{ timeout?: number, signal?: AbortSignal }} options the stream's options; `timeout` applies
-   *   each time the stream is opened
+   * @param {{ timeout?: number, signal?: AbortSignal }} options the stream's options; `timeout`
+   *   applies each time the stream is opened
    */
   constructor(nodes, method, message, options) {
     this.#nodes = nodes;
@@ -99,7 +99,9 @@ export class Subscription {
     return this.#abort.signal;
   }
 
-  /** Closes the connection, or cancels the attempt to open one. The subscription can be used again. */
+  /**
+   * Closes the connection, or cancels the attempt to open one. The subscription can be used again.
+   */
   #stop() {
     this.#unsubscribe();
     this.#abort?.abort();
@@ -138,8 +140,9 @@ export class Subscription {
 }
 
 /**
- * True if a stream that ended with this error is worth reopening. A node ends a stream when its token expires or the access rules change;
- * the next request shows whether the caller is still allowed.
+ * True if a stream that ended with this error is worth reopening. A node ends a stream when its
+ * token expires or the access rules change; the next request shows whether the caller is still
+ * allowed.
  * @param {unknown} error
  */
 function mayReopen(error) {

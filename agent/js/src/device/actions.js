@@ -48,7 +48,9 @@ export class Actions {
     this.#set(name, handler);
   }
 
-  /** Adds the actions that the program has put into the option `actions` since the device started. */
+  /**
+   * Adds the actions that the program has put into the option `actions` since the device started.
+   */
   rescan() {
     try {
       for (const [name, handler] of entriesOf('actions', this.#source)) if (!this.#handlers.has(name)) this.add(name, handler);
@@ -57,7 +59,11 @@ export class Actions {
     }
   }
 
-  /** Resolves with true once the cluster has all current actions, or with false if the device stops first. @returns {Promise<boolean>} */
+  /**
+   * Resolves with true once the cluster has all current actions, or with false if the device stops
+   * first.
+   * @returns {Promise<boolean>}
+   */
   registered() {
     if (this.#isStopped || this.#confirmed === this.version) return Promise.resolve(!this.#isStopped);
     return new Promise((resolve) => this.#waiters.push({ version: this.version, resolve }));

@@ -12,7 +12,7 @@ export class Assembly {
    */
   constructor(first, expected) {
     this.#buffer = new ByteBuffer(Math.max(expected, first.length));
-    // Room for the first part only, because `reserve` usually follows.
+    // Allocate only the first part, because the caller usually calls `reserve()` next.
     this.#buffer.reserve(first.length);
     this.#buffer.append(first);
     this.#expected = expected;

@@ -213,8 +213,8 @@ export class Calls {
   }
 
   /**
-   * Resolves when `close()` may return. This is normally once the device has stopped, but earlier if
-   * a handler called `close()`, to avoid a deadlock.
+   * Resolves when `close()` may return. This is normally once the device has stopped, but earlier
+   * if a handler called `close()`, to avoid a deadlock.
    * @param {Promise<void>} stopped
    */
   closed(stopped) {
@@ -312,7 +312,8 @@ export class Calls {
       this.#prompt.record(action, blockedFor, blockedFor, yieldedAt);
       this.#returned(run, call, answer);
     }
-    // The next handler of this batch may take as long, and results should not wait for it.
+    // Flush after a slow handler, so that its result is not delayed if the next handler in this
+    // batch is slow too.
     if (blockedFor >= BATCH_DELAY) connection?.flush();
   }
 

@@ -22,7 +22,10 @@ export class Cancellation {
   }
 }
 
-/** The guarded version of each listener, so that `removeEventListener` finds it. @type {WeakMap<object, EventListener>} */
+/**
+ * The guarded version of each listener, so that `removeEventListener` finds it.
+ * @type {WeakMap<object, EventListener>}
+ */
 const guards = new WeakMap();
 
 /** @param {any} listener */

@@ -1,7 +1,7 @@
 // The reconnect policy for each close code, as specified in docs/devices/protocol.md.
 
 /**
- * - `retry`: with backoff, starting with the last good node
+ * - `retry`: with backoff, starting with the node of the last successful attach
  * - `elsewhere`: with backoff, starting with a different node
  * - `slowly`: with a long backoff, because an operator has to fix the cause
  * - `minute`: after a minute, because another process is attached with this device id

@@ -14,7 +14,7 @@ const TEXTUAL = /^text\/|json|xml|javascript/i;
 export const isCompressible = ({ payload, contentType = '' }) => payload.length >= COMPRESSED_BYTES && TEXTUAL.test(contentType);
 
 /**
- * Returns the compressed reply, or the original if that saves less than a tenth. Never rejects.
+ * Returns the compressed reply, or the original if compression saves less than 10%. Never rejects.
  * @param {Answer} answer
  * @param {Gzip} gzip
  * @returns {Promise<Answer>}

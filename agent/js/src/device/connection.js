@@ -65,9 +65,9 @@ export class Connection {
   /** @type {Socket | undefined} */
   #socket;
   #heard = 0;
-  /** When the latest unprompted `Pong` was sent. */
+  /** When the latest unsolicited `Pong` was sent. */
   #announcedAt = -Infinity;
-  /** True if that `Pong` was sent after the calls that are being handled had arrived. */
+  /** True if an unsolicited `Pong` has already been sent for the current batch of calls. */
   #isAnnounced = false;
   #isDoubted = false;
   #isOver = false;
@@ -151,10 +151,10 @@ export class Connection {
   }
 
   /**
-   * Shows the node that the device is alive before a handler starts, because the device cannot
-   * respond to a probe while the handler blocks the event loop. This takes one `Pong` per batch of
-   * calls, or one per second if the handlers are prompt.
-   * @param {boolean} isPrompt the handler is known to return promptly
+   * Sends an unsolicited `Pong` as a liveness signal before a handler starts, because the device
+   * cannot respond to a ping while the handler blocks the event loop. One `Pong` is sent per batch
+   * of calls, or one per second if the handlers are known to be fast.
+   * @param {boolean} isPrompt the handler is known to return quickly
    * @param {number} now
    */
   announce(isPrompt, now) {
@@ -166,7 +166,10 @@ export class Connection {
     this.probe();
   }
 
-  /** Writes an unprompted `Pong` immediately. A connection that has lost its route then fails. */
+  /**
+   * Writes an unsolicited `Pong` immediately. If the network route is gone, the write makes the
+   * connection fail.
+   */
   probe() {
     if (this.#socket?.readyState !== 1 || !this.attachedAt) return;
     this.#write(this.#socket, { pong: {} });
@@ -220,13 +223,19 @@ export class Connection {
     this.#watch();
   }
 
-  /** Gives this connection `RETIRE_GRACE` to deliver its results after the device has moved. */
+  /**
+   * Gives this connection `RETIRE_GRACE` to deliver its results after the device has attached on a
+   * newer connection.
+   */
   retire() {
     this.expect(RETIRE_GRACE, 'the device has moved');
     this.endIfIdle();
   }
 
-  /** Records that the node has confirmed the move, and will send no more calls. */
+  /**
+   * Records that the node has confirmed the switch to a newer connection, and will send no more
+   * calls.
+   */
   superseded() {
     this.isSuperseded = true;
     this.endIfIdle();
@@ -274,7 +283,8 @@ export class Connection {
   }
 
   /**
-   * Calls a method of the socket, which may be a user's class, and drops the connection if it throws. Returns false in that case.
+   * Calls a method of the socket, which may be a user's class, and drops the connection if it
+   * throws. Returns false in that case.
    * @param {() => void} use
    */
   #useSocket(use) {

@@ -35,13 +35,16 @@ export class Device {
   /** A random id by which nodes distinguish this object's reconnects from other processes. */
   #instance = crypto.getRandomValues(new BigUint64Array(1))[0] | 1n;
   #attaches = 0;
-  /** The newest session that the device has held. @type {{ clusterId: string, newestEpoch: bigint, resumeToken: Uint8Array }} */
+  /**
+   * The newest session that the device has held.
+   * @type {{ clusterId: string, newestEpoch: bigint, resumeToken: Uint8Array }}
+   */
   #session = { clusterId: '', newestEpoch: 0n, resumeToken: new Uint8Array() };
   /** The connection that receives calls, or is being opened. @type {Connection | undefined} */
   #current;
   /**
-   * Connections that are being replaced. They serve until the device has moved, and then deliver
-   * their remaining results.
+   * Connections that are being replaced. They serve calls until the device has attached on a new
+   * connection, and then deliver their remaining results.
    * @type {Set<Connection>}
    */
   #older = new Set();
@@ -64,7 +67,8 @@ export class Device {
   /**
    * @param {import('../../index.js').Addresses} urls
    * @param {DeviceOptions} options
-   * @param {{ WebSocket?: WebSocketConstructor, scope?: HandlerScope, gzip?: Gzip }} [platform] overrides for the browser defaults
+   * @param {{ WebSocket?: WebSocketConstructor, scope?: HandlerScope, gzip?: Gzip }} [platform]
+   *   overrides for the browser defaults
    */
   constructor(urls, options, { WebSocket = globalThis.WebSocket, scope, gzip = webGzip() } = {}) {
     this.#options = readDeviceOptions(options, WebSocket);
@@ -108,7 +112,8 @@ export class Device {
    */
   emit(topic, value) {
     const sent = this.#emit(topic, value);
-    // Log failures: callers often ignore the promise, and an unhandled rejection terminates Node.js.
+    // Log failures: callers often ignore the promise, and an unhandled rejection terminates
+    // Node.js.
     sent.catch((error) => logError('failed to emit an event', error));
     return sent;
   }
@@ -238,7 +243,10 @@ export class Device {
     this.#updateProfile();
   }
 
-  /** Returns the current profile, and records that it is being sent on this connection. @param {Connection} connection */
+  /**
+   * Returns the current profile, and records that it is being sent on this connection.
+   * @param {Connection} connection
+   */
   #profileFor(connection) {
     const { groups, labels, capacity } = this.#options;
     connection.actionsVersion.sent = this.#actions.version;
@@ -285,7 +293,8 @@ export class Device {
   }
 
   /**
-   * Handles `Superseded`, caused by this device's own move or by another process with its id.
+   * Handles `Superseded`, caused by this device attaching on a new connection or by another process
+   * with its id.
    * @param {Connection} connection
    * @param {{ winnerEpoch: bigint, sameInstance: boolean }} superseded
    */
@@ -325,7 +334,8 @@ export class Device {
   }
 
   /**
-   * Schedules a replacement connection. This one serves until the device has moved.
+   * Schedules a replacement connection. The old connection serves calls until the new one is
+   * attached.
    * @param {Connection} connection
    * @param {string} why
    * @param {number} retryIn

@@ -73,7 +73,8 @@ export class EndedCalls {
   #evictResult() {
     const call = /** @type {EndedCall} */ (this.#kept.shift());
     this.#bytes -= call.result?.payload.length ?? 0;
-    // Buffered results are old when they are evicted, so only a full garbage collection would free them.
+    // Reuse the buffer: by now it is in the old generation, where only a full garbage collection
+    // would free it.
     if (call.result && call.ownsPayload) releasePayload(call.result.payload);
     call.result = undefined;
   }

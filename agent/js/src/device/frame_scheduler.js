@@ -31,7 +31,10 @@ export class FrameScheduler {
   #small = new Queue();
   /** Large payloads that have a first frame or credit. @type {Queue<Large<Frame, Key>>} */
   #large = new Queue();
-  /** All large payloads, including those that wait for credit. @type {Map<Key, Large<Frame, Key>>} */
+  /**
+   * All large payloads, including those that wait for credit.
+   * @type {Map<Key, Large<Frame, Key>>}
+   */
   #unfinished = new Map();
   #smallSinceChunk = 0;
 
@@ -55,7 +58,8 @@ export class FrameScheduler {
    * @param {Key} key
    * @param {Frame | undefined} first
    * @param {Uint8Array} rest
-   * @param {number} [maxShare] the most that it may take from the window
+   * @param {number} [maxShare] the maximum number of bytes that the payload may take from the
+   *   window
    */
   pushLarge(key, first, rest, maxShare = rest.length) {
     const share = this.onCredit ? Math.max(Math.min(maxShare, this.windowBytes - this.#sharedBytes), 0) : 0;

@@ -1,4 +1,5 @@
-// Tracks which handler is executing, so that `close()` does not wait for the handler that called it.
+// Tracks which handler is executing, so that `close()` does not wait for the handler that called
+// it.
 
 /**
  * The part of Node.js's `AsyncLocalStorage` that a device needs.

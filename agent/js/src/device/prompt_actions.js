@@ -1,11 +1,14 @@
-// Tracks which actions return promptly. Handlers share the event loop with the connection, so the
-// device announces that it is alive before it starts any other action.
+// Tracks which actions are fast, meaning that their handlers return within `PROMPT_HANDLER`.
+// Handlers share the event loop with the connection, so a blocking handler keeps the device from
+// responding to pings. The device therefore sends a `Pong` before it starts an action that is not
+// known to be fast.
 import { ACTIONS, BLOCKING_KNOWN_FOR, PROMPT_HANDLER } from '../limits.js';
 
 export class PromptActions {
   /**
-   * For each action whose latest call returned promptly, or that has blocked the event loop, the
-   * time from which it counts as prompt. @type {Map<string, number>}
+   * The time from which each action is considered fast. It is in the future for an action that
+   * recently blocked the event loop. An action without an entry is not considered fast.
+   * @type {Map<string, number>}
    */
   #promptFrom = new Map();
 
@@ -18,8 +21,8 @@ export class PromptActions {
   }
 
   /**
-   * Records a finished handler. One that was slow only after an `await` may merely have waited, so
-   * its next prompt call restores it.
+   * Records the timing of a finished handler. A handler that was slow only after an `await` may
+   * have been waiting rather than blocking, so one fast call marks its action as fast again.
    * @param {string} action
    * @param {number} blockedFor how long it ran before it first yielded
    * @param {number} duration
@@ -27,7 +30,7 @@ export class PromptActions {
    */
   record(action, blockedFor, duration, now) {
     const promptFrom = this.#promptFrom.get(action);
-    // A wildcard handler serves any number of actions.
+    // Bound the map, because a wildcard handler serves any number of action names.
     if (promptFrom === undefined && this.#promptFrom.size >= ACTIONS) this.#promptFrom.clear();
     if (blockedFor >= PROMPT_HANDLER) this.#promptFrom.set(action, now + BLOCKING_KNOWN_FOR);
     else if (duration < PROMPT_HANDLER && promptFrom === undefined) this.#promptFrom.set(action, now);

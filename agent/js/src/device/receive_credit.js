@@ -16,7 +16,8 @@ export class ReceiveCredit {
 
   /**
    * @param {number} limit the total credit in bytes; a larger payload is admitted only on its own
-   * @param {(key: Key, bytes: number) => void} tell a callback that sends credit to a payload's sender
+   * @param {(key: Key, bytes: number) => void} tell a callback that sends credit to a payload's
+   *   sender
    */
   constructor(limit, tell) {
     this.#limit = limit;

@@ -10,7 +10,10 @@ export const SLOT = 1;
  * @typedef {{ frame: UpFrame, done?: () => void }} Outgoing
  */
 
-/** A result whose payload is set. @typedef {Result & { tag: number, payload: Uint8Array }} WholeResult */
+/**
+ * A result whose payload is set.
+ * @typedef {Result & { tag: number, payload: Uint8Array }} WholeResult
+ */
 
 /** The frames that a device has queued for one connection. */
 export class ResultQueue {

@@ -1,5 +1,5 @@
 // Selects the node to dial next. Nodes are tried in rounds: addresses that a node recommended, then
-// the last good node, then the others from a random offset.
+// the node of the last successful attach, then the others from a random offset.
 import { ATTACH_PATH, baseUrls, parseUrl } from '../addresses.js';
 import { DIAL_TIMEOUT, LEARNED_SERVERS, SUSPECT_DIAL_TIMEOUT } from '../limits.js';
 

@@ -24,7 +24,8 @@ export async function endlessFetch(url, { method = 'GET', headers, body, signal 
 }
 
 /**
- * Reads only on demand, so a slow subscriber applies backpressure to the node. `Readable.toWeb` in Node.js 20 buffers thousands of chunks.
+ * Reads only on demand, so a slow subscriber applies backpressure to the node. `Readable.toWeb` in
+ * Node.js 20 buffers thousands of chunks.
  * @param {import('node:stream').Readable} stream
  */
 function toWebStream(stream) {

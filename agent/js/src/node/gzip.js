@@ -1,10 +1,11 @@
-// Compression with zlib. Large inputs run on the thread pool, which costs more than small ones take.
+// Compression with zlib. Large inputs are processed on the thread pool. Small ones are processed
+// synchronously, which is faster than dispatching them to the pool.
 /** @import { Gunzip, Gzip } from '../platform.js' */
 import { promisify } from 'node:util';
 import zlib from 'node:zlib';
 
 const INLINE_GZIP_BYTES = 32 * 1024;
-/** Expands to 4 MiB at worst. */
+/** Input of this size decompresses to at most 4 MiB. */
 const INLINE_GUNZIP_BYTES = 4 * 1024;
 /** Each output chunk costs a round trip to the thread pool, and the default is 16 KiB. */
 const chunkSize = 256 * 1024;

@@ -23,8 +23,8 @@ const GLOBAL_DISPATCHER = Symbol.for('undici.globalDispatcher.1');
  * @property {Record<string, string>} headers
  * @property {Uint8Array} [body]
  * @property {string} [upgrade] the protocol to switch to
- * @property {boolean} [replacesFetch] it stands in for requests by `fetch`, so it needs the same TLS
- *   settings, and does not keep the process alive
+ * @property {boolean} [replacesFetch] the request replaces `fetch` requests, so it needs the same
+ *   TLS settings, and does not keep the process alive
  * @property {AbortSignal} signal the signal that aborts the request and its response body
  */
 

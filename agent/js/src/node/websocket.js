@@ -125,8 +125,8 @@ export class NodeWebSocket {
    * @param {number} maxBytes
    */
   #serve(socket, maxBytes) {
-    // Both protocols detect dead connections themselves, and TCP keepalive would wake the radio of
-    // a device that has asked for rare heartbeats.
+    // The device and call stream protocols detect dead connections themselves, and TCP keepalive
+    // would wake the radio of a device that has requested a long heartbeat interval.
     if (socket instanceof Socket) socket.setNoDelay(true).setKeepAlive(false);
     const reader = new FrameReader(maxBytes, (opcode, payload) => this.#take(socket, opcode, payload));
     socket.on('error', (error) => this.onerror?.(error));

@@ -17,7 +17,8 @@ const RETAINED_BYTES = 2 * 1024 * 1024;
 const WORDWISE_BYTES = 512;
 /**
  * Where the first frame starts in a reused buffer. Large buffers share their alignment, and on some
- * AMD CPUs `memcpy` is eight times slower if its target is only a header's length further on.
+ * AMD CPUs `memcpy` is eight times slower if the destination's alignment is only a few bytes (one
+ * frame header) past the source's.
  */
 const FIRST_OFFSET = 64;
 
@@ -101,7 +102,8 @@ export class FrameWriter {
  * @param {number} end
  */
 function mask(bytes, start, end) {
-  // Rotate the key, so that its index is that of a byte within an aligned word.
+  // Rotate the key, so that `keyBytes[at & 3]` masks the byte at offset `at`, and `keyWord` masks
+  // any aligned word.
   for (let at = start - 4; at < start; at += 1) keyBytes[at & 3] = keyBytes[4 + (at & 3)] = bytes[at];
   let at = start;
   if (end - start >= WORDWISE_BYTES) {
@@ -135,7 +137,10 @@ export class FrameReader {
   /** Holds a payload that spans several chunks. */
   #partial = EMPTY;
   #partialLength = 0;
-  /** A fragmented message whose last frame has not arrived. @type {{ opcode: number, buffer: ByteBuffer } | undefined} */
+  /**
+   * A fragmented message whose last frame has not arrived.
+   * @type {{ opcode: number, buffer: ByteBuffer } | undefined}
+   */
   #fragmented;
 
   /**
@@ -181,7 +186,10 @@ export class FrameReader {
     this.#headLength = 0;
   }
 
-  /** Appends a part of a payload, and returns the payload once it is complete. @param {Uint8Array} part */
+  /**
+   * Appends a part of a payload, and returns the payload once it is complete.
+   * @param {Uint8Array} part
+   */
   #collect(part) {
     if (this.#partial.length < this.#expected) this.#partial = allocate(this.#expected);
     this.#partial.set(part, this.#partialLength);

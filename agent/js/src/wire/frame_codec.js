@@ -13,7 +13,10 @@ import { startMessage } from './writer.js';
 /** Tokens outlive their calls, so they do not share slabs with payloads. */
 const tokens = new BytePool();
 
-/** Encodes a frame. The result is valid only until the next message is encoded. @param {UpFrame} frame */
+/**
+ * Encodes a frame. The result is valid only until the next message is encoded.
+ * @param {UpFrame} frame
+ */
 export function encodeFrame(frame) {
   const writer = startMessage();
   if (frame.result && !frame.result.error) {

@@ -115,7 +115,10 @@ function writeDuration(writer, field, ms) {
   writer.end(start);
 }
 
-/** Decodes an `InvokeStreamResponse` and those in its `more`. @param {Uint8Array} bytes */
+/**
+ * Decodes an `InvokeStreamResponse` and the responses batched in its `more` field.
+ * @param {Uint8Array} bytes
+ */
 export function decodeResults(bytes) {
   /** @type {CallResult[]} */
   const results = [];

@@ -46,7 +46,7 @@ export class Reader {
     this.#end = outer;
   }
 
-  /** Reads a varint, exactly up to 2^53. */
+  /** Reads a varint as a number, which is exact up to 2^53. */
   uint() {
     const start = this.#at;
     let value = 0;
