@@ -8,7 +8,7 @@ import { button, facts, problem, steps, table } from './ui.js';
 import { mark, millis, moment, reason, seconds, stateOf } from './words.js';
 
 const INTERVAL = 2_000;
-/** More takeovers than this in ten minutes suggest a duplicate id. */
+/** More session takeovers than this in ten minutes suggest that two devices share an id. */
 const TAKEOVERS = 2;
 
 /** @type {Page} */

@@ -10,7 +10,7 @@ import { count, mark, moment, reason, stateOf } from './words.js';
 
 /** Off-screen rows rendered for keyboard navigation. */
 const SPARE = 12;
-/** The next page is fetched this many rows before the end. */
+/** The next page is fetched when this many loaded rows remain. */
 const AHEAD = 200;
 const STATES = ['All', 'Connected', 'Gone'];
 const LABELS = ['All', 'Connected', 'Disconnected'];

@@ -6,8 +6,8 @@ import { namespace } from './routes.js';
 const PAGE = 500;
 const RETRY = 2_000;
 /**
- * The maximum cursor position. It skips all changes at an index, which a list at that index already
- * includes.
+ * The maximum cursor position. A watch that starts here skips all changes at its registry index,
+ * because the list read at that index already includes them.
  */
 const LAST_POSITION = 4_294_967_295;
 

@@ -5,7 +5,7 @@ import { mark, span } from './words.js';
 const NOTICE_MS = 8_000;
 const SURE_MS = 4_000;
 
-/** A link of class `row` in the first cell covers the whole row. @param {Column[]} columns @param {Children[][]} rows */
+/** A table. A link of class `row` in the first cell makes the whole row clickable. @param {Column[]} columns @param {Children[][]} rows */
 export const table = (columns, rows) =>
   h('table', h('tr', columns.map(([name, kind]) => h('th', { class: kind }, name))),
     rows.map((cells) => h('tr', columns.map(([, kind], at) => h('td', { class: kind }, cells[at])))));
@@ -56,7 +56,7 @@ export async function attempt(work) {
 /** The pending confirmation. */
 let asked = '';
 
-/** With a `question`, a second click must confirm. @param {string} name @param {() => Promise<string>} work @param {string} [question] */
+/** A button that runs `work`. If `question` is set, a second click must confirm it. @param {string} name @param {() => Promise<string>} work @param {string} [question] */
 export function button(name, work, question = '') {
   const isAsked = question && asked === question;
   const press = () => {
