@@ -118,8 +118,8 @@ name, for the Job that only validates the settings). */}}
 {{- $extra = append $extra .name }}
 {{- end }}
 {{- if not (or .pod (has "POD_ZONE" $extra)) }}
-{{- /* Not ROLLCALL_ZONE: a chart upgrade may keep an older image, which refuses to start with that
-variable. */}}
+{{- /* This is not named ROLLCALL_ZONE, because a chart upgrade may keep an older image, which
+refuses to start if that variable is set. */}}
 - name: POD_ZONE
   {{- with $values.zone }}
   value: {{ . | quote }}
@@ -141,7 +141,8 @@ variable. */}}
   value: learners
 {{- end }}
 {{- if eq $values.persistence.whenScaled "Delete" }}
-{{- /* A pod that was scaled away may return with an empty volume while it still has a vote. Older images ignore this variable. */}}
+{{- /* A pod that was removed by a scale-down may return with an empty volume while it is still a
+voter. Older images ignore this variable. */}}
 - name: POD_REPLACE_LOST_DISK
   value: "true"
 {{- end }}

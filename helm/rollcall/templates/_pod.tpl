@@ -3,8 +3,8 @@
 {{- $values := .root.Values -}}
 {{- $scheme := ternary "HTTPS" "HTTP" (not (empty (include "rollcall.tlsSecret" .root))) -}}
 {{- $grace := add $values.preStopTurnSeconds $values.preStopSleepSeconds $values.drainGraceSeconds 15 -}}
-{{- /* The preStop hook of a hung node hangs too, so a failed probe leaves only enough time to
-drain. */ -}}
+{{- /* The preStop hook of a hung node hangs too, so after a failed probe the grace period is
+shortened to just cover the drain. */ -}}
 {{- $hung := dict "terminationGracePeriodSeconds" (add $values.drainGraceSeconds 15) -}}
 serviceAccountName: {{ include "rollcall.serviceAccountName" .root | quote }}
 automountServiceAccountToken: false
