@@ -29,7 +29,7 @@ COPY --from=build /out/bin/ /usr/local/bin/
 # A node writes only to this directory, so the root file system can be read-only.
 COPY --from=build --chown=10001:10001 /out/data/ /var/lib/rollcall/
 USER 10001:10001
-# API, devices, peers, and health and metrics.
+# The ports for the API, devices, peers, and health checks and metrics, in that order.
 EXPOSE 7400 7401 7402 7403
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/local/bin/rollcall"]

@@ -8,10 +8,11 @@ lint:
 breaking:
   use:
     - FILE
-  # Version 0.1.0 did not set these three options, and buf reports adding one as a change. The Java
-  # and C# values equal protoc's defaults, so no generated class is renamed, and Go code could not
-  # be generated without `M` flags, which still override the import path. Remove these exceptions
-  # when released.binpb is next updated.
+  # Version 0.1.0 did not set `csharp_namespace`, `go_package` or `java_package`, and buf reports
+  # adding them as a breaking change. Adding them does not affect existing users:
+  # - The Java and C# values equal protoc's defaults, so no generated class is renamed.
+  # - Go users already had to set the import path with `M` flags, which override `go_package`.
+  # Remove these exceptions when released.binpb is next updated.
   ignore_only:
     FILE_SAME_CSHARP_NAMESPACE: [rollcall/v1, rollcall/device/v1]
     FILE_SAME_GO_PACKAGE: [rollcall/v1, rollcall/device/v1]
