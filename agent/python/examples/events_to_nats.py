@@ -32,10 +32,10 @@ def as_text(value: bytes | datetime) -> str:
 async def write(stream: JetStreamContext, event: DeviceEvent) -> None:
     text = json.dumps(asdict(event), default=as_text).encode()
     # JetStream de-duplicates by message id for two minutes, so retries are stored only once.
-    name = {"Nats-Msg-Id": str(uuid4())}
+    headers = {"Nats-Msg-Id": str(uuid4())}
     while True:
         with suppress(nats.errors.Error):
-            await stream.publish("rollcall.events", text, headers=name)
+            await stream.publish("rollcall.events", text, headers=headers)
             return
         await asyncio.sleep(1)
 

@@ -30,12 +30,12 @@ class Peer:
     async def expect(self, kind: type[T], **fields: Any) -> T:
         """Returns the next frame of the given type and field values. Other frames are buffered."""
 
-        def fits(frame: Any) -> bool:
+        def matches(frame: Any) -> bool:
             return isinstance(frame, kind) and all(getattr(frame, name) == value for name, value in fields.items())
 
         while True:
             for frame in self.frames:
-                if fits(frame):
+                if matches(frame):
                     self.frames.remove(frame)
                     return frame
             message = await asyncio.wait_for(self.socket.recv(), TIMEOUT)
@@ -77,20 +77,20 @@ class Node:
 
 @asynccontextmanager
 async def node() -> AsyncIterator[Node]:
-    taken = Node()
-    async with serve(taken._take, "127.0.0.1", 0, subprotocols=["rollcall.device.v1"], max_size=None) as server:
-        taken.url = f"ws://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-        yield taken
+    mock = Node()
+    async with serve(mock._take, "127.0.0.1", 0, subprotocols=["rollcall.device.v1"], max_size=None) as server:
+        mock.url = f"ws://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        yield mock
 
 
 def play(device: Device, script: Callable[[Node], Awaitable[None]], **options: Any) -> None:
     """Serves a device while a test scripts its node, and stops it afterwards."""
 
     async def run() -> None:
-        async with node() as taken:
-            serving = asyncio.create_task(device.serve(taken.url, **options))
+        async with node() as mock:
+            serving = asyncio.create_task(device.serve(mock.url, **options))
             try:
-                await script(taken)
+                await script(mock)
             finally:
                 serving.cancel()
                 with suppress(asyncio.CancelledError):

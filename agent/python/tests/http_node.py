@@ -30,8 +30,8 @@ class Answer:
     messages: Iterable[dict[str, Any] | None] | None = None
 
 
-def failure(status: int, outcome: str, **said: Any) -> Answer:
-    body = json.dumps({"outcome": outcome, "message": "words", **said}).encode()
+def failure(status: int, outcome: str, **fields: Any) -> Answer:
+    body = json.dumps({"outcome": outcome, "message": "words", **fields}).encode()
     return Answer(status, body, {"content-type": "application/json", "rollcall-outcome": outcome})
 
 
@@ -49,7 +49,7 @@ class HttpNode:
 @contextmanager
 def http_node(answer: Callable[[Request], Answer | None]) -> Iterator[HttpNode]:
     """Responds to each request with the result of `answer`. If that is None, closes the connection instead."""
-    taken = HttpNode()
+    node = HttpNode()
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
@@ -57,35 +57,35 @@ def http_node(answer: Callable[[Request], Answer | None]) -> Iterator[HttpNode]:
         def setup(self) -> None:
             super().setup()
             self.is_counted = False
-            taken.open += 1
+            node.open += 1
 
         def finish(self) -> None:
-            taken.open -= 1
+            node.open -= 1
             super().finish()
 
         def do_GET(self) -> None:
             """Rejects a handshake, as a node of version 0.1 does."""
-            taken.handshakes += 1
+            node.handshakes += 1
             self.send_error(404)
 
         def do_POST(self) -> None:
-            taken.connections += not self.is_counted
+            node.connections += not self.is_counted
             self.is_counted = True
             body = self.rfile.read(int(self.headers["content-length"]))
             request = Request(self.path, {name.lower(): value for name, value in self.headers.items()}, body)
-            taken.requests.append(request)
-            said = answer(request)
-            if said is None:
+            node.requests.append(request)
+            response = answer(request)
+            if response is None:
                 self.close_connection = True
                 return
-            self.send_response(said.status)
-            if said.messages is not None:
-                self._stream(said.messages)
+            self.send_response(response.status)
+            if response.messages is not None:
+                self._stream(response.messages)
                 return
-            for name, value in {**said.headers, "content-length": str(len(said.body))}.items():
+            for name, value in {**response.headers, "content-length": str(len(response.body))}.items():
                 self.send_header(name, value)
             self.end_headers()
-            self.wfile.write(said.body)
+            self.wfile.write(response.body)
 
         def _stream(self, messages: Iterable[dict[str, Any] | None]) -> None:
             self.send_header("transfer-encoding", "chunked")
@@ -107,10 +107,10 @@ def http_node(answer: Callable[[Request], Answer | None]) -> Iterator[HttpNode]:
         request_queue_size = 1_000
 
     with Server(("127.0.0.1", 0), Handler) as server:
-        taken.url = f"http://127.0.0.1:{server.server_port}"
+        node.url = f"http://127.0.0.1:{server.server_port}"
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         try:
-            yield taken
+            yield node
         finally:
             server.shutdown()
 

@@ -16,7 +16,7 @@ from rollcall_gateway import AsyncClient, CallError, Client, Executed, NotExecut
 from rollcall_gateway._caller import limits
 from rollcall_gateway._caller.attempts import RetryBudget
 from rollcall_gateway._caller.http1 import BadResponse, ResponseReader
-from rollcall_gateway.async_client import _converse
+from rollcall_gateway.async_client import _round_trip
 
 
 def plain(nodes, *call, options=None, **more):
@@ -170,9 +170,9 @@ def test_unknown_outcome_is_retried_only_if_idempotent(call) -> None:
 @both
 def test_call_fails_over_from_unreachable_node(call) -> None:
     # Reserve a port on which nothing listens.
-    with socket.socket() as taken, http_node(lambda _: Answer()) as node:
-        taken.bind(("127.0.0.1", 0))
-        dead = f"http://127.0.0.1:{taken.getsockname()[1]}"
+    with socket.socket() as reserved, http_node(lambda _: Answer()) as node:
+        reserved.bind(("127.0.0.1", 0))
+        dead = f"http://127.0.0.1:{reserved.getsockname()[1]}"
         for _ in range(4):
             call([dead, node.url], "g", "a")
         assert len(node.requests) == 4
@@ -182,24 +182,24 @@ def test_call_fails_over_from_unreachable_node(call) -> None:
 
 @both
 def test_call_to_unresponsive_node_times_out(call) -> None:
-    free = threading.Event()
+    released = threading.Event()
 
     def answer(_: Request) -> Answer:
-        free.wait(60)
+        released.wait(60)
         return Answer()
 
     with http_node(answer) as node:
         with pytest.raises(PerhapsExecuted, match="DEADLINE"):
             call([node.url], "g", "a", timeout=1)
-        free.set()
+        released.set()
 
 
 def test_connections_are_reused_until_server_closes_them() -> None:
     def answer(request: Request) -> Answer:
-        said = Answer()
+        response = Answer()
         if request.body:
-            said.headers["connection"] = "close"
-        return said
+            response.headers["connection"] = "close"
+        return response
 
     with http_node(answer) as node, Client(node.url) as client:
         for _ in range(5):
@@ -249,18 +249,18 @@ def asyncio_calls(*nodes):
 @pytest.mark.parametrize("calls", [plain_calls, asyncio_calls])
 def test_unresponsive_node_fails_only_one_call(calls, monkeypatch) -> None:
     monkeypatch.setattr(limits, "REDIAL_INTERVAL", 60.0)
-    together, is_silent, free = threading.Barrier(3), threading.Event(), threading.Event()
+    barrier, is_silent, released = threading.Barrier(3), threading.Event(), threading.Event()
 
     def answer(_: Request) -> Answer:
         if is_silent.is_set():
-            free.wait(60)
-        elif not together.broken:
-            together.wait(20)
+            released.wait(60)
+        elif not barrier.broken:
+            barrier.wait(20)
         return Answer()
 
     with http_node(answer) as node, http_node(lambda _: Answer()) as other, calls(node.url) as call:
         call(3)
-        together.abort()
+        barrier.abort()
         assert node.connections == 3
         is_silent.set()
         (late,) = call(1, timeout=1)
@@ -269,7 +269,7 @@ def test_unresponsive_node_fails_only_one_call(calls, monkeypatch) -> None:
             failures = [one for _ in range(6) for one in call_both(1, timeout=1) if isinstance(one, CallError)]
             assert len(failures) == 1
         is_silent.clear()
-        free.set()
+        released.set()
         before = node.connections
         call(1)
         assert node.connections == before + 1, "pooled connections should be discarded after a timeout"
@@ -277,16 +277,16 @@ def test_unresponsive_node_fails_only_one_call(calls, monkeypatch) -> None:
 
 @pytest.mark.parametrize("calls", [plain_calls, asyncio_calls])
 def test_idle_connections_are_closed(calls, monkeypatch) -> None:
-    together = threading.Barrier(3)
+    barrier = threading.Barrier(3)
 
     def answer(_: Request) -> Answer:
-        if not together.broken:
-            together.wait(20)
+        if not barrier.broken:
+            barrier.wait(20)
         return Answer()
 
     with http_node(answer) as node, calls(node.url) as call:
         call(3)
-        together.abort()
+        barrier.abort()
         # Keep one of the three connections in use.
         time.sleep(0.3)
         call(1)
@@ -397,7 +397,7 @@ def test_error_response_is_read_after_write_failure() -> None:
         reader, writer = await asyncio.open_connection(sock=ours)
         # Simulate a rejection that arrives between the event loop's poll and its next write.
         writer.transport.pause_reading()
-        conversation = asyncio.create_task(_converse((reader, writer), bytes(5_000_000)))
+        conversation = asyncio.create_task(_round_trip((reader, writer), bytes(5_000_000)))
         await asyncio.sleep(0)
         with theirs:
             theirs.sendall(b"HTTP/1.1 413 Too Large\r\ncontent-length: 0\r\n\r\n")

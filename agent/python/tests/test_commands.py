@@ -53,8 +53,8 @@ FAILED = {
 UNAVAILABLE = Answer(503, b'{"code": "unavailable", "message": "no leader"}', JSON)
 
 
-def message(said: dict[str, object]) -> Answer:
-    return Answer(200, json.dumps(said).encode(), JSON)
+def message(fields: dict[str, object]) -> Answer:
+    return Answer(200, json.dumps(fields).encode(), JSON)
 
 
 def sequence(*answers):
@@ -168,8 +168,8 @@ def test_watch_yields_changes_and_reconnects(do) -> None:
 
 
 def event(topic: str, **more: object) -> dict[str, object]:
-    said = {"device_id": "d1", "topic": topic, "payload": b64encode(b'{"open":true}').decode(), "node": "n1"}
-    return {**said, "content_type": "application/json", "time": "2026-12-21T10:00:00Z", "epoch": "5", **more}
+    fields = {"device_id": "d1", "topic": topic, "payload": b64encode(b'{"open":true}').decode(), "node": "n1"}
+    return {**fields, "content_type": "application/json", "time": "2026-12-21T10:00:00Z", "epoch": "5", **more}
 
 
 @both
@@ -205,16 +205,16 @@ def test_events_report_lost_counts_and_gaps(do) -> None:
 @both
 def test_subscription_retries_hung_request_within_timeout(do, monkeypatch) -> None:
     monkeypatch.setattr(limits, "BEGIN_TIMEOUT", 0.05)
-    free = threading.Event()
+    released = threading.Event()
 
     def hangs_once(_: Request) -> Answer:
         if len(node.requests) == 1:
-            free.wait(60)
+            released.wait(60)
         return Answer(headers=JSON, messages=[{}, {"event": event("door")}])
 
     with http_node(hangs_once) as node:
         assert len(do(node.url, lambda client: client.events(), 1)) == 1
-        free.set()
+        released.set()
     too_long = Answer(503, b'{"code": "unavailable", "message": "no leader", "retry_after": 60}', JSON)
     answers = sequence(UNAVAILABLE, UNAVAILABLE, too_long)
     with http_node(answers) as node, pytest.raises(NotExecuted, match="no leader"):
@@ -223,11 +223,11 @@ def test_subscription_retries_hung_request_within_timeout(do, monkeypatch) -> No
 
 
 def test_cancelled_stream_read_loses_no_events() -> None:
-    free = threading.Event()
+    released = threading.Event()
 
     def messages():
         yield {}
-        free.wait(60)
+        released.wait(60)
         yield {"event": event("door")}
 
     async def run(url: str) -> str:
@@ -235,7 +235,7 @@ def test_cancelled_stream_read_loses_no_events() -> None:
             await events.ready()
             with pytest.raises(asyncio.TimeoutError):
                 await asyncio.wait_for(anext(events), 0.05)
-            free.set()
+            released.set()
             return (await anext(events)).topic
 
     with http_node(lambda _: Answer(headers=JSON, messages=messages())) as node:

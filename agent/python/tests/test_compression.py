@@ -21,8 +21,8 @@ def result_of(reply, *, accept_gzip=True, max_payload=0, **options):
     device, results = Device("d", group="g"), []
     device.action("get")(lambda: reply)
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome(max_payload_bytes=max_payload)
         await peer.call(1, "get", accept_gzip=accept_gzip)
         results.append(await peer.expect(wire.Result, tag=1))
@@ -72,14 +72,14 @@ def test_cached_and_replayed_results_keep_marker() -> None:
     device = Device("d", group="g")
     device.action("get")(lambda: Reply(TEXT))
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome()
         for tag in (1, 2):
             await peer.call(tag, "get", accept_gzip=True, idempotent=True, request_id="r")
             await peer.expect(wire.Result, tag=tag, metadata=MARKER)
         peer.socket.transport.abort()
-        peer = await taken.peer()
+        peer = await mock.peer()
         await peer.welcome(resumed=True)
         assert gzip.decompress((await peer.expect(wire.Result, token=b"t1", metadata=MARKER)).payload) == TEXT
 

@@ -12,7 +12,7 @@ from rollcall_gateway._core.core import Core
 from rollcall_gateway._session import messages as wire
 
 SCRIPTS = {path.stem: path.read_text() for path in sorted((ROOT / "agent/golden").glob("*.txt"))}
-OF_ONE_DEVICE = [name for name, text in SCRIPTS.items() if not re.search(r"^devices [^1]", text, re.MULTILINE)]
+SINGLE_DEVICE_SCRIPTS = [name for name, text in SCRIPTS.items() if not re.search(r"^devices [^1]", text, re.MULTILINE)]
 
 
 def code(name: str) -> wire.CloseCode:
@@ -93,14 +93,14 @@ def event(command: str, words: list[str]) -> ev.Input:
     return ev.Received(number, int(words[1]), frame(command, words[2:]))
 
 
-def span(seconds: float) -> str:
+def format_duration(seconds: float) -> str:
     """Formats a duration like Rust's `Debug`."""
     seconds = round(seconds, 6)
     return f"{seconds:.12g}s" if seconds >= 1 or seconds == 0 else f"{seconds * 1000:.6g}ms"
 
 
 def some(seconds: float | None) -> str:
-    return "None" if seconds is None else f"Some({span(seconds)})"
+    return "None" if seconds is None else f"Some({format_duration(seconds)})"
 
 
 def rust(code: wire.CloseCode) -> str:
@@ -114,9 +114,9 @@ def state(state: ev.State) -> str:
         case ev.AttachedTo(node, epoch):
             return f'Attached {{ node: "{node}", epoch: {epoch} }}'
         case ev.Waiting(why, retry_in):
-            return f'Waiting {{ why: "{why}", retry_in: {span(retry_in)} }}'
+            return f'Waiting {{ why: "{why}", retry_in: {format_duration(retry_in)} }}'
         case ev.RefusedBy(code, message, retry_in):
-            return f'Refused {{ code: {rust(code)}, message: "{message}", retry_in: {span(retry_in)} }}'
+            return f'Refused {{ code: {rust(code)}, message: "{message}", retry_in: {format_duration(retry_in)} }}'
         case ev.Stopped(None):
             return "Stopped(Shutdown)"
         case ev.Stopped(code, message):
@@ -149,7 +149,7 @@ def sent(body: wire.FromDevice) -> str:
     raise AssertionError(body)
 
 
-def shown(effect: ev.Effect) -> Iterator[str]:
+def format_effect(effect: ev.Effect) -> Iterator[str]:
     match effect:
         case ev.Dial(connection, server):
             yield f"dial {connection} {server}"
@@ -175,10 +175,10 @@ def shown(effect: ev.Effect) -> Iterator[str]:
             yield " ".join([type(effect).__name__.lower(), *map(str, effect)])
 
 
-@pytest.mark.parametrize("name", OF_ONE_DEVICE)
+@pytest.mark.parametrize("name", SINGLE_DEVICE_SCRIPTS)
 def test_core_matches_golden_script(name: str) -> None:
     script, expected = SCRIPTS[name].split("---\n", 1)
-    core, said = None, []
+    core, output = None, []
     for step, line in enumerate(line for line in script.splitlines() if line and not line.startswith("#")):
         command, *words = line.split()
         if core is None:
@@ -189,10 +189,10 @@ def test_core_matches_golden_script(name: str) -> None:
             continue
         # Advance slightly at each step, to absorb floating-point error in deadlines.
         effects = core.handle(event(words[0], words[1:]), float(command) + step * 1e-9, 0.5)
-        said += [f"> {line}", *(f"  {text}" for effect in effects for text in shown(effect))]
-        said.append(f"  wake {some(core.wake_at())}")
+        output += [f"> {line}", *(f"  {text}" for effect in effects for text in format_effect(effect))]
+        output.append(f"  wake {some(core.wake_at())}")
     # `note` lines are counters that only the Rust agent has.
-    assert said == [line for line in expected.splitlines() if not line.startswith("  note ")]
+    assert output == [line for line in expected.splitlines() if not line.startswith("  note ")]
 
 
 def test_result_is_retained_while_caller_may_wait() -> None:
@@ -218,4 +218,4 @@ def test_result_is_retained_while_caller_may_wait() -> None:
 
 
 def test_golden_scripts_are_found() -> None:
-    assert len(OF_ONE_DEVICE) > 20
+    assert len(SINGLE_DEVICE_SCRIPTS) > 20

@@ -44,8 +44,8 @@ def test_handler_return_value_becomes_reply() -> None:
     device.action("length")(len)
     device.action("sort")(sorted)
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         attach = await peer.welcome()
         assert (attach.device_id, attach.instance > 0, attach.lists_all) == ("board-1", True, True)
         assert attach.profile == wire.Profile(
@@ -87,8 +87,8 @@ def test_handler_exception_fails_call() -> None:
     def odd() -> object:
         return object()
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome()
         for tag, (action, message) in enumerate(
             [("fails", "ValueError: no such room: 7"), ("ends", "StopIteration"), ("odd", "TypeError: Object of type")],
@@ -126,8 +126,8 @@ def test_base_exception_or_self_cancellation_fails_call() -> None:
         work.cancel()
         await work
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome()
         for tag, (action, message) in enumerate(
             [
@@ -151,8 +151,8 @@ def test_hanging_token_function_times_out_and_is_retried(monkeypatch, caplog) ->
     # A hung token function must not block interpreter exit either.
     answers = iter([threading.Event().wait, lambda: "secret"])
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         assert peer.socket.request
         assert peer.socket.request.headers["authorization"] == "Bearer secret"
 
@@ -164,8 +164,8 @@ def test_loopback_address_bypasses_proxy(monkeypatch) -> None:
     monkeypatch.delenv("no_proxy", raising=False)
     monkeypatch.delenv("NO_PROXY", raising=False)
 
-    async def script(taken: Node) -> None:
-        await (await taken.peer()).welcome()
+    async def script(mock: Node) -> None:
+        await (await mock.peer()).welcome()
 
     # Reserve a port on which nothing listens.
     with socket.socket() as nobody:
@@ -185,8 +185,8 @@ def test_wildcard_handler_receives_unregistered_actions() -> None:
     def others(_: object, call: Call) -> str:
         return call.action
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome()
         for tag, (action, answer) in enumerate({"echo": "own", "sings": "sings"}.items(), 1):
             await peer.call(tag, action)
@@ -196,15 +196,15 @@ def test_wildcard_handler_receives_unregistered_actions() -> None:
 
 
 def test_inadmissible_calls_are_refused_with_reason() -> None:
-    device, free = make(capacity=1), asyncio.Event()
+    device, released = make(capacity=1), asyncio.Event()
 
     @device.action
     async def waits() -> str:
-        await free.wait()
+        await released.wait()
         return "done"
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome(epoch=5)
         await peer.call(1, "waits", epoch=5)
         await peer.call(2, "waits", epoch=5)
@@ -213,7 +213,7 @@ def test_inadmissible_calls_are_refused_with_reason() -> None:
         assert (await peer.expect(wire.Refused, tag=3)).reason == wire.RefusedReason.ACTION_UNKNOWN
         await peer.call(4, "waits", epoch=4)
         assert (await peer.expect(wire.Refused, tag=4)).reason == wire.RefusedReason.STALE_EPOCH
-        free.set()
+        released.set()
         assert (await peer.expect(wire.Result, tag=1)).payload == b'"done"'
         await peer.call(5, "waits", epoch=5)
         await peer.expect(wire.Result, tag=5)
@@ -222,14 +222,14 @@ def test_inadmissible_calls_are_refused_with_reason() -> None:
 
 
 def test_health_check_waits_for_free_handler_thread() -> None:
-    device, free = make(capacity=1), threading.Event()
+    device, released = make(capacity=1), threading.Event()
 
     @device.action
     def blocks() -> None:
-        assert free.wait(60)
+        assert released.wait(60)
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome()
         await peer.call(1, "rollcall.health", token=b"")
         assert (await peer.expect(wire.Result, tag=1)).error is None
@@ -242,7 +242,7 @@ def test_health_check_waits_for_free_handler_thread() -> None:
             await peer.send(wire.Ping(number), slot=0)
             await peer.expect(wire.Pong, number=number)
         assert not [frame for frame in peer.frames if isinstance(frame, wire.Result)]
-        free.set()
+        released.set()
         await peer.expect(wire.Result, tag=3)
 
     play(device, script)
@@ -264,8 +264,8 @@ def test_cancel_and_deadline_stop_handler() -> None:
             threading.Event().wait(0.01)
         stopped.append("function")
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome()
         for tag, action in ((1, "sleeps"), (2, "looks")):
             await peer.call(tag, action)
@@ -287,8 +287,8 @@ def test_large_payloads_are_chunked_with_flow_control() -> None:
     async def turn(value: bytes) -> bytes:
         return value[::-1]
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome(chunk_bytes=50_000)
         await peer.call(1, "turn", whole[:50_000], payload_bytes=len(whole))
         credit = await peer.expect(wire.Credit, tag=1)
@@ -320,8 +320,8 @@ def test_results_are_delivered_after_reconnect() -> None:
         runs.append(value)
         return value
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         first = await peer.welcome(epoch=1)
         for tag, gate in enumerate(gates, start=1):
             await peer.call(tag, "waits", gate.encode(), content_type="text/plain")
@@ -332,7 +332,7 @@ def test_results_are_delivered_after_reconnect() -> None:
         while device.is_attached:
             await asyncio.sleep(0)
         gates["before"].set()
-        peer = await taken.peer()
+        peer = await mock.peer()
         again = await peer.welcome(epoch=1, resumed=True)
         assert (again.instance, again.attach_number) == (first.instance, first.attach_number + 1)
         assert (again.newest_epoch, again.resume_token) == (1, b"resume")
@@ -354,8 +354,8 @@ def test_idempotent_call_runs_once() -> None:
         runs.append(value)
         return len(runs)
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome()
         for tag in (1, 2):
             await peer.call(tag, "once", b"7", content_type=JSON, idempotent=True, request_id="r")
@@ -371,8 +371,8 @@ def test_reauth_sends_fresh_token(tmp_path) -> None:
     file = tmp_path / "token"
     file.write_text("first\n")
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         assert peer.socket.request.headers["authorization"] == "Bearer first"
         assert peer.socket.request.path == "/v1/attach"
         assert peer.socket.subprotocol == "rollcall.device.v1"
@@ -385,11 +385,11 @@ def test_reauth_sends_fresh_token(tmp_path) -> None:
 
 
 def test_sigterm_drains_running_handlers() -> None:
-    device, free = make(), asyncio.Event()
+    device, released = make(), asyncio.Event()
 
     @device.action
     async def waits() -> str:
-        await free.wait()
+        await released.wait()
         return "done"
 
     @device.action
@@ -397,9 +397,9 @@ def test_sigterm_drains_running_handlers() -> None:
         pass
 
     async def run() -> None:
-        async with node() as taken:
-            serving = asyncio.create_task(device.serve(taken.url, stop_on_sigterm=True))
-            peer = await taken.peer()
+        async with node() as mock:
+            serving = asyncio.create_task(device.serve(mock.url, stop_on_sigterm=True))
+            peer = await mock.peer()
             await peer.welcome()
             await peer.call(1, "waits")
             await peer.send(wire.Ping(1), slot=0)
@@ -411,7 +411,7 @@ def test_sigterm_drains_running_handlers() -> None:
                 await peer.call(tag, "answers")
                 answer, tag = await peer.expect((wire.Result, wire.Refused), tag=tag), tag + 1
             assert answer.reason == wire.RefusedReason.STOPPING
-            free.set()
+            released.set()
             assert (await peer.expect(wire.Result, tag=1)).payload == b'"done"'
             await peer.expect(wire.Detach)
             await peer.socket.wait_closed()
@@ -428,11 +428,11 @@ def test_old_connection_serves_calls_during_migration() -> None:
     async def echo(value: str) -> str:
         return value
 
-    async def script(taken: Node) -> None:
-        old = await taken.peer()
+    async def script(mock: Node) -> None:
+        old = await mock.peer()
         await old.welcome(epoch=1)
         await old.send(wire.GoAway(wire.CloseCode.GOING_AWAY, 0.01, [], "drain"), slot=0)
-        new = await taken.peer()
+        new = await mock.peer()
         await old.call(1, "echo", b"1", content_type=JSON)
         await old.expect(wire.Result, tag=1)
         assert not (await new.welcome(epoch=2)).lists_all
@@ -446,9 +446,9 @@ def test_old_connection_serves_calls_during_migration() -> None:
 
 def test_permanent_refusal_raises_device_refused() -> None:
     async def run() -> None:
-        async with node() as taken:
-            serving = asyncio.create_task(make().serve(taken.url))
-            peer = await taken.peer()
+        async with node() as mock:
+            serving = asyncio.create_task(make().serve(mock.url))
+            peer = await mock.peer()
             await peer.expect(wire.Hello)
             await peer.send(wire.Welcome(1, "n1", "k"), slot=0)
             await peer.expect(wire.Attach)

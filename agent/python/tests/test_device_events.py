@@ -19,9 +19,9 @@ def test_emit_sends_event_from_any_thread() -> None:
         assert threading.current_thread() is not threading.main_thread()
         return device.emit("door", b"<p>", content_type="text/html")
 
-    async def script(taken: Node) -> None:
+    async def script(mock: Node) -> None:
         assert not device.emit("door"), "event should be dropped before the device connects"
-        peer = await taken.peer()
+        peer = await mock.peer()
         await peer.welcome(events=True)
         while not device.is_attached:
             await asyncio.sleep(0)
@@ -39,8 +39,8 @@ def test_emit_returns_false_when_event_is_dropped(monkeypatch) -> None:
     monkeypatch.setattr(limits, "EVENTS_WAITING_BYTES", 10_000)
     device = Device("board-1", group="boards")
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome(events=True)
         while not device.is_attached:
             await asyncio.sleep(0)
@@ -51,7 +51,7 @@ def test_emit_returns_false_when_event_is_dropped(monkeypatch) -> None:
             await asyncio.sleep(0)
         # An older node does not forward events.
         peer.socket.transport.abort()
-        await (await taken.peer()).welcome(epoch=2)
+        await (await mock.peer()).welcome(epoch=2)
         while not device.is_attached:
             await asyncio.sleep(0)
         assert not device.emit("log")
@@ -72,14 +72,14 @@ def test_emit_rejects_invalid_topics_and_oversized_events() -> None:
 
 
 def test_started_is_sent_only_when_requested() -> None:
-    device, free = Device("board-1", group="boards"), asyncio.Event()
+    device, released = Device("board-1", group="boards"), asyncio.Event()
 
     @device.action
     async def waits() -> None:
-        await free.wait()
+        await released.wait()
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome()
         same = {"idempotent": True, "request_id": "r"}
         await peer.call(1, "waits", **same, report_start=True)
@@ -88,7 +88,7 @@ def test_started_is_sent_only_when_requested() -> None:
         await peer.call(2, "waits", **same)
         await peer.call(3, "waits", **same, report_start=True)
         await peer.expect(wire.Started, tag=3)
-        free.set()
+        released.set()
         for tag in (1, 2, 3):
             await peer.expect(wire.Result, tag=tag)
         await peer.call(4, "waits", **same, report_start=True)

@@ -22,10 +22,10 @@ def make() -> Device:
     return Device("board-1", group="boards")
 
 
-def run(story) -> None:
+def run(scenario) -> None:
     async def with_node() -> None:
-        async with node() as taken:
-            await story(taken)
+        async with node() as mock:
+            await scenario(mock)
 
     asyncio.run(asyncio.wait_for(with_node(), 3 * TIMEOUT))
 
@@ -33,8 +33,8 @@ def run(story) -> None:
 def test_global_random_state_is_neither_used_nor_changed() -> None:
     instances = []
 
-    async def script(taken: Node) -> None:
-        instances.append((await (await taken.peer()).welcome()).instance)
+    async def script(mock: Node) -> None:
+        instances.append((await (await mock.peer()).welcome()).instance)
 
     for _ in range(2):
         random.seed(7)
@@ -56,8 +56,8 @@ def test_terminating_forked_child_does_not_stop_device() -> None:
         child.join()
         return child.exitcode
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome()
         for tag in (1, 2, 3):
             await peer.call(tag, "record")
@@ -78,8 +78,8 @@ def test_forked_child_cannot_use_parent_device() -> None:
             sys.exit(8 if device.emit("from the child") else 7)
         return os.waitstatus_to_exitcode((await asyncio.to_thread(os.waitpid, child, 0))[1])
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome(events=True)
         await peer.call(1, "forks")
         assert (await peer.expect(wire.Result, tag=1)).payload == b"7"
@@ -97,8 +97,8 @@ def test_signal_during_handler_still_exits_process(handler, raised) -> None:
     async def blocks() -> None:
         signal.raise_signal(signal.SIGUSR1)
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome()
         await peer.call(1, "blocks")
         await peer.expect(wire.Result)
@@ -112,20 +112,20 @@ def test_signal_during_handler_still_exits_process(handler, raised) -> None:
 
 
 def test_stop_before_serve_starts_is_honoured() -> None:
-    async def story(taken: Node) -> None:
+    async def scenario(mock: Node) -> None:
         device = make()
         for _ in range(2):
-            serving = asyncio.create_task(device.serve(taken.url))
+            serving = asyncio.create_task(device.serve(mock.url))
             device.stop()
             await serving
         device = make()
-        thread = threading.Thread(target=lambda: asyncio.run(device.serve(taken.url)), daemon=True)
+        thread = threading.Thread(target=lambda: asyncio.run(device.serve(mock.url)), daemon=True)
         device.stop()
         thread.start()
         await asyncio.to_thread(thread.join, TIMEOUT)
         assert not thread.is_alive()
 
-    run(story)
+    run(scenario)
 
 
 def test_handler_can_stop_device_and_device_can_restart() -> None:
@@ -136,33 +136,33 @@ def test_handler_can_stop_device_and_device_can_restart() -> None:
         device.stop()
         return "bye"
 
-    async def story(taken: Node) -> None:
-        serving = asyncio.create_task(device.serve(taken.url))
-        peer = await taken.peer()
+    async def scenario(mock: Node) -> None:
+        serving = asyncio.create_task(device.serve(mock.url))
+        peer = await mock.peer()
         await peer.welcome()
         await peer.call(1, "quits")
         assert (await peer.expect(wire.Result, tag=1)).payload == b'"bye"'
         await serving
 
-    run(story)
+    run(scenario)
     # A redundant stop does not affect the next run.
     device.stop()
-    run(story)
+    run(scenario)
 
 
 def test_serve_accepts_address_list_with_attach_path() -> None:
-    async def story(taken: Node) -> None:
+    async def scenario(mock: Node) -> None:
         device = make()
-        serving = asyncio.create_task(device.serve([f"{taken.url.upper()}/v1/attach/"]))
-        assert (await taken.peer()).socket.request.path == "/v1/attach"
+        serving = asyncio.create_task(device.serve([f"{mock.url.upper()}/v1/attach/"]))
+        assert (await mock.peer()).socket.request.path == "/v1/attach"
         device.stop()
         await serving
 
-    run(story)
+    run(scenario)
 
 
 def test_proxy_address_without_scheme_is_accepted(monkeypatch) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         requests, device = asyncio.Queue(), make()
 
         async def proxy(reader, writer) -> None:
@@ -178,7 +178,7 @@ def test_proxy_address_without_scheme_is_accepted(monkeypatch) -> None:
             device.stop()
             await serving
 
-    asyncio.run(asyncio.wait_for(story(), TIMEOUT))
+    asyncio.run(asyncio.wait_for(scenario(), TIMEOUT))
 
 
 @pytest.mark.parametrize("failure", [OSError, SystemExit, StopIteration, asyncio.CancelledError])
@@ -194,8 +194,8 @@ def test_failing_token_function_is_retried(failure, is_async) -> None:
     async def async_token() -> str:
         return token()
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         assert peer.socket.request.headers["authorization"] == "Bearer first"
         await peer.welcome()
         await peer.send(wire.Reauth(60.0), slot=0)
@@ -207,8 +207,8 @@ def test_failing_token_function_is_retried(failure, is_async) -> None:
 def test_actions_added_while_serving_are_announced_one_update_at_a_time() -> None:
     device = make()
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.expect(wire.Hello)
         await peer.send(wire.Welcome(1, "n1", "k", heartbeat_interval=TIMEOUT), slot=0)
         assert (await peer.expect(wire.Attach)).profile.actions == []
@@ -229,6 +229,6 @@ def test_actions_added_while_serving_are_announced_one_update_at_a_time() -> Non
         with pytest.raises(ValueError, match="control characters"):
             device.action("d\n")(print)
         peer.socket.transport.abort()
-        assert (await (await taken.peer()).welcome(epoch=3)).profile.actions == ["a", "b", "c"]
+        assert (await (await mock.peer()).welcome(epoch=3)).profile.actions == ["a", "b", "c"]
 
     play(device, script)

@@ -27,8 +27,8 @@ def echoing(**options) -> Device:
 
 
 def test_payloads_within_windows_need_no_credit() -> None:
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome(chunk_bytes=10)
         assert (peer.hello.window_bytes, peer.hello.heartbeat_interval) == (4 * 1024 * 1024, None)
         await peer.send(wire.Window(10), slot=0)
@@ -49,8 +49,8 @@ def test_small_result_overtakes_large_one_on_stalled_link() -> None:
     async def small() -> None:
         was_called.set()
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         peer.socket.transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65_536)
         await peer.welcome()
         await peer.send(wire.Window(10_000_000), slot=0)
@@ -67,8 +67,8 @@ def test_small_result_overtakes_large_one_on_stalled_link() -> None:
 
 
 def test_heartbeat_is_requested() -> None:
-    async def script(taken: Node) -> None:
-        await (await taken.peer()).expect(wire.Hello, heartbeat_interval=300.0)
+    async def script(mock: Node) -> None:
+        await (await mock.peer()).expect(wire.Hello, heartbeat_interval=300.0)
 
     play(echoing(), script, heartbeat=300)
 
@@ -108,8 +108,8 @@ def test_sign_of_life_is_written_before_handler_can_block() -> None:
         # The mock node shares the blocked event loop, so the frame is still in its socket.
         return bool(select.select(sockets, [], [], TIMEOUT / 2)[0])
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         sockets.append(peer.socket.transport.get_extra_info("socket"))
         await peer.welcome()
         await peer.call(1, "blocks")
@@ -120,11 +120,11 @@ def test_sign_of_life_is_written_before_handler_can_block() -> None:
 
 @pytest.mark.parametrize(("prompt", "active", "expected"), [(60.0, 60.0, 1), (-1.0, 60.0, 3), (60.0, -1.0, 3)])
 def test_only_prompt_action_on_active_connection_skips_sign_of_life(prompt, active, expected, monkeypatch) -> None:
-    monkeypatch.setattr(limits, "PROMPT_HANDLER", prompt)
-    monkeypatch.setattr(limits, "ACTIVE_CONNECTION", active)
+    monkeypatch.setattr(limits, "SLOW_HANDLER_THRESHOLD", prompt)
+    monkeypatch.setattr(limits, "IDLE_THRESHOLD", active)
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome()
         for tag in (1, 2, 3):
             await peer.call(tag, "echo")
@@ -141,8 +141,8 @@ def test_event_precedes_reply_of_its_handler() -> None:
     async def emits() -> None:
         device.emit("door")
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome(events=True)
         await peer.call(1, "emits")
         await peer.expect(wire.Result, tag=1)
@@ -169,8 +169,8 @@ def test_frame_that_arrives_with_handshake_is_handled() -> None:
 
 
 def test_websocket_ping_gets_pong() -> None:
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome()
         assert await asyncio.wait_for(await peer.socket.ping(b"anyone"), TIMEOUT) >= 0
 

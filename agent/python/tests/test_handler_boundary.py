@@ -142,8 +142,8 @@ def results_of(*bodies):
     device.action("loop")(in_loop)
     device.action("ping")(lambda: "pong")
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome()
         for index in range(len(bodies)):
             for action in ("thread", "loop"):
@@ -236,14 +236,14 @@ def test_replayed_reply_ignores_later_mutation() -> None:
     device, reply = Device("board-1", group="boards"), Reply(bytearray(b"first"), "", {"a": "b"})
     device.action("get")(lambda: reply)
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome()
         await peer.call(1, "get")
         await peer.expect(wire.Result, tag=1)
         reply.payload[:], reply.metadata["a"] = b"later", object()
         peer.socket.transport.abort()
-        peer = await taken.peer()
+        peer = await mock.peer()
         await peer.welcome(resumed=True)
         await peer.expect(wire.Result, token=b"t1", payload=b"first", metadata={"a": "b"})
 
@@ -254,8 +254,8 @@ def test_undecodable_payload_does_not_reach_handler() -> None:
     device, calls = Device("board-1", group="boards"), []
     device.action("take")(calls.append)
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome()
         for tag, (payload, kind) in enumerate([(b"{", JSON), (b"[" * 60_000, JSON), (b"\xe9", "text/plain")], 1):
             await peer.call(tag, "take", payload, content_type=kind)
@@ -295,8 +295,8 @@ def test_awaitable_handler_results_are_awaited() -> None:
     for tag, handler in enumerate(handlers, 1):
         device.action(str(tag))(handler)
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome()
         for tag in range(1, len(handlers) + 1):
             await peer.call(tag, str(tag), b"21", content_type=JSON)
@@ -315,8 +315,8 @@ def test_awaitable_is_cancelled_after_handler_mutates_call() -> None:
 
     device.action("waits")(lambda _, call: waits(call))
 
-    async def script(taken: Node) -> None:
-        peer = await taken.peer()
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
         await peer.welcome()
         await peer.call(1, "waits", remaining=None)
         await started.wait()

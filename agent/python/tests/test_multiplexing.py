@@ -247,7 +247,7 @@ def test_failed_handshake_falls_back_to_http_and_is_remembered(handshake, monkey
 
 
 def test_handshake_is_tried_again_later(monkeypatch) -> None:
-    monkeypatch.setattr(limits, "NO_WEBSOCKETS_FOR", 0.0)
+    monkeypatch.setattr(limits, "HANDSHAKE_UNSUPPORTED_RETRY", 0.0)
 
     async def script(node, client):
         node.handshake = b"HTTP/1.1 404 Not Found\r\n\r\n"

@@ -6,7 +6,7 @@ import pytest
 from scripts import ROOT, check
 
 from rollcall_gateway._session import messages as wire
-from rollcall_gateway._session.backoff import A_FIFTH, HALF_RANDOM, Backoff, advised
+from rollcall_gateway._session.backoff import EQUAL_JITTER, GRPC_JITTER, Backoff, advised
 from rollcall_gateway._session.close import RECONNECT, Reconnect
 from rollcall_gateway._session.codec import MalformedFrame, decode, encode
 from rollcall_gateway._session.frame_scheduler import FrameScheduler, Part
@@ -205,7 +205,7 @@ def test_call_digest_depends_on_action_and_payload() -> None:
 def test_close_code_handling_matches_protocol_documentation() -> None:
     lines = (ROOT / "docs/devices/protocol.md").read_text().splitlines()
     first = next(at for at, line in enumerate(lines) if line.startswith("| code |")) + 2
-    said = {}
+    documented = {}
     for line in lines[first:]:
         if not line.startswith("|"):
             break
@@ -218,16 +218,18 @@ def test_close_code_handling_matches_protocol_documentation() -> None:
             "with back-off": Reconnect.RETRY,
             "come back": Reconnect.RETRY,
         }
-        said[wire.CloseCode[code.strip("`")]] = next(rule for words, rule in rules.items() if how.startswith(words))
-    assert said == RECONNECT
-    assert set(said) == set(wire.CloseCode)
+        documented[wire.CloseCode[code.strip("`")]] = next(
+            rule for words, rule in rules.items() if how.startswith(words)
+        )
+    assert documented == RECONNECT
+    assert set(documented) == set(wire.CloseCode)
 
 
 def test_backoff_doubles_up_to_maximum() -> None:
-    backoff = Backoff(0.05, 2.0, A_FIFTH)
+    backoff = Backoff(0.05, 2.0, GRPC_JITTER)
     assert [round(backoff.pause(n, 0.5), 3) for n in range(8)] == [0.05, 0.1, 0.2, 0.4, 0.8, 1.6, 2.0, 2.0]
     for random in (0.0, 0.3, 1.0):
-        assert 0.025 <= Backoff(0.05, 2.0, HALF_RANDOM).pause(0, random) <= 0.05
+        assert 0.025 <= Backoff(0.05, 2.0, EQUAL_JITTER).pause(0, random) <= 0.05
         assert 10 <= advised(10, random) <= 11
 
 

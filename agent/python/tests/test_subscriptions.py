@@ -36,8 +36,8 @@ def test_stream_reopens_with_fresh_token(do, ask) -> None:
 
     with http_node(sequence(stream(ITEM, ENDED), REFUSED, stream(ITEM))) as node:
         assert len(do(node.url, ask, 2, token=token)) == 2
-    shown = [request.headers["authorization"] for request in node.requests]
-    assert shown == ["Bearer first", "Bearer first", "Bearer second"]
+    authorizations = [request.headers["authorization"] for request in node.requests]
+    assert authorizations == ["Bearer first", "Bearer first", "Bearer second"]
 
 
 @both

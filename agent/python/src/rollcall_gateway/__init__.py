@@ -44,11 +44,16 @@ __all__ = [
     "__version__",
 ]
 
-_OF_DEVICES = {"Device": ".device", "DeviceRefused": ".device", "Call": "._worker.handlers", "Reply": "._core.events"}
+_DEVICE_MODULES = {
+    "Device": ".device",
+    "DeviceRefused": ".device",
+    "Call": "._worker.handlers",
+    "Reply": "._core.events",
+}
 
 
 def __getattr__(name: str) -> Any:
     """Imports the device API lazily, so that callers do not need `websockets`."""
-    if name not in _OF_DEVICES:
+    if name not in _DEVICE_MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(import_module(_OF_DEVICES[name], __name__), name)
+    return getattr(import_module(_DEVICE_MODULES[name], __name__), name)

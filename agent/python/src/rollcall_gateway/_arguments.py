@@ -86,14 +86,14 @@ def media_type(value: object) -> str:
     return converted
 
 
-def integer(argument: str, value: object, least: int) -> int:
-    """Returns an `int` of at least `least`. Converts whole floats and strings of digits."""
+def integer(argument: str, value: object, minimum: int) -> int:
+    """Returns an `int` of at least `minimum`. Converts whole floats and strings of digits."""
     if (isinstance(value, float) and value.is_integer()) or (isinstance(value, str) and value.isdecimal()):
         value = int(value)
     if not isinstance(value, Integral) or isinstance(value, bool):
         raise _wrong_type(argument, "an integer", value)
-    if int(value) < least:
-        raise ValueError(f"{argument} must be at least {least}, not {value}")
+    if int(value) < minimum:
+        raise ValueError(f"{argument} must be at least {minimum}, not {value}")
     return int(value)
 
 

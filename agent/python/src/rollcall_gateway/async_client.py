@@ -232,7 +232,7 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
             if left <= 0:
                 return TOO_LATE
             request = self._encode(exchange.request, node, left, token)
-            response = await asyncio.wait_for(_converse(streams, request), left + limits.ANSWER_TIMEOUT)
+            response = await asyncio.wait_for(_round_trip(streams, request), left + limits.ANSWER_TIMEOUT)
             return response
         except asyncio.TimeoutError:
             # The host may be down, so close the other pooled connections to it too.
@@ -260,7 +260,7 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
             return Broken(f"failed to connect to {node.authority}: {reason(error)}", was_sent=False)
 
 
-async def _converse(streams: Streams, request: bytes) -> Response:
+async def _round_trip(streams: Streams, request: bytes) -> Response:
     reader, writer = streams
     writer.write(request)
     # Read the response while a large request is still being written, because a node that rejects it

@@ -68,7 +68,7 @@ class AsyncStream(AsyncIterator[T]):
     def close(self) -> None:
         """Closes the stream, and ends any loop that is waiting for an item. Thread-safe."""
         self._is_closed = True
-        self._hang_up()
+        self._disconnect()
 
     async def __aenter__(self) -> AsyncStream[T]:
         return self
@@ -85,7 +85,7 @@ class AsyncStream(AsyncIterator[T]):
         """Executes one step, and returns it if it is an `Item`."""
         if self._is_closed:
             # `close` may have been called while connecting.
-            self._hang_up()
+            self._disconnect()
             raise StopAsyncIteration
         if self._step is None:
             try:
@@ -110,7 +110,7 @@ class AsyncStream(AsyncIterator[T]):
 
     async def _begin(self, exchange: Exchange) -> Response | Broken:
         """Sends the request, and waits for the first part of the response."""
-        self._hang_up()
+        self._disconnect()
         try:
             return await asyncio.wait_for(self._ask(exchange), exchange.timeout)
         except asyncio.TimeoutError:
@@ -137,13 +137,13 @@ class AsyncStream(AsyncIterator[T]):
             while (part := self._reader.part()) is None:
                 response = self._reader.feed(await reader.read(64 * 1024))
                 if response:
-                    self._hang_up()
+                    self._disconnect()
                     return response
             return part
         except (OSError, BadResponse) as error:
             return Broken(f"the stream's connection failed: {error}", was_sent=True)
 
-    def _hang_up(self) -> None:
+    def _disconnect(self) -> None:
         if self._process != os.getpid():
             # Leave the connection alone in a forked child. The child shares its parent's selector,
             # so closing would unregister the parent's connection.

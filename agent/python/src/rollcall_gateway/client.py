@@ -203,7 +203,7 @@ class _Pool:
 
     def take(self, node: Node) -> socket.socket | None:
         """Takes the most recently used connection to `node` that is still usable."""
-        self._leave_parent()
+        self._reset_after_fork()
         oldest = time.monotonic() - limits.IDLE_TIMEOUT
         while True:
             with self._lock:
@@ -227,7 +227,7 @@ class _Pool:
 
     def close(self, node: Node | None = None) -> None:
         """Closes the idle connections to `node`, or to all nodes."""
-        self._leave_parent()
+        self._reset_after_fork()
         with self._lock:
             idle = list(self._idle)
             self._idle = deque(entry for entry in idle if node not in (None, entry[1]))
@@ -235,7 +235,7 @@ class _Pool:
             if node in (None, to):
                 connection.close()
 
-    def _leave_parent(self) -> None:
+    def _reset_after_fork(self) -> None:
         """Resets the pool after a fork: the connections belong to the parent, and the lock may be held."""
         if self._process != os.getpid():
             inherited = self._idle

@@ -64,7 +64,7 @@ class Stream(Iterator[T]):
     def close(self) -> None:
         """Closes the stream, and ends any loop that is waiting for an item. Thread-safe."""
         self._is_closed = True
-        self._hang_up()
+        self._disconnect()
 
     def __enter__(self) -> Stream[T]:
         return self
@@ -81,7 +81,7 @@ class Stream(Iterator[T]):
         """Executes one step, and returns it if it is an `Item`."""
         if self._is_closed:
             # `close` may have been called while connecting.
-            self._hang_up()
+            self._disconnect()
             raise StopIteration
         step = self._steps.send(self._result)
         self._result = None
@@ -101,7 +101,7 @@ class Stream(Iterator[T]):
 
     def _begin(self, exchange: Exchange) -> Response | Broken:
         """Sends the request, and waits for the first part of the response."""
-        self._hang_up()
+        self._disconnect()
         deadline = time.monotonic() + exchange.timeout
         connected = self._connect(exchange)
         if isinstance(connected, Broken):
@@ -130,7 +130,7 @@ class Stream(Iterator[T]):
             while (part := self._reader.part()) is None:
                 response = self._reader.feed(connection.recv(64 * 1024))
                 if response:
-                    self._hang_up()
+                    self._disconnect()
                     return response
             return part
         except (OSError, BadResponse) as error:
@@ -139,7 +139,7 @@ class Stream(Iterator[T]):
                 return Broken("timed out waiting for the node to start the stream", was_sent=True, reason=DEADLINE)
             return Broken(f"the stream's connection failed: {error}", was_sent=True)
 
-    def _hang_up(self) -> None:
+    def _disconnect(self) -> None:
         connection, self._connection = self._connection, None
         if connection:
             # `shutdown` wakes a thread that is blocked in `recv`. In a forked child, it would also

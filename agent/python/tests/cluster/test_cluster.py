@@ -22,10 +22,10 @@ DEVICES = os.environ["ROLLCALL_DEVICES"].split()
 TIMEOUT = 120
 
 
-async def until(is_so: Callable[[], bool]) -> None:
+async def until(condition: Callable[[], bool]) -> None:
     """Waits for a condition."""
     deadline = time.monotonic() + TIMEOUT
-    while not is_so():
+    while not condition():
         assert time.monotonic() < deadline, "timed out waiting for the condition"
         await asyncio.sleep(0.02)
 
@@ -43,20 +43,20 @@ async def served(*devices: tuple[Device, str]) -> AsyncIterator[None]:
         await asyncio.gather(*tasks)
 
 
-def run(story: Callable[[], Awaitable[None]]) -> None:
-    asyncio.run(asyncio.wait_for(story(), 3 * TIMEOUT))
+def run(scenario: Callable[[], Awaitable[None]]) -> None:
+    asyncio.run(asyncio.wait_for(scenario(), 3 * TIMEOUT))
 
 
 def test_thousand_concurrent_calls_receive_their_own_replies() -> None:
-    async def story() -> None:
-        here, all_here = 0, asyncio.Event()
+    async def scenario() -> None:
+        started, all_started = 0, asyncio.Event()
 
         async def double(value: dict[str, int]) -> int:
-            nonlocal here
-            here += 1
-            if here == 1_000:
-                all_here.set()
-            await all_here.wait()
+            nonlocal started
+            started += 1
+            if started == 1_000:
+                all_started.set()
+            await all_started.wait()
             return value["number"] * 2
 
         devices = [Device(f"double-{number}", group="doubles", capacity=1_000) for number in range(len(DEVICES))]
@@ -74,11 +74,11 @@ def test_thousand_concurrent_calls_receive_their_own_replies() -> None:
             assert [answer.value for answer in answers] == [2 * number for number in range(1_000)]
             assert {answer.device_id for answer in answers} == {device.device_id for device in devices}
 
-    run(story)
+    run(scenario)
 
 
 def test_large_payload_round_trips() -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         device, whole = Device("turner", group="turners"), os.urandom(5_000_000)
 
         @device.action
@@ -92,11 +92,11 @@ def test_large_payload_round_trips() -> None:
             )
             assert answer.value == whole[::-1]
 
-    run(story)
+    run(scenario)
 
 
 def test_multiplexed_and_http_calls_have_equal_results() -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         device, rows = Device("table", group="tables"), [{"row": number} for number in range(30_000)]
         device.action("rows")(lambda count: Reply(rows[:count], metadata={"Unit": "row"}))
         device.action("fail")(lambda: 1 / 0)
@@ -124,14 +124,14 @@ def test_multiplexed_and_http_calls_have_equal_results() -> None:
                 assert await results(proxy.url, multiplex=multiplex) == plain
                 assert proxy.bytes < uncompressed_bytes / 3
 
-    run(story)
+    run(scenario)
 
 
 def test_concurrent_calls_share_one_connection(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "HANDSHAKE_WAIT", TIMEOUT)
     monkeypatch.setattr(limits, "HANDSHAKE_TIMEOUT", TIMEOUT)
 
-    async def story() -> None:
+    async def scenario() -> None:
         device = Device("sharer", group="sharers", capacity=100)
         device.action("echo")(lambda value: value)
         async with served((device, DEVICES[0])), Proxy(API[0]) as proxy, AsyncClient(proxy.url) as client:
@@ -139,11 +139,11 @@ def test_concurrent_calls_share_one_connection(monkeypatch: pytest.MonkeyPatch) 
             answers = await asyncio.gather(*(client.call("sharers", "echo", n, **options) for n in range(8)))
             assert ([answer.value for answer in answers], proxy.connections) == (list(range(8)), 1)
 
-    run(story)
+    run(scenario)
 
 
 def test_action_added_while_serving_is_callable_via_another_node() -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         device = Device("learner", group="learners")
         async with served((device, DEVICES[0])), AsyncClient(API[-1]) as client:
             for name in ("first", "second"):
@@ -156,11 +156,11 @@ def test_action_added_while_serving_is_callable_via_another_node() -> None:
                 await asyncio.sleep(0.02)
             assert answer.value == "second"
 
-    run(story)
+    run(scenario)
 
 
 def test_calls_and_commands_preserve_metadata_names() -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         device = Device("mirror", group="mirrors")
         device.action("show")(lambda _, call: Reply(call.metadata, metadata=call.metadata))
         metadata = {"user-id": "1", "userId": "2", "userid": "3", "app.user_id": "a+b,c=d", "Größe": " é "}
@@ -171,7 +171,7 @@ def test_calls_and_commands_preserve_metadata_names() -> None:
             commanded = await anext(one.answer async for one in client.commands.watch(key=sent.key) if one.answer)
         assert [called.value, called.metadata, commanded.value, commanded.metadata] == [metadata] * 4
 
-    run(story)
+    run(scenario)
 
 
 class Proxy:
@@ -216,13 +216,13 @@ class Proxy:
 
 
 def test_running_call_completes_after_device_reconnects() -> None:
-    async def story() -> None:
-        device, free, runs = Device("waiter", group="waiters"), asyncio.Event(), []
+    async def scenario() -> None:
+        device, released, runs = Device("waiter", group="waiters"), asyncio.Event(), []
 
         @device.action
         async def wait(value: str) -> str:
             runs.append(value)
-            await free.wait()
+            await released.wait()
             return value.upper()
 
         async with Proxy(DEVICES[0]) as proxy, served((device, proxy.url)), AsyncClient(*API) as client:
@@ -231,15 +231,15 @@ def test_running_call_completes_after_device_reconnects() -> None:
             proxy.cut()
             await until(lambda: not device.is_attached)
             await until(lambda: device.is_attached)
-            free.set()
+            released.set()
             assert (await call).value == "ONCE"
             assert runs == ["once"]
 
-    run(story)
+    run(scenario)
 
 
 def test_cancelling_call_cancels_handler() -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         device, events = Device("sleeper", group="sleepers"), []
 
         @device.action
@@ -256,11 +256,11 @@ def test_cancelling_call_cancels_handler() -> None:
             call.cancel()
             await until(lambda: events == ["began", "ended"])
 
-    run(story)
+    run(scenario)
 
 
 def test_cluster_failures_raise_matching_exception_type() -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         device = Device("failing", group="failures")
 
         @device.action
@@ -276,16 +276,16 @@ def test_cluster_failures_raise_matching_exception_type() -> None:
         with pytest.raises(NotExecuted, match="NO_DEVICE"):
             await AsyncClient(API[0]).call("nobody", "fail")
 
-    run(story)
+    run(scenario)
 
 
 def test_device_with_hung_threads_is_ejected() -> None:
-    async def story() -> None:
-        device, free = Device("hanging", group="hangers", capacity=2), threading.Event()
+    async def scenario() -> None:
+        device, released = Device("hanging", group="hangers", capacity=2), threading.Event()
 
         @device.action
         def hang(_: object, call: Call) -> None:
-            free.wait(10 * TIMEOUT)
+            released.wait(10 * TIMEOUT)
             assert call.cancelled
 
         async with served((device, DEVICES[0])), AsyncClient(*API) as client:
@@ -295,13 +295,13 @@ def test_device_with_hung_threads_is_ejected() -> None:
                 with pytest.raises(CallError) as caught:
                     await client.call("hangers", "hang", device="hanging", timeout=0.5)
                 reason = caught.value.reason
-            free.set()
+            released.set()
 
-    run(story)
+    run(scenario)
 
 
 def test_queued_command_runs_when_device_connects() -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         device, runs = Device("late", group="latecomers"), []
 
         @device.action
@@ -332,7 +332,7 @@ def test_queued_command_runs_when_device_connects() -> None:
             listed = [one.command_id async for one in commands.list(key=sent.key, states=["SUCCEEDED"])]
             assert listed == [command.command_id]
 
-    run(story)
+    run(scenario)
 
 
 async def emits(device: Device, topic: str, value: object) -> None:
@@ -343,7 +343,7 @@ async def emits(device: Device, topic: str, value: object) -> None:
 
 
 def test_device_events_reach_subscribers_on_other_nodes() -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         device = Device("reporter", group="news")
         async with AsyncClient(API[-1]) as client, client.events(group="news", topic="door*") as events:
             await events.ready()
@@ -354,7 +354,7 @@ def test_device_events_reach_subscribers_on_other_nodes() -> None:
             assert (event.topic, event.value, event.device_id) == ("door/1", {"open": True}, "reporter")
             assert event.groups == ["news"]
 
-    run(story)
+    run(scenario)
 
 
 def test_documented_command_and_event_examples_run() -> None:
@@ -362,7 +362,7 @@ def test_documented_command_and_event_examples_run() -> None:
     blocks = re.findall(r"^```python\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
     command, subscriber = (next(block for block in blocks if name in block) for name in ("commands.send", ".events("))
 
-    def said(block: str) -> str:
+    def output_of(block: str) -> str:
         """Runs a code block and returns its output, stopping after the first printed event."""
 
         class Output(StringIO):
@@ -375,7 +375,7 @@ def test_documented_command_and_event_examples_run() -> None:
             exec(block, {"client": client})
         return output.getvalue()
 
-    async def story() -> None:
+    async def scenario() -> None:
         board = Device("board-1", group="boards")
 
         @board.action
@@ -387,10 +387,10 @@ def test_documented_command_and_event_examples_run() -> None:
             for node in API:
                 async with AsyncClient(node) as client:
                     await client.call("boards", "temperature", {}, device="board-1", connect_wait=TIMEOUT)
-            output = await asyncio.to_thread(said, command)
+            output = await asyncio.to_thread(output_of, command)
             assert output.endswith("SUCCEEDED {'celsius': 21.5, 'room': 7}\n")
             emitting = asyncio.create_task(emits(board, "door", {"open": True}))
-            assert await asyncio.to_thread(said, subscriber) == "door board-1 {'open': True}"
+            assert await asyncio.to_thread(output_of, subscriber) == "door board-1 {'open': True}"
             emitting.cancel()
 
-    run(story)
+    run(scenario)

@@ -87,8 +87,8 @@ def test_client_certificate_authenticates_without_token() -> None:
 
 
 def test_invalid_token_and_untrusted_ca_are_rejected() -> None:
-    authority = CERTIFICATES / "ca.pem"
-    with Client(API, ca=authority, token="guessed") as client, pytest.raises(NotExecuted, match="UNAUTHENTICATED"):
+    ca = CERTIFICATES / "ca.pem"
+    with Client(API, ca=ca, token="guessed") as client, pytest.raises(NotExecuted, match="UNAUTHENTICATED"):
         client.call("boards", "temperature")
     # The test CA is not in the system trust store.
     with Client(API) as client, pytest.raises(NotExecuted, match="certificate verify failed"):

@@ -29,12 +29,12 @@ def listens(port: int) -> bool:
 
 
 @contextmanager
-def server(folder: Path) -> Iterator[str]:
+def server(directory: Path) -> Iterator[str]:
     """Runs a NATS server that stores its streams in the given directory."""
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         port = str(free.getsockname()[1])
-    command = [os.environ["ROLLCALL_NATS_SERVER"], "-a", "127.0.0.1", "-p", port, "-js", "-sd", str(folder)]
+    command = [os.environ["ROLLCALL_NATS_SERVER"], "-a", "127.0.0.1", "-p", port, "-js", "-sd", str(directory)]
     with subprocess.Popen(command, stderr=subprocess.DEVNULL) as running:
         try:
             until = time.monotonic() + TIMEOUT
@@ -58,7 +58,7 @@ def example(url: str) -> Iterator[None]:
 
 
 def test_device_events_reach_jetstream(tmp_path: Path) -> None:
-    async def story(url: str) -> None:
+    async def scenario(url: str) -> None:
         device, client = Device("reporter", group="logged"), await nats.connect(url)
         serving = asyncio.create_task(device.serve(DEVICES[0]))
         assert await asyncio.wait_for(written(client, device), TIMEOUT) == list(range(NUMBERS))
@@ -67,7 +67,7 @@ def test_device_events_reach_jetstream(tmp_path: Path) -> None:
         await client.close()
 
     with server(tmp_path) as url, example(url):
-        asyncio.run(story(url))
+        asyncio.run(scenario(url))
 
 
 async def written(client: NATS, device: Device) -> list[int]:

@@ -17,7 +17,7 @@ from collections.abc import Generator
 from typing import Any, NamedTuple, TypeVar, cast
 
 from .._random import RANDOM
-from .._session.backoff import A_FIFTH, Backoff
+from .._session.backoff import GRPC_JITTER, Backoff
 from ..errors import CallError, NotExecuted, PerhapsExecuted
 from . import limits
 from .call import Answer
@@ -29,7 +29,7 @@ UNAUTHENTICATED = "UNAUTHENTICATED"
 
 T = TypeVar("T")
 
-BACKOFF = Backoff(limits.BACKOFF_MIN, limits.BACKOFF_MAX, A_FIFTH)
+BACKOFF = Backoff(limits.BACKOFF_MIN, limits.BACKOFF_MAX, GRPC_JITTER)
 
 
 class Exchange(NamedTuple):
@@ -60,7 +60,7 @@ class Broken(NamedTuple):
     reason: str = ""
 
     @property
-    def says_node_is_away(self) -> bool:
+    def is_node_down(self) -> bool:
         """True if the node was unreachable, or did not respond before the timeout."""
         return not self.reason if not self.was_sent else self.reason == DEADLINE
 
@@ -90,7 +90,7 @@ class RetryBudget:
     def earn(self) -> None:
         """Credits the budget after a success, or after a failure that is not retryable."""
         if self._tokens < limits.RETRY_TOKENS:
-            self._tokens = min(self._tokens + limits.RETRY_EARNS, limits.RETRY_TOKENS)
+            self._tokens = min(self._tokens + limits.RETRY_TOKEN_RATIO, limits.RETRY_TOKENS)
 
     def charge(self) -> bool:
         """Charges a failed attempt. Returns True if more than half of the tokens remain, which allows a retry."""
@@ -116,7 +116,7 @@ class Nodes:
         self._count = count
         self._turn = RANDOM.randrange(count)
         #: For each node, the time until which it is skipped because it was unreachable.
-        self._away = [0.0] * count
+        self._skip_until = [0.0] * count
         self._budget = RetryBudget()
 
     def run(self, request: Request[T], begun: tuple[int, float] | None = None) -> Steps[T]:
@@ -138,8 +138,8 @@ class Nodes:
             share = max(left / max(untried, 1), limits.CONNECT_MIN)
             connect_timeout = min(share, limits.CONNECT_TIMEOUT)
             # Any node can serve a stream, so give up early on one that hangs.
-            patience = min(left, limits.BEGIN_TIMEOUT) if request.is_endless else left
-            response = yield Exchange(request, node, connect_timeout, patience)
+            timeout = min(left, limits.BEGIN_TIMEOUT) if request.is_endless else left
+            response = yield Exchange(request, node, connect_timeout, timeout)
             try:
                 answer = _decoded(request, response)
             except CallError as error:
@@ -151,8 +151,8 @@ class Nodes:
                 resends += 1
                 node = self.next(node)
                 continue
-            if isinstance(response, Broken) and response.says_node_is_away:
-                self._away[node] = time.monotonic() + limits.REDIAL_INTERVAL
+            if isinstance(response, Broken) and response.is_node_down:
+                self._skip_until[node] = time.monotonic() + limits.REDIAL_INTERVAL
                 untried -= 1
                 # The request was not sent, so failing over adds no load and does not use the retry
                 # budget.
@@ -161,7 +161,7 @@ class Nodes:
                     continue
             pause = self._pause(failure, request, attempts)
             if pause is None or time.monotonic() + pause >= deadline:
-                raise _sum_up(failure, uncertain)
+                raise _error_to_report(failure, uncertain)
             if not isinstance(failure, NotExecuted):
                 uncertain = failure
             yield Pause(pause)
@@ -170,20 +170,20 @@ class Nodes:
 
     def succeeded(self, node: int) -> None:
         """Records a successful request."""
-        self._away[node] = 0.0
+        self._skip_until[node] = 0.0
         self._budget.earn()
 
-    def next(self, former: int = -1) -> int:
-        """Picks the next node, preferring reachable nodes, and then any node other than `former`."""
+    def next(self, previous: int = -1) -> int:
+        """Picks the next node, preferring reachable nodes, and then any node other than `previous`."""
         if self._count == 1:
             return 0
         self._turn += 1
         now = time.monotonic()
         node = self._turn % self._count
-        if node != former and self._away[node] <= now:
+        if node != previous and self._skip_until[node] <= now:
             return node
         order = [(self._turn + step) % self._count for step in range(self._count)]
-        return min(order, key=lambda node: (self._away[node] > now, node == former))
+        return min(order, key=lambda node: (self._skip_until[node] > now, node == previous))
 
     def _pause(self, error: CallError, request: Request[T], attempts: int) -> float | None:
         """Returns the delay before the next attempt in seconds, or None if the request must not be retried."""
@@ -222,6 +222,6 @@ def whole(response: Response | Broken | None) -> Response:
     raise (PerhapsExecuted if broken.was_sent else NotExecuted)(broken.message, reason=broken.reason, code=code)
 
 
-def _sum_up(last: CallError, uncertain: CallError | None) -> CallError:
+def _error_to_report(last: CallError, uncertain: CallError | None) -> CallError:
     """Picks the error to report. A call that may have executed earlier is never reported as `NotExecuted`."""
     return uncertain if uncertain and isinstance(last, NotExecuted) else last

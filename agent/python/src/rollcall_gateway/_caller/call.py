@@ -150,17 +150,17 @@ class CallRequest(Request[Answer]):
         if is_compressed:
             metadata[ENCODING] = GZIP
 
-        def said(name: str) -> str:
+        def header(name: str) -> str:
             return unquote(headers.get(f"rollcall-{name}", ""))
 
         return Answer(
             payload=response.body,
             content_type=headers.get("content-type", ""),
             metadata=metadata,
-            device_id=said("device-id"),
-            node=said("node"),
-            request_id=said("request-id"),
-            index=int(said("index") or 0),
+            device_id=header("device-id"),
+            node=header("node"),
+            request_id=header("request-id"),
+            index=int(header("index") or 0),
         )
 
 

@@ -88,7 +88,7 @@ class CallStream(WebSocket):
         if self._is_idle:
             self._is_idle = False
             self._silent_since = None
-            self._check_in(limits.STREAM_CHECK_INTERVAL)
+            self._schedule_check(limits.STREAM_CHECK_INTERVAL)
         return future
 
     def cancel(self, tag: int) -> None:
@@ -164,7 +164,7 @@ class CallStream(WebSocket):
             self._call_bytes = min(message_bytes - _PACKET_OVERHEAD, limits.STREAM_CALL_BYTES)
             self.is_open = True
             self.ready.set_result(None)
-            self._check_in(limits.IDLE_TIMEOUT)
+            self._schedule_check(limits.IDLE_TIMEOUT)
         elif isinstance(error, dict):
             message = str(error.get("message", ""))
             if error.get("reason") == SHUTTING_DOWN and error.get("outcome") == NotExecuted.outcome:
@@ -193,7 +193,7 @@ class CallStream(WebSocket):
             if self.write():
                 self._last_written_tag = self.last_tag
 
-    def _check_in(self, delay: float) -> None:
+    def _schedule_check(self, delay: float) -> None:
         if self._timer:
             self._timer.cancel()
         self._timer = self._loop.call_later(delay, self._check)
@@ -206,7 +206,7 @@ class CallStream(WebSocket):
         self._expire(now)
         self._probe(now)
         self._is_idle = not self._pending
-        self._check_in(limits.IDLE_TIMEOUT if self._is_idle else limits.STREAM_CHECK_INTERVAL)
+        self._schedule_check(limits.IDLE_TIMEOUT if self._is_idle else limits.STREAM_CHECK_INTERVAL)
         if self.is_retired:
             self.retire()
 

@@ -17,7 +17,7 @@ from ..errors import CallError
 from . import limits
 from .attempts import Nodes
 from .call import Answer, log_index
-from .failure import of_words
+from .failure import of_json
 from .method import Message, MethodRequest, StreamRequest, duration, request_of, time_of
 from .streams import ItemSteps, Page, follow, pages
 
@@ -287,25 +287,25 @@ def _request(method: str, message: Message, take: Callable[[Message], T]) -> Met
     return MethodRequest(f"/rollcall.v1.CommandService/{method}", take=take, **request_of(message, limits.TIMEOUT))
 
 
-def _command(said: Message, sent: Message | None = None) -> Command:
-    """Decodes a command from `said`, and its payload and metadata from `sent` if given."""
+def _command(command: Message, sent: Message | None = None) -> Command:
+    """Decodes a command from `command`, and its payload and metadata from `sent` if given."""
     sent = sent or {}
-    response, failure = said.get("response"), said.get("failure")
+    response, failure = command.get("response"), command.get("failure")
     return Command(
-        command_id=said["command_id"],
-        namespace=said.get("namespace", ""),
-        group=said.get("group", ""),
-        device_id=said.get("device_id", ""),
-        action=said.get("action", ""),
-        key=said.get("key", ""),
-        state=cast(CommandState, said.get("state", "").removeprefix("COMMAND_STATE_")),
-        attempts=said.get("attempts", 0),
-        max_attempts=said.get("max_attempts", 0),
-        create_time=cast(datetime, time_of(said.get("create_time"))),
-        expire_time=cast(datetime, time_of(said.get("expire_time"))),
-        send_time=time_of(said.get("send_time")),
-        start_time=time_of(said.get("start_time")),
-        end_time=time_of(said.get("end_time")),
+        command_id=command["command_id"],
+        namespace=command.get("namespace", ""),
+        group=command.get("group", ""),
+        device_id=command.get("device_id", ""),
+        action=command.get("action", ""),
+        key=command.get("key", ""),
+        state=cast(CommandState, command.get("state", "").removeprefix("COMMAND_STATE_")),
+        attempts=command.get("attempts", 0),
+        max_attempts=command.get("max_attempts", 0),
+        create_time=cast(datetime, time_of(command.get("create_time"))),
+        expire_time=cast(datetime, time_of(command.get("expire_time"))),
+        send_time=time_of(command.get("send_time")),
+        start_time=time_of(command.get("start_time")),
+        end_time=time_of(command.get("end_time")),
         answer=None if response is None else _answer(response),
         error=None if failure is None else _error(failure),
         payload=b64decode(sent.get("payload", "")),
@@ -335,4 +335,4 @@ def _error(failure: Message) -> CallError:
         # Drop the retry delay: it applied to the node's redelivery, not to this caller.
         "retry_after": None,
     }
-    return of_words({**failure, **names})
+    return of_json({**failure, **names})

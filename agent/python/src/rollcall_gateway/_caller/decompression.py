@@ -32,8 +32,8 @@ def decompressed(answer: Answer) -> Answer:
 
 async def decompressed_async(answer: Answer) -> Answer:
     """Like `decompressed`, but uses a thread for a large reply."""
-    most = min(limits.INLINE_DECOMPRESSED_BYTES, limits.DECOMPRESSED_BYTES)
-    expanded = _within(answer, most) if len(answer.payload) <= limits.INLINE_COMPRESSED_BYTES else None
+    max_bytes = min(limits.INLINE_DECOMPRESSED_BYTES, limits.DECOMPRESSED_BYTES)
+    expanded = _within(answer, max_bytes) if len(answer.payload) <= limits.INLINE_COMPRESSED_BYTES else None
     if expanded is None:
         return await asyncio.to_thread(decompressed, answer)
     return expanded

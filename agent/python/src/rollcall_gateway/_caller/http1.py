@@ -98,22 +98,22 @@ class _Input:
         self.has_ended = False
         self.is_parsed = False
 
-    def line(self, most: int) -> Generator[None, None, str]:
-        """Takes one line of at most `most` bytes."""
+    def line(self, max_bytes: int) -> Generator[None, None, str]:
+        """Takes one line of at most `max_bytes` bytes."""
         searched = 0
-        while (end := self.buffer.find(b"\r\n", searched, max(most, 0))) < 0:
-            if len(self.buffer) >= most:
+        while (end := self.buffer.find(b"\r\n", searched, max(max_bytes, 0))) < 0:
+            if len(self.buffer) >= max_bytes:
                 raise BadResponse(f"the response has more than {limits.HEADER_BYTES} bytes of headers")
             searched = max(len(self.buffer) - 1, 0)
             yield None
         return self.take(end + 2)[:-2].decode("latin-1")
 
-    def lines(self, most: int) -> Generator[None, None, list[str]]:
-        """Takes lines up to an empty one, of at most `most` bytes together."""
+    def lines(self, max_bytes: int) -> Generator[None, None, list[str]]:
+        """Takes lines up to an empty one, of at most `max_bytes` bytes together."""
         lines = []
-        while line := (yield from self.line(most)):
+        while line := (yield from self.line(max_bytes)):
             lines.append(line)
-            most -= len(line) + 2
+            max_bytes -= len(line) + 2
         return lines
 
     def body(self, length: int) -> Generator[bytearray | None, None, None]:
@@ -123,23 +123,23 @@ class _Input:
             length -= len(piece)
             yield piece or None
 
-    def take(self, most: int) -> bytearray:
-        """Takes up to `most` bytes."""
-        piece = self.buffer[:most]
-        del self.buffer[:most]
+    def take(self, max_bytes: int) -> bytearray:
+        """Takes up to `max_bytes` bytes."""
+        piece = self.buffer[:max_bytes]
+        del self.buffer[:max_bytes]
         return piece
 
 
 def _parse(source: _Input) -> Generator[Response | bytearray | None, None, None]:
     """Yields the response head, then pieces of the body, and None whenever more input is needed."""
-    most = limits.HEADER_BYTES
+    max_bytes = limits.HEADER_BYTES
     while True:
-        lines = yield from source.lines(most)
+        lines = yield from source.lines(max_bytes)
         head = parse_head(lines)
         if head.status >= 200:
             break
         # Skip an interim (1xx) response.
-        most -= sum(map(len, lines))
+        max_bytes -= sum(map(len, lines))
     yield head
     if head.headers.get("transfer-encoding", "").lower() == "chunked":
         while size := _number((yield from source.line(limits.HEADER_BYTES)).partition(";")[0].strip(), 16):

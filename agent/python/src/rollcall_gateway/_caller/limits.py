@@ -29,7 +29,7 @@ BACKOFF_MAX = 2.0
 #: Size of the retry budget. Retries stop when half of the tokens are used.
 RETRY_TOKENS = 100.0
 #: Tokens added to the retry budget per successful call, so ten successes allow one retry.
-RETRY_EARNS = 0.1
+RETRY_TOKEN_RATIO = 0.1
 #: How long an unreachable node is skipped, if there are other nodes.
 REDIAL_INTERVAL = 1.0
 
@@ -70,7 +70,7 @@ HANDSHAKE_WAIT = 1.0
 HANDSHAKE_SHARE = 0.25
 #: How long calls use HTTP after a handshake has shown that the node or a proxy does not support
 #: call streams.
-NO_WEBSOCKETS_FOR = 60.0
+HANDSHAKE_UNSUPPORTED_RETRY = 60.0
 #: How long calls use HTTP after a handshake failed for a temporary reason.
 HANDSHAKE_RETRY = 2.0
 #: Minimum interval between replacements of a stream because the token has changed.

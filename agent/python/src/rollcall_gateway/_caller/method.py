@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 from .._values import JSON
 from ..errors import NotExecuted, PerhapsExecuted
-from .failure import json_object, of_request, of_words
+from .failure import json_object, of_json, of_request
 from .http1 import Response
 from .request import Request
 
@@ -76,7 +76,7 @@ class StreamRequest(Request[list[Message]]):
         if not messages:
             raise PerhapsExecuted("the node ended the stream", code="unavailable")
         if "error" in messages[0]:
-            raise of_words(messages[0]["error"])
+            raise of_json(messages[0]["error"])
         return messages
 
 

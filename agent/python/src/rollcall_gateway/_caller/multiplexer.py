@@ -146,9 +146,9 @@ class Multiplexer:
             return connected
         # A proxy may never respond to the handshake, so keep most of the call's time for HTTP.
         now = time.monotonic()
-        patience = min(connected + limits.HANDSHAKE_WAIT - now, (deadline - now) * limits.HANDSHAKE_SHARE)
-        if patience > 0 and not opening.stream.ready.done():
-            await asyncio.wait([opening.stream.ready], timeout=patience)
+        max_wait = min(connected + limits.HANDSHAKE_WAIT - now, (deadline - now) * limits.HANDSHAKE_SHARE)
+        if max_wait > 0 and not opening.stream.ready.done():
+            await asyncio.wait([opening.stream.ready], timeout=max_wait)
         return opening.stream if opening.stream.is_open else None
 
     def retire(self) -> None:
@@ -210,7 +210,7 @@ class Multiplexer:
             # A node that rejects a token, is overloaded or is restarting may soon accept a handshake.
             status = handshake.status
             is_temporary = stream.ready.done() and (status in (0, 101, 401, 403, 429, 502, 503, 504))
-            delay = limits.HANDSHAKE_RETRY if is_temporary else limits.NO_WEBSOCKETS_FOR
+            delay = limits.HANDSHAKE_RETRY if is_temporary else limits.HANDSHAKE_UNSUPPORTED_RETRY
             self._delay.until = time.monotonic() + delay
 
     def _end_opening(self, opening: _Opening) -> None:

@@ -16,7 +16,7 @@ from .._random import RANDOM
 from ..errors import CallError
 from . import limits
 from .attempts import BACKOFF, Broken, Exchange, Nodes, Pause, Steps, may_retry, whole
-from .failure import of_words
+from .failure import of_json
 from .http1 import Response
 from .method import Message, MethodRequest, StreamRequest
 
@@ -76,7 +76,7 @@ def follow(
             while True:
                 for message in messages:
                     if "error" in message:
-                        raise of_words(message["error"])
+                        raise of_json(message["error"])
                     item = read(message, after_gap)
                     after_gap = False
                     if item is not None:

@@ -33,17 +33,17 @@ class Admission(NamedTuple):
     stopping: bool
 
 
-def refusal_of(call: Call, by: Admission) -> tuple[RefusedReason, str] | None:
+def refusal_of(call: Call, state: Admission) -> tuple[RefusedReason, str] | None:
     """Returns the reason and message for refusing `call`, or None if it passes the checks."""
     size = max(call.payload_bytes, len(call.payload))
-    if by.stopping:
+    if state.stopping:
         return RefusedReason.STOPPING, "the device is stopping"
-    if call.epoch < by.newest:
-        return RefusedReason.STALE_EPOCH, f"stale epoch {call.epoch}: the device's newest epoch is {by.newest}"
-    if call.action != HEALTH_ACTION and not {call.action, ANY_ACTION} & set(by.profile.actions):
+    if call.epoch < state.newest:
+        return RefusedReason.STALE_EPOCH, f"stale epoch {call.epoch}: the device's newest epoch is {state.newest}"
+    if call.action != HEALTH_ACTION and not {call.action, ANY_ACTION} & set(state.profile.actions):
         return RefusedReason.ACTION_UNKNOWN, f"the device has no action {call.action!r}"
     if call.remaining == 0:
         return RefusedReason.EXPIRED, "the deadline passed before the handler started"
-    if size > by.max_payload:
-        return RefusedReason.TOO_LARGE, f"the payload of {size} bytes exceeds the limit of {by.max_payload}"
+    if size > state.max_payload:
+        return RefusedReason.TOO_LARGE, f"the payload of {size} bytes exceeds the limit of {state.max_payload}"
     return None

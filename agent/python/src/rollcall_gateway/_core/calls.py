@@ -18,7 +18,7 @@ from .._session.idempotency import Answer, Bounds, Execution, IdempotencyTable, 
 from .._session.limits import (
     ERROR_MESSAGE_BYTES,
     HEARTBEAT_INTERVAL,
-    IDEMPOTENT_FOR,
+    IDEMPOTENT_RETENTION,
     JOINED_CALLS,
     RECEIVE_CREDIT_BYTES,
     RESUME_WINDOW,
@@ -48,12 +48,12 @@ class Calls:
         self._routes: dict[Route, int] = {}
         self._replay_buffer = ReplayBuffer()
         self._ended = EndedCalls()
-        bounds = Bounds(limits.IDEMPOTENT_BYTES, limits.IDEMPOTENT_CALLS, IDEMPOTENT_FOR, JOINED_CALLS + 1)
+        bounds = Bounds(limits.IDEMPOTENT_BYTES, limits.IDEMPOTENT_CALLS, IDEMPOTENT_RETENTION, JOINED_CALLS + 1)
         self._executions: IdempotencyTable[Caller, Result] = IdempotencyTable(bounds)
         #: Device commands are tracked separately and for longer, because the cluster redelivers
         #: them when the device reconnects.
         self._commands: IdempotencyTable[Caller, Result] = IdempotencyTable(
-            bounds._replace(bytes=limits.COMMAND_RESULT_BYTES, age=limits.COMMANDS_KNOWN_FOR)
+            bounds._replace(bytes=limits.COMMAND_RESULT_BYTES, age=limits.COMMAND_RETENTION)
         )
         self._receive_credit: ReceiveCredit[int] = ReceiveCredit(RECEIVE_CREDIT_BYTES)
         #: The number of in-flight ordinary calls (key False) and health calls (key True).
@@ -68,9 +68,9 @@ class Calls:
     def remember_for(self, heartbeat: float, window: float) -> None:
         """Derives the retention times of results from the node's heartbeat interval and resume window."""
         #: How long a caller may wait for a result that was sent into a dead connection.
-        self._awaited_for = heartbeat * limits.NOTICED_INTERVALS + window
+        self._caller_wait = heartbeat * limits.DETECTION_INTERVALS + window
         #: How long an unsent result is kept.
-        self._unsent_for = max(self._awaited_for, limits.REPLAY_FOR)
+        self._unsent_retention = max(self._caller_wait, limits.REPLAY_RETENTION)
 
     def owed_on(self, connection: int) -> bool:
         """Returns True if results are still due on `connection`."""
@@ -94,7 +94,7 @@ class Calls:
 
     def record_ended(self, token: bytes, now: float) -> float:
         """Records that a plain call has run, and returns the time until which its caller may wait."""
-        until = now + self._awaited_for
+        until = now + self._caller_wait
         self._ended.add(token, until)
         return until
 
@@ -102,11 +102,11 @@ class Calls:
         """Keeps the sent result of a plain call for replay."""
         self._replay_buffer.keep_sent(result, until)
 
-    def call(self, route: Route, call: Call, by: Admission, now: float) -> Iterator[Effect]:
+    def call(self, route: Route, call: Call, admission: Admission, now: float) -> Iterator[Effect]:
         """Handles a `Call` frame: refuses it, de-duplicates it, starts its handler or waits for its chunks."""
         if route in self._routes:
             return
-        refusal = refusal_of(call, by)
+        refusal = refusal_of(call, admission)
         if refusal:
             yield refused(route, *refusal)
             return
@@ -118,7 +118,7 @@ class Calls:
             return
         is_health = call.action == HEALTH_ACTION
         busy = self._busy[is_health]
-        if busy >= (1 if is_health else max(by.profile.capacity, 1)):
+        if busy >= (1 if is_health else max(admission.profile.capacity, 1)):
             yield refused(route, RefusedReason.BUSY, f"the device is at capacity with {busy} calls in progress")
             return
         self._last += 1
@@ -129,7 +129,7 @@ class Calls:
             yield from self._start(route, self._last, entry)
             return
         entry.stage, entry.assembly = Stage.RECEIVING, Assembly(call.payload, call.payload_bytes)
-        if by.on_credit:
+        if admission.on_credit:
             self._receive_credit.begin(self._last, call.payload_bytes - len(call.payload))
 
     def chunk(self, route: Route, chunk: Chunk, now: float) -> Iterator[Effect]:
@@ -183,7 +183,7 @@ class Calls:
                 return
             entry.stage = Stage.STOPPING
             # Forget the execution, so that a retry runs the handler again.
-            self._remembered(entry.request).finish(entry.execution, None, now)
+            self._idempotency_table(entry.request).finish(entry.execution, None, now)
             yield Abort(call_id)
         # In the other stages, the handler has already finished or is being stopped.
 
@@ -196,11 +196,11 @@ class Calls:
             return
         result = result_of(outcome, max_payload, ERROR_MESSAGE_BYTES) if outcome else None
         answer = Answer(result, result.size) if result else None
-        self._remembered(entry.request).finish(entry.execution, answer, now)
+        self._idempotency_table(entry.request).finish(entry.execution, answer, now)
         first, *others = entry.execution.waiters
         entry.execution.waiters = [first]
         for waiter in (*others, first):
-            self._ended.add(waiter.token, now + self._awaited_for)
+            self._ended.add(waiter.token, now + self._caller_wait)
             if result is None:
                 yield from cancelled(waiter, home)
             elif waiter is first and first.route:
@@ -217,7 +217,7 @@ class Calls:
         """Releases a call's capacity after its result was handed to the transport."""
         entry = self._table.get(call_id)
         if entry and entry.result:
-            self._replay_buffer.keep_sent(entry.result, now + self._awaited_for)
+            self._replay_buffer.keep_sent(entry.result, now + self._caller_wait)
             self._remove(call_id)
 
     def connection_lost(self, connection: int, now: float) -> None:
@@ -229,7 +229,7 @@ class Calls:
             if entry.stage is Stage.RECEIVING:
                 self._remove(call_id)
             elif entry.result:
-                self._replay_buffer.keep_unsent(entry.result, now + self._unsent_for)
+                self._replay_buffer.keep_unsent(entry.result, now + self._unsent_retention)
                 self._remove(call_id)
             else:
                 del self._routes[route]
@@ -254,7 +254,7 @@ class Calls:
 
     def replay(self, now: float) -> list[Result]:
         """Returns the buffered results to send after an attach."""
-        return self._replay_buffer.replay(now + self._awaited_for)
+        return self._replay_buffer.replay(now + self._caller_wait)
 
     def give_credit(self) -> Iterator[Effect]:
         """Sends newly granted credit for incoming payloads."""
@@ -271,7 +271,7 @@ class Calls:
         self._executions.expire(now)
         self._commands.expire(now)
 
-    def _remembered(self, call: Call) -> IdempotencyTable[Caller, Result]:
+    def _idempotency_table(self, call: Call) -> IdempotencyTable[Caller, Result]:
         """Returns the idempotency table for `call`. Only device commands set `report_start`."""
         return self._commands if call.report_start else self._executions
 
@@ -279,7 +279,7 @@ class Calls:
         """Returns the effects for a duplicate of a known idempotent call, or None if the call must be executed."""
         if not (call.idempotent and call.request_id):
             return None
-        known = self._remembered(call).find(call.request_id, call_digest(call.action, call.payload), now)
+        known = self._idempotency_table(call).find(call.request_id, call_digest(call.action, call.payload), now)
         return None if known is None else self._answer_repeated(route, call, known)
 
     def _answer_repeated(
@@ -304,7 +304,9 @@ class Calls:
     def _start(self, route: Route, call_id: int, entry: Entry) -> Iterator[Effect]:
         call = entry.request
         if call.idempotent and call.request_id:
-            self._remembered(call).begin(call.request_id, call_digest(call.action, call.payload), entry.execution)
+            self._idempotency_table(call).begin(
+                call.request_id, call_digest(call.action, call.payload), entry.execution
+            )
         yield from started(route, call)
         yield Start(call_id, call, entry.deadline)
 
@@ -313,18 +315,18 @@ class Calls:
         answer = waiter.answer(result)
         connection = waiter.route.connection if waiter.route else home
         if connection is None:
-            self._replay_buffer.keep_unsent(answer, now + self._unsent_for)
+            self._replay_buffer.keep_unsent(answer, now + self._unsent_retention)
             return
         yield SendResult(connection, None, answer)
-        self._replay_buffer.keep_sent(answer, now + self._awaited_for)
+        self._replay_buffer.keep_sent(answer, now + self._caller_wait)
 
     def _find(self, caller: Route | bytes) -> tuple[int, Entry, Caller] | None:
         if isinstance(caller, Route):
             call_id = self._routes.get(caller)
-            suspects = [] if call_id is None else [(call_id, self._table[call_id])]
+            candidates = [] if call_id is None else [(call_id, self._table[call_id])]
         else:
-            suspects = list(self._table.items())
-        for call_id, entry in suspects:
+            candidates = list(self._table.items())
+        for call_id, entry in candidates:
             for waiter in entry.execution.waiters:
                 if waiter.route == caller or (waiter.route is None and waiter.token == caller):
                     return call_id, entry, waiter

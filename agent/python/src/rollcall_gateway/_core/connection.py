@@ -45,7 +45,7 @@ class Slot(Enum):
 #: The reason for dropping a silent connection.
 SILENT = "heartbeat timeout: no frame received for two heartbeat intervals"
 
-_LATE = {
+_TIMEOUT_REASONS = {
     Phase.DIALLING: "the node is still unresponsive after a heartbeat timeout",
     Phase.GREETING: "timed out waiting for the node's Welcome frame",
     Phase.RETIRING: "the device has moved",
@@ -59,7 +59,7 @@ class Connection:
 
     server: str
     #: When the last frame was received.
-    heard: float
+    last_received: float
     phase: Phase = Phase.DIALLING
     #: The deadline of the current phase.
     until: float | None = None
@@ -113,9 +113,9 @@ class Connection:
         """Returns the earliest deadline at which the connection is dropped, and the reason to report."""
         timeouts = []
         if self.until is not None:
-            timeouts.append((self.until, _LATE[self.phase]))
+            timeouts.append((self.until, _TIMEOUT_REASONS[self.phase]))
         if self.phase in (Phase.OPEN, Phase.LEAVING, Phase.RETIRING):
-            timeouts.append((self.heard + self.heartbeat * SILENT_INTERVALS, SILENT))
+            timeouts.append((self.last_received + self.heartbeat * SILENT_INTERVALS, SILENT))
         if self.phase in (Phase.OPEN, Phase.LEAVING) and self.slot is Slot.ATTACHING:
             timeouts.append((self.since + limits.ATTACH_TIMEOUT, "the node did not answer Attach"))
         return min(timeouts, default=None)

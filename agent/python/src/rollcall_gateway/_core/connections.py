@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from .._session.backoff import HALF_RANDOM, Backoff
+from .._session.backoff import EQUAL_JITTER, Backoff
 from .._session.close import RECONNECT, Reconnect
 from .._session.limits import RETIRE_GRACE
 from .._session.messages import Attach, Attached, CloseCode, Detach, Profile
@@ -36,8 +36,8 @@ from .events import (
 )
 from .servers import Servers
 
-DIAL = Backoff(limits.BACKOFF_MIN, limits.BACKOFF_MAX, HALF_RANDOM)
-REFUSED = Backoff(limits.REFUSED_BACKOFF_MIN, limits.SUPERSEDED_WAIT, HALF_RANDOM)
+DIAL = Backoff(limits.BACKOFF_MIN, limits.BACKOFF_MAX, EQUAL_JITTER)
+REFUSED = Backoff(limits.REFUSED_BACKOFF_MIN, limits.SUPERSEDED_WAIT, EQUAL_JITTER)
 
 
 def dial_pause(failures: int, servers: int, random: float) -> float:
@@ -123,7 +123,7 @@ class Connections:
         newest = max(attached, default=0)
         return newest if newest and self._open[newest].takes_events else None
 
-    def _beside(self, connection_id: int) -> list[Connection]:
+    def _other_connections(self, connection_id: int) -> list[Connection]:
         """Returns the other connections that are not closing."""
         others = (other for other_id, other in self._open.items() if other_id != connection_id)
         return [other for other in others if other.phase is not Phase.ENDING]
@@ -144,8 +144,8 @@ class Connections:
         self._last_connection += 1
         if not self.is_attached():
             yield Report(Connecting(server))
-        connection = Connection(server, heard=now)
-        if self._servers.doubts(server):
+        connection = Connection(server, last_received=now)
+        if self._servers.is_suspect(server):
             connection.until = now + limits.SUSPECT_DIAL_TIMEOUT
         self._open[self._last_connection] = connection
         if self._primary is None:
@@ -173,7 +173,7 @@ class Connections:
         the move, calls from it may be in transit, and closing the connection would leave them
         without a result.
         """
-        soon = not self.session.is_over and self.session.retry_at <= now + limits.IDLE_CONNECTION
+        soon = not self.session.is_over and self.session.retry_at <= now + limits.UNATTACHED_KEEP_OPEN
         for connection_id, connection in list(self._open.items()):
             may_end = connection.phase is Phase.RETIRING or (connection.phase is Phase.OPEN and not soon)
             if may_end and not connection.in_use and not self.calls.owed_on(connection_id):
@@ -195,13 +195,13 @@ class Connections:
         self._forget_role(connection_id)
         return End(connection_id)
 
-    def _drop_late(self, now: float, random: float) -> Iterator[Effect]:
+    def _drop_timed_out(self, now: float, random: float) -> Iterator[Effect]:
         for connection_id, connection in list(self._open.items()):
             timeout = connection.timeout()
             if timeout is None or timeout[0] > now:
                 continue
             if timeout[1] == SILENT:
-                self._servers.fell_silent(connection.server)
+                self._servers.mark_silent(connection.server)
             yield Drop(connection_id)
             yield from self._lost(Lost(connection_id, timeout[1]), now, random)
 
@@ -219,7 +219,7 @@ class Connections:
             self.session.failures, self._failures, failures = 0, 1, 0
         reconnect = RECONNECT[lost.code]
         if reconnect is Reconnect.NEVER or lost.is_final:
-            yield from self._stop_for_good(lost.code, lost.message)
+            yield from self._stop_permanently(lost.code, lost.message)
             return
         if reconnect is Reconnect.SLOWLY:
             pause = REFUSED.pause(self._refusals, random)
@@ -239,12 +239,12 @@ class Connections:
         if session.is_over or self.is_attached():
             return
         retry_in = max(session.retry_at, self._dial_at, now) - now
-        was_told = session.retry_at > now + limits.IDLE_CONNECTION
+        was_reported = session.retry_at > now + limits.UNATTACHED_KEEP_OPEN
         state: State
         if session.unreported:
             state = RefusedBy(*session.unreported, retry_in)
             session.unreported = None
-        elif was_told:
+        elif was_reported:
             return
         elif RECONNECT[code] is Reconnect.SLOWLY:
             state = RefusedBy(code, message, retry_in)
@@ -252,7 +252,7 @@ class Connections:
             state = Waiting(message, retry_in)
         yield Report(state)
 
-    def _stop_for_good(self, code: CloseCode, message: str) -> Iterator[Effect]:
+    def _stop_permanently(self, code: CloseCode, message: str) -> Iterator[Effect]:
         if not self.session.is_over:
             self.session.is_over = True
             yield Report(Stopped(code, message))

@@ -129,7 +129,7 @@ class Core(Connections):
             connection = self._open.get(event.connection)
             if connection and connection.phase is Phase.DIALLING:
                 connection.phase, connection.until = Phase.GREETING, now + limits.WELCOME_TIMEOUT
-                connection.heard = now
+                connection.last_received = now
         elif isinstance(event, Lost):
             yield from self._lost(event, now, random)
         elif isinstance(event, Received):
@@ -148,7 +148,7 @@ class Core(Connections):
 
     def _settle(self, now: float, random: float) -> Iterator[Effect]:
         """Performs the work that is due in the current state. Runs after every input."""
-        yield from self._drop_late(now, random)
+        yield from self._drop_timed_out(now, random)
         if self._stopping is None:
             self._promote(now)
             yield from self._attach(now)
@@ -178,7 +178,7 @@ class Core(Connections):
             attach = self.session.attach(self._instance, self._attach_number)
             self.calls.list_in(attach, now)
             # The lists are incomplete while calls can still arrive on an older connection.
-            attach.lists_all &= all(other.slot is Slot.FREE for other in self._beside(connection_id))
+            attach.lists_all &= all(other.slot is Slot.FREE for other in self._other_connections(connection_id))
             yield Send(connection_id, SLOT, attach)
 
     def _update(self) -> Iterator[Effect]:
@@ -214,7 +214,7 @@ class Core(Connections):
         # A closing connection cannot carry responses, so ignore its frames.
         if connection is None or connection.phase is Phase.ENDING:
             return
-        connection.heard = now
+        connection.last_received = now
         if isinstance(body, Ping):
             yield Send(connection_id, 0, Pong(body.number))
         elif isinstance(body, Welcome):
@@ -311,13 +311,13 @@ class Core(Connections):
             yield Discard(connection_id)
         if session.is_over:
             return
-        if was_open and any(other.in_use for other in self._beside(connection_id)):
+        if was_open and any(other.in_use for other in self._other_connections(connection_id)):
             # The device has moved to another connection, so this close was expected.
             connection.slot = Slot.OVER
             return
         reconnect = RECONNECT[refusal.code]
         if reconnect is Reconnect.NEVER:
-            yield from self._stop_for_good(refusal.code, refusal.message)
+            yield from self._stop_permanently(refusal.code, refusal.message)
             return
         if refusal.retry_after is not None:
             wait = advised(refusal.retry_after, random)
@@ -350,7 +350,7 @@ class Core(Connections):
             return
         # The slot still delivers results, but cannot be reused.
         connection.slot = Slot.OVER
-        if not any(other.in_use for other in self._beside(connection_id)):
+        if not any(other.in_use for other in self._other_connections(connection_id)):
             # The connection of the newer session was lost before `Attached` arrived. Only a new
             # connection has a free slot.
             self._dial_at = now + dial_pause(0, len(self._servers), random)

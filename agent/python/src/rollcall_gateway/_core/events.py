@@ -242,10 +242,10 @@ def result_of(outcome: Reply | Failed, max_payload: int, error_bytes: int) -> Re
                 content_type=outcome.content_type,
                 metadata=outcome.metadata,
             )
-            most = min(REPLY_HEADERS_BYTES, max_payload + RESULT_OVERHEAD_BYTES - size)
-            if result.headers_bytes <= most:
+            limit = min(REPLY_HEADERS_BYTES, max_payload + RESULT_OVERHEAD_BYTES - size)
+            if result.headers_bytes <= limit:
                 return result
-            message = f"the reply's metadata and media type have {result.headers_bytes} bytes; the limit is {most}"
+            message = f"the reply's metadata and media type have {result.headers_bytes} bytes; the limit is {limit}"
             return Result(error=HandlerError(message))
         # The node checks `payload_bytes` and reports `PAYLOAD_TOO_LARGE` to the caller.
         message = f"the reply has {size} bytes; the node's limit is {max_payload}"

@@ -29,19 +29,19 @@ REFUSED_BACKOFF_MIN = 2.0
 #: A session that lasts this long resets the backoff. A shorter one counts as a failure.
 STABLE_SESSION = 5.0
 #: A connection without a session stays open if the next attach is due within this time.
-IDLE_CONNECTION = 5.0
+UNATTACHED_KEEP_OPEN = 5.0
 #: How long a handler may run past its deadline. The node tracks the deadline more accurately, and
 #: normally cancels the call first.
 DEADLINE_SLACK = 0.5
 #: A handler that runs longer than this may have blocked the event loop, so its action is marked as
 #: slow. The device sends a `Pong` before it starts a slow action. Otherwise the node, which pings a
 #: device that sends nothing for about a second after a call, could consider it unresponsive.
-PROMPT_HANDLER = 0.25
+SLOW_HANDLER_THRESHOLD = 0.25
 #: How long an action stays marked as slow after one of its handlers was slow.
-SLOW_ACTION_FOR = 60.0
+SLOW_ACTION_TTL = 60.0
 #: A connection that has received nothing for this long is idle. On an idle connection, the device
 #: sends a `Pong` before it starts a handler, even if the action is not slow.
-ACTIVE_CONNECTION = 1.0
+IDLE_THRESHOLD = 1.0
 #: Replies above this size are compressed in a thread, so that they do not block the event loop.
 #: Compressing this many bytes takes about a millisecond.
 INLINE_COMPRESSION_BYTES = 64 * 1024
@@ -62,7 +62,7 @@ REPLAY_RESULTS = 4_096
 #: Maximum total size of the buffered unsent results.
 REPLAY_BYTES = 64 * 1024 * 1024
 #: Minimum retention time of an unsent result.
-REPLAY_FOR = 60.0
+REPLAY_RETENTION = 60.0
 #: Maximum number of sent results that are retained in case the connection was already dead. They
 #: are kept until a heartbeat timeout would have detected a dead connection.
 SENT_RESULTS = 256
@@ -70,7 +70,7 @@ SENT_RESULTS = 256
 SENT_BYTES = 16 * 1024 * 1024
 #: The number of heartbeat intervals that a node needs to detect a dead connection: two without any
 #: frame, plus one until its next periodic check.
-NOTICED_INTERVALS = 3
+DETECTION_INTERVALS = 3
 #: Maximum number of finished calls whose tokens are remembered while a caller may still be waiting.
 ENDED_CALLS = 65_536
 
@@ -80,6 +80,6 @@ IDEMPOTENT_CALLS = 4_096
 #: and duplicates of that call are then refused.
 IDEMPOTENT_BYTES = 16 * 1024 * 1024
 #: How long a finished device command is remembered. Matches the cluster's default TTL.
-COMMANDS_KNOWN_FOR = 24 * 3_600.0
+COMMAND_RETENTION = 24 * 3_600.0
 #: Maximum total size of the cached results of device commands.
 COMMAND_RESULT_BYTES = 4 * 1024 * 1024

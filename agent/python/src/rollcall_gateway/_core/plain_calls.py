@@ -34,7 +34,7 @@ class PlainCalls:
         self._sent: deque[tuple[bytes, int, bytes, str, float]] = deque(maxlen=limits.SENT_RESULTS)
         #: The connection on which plain calls are admitted, or 0 if there is none.
         self.connection_id = 0
-        self._connection = Connection("", heard=0.0)
+        self._connection = Connection("", last_received=0.0)
         self._profile: Profile | None = None
         self._actions: frozenset[str] = frozenset()
         self._newest = 0
@@ -80,7 +80,7 @@ class PlainCalls:
         call_id = self._calls.reserve_id(connection_id, call.tag)
         if call_id:
             self._running[call.tag] = (call_id, call, now)
-            self._connection.heard = now
+            self._connection.last_received = now
         return call_id
 
     def finish(self, call: Call, payload: bytes, content_type: str, now: float) -> bool:

@@ -10,11 +10,11 @@ from .._session.messages import Result
 from . import limits
 
 
-class _Shelf:
+class _ExpiringQueue:
     """A FIFO of results with expiry times. Evicts the oldest when the count or size limit is exceeded."""
 
-    def __init__(self, most: int, most_bytes: int) -> None:
-        self._most, self._most_bytes = most, most_bytes
+    def __init__(self, max_count: int, max_bytes: int) -> None:
+        self._max_count, self._max_bytes = max_count, max_bytes
         self._bytes = 0
         #: Each result with its expiry time and size.
         self.results: deque[tuple[Result, float, int]] = deque()
@@ -29,7 +29,7 @@ class _Shelf:
         results = self.results
         results.append((result, until, size))
         self._bytes += size
-        while len(results) > self._most or self._bytes > self._most_bytes:
+        while len(results) > self._max_count or self._bytes > self._max_bytes:
             self._bytes -= results.popleft()[2]
 
     def pop(self) -> Result:
@@ -46,8 +46,8 @@ class ReplayBuffer:
     """Results that may have to be replayed after a reconnect."""
 
     def __init__(self) -> None:
-        self._sent = _Shelf(limits.SENT_RESULTS, limits.SENT_BYTES)
-        self._unsent = _Shelf(limits.REPLAY_RESULTS, limits.REPLAY_BYTES)
+        self._sent = _ExpiringQueue(limits.SENT_RESULTS, limits.SENT_BYTES)
+        self._unsent = _ExpiringQueue(limits.REPLAY_RESULTS, limits.REPLAY_BYTES)
 
     def keep_unsent(self, result: Result, until: float) -> None:
         """Keeps a result that could not be sent."""

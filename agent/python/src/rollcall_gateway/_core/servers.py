@@ -55,11 +55,11 @@ class Servers:
         self._last_good, self._avoided, self._silent = server, None, None
         self._round.clear()
 
-    def fell_silent(self, server: str) -> None:
+    def mark_silent(self, server: str) -> None:
         """Records a heartbeat timeout. `server` keeps its position, because only the network path may have failed."""
         self._silent = server
 
-    def doubts(self, server: str) -> bool:
+    def is_suspect(self, server: str) -> bool:
         """Returns True if `server` may be down and there are alternatives, so it should get a short dial timeout."""
         return len(self) > 1 and self._silent == server
 

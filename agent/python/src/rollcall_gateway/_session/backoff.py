@@ -13,17 +13,17 @@ class Backoff(NamedTuple):
     #: The range of the random factor that is applied to each delay.
     jitter: tuple[float, float]
 
-    def pause(self, former_failures: int, random: float) -> float:
-        """Returns the delay in seconds after a failure that was preceded by `former_failures` others."""
-        doubled = min(self.min * 2.0 ** min(former_failures, 16), self.max)
+    def pause(self, previous_failures: int, random: float) -> float:
+        """Returns the delay in seconds after a failure that was preceded by `previous_failures` others."""
+        doubled = min(self.min * 2.0 ** min(previous_failures, 16), self.max)
         least, greatest = self.jitter
         return doubled * (least + (greatest - least) * random)
 
 
 #: Jitter of 50% to 100% of the delay.
-HALF_RANDOM = (0.5, 1.0)
+EQUAL_JITTER = (0.5, 1.0)
 #: Jitter of plus or minus 20%, as in gRPC retries.
-A_FIFTH = (0.8, 1.2)
+GRPC_JITTER = (0.8, 1.2)
 
 
 def advised(wait: float, random: float) -> float:

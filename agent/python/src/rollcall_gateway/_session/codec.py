@@ -77,8 +77,8 @@ _known: dict[type, dict[int, tuple[str, str, type | None]]] = {}
 
 def _fields(of: type) -> dict[int, tuple[str, str, type | None]]:
     if of not in _known:
-        facts = [(field.name, field.metadata) for field in dataclasses.fields(of)]
-        _known[of] = {fact["number"]: (name, fact["kind"], fact["of"]) for name, fact in facts}
+        declared = [(field.name, field.metadata) for field in dataclasses.fields(of)]
+        _known[of] = {metadata["number"]: (name, metadata["kind"], metadata["of"]) for name, metadata in declared}
     return _known[of]
 
 

@@ -119,8 +119,8 @@ class FrameScheduler(Generic[F, K]):
             first, large.first = large.first, None
             self._wait_for_turn(large)
             return first
-        most = self.chunk_bytes if large.credit is None else min(self.chunk_bytes, large.credit)
-        data, large.payload = bytes(large.payload[:most]), large.payload[most:]
+        max_bytes = self.chunk_bytes if large.credit is None else min(self.chunk_bytes, large.credit)
+        data, large.payload = bytes(large.payload[:max_bytes]), large.payload[max_bytes:]
         if large.credit is not None:
             large.credit -= len(data)
         if large.payload:

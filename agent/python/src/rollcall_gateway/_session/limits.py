@@ -39,7 +39,7 @@ EVENT_TYPE_BYTES = 512
 JOINED_CALLS = 64
 #: How long a finished idempotent call is remembered: long enough for a caller's deadline and
 #: retries.
-IDEMPOTENT_FOR = 120.0
+IDEMPOTENT_RETENTION = 120.0
 
 #: Default interval between a node's pings, unless `Welcome` specifies one.
 HEARTBEAT_INTERVAL = 5.0

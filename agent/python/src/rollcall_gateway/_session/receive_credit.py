@@ -27,7 +27,7 @@ class ReceiveCredit(Generic[K]):
         self._admitted_bytes = 0
         self._waiting: OrderedDict[K, int] = OrderedDict()
         #: Credit that was granted but not yet sent.
-        self._untold: deque[tuple[K, int]] = deque()
+        self._unsent_grants: deque[tuple[K, int]] = deque()
 
     def begin(self, key: K, missing: int, *, on_credit: bool = True) -> bool:
         """Registers a payload. Returns False if the sender does not use credit and the payload does not fit."""
@@ -49,11 +49,11 @@ class ReceiveCredit(Generic[K]):
     def let_pass(self, key: K, missing: int) -> None:
         """Grants credit without a reservation for a rejected payload, whose chunks will be discarded."""
         if missing and key not in self._admitted and key not in self._waiting:
-            self._untold.append((key, missing))
+            self._unsent_grants.append((key, missing))
 
     def next_credit(self) -> tuple[K, int] | None:
         """Removes and returns the next grant to send, if there is one."""
-        return self._untold.popleft() if self._untold else None
+        return self._unsent_grants.popleft() if self._unsent_grants else None
 
     def _fits(self, missing: int) -> bool:
         """Returns True if `missing` bytes fit. A payload above the limit fits only if no other is admitted."""
@@ -70,7 +70,7 @@ class ReceiveCredit(Generic[K]):
                 return
             del self._waiting[key]
             self._admit(key, missing)
-            self._untold.append((key, missing))
+            self._unsent_grants.append((key, missing))
 
 
 class Assembly:

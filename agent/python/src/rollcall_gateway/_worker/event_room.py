@@ -23,7 +23,7 @@ class EventRoom:
             self._free -= _size(event) if has_room else 0
             return has_room
 
-    def give_back(self, event: Event) -> None:
+    def release(self, event: Event) -> None:
         """Releases the reservation of an event that was handed to the transport."""
         with self._lock:
             self._free += _size(event)

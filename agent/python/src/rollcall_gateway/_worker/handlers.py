@@ -73,7 +73,7 @@ class Action:
         #: The number of arguments to pass: 0, 1 (the value) or 2 (the value and the `Call`).
         self.arity = _arity(function)
         #: The time until which the handler is assumed to be slow; infinite until it has run once.
-        self.prompt_from = math.inf
+        self.slow_until = math.inf
         if self.arity > 2:
             raise TypeError(
                 f"{function!r} takes {self.arity} arguments; a handler receives only the value and the Call"
@@ -201,10 +201,10 @@ class Handlers:
             if run.timer:
                 run.timer.cancel()
             if action := run.action:
-                if now - run.started > limits.PROMPT_HANDLER:
-                    action.prompt_from = now + limits.SLOW_ACTION_FOR
-                elif action.prompt_from == math.inf:
-                    action.prompt_from = now
+                if now - run.started > limits.SLOW_HANDLER_THRESHOLD:
+                    action.slow_until = now + limits.SLOW_ACTION_TTL
+                elif action.slow_until == math.inf:
+                    action.slow_until = now
         self._report(finished, now)
 
     def _watch(self, run: Run) -> None:

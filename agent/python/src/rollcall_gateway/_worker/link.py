@@ -91,7 +91,7 @@ class Link(WebSocket):
                 if frame.call is not None:
                     self._report(Written(frame.call))
                 if isinstance(frame.body, Event):
-                    self.event_room.give_back(frame.body)
+                    self.event_room.release(frame.body)
         except Exception as error:  # noqa: BLE001 the device reconnects
             log_exception(f"failed to send a frame to {self._server}", error)
             self.fail(f"failed: {reason(error)}")

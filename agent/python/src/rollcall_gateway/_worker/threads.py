@@ -17,8 +17,8 @@ class Threads:
     `ThreadPoolExecutor` joins its threads at exit, so a hung handler would keep the process alive.
     """
 
-    def __init__(self, most: int) -> None:
-        self._most = most
+    def __init__(self, max_threads: int) -> None:
+        self._max_threads = max_threads
         self._count = 0
         self._idle = threading.Semaphore(0)
         self._work: SimpleQueue[tuple[Future[Any], Callable[[], Any]] | None] = SimpleQueue()
@@ -26,7 +26,7 @@ class Threads:
     def submit(self, function: Callable[[], T]) -> Future[T]:
         """Runs a function as soon as a thread is free."""
         future: Future[T] = Future()
-        if not self._idle.acquire(blocking=False) and self._count < self._most:
+        if not self._idle.acquire(blocking=False) and self._count < self._max_threads:
             threading.Thread(target=self._run, name="rollcall-handler", daemon=True).start()
             self._count += 1
         self._work.put((future, function))

@@ -179,12 +179,12 @@ class Worker:
             link.fail(f"carried a malformed frame: {error}")
         except Exception as error:  # noqa: BLE001 `run` raises it
             self._crash(error)
-        link.active_until = now + limits.ACTIVE_CONNECTION
+        link.active_until = now + limits.IDLE_THRESHOLD
         self._handlers.schedule_turn()
 
     def _start(self, link: Link, call_id: int, call: Call, deadline: float | None, now: float) -> None:
         action = self._handlers.action_of(call.action)
-        if action and (now < action.prompt_from or now > link.active_until):
+        if action and (now < action.slow_until or now > link.active_until):
             # The handler may block the event loop, and so delay the response to a ping from the
             # node.
             link.show_life()
