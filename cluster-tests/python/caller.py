@@ -79,7 +79,7 @@ class Calls:
         self.broadcast = rpc(channel.unary_stream, "Broadcast")
 
 
-def told(error):
+def reason_and_outcome(error):
     """Returns the error's reason and outcome. Without an `ErrorInfo` from a node, the outcome is UNKNOWN."""
     status = rpc_status.from_call(error)
     infos = [detail for detail in status.details if detail.Is(error_details_pb2.ErrorInfo.DESCRIPTOR)] if status else []
@@ -97,47 +97,48 @@ def failure_of(call):
     try:
         answer = call()
     except grpc.RpcError as error:
-        return error.code().name, *told(error)
+        return error.code().name, *reason_and_outcome(error)
     raise AssertionError(f"the call succeeded unexpectedly: {answer}")
 
 
-def without_a_pause(calls, group, kind):
+def call_continuously(calls, group, kind):
     """Runs eight concurrent callers on one channel until standard input closes."""
-    message, stopped, ends = calls.message("InvokeRequest"), threading.Event(), collections.Counter()
+    message, stopped, totals = calls.message("InvokeRequest"), threading.Event(), collections.Counter()
 
-    def answered(request, seen):
+    def invoke_with_retries(request, counts):
         """Sends a call, and retries it only if a node reports that it was not executed."""
         for attempt in range(1, ATTEMPTS + 1):
             try:
                 return calls.invoke(request, timeout=30)
             except grpc.RpcError as error:
-                refused = error.code() == grpc.StatusCode.UNAVAILABLE and told(error)[1] == "NOT_EXECUTED"
+                refused = error.code() == grpc.StatusCode.UNAVAILABLE and reason_and_outcome(error)[1] == "NOT_EXECUTED"
                 if not refused or attempt == ATTEMPTS:
                     raise
-            seen["again"] += 1
+            counts["retries"] += 1
             time.sleep(random.uniform(0.025, 0.05) * 2**attempt)
 
     def call():
-        seen = collections.Counter()
+        counts = collections.Counter()
         while not stopped.is_set():
             name = f"{kind}-{uuid.uuid4().hex}"
             request = message(group=group, action="sleep", payload=b"20", request_id=name, idempotent=kind == "idempotent")
             try:
-                answered(request, seen)
-                seen["answered"] += 1
+                invoke_with_retries(request, counts)
+                counts["answered"] += 1
             except grpc.RpcError as error:
                 # The reason is empty if the error came from gRPC itself rather than from a node.
-                seen[f"{error.code().name}, {told(error)[0] or 'without a word of a node'}: {error.details()}"] += 1
-        return seen
+                reason = reason_and_outcome(error)[0] or "without a word of a node"
+                counts[f"{error.code().name}, {reason}: {error.details()}"] += 1
+        return counts
 
     with concurrent.futures.ThreadPoolExecutor(8) as pool:
         callers = [pool.submit(call) for _ in range(8)]
         sys.stdin.read()
         stopped.set()
         for caller in callers:
-            ends += caller.result()
-    count, again = ends.pop("answered", 0), ends.pop("again", 0)
-    print(f"{count} answered, {sum(ends.values())} failed, {again} sent again: {dict(ends)}")
+            totals += caller.result()
+    count, retries = totals.pop("answered", 0), totals.pop("retries", 0)
+    print(f"{count} answered, {sum(totals.values())} failed, {retries} sent again: {dict(totals)}")
 
 
 def main(node, group, kind=None):
@@ -151,7 +152,7 @@ def main(node, group, kind=None):
     with grpc.insecure_channel(node, options=options) as channel:
         calls = Calls(channel)
         if kind:
-            return without_a_pause(calls, group, kind)
+            return call_continuously(calls, group, kind)
         request = calls.message("InvokeRequest")
 
         answer = calls.invoke(request(group=group, action="echo", payload=b"hello"), timeout=10)
