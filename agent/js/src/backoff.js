@@ -4,11 +4,11 @@
  * Capped exponential backoff, with jitter so that clients do not retry in lockstep.
  * @param {{ min: number, max: number, jitter: readonly [number, number] }} backoff the initial and
  *   maximum delay, and the range of the random factor
- * @param {number} formerFailures
+ * @param {number} previousFailures
  * @param {number} [random]
  */
-export function pause({ min, max, jitter: [least, greatest] }, formerFailures, random = Math.random()) {
-  return Math.min(min * 2 ** Math.min(formerFailures, 16), max) * (least + (greatest - least) * random);
+export function pause({ min, max, jitter: [least, greatest] }, previousFailures, random = Math.random()) {
+  return Math.min(min * 2 ** Math.min(previousFailures, 16), max) * (least + (greatest - least) * random);
 }
 
 /**

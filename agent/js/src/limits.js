@@ -82,7 +82,7 @@ export const HEARTBEAT_MIN = 1_000;
  * A handler that returns within this time is considered fast: it cannot delay a `Pong` long enough
  * for the node to consider the device unresponsive.
  */
-export const PROMPT_HANDLER = 250;
+export const FAST_HANDLER = 250;
 /** How long an action that has blocked the event loop is expected to do so again. */
 export const BLOCKING_KNOWN_FOR = 60_000;
 /** Maximum age of the latest unsolicited `Pong` when a fast handler starts. */

@@ -129,9 +129,9 @@ test('rollcall-metadata preserves any name and value', () => {
 test('metadata can be read by lower-case name', async (t) => {
   const { metadata } = await recording({ 'rollcall-metadata': 'traceId=a%2Cb+ , other=' }).client.call('g', 'a');
   assert.deepEqual([metadata, metadata.traceid], [{ traceId: 'a,b+', other: '' }, 'a,b+']);
-  const { line } = await attachDevice(t, { actions: { read: (_, call) => [call.metadata, call.metadata.userid] } });
-  line.call(1, 'read', '', { metadata: { userId: '7' } });
-  assert.deepEqual(JSON.parse(Buffer.from((await line.next('result')).payload)), [{ userId: '7' }, '7']);
+  const { connection } = await attachDevice(t, { actions: { read: (_, call) => [call.metadata, call.metadata.userid] } });
+  connection.call(1, 'read', '', { metadata: { userId: '7' } });
+  assert.deepEqual(JSON.parse(Buffer.from((await connection.next('result')).payload)), [{ userId: '7' }, '7']);
 });
 
 test('a reply with invalid text rejects with the raw payload', async () => {

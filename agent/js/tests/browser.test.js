@@ -44,14 +44,14 @@ async function open(t, script, policy) {
     response.writeHead(200, { 'content-type': 'text/html', ...(policy && { 'content-security-policy': policy }) });
     return response.end(`<!doctype html><title>A page</title><script>${downgrade}</script><script type="module">
       import { Client, Device } from '/index.js';
-      const report = (said) => fetch('/', { method: 'POST', body: JSON.stringify(said) });
+      const report = (value) => fetch('/', { method: 'POST', body: JSON.stringify(value) });
       ${script}
     </script>`);
   });
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');
-  const folder = mkdtempSync(join(tmpdir(), 'rollcall-page-'));
-  const browser = spawn(chromium, ['--headless=new', '--no-sandbox', '--disable-gpu', `--user-data-dir=${folder}`, `http://127.0.0.1:${server.address().port}/`], { stdio: 'ignore', detached: true });
+  const profileDir = mkdtempSync(join(tmpdir(), 'rollcall-page-'));
+  const browser = spawn(chromium, ['--headless=new', '--no-sandbox', '--disable-gpu', `--user-data-dir=${profileDir}`, `http://127.0.0.1:${server.address().port}/`], { stdio: 'ignore', detached: true });
   t.after(async () => {
     // Kill the whole process group, or the browser's children keep writing to the directory while
     // it is being removed.
@@ -59,7 +59,7 @@ async function open(t, script, policy) {
     await once(browser, 'close');
     server.closeAllConnections();
     server.close();
-    rmSync(folder, { recursive: true, force: true, maxRetries: 20 });
+    rmSync(profileDir, { recursive: true, force: true, maxRetries: 20 });
   });
   return async () => {
     while (!reports.length) await new Promise((resolve) => (wake = resolve));
@@ -72,15 +72,15 @@ test('a browser device serves calls and reconnects', { skip }, async (t) => {
   await open(t, `new Device('${node.url}', {
     id: 'tab-1', group: 'pages', token: 'secret', actions: { title: () => document.title, reverse: (bytes) => bytes.reverse() },
   });`);
-  const line = await node.accept();
-  assert.equal(line.headers['sec-websocket-protocol'], 'rollcall.device.v1, rollcall.bearer.c2VjcmV0');
-  assert.equal((await line.attach()).deviceId, 'tab-1');
-  line.call(1, 'title');
-  assert.equal(Buffer.from((await line.next('result')).payload).toString(), '"A page"');
-  line.call(2, 'reverse', 'abc');
-  assert.equal(Buffer.from((await line.next('result')).payload).toString(), 'cba');
+  const connection = await node.accept();
+  assert.equal(connection.headers['sec-websocket-protocol'], 'rollcall.device.v1, rollcall.bearer.c2VjcmV0');
+  assert.equal((await connection.attach()).deviceId, 'tab-1');
+  connection.call(1, 'title');
+  assert.equal(Buffer.from((await connection.next('result')).payload).toString(), '"A page"');
+  connection.call(2, 'reverse', 'abc');
+  assert.equal(Buffer.from((await connection.next('result')).payload).toString(), 'cba');
   // The device reconnects after the connection drops without a close frame.
-  line.cut();
+  connection.cut();
   assert.deepEqual((await (await node.accept()).attach()).finished.length, 2);
 });
 
@@ -135,11 +135,11 @@ test('a browser device compresses replies, and sends a Pong before running a blo
   const node = await MockNode.start(t);
   // The handler `block` never returns.
   await open(t, `new Device('${node.url}', { id: 'tab-1', group: 'pages', actions: { large: () => 'a'.repeat(1e6), block() { for (;;); } } });`);
-  const line = await node.accept();
-  await line.attach({ welcome: { chunkBytes: 65_536 } });
-  line.call(1, 'large', '', { acceptGzip: true });
-  const { payload, metadata } = await line.next('result');
-  assert.deepEqual([gunzipSync(payload).length, metadata, line.announcements], [1_000_002, { 'rollcall-content-encoding': 'gzip' }, 1]);
-  line.call(2, 'block');
-  while (line.announcements < 2) await new Promise((resolve) => setTimeout(resolve, 10));
+  const connection = await node.accept();
+  await connection.attach({ welcome: { chunkBytes: 65_536 } });
+  connection.call(1, 'large', '', { acceptGzip: true });
+  const { payload, metadata } = await connection.next('result');
+  assert.deepEqual([gunzipSync(payload).length, metadata, connection.unsolicitedPongs], [1_000_002, { 'rollcall-content-encoding': 'gzip' }, 1]);
+  connection.call(2, 'block');
+  while (connection.unsolicitedPongs < 2) await new Promise((resolve) => setTimeout(resolve, 10));
 });

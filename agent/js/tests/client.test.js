@@ -55,8 +55,8 @@ test('round-trips binary, empty, null and text payloads', async (t) => {
 });
 
 test('CallError exposes the outcome and details of a failure', async (t) => {
-  const said = { code: 'unknown', reason: 'DEVICE_ERROR', outcome: 'EXECUTED', message: 'broken', device_id: 'd1', node: 'n2', stage: 'device', retry_after: 0.25 };
-  const { url, requests } = await serve(t, (response) => fail(response, 424, said));
+  const errorBody = { code: 'unknown', reason: 'DEVICE_ERROR', outcome: 'EXECUTED', message: 'broken', device_id: 'd1', node: 'n2', stage: 'device', retry_after: 0.25 };
+  const { url, requests } = await serve(t, (response) => fail(response, 424, errorBody));
   const error = await failure(new Client(url).call('g', 'a', undefined, { idempotent: true }));
   const { reason, outcome, retryAfter, deviceId, node, stage, message } = error;
   assert.deepEqual([reason, outcome, retryAfter, deviceId, node, stage], ['DEVICE_ERROR', 'EXECUTED', 250, 'd1', 'n2', 'device']);
@@ -69,10 +69,10 @@ test('retries transient NOT_EXECUTED failures only', async (t) => {
   await new Client(url).call('g', 'a');
   assert.equal(requests.length, 3);
   const busy = { code: 'resource_exhausted', reason: 'DEVICE_BUSY', outcome: 'NOT_EXECUTED' };
-  for (const [said, times] of [[busy, 1], [{ ...busy, retry_after: 0.01 }, 4], [notExecuted, 4], [{ ...notExecuted, code: 'failed_precondition' }, 1]]) {
-    const node = await serve(t, (response) => fail(response, 429, said));
+  for (const [errorBody, times] of [[busy, 1], [{ ...busy, retry_after: 0.01 }, 4], [notExecuted, 4], [{ ...notExecuted, code: 'failed_precondition' }, 1]]) {
+    const node = await serve(t, (response) => fail(response, 429, errorBody));
     assert.equal((await failure(new Client(node.url).call('g', 'a'))).outcome, 'NOT_EXECUTED');
-    assert.equal(node.requests.length, times, JSON.stringify(said));
+    assert.equal(node.requests.length, times, JSON.stringify(errorBody));
   }
 });
 
@@ -150,10 +150,10 @@ test('an untrusted certificate fails the call as NOT_EXECUTED', async (t) => {
   // Freeze the clock so that no attempt times out. Retries end once the backoff exceeds the
   // timeout.
   t.mock.method(performance, 'now', () => 0);
-  const distrust = () => {
+  const rejectCertificate = () => {
     throw new TypeError('fetch failed', { cause: Object.assign(new Error('self-signed certificate'), { code: 'DEPTH_ZERO_SELF_SIGNED_CERT' }) });
   };
-  const { outcome, message } = await failure(new Client('https://h:1', { fetch: distrust }).call('g', 'a', undefined, { timeout: 100 }));
+  const { outcome, message } = await failure(new Client('https://h:1', { fetch: rejectCertificate }).call('g', 'a', undefined, { timeout: 100 }));
   assert.equal(outcome, 'NOT_EXECUTED');
   assert.match(message, /self-signed certificate/);
 });
@@ -190,7 +190,7 @@ test('stops retrying when the retry budget is exhausted', async (t) => {
   const { url, requests } = await serve(t, (response) => fail(response, 503, notExecuted));
   const client = new Client(url);
   await Promise.all(Array.from({ length: 60 }, () => failure(client.call('g', 'a'))));
-  const former = requests.length;
+  const requestsBefore = requests.length;
   await failure(client.call('g', 'a'));
-  assert.equal(requests.length, former + 1);
+  assert.equal(requests.length, requestsBefore + 1);
 });

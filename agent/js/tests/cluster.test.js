@@ -30,7 +30,7 @@ async function attach(t, urls, options) {
  * A proxy in front of a node's port, which counts the bytes in both directions and can cut its
  * connections.
  */
-async function cuttable(t, url) {
+async function startProxy(t, url) {
   const { protocol, hostname, port } = new URL(url);
   const open = new Set();
   const cut = () => open.forEach((socket) => socket.destroy());
@@ -53,7 +53,7 @@ async function cuttable(t, url) {
 
 /** Returns a client behind a proxy, once `echo` of `group` is callable and a stream is open. */
 async function multiplexing(t, group) {
-  const proxy = await cuttable(t, apis[0]);
+  const proxy = await startProxy(t, apis[0]);
   const byHttp = t.mock.fn(fetch);
   const client = new Client(proxy.url, { fetch: byHttp, multiplex: true });
   // On a slow machine, the first calls use HTTP while the handshake continues.
@@ -81,7 +81,7 @@ test('1,000 concurrent calls each receive their own reply', { skip }, async (t) 
 });
 
 test('a running call completes after its device reconnects', { skip }, async (t) => {
-  const { url, cut } = await cuttable(t, ports[0]);
+  const { url, cut } = await startProxy(t, ports[0]);
   let finish;
   let begun;
   const hasBegun = new Promise((resolve) => (begun = resolve));
@@ -174,7 +174,7 @@ test('concurrent calls share a connection, and fail with an UNKNOWN outcome when
 
 test('replies are compressed from the device to the caller', { skip }, async (t) => {
   const rows = Array.from({ length: 10_000 }, (_, id) => ({ id, name: 'a row of a table', isOpen: true }));
-  const [uplink, downlink] = [await cuttable(t, ports[0]), await cuttable(t, apis.at(-1))];
+  const [uplink, downlink] = [await startProxy(t, ports[0]), await startProxy(t, apis.at(-1))];
   await attach(t, uplink.url, { id: 'js-gzip', group: 'js-gzip', heartbeat: 300_000, actions: { rows: () => rows } });
   for (const [multiplex, compression] of [[true, true], [true, false], [false, true], [false, false]]) {
     uplink.traffic.bytes = downlink.traffic.bytes = 0;
@@ -271,15 +271,15 @@ test("the JavaScript examples in the documentation work", { skip }, async (t) =>
     t.after(() => running.kill());
     return running;
   };
-  const said = async (code) => Buffer.concat(await run(code).stdout.toArray()).toString();
+  const outputOf = async (code) => Buffer.concat(await run(code).stdout.toArray()).toString();
   run(device);
   // Wait until the device is reachable through every node, because the examples may use any of
   // them.
   for (const api of apis) {
     await new Client([api]).call('boards', 'add', { a: 0, b: 0 }, { connectWait });
   }
-  assert.equal(await said(caller), '3 board-1\n');
-  assert.match(await said(command), /SUCCEEDED 3\n$/);
+  assert.equal(await outputOf(caller), '3 board-1\n');
+  assert.match(await outputOf(command), /SUCCEEDED 3\n$/);
   const board = await attach(t, ports[0], { id: 'board-2', group: 'boards', actions: {} });
   const emitting = setInterval(() => void board.emit('door', 'open'), 100);
   t.after(() => clearInterval(emitting));

@@ -8,8 +8,8 @@ import { fail, serve } from './http_node.js';
 
 const base64 = (text) => Buffer.from(text).toString('base64');
 const answer = (response, message) => response.writeHead(200, { 'content-type': 'application/json' }).end(JSON.stringify(message));
-const line = (response, message) => response.write(`${JSON.stringify(message)}\n`);
-const started = { code: 'unavailable', message: 'no leader' };
+const writeLine = (response, message) => response.write(`${JSON.stringify(message)}\n`);
+const unavailable = { code: 'unavailable', message: 'no leader' };
 
 const stored = {
   command_id: 'c1', namespace: 'default', group: 'boards', device_id: 'board-1', action: 'update', key: 'k', state: 'COMMAND_STATE_QUEUED',
@@ -26,7 +26,7 @@ const failed = {
 
 test('send() retries with the same command key', async (t) => {
   const { url, requests } = await serve(t, (response, _, number) => {
-    if (number === 1) return fail(response, 503, started);
+    if (number === 1) return fail(response, 503, unavailable);
     return answer(response, { command: stored, key: 'k', commands: '1', index: '7', cluster_id: 'c' });
   });
   const client = new Client(url, { namespace: 'blue', token: 'secret' });
@@ -86,9 +86,9 @@ test('a permanent error is reported without a retry', async (t) => {
 
 test('watch() yields changes and reconnects after a disconnect', async (t) => {
   const { url } = await serve(t, (response, _, number) => {
-    line(response, { command: number === 1 ? stored : succeeded });
+    writeLine(response, { command: number === 1 ? stored : succeeded });
     // The end of the initial snapshot.
-    line(response, {});
+    writeLine(response, {});
     if (number === 1) setTimeout(() => response.destroy(), 10);
   });
   const states = [];
@@ -108,15 +108,15 @@ test('events report lost counts and gaps', async (t) => {
   let hangUp;
   const hungUp = new Promise((resolve) => (hangUp = resolve));
   const { url, requests } = await serve(t, (response, _, number) => {
-    line(response, {});
+    writeLine(response, {});
     if (number === 2) return response.destroy();
     if (number === 3) {
       response.on('close', hangUp);
-      return line(response, { event: event('rollcall.disconnected', { payload: undefined, content_type: undefined, disconnect_reason: 'DISCONNECT_REASON_CLOSED' }) });
+      return writeLine(response, { event: event('rollcall.disconnected', { payload: undefined, content_type: undefined, disconnect_reason: 'DISCONNECT_REASON_CLOSED' }) });
     }
-    line(response, { lost: '2' });
-    line(response, { event: event('door/1'), lost: '3' });
-    line(response, { event: event('door/2', { payload: base64('{') }) });
+    writeLine(response, { lost: '2' });
+    writeLine(response, { event: event('door/1'), lost: '3' });
+    writeLine(response, { event: event('door/2', { payload: base64('{') }) });
     return response.end(`${JSON.stringify({ error: { code: 'unavailable', reason: 'SHUTTING_DOWN', message: 'it stops' } })}\n`);
   });
   const client = new Client(url, { namespace: 'blue' });
@@ -141,7 +141,7 @@ test('events report lost counts and gaps', async (t) => {
 });
 
 test('a subscription fails on abort or when no node is available', async (t) => {
-  const { url } = await serve(t, (response, _, number) => (number === 1 ? line(response, {}) : fail(response, 503, started)));
+  const { url } = await serve(t, (response, _, number) => (number === 1 ? writeLine(response, {}) : fail(response, 503, unavailable)));
   const abort = new AbortController();
   const events = new Client(url).events({ signal: abort.signal });
   await events.ready();

@@ -13,14 +13,14 @@ import { ReceiveCredit } from '../src/device/receive_credit.js';
 import { ResultQueue } from '../src/device/result_queue.js';
 import { decode, encode } from '../src/wire/codec.js';
 import { AttachRequest, AttachResponse } from '../src/wire/frames.js';
-import { play, project } from './scripts.js';
+import { runScript, project } from './scripts.js';
 
 const repeat = (times, run) => Array.from({ length: Number(times) }, run);
 
 test('FrameScheduler matches the golden script', () => {
   const frames = new FrameScheduler();
   frames.chunkBytes = 10;
-  const missing = play('frame_scheduler.txt', {
+  const missing = runScript('frame_scheduler.txt', {
     control: (name) => frames.pushControl(name),
     small: (name, times = 1) => void repeat(times, () => frames.pushSmall(name)),
     payload: (name, bytes) => frames.pushLarge(name, undefined, new Uint8Array(bytes)),
@@ -41,7 +41,7 @@ test('FrameScheduler matches the golden script', () => {
 test('ResultQueue matches the golden script', () => {
   const queue = new ResultQueue();
   queue.configure(10, false);
-  const missing = play('result_queue.txt', {
+  const missing = runScript('result_queue.txt', {
     pong: (times = 1) => void repeat(times, () => queue.push({ pong: { number: 1n } })),
     // This package uses a single slot.
     result: (slot, tag, bytes) => {
@@ -65,11 +65,11 @@ test('ResultQueue matches the golden script', () => {
 });
 
 test('ReceiveCredit matches the golden script', () => {
-  const told = [];
-  const credit = new ReceiveCredit(10, (name, bytes) => told.push(`${name} ${bytes}`));
-  const missing = play('receive_credit.txt', {
-    begin: (name, bytes) => (credit.begin(name, Number(bytes)), told.splice(0)),
-    end: (name) => (credit.end(name), told.splice(0)),
+  const granted = [];
+  const credit = new ReceiveCredit(10, (name, bytes) => granted.push(`${name} ${bytes}`));
+  const missing = runScript('receive_credit.txt', {
+    begin: (name, bytes) => (credit.begin(name, Number(bytes)), granted.splice(0)),
+    end: (name) => (credit.end(name), granted.splice(0)),
   });
   assert.deepEqual(missing, ['pass', 'take'], 'only the node-side pass and take commands should be skipped');
 });
@@ -79,7 +79,7 @@ test('IdempotencyTable matches the golden script', () => {
   const executions = {};
   const joined = {};
   const end = (now, key, answer, bytes) => `answers [${table.end(executions[key], answer, Number(bytes), Number(now)).join(' ')}]`;
-  const missing = play('idempotency.txt', {
+  const missing = runScript('idempotency.txt', {
     call: (now, waiter, key, payload) => {
       const begun = table.begin(key, payload, waiter, Number(now));
       if (begun.refused) return `${waiter} is refused: ${begun.refused}`;

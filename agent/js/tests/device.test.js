@@ -13,7 +13,7 @@ const text = (bytes) => new TextDecoder().decode(bytes);
 const tokens = (list) => list.map(text).sort();
 
 /** Returns a promise and the function that resolves it. */
-function door() {
+function createGate() {
   let open;
   const opened = new Promise((resolve) => (open = resolve));
   return { open, opened };
@@ -32,8 +32,8 @@ function withDevice(name, { attached, ...options }, run) {
   test(name, async (t) => {
     const node = await MockNode.start(t);
     const { device, states } = start(t, node.url, options);
-    const line = await node.accept();
-    await run({ attach: await line.attach(attached), node, line, device, states });
+    const connection = await node.accept();
+    await run({ attach: await connection.attach(attached), node, connection, device, states });
   });
 }
 
@@ -53,14 +53,14 @@ const plain = {
 
 withDevice('sends its token, identity and profile when attaching', {
   ...plain, token: async () => 'secret?>\n', labels: { site: 'hz1' }, capacity: 3,
-}, async ({ line, attach, device, states }) => {
-  assert.equal(line.path, '/v1/attach');
-  assert.equal(line.headers['sec-websocket-protocol'], 'rollcall.device.v1, rollcall.bearer.c2VjcmV0Pz4');
-  const { instance, ...said } = attach;
+}, async ({ connection, attach, device, states }) => {
+  assert.equal(connection.path, '/v1/attach');
+  assert.equal(connection.headers['sec-websocket-protocol'], 'rollcall.device.v1, rollcall.bearer.c2VjcmV0Pz4');
+  const { instance, ...fields } = attach;
   assert.ok(instance > 0n);
   const profile = { groups: ['g'], labels: { site: 'hz1' }, actions: Object.keys(plain.actions), capacity: 3 };
   const none = new Uint8Array();
-  assert.deepEqual(said, {
+  assert.deepEqual(fields, {
     namespace: 'default', deviceId: 'd1', attachNumber: 1, profile, clusterId: '', newestEpoch: 0n, resumeToken: none,
     running: [], finished: [], gone: [], listsAll: true,
   });
@@ -70,11 +70,11 @@ withDevice('sends its token, identity and profile when attaching', {
 
 withDevice('converts payloads by content type and reports handler errors', {
   ...plain, attached: { welcome: { chunkBytes: 65_536 } },
-}, async ({ line }) => {
+}, async ({ connection }) => {
   const json = { contentType: 'application/json; charset=utf-8' };
   const answer = async (action, payload, fields) => {
-    line.call(1, action, payload, fields);
-    const { payload: bytes, contentType, error, tag, token, epoch, payloadBytes } = await line.next('result');
+    connection.call(1, action, payload, fields);
+    const { payload: bytes, contentType, error, tag, token, epoch, payloadBytes } = await connection.next('result');
     assert.deepEqual([tag, text(token), epoch, payloadBytes], [1, 't1', 1n, bytes.length]);
     return error ? error.message : [text(bytes), contentType];
   };
@@ -91,25 +91,25 @@ withDevice('converts payloads by content type and reports handler errors', {
   assert.deepEqual(JSON.parse((await answer('context', '', given))[0]), { ...given, action: 'context', aborted: false });
 });
 
-const waiting = door();
+const waiting = createGate();
 
 withDevice('refuses inadmissible calls with the matching reason', {
   capacity: 1, actions: { wait: () => waiting.opened },
   attached: { epoch: 5n, welcome: { maxPayloadBytes: 100 } },
-}, async ({ line, device }) => {
+}, async ({ connection, device }) => {
   const refusal = async (fields, action = 'wait') => {
-    line.call(9, action, 'x', { epoch: 5n, ...fields });
-    return (await line.next('refused')).reason;
+    connection.call(9, action, 'x', { epoch: 5n, ...fields });
+    return (await connection.next('refused')).reason;
   };
-  line.call(1, 'wait', '', { epoch: 5n });
+  connection.call(1, 'wait', '', { epoch: 5n });
   assert.equal(await refusal({}), RefusedReason.BUSY);
   assert.equal(await refusal({ epoch: 4n }), RefusedReason.STALE_EPOCH);
   assert.equal(await refusal({}, 'toString'), RefusedReason.ACTION_UNKNOWN);
   assert.equal(await refusal({ remaining: { seconds: 0n, nanos: 0 } }), RefusedReason.EXPIRED);
   assert.equal(await refusal({ payloadBytes: 101 }), RefusedReason.TOO_LARGE);
   // The health call does not count against the capacity.
-  line.call(2, 'rollcall.health', '', { epoch: 5n, token: new Uint8Array() });
-  assert.equal((await line.next('result')).tag, 2);
+  connection.call(2, 'rollcall.health', '', { epoch: 5n, token: new Uint8Array() });
+  assert.equal((await connection.next('result')).tag, 2);
   void device.close();
   assert.equal(await refusal({}), RefusedReason.STOPPING);
   waiting.open();
@@ -117,17 +117,17 @@ withDevice('refuses inadmissible calls with the matching reason', {
 
 withDevice('the wildcard handler receives unregistered actions', {
   actions: { echo: () => 'own', '*': (_, { action }) => action },
-}, async ({ line }) => {
+}, async ({ connection }) => {
   const answers = { echo: '"own"', toString: '"toString"', 'rollcall.health': '' };
   for (const [at, [action, expected]] of Object.entries(answers).entries()) {
-    line.call(at + 1, action, '');
-    assert.equal(text((await line.next('result')).payload), expected);
+    connection.call(at + 1, action, '');
+    assert.equal(text((await connection.next('result')).payload), expected);
   }
 });
 
 test('a cancelled handler is aborted and holds capacity until it returns', async (t) => {
-  const started = door();
-  const stop = door();
+  const started = createGate();
+  const stop = createGate();
   const actions = {
     work: async (_, { signal }) => {
       started.open();
@@ -137,48 +137,48 @@ test('a cancelled handler is aborted and holds capacity until it returns', async
   };
   const node = await MockNode.start(t);
   start(t, node.url, { capacity: 1, actions });
-  const line = await node.accept();
-  await line.attach();
-  line.call(1, 'work');
+  const connection = await node.accept();
+  await connection.attach();
+  connection.call(1, 'work');
   await started.opened;
-  line.send({ slot: 1, cancel: { tag: 1 } });
-  line.call(2, 'work');
-  assert.equal((await line.next('refused')).reason, RefusedReason.BUSY);
+  connection.send({ slot: 1, cancel: { tag: 1 } });
+  connection.call(2, 'work');
+  assert.equal((await connection.next('refused')).reason, RefusedReason.BUSY);
   stop.open();
-  assert.deepEqual(await line.next('cancelled'), { tag: 1, executed: true, token: new Uint8Array() });
+  assert.deepEqual(await connection.next('cancelled'), { tag: 1, executed: true, token: new Uint8Array() });
   // The deadline aborts the handler even without a `Cancel`.
-  line.call(3, 'work', '', { remaining: { seconds: 0n, nanos: 1_000_000 } });
-  assert.equal((await line.next('cancelled')).tag, 3);
+  connection.call(3, 'work', '', { remaining: { seconds: 0n, nanos: 1_000_000 } });
+  assert.equal((await connection.next('cancelled')).tag, 3);
 });
 
-withDevice('large payloads are chunked with credit-based flow control', plain, async ({ line }) => {
+withDevice('large payloads are chunked with credit-based flow control', plain, async ({ connection }) => {
   const long = 'abcdefghijklmnopqrstuvwxyz';
-  line.call(1, 'echo', long.slice(0, 10), { payloadBytes: 26 });
-  assert.deepEqual(await line.next('credit'), { tag: 1, bytes: 16, messages: 0 });
-  line.send({ slot: 1, chunk: { tag: 1, data: Buffer.from(long.slice(10, 20)) } });
-  line.send({ slot: 1, chunk: { tag: 1, data: Buffer.from(long.slice(20)), last: true } });
-  const first = await line.next('result');
+  connection.call(1, 'echo', long.slice(0, 10), { payloadBytes: 26 });
+  assert.deepEqual(await connection.next('credit'), { tag: 1, bytes: 16, messages: 0 });
+  connection.send({ slot: 1, chunk: { tag: 1, data: Buffer.from(long.slice(10, 20)) } });
+  connection.send({ slot: 1, chunk: { tag: 1, data: Buffer.from(long.slice(20)), last: true } });
+  const first = await connection.next('result');
   assert.deepEqual([text(first.payload), first.payloadBytes], [long.slice(0, 10), 26]);
   // The remaining chunks wait for credit without blocking other results.
-  line.call(2, 'echo', 'small');
-  assert.equal((await line.next('result')).tag, 2);
-  line.send({ slot: 1, credit: { tag: 1, bytes: 16 } });
-  const parts = [await line.next('chunk'), await line.next('chunk')];
+  connection.call(2, 'echo', 'small');
+  assert.equal((await connection.next('result')).tag, 2);
+  connection.send({ slot: 1, credit: { tag: 1, bytes: 16 } });
+  const parts = [await connection.next('chunk'), await connection.next('chunk')];
   assert.deepEqual(parts.map(({ data, last }) => [text(data), last]), [[long.slice(10, 20), false], [long.slice(20), true]]);
   // Chunks that do not add up to the announced length cause a reconnect.
-  line.call(3, 'echo', 'abc', { payloadBytes: 26 });
-  await line.next('credit');
-  line.send({ slot: 1, chunk: { tag: 3, data: Buffer.from('d'), last: true } });
-  assert.equal(await line.closed.next('the connection to close'), 4_000);
+  connection.call(3, 'echo', 'abc', { payloadBytes: 26 });
+  await connection.next('credit');
+  connection.send({ slot: 1, chunk: { tag: 3, data: Buffer.from('d'), last: true } });
+  assert.equal(await connection.closed.next('the connection to close'), 4_000);
 });
 
 test('an oversized reply fails with an error that reports its size', async (t) => {
   const node = await MockNode.start(t);
   start(t, node.url, { actions: { large: () => new Uint8Array(101) } });
-  const line = await node.accept();
-  await line.attach({ welcome: { maxPayloadBytes: 100 } });
-  line.call(1, 'large');
-  const { payload, payloadBytes, error } = await line.next('result');
+  const connection = await node.accept();
+  await connection.attach({ welcome: { maxPayloadBytes: 100 } });
+  connection.call(1, 'large');
+  const { payload, payloadBytes, error } = await connection.next('result');
   assert.deepEqual([payload.length, payloadBytes], [0, 101]);
   assert.match(error.message, /101 bytes; the node's limit is 100/);
 });
@@ -187,14 +187,14 @@ test('small frames overtake the chunks of a large result', async (t) => {
   const bytes = new Uint8Array(16 * 1024 * 1024).map((_, at) => at % 251);
   const node = await MockNode.start(t);
   start(t, node.url, { actions: { large: () => bytes } });
-  const line = await node.accept();
-  await line.attach({ welcome: { chunkBytes: 65_536, credit: false } });
-  line.call(1, 'large');
-  const parts = [(await line.next('result')).payload];
-  line.send({ ping: { number: 7n } });
+  const connection = await node.accept();
+  await connection.attach({ welcome: { chunkBytes: 65_536, credit: false } });
+  connection.call(1, 'large');
+  const parts = [(await connection.next('result')).payload];
+  connection.send({ ping: { number: 7n } });
   let pongAt = 0;
   for (let last = false; !last; ) {
-    const part = await line.any();
+    const part = await connection.any();
     if (part.pong) pongAt = parts.length;
     else parts.push(part.chunk.data);
     last = !!part.chunk?.last;
@@ -207,95 +207,95 @@ test('small frames overtake the chunks of a large result', async (t) => {
 });
 
 test('reconnects and delivers results on the new connection', async (t) => {
-  const doors = { running: door(), late: door() };
+  const gates = { running: createGate(), late: createGate() };
   const node = await MockNode.start(t);
   const wait = async (name, { signal }) => {
-    signal.addEventListener('abort', doors[name].open);
-    await doors[name].opened;
+    signal.addEventListener('abort', gates[name].open);
+    await gates[name].opened;
     return name;
   };
   const actions = { done: () => 'done', wait };
   const { states } = start(t, node.url, { actions });
   const json = { contentType: 'application/json' };
-  let line = await node.accept();
-  const { instance } = await line.attach();
-  line.call(1, 'done');
-  line.call(2, 'wait', '"running"', json);
-  line.call(3, 'wait', '"late"', json);
-  line.call(4, 'done', 'part', { payloadBytes: 99 });
+  let connection = await node.accept();
+  const { instance } = await connection.attach();
+  connection.call(1, 'done');
+  connection.call(2, 'wait', '"running"', json);
+  connection.call(3, 'wait', '"late"', json);
+  connection.call(4, 'done', 'part', { payloadBytes: 99 });
   // The result of the first call and credit for the last one, in any order.
-  assert.deepEqual([await line.any(), await line.any()].map(({ result, credit }) => (result ?? credit).tag).sort(), [1, 4]);
-  line.cut();
-  line = await node.accept();
-  doors.running.open();
-  const attach = await line.attach({ resumed: true, replay: true });
+  assert.deepEqual([await connection.any(), await connection.any()].map(({ result, credit }) => (result ?? credit).tag).sort(), [1, 4]);
+  connection.cut();
+  connection = await node.accept();
+  gates.running.open();
+  const attach = await connection.attach({ resumed: true, replay: true });
   assert.deepEqual([attach.instance, attach.attachNumber, attach.newestEpoch, text(attach.resumeToken)], [instance, 2, 1n, 'resume']);
   // The handler of t2 may or may not have ended before the Attach. Calls that never started are not
   // listed.
   assert.deepEqual(tokens([...attach.running, ...attach.finished]), ['t1', 't2', 't3']);
   assert.ok(tokens(attach.running).includes('t3') && tokens(attach.finished).includes('t1'));
   assert.deepEqual([attach.gone, attach.listsAll], [[], true]);
-  const answers = [await line.next('result'), await line.next('result')];
+  const answers = [await connection.next('result'), await connection.next('result')];
   assert.deepEqual(answers.map(({ tag, token, payload }) => [tag, text(token), text(payload)]).sort(), [[0, 't1', '"done"'], [0, 't2', '"running"']]);
   // A call from an earlier connection is cancelled by its token.
-  line.send({ slot: 1, cancel: { token: Buffer.from('t3') } });
-  assert.deepEqual(await line.next('cancelled'), { tag: 0, executed: true, token: new Uint8Array(Buffer.from('t3')) });
+  connection.send({ slot: 1, cancel: { token: Buffer.from('t3') } });
+  assert.deepEqual(await connection.next('cancelled'), { tag: 0, executed: true, token: new Uint8Array(Buffer.from('t3')) });
   assert.deepEqual(states.map(({ name }) => name), ['attached', 'waiting', 'attached']);
 });
 
 test('Attach lists a call that finished during a disconnect, as long as its caller may still be waiting', async (t) => {
-  const gate = door();
+  const gate = createGate();
   const node = await MockNode.start(t);
   const clock = performance.now.bind(performance);
-  let away = 0;
-  t.mock.method(performance, 'now', () => clock() + away);
+  let clockOffset = 0;
+  t.mock.method(performance, 'now', () => clock() + clockOffset);
   const { device } = start(t, node.url, { actions: { wait: async () => (await gate.opened, 'done') } });
-  let line = await node.accept();
+  let connection = await node.accept();
   // With these settings, a node waits up to 100 s for the result of a disconnected device.
   const welcome = { resumeWindow: { seconds: 40n, nanos: 0 } };
-  await line.attach({ welcome });
-  line.call(1, 'wait');
-  line.send({ ping: { number: 1n } });
-  await line.next('pong');
-  line.cut();
+  await connection.attach({ welcome });
+  connection.call(1, 'wait');
+  connection.send({ ping: { number: 1n } });
+  await connection.next('pong');
+  connection.cut();
   while (device.state.name !== 'waiting') await new Promise((resolve) => setTimeout(resolve, 1));
   gate.open();
   await new Promise((resolve) => setTimeout(resolve, 1));
-  away = 90_000;
-  line = await node.accept();
-  const attach = await line.attach({ welcome });
+  clockOffset = 90_000;
+  connection = await node.accept();
+  const attach = await connection.attach({ welcome });
   assert.deepEqual([tokens(attach.finished), attach.listsAll], [['t1'], true]);
 });
 
 test('an idempotent call runs once', async (t) => {
-  const gate = door();
+  const gate = createGate();
   let runs = 0;
   const node = await MockNode.start(t);
   start(t, node.url, { capacity: 1, actions: { work: async () => (await gate.opened, (runs += 1)) } });
-  const line = await node.accept();
-  await line.attach();
+  const connection = await node.accept();
+  await connection.attach();
   const same = { idempotent: true, requestId: 'r' };
-  for (const [tag, payload] of [[1, 'x'], [2, 'x'], [3, 'y']]) line.call(tag, 'work', payload, same);
-  assert.equal((await line.next('refused')).reason, RefusedReason.REQUEST_ID_CONFLICT);
+  for (const [tag, payload] of [[1, 'x'], [2, 'x'], [3, 'y']]) connection.call(tag, 'work', payload, same);
+  assert.equal((await connection.next('refused')).reason, RefusedReason.REQUEST_ID_CONFLICT);
   // One waiter can cancel without affecting the others.
-  line.send({ slot: 1, cancel: { tag: 1 } });
-  assert.equal((await line.next('cancelled')).tag, 1);
-  line.call(4, 'work');
+  connection.send({ slot: 1, cancel: { tag: 1 } });
+  assert.equal((await connection.next('cancelled')).tag, 1);
+  connection.call(4, 'work');
   assert.equal(
-    (await line.next('refused')).reason,
+    (await connection.next('refused')).reason,
     RefusedReason.BUSY,
     'shared execution should still count against capacity',
   );
   gate.open();
-  const answers = [await line.next('result')];
-  line.call(5, 'work', 'x', same);
-  answers.push(await line.next('result'));
+  const answers = [await connection.next('result')];
+  connection.call(5, 'work', 'x', same);
+  answers.push(await connection.next('result'));
   assert.deepEqual(answers.map(({ tag, token, payload }) => [tag, text(token), text(payload)]), [[2, 't2', '1'], [5, 't5', '1']]);
   assert.equal(runs, 1);
 });
 
 test('after GoAway, the device attaches to another node before closing the old connection', async (t) => {
-  const gate = door();
+  const gate = createGate();
   const [one, other] = [await MockNode.start(t), await MockNode.start(t)];
   const actions = { wait: async () => (await gate.opened, 'done'), now: () => 'now' };
   const { states } = start(t, one.url, { actions });
@@ -303,13 +303,13 @@ test('after GoAway, the device attaches to another node before closing the old c
   await old.attach();
   old.call(1, 'wait');
   old.send({ goAway: { code: 1, reconnectAfter: { seconds: 0n, nanos: 1_000_000 }, preferAddrs: [other.host] } });
-  const line = await other.accept();
+  const connection = await other.accept();
   old.call(2, 'now');
   assert.equal((await old.next('result')).tag, 2, 'old connection should serve calls until the new one is attached');
-  const attach = await line.attach({ epoch: 2n });
+  const attach = await connection.attach({ epoch: 2n });
   assert.deepEqual([tokens(attach.running), attach.listsAll], [['t1'], false]);
-  line.call(1, 'now', '', { epoch: 2n });
-  await line.next('result');
+  connection.call(1, 'now', '', { epoch: 2n });
+  await connection.next('result');
   old.call(3, 'now');
   assert.equal(
     (await old.next('refused')).reason,
@@ -326,29 +326,29 @@ test('after GoAway, the device attaches to another node before closing the old c
 withDevice('responds to Reauth with a fresh token', { actions: {}, token: (() => {
   let number = 0;
   return () => `token ${(number += 1)}`;
-})() }, async ({ line }) => {
-  line.send({ reauth: { within: { seconds: 60n, nanos: 0 } } });
-  assert.deepEqual(await line.next('credentials'), { token: 'token 2' });
+})() }, async ({ connection }) => {
+  connection.send({ reauth: { within: { seconds: 60n, nanos: 0 } } });
+  assert.deepEqual(await connection.next('credentials'), { token: 'token 2' });
 });
 
 test('a permanent refusal stops the device with the reason', async (t) => {
   const node = await MockNode.start(t);
   const { device } = start(t, node.url);
-  const line = await node.accept();
-  await line.next('hello');
-  line.send({ welcome: { protocol: 1 } });
-  await line.next('attach');
-  line.send({ slot: 1, attachRefused: { code: 8, message: 'groups: too long' } });
+  const connection = await node.accept();
+  await connection.next('hello');
+  connection.send({ welcome: { protocol: 1 } });
+  await connection.next('attach');
+  connection.send({ slot: 1, attachRefused: { code: 8, message: 'groups: too long' } });
   await assert.rejects(device.ready(), /groups: too long/);
   assert.deepEqual(device.state, { name: 'stopped', why: 'groups: too long', code: 'INVALID' });
 });
 
 test('a rejected token is retried with a long backoff', async (t) => {
   const node = await MockNode.start(t);
-  const waiting = door();
+  const waiting = createGate();
   start(t, node.url, { onState: waiting.open });
-  const line = await node.accept();
-  line.send({ goAway: { code: 9, message: 'the token has expired' } });
+  const connection = await node.accept();
+  connection.send({ goAway: { code: 9, message: 'the token has expired' } });
   const { retryIn, ...state } = await waiting.opened;
   assert.deepEqual(state, { name: 'waiting', why: 'the token has expired', code: 'UNAUTHENTICATED' });
   assert.ok(retryIn >= 1_000 && retryIn <= 2_000, `${retryIn}`);
@@ -356,8 +356,8 @@ test('a rejected token is retried with a long backoff', async (t) => {
 
 withDevice('reconnects after a heartbeat timeout', {
   actions: {}, attached: { welcome: { heartbeatInterval: { seconds: 0n, nanos: 50_000_000 } } },
-}, async ({ node, line, states }) => {
-  assert.equal(await line.closed.next('the connection to close'), 4_000);
+}, async ({ node, connection, states }) => {
+  assert.equal(await connection.closed.next('the connection to close'), 4_000);
   await (await node.accept()).attach();
   assert.match(states[1].why, /heartbeat timeout: no frame received for two heartbeat intervals/);
 });
@@ -366,8 +366,8 @@ test('retries a failing token function', async (t) => {
   const node = await MockNode.start(t);
   const answers = [() => Promise.reject(new TypeError('Failed to fetch')), () => ({ token: 'in an object' }), () => 'secret'];
   const { states } = start(t, node.url, { token: () => answers.shift()() });
-  const line = await node.accept();
-  assert.match(line.headers['sec-websocket-protocol'], /rollcall\.bearer\.c2VjcmV0$/);
+  const connection = await node.accept();
+  assert.match(connection.headers['sec-websocket-protocol'], /rollcall\.bearer\.c2VjcmV0$/);
   // A token failure is not treated as a refusal, so a page reconnects soon after its network
   // returns.
   assert.deepEqual(states.map(({ name, code }) => [name, code]), Array(2).fill(['waiting', 'UNSPECIFIED']));
@@ -387,41 +387,41 @@ test('a hanging token function times out and is retried', async (t) => {
 });
 
 test('a closing device does not reconnect after GoAway', async (t) => {
-  const gate = door();
+  const gate = createGate();
   const node = await MockNode.start(t);
   const { device, states } = start(t, node.url, { actions: { wait: async () => (await gate.opened, 'done') } });
-  const line = await node.accept();
-  await line.attach();
-  line.call(1, 'wait');
-  line.send({ ping: { number: 1n } });
-  await line.next('pong');
+  const connection = await node.accept();
+  await connection.attach();
+  connection.call(1, 'wait');
+  connection.send({ ping: { number: 1n } });
+  await connection.next('pong');
   const closed = device.close();
-  line.send({ goAway: { code: 1, reconnectAfter: { seconds: 0n, nanos: 1_000_000 } } });
-  line.send({ ping: { number: 2n } });
-  await line.next('pong');
+  connection.send({ goAway: { code: 1, reconnectAfter: { seconds: 0n, nanos: 1_000_000 } } });
+  connection.send({ ping: { number: 2n } });
+  await connection.next('pong');
   // Wait longer than the delay after which the device would reconnect.
   await new Promise((resolve) => setTimeout(resolve, 50));
   gate.open();
-  assert.equal(text((await line.next('result')).payload), '"done"');
+  assert.equal(text((await connection.next('result')).payload), '"done"');
   await closed;
   assert.deepEqual(states.map(({ name }) => name), ['attached', 'stopped']);
   assert.equal(node.connections, 1);
 });
 
 test('close() delivers pending results before detaching', async (t) => {
-  const gate = door();
+  const gate = createGate();
   const node = await MockNode.start(t);
   const { device } = start(t, node.url, { actions: { wait: async () => (await gate.opened, 'done') } });
-  const line = await node.accept();
-  await line.attach();
-  line.call(1, 'wait');
-  line.send({ ping: { number: 1n } });
-  await line.next('pong');
+  const connection = await node.accept();
+  await connection.attach();
+  connection.call(1, 'wait');
+  connection.send({ ping: { number: 1n } });
+  await connection.next('pong');
   const closed = device.close();
   gate.open();
-  assert.equal(text((await line.next('result')).payload), '"done"');
-  await line.next('detach');
-  assert.equal(await line.closed.next('the connection to close'), 1_000);
+  assert.equal(text((await connection.next('result')).payload), '"done"');
+  await connection.next('detach');
+  assert.equal(await connection.closed.next('the connection to close'), 1_000);
   await closed;
   assert.deepEqual(device.state, { name: 'stopped' });
 });
@@ -433,7 +433,7 @@ test('the constructor rejects invalid addresses and options', () => {
     ['ws://h:1', { id: '' }], ['ws://h:1', { group: [] }], ['ws://h:1', { actions: { a: 'b' } }],
     ['ws://h:1', { capacity: 0 }], ['ws://h:1', { capacity: Infinity }],
   ];
-  for (const [url, lacking] of bad) assert.throws(() => new Device(url, { ...options, ...lacking }), TypeError, `${url}`);
+  for (const [url, invalid] of bad) assert.throws(() => new Device(url, { ...options, ...invalid }), TypeError, `${url}`);
 });
 
 test('dials preferred nodes, then the node of the last successful attach, then the rest', () => {
@@ -443,7 +443,7 @@ test('dials preferred nodes, then the node of the last successful attach, then t
   servers.good('wss://b:1/v1/attach');
   servers.prefer(['x:9', 'http://c:1', 'no address']);
   assert.deepEqual(next(4), ['x:9/v1/attach', 'c:1/rollcall/v1/attach', 'b:1/v1/attach', 'a:1/v1/attach']);
-  servers.fellSilent('wss://b:1/v1/attach');
+  servers.heartbeatTimedOut('wss://b:1/v1/attach');
   assert.ok(servers.timeout('wss://b:1/v1/attach') < servers.timeout('wss://a:1/v1/attach'));
   servers.avoid('wss://b:1/v1/attach');
   assert.deepEqual(next(3).at(-1), 'b:1/v1/attach');

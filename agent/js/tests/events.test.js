@@ -16,27 +16,27 @@ async function attach(t, { actions = {}, events = true } = {}) {
   const node = await MockNode.start(t);
   const device = new Device(node.url, { id: 'd1', group: 'g', actions, onState: () => {} });
   t.after(() => device.close({ grace: 0 }));
-  const line = await node.accept();
-  await line.attach({ welcome: { events } });
+  const connection = await node.accept();
+  await connection.attach({ welcome: { events } });
   await device.ready();
-  return { device, node, line };
+  return { device, node, connection };
 }
 
 test('emit() sends the value with its content type', async (t) => {
-  const { device, line } = await attach(t);
+  const { device, connection } = await attach(t);
   for (const [value, payload, contentType] of [
     [{ open: true }, '{"open":true}', 'application/json'], [undefined, '', ''], [new Uint8Array([104, 105]), 'hi', 'application/octet-stream'],
     [new Blob(['<p>'], { type: 'text/html' }), '<p>', 'text/html'],
   ]) {
     assert.equal(await device.emit('door', value), true);
-    const event = await line.next('event');
+    const event = await connection.next('event');
     assert.deepEqual({ ...event, payload: text(event.payload) }, { name: 'door', payload, contentType });
   }
 });
 
 test('emit() returns false when disconnected or the node lacks event support', async (t) => {
-  const { device, node, line } = await attach(t);
-  line.cut();
+  const { device, node, connection } = await attach(t);
+  connection.cut();
   while (device.state.name === 'attached') await new Promise((resolve) => setTimeout(resolve, 1));
   assert.equal(await device.emit('door'), false, 'event should be dropped while disconnected');
   const next = await node.accept();
@@ -46,14 +46,14 @@ test('emit() returns false when disconnected or the node lacks event support', a
 });
 
 test('emit() drops events while the send buffer is full', async (t) => {
-  const { device, line } = await attach(t);
+  const { device, connection } = await attach(t);
   const payload = new Uint8Array(64 * 1024);
   // Emit all events in one event loop iteration, so that the mock cannot read any. The kernel
   // buffers some of them, and the WebSocket buffers another 512 KiB.
   const sent = await Promise.all(Array.from({ length: 500 }, () => device.emit('picture', payload)));
   const count = sent.filter(Boolean).length;
   assert.ok(count >= 8 && count < 500, `unexpected number of accepted events: ${count}`);
-  for (let at = 0; at < count; at += 1) await line.next('event');
+  for (let at = 0; at < count; at += 1) await connection.next('event');
   assert.equal(await device.emit('picture', payload), true, 'events should be accepted after the buffer drains');
 });
 
@@ -71,16 +71,16 @@ test('emit() rejects invalid topics and oversized events', async (t) => {
 test('sends Started only for calls that request it', async (t) => {
   let finish;
   const finished = new Promise((resolve) => (finish = resolve));
-  const { line } = await attach(t, { actions: { work: async () => (await finished, 'done') } });
+  const { connection } = await attach(t, { actions: { work: async () => (await finished, 'done') } });
   const same = { idempotent: true, requestId: 'r' };
-  line.call(1, 'work', 'x', { ...same, reportStart: true });
-  assert.deepEqual(await line.next('started'), { tag: 1 });
+  connection.call(1, 'work', 'x', { ...same, reportStart: true });
+  assert.deepEqual(await connection.next('started'), { tag: 1 });
   // A duplicate call that joins the running execution also gets `Started` if it sets `reportStart`.
-  line.call(2, 'work', 'x', same);
-  line.call(3, 'work', 'x', { ...same, reportStart: true });
-  assert.deepEqual(await line.next('started'), { tag: 3 });
+  connection.call(2, 'work', 'x', same);
+  connection.call(3, 'work', 'x', { ...same, reportStart: true });
+  assert.deepEqual(await connection.next('started'), { tag: 3 });
   finish();
-  assert.deepEqual([await line.next('result'), await line.next('result'), await line.next('result')].map(({ tag }) => tag).sort(), [1, 2, 3]);
-  line.call(4, 'work', 'x', { ...same, reportStart: true });
-  assert.equal((await line.next('result')).tag, 4, 'duplicate call should get the cached result');
+  assert.deepEqual([await connection.next('result'), await connection.next('result'), await connection.next('result')].map(({ tag }) => tag).sort(), [1, 2, 3]);
+  connection.call(4, 'work', 'x', { ...same, reportStart: true });
+  assert.equal((await connection.next('result')).tag, 4, 'duplicate call should get the cached result');
 });

@@ -56,7 +56,7 @@ test('any returned or thrown value yields one result without a disconnect', asyn
   // Silence the log but still format the values, so that their getters and inspection hooks run.
   t.mock.method(console, 'error', (...values) => void format(...values));
   let behave;
-  const { line, node } = await attachDevice(t, { actions: { odd: () => behave(), ping: () => 'pong' } });
+  const { connection, node } = await attachDevice(t, { actions: { odd: () => behave(), ping: () => 'pong' } });
   const ways = {
     return: (make) => make(),
     nest: (make) => ({ inner: [make()] }),
@@ -68,13 +68,13 @@ test('any returned or thrown value yields one result without a disconnect', asyn
   const examples = hostile.flatMap((make) => Object.keys(ways).map((way) => [make, way]));
   await fc.assert(fc.asyncProperty(factory, fc.constantFrom(...Object.keys(ways)), async (make, way) => {
     behave = () => ways[way](make);
-    line.call(1, 'odd');
-    const { tag, error } = await line.next('result');
+    connection.call(1, 'odd');
+    const { tag, error } = await connection.next('result');
     assert.equal(tag, 1);
     if (way === 'throw' || way === 'reject') assert.ok(error);
     if (error) assert.ok(error.message && Buffer.byteLength(error.message) <= 4_096 && !error.message.includes('\ufffd'), error.message);
-    line.call(2, 'ping');
-    assert.equal(text((await line.next('result')).payload), '"pong"');
+    connection.call(2, 'ping');
+    assert.equal(text((await connection.next('result')).payload), '"pong"');
   }), { seed: 1, numRuns: examples.length + 200, examples });
   assert.equal(node.connections, 1);
 });
@@ -82,7 +82,7 @@ test('any returned or thrown value yields one result without a disconnect', asyn
 test('a thrown value is described to the caller and passed to onError', async (t) => {
   let thrown;
   const reported = [];
-  const { line } = await attachDevice(t, { actions: { fail: () => Promise.reject(thrown) }, onError: (error, { action }) => reported.push([error, action]) });
+  const { connection } = await attachDevice(t, { actions: { fail: () => Promise.reject(thrown) }, onError: (error, { action }) => reported.push([error, action]) });
   for (const [value, message] of [
     [{ code: 7, message: 'out of paper', request: { password: 'secret' } }, 'out of paper (code 7)'],
     [Object.assign(Object.create(null), { status: 503n }), '{"status":"503"}'],
@@ -91,17 +91,17 @@ test('a thrown value is described to the caller and passed to onError', async (t
     [undefined, 'undefined'],
   ]) {
     thrown = value;
-    line.call(1, 'fail');
-    assert.equal((await line.next('result')).error.message, message);
+    connection.call(1, 'fail');
+    assert.equal((await connection.next('result')).error.message, message);
     assert.deepEqual(reported.splice(0), [[value, 'fail']]);
   }
 });
 
 test('a payload that cannot be decoded never reaches the handler', async (t) => {
-  const { line } = await attachDevice(t, { actions: { any: () => assert.fail() }, onError: () => {} });
+  const { connection } = await attachDevice(t, { actions: { any: () => assert.fail() }, onError: () => {} });
   for (const [payload, contentType] of [['{', 'application/json'], [[0xff], 'text/plain'], ['a', 'text/plain; charset=none']]) {
-    line.call(1, 'any', payload, { contentType });
-    assert.ok((await line.next('result')).error.message.startsWith(`the handler was not called: TypeError: the payload is not valid ${contentType}: `));
+    connection.call(1, 'any', payload, { contentType });
+    assert.ok((await connection.next('result')).error.message.startsWith(`the handler was not called: TypeError: the payload is not valid ${contentType}: `));
   }
 });
 
@@ -116,12 +116,12 @@ test('exceptions from callbacks and listeners are logged', async (t) => {
     signal.onabort = fail;
     signal.addEventListener('abort', resolve);
   });
-  const { line, device } = await attachDevice(t, { actions: { wait, fail }, onState: async () => fail(), onError: fail });
-  line.call(1, 'wait');
-  line.send({ slot: 1, cancel: { tag: 1 } });
-  await line.next('cancelled');
-  line.call(2, 'fail');
-  await line.next('result');
+  const { connection, device } = await attachDevice(t, { actions: { wait, fail }, onState: async () => fail(), onError: fail });
+  connection.call(1, 'wait');
+  connection.send({ slot: 1, cancel: { tag: 1 } });
+  await connection.next('cancelled');
+  connection.call(2, 'fail');
+  await connection.next('result');
   void device.emit('temperature', NaN);
   await settled();
   assert.deepEqual(logged.calls.map((call) => call.arguments[1]), [
@@ -189,12 +189,12 @@ test('a handler can copy its context and replace the signal, and a signal first 
     call.signal = 'replaced';
     seen = [copy.signal.aborted, call.signal, Reflect.ownKeys(copy)];
   };
-  const { line } = await attachDevice(t, { actions: { wait } });
-  line.call(1, 'wait');
-  line.send({ slot: 1, cancel: { tag: 1 } });
-  line.send({ ping: { number: 1n } });
-  await line.next('pong');
+  const { connection } = await attachDevice(t, { actions: { wait } });
+  connection.call(1, 'wait');
+  connection.send({ slot: 1, cancel: { tag: 1 } });
+  connection.send({ ping: { number: 1n } });
+  await connection.next('pong');
   resume();
-  await line.next('cancelled');
+  await connection.next('cancelled');
   assert.deepEqual(seen, [true, 'replaced', ['action', 'group', 'requestId', 'contentType', 'metadata', 'signal']]);
 });

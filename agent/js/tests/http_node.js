@@ -26,6 +26,6 @@ export async function serve(t, answer) {
   return { url: `http://127.0.0.1:${server.address().port}`, requests, handshakes, server };
 }
 
-export const fail = (response, status, said) => {
-  response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify({ message: 'no', ...said }));
+export const fail = (response, status, errorBody) => {
+  response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify({ message: 'no', ...errorBody }));
 };

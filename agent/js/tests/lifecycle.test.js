@@ -12,35 +12,35 @@ const text = (bytes) => Buffer.from(bytes).toString();
 const grace = 600_000;
 
 test('registers new actions with one Update in flight at a time', async (t) => {
-  const { device, line } = await attachDevice(t, { actions: { a: () => 1 }, labels: { site: 'hz1' } });
+  const { device, connection } = await attachDevice(t, { actions: { a: () => 1 }, labels: { site: 'hz1' } });
   const first = [device.action('b', () => 2), device.action('c', () => 3)];
-  const update = await line.next('update');
+  const update = await connection.next('update');
   assert.deepEqual(update.profile, { groups: ['g'], labels: { site: 'hz1' }, actions: ['a', 'b', 'c'], capacity: 16 });
   const second = device.action('d', () => 4);
-  line.call(1, 'b');
-  assert.equal(text((await line.next('result')).payload), '2');
-  line.send({ slot: 1, updated: { updateNumber: update.updateNumber } });
+  connection.call(1, 'b');
+  assert.equal(text((await connection.next('result')).payload), '2');
+  connection.send({ slot: 1, updated: { updateNumber: update.updateNumber } });
   assert.deepEqual(await Promise.all(first), [true, true]);
-  assert.deepEqual((await line.next('update')).profile.actions, ['a', 'b', 'c', 'd']);
+  assert.deepEqual((await connection.next('update')).profile.actions, ['a', 'b', 'c', 'd']);
   await device.close();
   assert.equal(await second, false);
 });
 
 test('an action added while disconnected is included in the next Attach', async (t) => {
-  const { device, line, node } = await attachDevice(t, {});
+  const { device, connection, node } = await attachDevice(t, {});
   const registered = device.action('late', () => {});
-  line.cut();
+  connection.cut();
   assert.deepEqual((await (await node.accept()).attach()).profile.actions, ['late']);
   assert.equal(await registered, true);
 });
 
 test('a handler added to the actions object is registered at the next heartbeat', async (t) => {
   const actions = {};
-  const { line } = await attachDevice(t, { actions });
+  const { connection } = await attachDevice(t, { actions });
   actions.late = () => {};
-  line.send({ ping: { number: 1n } });
-  await line.next('pong');
-  assert.deepEqual((await line.next('update')).profile.actions, ['late']);
+  connection.send({ ping: { number: 1n } });
+  await connection.next('pong');
+  assert.deepEqual((await connection.next('update')).profile.actions, ['late']);
 });
 
 test('action() rejects invalid names, missing handlers and more than 256 actions', async (t) => {
@@ -65,30 +65,30 @@ for (const [name, options, before, closeOptions] of [
       await device.close(closeOptions);
       return 'bye';
     };
-    const { device, line } = await attachDevice(t, { ...options, actions: { quit } });
-    line.call(1, 'quit');
-    assert.equal(text((await line.next('result')).payload), '"bye"');
-    await line.next('detach');
+    const { device, connection } = await attachDevice(t, { ...options, actions: { quit } });
+    connection.call(1, 'quit');
+    assert.equal(text((await connection.next('result')).payload), '"bye"');
+    await connection.next('detach');
   });
 }
 
 test('close() in a handler waits for the other calls', async (t) => {
   let finish;
   const quit = async () => (await device.close({ grace }), 'bye');
-  const { device, line } = await attachDevice(t, { actions: { quit, work: () => new Promise((resolve) => (finish = resolve)) } });
-  line.call(1, 'work');
-  line.call(2, 'quit');
-  line.call(3, 'work');
-  await line.next('refused');
+  const { device, connection } = await attachDevice(t, { actions: { quit, work: () => new Promise((resolve) => (finish = resolve)) } });
+  connection.call(1, 'work');
+  connection.call(2, 'quit');
+  connection.call(3, 'work');
+  await connection.next('refused');
   finish();
-  assert.deepEqual([(await line.next('result')).tag, (await line.next('result')).tag], [1, 2]);
+  assert.deepEqual([(await connection.next('result')).tag, (await connection.next('result')).tag], [1, 2]);
 });
 
 test('an unawaited close() in a handler resolves after the device stops', async (t) => {
   let closed;
   const quit = () => void (closed = device.close({ grace }).then(() => device.state.name));
-  const { device, line } = await attachDevice(t, { actions: { quit } });
-  line.call(1, 'quit');
-  await line.next('result');
+  const { device, connection } = await attachDevice(t, { actions: { quit } });
+  connection.call(1, 'quit');
+  await connection.next('result');
   assert.equal(await closed, 'stopped');
 });

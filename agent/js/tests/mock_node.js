@@ -10,7 +10,7 @@ import { Device as NodeDevice } from 'rollcall-gateway';
 import { decode, encode } from '../src/wire/codec.js';
 import { AttachRequest, AttachResponse } from '../src/wire/frames.js';
 
-const PATIENCE = 60_000;
+const TIMEOUT = 60_000;
 
 /** A queue whose items can be awaited. */
 export class Inbox {
@@ -30,23 +30,23 @@ export class Inbox {
   async next(what) {
     if (this.#items.length) return this.#items.shift();
     let timer;
-    const late = new Promise((_, reject) => {
-      timer = setTimeout(() => reject(new Error(`timed out waiting for ${what}`)), PATIENCE);
+    const timeout = new Promise((_, reject) => {
+      timer = setTimeout(() => reject(new Error(`timed out waiting for ${what}`)), TIMEOUT);
     });
-    const item = await Promise.race([new Promise((resolve) => this.#waiting.push(resolve)), late]);
+    const item = await Promise.race([new Promise((resolve) => this.#waiting.push(resolve)), timeout]);
     clearTimeout(timer);
     return item;
   }
 }
 
 /** The node's end of one device connection. */
-class Line {
+class MockConnection {
   #socket;
   #frames = new Inbox();
   #bytes = Buffer.alloc(0);
   closed = new Inbox();
   /** The number of unprompted `Pong` frames, which `next` and `any` skip. */
-  announcements = 0;
+  unsolicitedPongs = 0;
 
   constructor(socket, headers) {
     this.#socket = socket;
@@ -123,7 +123,7 @@ class Line {
         this.#socket.end();
       } else {
         const frame = decode(AttachRequest, new Uint8Array(payload));
-        if (frame.pong?.number === 0n) this.announcements += 1;
+        if (frame.pong?.number === 0n) this.unsolicitedPongs += 1;
         else this.#frames.push(frame);
       }
     }
@@ -133,7 +133,7 @@ class Line {
 export class MockNode {
   connections = 0;
   #server = createServer((_, response) => response.writeHead(404).end());
-  #lines = new Inbox();
+  #accepted = new Inbox();
   #open = new Set();
 
   /** Starts a node that stops with the test. */
@@ -149,9 +149,9 @@ export class MockNode {
       );
       node.#open.add(socket);
       node.connections += 1;
-      const line = new Line(socket, request.headers);
-      line.path = request.url;
-      node.#lines.push(line);
+      const connection = new MockConnection(socket, request.headers);
+      connection.path = request.url;
+      node.#accepted.push(connection);
     });
     node.#server.listen(0, '127.0.0.1');
     await once(node.#server, 'listening');
@@ -168,7 +168,7 @@ export class MockNode {
 
   /** Waits for the next connection. */
   accept() {
-    return this.#lines.next('a connection');
+    return this.#accepted.next('a connection');
   }
 
   async #stop() {
@@ -183,8 +183,8 @@ export async function attachDevice(t, { Device = NodeDevice, ...options }) {
   const node = await MockNode.start(t);
   const device = new Device(node.url, { id: 'd1', group: 'g', actions: {}, onState: () => {}, ...options });
   t.after(() => device.close({ grace: 0 }));
-  const line = await node.accept();
-  const attach = await line.attach({ welcome: { chunkBytes: 65_536, events: true } });
+  const connection = await node.accept();
+  const attach = await connection.attach({ welcome: { chunkBytes: 65_536, events: true } });
   await device.ready();
-  return { node, device, line, attach };
+  return { node, device, connection, attach };
 }

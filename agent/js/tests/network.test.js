@@ -9,32 +9,32 @@ import { gunzipSync } from 'node:zlib';
 import { Device } from 'rollcall-gateway';
 
 import { Device as BrowserDevice } from '../index.js';
-import { PromptActions } from '../src/device/prompt_actions.js';
+import { FastActions } from '../src/device/fast_actions.js';
 import { NodeWebSocket } from '../src/node/websocket.js';
 import { decode, encode } from '../src/wire/codec.js';
 import { AttachRequest, AttachResponse } from '../src/wire/frames.js';
 import { attachDevice } from './mock_node.js';
 
 const text = (bytes) => Buffer.from(bytes).toString();
-const MARKER = { 'rollcall-content-encoding': 'gzip' };
+const GZIP_METADATA = { 'rollcall-content-encoding': 'gzip' };
 
 test('chunks within the flow-control window are sent without waiting for credit', async (t) => {
-  const { line } = await attachDevice(t, { actions: { echo: (value) => value } });
-  assert.equal(line.hello.windowBytes, 4 * 1024 * 1024);
-  line.send({ window: { bytes: 10 } });
-  line.call(1, 'echo', 'x'.repeat(65_536), { payloadBytes: 65_550 });
-  line.send({ slot: 1, chunk: { tag: 1, data: Buffer.from('0123456789abcd'), last: true } });
-  await line.next('credit');
-  await line.next('result');
-  assert.equal(text((await line.next('chunk')).data), '0123456789');
-  line.send({ slot: 1, credit: { tag: 1, bytes: 14 } });
-  assert.equal(text((await line.next('chunk')).data), 'abcd');
+  const { connection } = await attachDevice(t, { actions: { echo: (value) => value } });
+  assert.equal(connection.hello.windowBytes, 4 * 1024 * 1024);
+  connection.send({ window: { bytes: 10 } });
+  connection.call(1, 'echo', 'x'.repeat(65_536), { payloadBytes: 65_550 });
+  connection.send({ slot: 1, chunk: { tag: 1, data: Buffer.from('0123456789abcd'), last: true } });
+  await connection.next('credit');
+  await connection.next('result');
+  assert.equal(text((await connection.next('chunk')).data), '0123456789');
+  connection.send({ slot: 1, credit: { tag: 1, bytes: 14 } });
+  assert.equal(text((await connection.next('chunk')).data), 'abcd');
 });
 
 test('the heartbeat option is validated and sent in Hello, and TCP keepalive is off', async (t) => {
   const keepAlive = t.mock.method(Socket.prototype, 'setKeepAlive').mock;
-  const { line } = await attachDevice(t, { heartbeat: 300_500 });
-  assert.deepEqual(line.hello.heartbeatInterval, { seconds: 300n, nanos: 500_000_000 });
+  const { connection } = await attachDevice(t, { heartbeat: 300_500 });
+  assert.deepEqual(connection.hello.heartbeatInterval, { seconds: 300n, nanos: 500_000_000 });
   assert.equal(keepAlive.calls.at(-1).arguments[0], false);
   for (const heartbeat of [300, 0, -1, NaN, Infinity, '5m']) {
     assert.throws(() => new Device('ws://127.0.0.1:1', { id: 'd', group: 'g', actions: {}, heartbeat }), /^TypeError: heartbeat must be/);
@@ -95,9 +95,9 @@ test('a Pong is flushed before a handler that may block, but at most once per se
 });
 
 test('an action is classified as fast after a short call, except for one minute after it has blocked the event loop', () => {
-  const prompt = new PromptActions();
-  const after = (blockedFor, duration, now) => (prompt.record('a', blockedFor, duration, now), prompt.has('a', now));
-  assert.deepEqual([prompt.has('a', 0), after(0, 1, 0), after(0, 900, 1), after(0, 1, 2)], [false, true, false, true]);
+  const fastActions = new FastActions();
+  const after = (blockedFor, duration, now) => (fastActions.record('a', blockedFor, duration, now), fastActions.has('a', now));
+  assert.deepEqual([fastActions.has('a', 0), after(0, 1, 0), after(0, 900, 1), after(0, 1, 2)], [false, true, false, true]);
   assert.deepEqual([after(900, 900, 3), after(0, 900, 4), after(0, 1, 5), after(0, 1, 60_003)], [false, false, false, true]);
 });
 
@@ -112,53 +112,53 @@ const replies = {
 
 for (const [name, options] of [['zlib', {}], ['CompressionStream', { Device: BrowserDevice, WebSocket: NodeWebSocket }]]) {
   test(`${name} compresses only text replies of at least 1 KiB that become smaller`, async (t) => {
-    const { line } = await attachDevice(t, { ...options, actions: replies });
+    const { connection } = await attachDevice(t, { ...options, actions: replies });
     const expanded = {};
     for (const action of Object.keys(replies)) {
-      line.call(1, action, '', { acceptGzip: true });
-      const { payload, payloadBytes, metadata, contentType } = await line.next('result');
+      connection.call(1, action, '', { acceptGzip: true });
+      const { payload, payloadBytes, metadata, contentType } = await connection.next('result');
       assert.equal(payloadBytes, payload.length);
       if (Object.keys(metadata).length) expanded[action] = [gunzipSync(payload).length, contentType, metadata];
     }
-    assert.deepEqual(expanded, { json: [1_024, 'application/json', MARKER], large: [500_002, 'application/json', MARKER], svg: [2_000, 'image/svg+xml', MARKER] });
+    assert.deepEqual(expanded, { json: [1_024, 'application/json', GZIP_METADATA], large: [500_002, 'application/json', GZIP_METADATA], svg: [2_000, 'image/svg+xml', GZIP_METADATA] });
   });
 }
 
 test('a reply is not compressed unless both the caller and the device allow it', async (t) => {
   for (const [compression, acceptGzip] of [[false, true], [true, false]]) {
-    const { line } = await attachDevice(t, { actions: replies, compression });
-    line.call(1, 'json', '', { acceptGzip });
-    const { payload, metadata } = await line.next('result');
+    const { connection } = await attachDevice(t, { actions: replies, compression });
+    connection.call(1, 'json', '', { acceptGzip });
+    const { payload, metadata } = await connection.next('result');
     assert.deepEqual([payload.length, metadata], [1_024, {}]);
   }
 });
 
 test('a cached or replayed compressed result keeps its rollcall-content-encoding metadata', async (t) => {
-  const { node, line } = await attachDevice(t, { actions: replies });
+  const { node, connection } = await attachDevice(t, { actions: replies });
   for (const tag of [1, 2]) {
-    line.call(tag, 'json', '', { acceptGzip: true, idempotent: true, requestId: 'r' });
-    assert.deepEqual((await line.next('result')).metadata, MARKER);
+    connection.call(tag, 'json', '', { acceptGzip: true, idempotent: true, requestId: 'r' });
+    assert.deepEqual((await connection.next('result')).metadata, GZIP_METADATA);
   }
-  line.cut();
+  connection.cut();
   const next = await node.accept();
   await next.attach({ resumed: true, welcome: { chunkBytes: 65_536 } });
   const { tag, metadata, payload } = await next.next('result');
-  assert.deepEqual([tag, metadata, gunzipSync(payload).length], [0, MARKER, 1_024]);
+  assert.deepEqual([tag, metadata, gunzipSync(payload).length], [0, GZIP_METADATA, 1_024]);
 });
 
 test('reusing the buffers of evicted results does not corrupt cached or replayed results', async (t) => {
   let calls = 0;
-  const { node, line } = await attachDevice(t, { actions: { fill: () => new Uint8Array(60_000).fill((calls += 1)) } });
+  const { node, connection } = await attachDevice(t, { actions: { fill: () => new Uint8Array(60_000).fill((calls += 1)) } });
   const isFilled = ({ payload }, byte) => Buffer.alloc(60_000, byte).equals(payload);
   const cached = { idempotent: true, requestId: 'r' };
   // These results exceed the replay buffer of 16 MiB.
   for (let tag = 1; tag <= 300; tag += 1) {
-    line.call(tag, 'fill', '', tag === 1 ? cached : {});
-    assert.ok(isFilled(await line.next('result'), tag));
+    connection.call(tag, 'fill', '', tag === 1 ? cached : {});
+    assert.ok(isFilled(await connection.next('result'), tag));
   }
-  line.call(301, 'fill', '', cached);
-  assert.ok(isFilled(await line.next('result'), 1));
-  line.cut();
+  connection.call(301, 'fill', '', cached);
+  assert.ok(isFilled(await connection.next('result'), 1));
+  connection.cut();
   const next = await node.accept();
   const { finished } = await next.attach({ resumed: true, welcome: { chunkBytes: 65_536 } });
   for (const token of finished.slice(0, -1)) assert.ok(isFilled(await next.next('result'), Number(text(token).slice(1))));

@@ -13,7 +13,7 @@ const CHUNK = 16;
 const STEPS = 200;
 
 /** Returns a seeded generator of random numbers below a bound. */
-function chance(seed) {
+function seededRandom(seed) {
   let state = seed;
   return (bound) => {
     state = (Math.imul(state, 1_664_525) + 1_013_904_223) >>> 0;
@@ -34,7 +34,7 @@ class World {
    * The first violation. It is stored because the device would treat an exception as a protocol
    * error.
    */
-  wrong;
+  violation;
   #random;
 
   constructor(random) {
@@ -88,7 +88,7 @@ class World {
     try {
       run();
     } catch (error) {
-      this.wrong ??= error;
+      this.violation ??= error;
     }
   }
 
@@ -193,12 +193,12 @@ test('no call runs twice or is lost under random disconnects', async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const ends = new Set();
   for (let seed = 1; seed <= 60; seed += 1) {
-    const random = chance(seed);
+    const random = seededRandom(seed);
     const world = new World(random);
     const device = new Device('ws://mock', { id: 'd', group: 'g', capacity: 4, actions: { work: world.work }, WebSocket: world.WebSocket, onState: () => {}, onError: () => {} });
     const returned = async () => {
       for (await settled(); !world.isAttached; await settled()) t.mock.timers.tick(100);
-      if (world.wrong) throw world.wrong;
+      if (world.violation) throw world.violation;
     };
     try {
       for (let step = 0; step < STEPS; step += 1) {

@@ -28,10 +28,10 @@ test('devices and subscriptions use the global dispatcher of fetch', async (t) =
   t.after(() => (globalThis[key] = direct));
   const device = new Device(node.url, { id: 'd', group: 'g', actions: { ping: () => 'pong' }, onState: () => {} });
   t.after(() => device.close({ grace: 0 }));
-  const line = await node.accept();
-  await line.attach();
-  line.call(1, 'ping');
-  await line.next('result');
+  const connection = await node.accept();
+  await connection.attach();
+  connection.call(1, 'ping');
+  await connection.next('result');
   for await (const { topic } of new Client(api.url).events()) if (topic === 'tick') break;
   await hungUp;
   assert.deepEqual(routed, ['/v1/attach', '/rollcall.v1.EventService/SubscribeEvents']);
@@ -58,7 +58,7 @@ test('devices and subscriptions tunnel through the proxy set in http_proxy', { s
     process.exit();`;
   const env = { NODE_USE_ENV_PROXY: '1', http_proxy: `http://127.0.0.1:${proxy.address().port}` };
   const ran = promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program], { env, cwd: new URL('..', import.meta.url) });
-  await Promise.all([ran, node.accept().then((line) => line.attach())]);
+  await Promise.all([ran, node.accept().then((connection) => connection.attach())]);
   assert.deepEqual(tunnels, [new URL(api.url).host, node.host]);
 });
 

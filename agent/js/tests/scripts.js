@@ -11,7 +11,7 @@ export const project = new URL('../../../', import.meta.url);
  * and returns its effects, one per output line. Skips blocks with unsupported commands, and returns
  * those commands.
  */
-export function play(name, commands, commandOf = (words) => words.shift()) {
+export function runScript(name, commands, commandOf = (words) => words.shift()) {
   const script = readFileSync(new URL(`proto/session/scripts/${name}`, project), 'utf8');
   const missing = new Set();
   let blocks = 0;

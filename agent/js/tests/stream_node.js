@@ -79,7 +79,7 @@ class Stream {
 export const replying = { onCall: (stream, frame) => stream.reply(frame) };
 
 /** Starts a node that stops with the test. Without `onCall`, the test reads the calls. */
-export async function serveStreams(t, { onCall, messageBytes = 16 << 20, swallows = false } = {}) {
+export async function serveStreams(t, { onCall, messageBytes = 16 << 20, ignoresHandshake = false } = {}) {
   const { url, requests, server } = await serve(t, (response) => {
     response.writeHead(200, { 'rollcall-request-id': 'r', 'content-type': 'text/plain' }).end('http');
   });
@@ -88,7 +88,7 @@ export async function serveStreams(t, { onCall, messageBytes = 16 << 20, swallow
   const node = { url, requests, streams: [], upgrades: [], accept: () => accepted.next('a stream') };
   server.on('upgrade', (request, tcp, head) => {
     node.upgrades.push(tcp.on('error', () => {}));
-    if (swallows) return;
+    if (ignoresHandshake) return;
     sockets.handleUpgrade(request, tcp, head, (socket) => {
       const stream = new Stream(socket.on('error', () => {}), request, onCall);
       node.streams.push(stream);

@@ -19,7 +19,7 @@ import { serve } from './http_node.js';
 import { project } from './scripts.js';
 import { replying, serveStreams } from './stream_node.js';
 
-const MARKER = 'rollcall-content-encoding';
+const ENCODING_KEY = 'rollcall-content-encoding';
 
 /** Returns `stream` or `http`, depending on how a call reached the mock node. */
 const route = async (client, value, options) => (await client.call('g', 'a', value, options)).value;
@@ -33,7 +33,7 @@ async function until(condition) {
  * Freezes the clock and the client's timers, so that a slow machine cannot trigger a timeout.
  * Returns a function that advances both.
  */
-function stopTime(t) {
+function freezeClock(t) {
   let now = 0;
   t.mock.method(performance, 'now', () => now);
   const timers = new Set();
@@ -55,9 +55,9 @@ function stopTime(t) {
 }
 
 /** Starts a node and a client with one call in flight, and freezes the clock. */
-async function calling(t, { node: nodeOptions, client: clientOptions, call: callOptions } = {}) {
+async function startPendingCall(t, { node: nodeOptions, client: clientOptions, call: callOptions } = {}) {
   const node = await serveStreams(t, nodeOptions);
-  const advance = stopTime(t);
+  const advance = freezeClock(t);
   const client = new Client(node.url, clientOptions);
   const call = client.call('g', 'a', undefined, callOptions);
   // Some tests leave the call pending.
@@ -68,7 +68,7 @@ async function calling(t, { node: nodeOptions, client: clientOptions, call: call
 
 test('maps call options to the request and the response to the reply', async (t) => {
   const node = await serveStreams(t);
-  stopTime(t);
+  freezeClock(t);
   const call = new Client(node.url, { token: async () => 'secret\n', namespace: 'blue' }).call('a/b', 'add up', { a: 1 }, {
     device: 'café', timeout: 5_250, idempotent: true, requestId: 'r', labels: { site: 'hz 1' }, affinityKey: 'k', connectWait: 200,
     metadata: { userId: 'ü' }, minIndex: '9007199254740993',
@@ -88,7 +88,7 @@ test('maps call options to the request and the response to the reply', async (t)
 });
 
 test('a failure on a stream has the same fields as one over HTTP', async (t) => {
-  const { call, stream, frame: { tag } } = await calling(t);
+  const { call, stream, frame: { tag } } = await startPendingCall(t);
   stream.send({ tag, failure: { code: 2, reason: 13, outcome: 3, message: 'broken', deviceId: 'd1', node: 'n2', retryAfter: { nanos: 250e6 } } });
   await assert.rejects(call, {
     name: 'CallError', message: 'DEVICE_ERROR: broken (EXECUTED)', reason: 'DEVICE_ERROR', outcome: 'EXECUTED', retryAfter: 250, deviceId: 'd1', node: 'n2', stage: undefined,
@@ -102,7 +102,7 @@ test('the failure reason names match failure.proto', () => {
 });
 
 test('calls made in one event loop iteration are batched into size-limited messages, and results may arrive in any order', async (t) => {
-  const { client, call, stream, frame } = await calling(t);
+  const { client, call, stream, frame } = await startPendingCall(t);
   const calls = times(50, (_, at) => route(client, new Uint8Array(1_000).fill(at)));
   const frames = await times(50, () => stream.next());
   assert.equal(stream.messages.length, 3);
@@ -129,7 +129,7 @@ test('retries on a stream follow the same rules as over HTTP', async (t) => {
 
 test('an aborted call is cancelled on the node, unless it was not written yet', async (t) => {
   const abort = new AbortController();
-  const { client, call, stream, frame } = await calling(t, { call: { signal: abort.signal } });
+  const { client, call, stream, frame } = await startPendingCall(t, { call: { signal: abort.signal } });
   const unwritten = client.call('g', 'a', 1, { signal: abort.signal });
   abort.abort();
   await Promise.all([assert.rejects(call, { reason: 'CANCELLED', outcome: 'UNKNOWN' }), assert.rejects(unwritten, { reason: 'CANCELLED', outcome: 'NOT_EXECUTED' })]);
@@ -138,7 +138,7 @@ test('an aborted call is cancelled on the node, unless it was not written yet', 
 });
 
 test('a call without a result fails shortly after its deadline', async (t) => {
-  const { advance, call, stream } = await calling(t, { call: { timeout: 500 } });
+  const { advance, call, stream } = await startPendingCall(t, { call: { timeout: 500 } });
   advance(1_500);
   await assert.rejects(call, { reason: 'DEADLINE', outcome: 'UNKNOWN' });
   assert.ok((await stream.next()).cancel);
@@ -151,7 +151,7 @@ for (const [name, end] of [
   ['a malformed message', (stream) => stream.socket.send(Uint8Array.of(0x12, 9))],
 ]) {
   test(`after ${name}, pending calls have an UNKNOWN outcome and only idempotent ones are retried`, async (t) => {
-    const { node, advance, client, call, stream } = await calling(t);
+    const { node, advance, client, call, stream } = await startPendingCall(t);
     const repeatable = route(client, 1, { idempotent: true });
     const first = await stream.next();
     advance(1_500);
@@ -166,7 +166,7 @@ for (const [name, end] of [
 }
 
 test('calls refused by a draining node are resent on a new stream without counting as retries, while running calls finish', async (t) => {
-  const { node, advance, client, call, stream, frame } = await calling(t);
+  const { node, advance, client, call, stream, frame } = await startPendingCall(t);
   advance(1_500);
   // These are more calls than the retry budget allows, and a backoff would never end because the
   // timers are frozen.
@@ -181,7 +181,7 @@ test('calls refused by a draining node are resent on a new stream without counti
 });
 
 test('calls are resent after a shutdown error with the outcome NOT_EXECUTED', async (t) => {
-  const { node, advance, call, stream } = await calling(t);
+  const { node, advance, call, stream } = await startPendingCall(t);
   advance(1_500);
   stream.end({ code: 'unavailable', reason: 'SHUTTING_DOWN', outcome: 'NOT_EXECUTED' });
   const next = await node.accept();
@@ -191,14 +191,14 @@ test('calls are resent after a shutdown error with the outcome NOT_EXECUTED', as
 
 test('the client falls back to HTTP if a node refuses every call on a stream', async (t) => {
   const node = await serveStreams(t, { onCall: (stream, frame) => stream.refuse(frame) });
-  stopTime(t);
+  freezeClock(t);
   const client = new Client(node.url);
   assert.deepEqual([await route(client), await route(client), node.streams.length], ['http', 'http', 1]);
 });
 
 test('calls to a node without stream support use HTTP, and the handshake is retried with backoff', async (t) => {
   const { url, handshakes } = await serve(t, (response) => response.writeHead(200, { 'rollcall-request-id': 'r' }).end());
-  const advance = stopTime(t);
+  const advance = freezeClock(t);
   let opened = 0;
   let failed = 0;
   const openSocket = (...options) => {
@@ -219,8 +219,8 @@ test('calls to a node without stream support use HTTP, and the handshake is retr
 });
 
 test('a WebSocket handshake that gets no response delays only the first calls, and only for part of their timeout', async (t) => {
-  const node = await serveStreams(t, { swallows: true });
-  const advance = stopTime(t);
+  const node = await serveStreams(t, { ignoresHandshake: true });
+  const advance = freezeClock(t);
   const client = new Client(node.url);
   const [short, long] = [route(client, 1, { timeout: 1_000 }), route(client)];
   await until(() => node.upgrades.length);
@@ -233,8 +233,8 @@ test('a WebSocket handshake that gets no response delays only the first calls, a
 });
 
 test('a call fails over to another node if the WebSocket handshake gets no response', async (t) => {
-  const [working, silent] = [await serveStreams(t, replying), await serveStreams(t, { swallows: true })];
-  const advance = stopTime(t);
+  const [working, silent] = [await serveStreams(t, replying), await serveStreams(t, { ignoresHandshake: true })];
+  const advance = freezeClock(t);
   const client = new Client([working.url, silent.url]);
   const calls = [route(client), route(client)];
   await Promise.race(calls);
@@ -244,7 +244,7 @@ test('a call fails over to another node if the WebSocket handshake gets no respo
 
 test('no WebSocket is opened with multiplex: false, or by default with a custom fetch', async (t) => {
   const node = await serveStreams(t, replying);
-  stopTime(t);
+  freezeClock(t);
   const routes = [];
   for (const options of [{ multiplex: false }, { fetch }, { fetch, multiplex: true }]) routes.push(await route(new Client(node.url, options)));
   assert.deepEqual([routes, node.upgrades.length], [['http', 'http', 'stream'], 1]);
@@ -253,7 +253,7 @@ test('no WebSocket is opened with multiplex: false, or by default with a custom 
 
 test('oversized calls and calls with an invalid minIndex fall back to HTTP', async (t) => {
   const [usual, small] = [await serveStreams(t, replying), await serveStreams(t, { ...replying, messageBytes: 2_000 })];
-  stopTime(t);
+  freezeClock(t);
   const routes = (node, sizes) => Promise.all(sizes.map((size) => route(new Client(node.url), new Uint8Array(size))));
   assert.deepEqual(await routes(usual, [1_000_000, 1_100_000]), ['stream', 'http']);
   assert.deepEqual(await routes(small, [1_000, 2_000]), ['stream', 'http']);
@@ -262,7 +262,7 @@ test('oversized calls and calls with an invalid minIndex fall back to HTTP', asy
 });
 
 test('calls that exceed the memory limit of a stream fall back to HTTP', async (t) => {
-  const { client, stream } = await calling(t, { node: { messageBytes: 10_000 } });
+  const { client, stream } = await startPendingCall(t, { node: { messageBytes: 10_000 } });
   const calls = Array.from({ length: 5 }, () => route(client, new Uint8Array(9_000)));
   assert.equal(await calls[4], 'http');
   for (const frame of await times(4, () => stream.next())) stream.reply(frame);
@@ -271,7 +271,7 @@ test('calls that exceed the memory limit of a stream fall back to HTTP', async (
 });
 
 test('a new stream is opened when the current one reaches its limit on calls in flight', async (t) => {
-  const { node, client, stream } = await calling(t);
+  const { node, client, stream } = await startPendingCall(t);
   for (let calls = 1; calls < 10_000; calls += 1) client.call('g', 'a').catch(() => {});
   const beyond = route(client);
   const next = await node.accept();
@@ -282,7 +282,7 @@ test('a new stream is opened when the current one reaches its limit on calls in 
 
 test('a new token opens a new stream, and the old one finishes its calls', async (t) => {
   let token = 'one';
-  const { node, advance, client, call, stream, frame } = await calling(t, { client: { token: () => token } });
+  const { node, advance, client, call, stream, frame } = await startPendingCall(t, { client: { token: () => token } });
   token = 'two';
   assert.equal(await route(client), 'http', 'a token that changes constantly should not cause a handshake per call');
   advance(1_000);
@@ -296,14 +296,14 @@ test('a new token opens a new stream, and the old one finishes its calls', async
 
 test('a call that could outlive its token falls back to HTTP', async (t) => {
   const node = await serveStreams(t, replying);
-  stopTime(t);
+  freezeClock(t);
   const claims = Buffer.from(JSON.stringify({ sub: 'ü>>>???', exp: Date.now() / 1_000 + 600 })).toString('base64url');
   const client = new Client(node.url, { token: `header.${claims}.signature` });
   assert.deepEqual([await route(client), await route(client, 1, { timeout: 600_000 })], ['stream', 'http']);
 });
 
 test('an unresponsive stream is pinged and then gets no new calls, but its pending calls can still complete', async (t) => {
-  const { node, advance, client, call, stream, frame } = await calling(t);
+  const { node, advance, client, call, stream, frame } = await startPendingCall(t);
   advance(2_500);
   assert.equal(await stream.texts.next('a ping'), '{"ping":{}}');
   advance(3_000);
@@ -316,7 +316,7 @@ test('an unresponsive stream is pinged and then gets no new calls, but its pendi
 
 test('a stream that is slowly receiving a message is not treated as unresponsive', async (t) => {
   const node = await serveStreams(t);
-  const advance = stopTime(t);
+  const advance = freezeClock(t);
   let socket;
   const client = new AnyClient(node.url, {}, { ...clientPlatform, openSocket: (...options) => (socket = clientPlatform.openSocket(...options)) });
   client.call('g', 'a').catch(() => {});
@@ -334,7 +334,7 @@ test('a stream that is slowly receiving a message is not treated as unresponsive
 });
 
 test('an idle stream is closed', async (t) => {
-  const { advance, call, stream, frame } = await calling(t);
+  const { advance, call, stream, frame } = await startPendingCall(t);
   stream.reply(frame);
   await call;
   advance(3_000);
@@ -342,7 +342,7 @@ test('an idle stream is closed', async (t) => {
 });
 
 test('close() lets calls finish and closes the stream', async (t) => {
-  const { client, call, stream, frame } = await calling(t);
+  const { client, call, stream, frame } = await startPendingCall(t);
   const closed = client.close();
   assert.equal(await Promise.race([closed, settled('open')]), 'open');
   stream.reply(frame);
@@ -364,7 +364,7 @@ test('a stream keeps a process alive only while it has calls', async (t) => {
 
 for (const [name, gunzip] of [['zlib', clientPlatform.gunzip], ['DecompressionStream', webGunzip()]]) {
   test(`${name} decompresses replies, and a corrupt or oversized one fails only its call`, async (t) => {
-    const onCall = (stream, { tag, call: { payload } }) => stream.send({ tag, response: { payload, contentType: 'text/plain', metadata: { [MARKER]: 'gzip', a: 'b' } } });
+    const onCall = (stream, { tag, call: { payload } }) => stream.send({ tag, response: { payload, contentType: 'text/plain', metadata: { [ENCODING_KEY]: 'gzip', a: 'b' } } });
     const node = await serveStreams(t, { onCall, messageBytes: 500_000 });
     t.mock.method(performance, 'now', () => 0);
     const client = new AnyClient(node.url, {}, { ...clientPlatform, gunzip });
@@ -379,13 +379,13 @@ for (const [name, gunzip] of [['zlib', clientPlatform.gunzip], ['DecompressionSt
 }
 
 test('with compression: false, calls on a stream do not request gzip', async (t) => {
-  const { frame } = await calling(t, { client: { compression: false } });
+  const { frame } = await startPendingCall(t, { client: { compression: false } });
   assert.equal(frame.call.acceptGzip, false);
 });
 
 test('replies over HTTP are compressed unless compression is false', async (t) => {
   const { url, requests } = await serve(t, (response, { bytes, query }) => {
-    const marker = query.device_id === 'cached' ? { 'rollcall-metadata': `${MARKER}=gzip` } : { 'content-encoding': 'gzip' };
+    const marker = query.device_id === 'cached' ? { 'rollcall-metadata': `${ENCODING_KEY}=gzip` } : { 'content-encoding': 'gzip' };
     response.writeHead(200, { 'rollcall-request-id': 'r', 'content-type': 'text/plain', ...marker }).end(bytes);
   });
   const client = new Client(url, { multiplex: false });

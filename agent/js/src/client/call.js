@@ -35,7 +35,7 @@ export function callFields(group, action, value, options, defaults) {
     minIndex: optional(text, 'minIndex', options.minIndex),
     idempotent,
     // All attempts share one request id, by which the device de-duplicates them.
-    requestId: optional(text, 'requestId', options.requestId) || (idempotent ? newName() : undefined),
+    requestId: optional(text, 'requestId', options.requestId) || (idempotent ? randomId() : undefined),
     labels: labelsOf(options.labels),
     metadata: metadataOf(options.metadata),
     acceptGzip: defaults.acceptGzip,
@@ -93,4 +93,4 @@ function decodeReply({ payload, contentType, metadata, deviceId, node, requestId
 export const wholeMillis = (ms) => Math.min(Math.max(Math.round(ms), 1), DURATION_MAX);
 
 /** Generates a random request id or command key. */
-export const newName = () => String(crypto.getRandomValues(new BigUint64Array(2)).join('-'));
+export const randomId = () => String(crypto.getRandomValues(new BigUint64Array(2)).join('-'));

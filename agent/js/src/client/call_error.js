@@ -58,7 +58,7 @@ const HEAD_TOO_LARGE = [414, 431];
  * @param {string} url
  * @param {any} error
  */
-export function ofTransport(url, error) {
+export function fromTransportError(url, error) {
   const cause = NO_TUNNEL.test(error?.cause?.cause?.message) ? error.cause.cause : error?.cause;
   const codes = [cause?.code, ...(cause?.errors ?? []).map((/** @type {any} */ one) => one.code)];
   const isUnreachable = codes.some((code) => NEVER_SENT.test(code)) || NO_TUNNEL.test(cause?.message);
@@ -77,10 +77,10 @@ export function ofTransport(url, error) {
  * @param {Response} response
  * @param {string} url
  */
-export async function ofCall(response, url) {
-  const said = await wordsOf(response);
-  if (said.outcome) return ofWords(said);
-  if (!HEAD_TOO_LARGE.includes(response.status)) return ofStranger(response, url, 'UNKNOWN');
+export async function fromCallResponse(response, url) {
+  const errorBody = await readErrorBody(response);
+  if (errorBody.outcome) return fromErrorBody(errorBody);
+  if (!HEAD_TOO_LARGE.includes(response.status)) return fromForeignResponse(response, url, 'UNKNOWN');
   const message = `the metadata, labels or token are too large (HTTP ${response.status}); a call's metadata is limited to 64 items and 8 KiB in total`;
   return new CallError({ message, reason: 'INVALID_ARGUMENT', code: 'invalid_argument', outcome: 'NOT_EXECUTED' });
 }
@@ -90,18 +90,18 @@ export async function ofCall(response, url) {
  * @param {Response} response
  * @param {string} url
  */
-export async function ofRequest(response, url) {
-  const said = await wordsOf(response);
+export async function fromErrorResponse(response, url) {
+  const errorBody = await readErrorBody(response);
   // A proxy responds with 5xx when it cannot reach or loses the node, so the outcome is unknown.
-  return typeof said.code === 'string' ? ofWords(said) : ofStranger(response, url, response.status < 500 ? 'NOT_EXECUTED' : 'UNKNOWN');
+  return typeof errorBody.code === 'string' ? fromErrorBody(errorBody) : fromForeignResponse(response, url, response.status < 500 ? 'NOT_EXECUTED' : 'UNKNOWN');
 }
 
 /**
  * Decodes a node's JSON error. Only calls have an outcome; for other requests it is derived from
  * the code.
- * @param {any} said
+ * @param {any} errorBody
  */
-export function ofWords({ message, reason, code, outcome, device_id: deviceId, node, stage, retry_after: seconds }) {
+export function fromErrorBody({ message, reason, code, outcome, device_id: deviceId, node, stage, retry_after: seconds }) {
   const known = outcome ?? (['aborted', 'internal', 'unknown'].includes(code) ? 'UNKNOWN' : 'NOT_EXECUTED');
   const retryAfter = typeof seconds === 'number' ? seconds * 1_000 : undefined;
   return new CallError({ message, outcome: ['NOT_EXECUTED', 'EXECUTED'].includes(known) ? known : 'UNKNOWN', reason, code, retryAfter, deviceId, node, stage });
@@ -111,7 +111,7 @@ export function ofWords({ message, reason, code, outcome, device_id: deviceId, n
  * Converts the failure of a call on a stream.
  * @param {WireFailure} failure
  */
-export const ofFailure = ({ code, reason, outcome, message, deviceId, node, retryAfter, stage }) => new CallError({
+export const fromWireFailure = ({ code, reason, outcome, message, deviceId, node, retryAfter, stage }) => new CallError({
   message,
   outcome: OUTCOMES[outcome] ?? 'UNKNOWN',
   reason: REASONS[reason] ?? `REASON_${reason}`,
@@ -129,14 +129,14 @@ export const ofFailure = ({ code, reason, outcome, message, deviceId, node, retr
 export const isShutdown = ({ reason, outcome }) => reason === 'SHUTTING_DOWN' && outcome === 'NOT_EXECUTED';
 
 /** @param {Outcome} outcome */
-export const late = (outcome, where = '') => new CallError({ message: `the deadline passed${where}`, reason: 'DEADLINE', outcome });
+export const deadlineError = (outcome, where = '') => new CallError({ message: `the deadline passed${where}`, reason: 'DEADLINE', outcome });
 
 /**
  * Returns the error for a request that the caller has cancelled.
  * @param {AbortSignal} signal
  * @param {boolean} isSent
  */
-export function givenUp(signal, isSent) {
+export function cancelledError(signal, isSent) {
   const outcome = isSent ? 'UNKNOWN' : 'NOT_EXECUTED';
   return new CallError({ message: 'the caller cancelled the request', reason: 'CANCELLED', outcome, cause: signal.reason });
 }
@@ -146,7 +146,7 @@ export function givenUp(signal, isSent) {
  * @param {string} url
  * @param {Outcome} outcome
  */
-const ofStranger = ({ status }, url, outcome) => new CallError({
+const fromForeignResponse = ({ status }, url, outcome) => new CallError({
   message: `unexpected HTTP ${status} response from ${url}, not from a Rollcall node; check the address and any proxy`,
   outcome,
 });
@@ -155,7 +155,7 @@ const ofStranger = ({ status }, url, outcome) => new CallError({
  * Parses the body as JSON, or returns an empty object.
  * @param {Response} response @returns {Promise<any>}
  */
-async function wordsOf(response) {
+async function readErrorBody(response) {
   const text = await response.text().catch(() => '');
   try {
     return JSON.parse(text) ?? {};

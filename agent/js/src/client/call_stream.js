@@ -17,7 +17,7 @@ import {
 import { decodeResults, PACKET, writeCall, writeCancel } from '../wire/invoke.js';
 import { startMessage } from '../wire/writer.js';
 import { onAbort } from './abort.js';
-import { CallError, givenUp, isShutdown, late, ofFailure, ofWords } from './call_error.js';
+import { CallError, cancelledError, isShutdown, deadlineError, fromWireFailure, fromErrorBody } from './call_error.js';
 
 const PROTOCOL = 'rollcall.invoke.v1';
 const PING = '{"ping":{}}';
@@ -156,7 +156,7 @@ export class CallStream {
       this.#bytes += bytes;
       if (!this.#awaited++) this.#socket?.keepProcessAlive?.(true);
       if (!this.#isTicking) this.#scheduleTick();
-      if (signal) call.unsubscribe = onAbort(signal, () => this.#cancel(call, givenUp(signal, call.isSent)));
+      if (signal) call.unsubscribe = onAbort(signal, () => this.#cancel(call, cancelledError(signal, call.isSent)));
     });
   }
 
@@ -193,7 +193,7 @@ export class CallStream {
       do {
         const call = batch[at++];
         if (call.isSent) writeCancel(writer, call.tag);
-        else if (call.deadline <= now) this.#finish(call, late('NOT_EXECUTED'));
+        else if (call.deadline <= now) this.#finish(call, deadlineError('NOT_EXECUTED'));
         else if (call.resolve) {
           writeCall(writer, call.tag, call.fields, Math.max(Math.round(call.deadline - now), 1));
           call.isSent = true;
@@ -221,7 +221,7 @@ export class CallStream {
   #takeText(text) {
     const { ready, error } = parseText(text);
     if (error) {
-      const cause = ofWords(error);
+      const cause = fromErrorBody(error);
       // Only an explicit outcome proves that the remaining calls did not run.
       this.#fail(`the node ended the stream: ${[cause.reason, error.message].filter(Boolean).join(': ')}`, isShutdown(error));
     } else if (ready && !this.messageBytes) {
@@ -236,7 +236,7 @@ export class CallStream {
   /** @param {CallResult} result */
   #takeResult({ tag, reply, failure }) {
     const call = this.#calls.get(tag);
-    const result = reply ?? (failure && ofFailure(failure));
+    const result = reply ?? (failure && fromWireFailure(failure));
     if (!call?.isSent || !result) return;
     const isRefused = result instanceof CallError && isShutdown(result);
     if (isRefused) this.retire(true);
@@ -293,7 +293,7 @@ export class CallStream {
     // Wait past the deadline for the node's result, which reports the stage that timed out.
     const overdue = now - ANSWER_TIMEOUT + STREAM_TICK;
     for (const call of this.#calls.values()) {
-      if (call.resolve && call.deadline <= overdue) this.#cancel(call, late(call.isSent ? 'UNKNOWN' : 'NOT_EXECUTED'));
+      if (call.resolve && call.deadline <= overdue) this.#cancel(call, deadlineError(call.isSent ? 'UNKNOWN' : 'NOT_EXECUTED'));
     }
     this.#checkLiveness();
   }
@@ -324,13 +324,13 @@ export class CallStream {
   /**
    * Ends all calls, because no more results will arrive.
    * @param {string} why
-   * @param {boolean} [areUnread] the node has confirmed that none of them ran
+   * @param {boolean} [areUnexecuted] the node has confirmed that none of them ran
    */
-  #fail(why, areUnread = false) {
+  #fail(why, areUnexecuted = false) {
     this.retire(true);
     const message = `no response from ${this.#url}: ${why}`;
     for (const call of this.#calls.values()) {
-      this.#finish(call, areUnread || !call.isSent ? 'resend' : new CallError({ message, outcome: 'UNKNOWN', code: 'unavailable' }));
+      this.#finish(call, areUnexecuted || !call.isSent ? 'resend' : new CallError({ message, outcome: 'UNKNOWN', code: 'unavailable' }));
     }
   }
 

@@ -4,8 +4,8 @@
 import { count, deviceOf, isAbsent, labelsOf, listOf, metadataOf, name, optional, optionsOf, signalOf, text } from '../arguments.js';
 import { toBase64 } from '../bytes.js';
 import { toPayload } from '../payload.js';
-import { newName } from './call.js';
-import { ofWords } from './call_error.js';
+import { randomId } from './call.js';
+import { fromErrorBody } from './call_error.js';
 import { duration, methodRequest, valueOf } from './methods.js';
 import { Subscription } from './subscription.js';
 
@@ -35,7 +35,7 @@ export class Commands {
     const given = optionsOf('commands.send()', options, SEND_OPTIONS);
     const signal = signalOf(given.signal);
     // Always send a key, so that a retry cannot store the command twice.
-    const key = optional(text, 'key', given.key) || newName();
+    const key = optional(text, 'key', given.key) || randomId();
     const request = {
       namespace: this.#namespace,
       group: name('group', group),
@@ -164,5 +164,5 @@ function answerOf({ payload, content_type: contentType = '', metadata = {}, devi
 /** @param {any} failure */
 function failureOf({ message, reason = '', outcome = '', device_id, node, stage }) {
   const names = { reason: reason.replace('REASON_', ''), outcome: outcome.replace('OUTCOME_', '') || 'UNKNOWN' };
-  return ofWords({ message, ...names, device_id, node, stage });
+  return fromErrorBody({ message, ...names, device_id, node, stage });
 }

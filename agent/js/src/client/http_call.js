@@ -8,7 +8,7 @@ import { describe } from '../errors.js';
 import { CONTENT_ENCODING } from '../gzip.js';
 import { REPLY_BYTES } from '../limits.js';
 import { answerOf, wholeMillis } from './call.js';
-import { CallError, ofCall } from './call_error.js';
+import { CallError, fromCallResponse } from './call_error.js';
 import { decodeHeader, metadataHeaders, readMetadata } from './metadata_headers.js';
 
 const GZIP_MAGIC = [0x1f, 0x8b];
@@ -55,22 +55,22 @@ export function httpCall(call, gunzip, compression) {
  * @returns {Promise<Reply>}
  */
 async function readReply(response, url) {
-  if (!response.ok) throw await ofCall(response, url);
+  if (!response.ok) throw await fromCallResponse(response, url);
   const { headers, body } = response;
   const header = (/** @type {string} */ key) => decodeHeader(headers.get(`rollcall-${key}`) ?? '');
   const deviceId = header('device-id');
   // Recognize a node's response by its request id. The device id cannot be used, because a reply
   // produced by a policy rule has none.
   if (!headers.has('rollcall-request-id')) throw new CallError({ message: `${url} is not a Rollcall node: the response has no request id`, outcome: 'UNKNOWN' });
-  const isExpanded = headers.has('content-encoding');
-  const reading = isExpanded && body?.getReader ? readAll(body, REPLY_BYTES) : response.arrayBuffer().then((buffer) => new Uint8Array(buffer));
+  const isDecompressed = headers.has('content-encoding');
+  const reading = isDecompressed && body?.getReader ? readAll(body, REPLY_BYTES) : response.arrayBuffer().then((buffer) => new Uint8Array(buffer));
   const payload = await reading.catch((cause) => {
-    const message = `the reply was truncated${isExpanded ? ' or cannot be decompressed' : ''}: ${describe(cause)}`;
+    const message = `the reply was truncated${isDecompressed ? ' or cannot be decompressed' : ''}: ${describe(cause)}`;
     throw new CallError({ message, reason: 'REPLY_LOST', outcome: 'EXECUTED', deviceId, cause });
   });
   // An older node that delivers a cached, compressed reply reports the encoding in the metadata.
   // Keep that entry only if the payload still needs to be decompressed.
   const metadata = readMetadata(headers);
-  if (isExpanded && !GZIP_MAGIC.every((byte, at) => payload[at] === byte)) delete metadata[CONTENT_ENCODING];
+  if (isDecompressed && !GZIP_MAGIC.every((byte, at) => payload[at] === byte)) delete metadata[CONTENT_ENCODING];
   return { payload, contentType: headers.get('content-type') ?? '', metadata, deviceId, node: header('node'), requestId: header('request-id'), index: header('index') };
 }

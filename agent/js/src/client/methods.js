@@ -2,7 +2,7 @@
 /** @import { Request } from './nodes.js' */
 import { fromBase64 } from '../bytes.js';
 import { fromPayload } from '../payload.js';
-import { ofRequest } from './call_error.js';
+import { fromErrorResponse } from './call_error.js';
 
 const encoder = new TextEncoder();
 
@@ -21,7 +21,7 @@ export function methodRequest(method, message) {
     limit: (ms) => headers.set('connect-timeout-ms', String(Math.max(Math.round(ms), 1))),
     isIdempotent: true,
     read: async (response, url) => {
-      if (!response.ok) throw await ofRequest(response, url);
+      if (!response.ok) throw await fromErrorResponse(response, url);
       return response.json();
     },
   };

@@ -20,15 +20,15 @@ import { isPromise } from '../promise.js';
 import { checkTokenOption, fetchToken } from '../token.js';
 import { onAbort, sleep } from './abort.js';
 import { answerOf } from './call.js';
-import { CallError, givenUp, isShutdown, late, ofTransport } from './call_error.js';
+import { CallError, cancelledError, isShutdown, deadlineError, fromTransportError } from './call_error.js';
 import { httpCall } from './http_call.js';
-import { mayRetry, RetryBudget, sumUp } from './retry.js';
+import { mayRetry, RetryBudget, finalError } from './retry.js';
 import { Streams } from './streams.js';
 
 /**
- * A node that failed to respond has `isAway` set. After the time `tryAt`, one request at a time
+ * A node that failed to respond has `isDown` set. After the time `tryAt`, one request at a time
  * probes that node.
- * @typedef {{ url: string, isAway: boolean, tryAt: number, streams: Streams | undefined }} Node
+ * @typedef {{ url: string, isDown: boolean, tryAt: number, streams: Streams | undefined }} Node
  */
 
 /**
@@ -41,7 +41,7 @@ import { Streams } from './streams.js';
  * @property {Uint8Array<ArrayBuffer>} body
  * @property {(ms: number) => void} [limit] sets the timeout that is sent to the node
  * @property {boolean} isIdempotent it may be retried when its outcome is unknown
- * @property {boolean} [isEndless] the response is a stream; it is retried until the deadline
+ * @property {boolean} [isStreaming] the response is a stream; it is retried until the deadline
  * @property {boolean} [isReopened] it continues a subscription that was open before
  * @property {(response: Response, url: string) => Promise<T>} read decodes the response, or throws
  *   a `CallError`
@@ -93,7 +93,7 @@ export class Nodes {
     this.#endlessFetch = custom ?? platform.endlessFetch ?? globalThis.fetch;
     // A custom `fetch` may add a proxy, credentials or logging, which a WebSocket would bypass.
     const multiplex = (optional(flag, 'multiplex', options.multiplex) ?? !custom) && !!platform.openSocket;
-    this.#nodes = baseUrls(urls, ['https', 'http']).map((url) => ({ url, isAway: false, tryAt: 0, streams: multiplex ? new Streams(url, platform) : undefined }));
+    this.#nodes = baseUrls(urls, ['https', 'http']).map((url) => ({ url, isDown: false, tryAt: 0, streams: multiplex ? new Streams(url, platform) : undefined }));
     this.#turn = Math.floor(Math.random() * this.#nodes.length);
   }
 
@@ -128,18 +128,18 @@ export class Nodes {
    * @param {Limits} limits
    */
   async #send(request, { timeout = this.#timeout, signal }) {
-    const isEndless = 'isEndless' in request && request.isEndless;
+    const isStreaming = 'isStreaming' in request && request.isStreaming;
     const deadline = performance.now() + Math.min(timeout, DURATION_MAX - ANSWER_TIMEOUT);
     /** @type {CallError | undefined} */
     let uncertain;
     /** @type {Node | undefined} */
-    let former;
+    let previous;
     let untried = this.#nodes.length;
     for (let attempt = 0; ; ) {
-      const node = this.#next(former);
-      former = node;
+      const node = this.#next(previous);
+      previous = node;
       // Any node can serve a subscription, so give up early on a node that hangs.
-      const until = isEndless ? Math.min(deadline, performance.now() + BEGIN_TIMEOUT) : deadline;
+      const until = isStreaming ? Math.min(deadline, performance.now() + BEGIN_TIMEOUT) : deadline;
       const result = await this.#attempt(node, request, until, signal);
       if (result === AGAIN) continue;
       if (!(result instanceof CallError)) {
@@ -151,30 +151,30 @@ export class Nodes {
       if (result.isUnreachable && untried > 0) continue;
       const wait = result.retryAfter ?? pause(CALL, attempt);
       attempt += 1;
-      const hasHung = isEndless && result.reason === 'DEADLINE';
+      const hasHung = isStreaming && result.reason === 'DEADLINE';
       if (!hasHung && !mayRetry(result, request.isIdempotent) && !this.#mayReauthenticate(request, result, attempt)) {
         this.#budget.succeeded();
-        throw sumUp(result, uncertain);
+        throw finalError(result, uncertain);
       }
       const isInTime = performance.now() + wait < deadline;
-      const isAllowed = isEndless || (this.#budget.failed() && attempt < ATTEMPTS);
-      if (!isAllowed || !isInTime) throw sumUp(result, uncertain);
+      const isAllowed = isStreaming || (this.#budget.failed() && attempt < ATTEMPTS);
+      if (!isAllowed || !isInTime) throw finalError(result, uncertain);
       if (result.outcome !== 'NOT_EXECUTED') uncertain = result;
       await sleep(wait, signal);
     }
   }
 
   /**
-   * Picks the next node, preferring reachable nodes, and then any other than `former`.
-   * @param {Node} [former]
+   * Picks the next node, preferring reachable nodes, and then any other than `previous`.
+   * @param {Node} [previous]
    */
-  #next(former) {
+  #next(previous) {
     if (this.#nodes.length === 1) return this.#nodes[0];
     this.#turn += 1;
     const start = this.#turn % this.#nodes.length;
     const order = [...this.#nodes.slice(start), ...this.#nodes.slice(0, start)];
     const now = performance.now();
-    const rank = (/** @type {Node} */ node) => (node.isAway && node.tryAt > now ? 2 : 0) + (node === former ? 1 : 0);
+    const rank = (/** @type {Node} */ node) => (node.isDown && node.tryAt > now ? 2 : 0) + (node === previous ? 1 : 0);
     const next = order.reduce((best, node) => (rank(node) < rank(best) ? node : best));
     next.tryAt = Infinity;
     return next;
@@ -189,7 +189,7 @@ export class Nodes {
    */
   async #attempt(node, request, deadline, signal) {
     try {
-      if (signal?.aborted) return givenUp(signal, false);
+      if (signal?.aborted) return cancelledError(signal, false);
       const token = this.#constantToken ?? (await this.#token(deadline, signal));
       if (token instanceof CallError) return token;
       if (!('call' in request)) return await this.#post(node, request, token, deadline, signal);
@@ -197,18 +197,18 @@ export class Nodes {
       if (streams && request.resends < RESENDS) {
         const result = await streams.call(request.call, token, deadline, signal);
         if (typeof result !== 'string') {
-          node.isAway = streams.isInterrupted;
+          node.isDown = streams.isInterrupted;
           const answer = result instanceof CallError ? result : answerOf(result, this.#gunzip, streams.replyBytes);
           return isPromise(answer) ? await answer : answer;
         }
-        if (this.#takesDetour(node, request, result)) return AGAIN;
+        if (this.#shouldReroute(node, request, result)) return AGAIN;
       }
       return await this.#post(node, httpCall(request.call, this.#gunzip, this.#compression), token, deadline, signal);
     } catch (error) {
       if (error instanceof CallError) return error;
       throw error;
     } finally {
-      if (node.isAway) node.tryAt = performance.now() + REDIAL_INTERVAL;
+      if (node.isDown) node.tryAt = performance.now() + REDIAL_INTERVAL;
     }
   }
 
@@ -219,11 +219,11 @@ export class Nodes {
    * @param {CallRequest} request
    * @param {'resend' | 'slow' | 'http'} why
    */
-  #takesDetour(node, request, why) {
+  #shouldReroute(node, request, why) {
     if (why === 'resend') request.resends += 1;
     else if (why === 'slow' && !request.hasSkippedNode && this.#nodes.length > 1) request.hasSkippedNode = true;
     else return false;
-    node.isAway = true;
+    node.isDown = true;
     return true;
   }
 
@@ -237,10 +237,10 @@ export class Nodes {
    * @param {AbortSignal | undefined} signal
    * @returns {Promise<T | CallError>}
    */
-  async #post(node, { path, query, headers, body, limit, isEndless, read }, token, deadline, signal) {
-    if (signal?.aborted) return givenUp(signal, false);
+  async #post(node, { path, query, headers, body, limit, isStreaming, read }, token, deadline, signal) {
+    if (signal?.aborted) return cancelledError(signal, false);
     const left = deadline - performance.now();
-    if (left <= 0) return late('NOT_EXECUTED');
+    if (left <= 0) return deadlineError('NOT_EXECUTED');
     if (token) headers.set('authorization', `Bearer ${token}`);
     else headers.delete('authorization');
     limit?.(left);
@@ -250,17 +250,17 @@ export class Nodes {
     const timer = setTimeout(() => abort.abort(), left + ANSWER_TIMEOUT);
     const unsubscribe = onAbort(signal, () => abort.abort());
     try {
-      const fetch = isEndless ? this.#endlessFetch : this.#fetch;
+      const fetch = isStreaming ? this.#endlessFetch : this.#fetch;
       const url = `${node.url}${path}${query ? `?${query}` : ''}`;
       const response = await fetch(url, { method: 'POST', headers, body, signal: abort.signal, redirect: 'error' });
-      node.isAway = false;
+      node.isDown = false;
       return await read(response, url);
     } catch (error) {
-      if (signal?.aborted) return givenUp(signal, true);
+      if (signal?.aborted) return cancelledError(signal, true);
       // Browsers do not report whether the node was reached, so prefer other nodes for a while.
-      node.isAway ||= !(error instanceof CallError) || isShutdown(error);
+      node.isDown ||= !(error instanceof CallError) || isShutdown(error);
       if (error instanceof CallError) return error;
-      return abort.signal.aborted ? late('UNKNOWN') : ofTransport(node.url, error);
+      return abort.signal.aborted ? deadlineError('UNKNOWN') : fromTransportError(node.url, error);
     } finally {
       clearTimeout(timer);
       unsubscribe();
@@ -279,8 +279,8 @@ export class Nodes {
     let unsubscribe = () => {};
     const token = await new Promise((/** @type {(token: string | CallError) => void} */ resolve) => {
       const left = Math.ceil(Math.max(deadline - performance.now(), 0));
-      timer = setTimeout(() => resolve(late('NOT_EXECUTED', ' while waiting for the token')), left + ANSWER_TIMEOUT);
-      if (signal) unsubscribe = onAbort(signal, () => resolve(givenUp(signal, false)));
+      timer = setTimeout(() => resolve(deadlineError('NOT_EXECUTED', ' while waiting for the token')), left + ANSWER_TIMEOUT);
+      if (signal) unsubscribe = onAbort(signal, () => resolve(cancelledError(signal, false)));
       fetchToken(this.#options.token).then(resolve, (error) => resolve(noToken(error)));
     });
     clearTimeout(timer);
@@ -298,8 +298,8 @@ export class Nodes {
    */
   #mayReauthenticate(request, error, attempts) {
     if ('call' in request) return false;
-    const { isEndless, isReopened } = request;
-    if (!isEndless || error.reason !== 'UNAUTHENTICATED' || typeof this.#options.token !== 'function') return false;
+    const { isStreaming, isReopened } = request;
+    if (!isStreaming || error.reason !== 'UNAUTHENTICATED' || typeof this.#options.token !== 'function') return false;
     // Only errors from a node have a `code`. An error without one came from the token function.
     if (error.code) return !!isReopened && attempts < REAUTHENTICATIONS;
     return isReopened || attempts < ATTEMPTS;

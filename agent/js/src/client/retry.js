@@ -20,7 +20,7 @@ export function mayRetry({ outcome, code, reason, retryAfter }, idempotent) {
  * @param {CallError} last
  * @param {CallError | undefined} uncertain the last attempt that may have run
  */
-export function sumUp(last, uncertain) {
+export function finalError(last, uncertain) {
   if (uncertain && last.reason === 'DEADLINE') {
     last.message = last.message.replace(last.outcome, 'UNKNOWN');
     last.outcome = 'UNKNOWN';

@@ -3,7 +3,7 @@
 import { CALL, pause } from '../backoff.js';
 import { LINE_BYTES, STABLE_SUBSCRIPTION } from '../limits.js';
 import { onAbort, sleep } from './abort.js';
-import { CallError, ofRequest, ofTransport, ofWords } from './call_error.js';
+import { CallError, fromErrorResponse, fromTransportError, fromErrorBody } from './call_error.js';
 import { LineReader } from './line_reader.js';
 import { methodRequest } from './methods.js';
 import { mayRetry } from './retry.js';
@@ -123,10 +123,10 @@ export class Subscription {
     return this.#nodes.ask({
       ...methodRequest(this.#method, this.#message),
       limit: undefined,
-      isEndless: true,
+      isStreaming: true,
       isReopened: this.#wasOpen,
       read: async (response, url) => {
-        if (!response.ok) throw await ofRequest(response, url);
+        if (!response.ok) throw await fromErrorResponse(response, url);
         const messages = new Messages(response, url, signal);
         await messages.begin().catch((error) => {
           messages.close();
@@ -183,7 +183,7 @@ class Messages {
     let message;
     while (!(message = this.#parse())) {
       const { done, value } = await this.#reader.read().catch((error) => {
-        throw ofTransport(this.#url, error);
+        throw fromTransportError(this.#url, error);
       });
       if (done) {
         this.close();
@@ -191,7 +191,7 @@ class Messages {
       }
       this.#lines.push(value);
     }
-    if (message.error) throw ofWords(message.error);
+    if (message.error) throw fromErrorBody(message.error);
     return message;
   }
 

@@ -30,7 +30,7 @@ import { EndedCalls } from './ended_calls.js';
 import { Invocation } from './handler.js';
 import { SynchronousScope } from './handler_scope.js';
 import { callDigest, IdempotencyTable } from './idempotency.js';
-import { PromptActions } from './prompt_actions.js';
+import { FastActions } from './fast_actions.js';
 import { ReceiveCredit } from './receive_credit.js';
 import { SLOT } from './result_queue.js';
 
@@ -47,7 +47,7 @@ const HEALTH_ACTION = 'rollcall.health';
  * @property {Uint8Array} token
  * @property {bigint} epoch
  * @property {number} deadline on the `performance.now()` clock
- * @property {boolean} [hasPlace] true while it counts against the capacity
+ * @property {boolean} [holdsCapacity] true while it counts against the capacity
  * @property {{ call: Call, assembly: Assembly }} [arriving] set while chunks are outstanding
  * @property {Run} [run] the execution that it waits for
  * @property {import('./result_queue.js').WholeResult} [result] set while the result is queued
@@ -61,11 +61,11 @@ export class Calls {
   awaitedFor = NOTICED_INTERVALS * HEARTBEAT_INTERVAL + RESUME_WINDOW;
   #actions;
   #capacity;
-  #home;
+  #replayConnection;
   #scope;
   #onError;
   #gzip;
-  #prompt = new PromptActions();
+  #fastActions = new FastActions();
   #busy = 0;
   /** @type {Set<PendingCall>} */
   #calls = new Set();
@@ -96,17 +96,17 @@ export class Calls {
   /**
    * @param {Actions} actions
    * @param {number} capacity
-   * @param {() => Connection | undefined} home a function that returns the connection for results
-   *   of calls whose own connection was lost
+   * @param {() => Connection | undefined} replayConnection a function that returns the connection
+   *   for results of calls whose own connection was lost
    * @param {{ scope?: HandlerScope, onError?: OnError, gzip?: Gzip }} options
    */
-  constructor(actions, capacity, home, { scope = new SynchronousScope(), onError, gzip }) {
+  constructor(actions, capacity, replayConnection, { scope = new SynchronousScope(), onError, gzip }) {
     this.#gzip = gzip;
     this.#scope = scope;
     this.#onError = onError;
     this.#actions = actions;
     this.#capacity = capacity;
-    this.#home = home;
+    this.#replayConnection = replayConnection;
   }
 
   /**
@@ -121,13 +121,13 @@ export class Calls {
     const remaining = millis(call.remaining) ?? Infinity;
     const arrival = now();
     /** @type {PendingCall} */
-    const pending = { connection, tag, token, epoch, deadline: arrival + remaining, hasPlace: false, arriving: undefined, run: undefined, result: undefined };
+    const pending = { connection, tag, token, epoch, deadline: arrival + remaining, holdsCapacity: false, arriving: undefined, run: undefined, result: undefined };
     const refusal = this.#refusal(call, remaining, connection.maxPayload, newestEpoch);
     if (refusal) return this.#refuse(pending, ...refusal);
     // Handlers share this event loop, so a handler that blocks it also fails the health check.
     if (call.action === HEALTH_ACTION) return connection.reply({ tag, token, epoch, payload: new Uint8Array() });
     if (payloadBytes <= payload.length) return this.#start(pending, call, arrival);
-    if (!this.#takePlace(pending)) return;
+    if (!this.#acquireCapacity(pending)) return;
     pending.arriving = { call, assembly: new Assembly(payload, payloadBytes) };
     this.#track(pending);
     if (connection.onCredit) this.#credit.begin(pending, payloadBytes - payload.length);
@@ -168,7 +168,7 @@ export class Calls {
       // Other callers still wait for this execution, so keep it running and transfer this call's
       // unit of capacity to one of them.
       const [other] = [...pending.run.waiters].filter((waiter) => waiter !== pending);
-      [other.hasPlace, pending.hasPlace] = [other.hasPlace || pending.hasPlace, false];
+      [other.holdsCapacity, pending.holdsCapacity] = [other.holdsCapacity || pending.holdsCapacity, false];
       pending.run.waiters.delete(pending);
       this.#stopped(pending);
     } else if (pending.run) {
@@ -251,11 +251,11 @@ export class Calls {
     /** @type {Run} */
     let run = { waiters: new Set().add(pending), cancellation: undefined };
     if (call.idempotent && call.requestId) {
-      const known = this.#remembered(call).begin(call.requestId, callDigest(call.action, call.payload), pending, startedAt);
+      const known = this.#idempotencyTable(call).begin(call.requestId, callDigest(call.action, call.payload), pending, startedAt);
       if ('refused' in known) return this.#refuse(pending, ...IDEMPOTENCY_REFUSALS[known.refused]);
       if (!('execute' in known)) {
         // A duplicate needs no capacity: the original execution may hold the last free unit.
-        this.#freePlace(pending);
+        this.#releaseCapacity(pending);
         this.#track(pending);
         if ('answer' in known) this.#answer(pending, known.answer);
         else this.#join(pending, known.joined, call);
@@ -263,8 +263,8 @@ export class Calls {
       }
       run = known.execute;
     }
-    if (!pending.hasPlace && !this.#takePlace(pending)) {
-      this.#remembered(call).end(run, undefined, 0, now());
+    if (!pending.holdsCapacity && !this.#acquireCapacity(pending)) {
+      this.#idempotencyTable(call).end(run, undefined, 0, now());
       return;
     }
     this.#join(pending, run, call);
@@ -294,7 +294,7 @@ export class Calls {
     const { action } = call;
     const handler = /** @type {Action} */ (this.#actions.handler(action));
     const invocation = new Invocation(call, (run.cancellation = new Cancellation()), connection?.maxPayload ?? PAYLOAD_BYTES, this.#onError);
-    connection?.announce(this.#prompt.has(action, startedAt), startedAt);
+    connection?.signalLiveness(this.#fastActions.has(action, startedAt), startedAt);
     if (call.reportStart) connection?.flush();
     this.#running.add(run);
     const answer = invocation.run((value, context) => this.#scope.run(run, () => handler(value, context)));
@@ -305,11 +305,11 @@ export class Calls {
       void answer.then((settled) => {
         clearTimeout(timer);
         const endedAt = now();
-        this.#prompt.record(action, blockedFor, endedAt - startedAt, endedAt);
+        this.#fastActions.record(action, blockedFor, endedAt - startedAt, endedAt);
         this.#returned(run, call, settled);
       });
     } else {
-      this.#prompt.record(action, blockedFor, blockedFor, yieldedAt);
+      this.#fastActions.record(action, blockedFor, blockedFor, yieldedAt);
       this.#returned(run, call, answer);
     }
     // Flush after a slow handler, so that its result is not delayed if the next handler in this
@@ -337,7 +337,7 @@ export class Calls {
    * @param {Answer | undefined} answer undefined if the handler was aborted
    */
   #end(run, call, answer) {
-    for (const pending of this.#remembered(call).end(run, answer, answer?.payload.length ?? 0, now())) {
+    for (const pending of this.#idempotencyTable(call).end(run, answer, answer?.payload.length ?? 0, now())) {
       if (answer) this.#answer(pending, answer);
       else this.#stopped(pending);
     }
@@ -354,7 +354,7 @@ export class Calls {
    * Returns the idempotency table for a call. Only device commands set `reportStart`.
    * @param {Call} call
    */
-  #remembered({ reportStart }) {
+  #idempotencyTable({ reportStart }) {
     return reportStart ? this.#commands : this.#executions;
   }
 
@@ -371,7 +371,7 @@ export class Calls {
     // The result of an idempotent call is also cached, and shared with its duplicates.
     const isUnshared = !!pending.run && pending.run.key === undefined;
     if (connection) return connection.reply(result, () => this.#sent(pending, isUnshared));
-    this.#home()?.reply(result);
+    this.#replayConnection()?.reply(result);
     this.#sent(pending);
   }
 
@@ -396,7 +396,7 @@ export class Calls {
   #stopped(pending) {
     const { connection, tag, token } = pending;
     if (connection) connection.send({ slot: SLOT, cancelled: { tag, executed: true } });
-    else if (token.length) this.#home()?.send({ slot: SLOT, cancelled: { token, executed: true } });
+    else if (token.length) this.#replayConnection()?.send({ slot: SLOT, cancelled: { token, executed: true } });
     this.#ended.add(token, now(), this.awaitedFor);
     this.#release(pending);
   }
@@ -415,17 +415,17 @@ export class Calls {
    * Acquires a unit of capacity, or refuses the call and returns false.
    * @param {PendingCall} pending
    */
-  #takePlace(pending) {
-    pending.hasPlace = this.#busy < this.#capacity;
-    if (pending.hasPlace) this.#busy += 1;
+  #acquireCapacity(pending) {
+    pending.holdsCapacity = this.#busy < this.#capacity;
+    if (pending.holdsCapacity) this.#busy += 1;
     else this.#refuse(pending, RefusedReason.BUSY, `the device is at capacity with ${this.#busy} calls in progress`);
-    return pending.hasPlace;
+    return pending.holdsCapacity;
   }
 
   /** @param {PendingCall} pending */
-  #freePlace(pending) {
-    if (pending.hasPlace) this.#busy -= 1;
-    pending.hasPlace = false;
+  #releaseCapacity(pending) {
+    if (pending.holdsCapacity) this.#busy -= 1;
+    pending.holdsCapacity = false;
   }
 
   /** @param {PendingCall} pending */
@@ -437,7 +437,7 @@ export class Calls {
   /** Removes a call and releases its capacity and credit. @param {PendingCall} pending */
   #release(pending) {
     if (pending.arriving) this.#credit.end(pending);
-    this.#freePlace(pending);
+    this.#releaseCapacity(pending);
     this.#calls.delete(pending);
     if (pending.connection) pending.connection.release(pending.tag);
     else this.#orphans.delete(String(pending.token));

@@ -7,7 +7,7 @@ import { bytesOf } from '../bytes.js';
 import { describe } from '../errors.js';
 import {
   ALIVE_INTERVAL, ATTACH_TIMEOUT, CHUNK_BYTES, CLOSE_TIMEOUT, DURATION_MAX, EVENT_AHEAD_BYTES, HEARTBEAT_INTERVAL, MESSAGE_BYTES,
-  PAYLOAD_BYTES, PROMPT_HANDLER, QUEUED_FRAMES, RESUME_WINDOW, RETIRE_GRACE, SEND_AGAIN, SEND_AHEAD_BYTES, SILENT_INTERVALS,
+  PAYLOAD_BYTES, FAST_HANDLER, QUEUED_FRAMES, RESUME_WINDOW, RETIRE_GRACE, SEND_AGAIN, SEND_AHEAD_BYTES, SILENT_INTERVALS,
   WELCOME_TIMEOUT, WINDOW_BYTES,
 } from '../limits.js';
 import { subprotocols } from '../token.js';
@@ -64,13 +64,13 @@ export class Connection {
   #owner;
   /** @type {Socket | undefined} */
   #socket;
-  #heard = 0;
+  #lastReceivedAt = 0;
   /** When the latest unsolicited `Pong` was sent. */
-  #announcedAt = -Infinity;
+  #livenessSentAt = -Infinity;
   /** True if an unsolicited `Pong` has already been sent for the current batch of calls. */
-  #isAnnounced = false;
-  #isDoubted = false;
-  #isOver = false;
+  #isLivenessSent = false;
+  #isHeartbeatOverdue = false;
+  #isClosed = false;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #timer;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
@@ -94,7 +94,7 @@ export class Connection {
    */
   open(Socket, token, timeout, heartbeat) {
     // The connection may have been dropped while the token was being fetched.
-    if (this.#isOver) return;
+    if (this.#isClosed) return;
     const unreachable = (why = '') => `cannot connect to ${this.url}${why && `: ${why}`}${usualCauses(this.url)}`;
     let isOpen = false;
     /** @type {Socket} */
@@ -154,15 +154,15 @@ export class Connection {
    * Sends an unsolicited `Pong` as a liveness signal before a handler starts, because the device
    * cannot respond to a ping while the handler blocks the event loop. One `Pong` is sent per batch
    * of calls, or one per second if the handlers are known to be fast.
-   * @param {boolean} isPrompt the handler is known to return quickly
+   * @param {boolean} isFast the handler is known to return quickly
    * @param {number} now
    */
-  announce(isPrompt, now) {
-    const age = now - this.#announcedAt;
-    if (isPrompt ? age < ALIVE_INTERVAL : this.#isAnnounced && age < PROMPT_HANDLER) return;
-    this.#announcedAt = now;
-    this.#isAnnounced = true;
-    queueMicrotask(() => (this.#isAnnounced = false));
+  signalLiveness(isFast, now) {
+    const age = now - this.#livenessSentAt;
+    if (isFast ? age < ALIVE_INTERVAL : this.#isLivenessSent && age < FAST_HANDLER) return;
+    this.#livenessSentAt = now;
+    this.#isLivenessSent = true;
+    queueMicrotask(() => (this.#isLivenessSent = false));
     this.probe();
   }
 
@@ -255,7 +255,7 @@ export class Connection {
   /** Flushes the queued frames, detaches if attached, and closes the socket. */
   end() {
     if (!this.#socket) return this.drop({ message: 'the device is stopping' });
-    if (this.#isOver) return;
+    if (this.#isClosed) return;
     if (this.attachedAt && !this.isSuperseded) this.queue.push({ slot: SLOT, detach: { reason: 'the device is stopping' } });
     this.#pump(Infinity);
     this.expect(CLOSE_TIMEOUT, 'timed out closing the connection');
@@ -264,8 +264,8 @@ export class Connection {
 
   /** Closes the connection immediately, leaving the session resumable. @param {Fault} fault */
   drop(fault) {
-    if (this.#isOver) return;
-    this.#isOver = true;
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     clearTimeout(this.#timer);
     clearTimeout(this.#pumping);
     const socket = this.#socket;
@@ -278,7 +278,7 @@ export class Connection {
 
   /** Drops the connection if a heartbeat is overdue, which suggests that its network is gone. */
   dropIfLate() {
-    const isLate = performance.now() - this.#heard > this.heartbeat * 1.25;
+    const isLate = performance.now() - this.#lastReceivedAt > this.heartbeat * 1.25;
     if (this.attachedAt && isLate) this.drop({ message: 'a heartbeat is overdue after the page resumed or the network changed', isSilent: true });
   }
 
@@ -311,8 +311,8 @@ export class Connection {
 
   /** @param {ArrayBuffer | Uint8Array | string} data */
   #receive(data) {
-    this.#heard = performance.now();
-    this.#isDoubted = false;
+    this.#lastReceivedAt = performance.now();
+    this.#isHeartbeatOverdue = false;
     if (this.queue.length > QUEUED_FRAMES) return this.drop({ message: `${this.url} keeps sending but does not read` });
     try {
       if (typeof data === 'string') throw new Error('unexpected text message');
@@ -358,11 +358,11 @@ export class Connection {
   /** Drops the connection after two heartbeat intervals without a frame. */
   #watch() {
     clearTimeout(this.#timer);
-    const left = this.#heard + SILENT_INTERVALS * this.heartbeat - performance.now();
-    if (left <= 0 && this.#isDoubted) return this.drop({ message: 'heartbeat timeout: no frame received for two heartbeat intervals', isSilent: true });
+    const left = this.#lastReceivedAt + SILENT_INTERVALS * this.heartbeat - performance.now();
+    if (left <= 0 && this.#isHeartbeatOverdue) return this.drop({ message: 'heartbeat timeout: no frame received for two heartbeat intervals', isSilent: true });
     // If the event loop was suspended, frames may be waiting to be read. Check once more before
     // dropping the connection.
-    this.#isDoubted = left <= 0;
+    this.#isHeartbeatOverdue = left <= 0;
     this.#timer = setTimeout(() => this.#watch(), Math.min(Math.max(left, 100), DURATION_MAX));
   }
 }

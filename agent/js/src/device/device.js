@@ -51,7 +51,7 @@ export class Device {
   /** The timer of the next dial. @type {ReturnType<typeof setTimeout> | undefined} */
   #retry;
   /** True if the node or the close code dictates the delay, so that `#wake` must not shorten it. */
-  #isRetryFirm = false;
+  #isDelayMandatory = false;
   #failures = 0;
   #refusals = 0;
   #states;
@@ -78,8 +78,8 @@ export class Device {
     // Browser pages and workers, which have a `location`, ignore the addresses that nodes
     // advertise.
     this.#servers = new Servers(urls, !globalThis.location);
-    const home = () => (this.#current?.takesReplays ? this.#current : undefined);
-    this.#calls = new Calls(actions, capacity, home, { scope, onError, gzip: compression ? gzip : undefined });
+    const replayConnection = () => (this.#current?.takesReplays ? this.#current : undefined);
+    this.#calls = new Calls(actions, capacity, replayConnection, { scope, onError, gzip: compression ? gzip : undefined });
     // Reconnect promptly when a frozen page resumes or the network changes.
     globalThis.document?.addEventListener('visibilitychange', this.#onVisibilityChange);
     globalThis.addEventListener?.('online', this.#onOnline);
@@ -339,14 +339,14 @@ export class Device {
    * @param {Connection} connection
    * @param {string} why
    * @param {number} retryIn
-   * @param {boolean} isFirm
+   * @param {boolean} isMandatory
    */
-  #leave(connection, why, retryIn, isFirm) {
+  #leave(connection, why, retryIn, isMandatory) {
     // A device that is closing does not reconnect.
     if (this.#closing) return;
     this.#older.add(connection);
     if (this.#current === connection) this.#current = undefined;
-    this.#again({ name: 'waiting', why, retryIn }, isFirm);
+    this.#scheduleDial({ name: 'waiting', why, retryIn }, isMandatory);
   }
 
   /**
@@ -356,7 +356,7 @@ export class Device {
    */
   #lost(connection, { code = 0, message: why, wait, isSilent }) {
     this.#calls.lost(connection);
-    if (isSilent) this.#servers.fellSilent(connection.url);
+    if (isSilent) this.#servers.heartbeatTimedOut(connection.url);
     const wasOlder = this.#older.delete(connection);
     if (this.#current === connection) this.#current = undefined;
     if (this.state.name === 'stopped') return;
@@ -371,22 +371,22 @@ export class Device {
     const [name, reconnect] = closeCode(code);
     if (reconnect === 'never') return this.#stop(why, name);
     if (connection.attachedAt && performance.now() - connection.attachedAt >= STABLE_SESSION) this.#failures = 0;
-    let pauses = pause(MINUTE, 0);
-    if (reconnect === 'slowly') pauses = pause(REFUSED, this.#refusals++);
+    let backoff = pause(MINUTE, 0);
+    if (reconnect === 'slowly') backoff = pause(REFUSED, this.#refusals++);
     // The backoff doubles only after every server has been tried.
-    else if (reconnect !== 'minute') pauses = pause(DIAL, Math.floor(this.#failures++ / this.#servers.size));
-    const retryIn = wait ? advised(wait) : pauses;
-    this.#again({ name: 'waiting', why, code: name, retryIn }, !!wait || reconnect === 'slowly' || reconnect === 'minute');
+    else if (reconnect !== 'minute') backoff = pause(DIAL, Math.floor(this.#failures++ / this.#servers.size));
+    const retryIn = wait ? advised(wait) : backoff;
+    this.#scheduleDial({ name: 'waiting', why, code: name, retryIn }, !!wait || reconnect === 'slowly' || reconnect === 'minute');
   }
 
   /**
    * Schedules the next dial and reports `state`.
    * @param {DeviceState & { name: 'waiting' }} state
-   * @param {boolean} isFirm
+   * @param {boolean} isMandatory
    */
-  #again(state, isFirm) {
+  #scheduleDial(state, isMandatory) {
     clearTimeout(this.#retry);
-    this.#isRetryFirm = isFirm;
+    this.#isDelayMandatory = isMandatory;
     this.#retry = setTimeout(() => void this.#dial(), Math.min(state.retryIn, DURATION_MAX));
     this.#report(state);
   }
@@ -394,7 +394,7 @@ export class Device {
   /** Checks the connection or reconnects early when the page becomes visible or comes online. */
   #wake() {
     if (!this.#retry) this.#current?.dropIfLate();
-    if (this.#retry && !this.#isRetryFirm && !this.#closing) void this.#dial();
+    if (this.#retry && !this.#isDelayMandatory && !this.#closing) void this.#dial();
   }
 
   /**

@@ -73,7 +73,7 @@ export class IdempotencyTable {
     execution.waiters.clear();
     if (answer === undefined) {
       this.forget(execution);
-    } else if (this.#knows(execution)) {
+    } else if (this.#contains(execution)) {
       Object.assign(execution, { answer, bytes, until: now + this.#bounds.age });
       this.#ended.add(execution);
       this.#bytes += bytes;
@@ -87,12 +87,12 @@ export class IdempotencyTable {
    * @param {Execution<Waiter, Answer>} execution
    */
   forget(execution) {
-    if (this.#knows(execution)) this.#entries.delete(String(execution.key));
-    if (this.#ended.delete(execution)) this.#giveUp(execution);
+    if (this.#contains(execution)) this.#entries.delete(String(execution.key));
+    if (this.#ended.delete(execution)) this.#evictResult(execution);
   }
 
   /** @param {Execution<Waiter, Answer>} execution */
-  #knows(execution) {
+  #contains(execution) {
     return execution.key !== undefined && this.#entries.get(execution.key) === execution;
   }
 
@@ -107,13 +107,13 @@ export class IdempotencyTable {
   #shrink() {
     for (const oldest of this.#ended) {
       if (this.#ended.size > this.#bounds.names) this.forget(oldest);
-      else if (this.#bytes > this.#bounds.bytes) this.#giveUp(oldest);
+      else if (this.#bytes > this.#bounds.bytes) this.#evictResult(oldest);
       else return;
     }
   }
 
   /** @param {Execution<Waiter, Answer>} execution */
-  #giveUp(execution) {
+  #evictResult(execution) {
     this.#bytes -= execution.bytes ?? 0;
     execution.bytes = 0;
     execution.answer = undefined;

@@ -7,7 +7,7 @@
  */
 export class ReceiveCredit {
   #limit;
-  #tell;
+  #sendCredit;
   #taken = 0;
   /** The admitted payloads, and the bytes reserved for each. @type {Map<Key, number>} */
   #admitted = new Map();
@@ -16,12 +16,12 @@ export class ReceiveCredit {
 
   /**
    * @param {number} limit the total credit in bytes; a larger payload is admitted only on its own
-   * @param {(key: Key, bytes: number) => void} tell a callback that sends credit to a payload's
-   *   sender
+   * @param {(key: Key, bytes: number) => void} sendCredit a callback that sends credit to a
+   *   payload's sender
    */
-  constructor(limit, tell) {
+  constructor(limit, sendCredit) {
     this.#limit = limit;
-    this.#tell = tell;
+    this.#sendCredit = sendCredit;
   }
 
   /**
@@ -48,7 +48,7 @@ export class ReceiveCredit {
       this.#waiting.delete(key);
       this.#admitted.set(key, bytes);
       this.#taken += bytes;
-      this.#tell(key, bytes);
+      this.#sendCredit(key, bytes);
     }
   }
 }

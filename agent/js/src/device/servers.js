@@ -54,7 +54,7 @@ export class Servers {
    * failed.
    * @param {string} url
    */
-  fellSilent(url) {
+  heartbeatTimedOut(url) {
     this.#silent = url;
   }
 

@@ -19,14 +19,14 @@ export class States {
 
   /** @param {DeviceState} state */
   report(state) {
-    const former = this.current;
+    const previous = this.current;
     this.current = state;
     this.#watchers = this.#watchers.filter((watcher) => !watcher(state));
     const onState = this.#onState;
     // Deferred, so that the callback cannot re-enter the device in the middle of a transition.
     if (onState) queueMicrotask(() => void callGuarded('onState', () => onState(state)));
     // Without a callback, log why the device is disconnected, but do not repeat the same reason.
-    else if ('why' in state && !('why' in former && former.why === state.why)) console.warn(`rollcall: ${state.name}: ${state.why}`);
+    else if ('why' in state && !('why' in previous && previous.why === state.why)) console.warn(`rollcall: ${state.name}: ${state.why}`);
   }
 
   /**
