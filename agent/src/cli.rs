@@ -231,7 +231,7 @@ impl Options {
 struct Handlers(Option<Runtime>);
 
 impl Handlers {
-    /// Starts the runtime if one of the `actions` blocks. Otherwise handlers share the connection's
+    /// Starts the runtime if one of the `actions` may block. Otherwise handlers share the connection's
     /// runtime, which saves two thread switches per call.
     fn start(actions: &[(String, Chosen)]) -> std::io::Result<Self> {
         if !actions.iter().any(|(_, handler)| handler.blocks) {

@@ -17,7 +17,9 @@ fn main() -> anyhow::Result<ExitCode> {
     attach()
 }
 
-#[tokio::main]
+// One thread is enough for a connection, and avoids waking a second one for each call. Handlers
+// that may block get their own thread.
+#[tokio::main(flavor = "current_thread")]
 async fn attach() -> anyhow::Result<ExitCode> {
     let options = Options::parse();
     options.log().context("failed to set up logging")?;

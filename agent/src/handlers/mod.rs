@@ -19,7 +19,7 @@ use crate::handler::{DynHandler, Handler};
 #[derive(Clone)]
 pub struct Chosen {
     pub(crate) handler: Arc<dyn DynHandler>,
-    /// Whether the handler blocks its thread.
+    /// Whether the handler may block its thread.
     pub(crate) blocks: bool,
 }
 
@@ -58,7 +58,8 @@ pub fn parse(text: &str) -> Result<Chosen, InvalidHandler> {
     if let Some(command) = text.strip_prefix("exec:") {
         let exec = Exec::parse(command)?;
         exec.check()?;
-        return Ok(Chosen::non_blocking(exec));
+        // Starting a process blocks until its program has been loaded from disk.
+        return Ok(Chosen { handler: Arc::new(exec), blocks: true });
     }
     if text.starts_with("http://") {
         return Ok(Chosen::non_blocking(Http::parse(text)?));
