@@ -127,7 +127,7 @@ def call_continuously(calls, group, kind):
                 counts["answered"] += 1
             except grpc.RpcError as error:
                 # The reason is empty if the error came from gRPC itself rather than from a node.
-                reason = reason_and_outcome(error)[0] or "without a word of a node"
+                reason = reason_and_outcome(error)[0] or "no reason from a node"
                 counts[f"{error.code().name}, {reason}: {error.details()}"] += 1
         return counts
 

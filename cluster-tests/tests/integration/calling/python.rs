@@ -66,7 +66,7 @@ async fn a_lost_node_makes_no_call_run_twice(
     wait_for_more_executions(journal).await?;
     let (once, idempotent) = (output_of(once).await?, output_of(idempotent).await?);
     ensure!(
-        once.contains("UNAVAILABLE, without a word of a node"),
+        once.contains("UNAVAILABLE, no reason from a node"),
         "killing {} interrupted no call: {once}",
         lost.name
     );
