@@ -78,7 +78,8 @@ pub const WELCOME_TIMEOUT: Duration = Duration::from_secs(10);
 pub const ATTACH_TIMEOUT: Duration = Duration::from_secs(15);
 /// The interval of HTTP/2 keepalive pings, which detect a dead network path even when no heartbeat
 /// is due. An agent that requests a heartbeat interval uses at least twice that interval.
-pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+/// It exceeds the default heartbeat intervals of nodes, so that it normally causes no traffic.
+pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// The timeout for the response to an HTTP/2 keepalive ping.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -14,9 +14,6 @@ pub struct RouterConfig {
     /// Interval between pings to a device, unless its transport sets a different one. A connection
     /// that is silent for two intervals is dropped.
     pub heartbeat_interval: Duration,
-    /// The shortest default interval for new connections once the node has
-    /// [`limits::FAST_HEARTBEAT_CONNECTIONS`], or `None` to treat all connections alike.
-    pub relaxed_heartbeat: Option<Duration>,
     /// The longest heartbeat interval that a device may request.
     pub max_heartbeat: Duration,
     /// How long to wait for any data from a device after sending it a call. After this time, the
@@ -72,7 +69,6 @@ impl Default for RouterConfig {
         Self {
             node_name: String::new(),
             heartbeat_interval: limits::HEARTBEAT_INTERVAL,
-            relaxed_heartbeat: Some(limits::RELAXED_HEARTBEAT),
             max_heartbeat: limits::MAX_HEARTBEAT,
             silent_after: Some(limits::SILENT_AFTER),
             reply_memory_bytes: limits::REPLY_MEMORY_BYTES,

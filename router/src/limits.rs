@@ -191,9 +191,10 @@ pub const MAX_ROUND_TRIP: Duration = Duration::from_secs(2);
 /// silence timeout is extended by that estimate, so that large payloads do not make a device on a
 /// slow network appear silent.
 pub const SLOW_LINK_BYTES_PER_SECOND: u64 = 16_000;
-/// Frames below this size do not extend the silence timeout, because their transfer time is
-/// negligible.
-pub const NEGLIGIBLE_FRAME_BYTES: usize = 1_024;
+/// Frames below this size are assumed to have been delivered as soon as the device sends anything.
+pub const SMALL_FRAME_BYTES: usize = 2_048;
+/// The typical size of a call's frame without its payload and metadata.
+pub const CALL_FRAME_BYTES: usize = 128;
 /// Maximum extension of the silence timeout for payloads that were sent before a ping. Socket and
 /// network buffers typically hold 256 KB, which takes this long to transfer at
 /// [`SLOW_LINK_BYTES_PER_SECOND`].

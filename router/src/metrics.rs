@@ -77,7 +77,7 @@ declare_metrics! {
     Counter SILENCES = "rollcall_device_silences_total";
     /// Bytes of `reply_memory` that are reserved for windows and for replies that are arriving
     Gauge REPLY_MEMORY = "rollcall_reply_memory_bytes";
-    /// Large replies that had to wait because `reply_memory` was exhausted
+    /// Large replies whose credit was delayed because `reply_memory` was exhausted
     Counter REPLY_MEMORY_WAITS = "rollcall_reply_memory_waits_total";
     /// Overload of this node from 0 to 1, derived from task delays and queue lengths
     Gauge PRESSURE = "rollcall_pressure_ratio";

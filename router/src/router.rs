@@ -205,7 +205,12 @@ impl<R: Registrar> Router<R> {
     /// [`OutgoingFrames`] yields. Dropping either half marks the connection as lost.
     pub fn connect(&self, remote_addr: String) -> (DeviceConnection, OutgoingFrames) {
         let heartbeat = self.inner.sessions.table.context.config.heartbeat_interval;
-        let transport = DeviceTransport { heartbeat, answers_pings: true, socket: Default::default() };
+        let transport = DeviceTransport {
+            heartbeat,
+            relaxed_heartbeat: Some(crate::limits::RELAXED_HEARTBEAT),
+            answers_pings: true,
+            socket: Default::default(),
+        };
         self.connect_over(&remote_addr, transport)
     }
 

@@ -258,3 +258,15 @@ async fn reply_that_stalls_holds_memory_only_until_its_deadline() {
     let _echo = stalled.echo();
     reply(invoke(cluster.router(1), call_to("d0"))).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn reply_that_completes_while_it_waits_for_memory_gets_no_credit() {
+    let cluster = Cluster::with(1, |config| config.reply_memory_bytes = LARGE / 2).await;
+    let mut devices = begin_results(&cluster, 2).await;
+    // The second device sends its chunks without credit, as a window would allow.
+    for (agent, pending, tag) in devices.iter_mut().rev() {
+        end_result(agent, *tag).await;
+        assert!(matches!(pending.await, Ok(Ok(_))));
+    }
+    assert!(devices[1].0.hears_nothing().await, "the request for memory should have been cancelled");
+}

@@ -55,7 +55,7 @@ impl<R: Registrar> DeviceSessions<R> {
     ) -> (DeviceConnection, OutgoingFrames) {
         let host: Arc<dyn Host> = Arc::clone(self) as Arc<dyn Host>;
         let context = Arc::clone(&self.table.context);
-        if let Some(relaxed) = context.config.relaxed_heartbeat
+        if let Some(relaxed) = transport.relaxed_heartbeat
             && self.connections.len() >= limits::FAST_HEARTBEAT_CONNECTIONS
         {
             transport.heartbeat = transport.heartbeat.max(relaxed);
@@ -127,12 +127,17 @@ impl<R: Registrar> Host for DeviceSessions<R> {
                 }
             }
             Request::WatchForSilence => self.connections.watch(connection),
-            Request::ReserveMemory { key, bytes } => {
+            Request::ReserveMemory { key, bytes, cancelled } => {
                 let context = &self.table.context;
                 context.metrics.reply_memory_waits.increment(1);
                 let (memory, connection) = (context.reply_memory.clone(), Arc::downgrade(connection));
                 self.runtime.spawn(async move {
-                    if let Some(reservation) = memory.reserve_reply(bytes).await
+                    let reservation = tokio::select! {
+                        biased;
+                        _ = cancelled => None,
+                        reservation = memory.reserve_reply(bytes) => reservation,
+                    };
+                    if let Some(reservation) = reservation
                         && let Some(connection) = connection.upgrade()
                     {
                         connection.reserved(key, bytes, reservation);

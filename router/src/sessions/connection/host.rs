@@ -1,10 +1,11 @@
 //! The interface from a connection to the rest of the node. It is a trait object, so connections
 //! are not generic over the registrar.
 
-use std::{sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use rollcall_proto::device::{CloseCode, Welcome};
 use rollcall_registry::model::{ids::NodeId, profile::Profile};
+use tokio::sync::oneshot;
 
 use super::{Connection, slot::PayloadKey};
 use crate::{
@@ -50,7 +51,12 @@ pub(crate) enum Request {
     WatchForSilence,
     /// Wait until memory can be reserved for a result, and pass the reservation to
     /// [`Connection::reserved`].
-    ReserveMemory { key: PayloadKey, bytes: u64 },
+    ReserveMemory {
+        key: PayloadKey,
+        bytes: u64,
+        /// Resolves when the result no longer needs the memory.
+        cancelled: oneshot::Receiver<Infallible>,
+    },
     /// A session has ended. Remove it from the table and, if it is still registered, from the
     /// registry.
     Closed { live: Arc<LiveSession>, code: CloseCode },

@@ -25,6 +25,9 @@ pub(crate) struct Liveness {
     /// The estimated time by which the payloads written so far will have reached the device,
     /// assuming a bandwidth of `limits::SLOW_LINK_BYTES_PER_SECOND`.
     delivered_by: Instant,
+    /// The total size of the small frames written since the last frame arrived. Unlike large ones,
+    /// they are forgotten on any response, or a busy device would always get the longest timeout.
+    small_bytes: u32,
     /// The socket's read counter at the previous check.
     reads: u32,
 }
@@ -51,7 +54,7 @@ pub(crate) enum LivenessAction {
 
 impl Liveness {
     pub(crate) fn new(now: Instant) -> Self {
-        Self { phase: Phase::Responsive, delivered_by: now, reads: 0 }
+        Self { phase: Phase::Responsive, delivered_by: now, small_bytes: 0, reads: 0 }
     }
 
     pub(crate) fn is_silent(&self) -> bool {
@@ -71,16 +74,18 @@ impl Liveness {
         }
     }
 
-    /// Records that a frame with `bytes` of payload was written.
-    pub(crate) fn payload_written(&mut self, bytes: usize, now: Instant) {
-        if bytes >= limits::NEGLIGIBLE_FRAME_BYTES {
-            let transit = Duration::from_millis(bytes as u64 * 1_000 / limits::SLOW_LINK_BYTES_PER_SECOND);
-            self.delivered_by = (self.delivered_by.max(now) + transit).min(now + limits::MAX_TRANSIT);
+    /// Records that a frame of about `bytes` was written.
+    pub(crate) fn frame_written(&mut self, bytes: usize, now: Instant) {
+        if bytes < limits::SMALL_FRAME_BYTES {
+            self.small_bytes = self.small_bytes.saturating_add(bytes as u32);
+        } else {
+            self.delivered_by = delivery_time(self.delivered_by.max(now), bytes as u64, now);
         }
     }
 
     /// Records that a frame arrived. Returns `true` if the device was silent until now.
     pub(crate) fn frame_received(&mut self) -> bool {
+        self.small_bytes = 0;
         std::mem::replace(&mut self.phase, Phase::Responsive) == Phase::Silent
     }
 
@@ -99,7 +104,8 @@ impl Liveness {
         }
         match self.phase {
             Phase::Waiting { since } if now >= since + timeout / 3 => {
-                self.phase = Phase::Probing { until: self.delivered_by.max(now) + timeout * 2 / 3 };
+                let delivered_by = delivery_time(self.delivered_by.max(since), self.small_bytes.into(), now);
+                self.phase = Phase::Probing { until: delivered_by.max(now) + timeout * 2 / 3 };
                 Some(LivenessAction::Ping)
             }
             Phase::Probing { until } if now >= until => {
@@ -109,6 +115,13 @@ impl Liveness {
             Phase::Responsive | Phase::Waiting { .. } | Phase::Probing { .. } | Phase::Silent => None,
         }
     }
+}
+
+/// Returns when a slow link that starts at `start` will have delivered `bytes`, but no later than
+/// `limits::MAX_TRANSIT` from `now`.
+fn delivery_time(start: Instant, bytes: u64, now: Instant) -> Instant {
+    let transit = Duration::from_millis(bytes * 1_000 / limits::SLOW_LINK_BYTES_PER_SECOND);
+    (start + transit).min(now + limits::MAX_TRANSIT)
 }
 
 #[cfg(test)]
@@ -132,7 +145,7 @@ mod tests {
     fn further_calls_do_not_delay_the_verdict() {
         let actions = run(|liveness, _, now| {
             liveness.call_written(now, || 0);
-            liveness.payload_written(100, now);
+            liveness.frame_written(100, now);
             0
         });
         assert_eq!(actions, [(1_000, LivenessAction::Ping), (3_000, LivenessAction::MarkSilent)]);
@@ -157,11 +170,28 @@ mod tests {
             let actions = run(|liveness, ms, now| {
                 if ms == 0 {
                     liveness.call_written(now, || 0);
-                    liveness.payload_written(bytes, now);
+                    liveness.frame_written(bytes, now);
                 }
                 0
             });
             assert_eq!(actions.last(), Some(&(verdict, LivenessAction::MarkSilent)), "{bytes} bytes");
+        }
+    }
+
+    #[test]
+    fn small_calls_extend_the_timeout_only_until_the_device_responds() {
+        for (responds, verdict) in [(false, 6_000), (true, 3_000)] {
+            let actions = run(|liveness, ms, now| {
+                if ms == 0 {
+                    (0..64).for_each(|_| liveness.frame_written(1_000, now));
+                    if responds {
+                        liveness.frame_received();
+                    }
+                    liveness.call_written(now, || 0);
+                }
+                0
+            });
+            assert_eq!(actions.last(), Some(&(verdict, LivenessAction::MarkSilent)));
         }
     }
 

@@ -37,7 +37,10 @@ impl ResultWindow {
         }
         // When memory is scarce, only connections that are known to need a window get one.
         let floor = if memory.has_spare_windows() { limits::DEFAULT_WINDOW_BYTES } else { 0 };
-        if let Some(more) = memory.try_reserve_window(self.needed.max(floor) - reserved) {
+        // Settle for a smaller window if the whole one is not available.
+        let halve = |bytes: &u32| Some(bytes / 2).filter(|half| *half as usize >= limits::CHUNK_BYTES);
+        let mut increases = std::iter::successors(Some(self.needed.max(floor) - reserved), halve);
+        if let Some(more) = increases.find_map(|bytes| memory.try_reserve_window(bytes)) {
             match &mut self.reservation {
                 Some(reservation) => reservation.merge(more),
                 None => self.reservation = Some(more),
@@ -49,7 +52,10 @@ impl ResultWindow {
 
     /// Releases the memory. The connection must have no calls in flight.
     pub(crate) fn release(&mut self) {
-        self.reservation = None;
+        // Let a large window decay, so that one large result does not make small calls expensive.
+        if self.reservation.take().is_some() && self.needed > limits::DEFAULT_WINDOW_BYTES {
+            self.needed /= 2;
+        }
     }
 
     /// Records that the chunks of a result, `bytes` in total, took `elapsed` to arrive.
@@ -91,6 +97,19 @@ mod tests {
         window.open(&memory);
         window.measured(3_000_000, ROUND_TRIP, Some(ROUND_TRIP));
         assert_eq!((window.open(&memory), memory.reserved()), (Some(8 * MIB), 8 * MIB as usize));
+    }
+
+    #[test]
+    fn oversized_window_is_reduced_to_fit_and_decays() {
+        let (memory, mut window) = (ReplyMemory::new(32 * MIB as usize), ResultWindow::default());
+        window.measured(5_000_000, ROUND_TRIP, None);
+        let sizes = [(); 6].map(|()| {
+            window.open(&memory);
+            let size = window.reserved() / MIB;
+            window.release();
+            size
+        });
+        assert_eq!(sizes, [8, 8, 4, 2, 1, 1]);
     }
 
     #[test]

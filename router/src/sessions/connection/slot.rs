@@ -24,7 +24,7 @@ use tokio::time::Instant;
 pub(crate) use self::{
     detached::Detachment,
     events::{ClosedSlot, LateEvents},
-    results::{FrameContext, FrameStatus},
+    results::{FrameContext, FrameStatus, ResultMemory},
 };
 use self::{events::SessionEvents, results::PartialResult};
 use super::{

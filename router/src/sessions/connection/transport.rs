@@ -9,6 +9,9 @@ use rollcall_transport::ConnectionBudget;
 pub struct DeviceTransport {
     /// The interval between pings, unless the agent requests another.
     pub heartbeat: Duration,
+    /// Replaces a shorter `heartbeat` if the node already has
+    /// [`FAST_HEARTBEAT_CONNECTIONS`](crate::limits::FAST_HEARTBEAT_CONNECTIONS).
+    pub relaxed_heartbeat: Option<Duration>,
     /// Whether devices on this transport respond to pings immediately. If `false`, silence
     /// detection is disabled for the connection.
     pub answers_pings: bool,

@@ -5,12 +5,12 @@
 //! to this session, it is completed here. If it belongs to a previous session, the result is routed
 //! to its origin as a late result.
 
-use std::time::Duration;
+use std::{convert::Infallible, time::Duration};
 
 use rollcall_proto::{device, text::shortened};
 use rollcall_registry::model::ids::Epoch;
 use rollcall_session::{Assembled, Assembly, Flow, Payload, ReceiveCredit};
-use tokio::time::Instant;
+use tokio::{sync::oneshot, time::Instant};
 
 use super::{OpenSlot, Outbox, PayloadKey, Replay, health::is_probe};
 use crate::{
@@ -54,7 +54,20 @@ pub(super) struct PartialResult {
     chunk_bytes: u64,
     /// When the first part arrived.
     since: Instant,
-    reservation: Option<Reservation>,
+    memory: ResultMemory,
+}
+
+/// A partial result's claim on the node's reply memory. Dropping it gives the claim up.
+pub(crate) enum ResultMemory {
+    /// The connection has not admitted the result yet, or the result is being discarded.
+    None,
+    /// A task is waiting for the memory, until this sender is dropped.
+    Awaited {
+        _cancel: oneshot::Sender<Infallible>,
+    },
+    Reserved {
+        _reservation: Reservation,
+    },
 }
 
 /// The result of handling a frame.
@@ -105,7 +118,8 @@ impl OpenSlot {
         }
         let chunk_bytes = result.missing();
         let assembly = Some(Assembly::new(std::mem::take(&mut result.payload), result.payload_bytes));
-        let partial = PartialResult { result, assembly, chunk_bytes, since: inbox.now, reservation: None };
+        let partial =
+            PartialResult { result, assembly, chunk_bytes, since: inbox.now, memory: ResultMemory::None };
         self.results.insert(tag, Box::new(partial));
         FrameStatus::Expected
     }
@@ -141,16 +155,10 @@ impl OpenSlot {
     }
 
     /// Returns `true` if the chunks of the result `tag` are being reassembled rather than
-    /// discarded.
-    pub(crate) fn is_assembling(&self, tag: Tag) -> bool {
-        self.results.get(&tag).is_some_and(|partial| partial.assembly.is_some())
-    }
-
-    /// Holds `reservation` until the result `tag` is complete or discarded.
-    pub(crate) fn keep_reservation(&mut self, tag: Tag, reservation: Reservation) {
-        if let Some(partial) = self.results.get_mut(&tag).filter(|partial| partial.assembly.is_some()) {
-            partial.reservation = Some(reservation);
-        }
+    /// Returns the memory claim of the result `tag`, if its chunks are arriving and being kept.
+    pub(crate) fn result_memory(&mut self, tag: Tag) -> Option<&mut ResultMemory> {
+        let partial = self.results.get_mut(&tag).filter(|partial| partial.assembly.is_some());
+        partial.map(|partial| &mut partial.memory)
     }
 
     /// Frees the memory of the partial results that no caller is waiting for. A device that never
@@ -164,7 +172,8 @@ impl OpenSlot {
             if self.device.waiter(*tag).is_none() && partial.assembly.take().is_some() {
                 let key = (self.live.slot, *tag);
                 receiving.end(key);
-                if partial.reservation.take().is_none() && flow == Flow::OnCredit {
+                let memory = std::mem::replace(&mut partial.memory, ResultMemory::None);
+                if !matches!(memory, ResultMemory::Reserved { .. }) && flow == Flow::OnCredit {
                     receiving.let_pass(key, partial.chunk_bytes);
                 }
             }

@@ -1,11 +1,17 @@
 //! Flow control for results: the connection's window, and credit within the node's memory budget.
 
 use rollcall_proto::device::{self, attach_response::Frame};
+use rollcall_registry::rng::SeededMap;
+use tokio::sync::oneshot;
 
 use super::{Slot, State, frame};
 use crate::{
     load::reply_memory::Reservation,
-    sessions::connection::{effects::Effects, host::Request, slot::PayloadKey},
+    sessions::connection::{
+        effects::Effects,
+        host::Request,
+        slot::{PayloadKey, ResultMemory},
+    },
 };
 
 impl State {
@@ -27,25 +33,21 @@ impl State {
     /// for it can be reserved from the node's budget.
     pub(super) fn grant(&mut self, key: PayloadKey, bytes: u64, effects: &mut Effects) {
         // A result that is being discarded needs no memory.
-        if !self.needs_memory(key) {
-            return self.send_credit(key, bytes);
+        let Some(memory) = result_memory(&mut self.slots, key) else { return self.send_credit(key, bytes) };
+        if let Some(reservation) = self.context.reply_memory.try_reserve_reply(bytes) {
+            return self.reserved(key, bytes, reservation);
         }
-        match self.context.reply_memory.try_reserve_reply(bytes) {
-            Some(reservation) => self.reserved(key, bytes, reservation),
-            None => effects.requests.push(Request::ReserveMemory { key, bytes }),
-        }
+        let (cancel, cancelled) = oneshot::channel();
+        *memory = ResultMemory::Awaited { _cancel: cancel };
+        effects.requests.push(Request::ReserveMemory { key, bytes, cancelled });
     }
 
-    /// Attaches `reservation` to its result, if that is still arriving, and sends the credit.
+    /// Attaches `reservation` to its result and sends the credit, if the result is still arriving.
     pub(crate) fn reserved(&mut self, key: PayloadKey, bytes: u64, reservation: Reservation) {
-        if let Some(Slot::Open(open)) = self.slots.get_mut(&key.0) {
-            open.keep_reservation(key.1, reservation);
+        if let Some(memory) = result_memory(&mut self.slots, key) {
+            *memory = ResultMemory::Reserved { _reservation: reservation };
+            self.send_credit(key, bytes);
         }
-        self.send_credit(key, bytes);
-    }
-
-    fn needs_memory(&self, (slot, tag): PayloadKey) -> bool {
-        matches!(self.slots.get(&slot), Some(Slot::Open(open)) if open.is_assembling(tag))
     }
 
     fn send_credit(&mut self, (slot, tag): PayloadKey, bytes: u64) {
@@ -53,5 +55,12 @@ impl State {
             let credit = device::Credit { tag: tag.0, bytes, messages: 0 };
             self.outbox.push_control(frame(slot, Frame::Credit(credit)));
         }
+    }
+}
+
+fn result_memory(slots: &mut SeededMap<u32, Slot>, (slot, tag): PayloadKey) -> Option<&mut ResultMemory> {
+    match slots.get_mut(&slot)? {
+        Slot::Open(open) => open.result_memory(tag),
+        Slot::Opening(_) => None,
     }
 }

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::{Slot, State};
 use crate::{
+    limits,
     model::call_token::CallToken,
     sessions::connection::{
         effects::Effects,
@@ -78,7 +79,7 @@ impl State {
         match next {
             Next::Control(frame) => Some(OutgoingFrame::Other(frame)),
             Next::Chunk { key: (slot, tag), data, last } => {
-                self.liveness.payload_written(data.len(), step.now);
+                self.liveness.frame_written(data.len(), step.now);
                 Some(OutgoingFrame::Chunk(OutgoingChunk { slot, tag, data, last }))
             }
             Next::Small((slot, tag)) => {
@@ -90,7 +91,8 @@ impl State {
                     open.publish();
                     return None;
                 };
-                self.liveness.payload_written(call.payload.len(), now);
+                let bytes = call.payload.len() + call.delivery.headers.bytes() + limits::CALL_FRAME_BYTES;
+                self.liveness.frame_written(bytes, now);
                 self.expect_response(now, effects);
                 Some(OutgoingFrame::Call(call))
             }
