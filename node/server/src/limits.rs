@@ -419,6 +419,9 @@ pub const DEVICE_FRAMES: usize = 32;
 pub const WEBSOCKET_READ_BYTES: usize = 4 * 1024;
 /// The size of a WebSocket's temporary read buffer, which exists only while data keeps arriving.
 pub const WEBSOCKET_READ_AHEAD_BYTES: usize = 128 * 1024;
+/// The size of the fragments in which a larger message is sent to a caller's WebSocket. It bounds
+/// the write buffer, and leaves the typical reply of half a megabyte whole.
+pub const WEBSOCKET_FRAGMENT_BYTES: usize = 1024 * 1024;
 /// The number of messages queued between a caller's WebSocket and its `InvokeStream`.
 pub const WEBSOCKET_CALL_MESSAGES: usize = 2;
 /// The maximum size of the WebSocket frames that are coalesced into one write.

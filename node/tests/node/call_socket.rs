@@ -5,16 +5,23 @@ use std::{fs, time::Duration};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures::{SinkExt, StreamExt};
 use prost::Message as _;
+use rollcall_agent::{Agent, Reply};
 use rollcall_proto::api::{
     FramePacket, InvokeRequest, InvokeStreamRequest, InvokeStreamResponse, Reason,
     invoke_stream_request::Kind, invoke_stream_response::Result as CallResult,
 };
-use rollcall_server::{config::table, limits::MESSAGE_OVERHEAD_BYTES};
+use rollcall_server::{
+    config::table,
+    limits::{MESSAGE_OVERHEAD_BYTES, WEBSOCKET_FRAGMENT_BYTES},
+};
 use rollcall_testkit::websocket::{self, WebSocket};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use tokio::time::timeout;
-use tokio_tungstenite::tungstenite::Message;
+use tokio::{io::AsyncWriteExt, time::timeout};
+use tokio_tungstenite::tungstenite::{
+    Message,
+    protocol::{Role, WebSocketConfig},
+};
 
 use super::support::{device::attach, node::TestNode};
 
@@ -143,6 +150,34 @@ async fn invalid_message_ends_the_socket_without_claiming_that_nothing_ran() {
         caller.0.send(Message::binary(vec![7; bytes])).await.expect("failed to send");
         assert_eq!(caller.final_error().await[1], "UNKNOWN", "{bytes} bytes");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn message_that_stalls_ends_the_socket_but_idleness_does_not() {
+    let node = TestNode::ready(&[(&table::REQUEST_TIMEOUT, "1s")]).await;
+    let (mut stalled, mut idle) = (Caller::open(&node).await, Caller::open(&node).await);
+    idle.0.send(Message::text(format!("{:9000}", ""))).await.expect("failed to send");
+    // The start of a masked binary frame of 65,535 bytes.
+    let start = [&[0x82, 0xfe, 0xff, 0xff][..], &[0; 9_000]].concat();
+    stalled.0.get_mut().write_all(&start).await.expect("failed to send");
+    assert_eq!(stalled.final_error().await, ["DEADLINE", "UNKNOWN"]);
+    idle.call([1], "echo").await;
+    assert_eq!(idle.results().await, [(1, Err(Reason::NoDevice))]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_reply_arrives_whole_in_bounded_frames() {
+    let node = TestNode::ready(&[]).await;
+    let payload = "x".repeat(3 * WEBSOCKET_FRAGMENT_BYTES);
+    let reply = Reply::from(payload.clone());
+    let agent = Agent::builder([format!("http://{}", node.device_addr())]).device("camera").group("sign");
+    let agent = agent.action("large", move |_| std::future::ready(Ok(reply.clone()))).start();
+    agent.attached().await.expect("the device should attach");
+    let stream = Caller::open(&node).await.0.into_inner();
+    let config = WebSocketConfig::default().max_frame_size(Some(WEBSOCKET_FRAGMENT_BYTES));
+    let mut caller = Caller(WebSocket::from_raw_socket(stream, Role::Client, Some(config)).await);
+    caller.call([1], "large").await;
+    assert!(caller.results().await == [(1, Ok(payload))]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,12 +4,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt;
 use http::Request;
 use http_body_util::{BodyExt, Full};
 use hyper_util::rt::TokioExecutor;
 use rollcall_agent::{Agent, AgentHandle, Call, Reply};
 use rollcall_proto::{
-    api::{InvokeRequest, InvokeResponse, Outcome, Reason, invoke_service_client::InvokeServiceClient},
+    api::{
+        BroadcastRequest, InvokeRequest, InvokeResponse, Outcome, Reason, broadcast_response::Kind,
+        broadcast_result, invoke_service_client::InvokeServiceClient,
+    },
     client::Client,
 };
 use rollcall_server::config::table;
@@ -133,6 +137,19 @@ async fn stored_reply_is_decompressed_for_a_repeat_that_does_not_accept_gzip() {
     assert!(first.metadata.contains_key(MARKER));
     let repeat = raw_invoke(&node, request).await;
     assert!(repeat.payload == json(100) && !repeat.metadata.contains_key(MARKER));
+
+    let InvokeRequest { group, action, payload, .. } = report("locks", 100);
+    let request_id = "once".into();
+    let repeat =
+        BroadcastRequest { group, action, payload, request_id, idempotent: true, ..Default::default() };
+    let events = InvokeServiceClient::new(node.api().await).broadcast(repeat).await;
+    let events: Vec<_> = events.expect("the broadcast should start").into_inner().collect().await;
+    let Some(Kind::Result(result)) = events[1].clone().expect("the broadcast should succeed").kind else {
+        panic!("expected a result, got {events:?}")
+    };
+    assert!(
+        matches!(result.result, Some(broadcast_result::Result::Response(reply)) if reply.payload == json(100))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

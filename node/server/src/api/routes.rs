@@ -29,6 +29,7 @@ pub(crate) fn routes(api: ApiRoutes) -> Router {
     let socket = InvokeSocket {
         grpc: api.grpc.clone(),
         origins: api.origins.clone(),
+        request_timeout: api.settings.connections.request_timeout,
         message_bytes: api.settings.calls.max_payload_bytes + MESSAGE_OVERHEAD_BYTES,
     };
     let connect = Connect {

@@ -13,7 +13,7 @@ use rollcall_router::{BroadcastEvent, Failure, Outcome, Reason, RunningBroadcast
 use tokio::sync::mpsc;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
-use super::limiter::CallsInFlight;
+use super::{compression, limiter::CallsInFlight};
 use crate::telemetry::traces::BroadcastTrace;
 
 /// The conditions that end a broadcast early.
@@ -40,6 +40,8 @@ pub struct BroadcastReplies {
     in_flight: CallsInFlight,
     /// Set while a traced broadcast is running.
     trace: Option<BroadcastTrace>,
+    /// The size limit for decompressing replies, if they may be compressed.
+    decompress_up_to: Option<usize>,
 }
 
 impl BroadcastReplies {
@@ -61,7 +63,14 @@ impl BroadcastReplies {
             has_ended: false,
             in_flight,
             trace,
+            decompress_up_to: None,
         }
+    }
+
+    /// Decompresses replies of up to `max_bytes`, if that is set. An idempotent broadcast can receive
+    /// the stored reply to a call that accepted gzip.
+    pub(super) fn decompressing(self, max_bytes: Option<usize>) -> Self {
+        Self { decompress_up_to: max_bytes, ..self }
     }
 
     fn end(&mut self) {
@@ -94,7 +103,14 @@ impl Stream for BroadcastReplies {
             return Poll::Ready(None);
         }
         match self.events.poll_recv(cx) {
-            Poll::Ready(Some(event)) => {
+            Poll::Ready(Some(mut event)) => {
+                if let (Some(max_bytes), BroadcastEvent::Result { result, .. }) =
+                    (self.decompress_up_to, &mut event)
+                    && let Ok(reply) = result
+                    && let Err(failure) = compression::undo(reply, max_bytes)
+                {
+                    *result = Err(failure);
+                }
                 if let BroadcastEvent::Summary(summary) = &event {
                     if let Some(mut trace) = self.trace.take() {
                         trace.summed_up(summary);

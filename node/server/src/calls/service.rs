@@ -203,6 +203,7 @@ impl CallService {
             broadcast.gate = Some(self.inner.policies.label_gate(&broadcast, context));
         }
         let request_id = broadcast.request_id.clone();
+        let decompress_up_to = broadcast.idempotent.then_some(self.inner.limits.max_payload_bytes);
         let (policies, caller, address) =
             (self.inner.policies.clone(), context.identity.name.clone(), context.address);
         let watched = facts.clone();
@@ -215,7 +216,8 @@ impl CallService {
             }
         })?;
         let ends = BroadcastEnds { drained: Box::pin(self.inner.drained.clone().cancelled_owned()), denied };
-        Ok(BroadcastReplies::new(started, request_id, self.cluster_id(), ends, in_flight, trace))
+        Ok(BroadcastReplies::new(started, request_id, self.cluster_id(), ends, in_flight, trace)
+            .decompressing(decompress_up_to))
     }
 
     pub(super) fn policies(&self) -> &Policies {

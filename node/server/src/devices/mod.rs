@@ -28,6 +28,8 @@ pub struct DeviceBridge {
     devices: u32,
     /// The ping interval.
     heartbeat: Duration,
+    /// The ping interval once the node has many connections, if it differs.
+    relaxed_heartbeat: Option<Duration>,
     /// Whether devices respond to a ping immediately.
     answers_pings: bool,
 }
@@ -36,7 +38,13 @@ impl DeviceBridge {
     /// Creates a bridge whose connections carry at most `devices` devices and are pinged every
     /// `heartbeat`.
     pub fn new(router: Router<Registry>, devices: u32, heartbeat: Duration) -> Self {
-        Self { router, devices, heartbeat, answers_pings: true }
+        Self { router, devices, heartbeat, relaxed_heartbeat: None, answers_pings: true }
+    }
+
+    /// Sets the ping interval for connections that open once the node has many.
+    #[must_use]
+    pub fn with_relaxed_heartbeat(self, relaxed_heartbeat: Option<Duration>) -> Self {
+        Self { relaxed_heartbeat, ..self }
     }
 
     /// Disables the `silent_after` check for the bridge's devices, because they may not respond to
@@ -59,8 +67,12 @@ impl DeviceBridge {
         let address = peer.and_then(|peer| peer.address);
         let remote_addr = address.map(|address| address.to_string()).unwrap_or_default();
         let socket = peer.map(|peer| peer.budget.clone()).unwrap_or_default();
-        let transport =
-            DeviceTransport { heartbeat: self.heartbeat, answers_pings: self.answers_pings, socket };
+        let transport = DeviceTransport {
+            heartbeat: self.heartbeat,
+            relaxed_heartbeat: self.relaxed_heartbeat,
+            answers_pings: self.answers_pings,
+            socket,
+        };
         let (connection, frames) = self.router.connect_over(&remote_addr, transport);
         let gone = CancellationToken::new();
         let (access, answers) = credential

@@ -112,7 +112,6 @@ fn router_config(settings: &Settings, certificates: &Certificates, events: &Even
     RouterConfig {
         node_name: settings.name.clone(),
         heartbeat_interval: settings.heartbeat_interval,
-        relaxed_heartbeat: settings.relaxed_heartbeat,
         max_heartbeat: settings.max_heartbeat,
         silent_after: settings.silent_after,
         reply_memory_bytes: settings.reply_memory_bytes,

@@ -196,7 +196,8 @@ pub(super) fn serve_devices(
     let bridge = |heartbeat| DeviceBridge::new(router.clone(), limits.devices, heartbeat);
     let (devices, admission) = (bridge(settings.websocket_heartbeat), access.admission().clone());
     let routes = WebSocketDevices { devices, admission, message_bytes }.routes();
-    let devices = DeviceApi::new(bridge(settings.heartbeat_interval), cluster, message_bytes);
+    let devices = bridge(settings.heartbeat_interval).with_relaxed_heartbeat(settings.relaxed_heartbeat);
+    let devices = DeviceApi::new(devices, cluster, message_bytes);
     let metrics = GrpcMetricsLayer::new(FILE_DESCRIPTOR_SET, &["rollcall.device.v1.DeviceService"]);
     let grpc = (metrics, DeadlineLayer, access).layer(GrpcRoutes::new(devices).prepare());
     let options = ServerOptions {

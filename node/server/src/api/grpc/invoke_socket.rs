@@ -5,7 +5,9 @@
 //! Binary messages are the stream's messages. Text messages carry what gRPC sends in headers,
 //! trailers and HTTP/2 pings, none of which a browser can access on a WebSocket.
 
-use std::{convert::Infallible, future::pending};
+mod partial_message;
+
+use std::{convert::Infallible, future::pending, time::Duration};
 
 use axum::{
     extract::{Request, State},
@@ -18,6 +20,7 @@ use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use metrics::counter;
 use rollcall_proto::{
     grpc_messages::{MessageReader, prefix},
     packed_frames::PACKED_FRAMES,
@@ -32,11 +35,19 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_tungstenite::tungstenite::{
     Error, Message,
-    protocol::{CloseFrame, frame::coding::CloseCode},
+    protocol::{
+        CloseFrame,
+        frame::{
+            Frame as SocketFrame,
+            coding::{CloseCode, Data, OpCode},
+        },
+    },
 };
+use tokio_util::io::InspectReader;
 use tonic::{Code, Status, body::Body, metadata::GRPC_CONTENT_TYPE};
 use tower::ServiceExt;
 
+use self::partial_message::PartialMessage;
 use super::{GRPC_ENCODING, INVOKE_STREAM, ReadTimeoutApplied, connect::GrpcServices};
 use crate::{
     access::{AccessDenied, Origins},
@@ -45,7 +56,8 @@ use crate::{
         read_ahead::ReadAhead,
         websocket_upgrade,
     },
-    limits::{KEEPALIVE_INTERVAL, WEBSOCKET_CALL_MESSAGES},
+    limits::{KEEPALIVE_INTERVAL, WEBSOCKET_CALL_MESSAGES, WEBSOCKET_FRAGMENT_BYTES},
+    telemetry::metric_names::REQUESTS_TOO_SLOW,
 };
 
 /// The path of the WebSocket.
@@ -61,6 +73,8 @@ pub(crate) struct InvokeSocket {
     pub(crate) origins: Origins,
     /// The size limit of a message.
     pub(crate) message_bytes: usize,
+    /// The base timeout for receiving a message. Large messages get additional time.
+    pub(crate) request_timeout: Duration,
 }
 
 /// Why a socket ends.
@@ -89,7 +103,13 @@ impl InvokeSocket {
         if let Some(status) = Status::from_header_map(response.headers()) {
             return Failure::from(&status).of_call().map(Into::into);
         }
-        tokio::spawn(run(upgrade, service.message_bytes, requests, response.into_body()));
+        tokio::spawn(run(
+            upgrade,
+            service.message_bytes,
+            service.request_timeout,
+            requests,
+            response.into_body(),
+        ));
         accepted.response(None)
     }
 }
@@ -101,7 +121,8 @@ fn grpc_request(mut head: Parts, messages: mpsc::Receiver<Bytes>) -> http::Reque
     head.headers.remove(GRPC_ENCODING);
     head.headers.insert(header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
     head.headers.insert(PACKED_FRAMES, HeaderValue::from_static("true"));
-    // The services receive only complete messages.
+    // The services receive only complete messages. `PartialMessage` enforces the timeout, and a
+    // single message always fits into `connection_bytes`.
     head.extensions.insert(ReadTimeoutApplied);
     let frames = ReceiverStream::new(messages).flat_map(|message| {
         let parts = [Bytes::copy_from_slice(&prefix(message.len())), message];
@@ -112,16 +133,29 @@ fn grpc_request(mut head: Parts, messages: mpsc::Receiver<Bytes>) -> http::Reque
 
 /// Transfers messages in both directions until either side ends the stream. Dropping `results`
 /// cancels the calls in flight.
-async fn run(upgrade: OnUpgrade, message_bytes: usize, requests: mpsc::Sender<Bytes>, results: Body) {
+async fn run(
+    upgrade: OnUpgrade,
+    message_bytes: usize,
+    request_timeout: Duration,
+    requests: mpsc::Sender<Bytes>,
+    results: Body,
+) {
     // The upgrade fails if the caller has disconnected.
     let Ok(upgraded) = upgrade.await else { return };
-    let socket = websocket_upgrade::open(ReadAhead::new(TokioIo::new(upgraded)), message_bytes).await;
+    let partial = PartialMessage::new(request_timeout);
+    let connection =
+        InspectReader::new(ReadAhead::new(TokioIo::new(upgraded)), |data| partial.add(data.len()));
+    let socket = websocket_upgrade::open(connection, message_bytes).await;
     let (mut sink, mut messages) = socket.split();
     let pinged = Notify::new();
     let end = tokio::select! {
         biased;
         end = write(&mut sink, results, &pinged, message_bytes) => end.unwrap_or(End::Closed),
-        end = read(&mut messages, requests, &pinged) => end,
+        end = read(&mut messages, requests, &pinged, &partial) => end,
+        () = partial.overdue() => {
+            counter!(REQUESTS_TOO_SLOW).increment(1);
+            failed(Reason::Deadline, &"a message arrived too slowly (see `request_timeout`)")
+        }
     };
     // Errors are ignored from here on, because the caller may already be gone.
     if let End::Error(status) = end {
@@ -140,9 +174,14 @@ async fn read(
     messages: &mut (impl Stream<Item = Result<Message, Error>> + Unpin),
     requests: mpsc::Sender<Bytes>,
     pinged: &Notify,
+    partial: &PartialMessage,
 ) -> End {
     loop {
-        match messages.next().await {
+        let message = messages.next().await;
+        if let Some(Ok(message)) = &message {
+            partial.completed(message);
+        }
+        match message {
             Some(Ok(Message::Binary(message))) => {
                 if requests.send(message).await.is_err() {
                     // The stream has ended, and the writer is about to report why.
@@ -208,7 +247,7 @@ async fn write(
             }
             loop {
                 match reader.next_message() {
-                    Ok(Some(message)) => sink.feed(Message::Binary(message)).await?,
+                    Ok(Some(message)) => feed_binary(sink, message).await?,
                     Ok(None) => break,
                     Err(error) => return Ok(failed(Reason::Internal, &error)),
                 }
@@ -217,6 +256,24 @@ async fn write(
             next = frame;
         }
         sink.flush().await?;
+    }
+}
+
+/// Queues a binary message, in fragments if it is large. tungstenite copies each frame into a write
+/// buffer that never shrinks.
+async fn feed_binary(
+    sink: &mut (impl Sink<Message, Error = Error> + Unpin),
+    mut message: Bytes,
+) -> Result<(), Error> {
+    let mut data = Data::Binary;
+    loop {
+        let fragment = message.split_to(message.len().min(WEBSOCKET_FRAGMENT_BYTES));
+        sink.feed(Message::Frame(SocketFrame::message(fragment, OpCode::Data(data), message.is_empty())))
+            .await?;
+        if message.is_empty() {
+            return Ok(());
+        }
+        data = Data::Continue;
     }
 }
 
