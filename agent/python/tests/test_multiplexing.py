@@ -7,6 +7,7 @@ import json
 import re
 import socket
 import time
+from types import SimpleNamespace
 
 import pytest
 from http_node import Answer, http_node
@@ -23,7 +24,7 @@ from stream_node import (
 
 import rollcall_gateway
 from rollcall_gateway import AsyncClient, Executed, NotExecuted, PerhapsExecuted
-from rollcall_gateway._caller import limits
+from rollcall_gateway._caller import call_stream, limits
 from rollcall_gateway._caller.stream_codec import REASONS, Failure, InvokeResponse, InvokeStreamResponse
 from rollcall_gateway._session.codec import encode
 
@@ -181,6 +182,35 @@ def test_stream_that_does_not_drain_leaves_calls_to_http() -> None:
         stream.transport.pause_reading()
         calls = [start(client, bytes(900_000)) for _ in range(50)]
         assert (await calls[-1]).payload == b"http"
+
+    play(script)
+
+
+@pytest.mark.parametrize(
+    ("begin", "middle", "end"),
+    [(b"\x81", b"\x7e", b"\x00\x01 "), (b"\x81\x03 ", b" ", b" "), (b"\x01\x01 ", b"\x8a\x00", b"\x80\x01 ")],
+    ids=["header", "payload", "fragments"],
+)
+def test_slowly_arriving_message_leaves_new_calls_to_http(begin, middle, end, monkeypatch) -> None:
+    clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
+    monkeypatch.setattr(call_stream, "time", clock)
+
+    async def script(node, client):
+        await opened(node, client)
+        stream = client._pools.existing().multiplexers[0].stream
+        routes = []
+        # The third step completes one message and starts the next, which restarts the timing.
+        for received, seconds in [(begin, 0.06), (middle, 0.06), (end + begin, 0.06), (middle, 0.06), (end, 0.5)]:
+            stream.get_buffer(-1)[: len(received)] = received
+            stream.buffer_updated(len(received))
+            clock.now += seconds
+            tag = stream.last_tag
+            call = start(client)
+            while not call.done() and stream.last_tag == tag:
+                await asyncio.sleep(0)
+            routes.append(call.result().payload if call.done() else b"stream")
+            call.cancel()
+        assert routes == [b"stream", b"http", b"stream", b"http", b"stream"]
 
     play(script)
 

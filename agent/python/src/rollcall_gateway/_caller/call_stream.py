@@ -60,11 +60,16 @@ class CallStream(WebSocket):
         #: check.
         self._silent_since: float | None = None
         self._pinged_at: float | None = None
+        #: When the incomplete incoming message started to arrive; None between messages.
+        self._incomplete_since: float | None = None
 
     def start(self, call: Invocation, timeout: float, deadline: float) -> asyncio.Future[StreamResult] | None:
         """Sends a call with the tag `last_tag`. Returns None if the call must go by HTTP instead."""
         pending = self._pending
         if not (self.is_open and self.is_writable) or len(pending) >= limits.STREAM_CALLS:
+            return None
+        # The result would have to wait behind a message that is arriving slowly.
+        if self._incomplete_since is not None and time.monotonic() - self._incomplete_since > limits.CONGESTED_AFTER:
             return None
         if timeout <= 0 or len(call.payload) > self._call_bytes:
             return None
@@ -115,6 +120,10 @@ class CallStream(WebSocket):
     def messages_received(self, messages: list[tuple[int, bytes]]) -> None:
         """Completes the calls whose results have arrived."""
         self._silent_since = None
+        if not self._reader.is_mid_message:
+            self._incomplete_since = None
+        elif messages or self._incomplete_since is None:
+            self._incomplete_since = time.monotonic()
         take = self._pending.pop
         try:
             for opcode, message in messages:

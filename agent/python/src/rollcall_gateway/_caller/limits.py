@@ -87,6 +87,8 @@ STREAM_CALLS = 10_000
 STREAM_CALL_BYTES = 1024 * 1024
 #: While a stream has this many unsent bytes, new calls go by HTTP.
 STREAM_BUFFER_BYTES = 4 * 1024 * 1024
+#: While an incoming message has been incomplete for longer than this, new calls go by HTTP.
+CONGESTED_AFTER = 0.1
 #: A batch is sent when it reaches either limit, so that the node can work while the next one fills.
 BATCH_BYTES = 64 * 1024
 BATCH_FRAMES = 32

@@ -81,6 +81,11 @@ class FrameReader:
         self._opcode = CONTINUATION
         self._fragments = bytearray()
 
+    @property
+    def is_mid_message(self) -> bool:
+        """True if a message has started to arrive, but is incomplete."""
+        return bool(self._partial or self._opcode)
+
     def feed(self, received: bytes | memoryview) -> list[tuple[int, bytes]]:
         """Consumes received bytes, and returns the opcode and payload of each message that they complete.
 
