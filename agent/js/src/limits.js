@@ -200,6 +200,8 @@ export const TOKEN_MARGIN = 5_000;
 export const RESENDS = 3;
 /** Interval at which a stream with calls in flight checks their deadlines and its liveness. */
 export const STREAM_TICK = 250;
+/** While an incoming message has been incomplete for longer than this, new calls use HTTP. */
+export const STREAM_CONGESTED_AFTER = 100;
 /** Time without incoming data after which a stream with calls in flight pings the node. */
 export const STREAM_PING_AFTER = 2_000;
 /** Time without incoming data after which a stream accepts no new calls. */

@@ -5,6 +5,11 @@ import type { WebSocketConstructor } from '../index.js';
 export interface Socket extends InstanceType<WebSocketConstructor> {
   /** The number of bytes received so far, including parts of incomplete messages. */
   readonly bytesReceived?: number;
+  /**
+   * The `performance.now()` at which the incomplete incoming message started to arrive, or
+   * `Infinity` between messages.
+   */
+  readonly incompleteSince?: number;
   /** Called when a full send buffer has emptied. */
   ondrain?: (() => void) | null;
   /** Writes the messages that were sent in this tick immediately. */

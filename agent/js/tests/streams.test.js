@@ -8,6 +8,7 @@ import { promisify } from 'node:util';
 import { gzipSync } from 'node:zlib';
 
 import { Client } from 'rollcall-gateway';
+import { WebSocket } from 'ws';
 
 import { Client as AnyClient } from '../src/client/client.js';
 import { REASONS } from '../src/client/failure_names.js';
@@ -314,7 +315,11 @@ test('an unresponsive stream is pinged and then gets no new calls, but its pendi
   assert.deepEqual([await later, (await call).value], ['stream', 'late']);
 });
 
-test('a stream that is slowly receiving a message is not treated as unresponsive', async (t) => {
+/**
+ * Like `startPendingCall`. `deliver` writes raw bytes to the stream, and waits until the client has
+ * read them.
+ */
+async function startRawStream(t) {
   const node = await serveStreams(t);
   const advance = freezeClock(t);
   let socket;
@@ -322,15 +327,69 @@ test('a stream that is slowly receiving a message is not treated as unresponsive
   client.call('g', 'a').catch(() => {});
   const stream = await node.accept();
   await stream.next();
-  for (const byte of [0x82, 100, 0, 0, 0, 0, 0, 0]) {
-    const before = socket.bytesReceived;
-    stream.tcp.write(Uint8Array.of(byte));
-    await until(() => socket.bytesReceived > before);
+  const deliver = async (...bytes) => {
+    const total = socket.bytesReceived + bytes.length;
+    stream.tcp.write(Uint8Array.from(bytes));
+    await until(() => socket.bytesReceived >= total);
+  };
+  return { node, advance, client, stream, deliver };
+}
+
+/** Like `route`, for a node whose test reads the calls. */
+async function routeOn(stream, client) {
+  const call = route(client);
+  const { length } = stream.messages;
+  let isSettled = false;
+  call.then(() => (isSettled = true), () => (isSettled = true));
+  await until(() => isSettled || stream.messages.length > length);
+  return isSettled ? call : 'stream';
+}
+
+test('a stream that is slowly receiving a message is not treated as unresponsive', async (t) => {
+  const { node, advance, client, stream, deliver } = await startRawStream(t);
+  for (const byte of [0x81, 6, 0, 0, 0, 0, 0, 0]) {
+    await deliver(byte);
     advance(1_000);
   }
   client.call('g', 'a').catch(() => {});
   await stream.next();
   assert.deepEqual([node.streams.length, stream.texts.length], [1, 0]);
+});
+
+for (const [name, start, middle, end] of [
+  ['a frame header', [0x81], [126], [0, 1, 32]],
+  ['a payload', [0x81, 3, 32], [32], [32]],
+  ['a fragmented message', [0x01, 1, 32], [0x8a, 0], [0x80, 1, 32]],
+]) {
+  test(`new calls use HTTP while ${name} arrives slowly`, async (t) => {
+    const { advance, client, stream, deliver } = await startRawStream(t);
+    const routes = [];
+    // The third step completes one message and starts the next, which restarts the timing.
+    for (const [bytes, ms] of [[start, 60], [middle, 60], [[...end, ...start], 60], [middle, 60], [end, 500]]) {
+      await deliver(...bytes);
+      advance(ms);
+      routes.push(await routeOn(stream, client));
+    }
+    assert.deepEqual(routes, ['stream', 'http', 'stream', 'http', 'stream']);
+  });
+}
+
+test('with a standard WebSocket, new calls use HTTP while a ping gets no response', async (t) => {
+  const node = await serveStreams(t);
+  const advance = freezeClock(t);
+  const client = new AnyClient(node.url, {}, { ...clientPlatform, openSocket: (url, protocol) => new WebSocket(url, protocol) });
+  const call = route(client);
+  const stream = await node.accept();
+  const frame = await stream.next();
+  advance(2_000);
+  await stream.texts.next('a ping');
+  const routes = [await routeOn(stream, client)];
+  advance(STREAM_TICK);
+  routes.push(await routeOn(stream, client));
+  stream.reply(frame);
+  await call;
+  routes.push(await routeOn(stream, client));
+  assert.deepEqual(routes, ['stream', 'http', 'stream']);
 });
 
 test('an idle stream is closed', async (t) => {
@@ -397,4 +456,17 @@ test('replies over HTTP are compressed unless compression is false', async (t) =
   await new Client(url, { multiplex: false, compression: false }).call('g', 'a', gzipSync(''));
   assert.match(requests[0].headers['accept-encoding'], /gzip/);
   assert.equal(requests.at(-1).headers['accept-encoding'], 'identity');
+});
+
+test('a truncated gzip reply over HTTP fails with REPLY_LOST', async (t) => {
+  const { url } = await serve(t, (response, { bytes }) => response.writeHead(200, {
+    'rollcall-request-id': 'r', 'rollcall-device-id': 'd1', 'content-type': 'text/plain', 'content-encoding': 'gzip',
+    'rollcall-uncompressed-bytes': bytes.readUInt32LE(bytes.length - 4),
+  }).end(bytes));
+  const client = new Client(url, { multiplex: false });
+  const text = `é${[...Array(30_000).keys()]}`;
+  for (const whole of ['', text]) assert.equal(await route(client, gzipSync(whole)), whole);
+  for (const missing of [1, 8, 30_000]) {
+    await assert.rejects(route(client, gzipSync(text).subarray(0, -missing)), { reason: 'REPLY_LOST', outcome: 'EXECUTED', deviceId: 'd1' });
+  }
 });

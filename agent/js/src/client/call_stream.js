@@ -12,7 +12,8 @@
 import { bytesOf } from '../bytes.js';
 import { describe } from '../errors.js';
 import {
-  ANSWER_TIMEOUT, HANDSHAKE_TIMEOUT, PACKET_BYTES, STREAM_BYTES, STREAM_CALLS, STREAM_PING_AFTER, STREAM_SILENT_AFTER, STREAM_TICK,
+  ANSWER_TIMEOUT, HANDSHAKE_TIMEOUT, PACKET_BYTES, STREAM_BYTES, STREAM_CALLS, STREAM_CONGESTED_AFTER, STREAM_PING_AFTER,
+  STREAM_SILENT_AFTER, STREAM_TICK,
 } from '../limits.js';
 import { decodeResults, PACKET, writeCall, writeCancel } from '../wire/invoke.js';
 import { startMessage } from '../wire/writer.js';
@@ -127,6 +128,16 @@ export class CallStream {
    */
   isStale(now) {
     return !this.#awaited && now - this.#activeAt > this.#idleTimeout + STREAM_SILENT_AFTER;
+  }
+
+  /**
+   * True if the result of a new call would have to wait behind a message that is arriving slowly.
+   * @param {number} now
+   */
+  isCongested(now) {
+    const since = this.#socket?.incompleteSince;
+    // A standard WebSocket hides incomplete messages, so the only sign is a late response to a ping.
+    return since === undefined ? this.#silentFor > STREAM_PING_AFTER : now - since > STREAM_CONGESTED_AFTER;
   }
 
   /**

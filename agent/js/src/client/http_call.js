@@ -64,7 +64,7 @@ async function readReply(response, url) {
   if (!headers.has('rollcall-request-id')) throw new CallError({ message: `${url} is not a Rollcall node: the response has no request id`, outcome: 'UNKNOWN' });
   const isDecompressed = headers.has('content-encoding');
   const reading = isDecompressed && body?.getReader ? readAll(body, REPLY_BYTES) : response.arrayBuffer().then((buffer) => new Uint8Array(buffer));
-  const payload = await reading.catch((cause) => {
+  const payload = await reading.then((bytes) => checkLength(bytes, header('uncompressed-bytes'))).catch((cause) => {
     const message = `the reply was truncated${isDecompressed ? ' or cannot be decompressed' : ''}: ${describe(cause)}`;
     throw new CallError({ message, reason: 'REPLY_LOST', outcome: 'EXECUTED', deviceId, cause });
   });
@@ -73,4 +73,16 @@ async function readReply(response, url) {
   const metadata = readMetadata(headers);
   if (isDecompressed && !GZIP_MAGIC.every((byte, at) => payload[at] === byte)) delete metadata[CONTENT_ENCODING];
   return { payload, contentType: headers.get('content-type') ?? '', metadata, deviceId, node: header('node'), requestId: header('request-id'), index: header('index') };
+}
+
+/**
+ * Returns a decompressed payload, or throws if its length differs from the one in the gzip trailer.
+ * The `fetch` of Node.js accepts a gzip stream that ends early, so the node copies the last four
+ * bytes of the stream into a header. In a complete stream, they are the length modulo 2^32.
+ * @param {Uint8Array} payload
+ * @param {string} expected the `rollcall-uncompressed-bytes` header, or '' if there is none
+ */
+function checkLength(payload, expected) {
+  if (expected && payload.length % 2 ** 32 !== Number(expected)) throw new Error(`its length of ${payload.length} bytes does not match the gzip trailer`);
+  return payload;
 }

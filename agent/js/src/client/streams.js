@@ -71,7 +71,7 @@ export class Streams {
     const bytes = callBytes(call);
     const isEligible = bytes <= STREAM_CALL_BYTES && (!call.minIndex || INDEX.test(call.minIndex)) && this.#outlives(token, deadline - now);
     const stream = isEligible && deadline > now && !signal?.aborted ? this.#streamFor(token, now) : undefined;
-    if (!stream) return 'http';
+    if (!stream || stream.isCongested(now)) return 'http';
     if (stream.messageBytes) return stream.hasRoom(bytes) ? stream.call(call, bytes, deadline, signal) : 'http';
     // Leave most of a short timeout to the call itself.
     const wait = Math.min(stream.openedAt + HANDSHAKE_WAIT - now, (deadline - now) / 4);

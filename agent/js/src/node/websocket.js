@@ -23,6 +23,7 @@ export class NodeWebSocket {
   readyState = 0;
   binaryType = 'arraybuffer';
   bytesReceived = 0;
+  incompleteSince = Infinity;
   /** @type {(() => void) | null} */
   onopen = null;
   /** @type {((event: { data: Uint8Array | string }) => void) | null} */
@@ -145,6 +146,8 @@ export class NodeWebSocket {
       } catch (error) {
         this.#fail(String(error));
       }
+      if (!reader.isMidMessage) this.incompleteSince = Infinity;
+      else if (this.incompleteSince === Infinity) this.incompleteSince = performance.now();
       this.#flushDue();
     });
     socket.resume();
@@ -158,6 +161,8 @@ export class NodeWebSocket {
    * @param {Uint8Array} payload
    */
   #take(socket, opcode, payload) {
+    // Control frames can arrive between the fragments of a message.
+    if (opcode < Opcode.CLOSE) this.incompleteSince = Infinity;
     if (opcode === Opcode.BINARY) this.onmessage?.({ data: payload });
     else if (opcode === Opcode.TEXT) this.onmessage?.({ data: Buffer.from(payload).toString() });
     else if (opcode === Opcode.PING && this.bufferedAmount > MESSAGE_BYTES) this.#fail('the server sends pings but does not read');

@@ -153,6 +153,11 @@ export class FrameReader {
     this.#onMessage = onMessage;
   }
 
+  /** True if a message has started to arrive, but is incomplete. */
+  get isMidMessage() {
+    return this.#headLength > 0 || this.#expected >= 0 || !!this.#fragmented;
+  }
+
   /**
    * Consumes `chunk` and reports the completed messages. Throws on a protocol violation.
    * @param {Uint8Array} chunk
