@@ -184,8 +184,10 @@ pub const MAX_HEARTBEAT: Duration = Duration::from_secs(300);
 pub const SILENT_AFTER: Duration = Duration::from_secs(3);
 /// Lower bound on a device's silence timeout, as a multiple of its connection's round-trip time.
 pub const SILENT_ROUND_TRIPS: u32 = 6;
-/// Upper bound on a round-trip time sample. Longer samples are clamped, because they indicate a
-/// stalled device rather than network latency.
+/// Round-trip times up to this are accepted from a single sample. They do not extend
+/// [`SILENT_AFTER`].
+pub const USUAL_ROUND_TRIP: Duration = Duration::from_millis(500);
+/// The longest round-trip time that is assumed for a device's network.
 pub const MAX_ROUND_TRIP: Duration = Duration::from_secs(2);
 /// The bandwidth (128 kbit/s) assumed when estimating how long payloads take to reach a device. The
 /// silence timeout is extended by that estimate, so that large payloads do not make a device on a

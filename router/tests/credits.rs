@@ -270,3 +270,17 @@ async fn reply_that_completes_while_it_waits_for_memory_gets_no_credit() {
     }
     assert!(devices[1].0.hears_nothing().await, "the request for memory should have been cancelled");
 }
+
+#[tokio::test(start_paused = true)]
+async fn device_that_vanishes_during_its_reply_releases_the_unused_memory() {
+    // There is credit for one reply and a half.
+    let cluster = Cluster::with(1, |config| config.reply_memory_bytes = 2 * LARGE).await;
+    let mut devices = begin_results(&cluster, 3).await;
+    let (mut first, _, tag) = devices.remove(0);
+    end_result(&mut first, tag).await;
+    let start = tokio::time::Instant::now();
+    // The second device gets the credit and never responds again.
+    credit(&mut devices[1].0, (LARGE - CHUNK_BYTES) as u64).await;
+    let waited = start.elapsed();
+    assert!((3..8).contains(&waited.as_secs()), "{waited:?}");
+}

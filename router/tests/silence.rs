@@ -152,9 +152,11 @@ async fn long_round_trips_extend_the_timeout() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     agent.answers_pings = false;
-    let Down::Ping(ping) = agent.next().await else { panic!("expected a ping") };
-    sleep(Duration::from_millis(1_200)).await;
-    let _ = agent.say(0, Up::Pong(device::Pong { number: ping.number })).await;
+    for _ in 0..3 {
+        let Down::Ping(ping) = agent.next().await else { panic!("expected a ping") };
+        sleep(Duration::from_millis(1_200)).await;
+        let _ = agent.say(0, Up::Pong(device::Pong { number: ping.number })).await;
+    }
     let _running = invoke(cluster.router(1), call_within("d", MINUTE));
     agent.next_call().await;
     sleep(Duration::from_secs(7)).await;
@@ -169,4 +171,31 @@ async fn detection_can_be_turned_off() {
     let _called = called_device(&cluster, 1).await;
     sleep(MINUTE / 2).await;
     assert_eq!(state(&cluster), SessionState::Ready);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_pause_does_not_extend_the_timeout() {
+    let cluster = Cluster::start(1).await;
+    let (mut agent, _running, _) = called_device(&cluster, 2).await;
+    sleep(Duration::from_secs(6)).await;
+    // This responds to the ping that was sent during the pause.
+    assert!(agent.hears_nothing().await);
+    assert_eq!(state(&cluster), SessionState::Ready);
+    let _running = invoke(cluster.router(1), call_within("d", MINUTE));
+    agent.next_call().await;
+    sleep(Duration::from_secs(4)).await;
+    assert_eq!(state(&cluster), SessionState::Silent);
+}
+
+#[tokio::test(start_paused = true)]
+async fn heartbeat_timeout_allows_for_a_large_payload_on_a_slow_link() {
+    let cluster = Cluster::start(1).await;
+    let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
+    let _running =
+        invoke(cluster.router(1), Call { payload: vec![7; 600_000].into(), ..call_within("d", MINUTE) });
+    agent.next_call().await;
+    sleep(Duration::from_secs(15)).await;
+    assert_eq!(state(&cluster), SessionState::Ready);
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(state(&cluster), SessionState::Detached);
 }

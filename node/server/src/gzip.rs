@@ -27,7 +27,11 @@ pub(crate) fn is_accepted(headers: &HeaderMap) -> bool {
     let values = headers.get_all(ACCEPT_ENCODING).into_iter().filter_map(|value| value.to_str().ok());
     values.flat_map(|value| value.split(',')).any(|coding| {
         let (name, quality) = coding.split_once(';').unwrap_or((coding, ""));
-        let quality = quality.trim().strip_prefix("q=").and_then(|quality| quality.parse::<f32>().ok());
+        let quality = quality
+            .trim()
+            .strip_prefix(['q', 'Q'])
+            .and_then(|rest| rest.strip_prefix('='))
+            .and_then(|quality| quality.parse::<f32>().ok());
         name.trim().eq_ignore_ascii_case("gzip") && quality != Some(0.0)
     })
 }
@@ -192,6 +196,11 @@ pub(crate) mod tests {
         let accepts =
             |value: &str| is_accepted(&HeaderMap::from_iter([(ACCEPT_ENCODING, value.parse().unwrap())]));
         assert!(accepts("gzip, deflate") && accepts("br;q=1.0, GZIP;q=0.8"));
-        assert!(!accepts("gzip;q=0") && !accepts("identity") && !is_accepted(&HeaderMap::new()));
+        assert!(
+            !accepts("gzip;q=0")
+                && !accepts("gzip; Q=0.0")
+                && !accepts("identity")
+                && !is_accepted(&HeaderMap::new())
+        );
     }
 }

@@ -96,6 +96,8 @@ async fn http_maps_compression_to_standard_headers() {
         let (head, body) = response.expect("the request should succeed").into_parts();
         let body = body.collect().await.expect("failed to read the body").to_bytes();
         assert_eq!(head.headers.contains_key("content-encoding"), is_compressed, "{accepted}");
+        let length = head.headers.get("rollcall-uncompressed-bytes");
+        assert_eq!(length, is_compressed.then(|| json(100).len().into()).as_ref());
         assert!(!head.headers.contains_key(format!("rollcall-meta-{MARKER}")));
         assert_eq!(if is_compressed { gunzip(&body) } else { body }, json(100));
     }

@@ -132,6 +132,11 @@ impl Assembly {
         }
     }
 
+    /// Returns the number of bytes received so far.
+    pub fn received(&self) -> u64 {
+        self.payload.len()
+    }
+
     /// Returns the parts received so far.
     pub fn into_payload(self) -> Payload {
         self.payload

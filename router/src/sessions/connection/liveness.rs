@@ -16,7 +16,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::limits;
+use super::slot::PayloadKey;
+use crate::{limits, sessions::device::calls::Tag};
 
 /// The liveness state of one connection. It performs no I/O and reads no clock.
 #[derive(Debug)]
@@ -25,6 +26,8 @@ pub(crate) struct Liveness {
     /// The estimated time by which the payloads written so far will have reached the device,
     /// assuming a bandwidth of `limits::SLOW_LINK_BYTES_PER_SECOND`.
     delivered_by: Instant,
+    /// The call that the most recent large frame belongs to. No call has the tag 0.
+    last_large: PayloadKey,
     /// The total size of the small frames written since the last frame arrived. Unlike large ones,
     /// they are forgotten on any response, or a busy device would always get the longest timeout.
     small_bytes: u32,
@@ -54,7 +57,13 @@ pub(crate) enum LivenessAction {
 
 impl Liveness {
     pub(crate) fn new(now: Instant) -> Self {
-        Self { phase: Phase::Responsive, delivered_by: now, small_bytes: 0, reads: 0 }
+        Self {
+            phase: Phase::Responsive,
+            delivered_by: now,
+            last_large: (0, Tag(0)),
+            small_bytes: 0,
+            reads: 0,
+        }
     }
 
     pub(crate) fn is_silent(&self) -> bool {
@@ -66,19 +75,33 @@ impl Liveness {
         matches!(self.phase, Phase::Waiting { .. } | Phase::Probing { .. })
     }
 
-    /// Records that a call was written. `reads` returns the socket's read counter.
-    pub(crate) fn call_written(&mut self, now: Instant, reads: impl FnOnce() -> u32) {
+    /// Starts the timeout, unless it is running or has expired. `reads` returns the socket's read counter.
+    pub(crate) fn expect_response(&mut self, now: Instant, reads: impl FnOnce() -> u32) {
         if self.phase == Phase::Responsive {
             self.phase = Phase::Waiting { since: now };
             self.reads = reads();
         }
     }
 
-    /// Records that a frame of about `bytes` was written.
-    pub(crate) fn frame_written(&mut self, bytes: usize, now: Instant) {
+    /// Returns `true` if large payloads may still be on their way to the device, ahead of any ping.
+    pub(crate) fn is_delivering(&self, now: Instant) -> bool {
+        now < self.delivered_by
+    }
+
+    /// Records that the result of `call` has begun to arrive, which proves that its payload and
+    /// everything before it was delivered.
+    pub(crate) fn result_received(&mut self, call: PayloadKey, now: Instant) {
+        if self.last_large == call {
+            self.delivered_by = now;
+        }
+    }
+
+    /// Records that a frame of about `bytes` was written for `call`.
+    pub(crate) fn frame_written(&mut self, call: PayloadKey, bytes: usize, now: Instant) {
         if bytes < limits::SMALL_FRAME_BYTES {
             self.small_bytes = self.small_bytes.saturating_add(bytes as u32);
         } else {
+            self.last_large = call;
             self.delivered_by = delivery_time(self.delivered_by.max(now), bytes as u64, now);
         }
     }
@@ -128,6 +151,8 @@ fn delivery_time(start: Instant, bytes: u64, now: Instant) -> Instant {
 mod tests {
     use super::*;
 
+    const CALL: PayloadKey = (1, Tag(1));
+
     /// Checks every 100 ms for a minute, with a timeout of 3 s. Before each check, `input` may
     /// change the state and returns the socket's read counter. Returns the actions and their times.
     fn run(mut input: impl FnMut(&mut Liveness, u64, Instant) -> u32) -> Vec<(u64, LivenessAction)> {
@@ -144,8 +169,8 @@ mod tests {
     #[test]
     fn further_calls_do_not_delay_the_verdict() {
         let actions = run(|liveness, _, now| {
-            liveness.call_written(now, || 0);
-            liveness.frame_written(100, now);
+            liveness.expect_response(now, || 0);
+            liveness.frame_written(CALL, 100, now);
             0
         });
         assert_eq!(actions, [(1_000, LivenessAction::Ping), (3_000, LivenessAction::MarkSilent)]);
@@ -155,7 +180,7 @@ mod tests {
     fn slow_handler_costs_one_ping() {
         let actions = run(|liveness, ms, now| {
             match ms {
-                0 => liveness.call_written(now, || 0),
+                0 => liveness.expect_response(now, || 0),
                 2_900 => assert!(!liveness.frame_received()),
                 _ => {}
             }
@@ -169,8 +194,8 @@ mod tests {
         for (bytes, verdict) in [(64_000, 6_000), (16_000_000, 18_000)] {
             let actions = run(|liveness, ms, now| {
                 if ms == 0 {
-                    liveness.call_written(now, || 0);
-                    liveness.frame_written(bytes, now);
+                    liveness.expect_response(now, || 0);
+                    liveness.frame_written(CALL, bytes, now);
                 }
                 0
             });
@@ -183,11 +208,26 @@ mod tests {
         for (responds, verdict) in [(false, 6_000), (true, 3_000)] {
             let actions = run(|liveness, ms, now| {
                 if ms == 0 {
-                    (0..64).for_each(|_| liveness.frame_written(1_000, now));
+                    (0..64).for_each(|_| liveness.frame_written(CALL, 1_000, now));
                     if responds {
                         liveness.frame_received();
                     }
-                    liveness.call_written(now, || 0);
+                    liveness.expect_response(now, || 0);
+                }
+                0
+            });
+            assert_eq!(actions.last(), Some(&(verdict, LivenessAction::MarkSilent)));
+        }
+    }
+
+    #[test]
+    fn answered_payload_does_not_extend_the_timeout() {
+        for (answered, verdict) in [(CALL, 3_000), ((1, Tag(2)), 18_000)] {
+            let actions = run(|liveness, ms, now| {
+                if ms == 0 {
+                    liveness.frame_written(CALL, 2_000_000, now);
+                    liveness.result_received(answered, now);
+                    liveness.expect_response(now, || 0);
                 }
                 0
             });
@@ -198,7 +238,7 @@ mod tests {
     #[test]
     fn partial_frame_keeps_the_device_alive_while_bytes_arrive() {
         let actions = run(|liveness, ms, now| {
-            liveness.call_written(now, || 0);
+            liveness.expect_response(now, || 0);
             (ms.min(20_000) / 2_000) as u32
         });
         let verdicts: Vec<_> =

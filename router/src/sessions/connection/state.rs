@@ -24,6 +24,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use rollcall_proto::device::{self, CloseCode, attach_response::Frame};
 use rollcall_registry::{model::ids::Epoch, rng::SeededMap};
 use rollcall_session::ReceiveCredit;
+use rollcall_transport::ConnectionBudget;
 use tokio::time::Instant;
 
 pub(crate) use self::{detached::Location, writing::WriteStep};
@@ -78,7 +79,11 @@ enum Phase {
 /// The protocol state of one device connection.
 pub(crate) struct State {
     context: Arc<RouterContext>,
-    transport: DeviceTransport,
+    /// Interval between pings.
+    heartbeat: Duration,
+    /// See [`DeviceTransport::answers_pings`].
+    answers_pings: bool,
+    socket: ConnectionBudget,
     phase: Phase,
     slots: SeededMap<u32, Slot>,
     /// The slots that may have pending timers. Most devices are idle, and the sweep skips their
@@ -98,7 +103,7 @@ pub(crate) struct State {
     liveness: Liveness,
     /// Whether the connection is on the host's list for [`Self::check_silence`].
     is_watched: bool,
-    /// The smoothed round-trip time of pings, or `None` before the first pong.
+    /// The recent round-trip time of pings, or `None` before the first pong.
     round_trip: Option<Duration>,
     openings: u64,
     pings: u64,
@@ -123,7 +128,9 @@ impl State {
     ) -> Self {
         Self {
             context,
-            transport,
+            heartbeat: transport.heartbeat,
+            answers_pings: transport.answers_pings,
+            socket: transport.socket,
             phase: Phase::AwaitingHello,
             slots: SeededMap::default(),
             timed: BTreeSet::new(),

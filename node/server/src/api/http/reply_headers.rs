@@ -33,6 +33,9 @@ pub(super) fn each(reply: &HttpReply, mut header: impl FnMut(&str, Arguments<'_>
     }
     if *is_gzip {
         header("content-encoding", format_args!("gzip"));
+        // Repeat the length from the gzip trailer, because some clients accept a truncated stream.
+        let length = reply.payload.last_chunk().map_or(u32::MAX, |length| u32::from_le_bytes(*length));
+        header("rollcall-uncompressed-bytes", format_args!("{length}"));
     }
     match form {
         MetadataForm::List if reply.headers.metadata().next().is_none() => {}

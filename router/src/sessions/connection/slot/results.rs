@@ -65,9 +65,7 @@ pub(crate) enum ResultMemory {
     Awaited {
         _cancel: oneshot::Sender<Infallible>,
     },
-    Reserved {
-        _reservation: Reservation,
-    },
+    Reserved(Reservation),
 }
 
 /// The result of handling a frame.
@@ -161,6 +159,23 @@ impl OpenSlot {
         partial.map(|partial| &mut partial.memory)
     }
 
+    pub(crate) fn has_partial_results(&self) -> bool {
+        !self.results.is_empty()
+    }
+
+    /// Reduces each partial result's reservation to the bytes that have arrived, so that a device
+    /// that has vanished does not make others wait.
+    pub(crate) fn release_unused_memory(&mut self) {
+        for partial in self.results.values_mut() {
+            if let (ResultMemory::Reserved(reservation), Some(assembly)) =
+                (&mut partial.memory, &partial.assembly)
+            {
+                let unused = reservation.num_permits().saturating_sub(assembly.received() as usize);
+                drop(reservation.split(unused));
+            }
+        }
+    }
+
     /// Frees the memory of the partial results that no caller is waiting for. A device that never
     /// completes a result can therefore hold the node's memory only until the call's deadline.
     pub(crate) fn discard_abandoned_results(
@@ -173,7 +188,7 @@ impl OpenSlot {
                 let key = (self.live.slot, *tag);
                 receiving.end(key);
                 let memory = std::mem::replace(&mut partial.memory, ResultMemory::None);
-                if !matches!(memory, ResultMemory::Reserved { .. }) && flow == Flow::OnCredit {
+                if !matches!(memory, ResultMemory::Reserved(_)) && flow == Flow::OnCredit {
                     receiving.let_pass(key, partial.chunk_bytes);
                 }
             }

@@ -47,7 +47,7 @@ impl State {
     /// Frees `slot` and detaches its session, which the agent may resume later.
     pub(crate) fn leave(&mut self, slot: u32, code: CloseCode, now: Instant, effects: &mut Effects) {
         let Some(Slot::Open(mut open)) = self.slots.remove(&slot) else { return };
-        let until = now + self.context.config.resume_window_at(self.transport.heartbeat);
+        let until = now + self.context.config.resume_window_at(self.heartbeat);
         open.suspend(until, &mut self.outbox, effects, &mut self.receiving);
         self.forget_calls_of(slot);
         self.expect_late_events(slot, &open, code);

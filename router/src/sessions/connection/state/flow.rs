@@ -45,7 +45,7 @@ impl State {
     /// Attaches `reservation` to its result and sends the credit, if the result is still arriving.
     pub(crate) fn reserved(&mut self, key: PayloadKey, bytes: u64, reservation: Reservation) {
         if let Some(memory) = result_memory(&mut self.slots, key) {
-            *memory = ResultMemory::Reserved { _reservation: reservation };
+            *memory = ResultMemory::Reserved(reservation);
             self.send_credit(key, bytes);
         }
     }

@@ -65,6 +65,7 @@ impl State {
             Phase::AwaitingHello => self.close_without_hello(now, effects),
             Phase::Talking => {
                 let (part, missing) = ((result.slot, result.tag), result.missing());
+                self.liveness.result_received(part, now);
                 self.hear(result.slot, now, effects, |slot, inbox| slot.result(result, inbox));
                 if self.outbox.flow() == Flow::OnCredit {
                     self.receiving.let_pass(part, missing);
@@ -156,10 +157,10 @@ impl State {
         let config = &self.context.config;
         if let Some(requested) = hello.heartbeat_interval.and_then(from_proto).filter(|time| !time.is_zero())
         {
-            let longest = config.max_heartbeat.max(self.transport.heartbeat);
-            self.transport.heartbeat = requested.max(config.heartbeat_interval).min(longest);
+            let longest = config.max_heartbeat.max(self.heartbeat);
+            self.heartbeat = requested.max(config.heartbeat_interval).min(longest);
         }
-        let heartbeat = self.transport.heartbeat;
+        let heartbeat = self.heartbeat;
         let welcome = Welcome {
             credit: hello.credit,
             heartbeat_interval: heartbeat.try_into().ok(),

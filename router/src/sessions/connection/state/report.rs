@@ -30,7 +30,7 @@ impl State {
             state,
             connected_for: now.saturating_duration_since(open.live.since),
             silent_for: self.silence(now),
-            heartbeat: self.transport.heartbeat,
+            heartbeat: self.heartbeat,
             running: open.device.occupied(),
             waiting: u32::try_from(open.device.queued()).unwrap_or(u32::MAX),
             capacity: open.device.limit(now),

@@ -9,12 +9,12 @@ use crate::{
 };
 
 impl State {
-    /// Starts the silence timeout after a call was written, unless silence detection is disabled.
+    /// Starts waiting for a sign of life, because a call was written or a result is incomplete.
     pub(super) fn expect_response(&mut self, now: Instant, effects: &mut Effects) {
-        if !self.transport.answers_pings || self.context.config.silent_after.is_none() {
+        if !self.answers_pings || self.context.config.silent_after.is_none() {
             return;
         }
-        self.liveness.call_written(now, || self.transport.socket.reads());
+        self.liveness.expect_response(now, || self.socket.reads());
         if !std::mem::replace(&mut self.is_watched, true) {
             effects.requests.push(Request::WatchForSilence);
         }
@@ -31,11 +31,13 @@ impl State {
         }
     }
 
-    /// Updates the smoothed round-trip time if the pong's `number` matches the latest ping.
+    /// Updates the round-trip time if the pong's `number` matches the latest ping.
     pub(super) fn pong_received(&mut self, number: u64, now: Instant) {
         if number != 0 && number == self.pings {
-            let sample = now.saturating_duration_since(self.last_ping).min(limits::MAX_ROUND_TRIP);
-            self.round_trip = Some(self.round_trip.map_or(sample, |smoothed| (smoothed * 3 + sample) / 4));
+            // Let the estimate at most double, so that one pause of the device does not inflate it.
+            let limit = (self.round_trip.unwrap_or_default() * 2)
+                .clamp(limits::USUAL_ROUND_TRIP, limits::MAX_ROUND_TRIP);
+            self.round_trip = Some(now.saturating_duration_since(self.last_ping).min(limit));
         }
     }
 
@@ -47,7 +49,7 @@ impl State {
         }
         let round_trips = self.round_trip.unwrap_or_default() * limits::SILENT_ROUND_TRIPS;
         let timeout = self.context.config.silent_after.unwrap_or_default().max(round_trips);
-        match self.liveness.check(timeout, self.transport.socket.reads(), now) {
+        match self.liveness.check(timeout, self.socket.reads(), now) {
             Some(LivenessAction::Ping) => self.probe(now),
             Some(LivenessAction::MarkSilent) if !self.is_ending() => self.mark_silent(now, effects),
             Some(LivenessAction::MarkSilent) | None => {}

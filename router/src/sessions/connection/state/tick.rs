@@ -10,11 +10,12 @@ impl State {
     /// Closes the connection if it has been silent or stalled for two heartbeat intervals.
     /// Otherwise sends a ping if one is due and runs the timers of its slots.
     pub(crate) fn tick(&mut self, sweep: Sweep, now: Instant, effects: &mut Effects) {
-        let interval = self.transport.heartbeat;
+        let interval = self.heartbeat;
         if self.is_ending() {
             return;
         }
-        if sweep == Sweep::Strict && self.silence(now) >= interval * 2 {
+        // On a slow link, pings wait behind large payloads.
+        if sweep == Sweep::Strict && self.silence(now) >= interval * 2 && !self.liveness.is_delivering(now) {
             return self.close_with(
                 CloseCode::Heartbeat,
                 "heartbeat timeout: no frame received for two heartbeat intervals".to_owned(),
@@ -33,10 +34,15 @@ impl State {
             self.probe(now);
         }
         self.tick_closed_slots(now, effects);
+        let mut expects_chunks = false;
         for slot in std::mem::take(&mut self.timed) {
             if let Some(Slot::Open(open)) = self.slots.get_mut(&slot) {
                 open.tick(now, &mut self.outbox, effects);
                 open.discard_abandoned_results(self.outbox.flow(), &mut self.receiving);
+                expects_chunks |= open.has_partial_results();
+                if self.liveness.is_silent() {
+                    open.release_unused_memory();
+                }
                 open.publish();
                 if open.needs_ticks(now) {
                     self.timed.insert(slot);
@@ -47,6 +53,9 @@ impl State {
         // Every slot with calls is in `timed`, so an empty set means that no result can arrive.
         if self.timed.is_empty() {
             self.release_window();
+        }
+        if expects_chunks {
+            self.expect_response(now, effects);
         }
     }
 

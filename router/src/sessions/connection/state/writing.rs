@@ -79,7 +79,7 @@ impl State {
         match next {
             Next::Control(frame) => Some(OutgoingFrame::Other(frame)),
             Next::Chunk { key: (slot, tag), data, last } => {
-                self.liveness.frame_written(data.len(), step.now);
+                self.liveness.frame_written((slot, tag), data.len(), step.now);
                 Some(OutgoingFrame::Chunk(OutgoingChunk { slot, tag, data, last }))
             }
             Next::Small((slot, tag)) => {
@@ -92,7 +92,7 @@ impl State {
                     return None;
                 };
                 let bytes = call.payload.len() + call.delivery.headers.bytes() + limits::CALL_FRAME_BYTES;
-                self.liveness.frame_written(bytes, now);
+                self.liveness.frame_written((slot, tag), bytes, now);
                 self.expect_response(now, effects);
                 Some(OutgoingFrame::Call(call))
             }
