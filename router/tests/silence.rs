@@ -194,7 +194,10 @@ async fn heartbeat_timeout_allows_for_a_large_payload_on_a_slow_link() {
     let _running =
         invoke(cluster.router(1), Call { payload: vec![7; 600_000].into(), ..call_within("d", MINUTE) });
     agent.next_call().await;
-    sleep(Duration::from_secs(15)).await;
+    // The transport takes the pings, but they do not reach the device.
+    agent.answers_pings = false;
+    let take_pings = async { while agent.next_frame().await.is_some() {} };
+    assert!(timeout(Duration::from_secs(15), take_pings).await.is_err(), "the connection should stay open");
     assert_eq!(state(&cluster), SessionState::Ready);
     sleep(Duration::from_secs(3)).await;
     assert_eq!(state(&cluster), SessionState::Detached);
