@@ -33,18 +33,18 @@ use crate::{
 };
 
 /// The number of calls to each of the two devices, and also their capacity. The node therefore
-/// writes calls until flow control blocks it, which happens after three calls on a stream that is
-/// not read.
+/// writes calls until flow control blocks it, because their payloads exceed the HTTP/2 window of a
+/// stream that is not read.
 const CALLS: u32 = 60;
-const PAYLOAD_BYTES: usize = 20_000;
+const PAYLOAD_BYTES: usize = 60_000;
 /// The delay between these calls, so that sending them does not slow down other calls.
 const PACE: Duration = Duration::from_millis(5);
 /// The timeout of calls to the two devices. It exceeds two heartbeats, after which the node has
 /// dropped the device that does not read.
-const TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 3, nanos: 0 };
+const TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 4, nanos: 0 };
 /// The baseline phase lasts as long as the failing calls, so that both phases have similar sample
 /// counts.
-const BASELINE_DURATION: Duration = Duration::from_secs(3);
+const BASELINE_DURATION: Duration = Duration::from_secs(4);
 /// The slow device's delay per frame.
 const READ_DELAY: Duration = Duration::from_millis(50);
 /// The interval of the non-reading device's pongs, shorter than the node's ping interval.
