@@ -121,7 +121,8 @@ mod tests {
             parameters.as_array().unwrap().iter().map(|parameter| &parameter["name"]).collect();
         for field in API.get_message_by_name("rollcall.v1.InvokeRequest").unwrap().fields() {
             let name = match field.name() {
-                "payload" | "content_type" => continue,
+                // These are the body and standard headers, which are not parameters.
+                "payload" | "content_type" | "accept_gzip" => continue,
                 "metadata" => "rollcall-metadata",
                 name => name,
             };

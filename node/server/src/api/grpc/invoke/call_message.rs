@@ -120,7 +120,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn decoding_matches_generated_decoder(requests in prop::collection::vec(request(), 1..3), further in 15..99_u32) {
+        fn decoding_matches_generated_decoder(requests in prop::collection::vec(request(), 1..3), further in 16..99_u32) {
             let mut bytes = Vec::new();
             for request in requests {
                 // Concatenated messages decode as one message with repeated fields.
