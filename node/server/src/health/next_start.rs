@@ -1,5 +1,5 @@
-//! Predicts whether a node would start with the given settings, and finds certificates that expire
-//! soon. It reads the configured files but modifies nothing.
+//! Predicts whether a node would start with the given settings, and finds mistakes in its
+//! certificates and access rules. It reads the configured files but modifies nothing.
 
 use std::{
     net::{IpAddr, TcpListener},
@@ -10,7 +10,8 @@ use std::{
 use rollcall_registry::storage::identity;
 
 use crate::{
-    config::Settings,
+    access::lint,
+    config::{AccessSource, Settings},
     limits::EXPIRES_SOON,
     security::{self, Certificates},
     webhook::WebhookTargets,
@@ -21,7 +22,7 @@ use crate::{
 pub struct NextStart {
     /// Errors that would prevent the start, and definite misconfigurations.
     pub problems: Vec<String>,
-    /// Certificates that expire within [`EXPIRES_SOON`].
+    /// Probable mistakes, and certificates that expire within [`EXPIRES_SOON`].
     pub warnings: Vec<String>,
 }
 
@@ -35,8 +36,15 @@ impl NextStart {
         if let Ok(access) = &access {
             found.problems.extend(access.problems());
         }
+        if let AccessSource::File(path) = &settings.security.access {
+            found.warnings.extend(lint(&rollcall_transport::read_text(path).unwrap_or_default()));
+        }
         match &certificates {
             Ok(certificates) => {
+                found
+                    .problems
+                    .extend(settings.security.peers.iter().flat_map(security::lint::peer_certificate));
+                found.warnings.extend(security::lint::server_certificate(certificates, settings));
                 for (listener, end) in certificates.ends() {
                     found.note_expiry(&format!("a certificate or CA of the `{listener}` listener"), end, now);
                 }

@@ -2,6 +2,7 @@
 //! peer is the node that it claims to be.
 
 mod certificates;
+pub(crate) mod lint;
 mod peer_names;
 mod renewal;
 mod sender;
