@@ -10,7 +10,7 @@ use super::limits::{CALM_DEVICES, CALM_IN_FLIGHT, CALM_RATE};
 #[derive(Debug, Clone, Default)]
 pub struct TargetCluster {
     pub id: String,
-    /// Whether the cluster has no access rules.
+    /// Whether anyone may administer the cluster without credentials.
     pub is_open: bool,
     /// Empty if the caller may not list the nodes.
     pub nodes: Vec<Node>,
@@ -30,8 +30,8 @@ pub struct Demand {
 }
 
 impl TargetCluster {
-    /// Returns whether this is a local development cluster like that of `rollcall dev`: it has no
-    /// access rules and advertises only loopback addresses, so no other machine can be using it.
+    /// Returns whether this is a local development cluster like that of `rollcall dev`: it needs
+    /// no credentials and advertises only loopback addresses, so no other machine can be using it.
     pub fn is_for_trials(&self) -> bool {
         let is_local =
             |address: &str| address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback());

@@ -5,7 +5,7 @@ use std::{net::TcpListener, path::Path};
 use anyhow::{bail, ensure};
 use rand::Rng;
 
-use super::{DevArgs, limits, terminal::Terminal};
+use super::{DevArgs, access_rules, limits, terminal::Terminal};
 
 /// The names and ports of all nodes.
 #[derive(Debug, Clone)]
@@ -109,6 +109,8 @@ impl Layout {
             ("--device-addr", listen(node.device)),
             ("--peer-addr", listen(node.peer)),
             ("--http-addr", listen(node.http)),
+            ("--advertise-device-addr", listen(node.device)),
+            ("--access", home.join(access_rules::FILE).display().to_string()),
             ("--drain-grace", limits::DRAIN_GRACE.to_owned()),
             ("--allowed-origins", limits::ALLOWED_ORIGINS.to_owned()),
         ];

@@ -5,6 +5,7 @@
 //! each node, prints commands to try, and then reports changes until it is interrupted.
 //! `rollcall serve` does not depend on this module.
 
+mod access_rules;
 mod children;
 mod demo_calls;
 mod demo_devices;
@@ -66,6 +67,7 @@ pub async fn run(args: DevArgs) -> anyhow::Result<ExitCode> {
         None => Layout::on_usual_ports(&args, &terminal)?,
     };
     let home = DataFolder::open(args.data_dir.as_deref())?;
+    access_rules::create(home.path())?;
     terminal.say(format!("starting three local nodes; data and logs are in {}", home.path().display()));
     // Install the signal handlers before starting any process, so that a signal leaves no orphans.
     let mut interrupt = Interrupt::catch()?;
