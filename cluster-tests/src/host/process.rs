@@ -141,8 +141,9 @@ impl Drop for Process {
     }
 }
 
-/// Removes `ROLLCALL_*` variables from a command's environment.
+/// Removes `ROLLCALL_*` variables from a command's environment, and hides the user's saved contexts.
 pub(crate) fn forget_settings(command: &mut Command) {
+    command.env("XDG_CONFIG_HOME", "/nonexistent");
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("ROLLCALL_") {
             command.env_remove(name);

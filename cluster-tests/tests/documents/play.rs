@@ -56,6 +56,7 @@ pub(crate) async fn run(block: &Block, how: &str, meaning: &Meaning, folder: &Pa
     if let Some(addr) = meaning.get("http://127.0.0.1:7400") {
         command.env("ROLLCALL_ADDR", addr);
     }
+    command.env("XDG_CONFIG_HOME", folder.join("config"));
     let (log, answers) = (folder.join("output"), folder.join("answers"));
     fs::write(&answers, "yes\n")?;
     let output = File::create(&log)?;

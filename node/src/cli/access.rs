@@ -18,7 +18,11 @@ use super::{
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall access get --output json",
-    "rollcall access set access.toml --etag 00000000000000a1",
+    concat!(
+        r#"printf '%s\n' '[[roles]]' 'name = "all"' 'members = ["anyone"]' '[[roles.allow]]' "#,
+        r#"'may = ["invoke", "read", "watch", "administer", "attach"]' "#,
+        r#"{namespaces,groups,actions,devices}' = ["*"]' > access.toml && rollcall access set access.toml"#
+    ),
     "rollcall access clear",
 ];
 
@@ -27,6 +31,8 @@ pub enum AccessCommand {
     /// Print the stored access rules.
     Get(Common),
     /// Store access rules in the cluster, immediately overriding every node's local file.
+    ///
+    /// Warns about rules that can never match.
     Set {
         /// Access rules file, in the same format as for the `access` setting
         #[arg(value_name = "FILE")]
@@ -60,7 +66,13 @@ impl AccessCommand {
     pub(super) async fn run(self) -> Result<(), CliError> {
         match self {
             Self::Get(common) => common.get().await,
-            Self::Set { file, etag, common } => common.set(read(&file)?, etag).await,
+            Self::Set { file, etag, common } => {
+                let text = read(&file)?;
+                for warning in rollcall_server::access::lint(&text) {
+                    output::tell(&format!("rollcall: warning: {warning}"));
+                }
+                common.set(text, etag).await
+            }
             Self::Clear { etag, common } => common.set(String::new(), etag).await,
         }
     }

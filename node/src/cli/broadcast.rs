@@ -12,14 +12,16 @@ use rollcall_proto::{
 use serde_json::{Value, json};
 
 use super::{
-    CliError, client, format,
+    CliError,
+    advice::names::{self, Names},
+    client, format,
     invoke::milliseconds,
     output::{self, Format, Output},
     payload_args::PayloadArgs,
 };
 
 /// Examples shown in `--help`.
-pub(super) const EXAMPLES: &[&str] = &["rollcall broadcast sign reload --rate 100 --device-timeout 5s"];
+pub(super) const EXAMPLES: &[&str] = &["rollcall broadcast demo echo hello --rate 100 --device-timeout 5s"];
 
 /// The group argument that matches all groups.
 const ANY_GROUP: &str = "*";
@@ -61,6 +63,8 @@ impl Broadcast {
     pub(super) async fn run(self) -> Result<ExitCode, CliError> {
         let (nodes, form) = (self.nodes.clone(), self.output.output);
         let (client, request) = (nodes.client()?, self.request().await?);
+        let (namespace, group, action) =
+            (request.namespace.clone(), request.group.clone(), request.action.clone());
         let mut answers = match client.broadcast(request).await {
             Ok(answers) => answers,
             Err(error) => return Err(nodes.explain(error).await),
@@ -84,6 +88,13 @@ impl Broadcast {
                         Format::Text => output::tell(&in_words(&summary)),
                         Format::Json => output::print_json_line(&summary_json(&summary))?,
                     }
+                    if summary.reasons.contains_key("ACTION_UNKNOWN") {
+                        let group = Some(group.as_str()).filter(|group| !group.is_empty());
+                        let lookup = async |names: Names| names.unknown_action(&action, group, None).await;
+                        if let Some(hint) = names::hint(&nodes, &namespace, lookup).await {
+                            output::tell(&format!("  hint: {hint}"));
+                        }
+                    }
                     let all = summary.answered == summary.targets;
                     return Ok(if all { ExitCode::SUCCESS } else { super::Exit::Refused.into() });
                 }
@@ -97,10 +108,10 @@ impl Broadcast {
     async fn request(self) -> Result<BroadcastRequest, CliError> {
         Ok(BroadcastRequest {
             payload: self.payload.payload().await?,
+            content_type: self.payload.content_type(),
             namespace: self.payload.namespace,
             group: if self.group == ANY_GROUP { String::new() } else { self.group },
             action: self.action,
-            content_type: self.payload.content_type,
             metadata: self.payload.metadata.into_iter().collect(),
             labels: self.payload.labels.into_iter().collect(),
             request_id: self.request_id,

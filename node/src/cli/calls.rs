@@ -3,21 +3,25 @@
 use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
+use futures::future::join_all;
 use rollcall_proto::api::{
     ListSampledCallsRequest, ListSampledCallsResponse, Node, SampledCall,
     registry_service_client::RegistryServiceClient,
 };
+use rollcall_proto::control::escape;
 use rollcall_server::policy_file;
 use rollcall_transport::AuthorizedChannel;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use super::{CliError, client, nodes, output};
+use super::{CliError, Exit, client, nodes, output};
 
 /// Examples shown in `--help`.
-pub(super) const EXAMPLES: &[&str] = &["rollcall calls tail", "rollcall calls tail sign --follow"];
+pub(super) const EXAMPLES: &[&str] = &["rollcall calls tail", "rollcall calls tail --group demo --follow"];
 
 /// How often nodes are polled for new samples.
 const INTERVAL: Duration = Duration::from_millis(500);
+/// How long one poll of a node may take.
+const POLL_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Subcommand)]
 pub enum Calls {
@@ -32,11 +36,14 @@ pub enum Calls {
 pub struct Tail {
     /// Only show calls to this group (`*` for all groups)
     group: Option<String>,
+    /// Filter by group; equivalent to GROUP
+    #[arg(long = "group", value_name = "GROUP", conflicts_with = "group")]
+    group_flag: Option<String>,
     /// Keep printing new calls until Ctrl-C
     #[arg(short, long)]
     follow: bool,
-    /// Namespace to use
-    #[arg(long, default_value = "default")]
+    /// Namespace to use [env: ROLLCALL_NAMESPACE]
+    #[arg(short, long, default_value = "default")]
     namespace: String,
     #[command(flatten)]
     nodes: client::Nodes,
@@ -49,6 +56,22 @@ struct Source {
     client: Option<RegistryServiceClient<AuthorizedChannel>>,
     /// The sequence number of the last sample received.
     last: u64,
+    /// Whether the previous poll failed.
+    is_failing: bool,
+}
+
+impl Source {
+    /// Reports when the node starts to fail, and when it recovers.
+    fn report(&mut self, problem: Option<&CliError>) {
+        let name = escape(&self.node.name);
+        match (std::mem::replace(&mut self.is_failing, problem.is_some()), problem) {
+            (false, Some(problem)) => {
+                output::tell(&format!("rollcall: the calls of {name} are missing: {problem}"))
+            }
+            (true, None) => output::tell(&format!("rollcall: {name} responds again")),
+            (false, None) | (true, Some(_)) => {}
+        }
+    }
 }
 
 impl Calls {
@@ -61,20 +84,21 @@ impl Calls {
 impl Tail {
     async fn run(self) -> Result<(), CliError> {
         let members = nodes::all(self.nodes.connect().await?).await?;
-        let mut sources: Vec<Source> =
-            members.into_iter().map(|node| Source { node, client: None, last: 0 }).collect();
+        let mut sources: Vec<Source> = members
+            .into_iter()
+            .map(|node| Source { node, client: None, last: 0, is_failing: false })
+            .collect();
         loop {
-            let (mut calls, mut problems) = (Vec::new(), Vec::new());
-            for source in &mut sources {
-                match self.ask(source).await {
-                    Ok(more) => calls.extend(more.into_iter().map(|call| (source.node.name.clone(), call))),
-                    Err(problem) => problems.push((source.node.name.clone(), problem)),
-                }
-            }
-            if problems.len() == sources.len()
-                && let Some((_, problem)) = problems.pop()
+            let mut results = join_all(sources.iter_mut().map(|source| self.poll(source))).await;
+            if results.iter().all(Result::is_err)
+                && let Some(Err(problem)) = results.pop()
             {
                 return Err(problem);
+            }
+            let mut calls = Vec::new();
+            for (source, result) in sources.iter_mut().zip(results) {
+                source.report(result.as_ref().err());
+                calls.extend(result.into_iter().flatten().map(|call| (source.node.name.clone(), call)));
             }
             calls.sort_by_key(|(_, call)| call.time.and_then(|time| SystemTime::try_from(time).ok()));
             for (node, call) in calls {
@@ -83,13 +107,23 @@ impl Tail {
                 output::print_json_line(&line)?;
             }
             if !self.follow {
-                problems
-                    .iter()
-                    .for_each(|(node, problem)| output::tell(&format!("rollcall: {node}: {problem}")));
                 return Ok(());
             }
             sleep(INTERVAL).await;
         }
+    }
+
+    /// Like [`Self::ask`], but does not let a hung node hold up the others.
+    async fn poll(&self, source: &mut Source) -> Result<Vec<SampledCall>, CliError> {
+        let last = source.last;
+        let result = timeout(POLL_TIMEOUT, self.ask(source)).await.unwrap_or_else(|_| {
+            Err(CliError::Local(Exit::Unreachable, format!("no response within {POLL_TIMEOUT:?}")))
+        });
+        if result.is_err() {
+            // The pages before the failure were dropped, so fetch them again.
+            source.last = last;
+        }
+        result
     }
 
     /// Fetches the calls that a node has sampled since the previous poll.
@@ -98,11 +132,12 @@ impl Tail {
             Some(client) => client,
             None => RegistryServiceClient::new(self.nodes.connect_to(&source.node.api_addr).await?),
         };
+        let group = self.group.as_deref().or(self.group_flag.as_deref());
         let mut all = Vec::new();
         loop {
             let request = ListSampledCallsRequest {
                 namespace: self.namespace.clone(),
-                group: policy_file::read_group(self.group.as_deref().unwrap_or_default()).to_owned(),
+                group: policy_file::read_group(group.unwrap_or_default()).to_owned(),
                 after: source.last,
             };
             let answer = client.list_sampled_calls(request).await?.into_inner();

@@ -15,28 +15,50 @@ use rollcall_server::{
 use rollcall_transport::{Access, AuthorizedChannel};
 use tonic::transport::Endpoint;
 
-use super::{CliError, credentials::CredentialArgs, limits::CLIENT_CONNECT};
+use super::{
+    CliError,
+    contexts::Contexts,
+    credentials::CredentialArgs,
+    limits::CLIENT_CONNECT,
+    target::{CONTEXT_VARIABLE, Flags, Target},
+};
 
 /// Connection flags: the node addresses and the credentials.
 #[derive(Debug, Clone, Args)]
 pub struct Nodes {
     /// Comma-separated API addresses of nodes; the first reachable one is used [env: ROLLCALL_ADDR]
-    /// [default: http://127.0.0.1:7400]
+    /// [default: those of the current context, or else http://127.0.0.1:7400]
     #[arg(long, value_name = "URL,...", value_delimiter = ',')]
-    pub addr: Vec<String>,
+    addr: Vec<String>,
+    /// Saved context to take the addresses, credentials and namespace from (see `rollcall context`)
+    /// [env: ROLLCALL_CONTEXT]
+    #[arg(long, value_name = "NAME", conflicts_with = "addr")]
+    context: Option<String>,
     #[command(flatten)]
     access: CredentialArgs,
 }
 
 impl Nodes {
+    pub(super) fn flags(&self) -> Flags<'_> {
+        Flags { addr: &self.addr, context: self.context.as_deref(), credentials: &self.access }
+    }
+
+    /// Combines these flags with the environment variables and the saved contexts.
+    ///
+    /// # Errors
+    /// Fails if they contradict each other, or if the context does not exist.
+    pub(super) fn target(&self) -> Result<Target, CliError> {
+        Target::resolve(self.flags(), &Environment::of_process(), Contexts::saved)
+    }
+
     /// Connects to the first reachable node.
     ///
     /// # Errors
     /// Returns [`CliError::Unreachable`], with the error for each address, if no node is reachable.
     pub async fn connect(&self) -> Result<AuthorizedChannel, CliError> {
-        let access = self.access.load()?;
+        let access = self.load_access()?;
         let mut tried = Vec::new();
-        for address in self.addresses() {
+        for address in self.addresses()? {
             match connect(&address, &access).await {
                 Ok(channel) => return Ok(channel),
                 Err(CliError::Unreachable(problems)) => tried.extend(problems),
@@ -46,9 +68,11 @@ impl Nodes {
         Err(CliError::Unreachable(tried))
     }
 
-    /// Returns whether the addresses were set explicitly, by flag or environment variable.
-    pub(super) fn is_said(&self) -> bool {
-        !self.addr.is_empty() || Environment::of_process().variable(ADDR_VARIABLE).is_some()
+    /// Returns whether a cluster was named explicitly, by flag or environment variable.
+    pub(super) fn is_explicit(&self) -> bool {
+        let environment = Environment::of_process();
+        let is_set = |variable| environment.variable(variable).is_some();
+        !self.addr.is_empty() || self.context.is_some() || is_set(ADDR_VARIABLE) || is_set(CONTEXT_VARIABLE)
     }
 
     /// Returns a description and the expiry time of each configured credential.
@@ -56,7 +80,7 @@ impl Nodes {
     /// # Errors
     /// Fails if only one of the certificate and the key is set.
     pub(super) fn credentials_end(&self) -> Result<Vec<(String, SystemTime)>, CliError> {
-        Ok(self.access.files(&Environment::of_process())?.ends())
+        Ok(self.target()?.credentials.files().ends())
     }
 
     /// Connects to an address advertised by the cluster, using TLS if the configured addresses do.
@@ -64,14 +88,25 @@ impl Nodes {
     /// # Errors
     /// Fails if the node is unreachable.
     pub(super) async fn connect_to(&self, address: &str) -> Result<AuthorizedChannel, CliError> {
-        connect(&self.url_of(address), &self.access.load()?).await
+        self.connect_to_url(&self.url_of(address)?).await
+    }
+
+    /// Connects to one of the configured or advertised addresses.
+    ///
+    /// # Errors
+    /// Fails if the node is unreachable.
+    pub(super) async fn connect_to_url(&self, url: &str) -> Result<AuthorizedChannel, CliError> {
+        connect(url, &self.load_access()?).await
     }
 
     /// Turns an advertised `host:port` into a URL, using `https` if any configured address does.
-    pub(super) fn url_of(&self, address: &str) -> String {
-        let by_tls = self.addresses().iter().any(|given| given.starts_with("https://"));
+    ///
+    /// # Errors
+    /// See [`Self::target`].
+    pub(super) fn url_of(&self, address: &str) -> Result<String, CliError> {
+        let by_tls = self.addresses()?.iter().any(|given| given.starts_with("https://"));
         let scheme = if by_tls { "https" } else { "http" };
-        format!("{scheme}://{address}")
+        Ok(format!("{scheme}://{address}"))
     }
 
     /// Loads the credentials, for commands that open their own connections.
@@ -79,7 +114,7 @@ impl Nodes {
     /// # Errors
     /// Fails if a credential file is unreadable or invalid.
     pub(super) fn load_access(&self) -> Result<Access, CliError> {
-        self.access.load()
+        self.target()?.credentials.load()
     }
 
     /// Builds a client for device calls, with enough attempts to try every node.
@@ -87,10 +122,10 @@ impl Nodes {
     /// # Errors
     /// Fails if an address is invalid.
     pub(super) fn client(&self) -> Result<Client, CliError> {
-        let addresses = self.addresses();
+        let addresses = self.addresses()?;
         let attempts = ATTEMPTS.max(addresses.len().try_into().unwrap_or(u32::MAX));
         let client = Client::builder(addresses)
-            .access(self.access.load()?)
+            .access(self.load_access()?)
             .attempts(attempts)
             .message_bytes(MAX_PAYLOAD_BYTES + MESSAGE_OVERHEAD_BYTES);
         client.build().map_err(|error| CliError::Usage(format!("--addr: {error}")))
@@ -108,16 +143,12 @@ impl Nodes {
         error.into()
     }
 
-    /// Returns the API addresses from `--addr`, else from the environment, else the default.
-    pub(super) fn addresses(&self) -> Vec<String> {
-        let variable = std::env::var(ADDR_VARIABLE).unwrap_or_default();
-        let written: Vec<&str> = match self.addr.as_slice() {
-            [] => variable.split(',').collect(),
-            given => given.iter().map(String::as_str).collect(),
-        };
-        let parts = written.into_iter().map(str::trim).filter(|part| !part.is_empty());
-        let named: Vec<String> = parts.map(String::from).collect();
-        if named.is_empty() { vec!["http://127.0.0.1:7400".to_owned()] } else { named }
+    /// Returns the API addresses.
+    ///
+    /// # Errors
+    /// See [`Self::target`].
+    pub(super) fn addresses(&self) -> Result<Vec<String>, CliError> {
+        Ok(self.target()?.addresses)
     }
 }
 

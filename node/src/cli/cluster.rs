@@ -18,7 +18,7 @@ use super::{
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall cluster status --watch=500ms",
     "rollcall cluster status --output json",
-    "rollcall cluster transfer-leadership --to n2",
+    "rollcall cluster transfer-leadership --node n2",
 ];
 
 #[derive(Debug, Subcommand)]
@@ -35,7 +35,13 @@ pub enum ClusterCommand {
     /// Transfer leadership to another voter.
     TransferLeadership {
         /// Name of the new leader [default: the most up-to-date voter]
-        #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
+        #[arg(
+            long = "node",
+            alias = "to",
+            value_name = "NAME",
+            default_value = "",
+            hide_default_value = true
+        )]
         to: String,
         #[command(flatten)]
         nodes: client::Nodes,

@@ -13,7 +13,9 @@ use rollcall_transport::AuthorizedChannel;
 use serde_json::{Value, json};
 
 use super::{
-    CliError, client,
+    CliError,
+    advice::names::{self, Names},
+    client,
     commands_connection::Connection,
     commands_format::{
         answer, as_json, attempts, count_in_words, counts_as_json, counts_by_state, in_words, state, time,
@@ -29,15 +31,14 @@ use super::{
 
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
-    "rollcall commands send sign update @firmware.json --device phone-1 --command-key update-7 --ttl 7d",
-    "rollcall commands send sign reload --label site=hz1 --max-attempts 1 --output json",
-    "rollcall commands send sign update @v2.json --command-key v2 --waves 1,10,100 --max-failed 2%",
-    "rollcall commands get 77309411328",
-    "rollcall commands list --device phone-1 --state queued --state failed",
+    "rollcall commands send demo echo hello --device demo-1 --command-key greet-1 --ttl 7d",
+    "rollcall commands send demo echo -l kind=demo --max-attempts 1 --output json",
+    r#"rollcall commands send demo echo --json '{"version": 2}' --command-key v2 --waves 1,50,100 --max-failed 2%"#,
+    "id=$(rollcall commands send demo echo --device demo-1 | grep -Eom1 '^[0-9]+') && rollcall commands get $id",
+    "rollcall commands list --device demo-1 --state queued --state failed",
     "rollcall commands list --command-key v2 --count",
-    "rollcall commands cancel 77309411328",
-    "rollcall commands cancel --command-key v2",
-    "rollcall commands watch --group sign --command-key update-7",
+    "rollcall commands send demo slow --command-key v3 && rollcall commands cancel --command-key v3",
+    "rollcall commands watch --group demo --command-key v2",
 ];
 
 /// How long a rollout waits for a cluster that is unreachable or has no leader.
@@ -105,8 +106,8 @@ pub struct Cancel {
     /// With --command-key, only cancel commands in this group
     #[arg(long)]
     group: Option<String>,
-    /// Namespace to use with --command-key [default: default]
-    #[arg(long)]
+    /// Namespace to use with --command-key [env: ROLLCALL_NAMESPACE] [default: default]
+    #[arg(short, long)]
     namespace: Option<String>,
     #[command(flatten)]
     common: Common,
@@ -127,7 +128,7 @@ pub struct List {
     #[command(flatten)]
     filter: Filter,
     /// Filter by state (repeatable)
-    #[arg(long = "state", value_enum)]
+    #[arg(long = "state", value_name = "STATE", value_enum)]
     states: Vec<State>,
     /// Maximum number of commands to list [default: all]
     #[arg(long, value_name = "COUNT")]
@@ -159,8 +160,8 @@ struct Filter {
     /// Filter by command key
     #[arg(long, value_name = "KEY", default_value = "", hide_default_value = true)]
     command_key: String,
-    /// Namespace to use
-    #[arg(long, default_value = "default")]
+    /// Namespace to use [env: ROLLCALL_NAMESPACE]
+    #[arg(short, long, default_value = "default")]
     namespace: String,
 }
 
@@ -226,11 +227,11 @@ impl SendArgs {
         let form = self.common.form();
         let request = SendCommandRequest {
             payload: self.payload.payload().await?,
+            content_type: self.payload.content_type(),
             namespace: self.payload.namespace,
             group: self.group,
             action: self.action,
             device_id: self.device,
-            content_type: self.payload.content_type,
             metadata: self.payload.metadata.into_iter().collect(),
             labels: self.payload.labels.into_iter().collect(),
             key: self.command_key,
@@ -248,9 +249,8 @@ impl SendArgs {
             let rollout = Rollout { connection, request, max_failed, form };
             return Box::pin(rollout.run(self.waves.unwrap_or_default())).await;
         }
-        let no_device = no_device_matched(&request);
         let mut client = self.common.client().await?;
-        let sent = client.send_command(request).await?.into_inner();
+        let sent = client.send_command(request.clone()).await?.into_inner();
         match form {
             Format::Json => output::print_json(&json!({
                 "command": sent.command.as_ref().map(as_json),
@@ -265,17 +265,20 @@ impl SendArgs {
                 None => count_in_words(&sent),
             })?,
         }
-        if sent.commands == 0 { Err(no_device) } else { Ok(()) }
+        if sent.commands == 0 { Err(no_device_matched(&self.common.nodes, &request).await) } else { Ok(()) }
     }
 }
 
 /// Returns the error for a request that matched no device, and therefore stored no command.
-pub(super) fn no_device_matched(request: &SendCommandRequest) -> CliError {
+pub(super) async fn no_device_matched(nodes: &client::Nodes, request: &SendCommandRequest) -> CliError {
     let labels = if request.labels.is_empty() { "" } else { " with these labels" };
+    let lookup = async |names: Names| names.unknown_group(&request.group).await;
+    let hint = names::hint(nodes, &request.namespace, lookup).await;
     let text = format!(
-        "NO_DEVICE: the group `{}` has no device{labels}, so no command was stored\n  hint: `rollcall devices \
-         list --group GROUP` shows the group's devices and their labels",
-        request.group
+        "NO_DEVICE: the group `{}` has no device{labels}, so no command was stored\n  hint: {}",
+        request.group,
+        hint.as_deref()
+            .unwrap_or("`rollcall devices list --group GROUP` shows the group's devices and their labels")
     );
     CliError::Local(Exit::Refused, text)
 }

@@ -33,6 +33,10 @@ impl Connection {
         Ok(Self { nodes, client, retry_timeout })
     }
 
+    pub(super) fn nodes(&self) -> &Nodes {
+        &self.nodes
+    }
+
     /// Opens a new connection, which also reloads the credentials. Keeps the existing connection if
     /// no node can be reached.
     pub(super) async fn reconnect(&mut self) {

@@ -148,7 +148,7 @@ impl Rollout {
                 .retry(request, |mut client, request| async move { client.send_command(request).await })
                 .await?;
             if sent.devices == 0 {
-                return Err(no_device_matched(&self.request));
+                return Err(no_device_matched(self.connection.nodes(), &self.request).await);
             }
             let refused = match sent.refused {
                 0 => String::new(),

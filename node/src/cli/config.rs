@@ -20,8 +20,8 @@ use super::{
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall config print --name n1 --output json",
-    "rollcall config check --config /etc/rollcall/rollcall.toml",
-    "rollcall config check --config rollcall.toml --without-files --output json",
+    "rollcall config check --insecure --bootstrap-expect 1 --data-dir data",
+    "echo 'voters = 5' > node.toml && rollcall config check --config node.toml --without-files --output json",
 ];
 
 #[derive(Debug, Subcommand)]
@@ -31,10 +31,11 @@ pub enum Config {
     /// Validate the settings, certificates and access rules without starting a node.
     ///
     /// Accepts the same flags, environment variables and configuration file as `rollcall serve`,
-    /// reads the files they refer to, and prints every problem. Warns about certificates that
-    /// expire within two weeks. If --addr or ROLLCALL_ADDR is set, also warns if rules stored in
-    /// the cluster override the local access file. Exits with code 2 if the node would not start or
-    /// is misconfigured.
+    /// reads the files they refer to, and prints every problem. Warns about access rules that can
+    /// never match, and about certificates that lack an advertised address or expire within two
+    /// weeks. If a cluster is named with --addr, --context or their variables, also warns if rules
+    /// stored there override the local access file. Exits with code 2 if the node would not start
+    /// or is misconfigured.
     Check(Check),
 }
 
@@ -130,7 +131,7 @@ impl Check {
         }
         let mut found = NextStart::look(&settings, SystemTime::now());
         if let AccessSource::File(path) = &settings.security.access
-            && self.nodes.is_said()
+            && self.nodes.is_explicit()
         {
             found.warnings.extend(match self.stored_rules().await {
                 Ok(stored) => without_effect(path, &stored),

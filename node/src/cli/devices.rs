@@ -21,12 +21,12 @@ use super::{
 
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
-    "rollcall devices list --group sign --label site=hz1 --connected --output json",
-    "rollcall devices list --disconnected --id-contains phone",
-    "rollcall devices get phone-1",
-    "rollcall devices status phone-1",
-    "rollcall devices watch --group sign",
-    "rollcall devices disconnect phone-1 --epoch 7",
+    "rollcall devices list --group demo -l kind=demo --connected --output json",
+    "rollcall devices list --disconnected --id-contains kiosk",
+    "rollcall devices get demo-1",
+    "rollcall devices status demo-1",
+    "rollcall devices watch --group demo",
+    "rollcall devices disconnect demo-3",
 ];
 
 #[derive(Debug, Subcommand)]
@@ -62,10 +62,10 @@ pub struct List {
     #[arg(long, default_value = "", hide_default_value = true)]
     group: String,
     /// Filter by label (repeatable)
-    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = format::key_value)]
+    #[arg(short = 'l', long = "label", value_name = "KEY=VALUE", value_parser = format::key_value)]
     labels: Vec<(String, String)>,
     /// Only list devices connected to this node
-    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     node: String,
     /// Only list connected devices
     #[arg(long)]
@@ -120,8 +120,8 @@ pub struct Disconnect {
 /// The namespace, connection and output flags that many commands share.
 #[derive(Debug, Args)]
 pub(super) struct Common {
-    /// Namespace to use
-    #[arg(long, default_value = "default")]
+    /// Namespace to use [env: ROLLCALL_NAMESPACE]
+    #[arg(short, long, default_value = "default")]
     pub(super) namespace: String,
     #[command(flatten)]
     pub(super) nodes: client::Nodes,

@@ -20,14 +20,14 @@ use super::{
 
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
-    "rollcall devices create phone-1 --group sign --label site=hz1 --disabled",
-    "rollcall devices update phone-1 --group print --etag 5f1c000000000000",
-    "rollcall devices update phone-1 --own-groups --own-labels",
-    "rollcall devices disable phone-1 --output json",
-    "rollcall devices enable phone-1",
-    "rollcall devices delete phone-1 --etag 5f1c000000000000",
+    "rollcall devices create kiosk-1 --group kiosks --label site=hz1 --disabled",
+    "rollcall devices update demo-3 --group demo --group canary",
+    "rollcall devices update demo-3 --own-groups --own-labels",
+    "rollcall devices disable demo-3 --output json",
+    "rollcall devices enable demo-3",
+    "rollcall devices delete demo-3",
     "rollcall devices policy",
-    "rollcall devices policy --registration known --record-ttl 7days",
+    "rollcall devices policy --registration open --record-ttl 7days",
 ];
 
 /// Arguments of `rollcall devices create`.
@@ -39,7 +39,7 @@ pub struct Create {
     #[arg(long = "group", value_name = "GROUP")]
     groups: Vec<String>,
     /// Assign a label, overriding the device's own label with the same key (repeatable)
-    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = format::key_value)]
+    #[arg(short = 'l', long = "label", value_name = "KEY=VALUE", value_parser = format::key_value)]
     labels: Vec<(String, String)>,
     /// Create the device disabled, so that it cannot attach until it is enabled
     #[arg(long)]
@@ -62,7 +62,7 @@ pub struct Update {
     own_groups: bool,
     /// Assign a label, overriding the device's own label with the same key (repeatable); replaces
     /// all previously assigned labels
-    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = format::key_value, conflicts_with = "own_labels")]
+    #[arg(short = 'l', long = "label", value_name = "KEY=VALUE", value_parser = format::key_value, conflicts_with = "own_labels")]
     labels: Vec<(String, String)>,
     /// Remove the assigned labels and use only those that the device declares
     #[arg(long)]
@@ -109,7 +109,7 @@ pub(super) enum Access {
 #[derive(Debug, Args)]
 pub struct Policy {
     /// Which devices may attach
-    #[arg(long, value_enum)]
+    #[arg(long, value_name = "MODE", value_enum)]
     registration: Option<Registration>,
     /// How long to keep the record of an unregistered device after it disconnects (1s to 365days)
     #[arg(long, value_name = "DURATION", value_parser = format::duration)]

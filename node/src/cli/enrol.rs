@@ -20,10 +20,10 @@ use super::{
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall enrol token phone-1 --group sign --ttl 1h --out phone-1.token",
-    "rollcall enrol token phone-* --group sign --group print* --output json",
+    "rollcall enrol token 'phone-*' --group sign --group 'print*' --output json",
     "rollcall enrol list",
+    "name=$(rollcall enrol token phone-2 --group sign | sed -n 's/^name *//p') && rollcall enrol revoke --token-name $name",
     "rollcall enrol revoke phone-1",
-    "rollcall enrol revoke --token 5f1c000000000000",
 ];
 
 #[derive(Debug, Subcommand)]
@@ -72,7 +72,7 @@ pub struct Revoke {
     /// Id of the device whose key to revoke
     device: Option<String>,
     /// Name of the unused token to revoke, as shown by `rollcall enrol list`
-    #[arg(long, value_name = "NAME")]
+    #[arg(long = "token-name", alias = "token", value_name = "NAME")]
     token: Option<String>,
     #[command(flatten)]
     common: Common,

@@ -23,9 +23,9 @@ use super::{
 
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
-    "rollcall events sign --topic 'door.*' --output json",
+    "rollcall events --group demo --topic 'door.*' --output json",
     "rollcall events --topic 'rollcall.*'",
-    "rollcall events sign --queue alarms",
+    "rollcall events demo --queue alarms",
 ];
 
 /// Arguments of `rollcall events`.
@@ -33,11 +33,14 @@ pub(super) const EXAMPLES: &[&str] = &[
 pub struct Events {
     /// Only show events from devices in this group
     group: Option<String>,
+    /// Filter by group; equivalent to GROUP
+    #[arg(long = "group", value_name = "GROUP", conflicts_with = "group")]
+    group_flag: Option<String>,
     /// Filter by topic; a trailing `*` matches any suffix
     #[arg(long, default_value = "", hide_default_value = true)]
     topic: String,
     /// Filter by device label (repeatable)
-    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = format::key_value)]
+    #[arg(short = 'l', long = "label", value_name = "KEY=VALUE", value_parser = format::key_value)]
     labels: Vec<(String, String)>,
     /// Join a queue: each event goes to only one of the subscribers with the same queue name and
     /// filters
@@ -93,7 +96,7 @@ impl Events {
         let mut client = EventServiceClient::new(self.common.nodes.connect().await?);
         let request = SubscribeEventsRequest {
             namespace: self.common.namespace.clone(),
-            group: self.group.clone().unwrap_or_default(),
+            group: self.group.clone().or_else(|| self.group_flag.clone()).unwrap_or_default(),
             labels: self.labels.iter().cloned().collect(),
             topic: self.topic.clone(),
             queue: self.queue.clone(),

@@ -28,8 +28,11 @@ fn described(command: Command, path: &str) -> Command {
 }
 
 fn examples_of(path: &str) -> String {
-    let is_for_command =
-        |line: &&&str| line.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '));
+    // An example belongs to its last command. Earlier ones prepare its input.
+    let is_for_command = |line: &&&str| {
+        let last = line.rfind("rollcall ").map_or("", |at| &line[at..]);
+        last.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
+    };
     let examples = EXAMPLES
         .iter()
         .filter(is_for_command)
@@ -37,10 +40,15 @@ fn examples_of(path: &str) -> String {
     format!("{examples}\n\n{EXIT_CODES}")
 }
 
-/// Wraps a long command line using shell line continuations.
+/// Wraps a long command line using shell line continuations, which must not be inside quotes.
 fn wrap(line: &str) -> String {
+    let mut is_quoted = false;
+    let words = line.split(|c| {
+        is_quoted ^= c == '\'';
+        c == ' ' && !is_quoted
+    });
     let mut width = 0;
-    line.split(' ').fold(String::new(), |text, word| {
+    words.fold(String::new(), |text, word| {
         width += word.len() + 1;
         if text.is_empty() {
             return word.to_owned();

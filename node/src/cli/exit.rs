@@ -1,8 +1,8 @@
 //! CLI errors, their messages and hints, and their exit codes.
 
-use std::{fmt, process::ExitCode};
+use std::{fmt, process::ExitCode, time::Duration};
 
-use rollcall_proto::{client::CallError, control::escape};
+use rollcall_proto::{api::Outcome, client::CallError, control::escape};
 use rollcall_registry::backup::BackupError;
 use rollcall_server::{api::error::status::code_name, config::ConfigError, lifecycle::ServeError};
 use tonic::{Code, Status};
@@ -139,68 +139,136 @@ impl fmt::Display for CliError {
                 for (address, problem) in tried {
                     write!(f, "\n  {address}: {problem}")?;
                 }
-                f.write_str("\n  hint: --addr or ROLLCALL_ADDR must be a node's API address, such as http://host:7400")
+                let specific = tried.iter().find_map(|(_, problem)| connection_hint(problem));
+                write!(f, "\n  hint: {}", specific.unwrap_or(ADDRESS_HINT))
             }
-            Self::Answer(status) => answer(f, status),
-            Self::Call(error) => call(f, error),
+            Self::Answer(status) => Failure::of_status(status).fmt_with_hint(f),
+            Self::Call(error) => Failure::of_call(error).fmt_with_hint(f),
             Self::Serve(error) => write!(f, "{error}"),
             Self::Backup(error) => write!(f, "{error}"),
         }
     }
 }
 
-/// Formats a gRPC status: code, reason, outcome and message, followed by details and a hint.
-fn answer(f: &mut fmt::Formatter<'_>, status: &Status) -> fmt::Result {
-    let details = status.get_error_details();
-    let info = details.error_info();
-    let fact = |key: &str| info.and_then(|info| info.metadata.get(key)).map(String::as_str);
-    write!(f, "{}", code_name(status.code()))?;
-    if let Some(info) = info {
-        write!(f, " {}", escape(&info.reason))?;
+const ADDRESS_HINT: &str = "--addr or ROLLCALL_ADDR must be a node's API address, such as http://host:7400";
+
+/// The hint for an address that belongs to another listener.
+pub(super) const DEFAULT_PORTS: &str = "use the port of `api_addr`: by default 7400, while 7401 is for devices, 7402 for peers and 7403 for metrics";
+
+/// Returns the next step after a failed TLS handshake, based on the message from rustls.
+fn connection_hint(problem: &str) -> Option<&'static str> {
+    let mentions = |parts: &[&str]| parts.iter().any(|part| problem.contains(part));
+    if mentions(&["UnknownIssuer", "BadSignature"]) {
+        Some(
+            "the node's certificate is not from a trusted CA: pass the CA that issued it with --ca or ROLLCALL_CA",
+        )
+    } else if mentions(&["not valid for name", "NotValidForName"]) {
+        Some("use a host name or IP address that the node's certificate covers")
+    } else if mentions(&["CertificateRequired"]) {
+        Some(
+            "this is probably a node's peer port: use its API port (by default 7400), or set --cert and --key",
+        )
+    } else if mentions(&["UnknownCA", "DecryptError", "CertificateExpired"]) {
+        Some("the node rejected --cert: it must be unexpired, and issued by a CA in the node's `client_ca`")
+    } else {
+        None
     }
-    if let Some(outcome) = fact("outcome") {
-        write!(f, " ({})", escape(outcome))?;
-    }
-    let message = match status.message() {
-        // gRPC reports an unknown method as `UNIMPLEMENTED` without a message.
-        "" if status.code() == Code::Unimplemented => "the node's version does not support this request",
-        message => message,
-    };
-    write!(f, ": {}", escape(message))?;
-    for key in ["device_id", "node", "stage", "api_addr", "epoch", "etag"] {
-        if let Some(value) = fact(key) {
-            write!(f, "\n  {key}: {}", escape(value))?;
-        }
-    }
-    if let Some(pause) = details.retry_info().and_then(|retry| retry.retry_delay) {
-        write!(f, "\n  retry after: {}", humantime::format_duration(pause))?;
-    }
-    if let Some(hint) = info.and_then(|info| hint(&info.reason, fact("outcome"))) {
-        write!(f, "\n  hint: {hint}")?;
-    }
-    Ok(())
 }
 
-/// Formats a failed call in the same layout as [`answer`].
-fn call(f: &mut fmt::Formatter<'_>, error: &CallError) -> fmt::Result {
-    let outcome = error.outcome.as_str_name().trim_start_matches("OUTCOME_");
-    write!(f, "{} ", code_name(error.code))?;
-    if !error.reason_name.is_empty() {
-        write!(f, "{} ", escape(&error.reason_name))?;
-    }
-    write!(f, "({outcome}): {}", escape(&error.message))?;
-    for (key, value) in [("device_id", &error.device_id), ("node", &error.node), ("stage", &error.stage)] {
-        if let Some(value) = value {
-            write!(f, "\n  {key}: {}", escape(value))?;
+/// Returns whether a failed call was executed. A server without the method cannot have run the
+/// call, although its response does not carry an outcome.
+pub(super) fn outcome(error: &CallError) -> &'static str {
+    let is_unimplemented = error.code == Code::Unimplemented && error.reason_name.is_empty();
+    let outcome = if is_unimplemented { Outcome::NotExecuted } else { error.outcome };
+    outcome.as_str_name().trim_start_matches("OUTCOME_")
+}
+
+/// A failed request or call. It is displayed as its code, reason, outcome and message, followed by
+/// one line per detail.
+pub(super) struct Failure {
+    pub(super) code: Code,
+    /// Empty if the response had no reason.
+    pub(super) reason: String,
+    outcome: Option<String>,
+    message: String,
+    details: Vec<(&'static str, String)>,
+    retry_after: Option<Duration>,
+}
+
+impl Failure {
+    /// Returns the failure that a node reported, if `error` is one.
+    pub(super) fn of(error: &CliError) -> Option<Self> {
+        match error {
+            CliError::Answer(status) => Some(Self::of_status(status)),
+            CliError::Call(error) => Some(Self::of_call(error)),
+            _ => None,
         }
     }
-    if let Some(pause) = error.retry_after {
-        write!(f, "\n  retry after: {}", humantime::format_duration(pause))?;
+
+    fn of_status(status: &Status) -> Self {
+        let details = status.get_error_details();
+        let info = details.error_info();
+        let detail = |key: &str| info.and_then(|info| info.metadata.get(key)).cloned();
+        let keys = ["device_id", "node", "stage", "api_addr", "epoch", "etag"];
+        Self {
+            code: status.code(),
+            reason: info.map(|info| info.reason.clone()).unwrap_or_default(),
+            outcome: detail("outcome"),
+            message: status.message().to_owned(),
+            details: keys.into_iter().filter_map(|key| Some((key, detail(key)?))).collect(),
+            retry_after: details.retry_info().and_then(|retry| retry.retry_delay),
+        }
     }
-    if let Some(hint) = hint(&error.reason_name, Some(outcome)) {
-        write!(f, "\n  hint: {hint}")?;
+
+    fn of_call(error: &CallError) -> Self {
+        let details = [("device_id", &error.device_id), ("node", &error.node), ("stage", &error.stage)];
+        Self {
+            code: error.code,
+            reason: error.reason_name.to_string(),
+            outcome: Some(outcome(error).to_owned()),
+            message: error.message.to_string(),
+            details: details
+                .into_iter()
+                .filter_map(|(key, value)| Some((key, value.as_deref()?.into())))
+                .collect(),
+            retry_after: error.retry_after,
+        }
     }
-    Ok(())
+
+    pub(super) fn detail(&self, key: &str) -> Option<&str> {
+        self.details.iter().find(|(known, _)| *known == key).map(|(_, value)| value.as_str())
+    }
+
+    fn fmt_with_hint(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{self}")?;
+        hint(&self.reason, self.outcome.as_deref()).map_or(Ok(()), |hint| write!(f, "\n  hint: {hint}"))
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let code = code_name(self.code);
+        let reason = escape(&self.reason);
+        let outcome = self.outcome.as_deref().map(|it| format!(" ({})", escape(it))).unwrap_or_default();
+        match &*reason {
+            "DEVICE_ERROR" => write!(f, "{reason}: the device's handler failed")?,
+            "" => write!(f, "{code}{outcome}")?,
+            // The gRPC code `UNKNOWN` would be mistaken for the outcome of the same name.
+            _ if self.code == Code::Unknown || reason == code => write!(f, "{reason}{outcome}")?,
+            _ => write!(f, "{code} {reason}{outcome}")?,
+        }
+        let message = match self.message.as_str() {
+            // gRPC reports an unknown method as `UNIMPLEMENTED` without a message.
+            "" if self.code == Code::Unimplemented => "the node's version does not support this request",
+            message => message,
+        };
+        write!(f, ": {}", escape(message))?;
+        for (key, value) in &self.details {
+            write!(f, "\n  {key}: {}", escape(value))?;
+        }
+        self.retry_after
+            .map_or(Ok(()), |delay| write!(f, "\n  retry after: {}", humantime::format_duration(delay)))
+    }
 }
 
 /// Returns the suggested next step for a failure reason, if there is one.
@@ -208,10 +276,11 @@ fn hint(reason: &str, outcome: Option<&str>) -> Option<&'static str> {
     Some(match reason {
         "NO_DEVICE" => "`rollcall devices list --group GROUP` shows the group's devices and their labels",
         "NOT_CONNECTED" => {
-            "`rollcall devices get DEVICE` shows whether the device has reconnected; use \
+            "`rollcall devices status DEVICE` shows why the device is unavailable; use \
              --connect-wait to wait for it"
         }
         "ACTION_UNKNOWN" => "`rollcall devices list` shows the actions that devices offer",
+        "DEVICE_ERROR" => "the call was executed, and the message above comes from the device",
         "DEVICE_BUSY" | "QUEUE_FULL" => "the device is at capacity: add devices or raise their capacity",
         "HOLDER_UNREACHABLE" | "STALE_ROUTE" => {
             "`rollcall route explain DEVICE` shows where the route breaks"

@@ -11,7 +11,7 @@ use rollcall_proto::{
 use rollcall_server::api::error::status::code_name;
 use serde_json::{Value, json};
 
-use super::limits::TABLE_ANSWER_CHARS;
+use super::{exit, limits::TABLE_ANSWER_CHARS};
 
 pub(super) fn device(device: &Device) -> Value {
     json!({
@@ -113,7 +113,7 @@ pub(super) fn sorted(
 /// Converts a failed call to JSON.
 pub(super) fn failure(error: &CallError) -> Value {
     json!({
-        "outcome": error.outcome.as_str_name().trim_start_matches("OUTCOME_"),
+        "outcome": exit::outcome(error),
         "reason": error.reason_name,
         "code": code_name(error.code),
         "message": error.message,

@@ -26,14 +26,14 @@ use super::{
 
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
-    "rollcall groups list --namespace shop --output json",
+    "rollcall groups list --output json",
     "rollcall groups policies",
-    "rollcall groups policy sign",
-    "rollcall groups policy sign --default-timeout 10s --max-timeout 1m",
-    "rollcall groups policy sign --none --output json",
-    "rollcall groups policy '*' --namespace shop --quota sample_bytes=2MiB --quota webhooks=none",
+    "rollcall groups policy demo",
+    "rollcall groups policy demo --default-timeout 10s --max-timeout 1m",
+    "rollcall groups policy demo --none --output json",
+    "rollcall groups policy '*' -n shop --quota sample_bytes=2MiB --quota webhooks=none",
     "rollcall groups policies --as-file",
-    "rollcall groups policy apply policies.toml --dry-run",
+    r#"echo 'policies = [{ group = "demo", max_timeout = "1m" }]' > policies.toml && rollcall groups policy apply policies.toml --dry-run"#,
 ];
 
 #[derive(Debug, Subcommand)]

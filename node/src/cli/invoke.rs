@@ -17,11 +17,11 @@ use super::{
 
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
-    "rollcall invoke sign echo hello --device phone-1 --addr http://h1:7400,http://h2:7400 --timeout \
-     5s --output json",
-    "rollcall invoke sign echo @file --label site=hz1 --label floor=2 --idempotent --request-id r-1",
-    "rollcall invoke sign echo - --affinity-key user-7 --namespace shop",
-    "rollcall invoke sign echo",
+    "rollcall invoke demo echo hello",
+    "rollcall invoke demo echo hello --device demo-1 --addr http://127.0.0.1:7400,http://127.0.0.1:7410 --timeout 5s --output json",
+    r#"rollcall invoke demo echo --json '{"text": "hello"}' -l kind=demo --idempotent"#,
+    "echo hello | rollcall invoke demo echo - --affinity-key user-7",
+    "echo hello > payload.txt && rollcall invoke demo echo @payload.txt --request-id r-1",
 ];
 
 /// Arguments of `rollcall invoke`.
@@ -91,11 +91,11 @@ impl Invoke {
     async fn request(self) -> Result<InvokeRequest, CliError> {
         Ok(InvokeRequest {
             payload: self.payload.payload().await?,
+            content_type: self.payload.content_type(),
             namespace: self.payload.namespace,
             group: self.group,
             action: self.action,
             device_id: self.device,
-            content_type: self.payload.content_type,
             metadata: self.payload.metadata.into_iter().collect(),
             labels: self.payload.labels.into_iter().collect(),
             affinity_key: self.affinity_key,

@@ -35,3 +35,11 @@ pub(super) const MIN_DISK_FREE_PERCENT: u64 = 10;
 pub(super) const CLIENT_CONNECT: Duration = Duration::from_secs(3);
 /// The maximum number of characters of a reply shown in a table.
 pub(super) const TABLE_ANSWER_CHARS: usize = 60;
+/// The maximum length of `ROLLCALL_TOKEN`. Any pipe can buffer this much.
+pub(super) const TOKEN_VARIABLE_BYTES: usize = 8 * 1024;
+/// How long a failed command may spend on finding the cause.
+pub(super) const ADVICE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The maximum number of groups or devices that are searched for a similar name.
+pub(super) const ADVICE_NAMES: usize = 20_000;
+/// The maximum number of names that a hint lists.
+pub(super) const ADVICE_NAMES_SHOWN: usize = 8;

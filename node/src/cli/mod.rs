@@ -9,12 +9,15 @@
 
 mod access;
 mod activity;
+mod advice;
 mod arguments;
 mod bench;
 mod broadcast;
 mod calls;
+mod can_i;
 mod client;
 mod cluster;
+mod command_line;
 mod commands;
 mod commands_connection;
 mod commands_format;
@@ -22,6 +25,7 @@ mod commands_watch;
 mod commands_waves;
 mod completions;
 mod config;
+mod contexts;
 mod credentials;
 mod device_status;
 mod devices;
@@ -43,6 +47,7 @@ mod nodes;
 mod output;
 mod pages;
 mod payload_args;
+mod permissions;
 mod policy_check;
 mod prestop;
 mod progress;
@@ -53,6 +58,8 @@ mod route;
 mod serve;
 mod shrink;
 mod snapshot;
+mod spelling;
+mod target;
 mod tls;
 mod token;
 mod usage;
@@ -62,12 +69,14 @@ use std::{ffi::OsString, process::ExitCode, sync::LazyLock};
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
+use self::advice::Subject;
 use crate::dev::{self, DevArgs};
 
 pub use exit::{CliError, Exit};
 pub use output::tell;
 
-/// The example command lines of all commands. A test checks that each one parses.
+/// The example shell commands of all CLI commands. Each works in a new `rollcall dev` cluster, apart
+/// from the few that `tests/node/examples.rs` lists.
 pub static EXAMPLES: LazyLock<Vec<&str>> = LazyLock::new(|| {
     [
         serve::EXAMPLES,
@@ -99,6 +108,8 @@ pub static EXAMPLES: LazyLock<Vec<&str>> = LazyLock::new(|| {
         access::EXAMPLES,
         usage::EXAMPLES,
         whoami::EXAMPLES,
+        can_i::EXAMPLES,
+        contexts::EXAMPLES,
         tls::EXAMPLES,
         token::EXAMPLES,
         config::EXAMPLES,
@@ -106,6 +117,13 @@ pub static EXAMPLES: LazyLock<Vec<&str>> = LazyLock::new(|| {
     ]
     .concat()
 });
+
+const GLOBAL_FLAGS: &str = "\
+Global flags, before or after a command that uses them:
+  --addr, --context                  the cluster
+  --token-file, --cert, --key, --ca  the credentials and the trusted CAs
+  -n, --namespace                    the namespace
+  -o, --output, --json               the output format";
 
 const EXIT_CODES: &str = "\
 Exit codes:
@@ -120,7 +138,7 @@ Exit codes:
 
 /// Rollcall is a gateway for calling devices that hold long-lived connections.
 #[derive(Debug, Parser)]
-#[command(name = "rollcall", version, after_help = EXIT_CODES, max_term_width = 110)]
+#[command(name = "rollcall", version, after_help = format!("{GLOBAL_FLAGS}\n\n{EXIT_CODES}"), max_term_width = 110)]
 pub struct Cli {
     #[command(subcommand)]
     pub command: Command,
@@ -144,8 +162,8 @@ pub enum Command {
     ///
     /// With --rate, calls are sent on a fixed schedule without waiting for earlier replies, and
     /// latency is measured from each call's scheduled time. The command first prints the target
-    /// cluster and the planned load. Heavy load requires --yes, unless the cluster is local and has
-    /// no access rules, like that of `rollcall dev`. Ctrl-C stops the test and prints the report.
+    /// cluster and the planned load. Heavy load requires --yes, unless the cluster is local and
+    /// needs no credentials, like that of `rollcall dev`. Ctrl-C stops the test and prints the report.
     Bench(Box<bench::Bench>),
     /// Inspect calls sampled by group policies.
     #[command(subcommand)]
@@ -229,6 +247,15 @@ pub enum Command {
     /// The identity is that of the token or certificate passed to this command. Any valid
     /// credential may run it.
     Whoami(whoami::Whoami),
+    /// Check whether the access rules allow you to do something.
+    ///
+    /// Prints `yes` and exits with code 0, or prints `no` and exits with code 1. Any valid
+    /// credential may run it. A group's policy may still refuse an allowed call, which
+    /// `rollcall route explain` shows.
+    CanI(can_i::CanI),
+    /// Save and select the connection settings of clusters.
+    #[command(subcommand)]
+    Context(contexts::ContextCommand),
     /// Generate TLS certificates for testing.
     #[command(subcommand)]
     Tls(tls::Tls),
@@ -251,7 +278,7 @@ pub enum Command {
 
 /// Parses the process's arguments, runs the command and prints any error to stderr.
 pub fn run_process() -> ExitCode {
-    let cli = Cli::of_process();
+    let (cli, subject) = Cli::of_process().unwrap_or_else(|error| error.exit());
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -263,7 +290,10 @@ pub fn run_process() -> ExitCode {
     // avoids compiling it a second time in the binary.
     match runtime.block_on(cli.run()) {
         Ok(code) => code,
-        Err(error) => {
+        Err(mut error) => {
+            if let Some(subject) = subject {
+                error = runtime.block_on(subject.explain(error));
+            }
             tell(&format!("rollcall: {error}"));
             error.exit().into()
         }
@@ -271,9 +301,18 @@ pub fn run_process() -> ExitCode {
 }
 
 impl Cli {
-    /// Parses the process's arguments. Exits the process on a usage error or after printing help.
-    pub fn of_process() -> Self {
-        Self::of(std::env::args_os().skip(1)).unwrap_or_else(|error| error.exit())
+    /// Parses the process's arguments, taking the default namespace from the environment or the
+    /// context. Also returns the cluster and the names that the command refers to.
+    fn of_process() -> Result<(Self, Option<Subject>), clap::Error> {
+        let arguments = || std::env::args_os().skip(1);
+        let parsed = Self::parse_with(Self::command(), arguments())?;
+        // The context is known only after parsing, so its namespace requires a second pass.
+        match parsed.1.as_ref().and_then(Subject::default_namespace) {
+            Some(namespace) => {
+                Self::parse_with(with_default_namespace(Self::command(), &namespace), arguments())
+            }
+            None => Ok(parsed),
+        }
     }
 
     /// Parses `arguments`, which exclude the binary's name.
@@ -281,12 +320,19 @@ impl Cli {
     /// # Errors
     /// Fails if the arguments are invalid, or if they request the help or the version.
     pub fn of(arguments: impl IntoIterator<Item: Into<OsString>>) -> Result<Self, clap::Error> {
-        let mut command = examples::shown_by(Self::command());
+        Ok(Self::parse_with(Self::command(), arguments.into_iter().map(Into::into))?.0)
+    }
+
+    fn parse_with(
+        command: clap::Command,
+        arguments: impl Iterator<Item = OsString>,
+    ) -> Result<(Self, Option<Subject>), clap::Error> {
+        let mut command = examples::shown_by(command);
         let name = OsString::from(command.get_name());
-        let line = std::iter::once(name).chain(arguments.into_iter().map(Into::into));
+        let line = std::iter::once(name).chain(command_line::expand(&command, arguments)?);
         let matches = command.try_get_matches_from_mut(line)?;
         arguments::check(&command, &matches)?;
-        Self::from_arg_matches(&matches)
+        Ok((Self::from_arg_matches(&matches)?, Subject::of(&command, &matches)))
     }
 
     /// Runs the command and returns its exit code.
@@ -319,6 +365,8 @@ impl Cli {
             Command::Access(command) => command.run().await,
             Command::Usage(command) => command.run().await,
             Command::Whoami(command) => command.run().await,
+            Command::CanI(command) => return command.run().await,
+            Command::Context(command) => command.run(),
             Command::Tls(command) => command.run(),
             Command::Token(command) => command.run(),
             Command::Config(command) => command.run().await,
@@ -326,4 +374,13 @@ impl Cli {
         };
         done.map(|()| ExitCode::SUCCESS)
     }
+}
+
+/// Makes `namespace` the default of every `--namespace` flag of `command` and its subcommands.
+fn with_default_namespace(command: clap::Command, namespace: &str) -> clap::Command {
+    command
+        .mut_args(
+            |arg| if arg.get_id() == "namespace" { arg.default_value(namespace.to_owned()) } else { arg },
+        )
+        .mut_subcommands(|subcommand| with_default_namespace(subcommand, namespace))
 }

@@ -30,8 +30,8 @@ pub enum Format {
 /// The `--output` flag.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct Output {
-    /// Output format
-    #[arg(short, long, value_name = "FORM", value_enum, default_value_t = Format::Text)]
+    /// Output format; --json is short for --output json
+    #[arg(short, long, value_name = "FORMAT", value_enum, default_value_t = Format::Text)]
     pub output: Format,
 }
 
@@ -41,7 +41,7 @@ pub struct Watch {
     /// Refresh the output at this interval until Ctrl-C [default interval: 2s]
     #[arg(
         long,
-        value_name = "EVERY",
+        value_name = "INTERVAL",
         num_args = 0..=1,
         require_equals = true,
         default_missing_value = "2s",

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use clap::Args;
+use serde::de::IgnoredAny;
 use tokio::io::AsyncReadExt;
 
 use super::{CliError, format};
@@ -10,11 +11,15 @@ use super::{CliError, format};
 pub(super) struct PayloadArgs {
     /// Payload: a string, @FILE to read a file, or - to read stdin
     payload: Option<String>,
-    /// Namespace of the group and its devices
-    #[arg(long, default_value = "default")]
+    /// JSON payload, given like PAYLOAD; it is validated and sent as application/json. Without a
+    /// value, this flag is short for --output json
+    #[arg(long, value_name = "JSON", conflicts_with_all = ["payload", "content_type"])]
+    json: Option<String>,
+    /// Namespace to use [env: ROLLCALL_NAMESPACE]
+    #[arg(short, long, default_value = "default")]
     pub(super) namespace: String,
     /// Only use devices with this label (repeatable)
-    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = format::key_value)]
+    #[arg(short = 'l', long = "label", value_name = "KEY=VALUE", value_parser = format::key_value)]
     pub(super) labels: Vec<(String, String)>,
     /// Metadata to pass to the device's handler (repeatable)
     #[arg(long = "metadata", value_name = "KEY=VALUE", value_parser = format::key_value)]
@@ -25,9 +30,29 @@ pub(super) struct PayloadArgs {
 }
 
 impl PayloadArgs {
+    /// Returns the payload's media type.
+    pub(super) fn content_type(&self) -> String {
+        if self.json.is_some() { "application/json".to_owned() } else { self.content_type.clone() }
+    }
+
     /// Returns the payload, reading it from a file or stdin if the argument asks for that.
     pub(super) async fn payload(&self) -> Result<Bytes, CliError> {
-        match self.payload.as_deref() {
+        let payload = self.read().await?;
+        if self.json.is_none() {
+            return Ok(payload);
+        }
+        let json = rollcall_transport::as_utf8(payload.into());
+        match serde_json::from_slice::<IgnoredAny>(&json) {
+            Ok(_) => Ok(json.into()),
+            Err(error) => Err(CliError::Usage(format!(
+                "the value of --json is not valid JSON: {error}\n  hint: to print the result as JSON, use \
+                 --output json"
+            ))),
+        }
+    }
+
+    async fn read(&self) -> Result<Bytes, CliError> {
+        match self.json.as_deref().or(self.payload.as_deref()) {
             None => Ok(Bytes::new()),
             Some("-") => {
                 let mut bytes = Vec::new();

@@ -31,13 +31,13 @@ use super::{
 
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] =
-    &["rollcall prestop --config /etc/rollcall/rollcall.toml --linger 5s --give-up-after 10m"];
+    &["rollcall prestop --config /etc/rollcall/rollcall.toml --linger 5s --timeout 10m"];
 
 /// Arguments of `rollcall prestop`.
 #[derive(Debug, Args)]
 pub struct Prestop {
     /// Exit with code 1 after this long; stopping the node then may cost the cluster its quorum
-    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = format::duration)]
+    #[arg(long = "timeout", alias = "give-up-after", value_name = "DURATION", default_value = "10m", value_parser = format::duration)]
     give_up_after: Duration,
     /// Wait this much longer before returning, so that load balancers notice that the node is not
     /// ready

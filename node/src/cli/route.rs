@@ -17,7 +17,7 @@ use super::{
 
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] =
-    &["rollcall route explain phone-1 --from n2", "rollcall route explain --group sign --action echo"];
+    &["rollcall route explain demo-1 --from n2", "rollcall route explain --group demo --action echo"];
 
 #[derive(Debug, Subcommand)]
 pub enum Route {
@@ -38,7 +38,7 @@ pub struct Explain {
     #[arg(long, requires = "group")]
     action: Option<String>,
     /// Only consider devices with this label (repeatable)
-    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = format::key_value, requires = "group")]
+    #[arg(short = 'l', long = "label", value_name = "KEY=VALUE", value_parser = format::key_value, requires = "group")]
     labels: Vec<(String, String)>,
     /// Name of the node where the call starts [default: the node that receives the request]
     #[arg(long, value_name = "NODE", default_value = "", hide_default_value = true)]

@@ -18,8 +18,8 @@ use super::{
 
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
-    "rollcall cluster shrink --to 3 --pods rollcall --check",
-    "rollcall cluster shrink --to 3 --pods rollcall --best-effort",
+    "rollcall cluster shrink --to 3 --dry-run",
+    "rollcall cluster shrink --to 3 --pods gateway --best-effort",
 ];
 
 /// The delay before retrying a demotion that conflicted with another membership change.
@@ -36,9 +36,9 @@ pub struct Shrink {
     #[arg(long, value_name = "STATEFULSET")]
     pods: Option<String>,
     /// Change nothing; exit with code 1 if any voter needs to be demoted
-    #[arg(long)]
+    #[arg(long = "dry-run", alias = "check")]
     check: bool,
-    /// With --check, exit with code 0 if no node is reachable or accepts the credentials, so that a
+    /// With --dry-run, exit with code 0 if no node is reachable or accepts the credentials, so that a
     /// rollback that could fix this is not blocked
     #[arg(long, requires = "check")]
     if_reachable: bool,

@@ -18,8 +18,8 @@ pub(super) const EXAMPLES: &[&str] = &["rollcall usage", "rollcall usage --names
 /// Arguments of `rollcall usage`.
 #[derive(Debug, Args)]
 pub struct Usage {
-    /// Namespace to use
-    #[arg(long, default_value = "default")]
+    /// Namespace to use [env: ROLLCALL_NAMESPACE]
+    #[arg(short, long, default_value = "default")]
     namespace: String,
     #[command(flatten)]
     nodes: client::Nodes,

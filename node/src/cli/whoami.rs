@@ -12,8 +12,7 @@ use super::{
 };
 
 /// Examples shown in `--help`.
-pub(super) const EXAMPLES: &[&str] =
-    &["rollcall whoami", "rollcall whoami --token-file shop.token --output json"];
+pub(super) const EXAMPLES: &[&str] = &["rollcall whoami", "rollcall whoami --output json"];
 
 /// Arguments of `rollcall whoami`.
 #[derive(Debug, Args)]

@@ -17,8 +17,10 @@ use tokio::{
 
 use super::support::{device::attach, node::TestNode};
 
-fn rollcall() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_rollcall"));
+/// Returns a command for `program` that is independent of the user's variables and contexts.
+pub(super) fn isolated(program: &str) -> Command {
+    let mut command = Command::new(program);
+    command.env("XDG_CONFIG_HOME", "/nonexistent");
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("ROLLCALL_")) {
         command.env_remove(name);
     }
@@ -26,7 +28,11 @@ fn rollcall() -> Command {
     command
 }
 
-async fn run(arguments: &[&str]) -> Output {
+pub(super) fn rollcall() -> Command {
+    isolated(env!("CARGO_BIN_EXE_rollcall"))
+}
+
+pub(super) async fn run(arguments: &[&str]) -> Output {
     rollcall().args(arguments).output().await.expect("failed to run rollcall")
 }
 
@@ -54,17 +60,31 @@ fn cli_definition_is_valid() {
 
 #[test]
 fn legacy_flag_names_are_accepted() {
-    for line in ["rollcall health --patience 1s", "rollcall serve --attach-patience 1s"] {
+    for line in [
+        "rollcall health --patience 1s",
+        "rollcall serve --attach-patience 1s",
+        "rollcall cluster transfer-leadership --to n2",
+        "rollcall cluster shrink --to 3 --check --if-reachable",
+        "rollcall prestop --give-up-after 1m",
+        "rollcall enrol revoke --token 5f1c000000000000",
+        "rollcall events sign",
+        "rollcall calls tail sign",
+    ] {
         Cli::try_parse_from(line.split_whitespace()).expect(line);
     }
 }
 
 #[test]
-fn documented_examples_parse() {
-    for line in EXAMPLES.iter() {
-        // Splitting on whitespace works because no quoted argument contains a space.
-        Cli::try_parse_from(line.replace('\'', "").split_whitespace()).expect(line);
+fn shared_flags_have_the_same_short_form_everywhere() {
+    fn check(command: &clap::Command) {
+        for (long, short) in [("namespace", 'n'), ("label", 'l'), ("output", 'o')] {
+            for arg in command.get_arguments().filter(|arg| arg.get_long() == Some(long)) {
+                assert_eq!(arg.get_short(), Some(short), "--{long} of `{}`", command.get_name());
+            }
+        }
+        command.get_subcommands().for_each(check);
     }
+    check(&Cli::command());
 }
 
 /// Returns the full names of the leaf subcommands of `command`.
@@ -94,11 +114,11 @@ async fn empty_variables_and_trailing_newlines_are_ignored() {
 #[tokio::test]
 async fn every_command_shows_examples_in_its_help() {
     for command in leaves(&Cli::command(), "rollcall") {
-        let is_for_command = |line: &&&str| format!("{line} ").starts_with(&format!("{command} "));
+        let is_for_command = |line: &&&str| format!("{line} ").contains(&format!("{command} "));
         assert!(EXAMPLES.iter().find(is_for_command).is_some(), "`{command}` has no example");
     }
     let help = out(&run(&["devices", "disconnect", "--help"]).await);
-    assert!(help.contains("Examples:\n  rollcall devices disconnect phone-1 --epoch 7"), "{help}");
+    assert!(help.contains("Examples:\n  rollcall devices disconnect demo-3"), "{help}");
 }
 
 #[tokio::test]
@@ -324,7 +344,7 @@ async fn refused_call_exits_with_1_and_prints_reason_and_hint() {
     assert_eq!((code(&output), out(&output).as_str()), (1, ""));
     let printed = err(&output);
     assert!(printed.starts_with("rollcall: FAILED_PRECONDITION NO_DEVICE (NOT_EXECUTED): "), "{printed}");
-    assert!(printed.contains("hint: `rollcall devices list"), "{printed}");
+    assert!(printed.contains("hint: the namespace `default` has no devices"), "{printed}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -105,8 +105,16 @@ pub const CONFIG_VARIABLE: &str = "ROLLCALL_CONFIG";
 pub const ADDR_VARIABLE: &str = "ROLLCALL_ADDR";
 
 /// The environment variables of the CLI's client commands, which are not settings.
-pub const COMMAND_VARIABLES: [&str; 5] =
-    [ADDR_VARIABLE, "ROLLCALL_CA", "ROLLCALL_CERT", "ROLLCALL_KEY", "ROLLCALL_TOKEN_FILE"];
+pub const COMMAND_VARIABLES: [&str; 8] = [
+    ADDR_VARIABLE,
+    "ROLLCALL_CONTEXT",
+    "ROLLCALL_NAMESPACE",
+    "ROLLCALL_CA",
+    "ROLLCALL_CERT",
+    "ROLLCALL_KEY",
+    "ROLLCALL_TOKEN",
+    "ROLLCALL_TOKEN_FILE",
+];
 
 /// Set by `rollcall dev` to make its nodes stop when their standard input closes.
 pub const LIFELINE_VARIABLE: &str = "ROLLCALL_STOP_WITH_STDIN";

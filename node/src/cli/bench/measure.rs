@@ -31,7 +31,7 @@ use tokio::time::sleep;
 use tonic::Status;
 
 use super::{Bench, plan::Plan, show};
-use crate::cli::{CliError, Exit, nodes, output};
+use crate::cli::{CliError, Exit, nodes, output, permissions::Operation};
 
 impl Bench {
     pub(super) async fn measure(self) -> Result<ExitCode, CliError> {
@@ -180,7 +180,7 @@ impl Bench {
         let advertised =
             cluster.nodes.iter().map(|node| &node.device_addr).filter(|address| !address.is_empty());
         let servers = match &self.device_addr[..] {
-            [] => advertised.map(|address| self.nodes.url_of(address)).collect(),
+            [] => advertised.map(|address| self.nodes.url_of(address)).collect::<Result<_, _>>()?,
             given => given.to_vec(),
         };
         if servers.is_empty() {
@@ -197,7 +197,9 @@ async fn examine(channel: AuthorizedChannel) -> Result<TargetCluster, CliError> 
     let caller = ClusterServiceClient::new(channel.clone()).who_am_i(WhoAmIRequest {}).await?.into_inner();
     // Ignore errors, because credentials that may only send calls cannot list the nodes.
     let nodes = nodes::all(channel).await.unwrap_or_default();
-    Ok(TargetCluster { id: caller.cluster_id, is_open: caller.open, nodes })
+    let administer = Operation { verb: "administer", ..Operation::default() };
+    let is_open = caller.open || (caller.credential == "none" && administer.is_allowed_for(&caller));
+    Ok(TargetCluster { id: caller.cluster_id, is_open, nodes })
 }
 
 /// Counts the connected devices in `groups` that do not belong to this process. Prints a note for

@@ -26,14 +26,14 @@ use super::{CliError, client, format, output::Output, payload_args::PayloadArgs,
 
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
-    "rollcall bench sign echo hello --rate 500 --duration 60s --expect 'p99<50ms,failed<0.1%'",
-    "rollcall bench sign echo --payload-size exp:4KiB --in-flight 64 --transport stream --output json",
-    "rollcall bench trial echo --rate 2000 --devices 10000 --service-time p50=10ms,p99=200ms --yes",
-    "rollcall bench --file load.toml --rate 800 --html report.html",
+    "rollcall bench demo echo hello --rate 50 --duration 2s --expect 'failed<1%'",
+    "rollcall bench demo echo --payload-size exp:4KiB --in-flight 4 --duration 1s --transport stream",
+    "rollcall bench trial echo --duration 2s --devices 20 --service-time p50=10ms,p99=200ms",
+    r#"echo 'calls = [{ group = "demo", action = "echo" }]' > load.toml && rollcall bench --file load.toml --duration 1s --html report.html"#,
     "rollcall bench --replay calls.json --speed 2",
-    "rollcall bench compare monday.json today.json",
-    "rollcall bench sign echo --rate 3000 --join 3 --yes",
-    "rollcall bench merge caller-1.json caller-2.json --html report.html",
+    "rollcall bench demo echo --rate 3000 --join 3 --yes",
+    "for run in 1 2; do rollcall bench demo echo --duration 1s -o json > $run.json; done && rollcall bench compare 1.json 2.json",
+    "rollcall bench demo echo --duration 1s -o json > caller-1.json && rollcall bench merge caller-*.json --html report.html",
 ];
 
 /// Arguments of `rollcall bench`.
@@ -52,7 +52,7 @@ pub struct Bench {
     payload: PayloadArgs,
     /// Send random payloads with this size distribution, such as 4KiB, 1KiB..64KiB, exp:4KiB or
     /// p50=1KiB,p99=1MiB
-    #[arg(long, value_name = "SIZES", conflicts_with = "payload")]
+    #[arg(long, value_name = "SIZES", conflicts_with_all = ["payload", "json"])]
     payload_size: Option<Sizes>,
     /// Calls per second; 0 runs only simulated devices [default: 100, or the recorded pace with
     /// --replay]
@@ -79,10 +79,10 @@ pub struct Bench {
         value_parser = clap::value_parser!(u16).range(1..=i64::from(CONNECTIONS)))]
     node_connections: Option<u16>,
     /// TOML file describing a mix of `[[calls]]` and the `[[devices]]` to simulate
-    #[arg(long, value_name = "PATH", conflicts_with_all = ["group", "labels", "metadata", "content_type", "payload_size", "count"])]
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["group", "labels", "metadata", "content_type", "json", "payload_size", "count"])]
     file: Option<PathBuf>,
     /// Replay calls recorded with `rollcall calls tail`
-    #[arg(long, value_name = "PATH", conflicts_with_all = ["group", "namespace", "labels", "metadata", "content_type", "payload_size", "count", "file"])]
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["group", "namespace", "labels", "metadata", "content_type", "json", "payload_size", "count", "file"])]
     replay: Option<PathBuf>,
     /// Replay speed as a multiple of the recorded pace
     #[arg(long, value_name = "FACTOR", value_parser = speed, requires = "replay", conflicts_with_all = ["rate", "in_flight"])]

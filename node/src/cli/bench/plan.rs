@@ -68,8 +68,13 @@ impl Bench {
             return Err(CliError::Usage(message.to_owned()));
         }
         self.refuse_unused_flags(load.as_ref(), &devices, has_payload).map_err(CliError::Usage)?;
+        if !self.device_addr.is_empty() && self.nodes.target()?.credentials.are_saved {
+            let message = "a context's credentials are not sent to --device-addr: pass credentials with \
+                           --token-file, or with --cert and --key";
+            return Err(CliError::Usage(message.to_owned()));
+        }
         let route = Route {
-            addresses: self.nodes.addresses(),
+            addresses: self.nodes.addresses()?,
             access: self.nodes.load_access()?,
             transport: self.transport.unwrap_or(Transport::Unary),
             connections: self.node_connections.unwrap_or(1),
@@ -91,7 +96,7 @@ impl Bench {
             group: group.clone(),
             action,
             payload: self.payload.payload().await?,
-            content_type: self.payload.content_type.clone(),
+            content_type: self.payload.content_type(),
             metadata: self.payload.metadata.iter().cloned().collect(),
             labels: self.payload.labels.iter().cloned().collect(),
             ..InvokeRequest::default()

@@ -105,7 +105,10 @@ mod tests {
             fs::write(&path, contents).unwrap();
             path.display().to_string()
         });
-        let line = Line::try_parse_from(["bench".to_owned()].into_iter().chain(arguments)).expect(line);
+        let line = Line::try_parse_from(
+            ["bench", "--addr=127.0.0.1:1"].map(String::from).into_iter().chain(arguments),
+        )
+        .expect(line);
         line.bench.plan().await.err().map(|error| error.to_string())
     }
 

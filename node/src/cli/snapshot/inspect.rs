@@ -9,7 +9,8 @@ use super::{open, print_backup};
 use crate::cli::{CliError, output::Output, progress::reading};
 
 /// Examples shown in `--help`.
-pub(in crate::cli) const EXAMPLES: &[&str] = &["rollcall snapshot inspect registry.backup"];
+pub(in crate::cli) const EXAMPLES: &[&str] =
+    &["rollcall snapshot save registry.backup && rollcall snapshot inspect registry.backup"];
 
 /// Arguments of `rollcall snapshot inspect`.
 #[derive(Debug, Args)]

@@ -17,8 +17,9 @@ use crate::cli::{
 };
 
 /// Examples shown in `--help`.
-pub(in crate::cli) const EXAMPLES: &[&str] =
-    &["rollcall snapshot restore registry.backup --data-dir /var/lib/rollcall --name n1 --peer-addr h1:7402"];
+pub(in crate::cli) const EXAMPLES: &[&str] = &[
+    "rollcall snapshot save registry.backup && rollcall snapshot restore registry.backup --data-dir restored --name n1 --peer-addr h1:7402",
+];
 
 /// Arguments of `rollcall snapshot restore`.
 #[derive(Debug, Args)]

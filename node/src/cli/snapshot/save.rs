@@ -24,9 +24,9 @@ use crate::cli::{
 
 /// Examples shown in `--help`.
 pub(in crate::cli) const EXAMPLES: &[&str] = &[
-    "rollcall snapshot save registry.backup --addr http://h1:7400 --stale --output json",
-    "rollcall snapshot save -",
-    "rollcall snapshot save /backups --keep 14",
+    "rollcall snapshot save registry.backup --addr http://127.0.0.1:7410 --stale --output json",
+    "rollcall snapshot save - | gzip > registry.backup.gz",
+    "mkdir -p backups && rollcall snapshot save backups --keep 14",
 ];
 
 /// Arguments of `rollcall snapshot save`.

@@ -32,7 +32,7 @@ pub enum Tls {
 #[derive(Debug, Args)]
 pub struct Init {
     /// Output directory, created if necessary
-    #[arg(value_name = "FOLDER")]
+    #[arg(value_name = "DIR")]
     folder: PathBuf,
     /// Issue a node certificate, valid for these host names and addresses as well as localhost
     /// (repeatable)

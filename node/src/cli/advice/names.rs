@@ -1,0 +1,172 @@
+//! Explains why a group, action or device was not found, and suggests the nearest existing name.
+
+use std::collections::BTreeSet;
+
+use rollcall_proto::{
+    api::{
+        Device, GetDeviceRequest, ListDevicesRequest, ListGroupsRequest,
+        registry_service_client::RegistryServiceClient,
+    },
+    control::escape,
+};
+use rollcall_transport::AuthorizedChannel;
+use tokio::time::timeout;
+use tonic::{Code, Status};
+
+use crate::cli::{
+    client::Nodes,
+    limits::{ADVICE_NAMES, ADVICE_NAMES_SHOWN, ADVICE_TIMEOUT},
+    pages, spelling,
+};
+
+/// Looks up names in one namespace. Methods return `None` if they have nothing to add, which
+/// includes the case that the user may not read the names.
+pub(in crate::cli) struct Names {
+    client: RegistryServiceClient<AuthorizedChannel>,
+    namespace: String,
+}
+
+/// Runs `lookup` for a command that prints its own hint, giving up after [`ADVICE_TIMEOUT`].
+pub(in crate::cli) async fn hint(
+    nodes: &Nodes,
+    namespace: &str,
+    lookup: impl AsyncFnOnce(Names) -> Option<String>,
+) -> Option<String> {
+    let lookup = async { lookup(Names::connect(nodes, namespace).await?).await };
+    timeout(ADVICE_TIMEOUT, Box::pin(lookup)).await.ok().flatten()
+}
+
+impl Names {
+    pub(super) async fn connect(nodes: &Nodes, namespace: &str) -> Option<Self> {
+        let client = RegistryServiceClient::new(nodes.connect().await.ok()?);
+        Some(Self { client, namespace: namespace.to_owned() })
+    }
+
+    /// Explains that `group` does not exist, if that is the case.
+    pub(in crate::cli) async fn unknown_group(&self, group: &str) -> Option<String> {
+        let request = ListGroupsRequest {
+            namespace: self.namespace.clone(),
+            page_size: pages::size(None),
+            ..ListGroupsRequest::default()
+        };
+        let groups = pages::read(Some(ADVICE_NAMES), async |page_token| {
+            let request = ListGroupsRequest { page_token, ..request.clone() };
+            let page = self.client.clone().list_groups(request).await?.into_inner();
+            Ok((page.groups.into_iter().map(|group| group.name).collect(), page.next_page_token))
+        });
+        let groups: BTreeSet<String> = groups.await.ok()?.into_iter().collect();
+        if groups.contains(group) || groups.len() == ADVICE_NAMES {
+            return None;
+        }
+        let namespace = escape(&self.namespace);
+        if groups.is_empty() {
+            return Some(format!(
+                "the namespace `{namespace}` has no devices: connect one, or check --namespace"
+            ));
+        }
+        let next =
+            spelling::suggestion(group, &groups).unwrap_or_else(|| format!("it has {}", listed(&groups)));
+        Some(format!("the namespace `{namespace}` has no group `{}`: {next}", escape(group)))
+    }
+
+    /// Explains why no device of `group` can take a call.
+    pub(super) async fn group_without_devices(&self, group: &str) -> Option<String> {
+        if self.devices(Some(group), Presence::Any, 1).await?.is_empty() {
+            return self.unknown_group(group).await;
+        }
+        let is_offline = self.devices(Some(group), Presence::Connected, 1).await?.is_empty();
+        is_offline.then(|| {
+            let group = escape(group);
+            format!("no device of `{group}` is connected: `rollcall devices list --group {group}` shows them")
+        })
+    }
+
+    /// Explains that `device`, or else the devices of `group`, do not offer `action`.
+    pub(in crate::cli) async fn unknown_action(
+        &self,
+        action: &str,
+        group: Option<&str>,
+        device: Option<&str>,
+    ) -> Option<String> {
+        let devices = match device {
+            Some(device) => vec![self.device(device).await.ok()?],
+            None => self.devices(group, Presence::Connected, ADVICE_NAMES).await?,
+        };
+        let actions: BTreeSet<String> = devices
+            .into_iter()
+            .filter_map(|device| device.session)
+            .flat_map(|session| session.actions)
+            .collect();
+        if actions.is_empty() || actions.contains(action) {
+            return None;
+        }
+        let next =
+            spelling::suggestion(action, &actions).unwrap_or_else(|| format!("try {}", listed(&actions)));
+        Some(format!("there is no action `{}`: {next}", escape(action)))
+    }
+
+    /// Explains that `device` has no record.
+    pub(super) async fn unknown_device(&self, device: &str, group: Option<&str>) -> String {
+        let devices = self.devices(group, Presence::Any, ADVICE_NAMES).await.unwrap_or_default();
+        let next = spelling::suggestion(device, devices.iter().map(|known| &known.device_id))
+            .unwrap_or_else(|| "`rollcall devices list` shows its devices".to_owned());
+        format!("the namespace `{}` has no device `{}`: {next}", escape(&self.namespace), escape(device))
+    }
+
+    /// Explains that `device` does not exist or is not in `group`, if that is the case.
+    pub(super) async fn unavailable_device(&self, device: &str, group: Option<&str>) -> Option<String> {
+        let known = match self.device(device).await {
+            Ok(known) => known,
+            Err(status) if status.code() == Code::NotFound => {
+                return Some(self.unknown_device(device, group).await);
+            }
+            Err(_) => return None,
+        };
+        let groups: BTreeSet<String> = known.groups.into_iter().collect();
+        let group = group.filter(|group| !groups.is_empty() && !groups.contains(*group))?;
+        let next =
+            spelling::suggestion(group, &groups).unwrap_or_else(|| format!("it is in {}", listed(&groups)));
+        Some(format!("`{}` is not in the group `{}`: {next}", escape(device), escape(group)))
+    }
+
+    async fn device(&self, device: &str) -> Result<Device, Status> {
+        let request = GetDeviceRequest {
+            namespace: self.namespace.clone(),
+            device_id: device.to_owned(),
+            ..GetDeviceRequest::default()
+        };
+        Ok(self.client.clone().get_device(request).await?.into_inner().device.unwrap_or_default())
+    }
+
+    async fn devices(&self, group: Option<&str>, presence: Presence, limit: usize) -> Option<Vec<Device>> {
+        let request = ListDevicesRequest {
+            namespace: self.namespace.clone(),
+            group: group.unwrap_or_default().to_owned(),
+            connected_only: presence == Presence::Connected,
+            page_size: pages::size(Some(limit)),
+            ..ListDevicesRequest::default()
+        };
+        let devices = pages::read(Some(limit), async |page_token| {
+            let request = ListDevicesRequest { page_token, ..request.clone() };
+            let page = self.client.clone().list_devices(request).await?.into_inner();
+            Ok((page.devices, page.next_page_token))
+        });
+        devices.await.ok()
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Presence {
+    Any,
+    Connected,
+}
+
+/// Formats the first few of `names`.
+fn listed(names: &BTreeSet<String>) -> String {
+    let shown: Vec<String> =
+        names.iter().take(ADVICE_NAMES_SHOWN).map(|it| format!("`{}`", escape(it))).collect();
+    match names.len() - shown.len() {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}

@@ -1,0 +1,51 @@
+//! Evaluates the access rules that a node reports for the caller in `WhoAmI`.
+
+use rollcall_proto::api::{
+    Permission, WhoAmIRequest, WhoAmIResponse, cluster_service_client::ClusterServiceClient,
+};
+use rollcall_transport::AuthorizedChannel;
+use tonic::Status;
+
+/// Something that a caller wants to do. `None` stands for all namespaces, groups, actions or
+/// devices, so only a rule with the pattern `*` allows it.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Operation<'a> {
+    pub(super) verb: &'a str,
+    pub(super) namespace: Option<&'a str>,
+    pub(super) group: Option<&'a str>,
+    /// Applies only to `invoke`.
+    pub(super) action: Option<&'a str>,
+    /// Applies only to `attach`.
+    pub(super) device: Option<&'a str>,
+}
+
+/// Fetches the caller's identity and rules.
+pub(super) async fn who_am_i(channel: AuthorizedChannel) -> Result<WhoAmIResponse, Status> {
+    Ok(ClusterServiceClient::new(channel).who_am_i(WhoAmIRequest {}).await?.into_inner())
+}
+
+impl Operation<'_> {
+    /// Returns whether one of `caller`'s rules allows this operation.
+    pub(super) fn is_allowed_for(&self, caller: &WhoAmIResponse) -> bool {
+        caller.open || caller.rules.iter().any(|rule| self.is_allowed_by(rule))
+    }
+
+    fn is_allowed_by(&self, rule: &Permission) -> bool {
+        rule.may.iter().any(|verb| verb == self.verb)
+            && matches(&rule.namespaces, self.namespace)
+            && matches(&rule.groups, self.group)
+            && (self.verb != "invoke" || matches(&rule.actions, self.action))
+            && (self.verb != "attach" || matches(&rule.devices, self.device))
+    }
+}
+
+/// Returns whether one of `patterns` matches `name`, or every name if it is `None`.
+pub(super) fn matches(patterns: &[impl AsRef<str>], name: Option<&str>) -> bool {
+    patterns.iter().map(AsRef::as_ref).any(|pattern| match (pattern.strip_suffix('*'), name) {
+        (Some(""), _) => true,
+        (_, None) => false,
+        (Some(prefix), Some(name)) => name.starts_with(prefix),
+        // The node leaves `{name}` unexpanded if the caller has no name that it could stand for.
+        (None, Some(name)) => pattern == name && pattern != "{name}",
+    })
+}
