@@ -20,7 +20,8 @@ const fail = () => {
 };
 
 /**
- * Functions that create hostile values, so that fast-check never inspects the values themselves.
+ * Factories for values that are hard to serialize or inspect. Each value is wrapped in a function
+ * so that fast-check never inspects it directly.
  */
 const hostile = [
   () => Object.create(null),

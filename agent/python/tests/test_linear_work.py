@@ -1,4 +1,4 @@
-"""The package's parsers do work in proportion to their input, and bound what they buffer."""
+"""Tests that the package's parsers run in linear time and limit the size of their buffers."""
 
 import gc
 import time

@@ -44,7 +44,7 @@ export class CallError extends Error {
 const NEVER_SENT =
   /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|EHOSTUNREACH|ENETUNREACH|UND_ERR_CONNECT_TIMEOUT|.*CERT.*|UNABLE_TO_VERIFY_LEAF_SIGNATURE|ERR_SSL_WRONG_VERSION_NUMBER)$/;
 
-/** How undici reports a proxy that refused to open a tunnel, so that no node was reached. */
+/** Matches undici's error when a proxy refuses a tunnel. The request never reached a node. */
 const NO_TUNNEL = /^Proxy response \(\d+\) !== 200/;
 /**
  * Statuses for a request whose URL or headers are too long. No server forwards or executes such a
@@ -92,7 +92,8 @@ export async function fromCallResponse(response, url) {
  */
 export async function fromErrorResponse(response, url) {
   const errorBody = await readErrorBody(response);
-  // A proxy responds with 5xx when it cannot reach or loses the node, so the outcome is unknown.
+  // A proxy returns 5xx both when it cannot connect to the node and when the connection fails
+  // after it has forwarded the request, so the outcome is unknown.
   return typeof errorBody.code === 'string' ? fromErrorBody(errorBody) : fromForeignResponse(response, url, response.status < 500 ? 'NOT_EXECUTED' : 'UNKNOWN');
 }
 

@@ -41,7 +41,7 @@ class ResultQueue:
         self._frames.on_credit = on_credit
 
     def set_window(self, size: int) -> None:
-        """Sets how many bytes the results that are queued from here on may send without credit."""
+        """Sets the total initial credit, in bytes, for results that are queued after this call."""
         self._frames.window = size
 
     def push(self, slot: int, body: FromDevice) -> None:
