@@ -206,6 +206,9 @@ pub const SILENCE_CHECK: Duration = Duration::from_millis(200);
 
 /// Number of sweeps over all connections per heartbeat interval.
 pub const SWEEPS_PER_HEARTBEAT: u32 = 4;
+/// Maximum duration of a sweep. Sweeps also advance health probes, so a long heartbeat interval must
+/// not delay the ejection of a hung device.
+pub const LONGEST_SWEEP: Duration = Duration::from_secs(4);
 /// Interval between the steps of a sweep. The pings of one step are sent together.
 pub const SWEEP_STEP: Duration = Duration::from_millis(20);
 /// Maximum number of attaches waiting for their commit on one node. Further ones are refused with a

@@ -89,7 +89,7 @@ struct Round {
 }
 
 fn round_of(heartbeat: Duration) -> Round {
-    let whole = heartbeat / limits::SWEEPS_PER_HEARTBEAT;
+    let whole = (heartbeat / limits::SWEEPS_PER_HEARTBEAT).min(limits::LONGEST_SWEEP);
     let steps = u32::try_from(whole.as_millis() / limits::SWEEP_STEP.as_millis()).unwrap_or(u32::MAX).max(1);
     Round { whole, step: whole / steps, steps }
 }
@@ -103,5 +103,6 @@ mod tests {
         let ms = Duration::from_millis;
         assert_eq!(round_of(ms(5_000)), Round { whole: ms(1_250), step: ms(1_250) / 62, steps: 62 });
         assert_eq!(round_of(ms(40)), Round { whole: ms(10), step: ms(10), steps: 1 });
+        assert_eq!(round_of(ms(120_000)).whole, limits::LONGEST_SWEEP);
     }
 }
