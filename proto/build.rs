@@ -15,6 +15,7 @@ const PROTOS: &[&str] = &[
     "rollcall/v1/cluster.proto",
     "rollcall/v1/commands.proto",
     "rollcall/v1/events.proto",
+    "rollcall/v1/diagnosis.proto",
     "rollcall/device/v1/device.proto",
     "rollcall/peer/v1/raft.proto",
     "rollcall/peer/v1/membership.proto",

@@ -45,10 +45,11 @@ mod placement;
 pub mod router;
 mod sessions;
 
+pub use calls::dry_run::Candidate;
 pub use calls::pipeline::{CallMetadata, FinishedCall, Pipeline};
 pub use config::{Isolation, RouterConfig};
 pub use history::activity::Activity;
-pub use history::device_log::{EndReason, FailedCall, SessionEnd};
+pub use history::device_log::{EndReason, FailedCall, PastConnection, SessionEnd};
 pub use links::{service::LinkServer, view::LinkView};
 pub use metrics::attach_refused;
 pub use model::attempts::{FailedAttempt, FailedAttempts};
@@ -65,6 +66,7 @@ pub use sessions::{
         device_connection::DeviceConnection, incoming::IncomingFrame, outgoing::OutgoingFrames,
         outgoing_frame::OutgoingFrame, transport::DeviceTransport,
     },
+    device::Start,
     moving::DeviceMoves,
     report::{SessionReport, SessionState},
     resume_token::was_attached,

@@ -90,9 +90,11 @@ pub const ACTIVITY_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of intervals in the activity log: 15 minutes in 3 KB. Use a monitoring system for longer
 /// history.
 pub const ACTIVITY_INTERVALS: usize = 180;
-/// Number of devices whose last session end is stored, at about 150 bytes each. Only the failure of
-/// a whole node disconnects more devices than this at the same time.
+/// Number of devices whose last session end and past connections are stored, at 0.3 to 1 KB each.
+/// Only the failure of a whole node disconnects more devices than this at the same time.
 pub const ENDED_SESSIONS: usize = 16_384;
+/// Number of past connections stored per device, which is enough to recognise a pattern.
+pub const PAST_CONNECTIONS: usize = 10;
 /// Number of devices whose failed calls are stored.
 pub const FAILING_DEVICES: usize = 2_048;
 /// Number of failed calls stored per device: about 5 KB, given [`FAILED_CALL_MESSAGE_BYTES`].

@@ -1,5 +1,7 @@
 //! [`Router`], the facade through which the rest of the node uses this crate.
 
+mod diagnosis;
+
 use std::{
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -7,7 +9,7 @@ use std::{
 
 use rollcall_registry::{
     ApplyObserver, Registrar,
-    model::ids::{DeviceKey, Epoch, NodeId},
+    model::ids::{Epoch, NodeId},
 };
 use rollcall_transport::critical_task;
 use tokio::{
@@ -19,10 +21,7 @@ use crate::{
     calls::{broadcast::BroadcastDriver, engine::Engine, pipeline::Pipeline},
     config::RouterConfig,
     context::RouterContext,
-    history::{
-        activity::Activity,
-        device_log::{FailedCall, SessionEnd},
-    },
+    history::activity::Activity,
     limits,
     links::{
         late_results::LateResults,
@@ -47,7 +46,6 @@ use crate::{
         device_sessions::DeviceSessions,
         moving::DeviceMoves,
         other_nodes::OtherNodes,
-        report::SessionReport,
         sweeper,
         table::SessionTable,
     },
@@ -241,30 +239,6 @@ impl<R: Registrar> Router<R> {
     /// Returns the status of the links to `node`, or `None` if it is this node or not a member.
     pub fn link(&self, node: NodeId) -> Option<LinkView> {
         self.inner.peers.get(node).map(|peer| peer.view())
-    }
-
-    /// Returns the current state of a device's session, or `None` if this node is not its holder.
-    pub fn session(&self, device: &DeviceKey) -> Option<SessionReport> {
-        let table = &self.inner.sessions.table;
-        let held = table.registry.view().device(device)?.session?;
-        let live = table.get(held.epoch).filter(|_| held.node == table.registry.node())?;
-        live.connection.report(&live)
-    }
-
-    /// Returns the most recent session end that this node has recorded for `device`, wherever the
-    /// session was held.
-    pub fn last_end(&self, device: &DeviceKey) -> Option<SessionEnd> {
-        self.inner.sessions.table.context.device_log.last_end(device)
-    }
-
-    /// Returns the most recent failed calls to `device` that originated on this node, newest first.
-    pub fn failed_calls(&self, device: &DeviceKey) -> Vec<FailedCall> {
-        self.inner.sessions.table.context.device_log.failed_calls(device)
-    }
-
-    /// Returns how often a different agent process has recently taken over `device`, on any node.
-    pub fn takeovers(&self, device: &DeviceKey) -> u32 {
-        self.inner.sessions.attaches.takeovers(device)
     }
 
     /// Returns call statistics for the last `intervals` intervals of [`limits::ACTIVITY_INTERVAL`],

@@ -47,6 +47,7 @@ pub mod limits;
 mod listener;
 pub mod logging;
 pub mod messages;
+mod minute_log;
 mod name_table;
 pub mod namespace_usage;
 pub mod policy_file;

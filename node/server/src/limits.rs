@@ -534,6 +534,25 @@ pub const TRACE_EXPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long spans accumulate between exports.
 pub const TRACE_PAUSE: Duration = Duration::from_secs(1);
 
+/// How long call statistics are retained.
+pub const CALL_HISTORY: Duration = Duration::from_secs(3_600);
+/// Each of the four parts of the memory for one minute's call statistics, enough for about 450
+/// rows. An hour of full tables takes about 30 MB.
+pub const CALL_TABLE_BUDGET_BYTES: usize = 88 * 1024;
+/// The number of combinations of group and reason whose most recent failures are retained.
+pub const FAILURE_KINDS: usize = 256;
+/// The number of failures retained for each combination of group and reason.
+pub const FAILURES_OF_A_KIND: usize = 10;
+/// The number of combinations of cause and sender whose refusals are counted separately per minute.
+pub const REFUSED_SENDERS: usize = 256;
+/// How long failed calls and refused credentials are reported as a problem.
+pub const PROBLEM_WINDOW: Duration = Duration::from_secs(300);
+/// How long a device that lost its connection is reported as a problem. A fleet usually has devices
+/// that are switched off, and those should not be reported forever.
+pub const LOST_DEVICE_WINDOW: Duration = Duration::from_secs(900);
+/// How long a node waits for another node to scan its devices or its call statistics.
+pub const PEER_SCAN_TIMEOUT: Duration = Duration::from_secs(2);
+
 const _: () = assert!(PAGE_DEFAULT <= MAX_PAGE_SIZE);
 // The documentation promises that streams end within 20 s of their credential's expiry or of a rule
 // change, and hence within 50 s of a token's `exp`.

@@ -98,6 +98,11 @@ impl NameUsage {
         self.in_flight.fetch_update(Relaxed, Relaxed, next).map(drop).map_err(drop)
     }
 
+    /// Returns whether [`Self::begin`] would succeed.
+    pub(crate) fn has_slot(&self, limit: u32) -> bool {
+        limit == 0 || self.in_flight.load(Relaxed) < limit
+    }
+
     /// Reverts a successful [`RateLimiter::take`].
     pub(crate) fn refund(&self, per_second: u32) {
         self.rate.refund(per_second);
@@ -135,6 +140,11 @@ impl RateLimiter {
     /// Returns the delay before a retry if the rate is exceeded.
     pub(crate) fn take(&self, usage: &NameUsage, per_second: u32) -> Result<(), Duration> {
         usage.rate.take(per_second, RATE_BURST, self.now_ns())
+    }
+
+    /// Like [`Self::take`], but does not charge the request.
+    pub(crate) fn check(&self, usage: &NameUsage, per_second: u32) -> Result<(), Duration> {
+        usage.rate.check(per_second, RATE_BURST, self.now_ns())
     }
 
     fn now_ns(&self) -> u64 {

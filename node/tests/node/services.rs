@@ -306,7 +306,7 @@ async fn explain_route_lists_each_step() {
         client.explain_route(ask("phone-1", "")).await.expect("ExplainRoute should succeed").into_inner();
     assert!(route.reachable);
     let steps: Vec<_> = route.steps.iter().map(|step| step.name.as_str()).collect();
-    assert_eq!(steps, ["registry", "session", "holder", "delivery"]);
+    assert_eq!(steps, ["access", "registry", "session", "holder", "device", "delivery"]);
 
     let route =
         client.explain_route(ask("nobody", "")).await.expect("ExplainRoute should succeed").into_inner();
@@ -324,10 +324,13 @@ async fn explain_route_lists_each_step() {
     let route =
         client.explain_route(to_group("echo")).await.expect("ExplainRoute should succeed").into_inner();
     let steps: Vec<_> = route.steps.iter().map(|step| step.name.as_str()).collect();
-    assert_eq!((route.reachable, &*steps), (true, &["registry", "holder", "delivery"][..]));
+    assert_eq!(
+        (route.reachable, &*steps),
+        (true, &["access", "registry", "holder", "device", "delivery"][..])
+    );
     let route =
         client.explain_route(to_group("dance")).await.expect("ExplainRoute should succeed").into_inner();
-    assert!(!route.reachable && route.steps.len() == 1, "{route:?}");
+    assert!(!route.reachable && route.steps.len() == 2, "{route:?}");
     let status = client
         .explain_route(to_group(""))
         .await

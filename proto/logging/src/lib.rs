@@ -43,7 +43,8 @@ pub fn to_stderr(lines: usize, style: LogStyle) -> (LogWriter, LogGuard) {
     to(io::stderr(), lines, style)
 }
 
-fn to(output: impl Write + Send + 'static, lines: usize, style: LogStyle) -> (LogWriter, LogGuard) {
+/// Like [`to_stderr`], but for any output.
+pub fn to(output: impl Write + Send + 'static, lines: usize, style: LogStyle) -> (LogWriter, LogGuard) {
     let queue = NonBlockingBuilder::default().buffered_lines_limit(lines).lossy(true).thread_name("log");
     let (writer, worker) = queue.finish(output);
     let dropped = writer.error_counter();

@@ -89,6 +89,17 @@ impl RegistryView {
             page
         })
     }
+
+    /// Passes every matching device to `visit`, in arbitrary order. Scans all rows without a lock.
+    pub fn visit_devices(&self, namespace: &str, filter: &DeviceFilter<'_>, visit: impl FnMut(DeviceView)) {
+        let tables = self.tables.load();
+        let listed = Listing { tables: &tables, namespace: namespace_or_default(namespace), filter };
+        runtime::blocking(|| {
+            let chunks = tables.chunks();
+            let rows = chunks.iter().flat_map(|chunk| chunk.iter().flatten());
+            rows.filter(|row| listed.contains(row)).map(view_of).for_each(visit);
+        });
+    }
 }
 
 /// A device listing from which pages are read.

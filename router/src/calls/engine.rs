@@ -241,11 +241,14 @@ impl<R: Registrar> Engine<R> {
 
     /// Ends a call for which no further attempt is possible.
     pub(super) fn give_up(&self, call: &Call, failure: Failure) -> Next {
+        Next::End(Box::new(self.final_failure(call, failure)))
+    }
+
+    /// Returns the failure that the caller receives if `failure` ends the call.
+    pub(crate) fn final_failure(&self, call: &Call, failure: Failure) -> Failure {
         // If the device is missing because most devices of its site disconnected together, report
         // `SITE_LOST` instead.
-        let failure =
-            if is_nobody_there(&failure) { self.sessions.table.sum_up_site(call, failure) } else { failure };
-        Next::End(Box::new(failure))
+        if is_nobody_there(&failure) { self.sessions.table.sum_up_site(call, failure) } else { failure }
     }
 }
 

@@ -29,17 +29,21 @@ impl<R: Registrar> Engine<R> {
         let context = &*self.context;
         let (generation, before) = context.calls.enter();
         active.route.generation = generation;
-        let entered = if before < context.config.calls_in_flight {
-            context.load_monitor.take_on(Work::Call, before, &context.metrics)
-        } else {
+        self.check_load(before).map_err(|failure| {
             context.metrics.shed(Work::Call);
-            Err(context.load_monitor.overloaded(before, "too many calls are in flight on this node"))
-        };
-        entered.map_err(|failure| {
             context.calls.leave(generation);
             context.load_monitor.call_refused();
             self.with_jitter(failure)
         })
+    }
+
+    /// Checks that the node can take another call while it has `in_flight` calls.
+    pub(super) fn check_load(&self, in_flight: usize) -> Result<(), Failure> {
+        let monitor = &self.context.load_monitor;
+        if in_flight >= self.context.config.calls_in_flight {
+            return Err(monitor.overloaded(in_flight, "too many calls are in flight on this node"));
+        }
+        monitor.check(Work::Call, in_flight)
     }
 
     /// Completes the accounting of a call and returns the result for the caller.

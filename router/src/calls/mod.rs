@@ -28,6 +28,7 @@ pub(crate) mod broadcast;
 mod choose;
 mod deadline_timer;
 mod deliver;
+pub(crate) mod dry_run;
 pub(crate) mod engine;
 mod inbox;
 mod limits;

@@ -197,6 +197,15 @@ impl<R: Registrar> Pipeline<R> {
         sent.chain(waiting)
     }
 
+    /// Returns the metadata of each call in flight, with the device that it names, if known.
+    pub fn in_flight_metadata(&self) -> impl Iterator<Item = (CallMetadata, Option<&str>)> {
+        let sent = self
+            .entries
+            .iter()
+            .map(|(_, entry)| (CallMetadata::of(&entry.active.call), entry.active.device()));
+        sent.chain(self.waiting.values().map(|waiting| (waiting.call.clone(), None)))
+    }
+
     /// Starts a call. `tag` must be unique among the calls in flight. The result is returned by
     /// [`Self::poll_ended`].
     pub fn start(&mut self, tag: u64, call: Call) {

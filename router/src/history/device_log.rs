@@ -1,5 +1,5 @@
-//! Per-device diagnostics for operators: why the last session ended, and the most recent failed
-//! calls.
+//! Per-device diagnostics for operators: why the last session ended, and the most recent
+//! connections and failed calls.
 //!
 //! The log is bounded, local to this node, and held only in memory.
 
@@ -29,7 +29,15 @@ pub struct SessionEnd {
     pub remote_addr: CompactString,
 }
 
-/// Why a session ended.
+/// A connection of a device that has ended. Its session may have continued on another connection.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PastConnection {
+    /// When the device attached on the connection.
+    pub since: Instant,
+    pub end: SessionEnd,
+}
+
+/// Why a session or a connection ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EndReason {
     /// Another node closed the session, and only that node has the specific reason.
@@ -45,8 +53,12 @@ pub enum EndReason {
     Superseded,
     /// An operator disconnected the device.
     Operator,
-    /// The device was disabled, or its credentials or permissions are no longer valid.
+    /// The device was disabled, or is not permitted to attach.
     Forbidden,
+    /// The connection's credential expired, was revoked or had its permissions changed.
+    CredentialEnded,
+    /// The device resumed its session on a new connection before the old one was found to be lost.
+    Reconnected,
     /// The device's record was deleted.
     Deleted,
     /// The holder shut down.
@@ -67,7 +79,8 @@ impl EndReason {
             Self::Silent => api::DisconnectReason::Silent,
             Self::Superseded => api::DisconnectReason::Superseded,
             Self::Operator => api::DisconnectReason::Operator,
-            Self::Forbidden => api::DisconnectReason::Forbidden,
+            Self::Forbidden | Self::CredentialEnded => api::DisconnectReason::Forbidden,
+            Self::Reconnected => api::DisconnectReason::Reconnected,
             Self::Deleted => api::DisconnectReason::Deleted,
             Self::NodeStopped => api::DisconnectReason::NodeStopped,
             Self::ProtocolError => api::DisconnectReason::ProtocolError,
@@ -92,6 +105,8 @@ pub struct FailedCall {
 #[derive(Debug)]
 pub(crate) struct DeviceLog {
     ends: Mutex<RecentMap<DeviceKey, Option<SessionEnd>>>,
+    /// Each device's connections are ordered from newest to oldest.
+    connections: Mutex<RecentMap<DeviceKey, VecDeque<PastConnection>>>,
     /// Each device's calls are ordered from oldest to newest.
     failed_calls: Mutex<RecentMap<DeviceKey, VecDeque<FailedCall>>>,
 }
@@ -100,6 +115,7 @@ impl Default for DeviceLog {
     fn default() -> Self {
         Self {
             ends: Mutex::new(RecentMap::new(limits::ENDED_SESSIONS)),
+            connections: Mutex::new(RecentMap::new(limits::ENDED_SESSIONS)),
             failed_calls: Mutex::new(RecentMap::new(limits::FAILING_DEVICES)),
         }
     }
@@ -135,6 +151,31 @@ impl DeviceLog {
     /// Returns the most recent session end recorded for `device`.
     pub(crate) fn last_end(&self, device: &DeviceKey) -> Option<SessionEnd> {
         self.ends.lock().get(device).cloned().flatten()
+    }
+
+    /// Records the end of a connection to this node.
+    pub(crate) fn connection_ended(&self, device: &DeviceKey, connection: PastConnection) {
+        let mut devices = self.connections.lock();
+        let connections = devices.write(device.clone());
+        connections.truncate(limits::PAST_CONNECTIONS - 1);
+        // Most devices have only one entry, so do not allocate ahead.
+        connections.reserve_exact(1);
+        connections.push_front(connection);
+    }
+
+    /// Returns the most recent connections of `device` to this node, newest first.
+    pub(crate) fn connections(&self, device: &DeviceKey) -> Vec<PastConnection> {
+        self.connections.lock().get(device).into_iter().flatten().cloned().collect()
+    }
+
+    /// Returns the end of each device's latest connection to this node, if it is within `period`.
+    pub(crate) fn latest_connection_ends(&self, period: Duration) -> Vec<(DeviceKey, SessionEnd)> {
+        let now = Instant::now();
+        let devices = self.connections.lock();
+        let latest =
+            devices.iter().filter_map(|(device, connections)| Some((device, &connections.front()?.end)));
+        let recent = latest.filter(|(_, end)| now.saturating_duration_since(end.at) <= period);
+        recent.map(|(device, end)| (device.clone(), end.clone())).collect()
     }
 
     /// Records a failed call, keeping only the tail of a long failure message.

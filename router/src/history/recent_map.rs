@@ -46,6 +46,11 @@ impl<K: Eq + Hash, V: Default> RecentMap<K, V> {
         self.older.remove(key);
     }
 
+    /// Iterates over all entries, in arbitrary order.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+        self.younger.iter().chain(&self.older)
+    }
+
     pub(crate) fn clear(&mut self) {
         (self.younger, self.older) = Default::default();
     }

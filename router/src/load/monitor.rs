@@ -69,10 +69,14 @@ impl LoadMonitor {
     /// # Errors
     /// Returns `OVERLOADED` with a retry delay based on `backlog`, the number of calls in flight.
     pub(crate) fn take_on(&self, work: Work, backlog: usize, metrics: &Metrics) -> Result<(), Failure> {
+        self.check(work, backlog).inspect_err(|_| metrics.shed(work))
+    }
+
+    /// Like [`Self::take_on`], but does not count a refusal.
+    pub(crate) fn check(&self, work: Work, backlog: usize) -> Result<(), Failure> {
         if work.is_taken_at(self.percent()) {
             return Ok(());
         }
-        metrics.shed(work);
         Err(self.overloaded(backlog, "the node is overloaded"))
     }
 

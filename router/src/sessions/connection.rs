@@ -42,8 +42,12 @@ use self::{
     transport::DeviceTransport,
 };
 use super::{
-    device::calls::Tag, failures::CancelReason, live_device::LiveSession, report::SessionReport,
-    resume_report::ResumeReport, ticket::SessionCall,
+    device::{Start, calls::Tag},
+    failures::CancelReason,
+    live_device::LiveSession,
+    report::SessionReport,
+    resume_report::ResumeReport,
+    ticket::SessionCall,
 };
 use crate::{
     context::RouterContext,
@@ -178,6 +182,16 @@ impl Connection {
         let deliver = |state: &mut State, _: &mut Effects| state.deliver(&live, delivery, terms, reply);
         let tag = live.connection.timeless_step(Instant::now, deliver)?;
         Ok(SessionCall { live, tag })
+    }
+
+    /// See [`State::check_delivery`].
+    pub(crate) fn check_delivery(&self, live: &LiveSession) -> Result<Start, Failure> {
+        self.state.lock().check_delivery(live, Instant::now())
+    }
+
+    /// See [`OutgoingFrames::credential_ended`](outgoing::OutgoingFrames::credential_ended).
+    pub(crate) fn credential_ended(&self) {
+        self.state.lock().open_devices().for_each(|open| open.live.status.set_credential_ended(true));
     }
 
     /// Cancels a call. The caller gets a failure immediately, and the device gets a `Cancel` frame

@@ -82,6 +82,15 @@ pub(crate) enum AcceptedCall {
     Queued(Tag),
 }
 
+/// When a device would start a call that its session accepts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Start {
+    /// The device has spare capacity.
+    Immediately,
+    /// The call has to wait for capacity.
+    AfterQueueing,
+}
+
 /// Why a session refused a call. A refused call was not executed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Refusal {
@@ -221,28 +230,41 @@ impl<W, C> Device<W, C> {
         queueing: Queueing,
         now: Instant,
     ) -> Result<AcceptedCall, (W, Refusal)> {
+        match self.admission(queueing, now) {
+            Err(refusal) => Err((waiter, refusal)),
+            Ok(Start::Immediately) => {
+                let phase = Phase::Ready { content: content(), queued: Duration::ZERO, since: now };
+                self.occupied += 1;
+                Ok(AcceptedCall::Ready(self.calls.insert(waiter, named, phase)))
+            }
+            Ok(Start::AfterQueueing) => {
+                let tag = self.calls.insert(waiter, named, Phase::Queued { content: content(), since: now });
+                self.queue.push(tag, named.deadline);
+                Ok(AcceptedCall::Queued(tag))
+            }
+        }
+    }
+
+    /// Returns how [`Self::admit`] would treat a call.
+    pub(crate) fn admission(&self, queueing: Queueing, now: Instant) -> Result<Start, Refusal> {
         match self.mode {
             SessionMode::Serving => {}
-            SessionMode::Ejected => return Err((waiter, Refusal::Ejected)),
-            SessionMode::Retiring => return Err((waiter, Refusal::Superseded)),
-            SessionMode::Detached => return Err((waiter, Refusal::Detached)),
+            SessionMode::Ejected => return Err(Refusal::Ejected),
+            SessionMode::Retiring => return Err(Refusal::Superseded),
+            SessionMode::Detached => return Err(Refusal::Detached),
         }
         if self.occupied < self.limit(now) && self.queue.len() == 0 {
-            let phase = Phase::Ready { content: content(), queued: Duration::ZERO, since: now };
-            self.occupied += 1;
-            return Ok(AcceptedCall::Ready(self.calls.insert(waiter, named, phase)));
+            return Ok(Start::Immediately);
         }
         if queueing != Queueing::Reserved {
             if queueing == Queueing::Forbidden || self.queue.capacity() == 0 {
-                return Err((waiter, Refusal::Busy));
+                return Err(Refusal::Busy);
             }
             if self.queue.len() >= self.slow_start.of(self.queue.capacity(), now) {
-                return Err((waiter, Refusal::QueueFull));
+                return Err(Refusal::QueueFull);
             }
         }
-        let tag = self.calls.insert(waiter, named, Phase::Queued { content: content(), since: now });
-        self.queue.push(tag, named.deadline);
-        Ok(AcceptedCall::Queued(tag))
+        Ok(Start::AfterQueueing)
     }
 
     /// Makes the next queued call ready if there is capacity for it. Expired calls are moved to

@@ -5,6 +5,7 @@ pub(crate) mod idempotent;
 
 use std::{sync::Arc, time::Duration};
 
+use compact_str::CompactString;
 use rollcall_registry::{
     Registrar,
     faults::{self, Failpoint},
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 use self::idempotent::{IdempotentCalls, IdempotentStart};
 use super::{
     connection::{Connection, slot::DeliveryOptions},
+    device::Start,
     failures,
     live_device::LiveSession,
     table::SessionTable,
@@ -74,14 +76,38 @@ impl<R: Registrar> LocalCalls<R> {
         terms: DeliveryOptions<'_>,
         reply: ReplyTo,
     ) -> Result<Ticket, (ReplyTo, Failure)> {
-        match self.table.live.get(epoch) {
-            Some(live) => self.hand_over(live, delivery, terms, reply),
-            None if self.table.detached.is_resumable(epoch) => Err((reply, failures::detached())),
-            None => Err((
-                reply,
-                Failure::not_executed(Reason::StaleRoute, "the device's session is no longer on this node"),
-            )),
+        match self.session(epoch) {
+            Ok(live) => self.hand_over(live, delivery, terms, reply),
+            Err(failure) => Err((reply, failure)),
         }
+    }
+
+    fn session(&self, epoch: Epoch) -> Result<Arc<LiveSession>, Failure> {
+        self.table.live.get(epoch).ok_or_else(|| {
+            if self.table.detached.is_resumable(epoch) {
+                return failures::detached();
+            }
+            Failure::not_executed(Reason::StaleRoute, "the device's session is no longer on this node")
+        })
+    }
+
+    /// See [`crate::Router::check_delivery`].
+    pub(crate) fn check_delivery(
+        &self,
+        origin: NodeId,
+        epoch: Option<Epoch>,
+        query: GroupQuery<'_>,
+    ) -> Result<(CompactString, Start), Failure> {
+        let live = match epoch {
+            Some(epoch) => self.session(epoch)?,
+            None => {
+                let (live, readiness) = self.table.live.peek(query).ok_or_else(|| self.no_device_here())?;
+                check_pick(&live, readiness, Queueing::Allowed)?;
+                live
+            }
+        };
+        self.check_holder(&live, origin)?;
+        Ok((live.key.device.clone(), live.connection.check_delivery(&live)?))
     }
 
     /// Delivers a call to the least loaded local device that matches `query`.
@@ -100,21 +126,7 @@ impl<R: Registrar> LocalCalls<R> {
         let mut refused = None;
         for _ in 0..PICKS {
             let Some((live, readiness)) = self.table.live.pick(query) else { break };
-            if readiness == Readiness::Busy && terms.queueing == Queueing::Forbidden {
-                let failure = Failure::not_executed(
-                    Reason::DeviceBusy,
-                    "all matching devices of the group on this node are at capacity",
-                );
-                return Err((reply, failure));
-            }
-            if readiness == Readiness::Ejected {
-                let failure = if live.status.is_suspect() {
-                    failures::site_lost()
-                } else if live.status.is_silent() {
-                    failures::silent(live.connection.silence())
-                } else {
-                    failures::ejected()
-                };
+            if let Err(failure) = check_pick(&live, readiness, terms.queueing) {
                 return Err((reply, failure));
             }
             match self.hand_over(live, &mut delivery, terms, reply) {
@@ -128,7 +140,12 @@ impl<R: Registrar> LocalCalls<R> {
                 }
             }
         }
-        let gone = || match (self.table.context.is_draining(), self.table.detached.resumable()) {
+        Err((reply, refused.unwrap_or_else(|| self.no_device_here())))
+    }
+
+    /// Returns the failure for a group call that matches no live session on this node.
+    fn no_device_here(&self) -> Failure {
+        match (self.table.context.is_draining(), self.table.detached.resumable()) {
             (true, _) => {
                 Failure::not_executed(Reason::HolderDraining, "the device's node is draining before shutdown")
             }
@@ -137,8 +154,19 @@ impl<R: Registrar> LocalCalls<R> {
                 "no matching device of the group is connected to this node",
             ),
             (false, _) => failures::detached(),
-        };
-        Err((reply, refused.unwrap_or_else(gone)))
+        }
+    }
+
+    /// Fails if this node must not call the device on behalf of `origin`.
+    fn check_holder(&self, live: &LiveSession, origin: NodeId) -> Result<(), Failure> {
+        // Check the lease first, because `silence()` takes the connection's lock.
+        if !self.table.registry.lease_held() && !self.serves(origin, live.connection.silence()) {
+            return Err(failures::fenced());
+        }
+        if live.status.is_suspect() {
+            return Err(failures::site_lost().on_device(live.key.device.clone()));
+        }
+        Ok(())
     }
 
     fn hand_over(
@@ -148,12 +176,8 @@ impl<R: Registrar> LocalCalls<R> {
         terms: DeliveryOptions<'_>,
         reply: ReplyTo,
     ) -> Result<Ticket, (ReplyTo, Failure)> {
-        // Check the lease first, because `silence()` takes the connection's lock.
-        if !self.table.registry.lease_held() && !self.serves(terms.token.origin, live.connection.silence()) {
-            return Err((reply, failures::fenced()));
-        }
-        if live.status.is_suspect() {
-            return Err((reply, failures::site_lost().on_device(live.key.device.clone())));
+        if let Err(failure) = self.check_holder(&live, terms.token.origin) {
+            return Err((reply, failure));
         }
         if let Some(name) = terms.name.filter(|_| !faults::is_on(Failpoint::Repeats)) {
             return self.enter(live, delivery, terms, name, reply);
@@ -209,5 +233,19 @@ impl<R: Registrar> LocalCalls<R> {
                 return;
             }
         }
+    }
+}
+
+/// Fails if `live`, the best local device for a group call, cannot take the call.
+fn check_pick(live: &LiveSession, readiness: Readiness, queueing: Queueing) -> Result<(), Failure> {
+    match readiness {
+        Readiness::Busy if queueing == Queueing::Forbidden => Err(Failure::not_executed(
+            Reason::DeviceBusy,
+            "all matching devices of the group on this node are at capacity",
+        )),
+        Readiness::Ready | Readiness::Busy => Ok(()),
+        Readiness::Ejected if live.status.is_suspect() => Err(failures::site_lost()),
+        Readiness::Ejected if live.status.is_silent() => Err(failures::silent(live.connection.silence())),
+        Readiness::Ejected => Err(failures::ejected()),
     }
 }

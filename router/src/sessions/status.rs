@@ -16,6 +16,7 @@ pub(crate) struct SessionStatus {
     suspect: AtomicBool,
     silent: AtomicBool,
     left: AtomicBool,
+    credential_ended: AtomicBool,
     /// The close code with which the session last lost its connection.
     lost_by: AtomicU8,
 }
@@ -30,6 +31,7 @@ impl Default for SessionStatus {
             suspect: false.into(),
             silent: false.into(),
             left: false.into(),
+            credential_ended: false.into(),
             lost_by: 0.into(),
         }
     }
@@ -81,6 +83,15 @@ impl SessionStatus {
     /// Returns `true` if the agent ended the session deliberately.
     pub(crate) fn has_left(&self) -> bool {
         self.left.load(Ordering::Relaxed)
+    }
+
+    /// Sets whether the credential of the session's latest connection has stopped being valid.
+    pub(crate) fn set_credential_ended(&self, has_ended: bool) {
+        self.credential_ended.store(has_ended, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_credential_ended(&self) -> bool {
+        self.credential_ended.load(Ordering::Relaxed)
     }
 
     /// Records why the connection was lost. `code` is `Unspecified` if the transport failed.

@@ -110,6 +110,7 @@ impl<R: Registrar> SessionTable<R> {
                 "device connection lost"
             );
             live.status.lose(code);
+            self.connection_closed(&live, code);
             self.detached.insert(Arc::clone(&live), DetachedState::Resumable);
             self.live.remove(live.epoch);
             self.site_loses(&live, code);
@@ -143,6 +144,7 @@ impl<R: Registrar> SessionTable<R> {
     pub(crate) fn take(&self, epoch: Epoch, code: CloseCode) -> Option<Arc<LiveSession>> {
         let live = self.live.remove(epoch)?;
         self.site_loses(&live, code);
+        self.connection_closed(&live, code);
         self.has_ended(&live, code);
         Some(live)
     }

@@ -137,6 +137,11 @@ impl Admission {
         Self { control, connection_limiter, limiter }
     }
 
+    /// Returns the access rules.
+    pub fn control(&self) -> &AccessControl {
+        &self.control
+    }
+
     /// Returns the browser origins that this node trusts.
     pub fn origins(&self) -> &Origins {
         self.control.origins()
@@ -166,7 +171,7 @@ impl Admission {
             Err(NotAdmitted::Denied(denied)) => Decision::Denied(denied),
             Err(NotAdmitted::UnknownKey) => match self.control.next_keys() {
                 Some(keys) => Decision::Pending(self.admit_after(keys, head)),
-                None => Decision::Denied(head.unauthenticated(CredentialError::Key)),
+                None => Decision::Denied(head.unauthenticated("", CredentialError::Key)),
             },
         }
     }
@@ -186,7 +191,7 @@ impl Admission {
             let head = Head { authorization, peer, distrust, method: &method, requirement };
             admission.admit(head).map_err(|error| match error {
                 NotAdmitted::Denied(denied) => denied,
-                NotAdmitted::UnknownKey => head.unauthenticated(CredentialError::Key),
+                NotAdmitted::UnknownKey => head.unauthenticated("", CredentialError::Key),
             })
         }
         .boxed()
@@ -209,7 +214,7 @@ impl Admission {
         let identity =
             self.control.identify_on(head.connection(), presented).map_err(|error| match error {
                 CredentialError::Key => NotAdmitted::UnknownKey,
-                error => head.unauthenticated(error).into(),
+                error => head.unauthenticated(&self.control.name_of_refused(presented, error), error).into(),
             })?;
         if !requirement.allows(&identity) {
             head.refused(&identity.name, "not permitted");
@@ -251,10 +256,10 @@ impl Head<'_> {
         audit::refused(&Refused { who, from: self.address(), what: self.method, why });
     }
 
-    fn unauthenticated(&self, unknown: CredentialError) -> AccessDenied {
+    fn unauthenticated(&self, who: &str, unknown: CredentialError) -> AccessDenied {
         let (from, what) = (self.address().map(tracing::field::display), self.method);
         tracing::debug!(from, what, %unknown, "authentication failed");
-        self.refused("", unknown.why());
+        self.refused(who, unknown.why());
         if unknown == CredentialError::KeyRevoked {
             AccessDenied::KeyRevoked
         } else {

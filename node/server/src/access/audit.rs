@@ -13,12 +13,13 @@ use metrics::counter;
 use rollcall_transport::next_refusal;
 use tracing::field::display;
 
+use super::{recent_refusals, rule_set::CredentialError};
 use crate::telemetry::metric_names::ACCESS_REFUSED;
 
 /// A denied request.
 #[derive(Debug)]
 pub(crate) struct Refused<'a> {
-    /// The identity's name, or empty if authentication failed.
+    /// The identity's name, or empty if the credential does not reveal it.
     pub(crate) who: &'a str,
     pub(crate) from: Option<SocketAddr>,
     /// The method, or a description of the attempted operation.
@@ -29,6 +30,12 @@ pub(crate) struct Refused<'a> {
 /// Counts a denial and logs it, subject to the rate limit.
 pub(crate) fn refused(refused: &Refused<'_>) {
     counter!(ACCESS_REFUSED, "why" => refused.why).increment(1);
+    // Browsers and scanners routinely send requests without credentials, but devices and callers
+    // do so only by mistake.
+    let is_call_or_device = ["InvokeService/", "DeviceService/"].iter().any(|it| refused.what.contains(it));
+    if refused.why != CredentialError::Nothing.why() || is_call_or_device {
+        recent_refusals::count(refused);
+    }
     let Some(left_out) = next_refusal() else { return };
     let Refused { who, from, what, why } = refused;
     let from = from.map(display);

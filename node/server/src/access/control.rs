@@ -238,6 +238,24 @@ impl AccessControl {
         self.identify_if(presented, || true)
     }
 
+    /// Returns the name of a credential that was refused with `error`, or an empty string if the
+    /// credential does not reveal it.
+    pub(super) fn name_of_refused(&self, presented: CredentialRef<'_>, error: CredentialError) -> String {
+        use CredentialError::{Authority, Expired, KeyRevoked, NoKey, Revoked};
+        // Do not verify an invalid token a second time.
+        let rules =
+            self.rules().filter(|_| matches!(error, Expired | Revoked | Authority | NoKey | KeyRevoked));
+        rules
+            .and_then(|rules| rules.current().name_of_refused(presented, self.enrolled()))
+            .unwrap_or_default()
+    }
+
+    /// Returns the identity of the caller with `name`, or why its credentials would be refused.
+    /// Returns `None` if access control is disabled or no credential can have that name.
+    pub(crate) fn assume(&self, name: &str) -> Option<Result<Identity, String>> {
+        Some(self.rules()?.current().assume(name)?.map_err(|error| error.to_string()))
+    }
+
     /// Like `identify`, but verifies an uncached credential only if `may_verify` returns true.
     fn identify_if(
         &self,

@@ -25,7 +25,7 @@ use super::{
     pattern::Pattern,
     rule_set::CredentialError,
 };
-use crate::limits::{CLOCK_SKEW, PROOF_LONGEST};
+use crate::limits::{CLOCK_SKEW, NAME_BYTES, PROOF_LONGEST};
 
 /// The prefix of a device's `kid`, which has the form `device:NAMESPACE/ID`.
 const KIND: &str = "device:";
@@ -55,6 +55,12 @@ impl KeyProof {
             devices: exactly(&self.device.device),
         }])
     }
+}
+
+/// Returns the identity name that a device's token claims, without verifying the token.
+pub(super) fn claimed_name(token: &str) -> Option<String> {
+    let signer = decode_header(token).ok()?.kid?;
+    (signer.starts_with(KIND) && signer.len() <= KIND.len() + 2 * NAME_BYTES + 1).then_some(signer)
 }
 
 /// Looks up enrolled keys in the registry. Empty until the node has opened its replica of the

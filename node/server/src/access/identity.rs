@@ -110,6 +110,11 @@ impl Identity {
         self.every_rule().any(|rule| rule.may.contains(&verb) && all(&rule.namespaces) && all(&rule.groups))
     }
 
+    /// Returns whether `verb` is granted for any group of `namespace`.
+    pub fn may_within(&self, verb: Verb, namespace: &str) -> bool {
+        self.every_rule().any(|rule| rule.may.contains(&verb) && self.is_in(&rule.namespaces, namespace))
+    }
+
     /// Returns whether `verb` is granted for `group`, or for all groups of `namespace` if `None`.
     pub fn may(&self, verb: Verb, namespace: &str, group: Option<&str>) -> bool {
         self.every_rule().any(|rule| {

@@ -52,6 +52,9 @@ pub(super) fn requirement(path: &str) -> Requirement {
         | "/rollcall.v1.RegistryService/ListGroupPolicies"
         | "/rollcall.v1.RegistryService/GetNamespaceUsage"
         | "/rollcall.v1.RegistryService/ListEnrolments"
+        | "/rollcall.v1.DiagnosisService/GetCallStatistics"
+        | "/rollcall.v1.DiagnosisService/ListProblems"
+        | "/rollcall.v1.DiagnosisService/ListNamespaces"
         | "/rollcall.v1.ClusterService/GetCluster"
         | "/rollcall.v1.ClusterService/ListNodes"
         | "/rollcall.v1.ClusterService/GetActivity" => Requirement::Somewhere(Verb::Read),

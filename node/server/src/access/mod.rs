@@ -35,6 +35,7 @@ mod member_names;
 mod methods;
 mod origins;
 mod pattern;
+pub(crate) mod recent_refusals;
 mod request_limiter;
 mod rule_files;
 mod rule_set;

@@ -8,7 +8,7 @@ use thiserror::Error;
 
 use super::{
     credential::CredentialRef,
-    device_keys::{DeviceKeys, KeyProof},
+    device_keys::{DeviceKeys, KeyProof, claimed_name},
     identity::{Identity, Rule},
     jwt::{Issuer, TokenCheck},
     pattern::Pattern,
@@ -112,7 +112,45 @@ impl RuleSet {
         presented: CredentialRef<'_>,
         enrolled: &DeviceKeys,
     ) -> Result<Identity, CredentialError> {
-        let principal = match presented {
+        self.authorize(self.authenticate(presented, enrolled)?)
+    }
+
+    /// Returns the name that a refused credential belongs to, or claims to if it is a device's
+    /// token. The name is for the audit log only.
+    pub(super) fn name_of_refused(
+        &self,
+        presented: CredentialRef<'_>,
+        enrolled: &DeviceKeys,
+    ) -> Option<String> {
+        match (self.authenticate(presented, enrolled), presented) {
+            (Ok(principal), _) => Some(principal.name),
+            (Err(_), CredentialRef::Token(token)) => claimed_name(token),
+            (Err(_), CredentialRef::Proof(proof)) => Some(Principal::device(Arc::clone(proof)).name),
+            (Err(_), CredentialRef::Certificate(_) | CredentialRef::Nothing) => None,
+        }
+    }
+
+    /// Returns the identity that a valid credential with `name` would have, apart from any roles
+    /// that a JWT claims for itself. Returns `None` if no credential can have that name.
+    pub(super) fn assume(&self, name: &str) -> Option<Result<Identity, CredentialError>> {
+        let own = match name.split_once(':') {
+            None if name == ANYONE => "",
+            Some(("token", own)) if self.tokens.iter().any(|token| token.name == own) => own,
+            Some(("certificate", own)) => own,
+            Some(("jwt", rest)) => {
+                self.issuers.iter().find_map(|issuer| rest.strip_prefix(&issuer.name)?.strip_prefix('/'))?
+            }
+            None | Some(_) => return None,
+        };
+        Some(self.authorize(Principal { name: name.to_owned(), own: own.to_owned(), ..Principal::default() }))
+    }
+
+    fn authenticate(
+        &self,
+        presented: CredentialRef<'_>,
+        enrolled: &DeviceKeys,
+    ) -> Result<Principal, CredentialError> {
+        Ok(match presented {
             CredentialRef::Token(token) => match enrolled.judge(token) {
                 Some(proof) => Principal::device(Arc::new(proof?)),
                 None => self.by_token(token)?,
@@ -125,7 +163,11 @@ impl RuleSet {
                 Principal { name: format!("certificate:{own}"), own, expires, ..Principal::default() }
             }
             CredentialRef::Nothing => Principal { name: ANYONE.to_owned(), ..Principal::default() },
-        };
+        })
+    }
+
+    /// Checks that `principal` is not revoked, and collects the rules of its roles.
+    fn authorize(&self, principal: Principal) -> Result<Identity, CredentialError> {
         let Principal { name, own, roles, expires, proof } = principal;
         let is_named = |revoked: &Pattern| !own.is_empty() && revoked.matches(&own, "");
         if self.revoked.iter().any(|revoked| revoked.matches(&name, ""))
@@ -174,7 +216,7 @@ impl RuleSet {
 }
 
 /// The identity name of anonymous callers. As a role member, it matches every caller.
-pub(super) const ANYONE: &str = "anyone";
+pub(super) const ANYONE: &str = crate::telemetry::ANYONE;
 
 /// Returns whether a role's `member` pattern matches the identity `name`. Only the literal `anyone`
 /// matches anonymous callers, while `*` matches all authenticated ones.

@@ -9,6 +9,7 @@ use rollcall_registry::model::ids::DeviceKey;
 use tokio::sync::watch;
 
 use super::{
+    audit::{self, Refused},
     control::AccessControl,
     credential::{Credential, CredentialRef},
     file::AccessError,
@@ -130,9 +131,15 @@ impl SessionCredential {
         }
     }
 
+    /// Returns whether the credential still has the same identity, and audits it if it has become
+    /// invalid. A token that was deleted from the rules can be named only here.
     fn is_same(&self) -> bool {
         let current = self.current.borrow().clone();
-        self.control.identify(current.credential.shown()).is_ok_and(|now| now == current.identity)
+        let identity = self.control.identify(current.credential.shown()).inspect_err(|error| {
+            let who = &current.identity.name;
+            audit::refused(&Refused { who, from: None, what: "keep a stream open", why: error.why() });
+        });
+        identity.is_ok_and(|now| now == current.identity)
     }
 }
 

@@ -13,7 +13,7 @@ use rollcall_router::{BroadcastEvent, Failure, Outcome, Reason, RunningBroadcast
 use tokio::sync::mpsc;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
-use super::{compression, limiter::CallsInFlight};
+use super::{compression, limiter::CallsInFlight, recorder::BroadcastRecorder};
 use crate::telemetry::traces::BroadcastTrace;
 
 /// The conditions that end a broadcast early.
@@ -40,6 +40,7 @@ pub struct BroadcastReplies {
     in_flight: CallsInFlight,
     /// Set while a traced broadcast is running.
     trace: Option<BroadcastTrace>,
+    recorder: BroadcastRecorder,
     /// The size limit for decompressing replies, if they may be compressed.
     decompress_up_to: Option<usize>,
 }
@@ -52,6 +53,7 @@ impl BroadcastReplies {
         ends: BroadcastEnds,
         in_flight: CallsInFlight,
         trace: Option<BroadcastTrace>,
+        recorder: BroadcastRecorder,
     ) -> Self {
         Self {
             targets: started.targets,
@@ -63,6 +65,7 @@ impl BroadcastReplies {
             has_ended: false,
             in_flight,
             trace,
+            recorder,
             decompress_up_to: None,
         }
     }
@@ -110,6 +113,9 @@ impl Stream for BroadcastReplies {
                     && let Err(failure) = compression::undo(reply, max_bytes)
                 {
                     *result = Err(failure);
+                }
+                if let BroadcastEvent::Result { device_id, result } = &event {
+                    self.recorder.record(device_id, result);
                 }
                 if let BroadcastEvent::Summary(summary) = &event {
                     if let Some(mut trace) = self.trace.take() {

@@ -81,6 +81,18 @@ impl CallLimiter {
         Ok(())
     }
 
+    /// Like [`Self::begin`], but charges and counts nothing.
+    pub(super) fn check(&self, caller: &Identity, namespace: &str, group: &str) -> Result<(), Failure> {
+        let Some(Tables { limits, callers, groups }) = self.tables.as_deref() else { return Ok(()) };
+        let usage = callers.usage(&caller.name);
+        callers.check(&usage, limits.caller_per_second).map_err(|pause| rate_limited(CALLER_RATE, pause))?;
+        if !usage.has_slot(limits.caller_in_flight) {
+            return Err(rate_limited(CALLER_IN_FLIGHT, IN_FLIGHT_RETRY_AFTER));
+        }
+        let usage = groups.usage(&format_compact!("{namespace}/{group}"));
+        groups.check(&usage, limits.group_per_second).map_err(|pause| rate_limited(GROUP_RATE, pause))
+    }
+
     /// Reverts the charge of [`Self::begin`] to `caller_rate`.
     pub(super) fn refund_caller(&self, in_flight: &CallsInFlight) {
         if let (Some(tables), Some(caller)) = (&self.tables, &in_flight.caller) {
@@ -121,6 +133,10 @@ const GROUP_RATE: &str = "rate limit exceeded: the group receives more calls tha
 
 fn refusal(limit: &'static str, message: &'static str, pause: Duration) -> Failure {
     counter!(RATE_LIMITED, "limit" => limit).increment(1);
+    rate_limited(message, pause)
+}
+
+fn rate_limited(message: &'static str, pause: Duration) -> Failure {
     Failure::not_executed(Reason::RateLimited, message).retry_after(pause)
 }
 

@@ -17,7 +17,10 @@ use super::{
     limiter::CallsInFlight,
     policy::{CallPath, DenyWatch, InFlightCall, Next, RuledCall},
 };
-use crate::{access::Identity, telemetry::traces::CallTrace};
+use crate::{
+    access::Identity,
+    telemetry::{Caller, traces::CallTrace},
+};
 
 /// A caller's concurrent calls, each identified by a caller-chosen tag. Dropping the pipeline
 /// cancels them all.
@@ -34,6 +37,8 @@ pub struct CallPipeline {
     /// Failures that replace the results of calls cancelled by a `deny` rule, by tag.
     denied: HashMap<u64, Failure>,
     denies: DenyWatch,
+    /// The name of the caller's identity, or an empty string before the first call.
+    caller: String,
     /// The caller's address as of its latest call.
     address: Option<SocketAddr>,
 }
@@ -48,6 +53,7 @@ impl CallPipeline {
             answered: VecDeque::new(),
             denied: HashMap::new(),
             denies: service.policies().watch_denies(),
+            caller: String::new(),
             address: None,
             service,
         }
@@ -73,12 +79,15 @@ impl CallPipeline {
         context: CallContext<'_>,
     ) -> Result<(), CallError> {
         self.address = context.address;
+        if self.caller.is_empty() {
+            self.caller.clone_from(&context.identity.name);
+        }
         // A tag stays in use until its result is returned, including while a fallback is pending.
         let is_ruled = !self.ruled.is_empty() && self.ruled.contains_key(&tag);
         let is_answered = || self.answered.iter().any(|(answered, _)| *answered == tag);
         if is_ruled || self.calls.contains(tag) || is_answered() {
             let invalid = InvalidField::new("tag", "a call with this tag is already in flight");
-            return Err(self.service.refuse(context.arrival, invalid));
+            return Err(self.service.refuse(context, invalid));
         }
         match self.service.admit(request, context, &mut self.in_flight) {
             Ok(AdmittedCall { call, trace, ruled }) => {
@@ -135,7 +144,9 @@ impl CallPipeline {
             }
             self.in_flight.end_one();
             let trace = take(&mut self.traces, ended.tag);
-            let result = self.service.finish(ended.call, ended.result, trace.as_deref(), caller, connection);
+            let sender = (caller, self.address);
+            let result =
+                self.service.finish(&mut ended.call, ended.result, trace.as_deref(), sender, connection);
             return Poll::Ready((ended.tag, result));
         }
     }
@@ -155,6 +166,15 @@ impl CallPipeline {
         let denied: HashMap<u64, Failure> = denied.collect();
         denied.keys().for_each(|tag| self.calls.cancel(*tag));
         self.denied.extend(denied);
+    }
+}
+
+impl Drop for CallPipeline {
+    fn drop(&mut self) {
+        let caller = Caller::new(&self.caller, self.address);
+        for (call, device_id) in self.calls.in_flight_metadata() {
+            self.service.recorder().abandoned(&call, caller, device_id.unwrap_or_default());
+        }
     }
 }
 

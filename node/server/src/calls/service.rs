@@ -4,7 +4,6 @@
 use std::{
     net::SocketAddr,
     sync::{Arc, OnceLock},
-    time::Duration,
 };
 
 use compact_str::CompactString;
@@ -23,6 +22,7 @@ use super::{
     limiter::{CallLimiter, CallsInFlight},
     memory,
     policy::{CopiedCall, GroupRules, InFlightCall, Next, Policies, RuledCall},
+    recorder::{BroadcastRecorder, CallRecorder, PendingCall},
     validate,
 };
 use crate::{
@@ -32,7 +32,7 @@ use crate::{
     },
     config::{CallLimits, RateLimits},
     telemetry::{
-        AccessLog, CallStats, EndedCall,
+        Caller, EndedCall,
         traces::{CallTrace, Method, Traces},
     },
 };
@@ -47,6 +47,12 @@ pub struct CallContext<'a> {
     pub arrival: Arrival,
     /// The API method that carried the call, which names its span.
     pub method: &'static Method,
+}
+
+impl<'a> CallContext<'a> {
+    pub(crate) fn caller(self) -> Caller<'a> {
+        Caller::new(&self.identity.name, self.address)
+    }
 }
 
 /// A device's reply, with the identifiers that the caller may need later.
@@ -68,8 +74,7 @@ pub struct CallOptions {
     pub limits: CallLimits,
     /// Per-caller and per-group limits.
     pub rates: RateLimits,
-    /// The log of failed and slow calls.
-    pub log: AccessLog,
+    pub recorder: CallRecorder,
     pub traces: Traces,
     /// Cancelled once the node has drained, which ends running broadcasts.
     pub drained: CancellationToken,
@@ -87,7 +92,7 @@ struct Inner {
     limits: CallLimits,
     policies: Policies,
     limiter: CallLimiter,
-    stats: CallStats,
+    recorder: CallRecorder,
     traces: Traces,
     drained: CancellationToken,
     cluster_id: OnceLock<Arc<str>>,
@@ -96,14 +101,14 @@ struct Inner {
 impl CallService {
     /// Creates the service. The metrics recorder must already be installed.
     pub fn new(router: Router<Registry>, view: RegistryView, options: CallOptions) -> Self {
-        let CallOptions { policies, limits, rates, log, traces, drained } = options;
+        let CallOptions { policies, limits, rates, recorder, traces, drained } = options;
         let inner = Inner {
             router,
             view,
             limits,
             policies,
             limiter: CallLimiter::new(rates),
-            stats: CallStats::new(log),
+            recorder,
             traces,
             drained,
             cluster_id: OnceLock::new(),
@@ -129,20 +134,30 @@ impl CallService {
         let mut in_flight = CallsInFlight::default();
         let admitted =
             self.admit(request, context, &mut in_flight).map(|AdmittedCall { call, trace, ruled }| {
-                (CallMetadata::of(&call), self.inner.router.invoke(call).boxed(), trace, ruled)
+                let pending = PendingCall {
+                    recorder: &self.inner.recorder,
+                    caller: context.caller(),
+                    call: CallMetadata::of(&call),
+                    device_id: call.device_id.clone().unwrap_or_default(),
+                    has_ended: false,
+                };
+                (pending, self.inner.router.invoke(call).boxed(), trace, ruled)
             });
         async move {
             let _until_its_end = in_flight;
-            let (mut facts, routed, trace, ruled) = match admitted {
+            let (mut pending, routed, trace, ruled) = match admitted {
                 Ok(admitted) => admitted,
                 Err(EarlyEnd::Answered(reply)) => return Ok(*reply),
                 Err(EarlyEnd::Refused(error)) => return Err(error),
             };
+            let facts = &mut pending.call;
             let result = match ruled {
-                None => self.inner.policies.unless_denied(routed, InFlightCall::new(context, &facts)).await,
-                Some(ruled) => Box::pin(self.follow_rules(routed, ruled, &mut facts, context)).await,
+                None => self.inner.policies.unless_denied(routed, InFlightCall::new(context, facts)).await,
+                Some(ruled) => Box::pin(self.follow_rules(routed, ruled, facts, context)).await,
             };
-            Ok(self.finish(facts, result, trace.as_deref(), context.identity, context.connection)?)
+            pending.has_ended = true;
+            let sender = (context.identity, context.address);
+            Ok(self.finish(&mut pending.call, result, trace.as_deref(), sender, context.connection)?)
         }
     }
 
@@ -182,22 +197,21 @@ impl CallService {
     ) -> Result<BroadcastReplies, CallError> {
         let arrival = context.arrival;
         request.payload = memory::hold_request(context.connection, request.payload)
-            .map_err(|failure| self.refuse(arrival, failure))?;
+            .map_err(|failure| self.refuse(context, failure))?;
         let rules = self.rules_of(&request.namespace, &request.group);
-        let limits =
-            rules.as_ref().map_or(self.inner.limits, |rules| rules.limits_within(&self.inner.limits));
+        let limits = self.limits_of(rules.as_deref());
         let mut broadcast = validate::broadcast(request, arrival, &limits)
-            .map_err(|invalid| self.refuse(arrival, invalid))?;
+            .map_err(|invalid| self.refuse(context, invalid))?;
         let (facts, mut in_flight) = (CallMetadata::of_broadcast(&broadcast), CallsInFlight::default());
         self.permit(context, &facts.namespace, &facts.group, &facts.action, &mut in_flight)
-            .map_err(|failure| self.refused(&facts, failure.into()))?;
+            .map_err(|failure| self.refused(&facts, context, failure.into()))?;
         let refusal = match validate::group(&self.inner.view, &facts.namespace, &facts.group) {
             Ok(()) => rules.and_then(|rules| rules.refuses(&broadcast, context)).map(CallError::from),
             Err(invalid) => Some(invalid.into()),
         };
         if let Some(error) = refusal {
             self.inner.limiter.refund_group(&facts.namespace, &facts.group);
-            return Err(self.refused(&facts, error));
+            return Err(self.refused(&facts, context, error));
         }
         if broadcast.group.is_empty() {
             broadcast.gate = Some(self.inner.policies.label_gate(&broadcast, context));
@@ -206,6 +220,12 @@ impl CallService {
         let decompress_up_to = broadcast.idempotent.then_some(self.inner.limits.max_payload_bytes);
         let (policies, caller, address) =
             (self.inner.policies.clone(), context.identity.name.clone(), context.address);
+        let recorder = BroadcastRecorder {
+            recorder: self.inner.recorder.clone(),
+            call: facts.clone(),
+            caller: caller.clone(),
+            address: context.caller().address,
+        };
         let watched = facts.clone();
         let denied =
             Box::pin(async move { policies.wait_denied(InFlightCall::of(&caller, address, &watched)).await });
@@ -216,12 +236,24 @@ impl CallService {
             }
         })?;
         let ends = BroadcastEnds { drained: Box::pin(self.inner.drained.clone().cancelled_owned()), denied };
-        Ok(BroadcastReplies::new(started, request_id, self.cluster_id(), ends, in_flight, trace)
+        Ok(BroadcastReplies::new(started, request_id, self.cluster_id(), ends, in_flight, trace, recorder)
             .decompressing(decompress_up_to))
     }
 
     pub(super) fn policies(&self) -> &Policies {
         &self.inner.policies
+    }
+
+    pub(super) fn limiter(&self) -> &CallLimiter {
+        &self.inner.limiter
+    }
+
+    pub(super) fn recorder(&self) -> &CallRecorder {
+        &self.inner.recorder
+    }
+
+    pub(super) fn pressure(&self) -> u32 {
+        self.inner.router.pressure()
     }
 
     /// Creates a pipeline for a caller with many concurrent calls.
@@ -230,7 +262,7 @@ impl CallService {
     }
 
     /// Records a call that a front end rejected before fully decoding it, and returns the error.
-    pub fn refuse(&self, arrival: Arrival, error: impl Into<CallError>) -> CallError {
+    pub fn refuse(&self, context: CallContext<'_>, error: impl Into<CallError>) -> CallError {
         let [request_id, namespace, group, action] = [const { CompactString::const_new("") }; 4];
         self.refused(
             &CallMetadata {
@@ -238,10 +270,11 @@ impl CallService {
                 namespace,
                 group,
                 action,
-                arrived: arrival.at,
+                arrived: context.arrival.at,
                 payload_bytes: 0,
                 must_decompress: false,
             },
+            context,
             error.into(),
         )
     }
@@ -259,17 +292,15 @@ impl CallService {
     ) -> Result<AdmittedCall, EarlyEnd> {
         let arrival = context.arrival;
         request.payload = memory::hold_request(context.connection, request.payload)
-            .map_err(|failure| self.refuse(arrival, failure))?;
+            .map_err(|failure| self.refuse(context, failure))?;
         let rules = self.rules_of(&request.namespace, &request.group);
-        let limits =
-            rules.as_ref().map_or(self.inner.limits, |rules| rules.limits_within(&self.inner.limits));
+        let limits = self.limits_of(rules.as_deref());
         let mut call =
-            validate::call(request, arrival, &limits).map_err(|invalid| self.refuse(arrival, invalid))?;
+            validate::call(request, arrival, &limits).map_err(|invalid| self.refuse(context, invalid))?;
         self.permit(context, &call.namespace, &call.group, &call.action, in_flight)
-            .map_err(|failure| self.refused(&CallMetadata::of(&call), failure.into()))?;
-        let begun = rules.and_then(|rules| {
-            self.inner.policies.begin(&rules, &mut call, context, || self.inner.router.pressure())
-        });
+            .map_err(|failure| self.refused(&CallMetadata::of(&call), context, failure.into()))?;
+        let begun =
+            rules.and_then(|rules| self.inner.policies.begin(&rules, &mut call, context, || self.pressure()));
         let mut ruled = None;
         if let Some((mut begun, refused)) = begun {
             if let Some(failure) = refused {
@@ -309,14 +340,14 @@ impl CallService {
     /// Records a call that a rule refused or replied to.
     fn end_early(
         &self,
-        facts: CallMetadata,
+        mut facts: CallMetadata,
         result: Result<Reply, Failure>,
         context: CallContext<'_>,
     ) -> EarlyEnd {
         if let Err(failure) = result {
-            return EarlyEnd::Refused(self.refused(&facts, failure.into()));
+            return EarlyEnd::Refused(self.refused(&facts, context, failure.into()));
         }
-        match self.finish(facts, result, None, context.identity, context.connection) {
+        match self.finish(&mut facts, result, None, (context.identity, context.address), context.connection) {
             Ok(reply) => EarlyEnd::Answered(Box::new(reply)),
             Err(failure) => EarlyEnd::Refused(failure.into()),
         }
@@ -336,7 +367,10 @@ impl CallService {
     ) -> Result<(), Failure> {
         let named = Some(group).filter(|group| !group.is_empty());
         if !context.identity.may_invoke(namespace, named, action) {
-            return Err(not_permitted(context, group, action));
+            let what = format!("invoke {action} of {group}");
+            let (who, from) = (&context.identity.name, context.address);
+            audit::refused(&Refused { who, from, what: &what, why: "not permitted" });
+            return Err(not_permitted());
         }
         self.inner.limiter.begin(context.identity, namespace, group, in_flight)
     }
@@ -344,10 +378,10 @@ impl CallService {
     /// Records a completed call and returns the result to send to the caller.
     pub(super) fn finish(
         &self,
-        call: CallMetadata,
+        call: &mut CallMetadata,
         mut result: Result<Reply, Failure>,
         trace: Option<&CallTrace>,
-        caller: &Identity,
+        (identity, address): (&Identity, Option<SocketAddr>),
         connection: &ConnectionBudget,
     ) -> Result<CallReply, Failure> {
         let reply_bytes = result.as_ref().map_or(0, |reply| reply.payload.len());
@@ -363,29 +397,35 @@ impl CallService {
             result = Err(over_budget);
         }
         if let Some(trace) = trace {
-            self.inner.traces.end(trace, &call, &result);
+            self.inner.traces.end(trace, call, &result);
         }
-        let (device_id, total) = match &result {
-            Ok(reply) => (Some(reply.device_id.as_str()), reply.timings.total),
-            Err(failure) => (failure.device_id.as_deref(), None),
-        };
-        let elapsed = total.unwrap_or_else(|| call.arrived.elapsed());
-        let ended = EndedCall { reply_bytes, ..ended(&call, elapsed, device_id, result.as_ref().err()) };
-        self.inner.stats.ended(&ended, || self.inner.view.has_group(&call.namespace, &call.group));
-        let reply = result.map_err(|failure| visible_to(caller, failure))?;
-        Ok(CallReply { reply, request_id: call.request_id, cluster_id: self.cluster_id() })
+        let caller = Caller::new(&identity.name, address);
+        let ended = EndedCall { reply_bytes, ..EndedCall::new(call, caller, result.as_ref()) };
+        self.inner.recorder.stats.ended(&ended, || self.inner.recorder.has_group(call));
+        let reply = result.map_err(|failure| visible_to(identity, failure))?;
+        Ok(CallReply {
+            reply,
+            request_id: std::mem::take(&mut call.request_id),
+            cluster_id: self.cluster_id(),
+        })
     }
 
-    fn refused(&self, call: &CallMetadata, error: CallError) -> CallError {
+    fn refused(&self, call: &CallMetadata, context: CallContext<'_>, error: CallError) -> CallError {
         let failure = Failure::from(error.clone());
         self.inner.router.refused(&failure);
-        self.inner.stats.refused(&ended(call, call.arrived.elapsed(), None, Some(&failure)));
+        let ended = EndedCall::new(call, context.caller(), Err(&failure));
+        self.inner.recorder.stats.refused(&ended, || self.inner.recorder.has_group(call));
         error
     }
 
     /// Returns the effective policy of a group.
-    fn rules_of(&self, namespace: &str, group: &str) -> Option<Arc<GroupRules>> {
+    pub(super) fn rules_of(&self, namespace: &str, group: &str) -> Option<Arc<GroupRules>> {
         self.inner.policies.of(validate::namespace(namespace), group)
+    }
+
+    /// Returns the timeouts and size limits for a group with the policy `rules`.
+    pub(super) fn limits_of(&self, rules: Option<&GroupRules>) -> CallLimits {
+        rules.map_or(self.inner.limits, |rules| rules.limits_within(&self.inner.limits))
     }
 
     /// Returns the cluster ID, which is cached because it never changes once set.
@@ -400,35 +440,15 @@ impl CallService {
     }
 }
 
-fn ended<'a>(
-    call: &'a CallMetadata,
-    elapsed: Duration,
-    device_id: Option<&'a str>,
-    failure: Option<&'a Failure>,
-) -> EndedCall<'a> {
-    EndedCall {
-        group: &call.group,
-        action: &call.action,
-        request_id: &call.request_id,
-        request_bytes: call.payload_bytes as usize,
-        reply_bytes: 0,
-        elapsed,
-        device_id,
-        failure,
-    }
-}
-
-/// Audits a denied call. The failure does not reveal whether the group, action or device exists.
-fn not_permitted(context: CallContext<'_>, group: &str, action: &str) -> Failure {
-    let what = format!("invoke {action} of {group}");
-    let (who, from) = (&context.identity.name, context.address);
-    audit::refused(&Refused { who, from, what: &what, why: "not permitted" });
+/// Returns the failure for a denied call, which does not reveal whether the group, action or device
+/// exists.
+pub(super) fn not_permitted() -> Failure {
     Failure::not_executed(Reason::PermissionDenied, "this request is not permitted by the access rules")
 }
 
 /// Redacts a failure for `caller`. Without the cluster-wide `invoke` permission, a caller must not
 /// learn whether a named device is disabled, belongs to another group or does not exist.
-fn visible_to(caller: &Identity, failure: Failure) -> Failure {
+pub(super) fn visible_to(caller: &Identity, failure: Failure) -> Failure {
     let reveals_device = matches!(failure.reason, Reason::NoDevice | Reason::DeviceDisabled);
     match &failure.device_id {
         Some(device) if reveals_device && !caller.may_everywhere(Verb::Invoke) => {

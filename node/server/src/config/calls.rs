@@ -1,6 +1,6 @@
 //! Settings for calls: timeouts, payload size, rate limits, the access log and tracing.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use super::{BadValue, ConfigError, Layers, settings::conflict, table, table::settings, value};
 use crate::{
@@ -42,8 +42,12 @@ settings! {
 
     Advanced ACCESS_LOG_RATE = "access_log_rate", "PER_SECOND", Text("10"),
         "Maximum number of failed and slow calls to log per second. Each line reports how many were \
-         skipped before it. 0 disables the access log",
+         skipped before it. 0 disables these lines",
         "Enough to diagnose failures without filling a disk";
+
+    Advanced ACCESS_LOG_FILE = "access_log_file", "FILE", Text(""),
+        "File to which one JSON line is appended for every call, or - for stdout. Empty disables it",
+        "A busy node would write gigabytes per hour";
 
     Advanced SLOW_CALL = "slow_call", "DURATION", Text("30s"),
         "Log calls that take at least this long, even if they succeed. Lower it to investigate latency",
@@ -110,6 +114,12 @@ pub(super) fn access_log(layers: &Layers) -> Result<AccessLog, ConfigError> {
     Ok(AccessLog {
         lines_per_second: layers.parsed(&table::ACCESS_LOG_RATE, access_log_rate)?,
         slow: layers.parsed(&table::SLOW_CALL, call_timeout)?,
+    })
+}
+
+pub(super) fn access_log_file(layers: &Layers) -> Result<Option<PathBuf>, ConfigError> {
+    layers.parsed(&table::ACCESS_LOG_FILE, |text| {
+        if text.is_empty() { Ok(None) } else { value::path(text).map(Some) }
     })
 }
 

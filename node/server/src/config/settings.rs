@@ -218,6 +218,8 @@ pub struct Settings {
     /// How long shutdown waits for calls in flight.
     pub drain_grace: Duration,
     pub access_log: AccessLog,
+    /// The file that records every call.
+    pub access_log_file: Option<PathBuf>,
     /// `None` if tracing is disabled.
     pub traces: Option<TraceSettings>,
     pub log: LogSettings,
@@ -282,6 +284,7 @@ impl Settings {
             rebalance: rebalance(layers)?,
             drain_grace: layers.parsed(&table::DRAIN_GRACE, drain_grace)?,
             access_log: calls::access_log(layers)?,
+            access_log_file: calls::access_log_file(layers)?,
             traces: calls::traces(layers)?,
             log: LogSettings::from_layers(layers)?,
         };

@@ -19,7 +19,7 @@ use rollcall_registry::{
         ids::{AttemptId, DeviceCommandId, Epoch},
     },
 };
-use rollcall_router::{Call, Failure, HandlerStart, Outcome, Reason, Reply, Router, Stage};
+use rollcall_router::{Call, CallMetadata, Failure, HandlerStart, Outcome, Reason, Reply, Router, Stage};
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, sleep_until},
@@ -30,9 +30,13 @@ use super::{
     change_writer::ChangeWriter, context::is_mine, request::MAX_TIMEOUT, scheduler::End, stored_result,
 };
 use crate::{
-    calls::policy::{AdmittedCommand, Policies, command_call},
+    calls::{
+        CallRecorder,
+        policy::{AdmittedCommand, Policies, command_call, sender_address},
+    },
     config::CallLimits,
     limits::{COMMAND_RETRY, MAX_COMMAND_RETRY},
+    telemetry::Caller,
 };
 
 /// The backoff after an attempt that the device definitely did not execute.
@@ -64,6 +68,7 @@ pub(super) struct Attempts {
     pub(super) router: Router<Registry>,
     pub(super) policies: Policies,
     pub(super) limits: CallLimits,
+    pub(super) recorder: CallRecorder,
     pub(super) writer: ChangeWriter,
     /// Commands that may have been sent and whose end is not recorded: those in flight, and those
     /// whose task panicked.
@@ -104,9 +109,12 @@ impl Attempts {
                 return Err(failure.retry_after(Duration::ZERO));
             }
             self.sent.lock().insert(command.id);
+            let call = CallMetadata::from(command_call(command.id, &command.request));
             let mut result =
                 self.call(command, epoch, &mut attempt, &denied, || report(Progress::Started)).await;
             permit.ended(&mut result);
+            let caller = Caller { name: &command.request.sender, address: sender_address(&command.request) };
+            self.recorder.record(&call, caller, &command.device, result.as_ref());
             result
         };
         let result = tokio::select! {

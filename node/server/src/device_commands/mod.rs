@@ -49,6 +49,7 @@ use self::{
     delivery::{Delivery, InFlight},
 };
 use crate::{
+    calls::CallRecorder,
     calls::policy::{CommandRules, Policies},
     config::CallLimits,
 };
@@ -86,11 +87,13 @@ impl DeviceCommands {
         &self,
         router: Router<Registry>,
         limits: CallLimits,
+        recorder: CallRecorder,
         draining: CancellationToken,
     ) -> JoinHandle<()> {
         let (cluster, writer) = (self.inner.cluster.clone(), self.inner.writer.clone());
         let policies = self.inner.policies.clone();
-        let attempts = Attempts { cluster, router, policies, limits, writer, sent: Mutex::default() };
+        let attempts =
+            Attempts { cluster, router, policies, limits, recorder, writer, sent: Mutex::default() };
         let delivery = Delivery::new(attempts, Arc::clone(&self.inner.in_flight));
         tokio::spawn(critical_task(delivery.run(self.inner.feed.subscribe(), draining)))
     }

@@ -64,7 +64,10 @@ impl DeviceFrames {
         if let Some(Poll::Ready(Some(answer))) = self.answers.as_mut().map(|answers| answers.poll_recv(cx)) {
             return Poll::Ready(Ok(answer));
         }
-        self.expiry.as_mut().map_or(Poll::Pending, |expiry| expiry.poll_next(cx).map_ok(Box::new))
+        let Some(expiry) = &mut self.expiry else { return Poll::Pending };
+        let go_away = ready!(expiry.poll_next(cx));
+        self.frames.credential_ended();
+        Poll::Ready(go_away.map(Box::new))
     }
 }
 

@@ -35,6 +35,9 @@ pub enum ServeError {
     /// The trace exporter could not be created.
     #[error(transparent)]
     Traces(#[from] TraceError),
+    /// The access log file cannot be opened.
+    #[error(transparent)]
+    AccessLog(#[from] crate::telemetry::AccessLogError),
     /// The webhook secrets are unreadable or invalid.
     #[error(transparent)]
     Webhooks(#[from] InvalidSecret),

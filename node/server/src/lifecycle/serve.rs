@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use metrics_exporter_prometheus::PrometheusHandle;
+use rollcall_logging::LogGuard;
 use rollcall_registry::{LogBounds, MembershipChange, Registrar, Registry, RegistryConfig};
 use rollcall_router::{Router, RouterConfig};
 use rollcall_transport::{IdentityLimiter, critical_task, incoming};
@@ -31,11 +32,11 @@ use super::{
 use crate::{
     access::{AccessControl, RequestRateLimiter},
     api::{
-        grpc::{AccessLayer, ClusterApi, DrainSignals, OtherNodes},
+        grpc::{AccessLayer, ClusterApi, DrainSignals, LocalDiagnosis, OtherNodes},
         probes::ProbeState,
         sekiro::{self, Sekiro},
     },
-    calls::policy::Policies,
+    calls::{CallRecorder, policy::Policies},
     config::{LeaveOnStop, Settings},
     device_commands::DeviceCommands,
     events::EventHub,
@@ -48,10 +49,10 @@ use crate::{
     namespace_usage::NamespaceUsage,
     security::{self, Certificates},
     telemetry::{
-        metric_names,
+        AccessLogFile, CallStats, metric_names,
         traces::{self, Exporting, Traces},
     },
-    webhook::{Posting, WebhookTargets},
+    webhook::{FailingWebhooks, Posting, WebhookTargets},
 };
 
 /// Runs a node until it has drained after `stop` is cancelled, is removed from its cluster, or hits
@@ -141,6 +142,9 @@ struct Node {
     events: EventHub,
     webhooks: WebhookTargets,
     policies: Policies,
+    diagnosis: LocalDiagnosis,
+    /// Flushes the access log file when the node stops.
+    _access_log: Option<LogGuard>,
     commands: DeviceCommands,
     /// The task that delivers device commands.
     delivery: Vec<Running>,
@@ -206,6 +210,16 @@ impl Node {
         if let Some(per_second) = settings.rebalance {
             background.push(tokio::spawn(rebalance_forever(cluster.clone(), router.clone(), per_second)));
         }
+        let access_log =
+            settings.access_log_file.as_deref().map(|path| AccessLogFile::open(path, &settings.name));
+        let (access_log, access_log_guard) = access_log.transpose()?.unzip();
+        let diagnosis = LocalDiagnosis {
+            cluster: cluster.clone(),
+            router: router.clone(),
+            calls: CallStats::new(settings.access_log, access_log),
+            policies: policies.clone(),
+            webhooks: FailingWebhooks::default(),
+        };
         let Bound { api, device, peer, http, sekiro, prestop } = bound;
         tracing::info!(
             api = %api.address, device = %device.address, peer = %peer.address, http = %http.address,
@@ -259,8 +273,7 @@ impl Node {
         let peer = incoming(peer.listen()?, "peers", listener_options::for_peers(&settings, &certificates))?;
         let peers = vec![serve_peers(
             peer,
-            &cluster,
-            &router,
+            diagnosis.clone(),
             (cluster_api, policies.clone(), events.clone()),
             &settings.connections,
             closing,
@@ -272,6 +285,8 @@ impl Node {
             events,
             webhooks,
             policies,
+            diagnosis,
+            _access_log: access_log_guard,
             commands,
             delivery: Vec::new(),
             certificates,
@@ -299,6 +314,7 @@ impl Node {
         let events = self.events.clone();
         let posting = Posting::start(
             self.webhooks.clone(),
+            self.diagnosis.webhooks.clone(),
             self.settings.name.clone(),
             events.clone(),
             cluster.clone(),
@@ -353,7 +369,10 @@ impl Node {
             let owners = IdentityLimiter::new(self.settings.connections.of_identity);
             let requests = RequestRateLimiter::new(self.settings.rates.caller_per_second);
             let access = AccessLayer::new(self.access.clone(), owners, requests);
+            let recorder = CallRecorder::new(self.diagnosis.calls.clone(), self.cluster.view().clone());
             let services = Api {
+                recorder: recorder.clone(),
+                diagnosis: self.diagnosis.clone(),
                 cluster: self.cluster.clone(),
                 router: self.router.clone(),
                 events: self.events.clone(),
@@ -391,6 +410,7 @@ impl Node {
             self.delivery.push(self.commands.deliver(
                 self.router.clone(),
                 self.settings.calls,
+                recorder,
                 self.close_devices.clone(),
             ));
         }

@@ -7,7 +7,7 @@ use rollcall_proto::{
     FILE_DESCRIPTOR_SET,
     api::{
         cluster_service_server::ClusterServiceServer, command_service_server::CommandServiceServer,
-        registry_service_server::RegistryServiceServer,
+        diagnosis_service_server::DiagnosisServiceServer, registry_service_server::RegistryServiceServer,
     },
     peer::{
         event_relay_service_server::EventRelayServiceServer, status_service_server::StatusServiceServer,
@@ -30,17 +30,18 @@ use crate::{
     api::{
         Port,
         grpc::{
-            ATTACH, AccessLayer, ClusterApi, CommandApi, DeadlineLayer, DeviceApi, DrainSignals, EventApi,
-            EventRelayApi, HealthApi, INVOKE, INVOKE_STREAM, InvokeApi, InvokeServer, OtherNodes,
-            ReadTimeoutLayer, RegistryApi, RequestLayer, SingleMethod, StatusApi, UnaryCallLayer, UnaryCalls,
-            UnreadResponsesLayer, UsageApi, connect, reflection,
+            ATTACH, AccessLayer, ClusterApi, CommandApi, DeadlineLayer, DeviceApi, DiagnosisApi,
+            DrainSignals, EventApi, EventRelayApi, HealthApi, INVOKE, INVOKE_STREAM, InvokeApi, InvokeServer,
+            LocalDiagnosis, OtherNodes, ReadTimeoutLayer, RegistryApi, RequestLayer, RouteExplainer,
+            SingleMethod, StatusApi, UnaryCallLayer, UnaryCalls, UnreadResponsesLayer, UsageApi, connect,
+            reflection,
         },
         http::CallRoute,
         probes::{self, ProbeState},
         routes::{self, ApiRoutes},
         websocket::WebSocketDevices,
     },
-    calls::{CallOptions, CallService, policy::Policies},
+    calls::{CallOptions, CallRecorder, CallService, policy::Policies},
     config::{ConnectionLimits, Settings},
     device_commands::DeviceCommands,
     devices::DeviceBridge,
@@ -71,6 +72,8 @@ pub(super) struct Api {
     pub(super) events: EventHub,
     pub(super) webhooks: WebhookTargets,
     pub(super) policies: Policies,
+    pub(super) recorder: CallRecorder,
+    pub(super) diagnosis: LocalDiagnosis,
     pub(super) commands: DeviceCommands,
     pub(super) settings: Arc<Settings>,
     pub(super) traces: Traces,
@@ -93,7 +96,7 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
         policies: api.policies.clone(),
         limits: calls,
         rates: api.settings.rates,
-        log: api.settings.access_log,
+        recorder: api.recorder,
         traces: api.traces,
         drained: api.closing.drained.clone(),
     };
@@ -116,6 +119,14 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
     };
     let commands =
         CommandApi::new(api.cluster.clone(), api.router.clone(), api.commands, api.closing.clone());
+    let routes = RouteExplainer {
+        cluster: api.cluster.clone(),
+        router: api.router.clone(),
+        others: api.others.clone(),
+        calls: calls.clone(),
+        access: api.access.admission().control().clone(),
+    };
+    let diagnosis = DiagnosisApi { local: api.diagnosis, others: api.others.clone() };
     let mut services = GrpcRoutes::builder();
     services
         .add_service(InvokeServer::new(invoke, message_bytes))
@@ -126,8 +137,10 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
             api.others,
             api.webhooks,
             usage,
+            routes,
             api.closing.clone(),
         )))
+        .add_service(DiagnosisServiceServer::new(diagnosis))
         .add_service(CommandServiceServer::new(commands))
         .add_service(ClusterServiceServer::new(cluster))
         .add_service(
@@ -143,6 +156,7 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
             "rollcall.v1.CommandService",
             "rollcall.v1.ClusterService",
             "rollcall.v1.EventService",
+            "rollcall.v1.DiagnosisService",
         ],
     );
     let unary_calls = UnaryCallLayer::new(UnaryCalls {
@@ -219,14 +233,14 @@ pub(super) fn serve_devices(
 /// Spawns the peer server, which runs until `stop` is cancelled and its connections have closed.
 pub(super) fn serve_peers(
     incoming: Incoming,
-    cluster: &Registry,
-    router: &Router<Registry>,
+    diagnosis: LocalDiagnosis,
     (cluster_api, policies, events): (ClusterApi, Policies, EventHub),
     limits: &ConnectionLimits,
     stop: CancellationToken,
 ) -> Running {
-    let status = StatusApi { cluster: cluster.clone(), router: router.clone() };
-    let routes = cluster.peer_routes().add_service(router.link_service());
+    let cluster = diagnosis.cluster.clone();
+    let routes = cluster.peer_routes().add_service(diagnosis.router.link_service());
+    let status = StatusApi { local: diagnosis };
     let routes = routes.add_service(StatusServiceServer::new(status));
     let usage = UsageApi { cluster: cluster.clone(), policies };
     let routes = routes.add_service(UsageServiceServer::new(usage));

@@ -1,4 +1,5 @@
-//! Per-group call metrics, and the access log of failed and slow calls.
+//! Records each completed call: in the per-group metrics, the statistics of the last hour, the
+//! access log file and, if it failed or was slow, the node's log.
 //!
 //! Callers choose group names, so both the number of metric series and the log rate are bounded.
 //! Groups without devices have a separate, smaller allowance, so that calls to nonexistent groups
@@ -6,41 +7,31 @@
 
 use std::{
     sync::{Arc, PoisonError, RwLock},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use hashbrown::HashMap;
 use metrics::{Counter, Histogram, counter, histogram};
-use rollcall_router::{Failure, Fault};
+use parking_lot::Mutex;
+use rollcall_router::Fault;
+use tokio::time::Instant;
 
 use super::{
+    AccessLogFile, EndedCall,
+    call_table::CallTable,
     log_rate::LogRate,
     metric_names::{GROUP_CALL_SECONDS, GROUP_CALLS, GROUP_PAYLOAD_BYTES},
+    recent_failures::{RecentFailure, RecentFailures},
 };
-use crate::limits::{GROUPS_OF_NOBODY_SHOWN, GROUPS_SHOWN};
+use crate::{
+    limits::{CALL_HISTORY, GROUPS_OF_NOBODY_SHOWN, GROUPS_SHOWN},
+    minute_log::{MinuteLog, Minutes},
+};
 
 /// The label value for groups beyond the cardinality limit.
 const OTHER: &str = "_other";
 
-/// A completed call.
-#[derive(Debug, Clone, Copy)]
-pub struct EndedCall<'a> {
-    /// Empty if the request named no group or was refused before it was decoded.
-    pub group: &'a str,
-    pub action: &'a str,
-    pub request_id: &'a str,
-    /// The length of the request payload.
-    pub request_bytes: usize,
-    /// The length of the reply payload, after any compression by the device.
-    pub reply_bytes: usize,
-    /// The time from arrival to completion, as measured on this node.
-    pub elapsed: Duration,
-    pub device_id: Option<&'a str>,
-    /// `None` if the call succeeded.
-    pub failure: Option<&'a Failure>,
-}
-
-/// The configuration of the access log.
+/// The configuration of the log of failed and slow calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AccessLog {
     /// The rate limit of the log. 0 disables it.
@@ -49,7 +40,7 @@ pub struct AccessLog {
     pub slow: Duration,
 }
 
-/// Records completed calls in metrics and the access log. Cheap to clone.
+/// Records completed calls. Cheap to clone.
 #[derive(Clone)]
 pub struct CallStats {
     inner: Arc<Inner>,
@@ -60,6 +51,9 @@ struct Inner {
     lines: LogRate,
     groups: RwLock<Groups>,
     other: Group,
+    history: Mutex<MinuteLog<CallTable>>,
+    failures: Mutex<RecentFailures>,
+    file: Option<AccessLogFile>,
 }
 
 /// The groups that have dedicated counters.
@@ -72,34 +66,68 @@ struct Groups {
 
 impl CallStats {
     /// Creates the counters. The metrics recorder must already be installed.
-    pub fn new(log: AccessLog) -> Self {
-        let lines = LogRate::new(log.lines_per_second);
-        let (groups, other) = (RwLock::default(), Group::new(OTHER));
-        Self { inner: Arc::new(Inner { log, lines, groups, other }) }
+    pub fn new(log: AccessLog, file: Option<AccessLogFile>) -> Self {
+        let minutes = CALL_HISTORY.as_secs().div_ceil(60) as usize;
+        let inner = Inner {
+            log,
+            lines: LogRate::new(log.lines_per_second),
+            groups: RwLock::default(),
+            other: Group::new(OTHER),
+            history: Mutex::new(MinuteLog::new(minutes, Instant::now(), SystemTime::now())),
+            failures: Mutex::default(),
+            file,
+        };
+        Self { inner: Arc::new(inner) }
     }
 
-    /// Records a routed call. `exists` returns whether the group has any devices, and is only
-    /// called for groups without dedicated counters.
-    pub fn ended(&self, call: &EndedCall<'_>, exists: impl FnOnce() -> bool) {
-        self.count(call, exists);
-        if call.failure.is_some() || call.elapsed >= self.inner.log.slow {
-            self.log(call);
+    /// Records a routed call. `exists` returns whether the call's group has any devices.
+    pub fn ended(&self, ended: &EndedCall<'_>, exists: impl Fn() -> bool) {
+        self.count(ended, &exists);
+        self.remember(ended, exists);
+        if ended.failure.is_some() || ended.elapsed >= self.inner.log.slow {
+            self.log(ended);
         }
     }
 
-    /// Logs a call that was refused before routing. It is not counted by group, because the group's
-    /// name has not been validated.
-    pub fn refused(&self, call: &EndedCall<'_>) {
-        self.log(call);
+    /// Records a call that was refused before routing. It is not counted in the metrics by group,
+    /// because the group's name has not been validated.
+    pub fn refused(&self, ended: &EndedCall<'_>, exists: impl Fn() -> bool) {
+        self.remember(ended, exists);
+        self.log(ended);
     }
 
-    fn count(&self, call: &EndedCall<'_>, exists: impl FnOnce() -> bool) {
+    /// Records a call only in the statistics and the access log file. This applies to abandoned
+    /// calls, and to the calls of broadcasts and device commands.
+    pub fn remember(&self, ended: &EndedCall<'_>, exists: impl Fn() -> bool) {
+        self.inner.history.lock().current(ended.ended_at()).count(ended, &exists);
+        if let Some(failure) = ended.failure {
+            let failure = Arc::new(RecentFailure::new(ended, failure));
+            let group_exists = exists();
+            self.inner.failures.lock().add(failure, group_exists);
+        }
+        if let Some(file) = &self.inner.file {
+            file.write(ended);
+        }
+    }
+
+    /// Returns the statistics of the last `window`, rounded up to whole minutes.
+    pub(crate) fn history(&self, window: Duration) -> Minutes<CallTable> {
+        self.inner.history.lock().last(window, Instant::now())
+    }
+
+    /// Returns the most recent failures, in arbitrary order.
+    pub(crate) fn recent_failures(&self) -> Vec<Arc<RecentFailure>> {
+        self.inner.failures.lock().all()
+    }
+
+    fn count(&self, ended: &EndedCall<'_>, exists: impl FnOnce() -> bool) {
+        let group = ended.call.group.as_str();
         if let Some(known) =
-            self.inner.groups.read().unwrap_or_else(PoisonError::into_inner).by_name.get(call.group)
+            self.inner.groups.read().unwrap_or_else(PoisonError::into_inner).by_name.get(group)
         {
-            return known.count(call);
+            return known.count(ended);
         }
-        self.add(call.group, exists()).as_deref().unwrap_or(&self.inner.other).count(call);
+        self.add(group, exists()).as_deref().unwrap_or(&self.inner.other).count(ended);
     }
 
     /// Creates dedicated counters for `group`. Returns `None` if the limit has been reached.
@@ -123,16 +151,18 @@ impl CallStats {
         Some(added)
     }
 
-    fn log(&self, call: &EndedCall<'_>) {
+    fn log(&self, ended: &EndedCall<'_>) {
         let Some(not_logged) = self.inner.lines.next() else { return };
-        let EndedCall { group, action, request_id, elapsed, device_id, failure, .. } = *call;
+        let EndedCall { call, caller, elapsed, device_id: device, failure, .. } = *ended;
+        let [namespace, group, action, request_id] =
+            [&call.namespace, &call.group, &call.action, &call.request_id].map(|name| name.as_str());
+        let caller = &*caller.label();
         // A `u128` would appear as a string in JSON logs.
         let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
-        let device = device_id.unwrap_or_default();
         match failure {
             Some(failure) => tracing::info!(
                 target: "rollcall_access",
-                group, action, device, request_id, elapsed_ms, not_logged,
+                group, action, device, request_id, caller, namespace, elapsed_ms, not_logged,
                 reason = failure.reason.as_str(),
                 outcome = failure.outcome.as_str(),
                 fault = failure.reason.fault().as_str(),
@@ -142,7 +172,7 @@ impl CallStats {
             ),
             None => tracing::info!(
                 target: "rollcall_access",
-                group, action, device, request_id, elapsed_ms, not_logged, "a call was slow"
+                group, action, device, request_id, caller, namespace, elapsed_ms, not_logged, "a call was slow"
             ),
         }
     }
@@ -169,11 +199,11 @@ impl Group {
         Self { answered: counter(""), failed, request_bytes, reply_bytes, seconds }
     }
 
-    fn count(&self, call: &EndedCall<'_>) {
-        self.request_bytes.increment(call.request_bytes as u64);
-        self.reply_bytes.increment(call.reply_bytes as u64);
-        self.seconds.record(call.elapsed.as_secs_f64());
-        match call.failure.map(|failure| failure.reason.fault()) {
+    fn count(&self, ended: &EndedCall<'_>) {
+        self.request_bytes.increment(ended.call.payload_bytes.into());
+        self.reply_bytes.increment(ended.reply_bytes as u64);
+        self.seconds.record(ended.elapsed.as_secs_f64());
+        match ended.failure.map(|failure| failure.reason.fault()) {
             None => self.answered.increment(1),
             Some(fault) => self.failed[fault as usize].increment(1),
         }
@@ -184,32 +214,33 @@ impl Group {
 mod tests {
     use metrics_exporter_prometheus::PrometheusBuilder;
 
-    use super::*;
+    use rollcall_router::{Call, CallMetadata};
 
-    fn answered(group: &str) -> EndedCall<'_> {
-        let (action, request_id, elapsed) = ("echo", "r1", Duration::from_millis(3));
-        EndedCall {
-            group,
-            action,
-            request_id,
-            request_bytes: 5,
+    use super::*;
+    use crate::telemetry::Caller;
+
+    fn count_reply(stats: &CallStats, group: &str, exists: bool) {
+        let ended = EndedCall {
+            call: &CallMetadata::of(&Call::new(group, "echo", "r1")),
+            caller: Caller::default(),
             reply_bytes: 7,
-            elapsed,
-            device_id: None,
+            elapsed: Duration::from_millis(3),
+            device_id: "",
             failure: None,
-        }
+        };
+        stats.count(&ended, || exists);
     }
 
     #[test]
     fn excess_groups_share_counter_and_unknown_groups_displace_none() {
         let recorder = PrometheusBuilder::new().build_recorder();
         let page = metrics::with_local_recorder(&recorder, || {
-            let stats = CallStats::new(AccessLog { lines_per_second: 0, slow: Duration::MAX });
+            let stats = CallStats::new(AccessLog { lines_per_second: 0, slow: Duration::MAX }, None);
             for number in 0..GROUPS_OF_NOBODY_SHOWN + 7 {
-                stats.count(&answered(&format!("unknown-{number}")), || false);
+                count_reply(&stats, &format!("unknown-{number}"), false);
             }
             for number in 0..GROUPS_SHOWN + 5 {
-                stats.count(&answered(&format!("group-{number}")), || true);
+                count_reply(&stats, &format!("group-{number}"), true);
             }
             recorder.handle().render()
         });

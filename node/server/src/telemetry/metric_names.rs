@@ -19,6 +19,8 @@ declare_metrics! {
     Gauge MAX_TIMEOUT = "rollcall_max_timeout_seconds";
     /// Log lines dropped because stderr was too slow
     Counter LOG_LINES_DROPPED = "rollcall_log_lines_dropped_total";
+    /// Lines missing from access_log_file because writing was too slow or failed
+    Counter ACCESS_LOG_LINES_DROPPED = "rollcall_access_log_lines_dropped_total";
     /// Spans dropped because the collector was slow or unreachable
     Counter TRACES_DROPPED = "rollcall_traces_dropped_total";
 

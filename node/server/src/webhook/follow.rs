@@ -26,7 +26,7 @@ use tokio::{
 };
 
 use super::{
-    WebhookTargets,
+    FailingWebhooks, WebhookTargets,
     poster::{Poster, PosterConfig},
     posts,
     sender::WebhookSender,
@@ -55,6 +55,7 @@ pub(super) fn read(stored: &GroupPolicies) -> StoredWebhooks {
 /// buffered events until that deadline.
 pub(super) async fn keep_posting(
     targets: WebhookTargets,
+    failing: FailingWebhooks,
     node: String,
     events: EventHub,
     cluster: Registry,
@@ -62,6 +63,7 @@ pub(super) async fn keep_posting(
 ) {
     let mut posters = Posters {
         targets: targets.clone(),
+        failing,
         sender: None,
         node,
         events,
@@ -85,6 +87,7 @@ pub(super) async fn keep_posting(
 /// The set of running posters.
 struct Posters {
     targets: WebhookTargets,
+    failing: FailingWebhooks,
     /// Created for the first webhook, because it loads the system's CAs.
     sender: Option<WebhookSender>,
     node: String,
@@ -172,6 +175,7 @@ impl Posters {
             orders,
             events,
             targets: self.targets.clone(),
+            failing: self.failing.clone(),
             sender: self.sender.get_or_insert_with(WebhookSender::new).clone(),
             node: self.node.clone(),
         };

@@ -7,6 +7,7 @@
 //! policy therefore cannot reach arbitrary hosts or forge signatures.
 
 mod batch;
+mod failing;
 mod follow;
 mod namespaces;
 mod poster;
@@ -25,6 +26,7 @@ use tokio::{sync::oneshot, task::JoinHandle, time::Instant};
 
 use crate::events::EventHub;
 
+pub use failing::FailingWebhooks;
 pub(crate) use quota::{WebhookChange, check_count};
 pub use signature::InvalidSecret;
 pub use targets::WebhookTargets;
@@ -38,9 +40,15 @@ pub(crate) struct Posting {
 
 impl Posting {
     /// Starts posting the events of this node's devices. `node` is this node's name.
-    pub(crate) fn start(targets: WebhookTargets, node: String, events: EventHub, cluster: Registry) -> Self {
+    pub(crate) fn start(
+        targets: WebhookTargets,
+        failing: FailingWebhooks,
+        node: String,
+        events: EventHub,
+        cluster: Registry,
+    ) -> Self {
         let (stop, stopped) = oneshot::channel();
-        let posting = follow::keep_posting(targets, node, events, cluster, stopped);
+        let posting = follow::keep_posting(targets, failing, node, events, cluster, stopped);
         Self { stop, task: tokio::spawn(critical_task(posting)) }
     }
 

@@ -9,7 +9,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::{WebhookTargets, batch::Batch, sender::WebhookSender};
+use super::{FailingWebhooks, WebhookTargets, batch::Batch, sender::WebhookSender};
 use crate::{
     config::WebhookUrl,
     events::{Delivery, EncodedEvent, Subscription},
@@ -34,6 +34,7 @@ pub(super) struct Poster {
     pub(super) orders: watch::Receiver<PosterConfig>,
     pub(super) events: Subscription,
     pub(super) targets: WebhookTargets,
+    pub(super) failing: FailingWebhooks,
     pub(super) sender: WebhookSender,
     /// This node's name.
     pub(super) node: String,
@@ -55,6 +56,7 @@ impl Poster {
             () = self.post(&mut batch, &counters) => {}
             () = out_of_time => {}
         }
+        self.failing.clear(&self.policy);
         let lost = batch.count() + self.events.discard();
         if lost > 0 {
             counters.lost.increment(lost);
@@ -115,6 +117,7 @@ impl Poster {
         if old.url != new.url || old.authorization_secret != new.authorization_secret {
             order.webhook = new.clone();
             batch.change_server();
+            self.failing.clear(&self.policy);
         }
         if order.inherited_losses < newest.inherited_losses && batch.takes_more() {
             batch.add(None, newest.inherited_losses - order.inherited_losses, Instant::now());
@@ -135,8 +138,10 @@ impl Poster {
         };
         let Err(rejection) = sent else {
             counters.delivered.increment(1);
+            self.failing.clear(&self.policy);
             return batch.delivered(Instant::now());
         };
+        self.failing.set(&self.policy, &rejection.problem);
         let given_up = batch.failed(&rejection, Instant::now(), rand::random());
         let (counter, next_step) = match given_up {
             None if rejection.is_too_large => (&counters.failed, "sending smaller batches"),

@@ -90,19 +90,31 @@ impl<R: Registrar> Engine<R> {
 
     /// Looks up the nodes that hold matching devices, excluding those in `tried`.
     fn find(&self, query: GroupQuery<'_>, tried: &[NodeId]) -> Result<GroupNodes, Failure> {
-        let (view, me, peers_up) = (self.registry.view(), self.registry.node(), self.peers.up());
+        let me = self.registry.node();
+        let peers_up = self.peers.up();
         // With no peers up, the local live table is as accurate as the registry, so skip the
         // lookup.
         if peers_up == 0 && !tried.contains(&me) && self.sessions.table.live.has_room(query) {
             return Ok(GroupNodes { own: Some(1), others: Vec::new(), peers_up });
         }
+        let found = self.holders(query, tried)?;
+        let own = found.iter().find(|holder| holder.node == me).map(|own| own.capacity);
+        let others = found.iter().filter_map(|holder| self.holder(query, holder)).collect();
+        Ok(GroupNodes { own, others, peers_up })
+    }
+
+    /// Returns the nodes that may get a call for `query`, according to the registry.
+    pub(in crate::calls) fn holders(
+        &self,
+        query: GroupQuery<'_>,
+        tried: &[NodeId],
+    ) -> Result<Vec<GroupHolder>, Failure> {
+        let view = self.registry.view();
         let mut found = Vec::new();
         check(view.group_holders(query.namespace, query.group, query.action, query.labels, &mut found))?;
         found.retain(|holder| !tried.contains(&holder.node));
         self.pass_over_draining(&mut found);
-        let own = found.iter().find(|holder| holder.node == me).map(|own| own.capacity);
-        let others = found.iter().filter_map(|holder| self.holder(query, holder)).collect();
-        Ok(GroupNodes { own, others, peers_up })
+        Ok(found)
     }
 
     /// Removes draining nodes, whose devices are about to move, unless no other candidate is

@@ -122,7 +122,12 @@ impl<R: Registrar> Attaches<R> {
         }
         if was_away {
             self.table.site_gains(live);
+        } else {
+            self.table.connection_replaced(former);
         }
+        // Forget why the previous connection ended.
+        live.status.set_credential_ended(false);
+        live.status.lose(CloseCode::Unspecified);
         self.table.context.metrics.resumed.increment(1);
         tracing::debug!(device = %live.key, epoch = %live.epoch, "device resumed its session");
         // Compare the session with its record again, because the record may have changed since

@@ -39,6 +39,12 @@ impl OutgoingFrames {
         self.connection.expects_more_calls()
     }
 
+    /// Records that the connection's credential has expired, was revoked or has different
+    /// permissions. This is reported as the reason when the connection ends.
+    pub fn credential_ended(&self) {
+        self.connection.credential_ended();
+    }
+
     /// Returns the next frame, or `None` once the stream has ended.
     ///
     /// # Cancel safety

@@ -43,7 +43,7 @@ use crate::{
     placement::health::{Health, HealthState},
     sessions::{
         device::{
-            AcceptedCall, CallToWrite, CancelResult, Device, EndedCall,
+            AcceptedCall, CallToWrite, CancelResult, Device, EndedCall, Refusal, Start,
             calls::{CallInfo, Tag},
         },
         failures::{self, CancelReason, EndCause},
@@ -142,10 +142,17 @@ impl OpenSlot {
                 Ok(tag)
             }
             Ok(AcceptedCall::Queued(tag)) => Ok(tag),
-            Err((reply, refusal)) => {
-                Err((reply, self.name(failures::not_admitted(refusal, self.device.backlog()))))
-            }
+            Err((reply, refusal)) => Err((reply, self.not_admitted(refusal))),
         }
+    }
+
+    /// Returns how [`Self::deliver`] would treat a call that may be queued.
+    pub(crate) fn check_delivery(&self, now: Instant) -> Result<Start, Failure> {
+        self.device.admission(Queueing::Allowed, now).map_err(|refusal| self.not_admitted(refusal))
+    }
+
+    fn not_admitted(&self, refusal: Refusal) -> Failure {
+        self.name(failures::not_admitted(refusal, self.device.backlog()))
     }
 
     /// Prepares the call `tag` for the transport. Returns `None` if the call has ended, has

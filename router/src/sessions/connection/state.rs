@@ -44,7 +44,7 @@ use crate::{
         outcome::{Failure, Reason},
     },
     sessions::{
-        device::calls::Tag,
+        device::{Start, calls::Tag},
         failures::{self, EndCause},
         live_device::LiveSession,
     },
@@ -254,22 +254,42 @@ impl State {
         terms: DeliveryOptions<'_>,
         reply: ReplyTo,
     ) -> Result<Tag, (ReplyTo, Failure)> {
-        if self.detached.contains_key(&live.epoch) {
-            return Err((reply, failures::detached().on_device(live.key.device.clone())));
-        }
-        if self.liveness.is_silent() && self.location(live) == Location::Slot {
-            let failure = failures::silent(self.silence(terms.now));
-            return Err((reply, failure.on_device(live.key.device.clone())));
+        if let Err(failure) = self.check_connection(live, terms.now) {
+            return Err((reply, failure));
         }
         let Some((outbox, open)) = self.open_slot(live.slot, live.epoch) else {
-            let failure = Failure::not_executed(Reason::StaleRoute, "the device's session has ended");
-            return Err((reply, failure.on_device(live.key.device.clone())));
+            return Err((reply, session_gone(live)));
         };
         let accepted = open.deliver(delivery, terms, reply, outbox);
         open.publish();
         self.open_window();
         accepted
     }
+
+    /// Returns how [`Self::deliver`] would treat a call that may be queued.
+    pub(crate) fn check_delivery(&self, live: &LiveSession, now: Instant) -> Result<Start, Failure> {
+        self.check_connection(live, now)?;
+        match self.slots.get(&live.slot) {
+            Some(Slot::Open(open)) if open.live.epoch == live.epoch => open.check_delivery(now),
+            Some(_) | None => Err(session_gone(live)),
+        }
+    }
+
+    /// Fails if the session `live` has lost this connection, or if the connection is silent.
+    fn check_connection(&self, live: &LiveSession, now: Instant) -> Result<(), Failure> {
+        if self.detached.contains_key(&live.epoch) {
+            return Err(failures::detached().on_device(live.key.device.clone()));
+        }
+        if self.liveness.is_silent() && self.location(live) == Location::Slot {
+            return Err(failures::silent(self.silence(now)).on_device(live.key.device.clone()));
+        }
+        Ok(())
+    }
+}
+
+fn session_gone(live: &LiveSession) -> Failure {
+    Failure::not_executed(Reason::StaleRoute, "the device's session has ended")
+        .on_device(live.key.device.clone())
 }
 
 /// Describes the newer session that replaces another.

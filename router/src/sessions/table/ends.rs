@@ -1,4 +1,4 @@
-//! Records the end of each session in the metrics and the device log.
+//! Records the end of each session and connection in the metrics and the device log.
 
 use compact_str::CompactString;
 use rollcall_proto::device::CloseCode;
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::SessionTable;
 use crate::{
-    history::device_log::{EndReason, SessionEnd},
+    history::device_log::{EndReason, PastConnection, SessionEnd},
     sessions::{live_device::LiveSession, status::SessionStatus},
 };
 
@@ -21,14 +21,32 @@ impl<R: Registrar> SessionTable<R> {
     /// Records the end of a local session.
     pub(super) fn has_ended(&self, live: &LiveSession, code: CloseCode) {
         self.context.metrics.closed(code);
-        let end = SessionEnd {
+        self.context.device_log.ended(&live.key, self.end(live, reason(&live.status, code)));
+    }
+
+    /// Records that the connection of `live` was closed with `code`.
+    pub(super) fn connection_closed(&self, live: &LiveSession, code: CloseCode) {
+        self.connection_ended(live, reason(&live.status, code));
+    }
+
+    /// Records that the session `former` was resumed while its old connection still seemed open.
+    pub(crate) fn connection_replaced(&self, former: &LiveSession) {
+        self.connection_ended(former, or_credential_ended(&former.status, EndReason::Reconnected));
+    }
+
+    fn connection_ended(&self, live: &LiveSession, reason: EndReason) {
+        let connection = PastConnection { since: live.since, end: self.end(live, reason) };
+        self.context.device_log.connection_ended(&live.key, connection);
+    }
+
+    fn end(&self, live: &LiveSession, reason: EndReason) -> SessionEnd {
+        SessionEnd {
             at: Instant::now(),
-            reason: reason(&live.status, code),
+            reason,
             node: self.registry.node(),
             epoch: live.epoch,
             remote_addr: live.connection.remote_addr.clone(),
-        };
-        self.context.device_log.ended(&live.key, end);
+        }
     }
 
     /// Records that an applied Raft entry closed a session, which may have been on any node.
@@ -50,8 +68,18 @@ impl<R: Registrar> SessionTable<R> {
     }
 }
 
+/// Replaces `reason` if it is only a consequence of the end of the connection's credential, after
+/// which the node asks the agent to reconnect and then drops the connection.
+fn or_credential_ended(session: &SessionStatus, reason: EndReason) -> EndReason {
+    let is_consequence = matches!(
+        reason,
+        EndReason::Left | EndReason::ConnectionLost | EndReason::Superseded | EndReason::Reconnected
+    );
+    if is_consequence && session.has_credential_ended() { EndReason::CredentialEnded } else { reason }
+}
+
 fn reason(session: &SessionStatus, code: CloseCode) -> EndReason {
-    match code {
+    let reason = match code {
         CloseCode::Unspecified if session.has_left() => EndReason::Left,
         // The resume window expired, so report why the connection was lost.
         CloseCode::Unspecified => match session.lost_by() {
@@ -69,7 +97,8 @@ fn reason(session: &SessionStatus, code: CloseCode) -> EndReason {
             EndReason::ProtocolError
         }
         CloseCode::Unavailable | CloseCode::Overloaded => EndReason::ConnectionLost,
-    }
+    };
+    or_credential_ended(session, reason)
 }
 
 #[cfg(test)]

@@ -21,10 +21,32 @@ pub(super) use crate::messages::etag;
 pub(super) fn device(known: &DeviceView, view: &RegistryView) -> api::Device {
     let bare = bare(&known.key, &known.profile, known.enabled);
     let session = known.session.as_ref().map(|held| session(held, &known.profile, view));
-    let device = on_record(api::Device { session, ..bare }, &known.owner, view.registration_policy());
+    let device = on_record(
+        api::Device { session, health: health(known).into(), ..bare },
+        &known.owner,
+        view.registration_policy(),
+    );
     match known.lost_with {
         None => device,
         Some(_) => api::Device { disconnect_reason: api::DisconnectReason::NodeLost as i32, ..device },
+    }
+}
+
+/// Returns a device's health as far as the registry determines it. For a device with a session,
+/// only the holder can.
+pub(super) fn health(known: &DeviceView) -> api::DeviceHealth {
+    match (known.enabled, known.session) {
+        (false, _) => api::DeviceHealth::Disabled,
+        (true, None) => api::DeviceHealth::Offline,
+        (true, Some(_)) => api::DeviceHealth::Unspecified,
+    }
+}
+
+/// Returns when a device's last session ended, which only automatically created records store.
+pub(super) fn away_since(owner: &RecordOwner) -> Option<prost_types::Timestamp> {
+    match owner {
+        RecordOwner::Device { away_since } => timestamp(Duration::from_millis(away_since.0)),
+        RecordOwner::Administrator { .. } => None,
     }
 }
 
@@ -39,7 +61,7 @@ pub(super) fn on_record(device: api::Device, owner: &RecordOwner, policy: Regist
         registered: assigned.is_some(),
         assigned,
         expire_time: expire_time(away_since, policy),
-        disconnect_time: timestamp(Duration::from_millis(away_since.0)),
+        disconnect_time: self::away_since(owner),
         ..device
     }
 }

@@ -34,6 +34,7 @@ const BY_READINESS: &[&str] = &[
     "rollcall.v1.CommandService",
     "rollcall.v1.ClusterService",
     "rollcall.v1.EventService",
+    "rollcall.v1.DiagnosisService",
 ];
 /// The service name that reports `SERVING` whenever the process responds.
 const LIVENESS: &str = "liveness";

@@ -73,8 +73,14 @@ mod tests {
         let files = api_files();
         let services: Vec<_> =
             files.file.iter().flat_map(|file| &file.service).map(|service| service.name()).collect();
-        let expected =
-            ["InvokeService", "RegistryService", "ClusterService", "CommandService", "EventService"];
+        let expected = [
+            "InvokeService",
+            "RegistryService",
+            "ClusterService",
+            "CommandService",
+            "EventService",
+            "DiagnosisService",
+        ];
         assert_eq!(services, expected);
         assert!(Builder::configure().register_file_descriptor_set(files.clone()).build_v1().is_ok());
         assert!(Builder::configure().register_file_descriptor_set(files).build_v1alpha().is_ok());

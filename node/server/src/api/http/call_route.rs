@@ -110,43 +110,43 @@ impl CallRoute {
         let arrival = Arrival::now(None);
         let caller = caller(self.admission.decide_as(&request, INVOKE)).await?;
         let (head, body) = request.into_parts();
-        let mut call = self.call_request(&head.uri, &head.headers, arrival)?;
-        let peer = head.extensions.get::<Peer>();
-        let connection = peer.map(|peer| peer.budget.clone()).unwrap_or_default();
-        let body = RequestBody::new(body, self.request_timeout, connection);
+        let context = context(&caller, head.extensions.get(), arrival);
+        let mut call = self.call_request(&head.uri, &head.headers, context)?;
+        let body = RequestBody::new(body, self.request_timeout, context.connection.clone());
         call.payload = body.whole(self.max_payload_bytes).await.map_err(|error| {
             let status = (error == BodyError::TooSlow).then_some(StatusCode::REQUEST_TIMEOUT);
-            let refusal = self.calls.refuse(arrival, Failure::from(error)).into();
+            let refusal = self.calls.refuse(context, Failure::from(error)).into();
             Refused { refusal, status }
         })?;
-        pin!(self.invoke(call, &head.headers, &caller, peer, arrival)).await
+        pin!(self.invoke(call, &head.headers, context)).await
     }
 
     async fn call(&self, head: &Request<()>, payload: Bytes) -> Result<HttpReply, Refused> {
         let arrival = Arrival::now(None);
         let caller = caller(self.admission.decide_as(head, INVOKE)).await?;
-        let mut call = self.call_request(head.uri(), head.headers(), arrival)?;
+        let context = context(&caller, head.extensions().get(), arrival);
+        let mut call = self.call_request(head.uri(), head.headers(), context)?;
         call.payload = payload;
-        pin!(self.invoke(call, head.headers(), &caller, head.extensions().get(), arrival)).await
+        pin!(self.invoke(call, head.headers(), context)).await
     }
 
     /// Parses a call, except for its payload.
-    fn call_request(&self, uri: &Uri, headers: &HeaderMap, arrival: Arrival) -> Result<CallRequest, Refused> {
+    fn call_request(
+        &self,
+        uri: &Uri,
+        headers: &HeaderMap,
+        context: CallContext<'_>,
+    ) -> Result<CallRequest, Refused> {
         let read = call_request(uri, headers);
-        read.map_err(|invalid| self.calls.refuse(arrival, invalid).into())
+        read.map_err(|invalid| self.calls.refuse(context, invalid).into())
     }
 
     async fn invoke(
         &self,
         call: CallRequest,
         headers: &HeaderMap,
-        caller: &Identity,
-        peer: Option<&Peer>,
-        arrival: Arrival,
+        context: CallContext<'_>,
     ) -> Result<HttpReply, Refused> {
-        let connection = peer.map_or(&ConnectionBudget::UNCOUNTED, |peer| &peer.budget);
-        let address = peer.and_then(|peer| peer.address);
-        let context = CallContext { identity: caller, connection, address, arrival, method: &POST };
         let accept_gzip = call.accept_gzip;
         let mut reply = pin!(self.calls.invoke(call, context)).await?;
         let is_gzip = accept_gzip && compression::take_marker(&mut reply.reply);
@@ -203,6 +203,12 @@ pub(crate) async fn only_post(method: HttpMethod) -> Response {
     let mut response = FailureResponse::from(refusal).response(StatusCode::METHOD_NOT_ALLOWED);
     response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
     response.map(Body::from)
+}
+
+fn context<'a>(identity: &'a Identity, peer: Option<&'a Peer>, arrival: Arrival) -> CallContext<'a> {
+    let connection = peer.map_or(&ConnectionBudget::UNCOUNTED, |peer| &peer.budget);
+    let address = peer.and_then(|peer| peer.address);
+    CallContext { identity, connection, address, arrival, method: &POST }
 }
 
 /// Resolves an admission decision to the caller's identity.

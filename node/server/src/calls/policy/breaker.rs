@@ -29,7 +29,7 @@ pub(super) struct BreakerConfig {
     pause: Duration,
     pub(super) each_action: bool,
     /// A manual override that forces the breaker open (`true`) or closed (`false`).
-    forced_open: Option<bool>,
+    pub(super) forced_open: Option<bool>,
 }
 
 impl BreakerConfig {
@@ -99,7 +99,7 @@ const BUCKETS: usize = 10;
 #[derive(Debug, Default)]
 pub(super) struct Breaker(Mutex<State>);
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct State {
     phase: Phase,
     buckets: [Bucket; BUCKETS],
@@ -137,6 +137,17 @@ struct Bucket {
 }
 
 impl Breaker {
+    /// Returns an independent breaker in the same state.
+    pub(super) fn snapshot(&self) -> Self {
+        Self(Mutex::new(self.0.lock().clone()))
+    }
+
+    /// Returns whether the breaker has opened, has not closed again, and is not idle.
+    pub(super) fn is_open(&self, now: Duration) -> bool {
+        let state = self.0.lock();
+        !matches!(state.phase, Phase::Closed) && now < state.relevant_until
+    }
+
     /// Admits a call, which must later be reported to [`Self::ended`]. All `now` values must be
     /// relative to the same instant.
     ///

@@ -35,7 +35,7 @@ pub(crate) fn command_call(command: DeviceCommandId, request: &DeviceCommandRequ
     }
 }
 
-fn sender_address(request: &DeviceCommandRequest) -> Option<IpAddr> {
+pub(crate) fn sender_address(request: &DeviceCommandRequest) -> Option<IpAddr> {
     request.sender_address.parse().ok()
 }
 

@@ -203,7 +203,7 @@ impl Script {
         let (states, chain, pressure) = (Arc::clone(&self.states), Arc::clone(&self.chain), self.pressure);
         let origin = Origin { caller: &identity, address };
         let (mut ruled, refused) =
-            RuledCall::begin(states, chain, &self.target, &mut call, origin, || pressure, now);
+            RuledCall::new(states, chain, &call).evaluate(&self.target, &mut call, origin, || pressure, now);
         for copied in ruled.take_copies() {
             self.print_line(format_args!("{name}: copied to the group {}", copied.call.group));
         }

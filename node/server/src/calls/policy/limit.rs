@@ -83,9 +83,7 @@ pub(super) struct Exceeded {
 /// # Errors
 /// Returns the first limit that refuses the call.
 pub(super) fn begin_all(limits: &[(Limit, Arc<Usage>)], nodes: u32, now_ns: u64) -> Result<(), Exceeded> {
-    for (at, (limit, usage)) in limits.iter().enumerate() {
-        usage.check(limit, nodes, now_ns).map_err(|retry_after| Exceeded { at, retry_after })?;
-    }
+    check_all(limits, nodes, now_ns)?;
     for (at, (limit, usage)) in limits.iter().enumerate() {
         if let Err(retry_after) = usage.reserve(limit, nodes, now_ns) {
             for (limit, usage) in &limits[..at] {
@@ -100,6 +98,13 @@ pub(super) fn begin_all(limits: &[(Limit, Arc<Usage>)], nodes: u32, now_ns: u64)
         usage.begun.fetch_add(1, Relaxed);
     }
     Ok(())
+}
+
+/// Like [`begin_all`], but charges nothing.
+pub(super) fn check_all(limits: &[(Limit, Arc<Usage>)], nodes: u32, now_ns: u64) -> Result<(), Exceeded> {
+    limits.iter().enumerate().try_for_each(|(at, (limit, usage))| {
+        usage.check(limit, nodes, now_ns).map_err(|retry_after| Exceeded { at, retry_after })
+    })
 }
 
 /// This node's estimate of the cluster-wide usage of one limit, or of one caller or action if the

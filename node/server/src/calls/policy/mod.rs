@@ -27,6 +27,7 @@ mod breaker;
 mod chain;
 mod command;
 mod copy;
+mod dry_run;
 mod fallback;
 #[cfg(test)]
 mod golden;
@@ -74,7 +75,7 @@ use crate::{config::CallLimits, limits::RULES_SHOWN, telemetry::metric_names::PO
 
 pub(super) use access::CallPath;
 pub use chain::check_rules;
-pub(crate) use command::{AdmittedCommand, CommandRules, command_call, command_request_id};
+pub(crate) use command::{AdmittedCommand, CommandRules, command_call, command_request_id, sender_address};
 pub use fallback::MARK as FALLBACK_MARK;
 pub use lint::check_new_rules;
 pub(super) use ruled_call::{CopiedCall, Next, RuledCall};
@@ -134,7 +135,7 @@ impl Policies {
     }
 
     /// Evaluates a group's rules for `call`, or returns `None` if there are none. See
-    /// [`RuledCall::begin`].
+    /// [`RuledCall::evaluate`].
     pub(super) fn begin(
         &self,
         rules: &GroupRules,
@@ -145,7 +146,13 @@ impl Policies {
         let chain = rules.chain.clone()?;
         let origin = Origin::of(context);
         let states = Arc::clone(&self.inner.states);
-        Some(RuledCall::begin(states, chain, &self.inner, call, origin, pressure, Instant::now()))
+        Some(RuledCall::new(states, chain, call).evaluate(
+            &self.inner,
+            call,
+            origin,
+            pressure,
+            Instant::now(),
+        ))
     }
 
     /// Rebuilds the table if the policies have changed, and wakes the calls in flight so that new

@@ -68,7 +68,7 @@ impl RuleStates {
         nanoseconds(self.since(now))
     }
 
-    fn since(&self, now: Instant) -> Duration {
+    pub(super) fn since(&self, now: Instant) -> Duration {
         now.saturating_duration_since(self.began)
     }
 }
@@ -117,6 +117,7 @@ pub(in crate::calls) struct RuledCall {
     /// The group that the caller addressed.
     group: CompactString,
     arrived: Instant,
+    is_dry_run: bool,
 }
 
 /// The data needed to check a fallback call against the target group's rules when it is made.
@@ -165,21 +166,23 @@ impl RuledCall {
     ///
     /// If a rule refuses the call, the returned failure must be passed to [`Self::ended`], so that
     /// fallbacks and sampling still apply.
-    pub(super) fn begin(
-        states: Arc<RuleStates>,
-        chain: Arc<Chain>,
+    pub(super) fn evaluate(
+        self,
         chains: &Arc<impl ChainSource + 'static>,
         call: &mut Call,
         origin: Origin<'_>,
         pressure: impl Fn() -> u32,
         now: Instant,
     ) -> (Self, Option<Failure>) {
-        let mut ruled = Self::new(states, chain, call);
+        let mut ruled = self;
         let view = view_of(call, &origin.caller.name, origin.address);
         ruled.prepare_fallbacks(call, &view, origin.caller, chains);
-        ruled.prepare_sample(call, &view);
+        if !ruled.is_dry_run {
+            ruled.prepare_sample(call, &view);
+        }
         let refused = ruled.admit(call, &view, &pressure, now).err();
-        if refused.is_none() && !ruled.chain.copies.is_empty() && pressure() < LOW_PRIORITY_PRESSURE {
+        let has_copies = !ruled.chain.copies.is_empty() && !ruled.is_dry_run;
+        if refused.is_none() && has_copies && pressure() < LOW_PRIORITY_PRESSURE {
             ruled.prepare_copies(call, &view, origin.caller, &**chains);
         }
         if refused.is_none() && call.device_id.is_none() {
@@ -215,7 +218,14 @@ impl RuledCall {
         Ok(ruled)
     }
 
-    fn new(states: Arc<RuleStates>, chain: Arc<Chain>, call: &Call) -> Self {
+    /// Like [`Self::new`], but evaluating the rules does not change `states`.
+    pub(super) fn dry_run(states: Arc<RuleStates>, chain: Arc<Chain>, call: &Call) -> Self {
+        let mut ruled = Self::new(states, chain, call);
+        ruled.is_dry_run = true;
+        ruled
+    }
+
+    pub(super) fn new(states: Arc<RuleStates>, chain: Arc<Chain>, call: &Call) -> Self {
         Self {
             states,
             chain,
@@ -231,6 +241,7 @@ impl RuledCall {
             sent_by: None,
             group: call.group.clone(),
             arrived: call.arrived,
+            is_dry_run: false,
         }
     }
 
@@ -300,7 +311,7 @@ impl RuledCall {
         pressure: impl Fn() -> u32,
         now: Instant,
     ) -> Result<(), Failure> {
-        let Self { states, chain, breakers, time_allowed, .. } = self;
+        let Self { states, chain, breakers, time_allowed, is_dry_run, .. } = self;
         if let Some(rule) = chain.access.refuses(view) {
             return Err(access::refused(rule));
         }
@@ -316,6 +327,7 @@ impl RuledCall {
         for (at, rule) in chain.breakers.iter().enumerate().filter(|(_, rule)| rule.when.matches(view)) {
             let action = if rule.does.each_action { ["\0", view.action] } else { [""; 2] };
             let breaker = states.breakers.get(&account(call, &rule.name, &action), states.since(now));
+            let breaker = if *is_dry_run { Arc::new(breaker.snapshot()) } else { breaker };
             let passage = breaker.begin(&rule.does, states.since(now)).map_err(|pause| {
                 let message = "refused this call: its circuit breaker is open";
                 rule.fails(not_executed, Reason::DeviceEjected, message).retry_after(pause)
@@ -332,8 +344,9 @@ impl RuledCall {
             .clone()
             .map(|rule| (rule.does, states.usage(&account(call, &rule.name, &rule.does.apart(view)), now)));
         let usages: Vec<_> = usages.collect();
+        let admit = if self.is_dry_run { limit::check_all } else { limit::begin_all };
         if let Err(Exceeded { at, retry_after }) =
-            limit::begin_all(&usages, states.nodes.load(Relaxed), states.now_ns(now))
+            admit(&usages, states.nodes.load(Relaxed), states.now_ns(now))
         {
             let rule = matching.collect::<Vec<_>>()[at];
             let failure = rule.fails(
@@ -343,14 +356,16 @@ impl RuledCall {
             );
             return Err(failure.retry_after(retry_after));
         }
-        self.usages = usages;
+        if !self.is_dry_run {
+            self.usages = usages;
+        }
         Ok(())
     }
 
     /// Processes the result of an attempt: updates the breakers, applies fallbacks and records a
     /// sample. A fallback may replace `result` or request another call.
     pub(in crate::calls) fn ended(&mut self, result: &mut Result<Reply, Failure>, now: Instant) -> Next {
-        let told = has_failed(result, self.time_allowed);
+        let told = has_failed(result, self.time_allowed).filter(|_| !self.is_dry_run);
         for (at, breaker, passage) in std::mem::take(&mut self.breakers) {
             let rule = &self.chain.breakers[at];
             if breaker.ended(&rule.does, passage, told, self.states.since(now)) {
@@ -429,6 +444,11 @@ impl RuledCall {
         if self.states.samples.keep(sample) {
             rule.acted.increment(1);
         }
+    }
+
+    /// Returns the name of the `steer` rule that was applied, if any.
+    pub(in crate::calls) fn steered_by(&self) -> Option<&str> {
+        Some(&self.chain.steering[self.steered?].name)
     }
 
     /// Returns the group that a fallback redirected the call to, if any.

@@ -5,7 +5,10 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use compact_str::CompactString;
 use metrics::Counter;
 use rollcall_proto::api::{self, PolicyRule};
-use rollcall_registry::model::policy::{GroupPolicies, GroupPolicy};
+use rollcall_registry::model::{
+    ids::GroupKey,
+    policy::{GroupPolicies, GroupPolicy},
+};
 use rollcall_router::{Broadcast, Failure};
 
 use super::{access, chain::Chain, matcher::CallView};
@@ -49,6 +52,11 @@ impl GroupRules {
         let chain = Chain::read(&message, inherited.as_ref(), counter);
         rules.chain = chain.map(|chain| Arc::new(Chain { default_timeout, ..chain }));
         rules
+    }
+
+    /// Returns a copy whose rules are not counted in any metric.
+    pub(super) fn uncounted(&self, node: &CallLimits) -> Self {
+        Self::read(("", ""), self.own.clone(), self.of_namespace.clone(), node, |_, _| Counter::noop())
     }
 
     /// Merges the group's timeouts into the `node` limits. A group can only lower the maximum.
@@ -136,6 +144,15 @@ impl PolicyTable {
     pub(super) fn sample_quotas(&self) -> HashMap<CompactString, u64> {
         let quota = |groups: &Groups| groups.get("")?.sample_bytes;
         self.namespaces.iter().filter_map(|(name, groups)| Some((name.clone(), quota(groups)?))).collect()
+    }
+
+    /// Iterates over the effective rules of each policy that has any.
+    pub(super) fn chains(&self) -> impl Iterator<Item = (GroupKey, &Chain)> {
+        self.namespaces.iter().flat_map(|(namespace, groups)| {
+            groups
+                .iter()
+                .filter_map(|(group, rules)| Some((GroupKey::new(namespace, group), rules.chain.as_deref()?)))
+        })
     }
 
     /// Returns a group's effective policy, falling back to that of its namespace.

@@ -115,7 +115,7 @@ impl InvokeService for InvokeApi {
         let (metadata, extensions, request) = request.into_parts();
         let sender = Sender::of(&extensions);
         let mut request =
-            call_request(request).map_err(|invalid| self.calls.refuse(sender.arrival, invalid))?;
+            call_request(request).map_err(|invalid| self.calls.refuse(sender.context(&INVOKE), invalid))?;
         adopt_trace(&metadata, &mut request.headers);
         let reply = self.calls.invoke(request, sender.context(&INVOKE)).await?;
         Ok(Response::new(invoke_response(reply)))
@@ -138,8 +138,8 @@ impl InvokeService for InvokeApi {
     ) -> Result<Response<Self::BroadcastStream>, Status> {
         let (metadata, extensions, request) = request.into_parts();
         let sender = Sender::of(&extensions);
-        let mut request =
-            broadcast_request(request).map_err(|invalid| self.calls.refuse(sender.arrival, invalid))?;
+        let mut request = broadcast_request(request)
+            .map_err(|invalid| self.calls.refuse(sender.context(&BROADCAST), invalid))?;
         adopt_trace(&metadata, &mut request.headers);
         let replies = self.calls.broadcast(request, sender.context(&BROADCAST)).await?;
         Ok(Response::new(Box::pin(broadcast_responses(replies))))

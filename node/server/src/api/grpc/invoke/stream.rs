@@ -206,14 +206,6 @@ impl InvokeStream {
             // there.
             return Err(Failure::not_executed(Reason::ShuttingDown, why.message()).into());
         }
-        if self.calls.len() + self.answers.len() >= STREAM_CALLS {
-            let message = format!(
-                "this stream is at its limit of {STREAM_CALLS} calls in flight: wait for results or \
-                 open another stream"
-            );
-            return Err(self.service.refuse(arrival, Failure::not_executed(Reason::Overloaded, message)));
-        }
-        let request = request.map_err(|invalid| self.service.refuse(arrival, invalid))?;
         let context = CallContext {
             identity: self.caller.identity(),
             connection: &self.sender.connection,
@@ -221,6 +213,14 @@ impl InvokeStream {
             arrival,
             method: &METHOD,
         };
+        if self.calls.len() + self.answers.len() >= STREAM_CALLS {
+            let message = format!(
+                "this stream is at its limit of {STREAM_CALLS} calls in flight: wait for results or \
+                 open another stream"
+            );
+            return Err(self.service.refuse(context, Failure::not_executed(Reason::Overloaded, message)));
+        }
+        let request = request.map_err(|invalid| self.service.refuse(context, invalid))?;
         self.calls.start(tag, request, context)
     }
 

@@ -196,7 +196,7 @@ impl UnaryCalls {
         let message = self.read(body, arrival, connection.clone()).await?;
         meter.received();
         let context = CallContext { identity: &identity, connection, address, arrival, method: &METHOD };
-        let call = self.calls.invoke(self.call_request(message, head)?, context);
+        let call = self.calls.invoke(self.call_request(message, head, context)?, context);
         let (head, payload) = framed_reply(call.await?);
         // The payload is already charged to the connection. Charge the other reply fields too,
         // since device metadata can be large.
@@ -206,12 +206,17 @@ impl UnaryCalls {
     }
 
     /// Decodes the call in `message`. Its payload may remain a slice of the message.
-    fn call_request(&self, message: Bytes, head: &CallHead) -> Result<CallRequest, Status> {
+    fn call_request(
+        &self,
+        message: Bytes,
+        head: &CallHead,
+        context: CallContext<'_>,
+    ) -> Result<CallRequest, Status> {
         field_limit::check("rollcall.v1.InvokeRequest", &message)
             .map_err(|error| Refusal::not_executed(Reason::InvalidArgument, error.to_string()))?;
         let request =
             call_message::read(&message, &message).map_err(|status| Refusal::of_transport(&status))?;
-        let mut request = request.map_err(|invalid| self.calls.refuse(head.arrival, invalid))?;
+        let mut request = request.map_err(|invalid| self.calls.refuse(context, invalid))?;
         traces::adopt(|key| head.trace.get(key), &mut request.headers);
         Ok(request)
     }

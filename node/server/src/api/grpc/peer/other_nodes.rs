@@ -1,12 +1,12 @@
 //! Sends a request to all other nodes concurrently, to collect node-local state that is not
 //! replicated.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use compact_str::CompactString;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use rollcall_proto::peer::status_service_client::StatusServiceClient;
+use rollcall_proto::{api::UnansweredNode, peer::status_service_client::StatusServiceClient};
 use rollcall_registry::{Registrar, Registry, model::ids::NodeId, view::NodeView};
 use rollcall_transport::Connector;
 use tokio::time::timeout;
@@ -15,7 +15,10 @@ use tonic::{
     transport::{Channel, Endpoint, Error},
 };
 
-use crate::{limits::PEER_QUESTION, security::request_to_peer};
+use crate::{
+    limits::{PEER_QUESTION, PEER_SCAN_TIMEOUT},
+    security::request_to_peer,
+};
 
 /// A client for the `StatusService` of all other nodes. Cheap to clone.
 #[derive(Clone)]
@@ -32,6 +35,29 @@ pub(crate) struct NodeResponse<T> {
     pub(crate) answer: Result<T, String>,
 }
 
+/// Why a node gave no response, with a description for operators.
+pub(crate) enum NoResponse {
+    /// The node is down or did not respond in time.
+    Unavailable(String),
+    /// The node's version does not have the method.
+    Unsupported(String),
+}
+
+impl From<NoResponse> for String {
+    fn from(missing: NoResponse) -> Self {
+        let (NoResponse::Unavailable(problem) | NoResponse::Unsupported(problem)) = missing;
+        problem
+    }
+}
+
+/// The results of [`OtherNodes::scan`].
+pub(crate) struct Responses<T> {
+    pub(crate) answers: Vec<(NodeId, T)>,
+    pub(crate) unanswered: Vec<UnansweredNode>,
+}
+
+pub(crate) type StatusClient = StatusServiceClient<Channel>;
+
 impl OtherNodes {
     pub fn new(cluster: Registry, connector: Connector) -> Self {
         Self { cluster, connector, channels: Arc::default() }
@@ -41,7 +67,7 @@ impl OtherNodes {
     pub(crate) async fn ask<Q, A, F>(
         &self,
         question: &Q,
-        ask: impl Fn(StatusServiceClient<Channel>, Request<Q>) -> F,
+        ask: impl Fn(StatusClient, Request<Q>) -> F,
     ) -> Vec<NodeResponse<A>>
     where
         Q: Clone,
@@ -50,33 +76,79 @@ impl OtherNodes {
         let (nodes, ask) = (self.cluster.view().nodes(), &ask);
         let others = nodes.iter().filter(|node| node.id != self.cluster.node());
         let asked = others.map(|node| async move {
-            let answer = self.ask_one(node, question.clone(), ask).await;
+            let answer = self.ask_one(node, question.clone(), PEER_QUESTION, ask).await.map_err(String::from);
             NodeResponse { node: node.name.clone(), answer }
         });
         join_all(asked).await
+    }
+
+    /// Sends a request that takes some work to the other nodes that are `selected`, and waits at most
+    /// [`PEER_SCAN_TIMEOUT`] for the responses.
+    pub(crate) async fn scan<Q, A, F>(
+        &self,
+        selected: impl Fn(&NodeView) -> bool,
+        request: &Q,
+        ask: impl Fn(StatusClient, Request<Q>) -> F,
+    ) -> Responses<A>
+    where
+        Q: Clone,
+        F: Future<Output = Result<Response<A>, Status>>,
+    {
+        let mut nodes = self.cluster.view().nodes();
+        nodes.retain(|node| node.id != self.cluster.node() && selected(node));
+        let asked = nodes.iter().map(|node| self.ask_one(node, request.clone(), PEER_SCAN_TIMEOUT, &ask));
+        let results = join_all(asked).await;
+        let mut responses = Responses { answers: Vec::new(), unanswered: Vec::new() };
+        for (node, result) in nodes.iter().zip(results) {
+            match result {
+                Ok(answer) => responses.answers.push((node.id, answer)),
+                Err(missing) => {
+                    responses
+                        .unanswered
+                        .push(UnansweredNode { node: node.name.to_string(), problem: missing.into() });
+                }
+            }
+        }
+        responses
+    }
+
+    /// Sends `request` to one node, and waits at most [`PEER_SCAN_TIMEOUT`] for the response.
+    pub(crate) async fn ask_node<Q, A, F>(
+        &self,
+        node: NodeId,
+        request: Q,
+        ask: impl Fn(StatusClient, Request<Q>) -> F,
+    ) -> Result<A, NoResponse>
+    where
+        F: Future<Output = Result<Response<A>, Status>>,
+    {
+        let removed = || NoResponse::Unavailable("the node is no longer a member".to_owned());
+        let node = self.cluster.view().node(node).ok_or_else(removed)?;
+        self.ask_one(&node, request, PEER_SCAN_TIMEOUT, ask).await
     }
 
     async fn ask_one<Q, A, F>(
         &self,
         node: &NodeView,
         question: Q,
-        ask: impl Fn(StatusServiceClient<Channel>, Request<Q>) -> F,
-    ) -> Result<A, String>
+        within: Duration,
+        ask: impl Fn(StatusClient, Request<Q>) -> F,
+    ) -> Result<A, NoResponse>
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
         if !node.up {
-            return Err(format!("{} is down", node.name));
+            return Err(NoResponse::Unavailable(format!("{} is down", node.name)));
         }
-        let silent = format!("{} did not respond", node.name);
+        let silent = NoResponse::Unavailable(format!("{} did not respond", node.name));
         let Ok(channel) = self.channel(node) else { return Err(silent) };
         let question = request_to_peer(&self.cluster, question);
-        match timeout(PEER_QUESTION, ask(StatusServiceClient::new(channel), question)).await {
+        match timeout(within, ask(StatusServiceClient::new(channel), question)).await {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
-            Ok(Err(status)) if status.code() == Code::Unimplemented => Err(format!(
+            Ok(Err(status)) if status.code() == Code::Unimplemented => Err(NoResponse::Unsupported(format!(
                 "{} runs version {}, which does not support this request",
                 node.name, node.version
-            )),
+            ))),
             Ok(Err(status)) => {
                 tracing::debug!(node = %node.name, %status, "status request to a node failed");
                 Err(silent)

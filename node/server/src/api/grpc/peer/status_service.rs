@@ -2,24 +2,32 @@
 //! their API responses.
 
 use rollcall_proto::peer::{
-    DescribeActivityRequest, DescribeActivityResponse, DescribeDeviceRequest, DescribeDeviceResponse,
+    CheckDeliveryRequest, CheckDeliveryResponse, DescribeActivityRequest, DescribeActivityResponse,
+    DescribeCallsRequest, DescribeCallsResponse, DescribeDeviceRequest, DescribeDeviceResponse,
+    DescribeProblemsRequest, DescribeProblemsResponse, SearchDevicesRequest, SearchDevicesResponse,
     status_service_server::StatusService,
 };
-use rollcall_registry::{Registry, model::ids::DeviceKey};
-use rollcall_router::Router;
+use rollcall_registry::{
+    Registrar,
+    model::ids::{DeviceKey, LogIndex},
+};
 use tonic::{Request, Response, Status};
 
 use crate::{
-    api::grpc::{cluster::activity, registry::device_status},
+    api::grpc::{
+        cluster::activity,
+        diagnosis::{LocalDiagnosis, problems, statistics},
+        registry::{device_search, device_status, route_explanation},
+    },
     calls::validate,
+    limits::PEER_QUESTION,
     security::check_cluster,
 };
 
 /// Implements `rollcall.peer.v1.StatusService`.
 #[derive(Clone)]
 pub struct StatusApi {
-    pub cluster: Registry,
-    pub router: Router<Registry>,
+    pub local: LocalDiagnosis,
 }
 
 #[tonic::async_trait]
@@ -28,19 +36,60 @@ impl StatusService for StatusApi {
         &self,
         request: Request<DescribeDeviceRequest>,
     ) -> Result<Response<DescribeDeviceResponse>, Status> {
-        check_cluster(&self.cluster, request.metadata())?;
+        check_cluster(&self.local.cluster, request.metadata())?;
         let DescribeDeviceRequest { namespace, device_id } = request.into_inner();
         validate::device(&namespace, &device_id)?;
         let device = DeviceKey::new(&namespace, &device_id);
-        Ok(Response::new(device_status::describe(&self.cluster, &self.router, &device)))
+        Ok(Response::new(device_status::describe(&self.local.cluster, &self.local.router, &device)))
     }
 
     async fn describe_activity(
         &self,
         request: Request<DescribeActivityRequest>,
     ) -> Result<Response<DescribeActivityResponse>, Status> {
-        check_cluster(&self.cluster, request.metadata())?;
-        let activity = activity::describe(&self.cluster, &self.router, request.get_ref().intervals);
+        check_cluster(&self.local.cluster, request.metadata())?;
+        let activity =
+            activity::describe(&self.local.cluster, &self.local.router, request.get_ref().intervals);
         Ok(Response::new(DescribeActivityResponse { activity: Some(activity) }))
+    }
+
+    async fn search_devices(
+        &self,
+        request: Request<SearchDevicesRequest>,
+    ) -> Result<Response<SearchDevicesResponse>, Status> {
+        let LocalDiagnosis { cluster, router, .. } = &self.local;
+        check_cluster(cluster, request.metadata())?;
+        let index = LogIndex(request.get_ref().query.as_ref().map_or(0, |query| query.min_index));
+        // The requesting node covers this node's devices if the replica lags behind.
+        let behind = |_| Status::unavailable("the node's replica is behind");
+        cluster.wait_applied(index, PEER_QUESTION).await.map_err(behind)?;
+        Ok(Response::new(device_search::search_held(cluster, router, request.get_ref())))
+    }
+
+    async fn check_delivery(
+        &self,
+        request: Request<CheckDeliveryRequest>,
+    ) -> Result<Response<CheckDeliveryResponse>, Status> {
+        check_cluster(&self.local.cluster, request.metadata())?;
+        Ok(Response::new(route_explanation::check_delivery(&self.local.router, request.into_inner())))
+    }
+
+    async fn describe_calls(
+        &self,
+        request: Request<DescribeCallsRequest>,
+    ) -> Result<Response<DescribeCallsResponse>, Status> {
+        check_cluster(&self.local.cluster, request.metadata())?;
+        let statistics =
+            statistics::describe(&self.local, request.into_inner().query.unwrap_or_default()).await?;
+        Ok(Response::new(DescribeCallsResponse { statistics: Some(statistics) }))
+    }
+
+    async fn describe_problems(
+        &self,
+        request: Request<DescribeProblemsRequest>,
+    ) -> Result<Response<DescribeProblemsResponse>, Status> {
+        check_cluster(&self.local.cluster, request.metadata())?;
+        let problems = problems::describe(&self.local, request.into_inner().namespace).await;
+        Ok(Response::new(DescribeProblemsResponse { problems }))
     }
 }

@@ -1,18 +1,21 @@
-//! `GetDeviceStatus`: merges all nodes' reports of a device's session, its last disconnect and its
+//! `GetDeviceStatus`: merges all nodes' reports of a device's session, its recent connections and its
 //! recent failed calls.
 
-use std::time::SystemTime;
+use std::{cmp::Reverse, time::SystemTime};
 
 use prost_types::Timestamp;
 use rollcall_proto::{
     api::{
-        Device, DisconnectReason, FailedCall, GetDeviceStatusResponse, SessionEnd, SessionState,
-        SessionStatus, UnansweredNode,
+        Device, DeviceHealth, DisconnectReason, FailedCall, GetDeviceStatusResponse, PastConnection,
+        SessionEnd, SessionState, SessionStatus, UnansweredNode,
     },
     peer::{DescribeDeviceRequest, DescribeDeviceResponse},
 };
 use rollcall_registry::{Registrar, Registry, clock::wall_clock, model::ids::DeviceKey, view::RegistryView};
-use rollcall_router::{Router, SessionReport, limits::FAILED_CALLS};
+use rollcall_router::{
+    EndReason, Router, SessionReport,
+    limits::{FAILED_CALLS, PAST_CONNECTIONS},
+};
 use tokio::time::Instant;
 
 use crate::{
@@ -40,20 +43,40 @@ pub(crate) async fn gather(
     let clock = wall_clock();
     for answer in answers {
         match answer.answer {
-            Ok(answer) => known.push(to_local_clock(answer, clock)),
+            Ok(answer) => known.push(on_local_clock(answer, clock)),
             Err(problem) => unanswered.push(UnansweredNode { node: answer.node.to_string(), problem }),
         }
     }
     let lost = lost_with_node(cluster.view(), &key, &device);
+    let mut connections: Vec<_> =
+        known.iter_mut().flat_map(|it| std::mem::take(&mut it.connections)).collect();
+    connections.extend(lost.clone().map(|end| PastConnection { connect_time: None, end: Some(end) }));
+    connections
+        .sort_by_key(|it| Reverse(it.end.as_ref().and_then(|end| end.time).map(|at| (at.seconds, at.nanos))));
+    connections.truncate(PAST_CONNECTIONS);
     let ends = known.iter_mut().filter_map(|known| known.last_end.take());
     let last_end = lost.or_else(|| ends.max_by_key(|end| (end.epoch, is_from_holder(end))));
     let mut failed_calls: Vec<_> =
         known.iter_mut().flat_map(|it| std::mem::take(&mut it.failed_calls)).collect();
-    failed_calls.sort_by_key(|call| std::cmp::Reverse(call.time.map(|time| (time.seconds, time.nanos))));
+    failed_calls.sort_by_key(|call| Reverse(call.time.map(|time| (time.seconds, time.nanos))));
     failed_calls.truncate(FAILED_CALLS);
-    failed_calls.iter_mut().for_each(|call| redact_for(caller, &key.namespace, call));
+    for call in &mut failed_calls {
+        call.namespace = key.namespace.to_string();
+        redact_for(caller, call);
+    }
+    let session = known.into_iter().filter_map(|known| known.session).max_by_key(|session| session.epoch);
+    let device = match &session {
+        Some(session) if device.session.is_some() => Device {
+            health: health(session).into(),
+            remote_addr: session.remote_addr.clone(),
+            last_seen_time: session.heard_time,
+            ..device
+        },
+        Some(_) | None => device,
+    };
     GetDeviceStatusResponse {
-        session: known.into_iter().filter_map(|known| known.session).max_by_key(|session| session.epoch),
+        session,
+        connections,
         last_end,
         failed_calls,
         takeovers: router.takeovers(&key),
@@ -62,6 +85,20 @@ pub(crate) async fn gather(
         index: cluster.view().applied_index().0,
         cluster_id: cluster_id(cluster),
         device: Some(device),
+    }
+}
+
+/// Returns the health of a device with a session.
+pub(super) fn health(session: &SessionStatus) -> DeviceHealth {
+    match session.state() {
+        SessionState::Unspecified => DeviceHealth::Unspecified,
+        SessionState::Ready if session.running >= session.capacity || session.waiting > 0 => {
+            DeviceHealth::Busy
+        }
+        SessionState::Ready => DeviceHealth::Ready,
+        SessionState::Ejected => DeviceHealth::Ejected,
+        SessionState::Silent => DeviceHealth::Silent,
+        SessionState::Detached => DeviceHealth::Detached,
     }
 }
 
@@ -83,9 +120,9 @@ fn is_from_holder(end: &SessionEnd) -> bool {
 }
 
 /// Redacts the request ID and error message unless `caller` may invoke the same action.
-fn redact_for(caller: &Identity, namespace: &str, call: &mut FailedCall) {
+pub(in crate::api::grpc) fn redact_for(caller: &Identity, call: &mut FailedCall) {
     let group = Some(call.group.as_str()).filter(|group| !group.is_empty());
-    if !caller.may_invoke(namespace, group, &call.action) {
+    if !caller.may_invoke(&call.namespace, group, &call.action) {
         call.request_id.clear();
         if let Some(failure) = &mut call.failure {
             failure.message.clear();
@@ -101,14 +138,18 @@ pub(crate) fn describe(
 ) -> DescribeDeviceResponse {
     let (now, clock, name) = (Instant::now(), wall_clock(), cluster.status().name);
     let at = |then: Instant| clock.checked_sub(now.saturating_duration_since(then)).map(Timestamp::from);
-    let last_end = router.last_end(device).map(|end| SessionEnd {
+    let session_end = |end: rollcall_router::SessionEnd| SessionEnd {
         time: at(end.at),
         reason: end.reason.to_proto() as i32,
-        message: describe_reason(end.reason.to_proto()).to_owned(),
+        message: describe_reason(end.reason).to_owned(),
         node: convert::node_name(end.node, cluster.view()),
         epoch: end.epoch.0,
         remote_addr: end.remote_addr.to_string(),
-    });
+    };
+    let connections = router
+        .past_connections(device)
+        .into_iter()
+        .map(|past| PastConnection { connect_time: at(past.since), end: Some(session_end(past.end)) });
     let failed_calls = router.failed_calls(device).into_iter().map(|call| FailedCall {
         time: at(call.at),
         group: call.group.to_string(),
@@ -117,16 +158,18 @@ pub(crate) fn describe(
         took: call.took.try_into().ok(),
         node: name.clone(),
         failure: Some(status::to_proto(call.failure)),
+        ..FailedCall::default()
     });
     DescribeDeviceResponse {
-        last_end,
+        last_end: router.last_end(device).map(session_end),
+        connections: connections.collect(),
         failed_calls: failed_calls.collect(),
         session: router.session(device).map(|session| session_status(session, &name, clock)),
         clock: Some(clock.into()),
     }
 }
 
-fn session_status(session: SessionReport, node: &str, clock: SystemTime) -> SessionStatus {
+pub(super) fn session_status(session: SessionReport, node: &str, clock: SystemTime) -> SessionStatus {
     let state = match session.state {
         rollcall_router::SessionState::Ready => SessionState::Ready,
         rollcall_router::SessionState::Ejected => SessionState::Ejected,
@@ -147,15 +190,27 @@ fn session_status(session: SessionReport, node: &str, clock: SystemTime) -> Sess
     }
 }
 
-/// Translates the timestamps in another node's response to the local clock, which removes clock
-/// skew.
-fn to_local_clock(mut answer: DescribeDeviceResponse, ours: SystemTime) -> DescribeDeviceResponse {
-    let Some(theirs) = answer.clock.and_then(|clock| SystemTime::try_from(clock).ok()) else { return answer };
-    let moved = |time: &mut Option<Timestamp>| {
-        let then = time.take().and_then(|time| SystemTime::try_from(time).ok());
-        let age = then.map(|then| theirs.duration_since(then).unwrap_or_default());
-        *time = age.and_then(|age| ours.checked_sub(age)).map(Timestamp::from);
-    };
+/// Translates `time` from the clock of a node that responded at `theirs` to the local clock, which
+/// removes clock skew.
+pub(in crate::api::grpc) fn to_local_clock(
+    time: &mut Option<Timestamp>,
+    theirs: Option<Timestamp>,
+    ours: SystemTime,
+) {
+    let Some(theirs) = theirs.and_then(|clock| SystemTime::try_from(clock).ok()) else { return };
+    let then = time.take().and_then(|time| SystemTime::try_from(time).ok());
+    let age = then.map(|then| theirs.duration_since(then).unwrap_or_default());
+    *time = age.and_then(|age| ours.checked_sub(age)).map(Timestamp::from);
+}
+
+/// Translates all timestamps in another node's response to the local clock.
+fn on_local_clock(mut answer: DescribeDeviceResponse, ours: SystemTime) -> DescribeDeviceResponse {
+    let theirs = answer.clock;
+    let moved = |time: &mut Option<Timestamp>| to_local_clock(time, theirs, ours);
+    for connection in &mut answer.connections {
+        moved(&mut connection.connect_time);
+        connection.end.iter_mut().for_each(|end| moved(&mut end.time));
+    }
     if let Some(session) = &mut answer.session {
         moved(&mut session.connect_time);
         moved(&mut session.heard_time);
@@ -168,25 +223,25 @@ fn to_local_clock(mut answer: DescribeDeviceResponse, ours: SystemTime) -> Descr
 }
 
 /// Returns a human-readable description of `reason`.
-fn describe_reason(reason: DisconnectReason) -> &'static str {
+fn describe_reason(reason: EndReason) -> &'static str {
     match reason {
-        DisconnectReason::Unspecified => "",
-        DisconnectReason::Closed => "the node closed the session; the reason is no longer available",
-        DisconnectReason::Left => "the agent closed the session",
-        DisconnectReason::ConnectionLost => {
-            "the connection was lost, and the device did not reconnect in time"
-        }
-        DisconnectReason::Silent => "the device sent nothing for two heartbeat intervals",
-        DisconnectReason::Superseded => "a newer session of the device took over",
-        DisconnectReason::Operator => "an operator disconnected the device",
-        DisconnectReason::Forbidden => {
+        EndReason::Closed => "the node closed the session; the reason is no longer available",
+        EndReason::Left => "the agent closed the session",
+        EndReason::ConnectionLost => "the connection was lost",
+        EndReason::Silent => "the device sent nothing for two heartbeat intervals",
+        EndReason::Superseded => "a newer session of the device took over",
+        EndReason::Reconnected => "the device resumed its session on a new connection",
+        EndReason::Operator => "an operator disconnected the device",
+        EndReason::Forbidden => {
             "the device was disabled, or its credentials or permissions are no longer valid"
         }
-        DisconnectReason::Deleted => "an administrator deleted the device's record",
-        DisconnectReason::NodeLost => "the node that held the session went down",
-        DisconnectReason::NodeStopped => "the node that held the session shut down",
-        DisconnectReason::ProtocolError => "the agent violated the protocol",
-        DisconnectReason::TooSlow => "the agent did not read its connection fast enough",
+        EndReason::CredentialEnded => {
+            "the device's credentials expired or were revoked, or their permissions changed"
+        }
+        EndReason::Deleted => "an administrator deleted the device's record",
+        EndReason::NodeStopped => "the node that held the session shut down",
+        EndReason::ProtocolError => "the agent violated the protocol",
+        EndReason::TooSlow => "the agent did not read its connection fast enough",
     }
 }
 
@@ -208,7 +263,7 @@ mod tests {
             clock: Some(theirs.into()),
             ..DescribeDeviceResponse::default()
         };
-        let session = to_local_clock(answer, ours).session.unwrap();
+        let session = on_local_clock(answer, ours).session.unwrap();
         assert_eq!(session.connect_time, Some((ours - Duration::from_secs(60)).into()));
         assert_eq!(session.heard_time, Some((ours - Duration::from_secs(1)).into()));
     }
@@ -222,7 +277,7 @@ mod tests {
         let call = FailedCall { request_id: "r-1".into(), failure: Some(failure), ..FailedCall::default() };
         let seen_by = |caller: &Identity| {
             let mut call = call.clone();
-            redact_for(caller, "default", &mut call);
+            redact_for(caller, &mut call);
             (call.request_id, call.failure.unwrap().message)
         };
         assert_eq!(seen_by(&Identity::everybody()), ("r-1".to_owned(), "a secret".to_owned()));

@@ -19,12 +19,12 @@ use rollcall_proto::api::{
     WatchDevicesRequest, WatchDevicesResponse, registry_service_server::RegistryService,
 };
 use rollcall_registry::{Registrar, Registry, model::ids::DeviceKey};
-use rollcall_router::{LinkView, Router};
+use rollcall_router::Router;
 use tonic::{Request, Response, Status};
 
 use super::{
-    administration, device_status, enrolment, group_policies, group_route, route_explanation, sampled_calls,
-    watch,
+    administration, device_status, enrolment, group_policies, route_explanation::RouteExplainer,
+    sampled_calls, watch,
 };
 use crate::{
     access::{Identity, SessionCredential, Verb, audit},
@@ -37,7 +37,7 @@ use crate::{
             peer::other_nodes::OtherNodes,
         },
     },
-    calls::{InvalidField, policy::Policies, validate},
+    calls::{policy::Policies, validate},
     events::patterns::{check_scope, group_filter},
     namespace_usage::NamespaceUsage,
     webhook::{self, WebhookTargets},
@@ -52,6 +52,7 @@ pub struct RegistryApi {
     policies: Policies,
     webhooks: WebhookTargets,
     usage: NamespaceUsage,
+    routes: RouteExplainer,
     closing: DrainSignals,
 }
 
@@ -64,18 +65,15 @@ impl RegistryApi {
         others: OtherNodes,
         webhooks: WebhookTargets,
         usage: NamespaceUsage,
+        routes: RouteExplainer,
         closing: DrainSignals,
     ) -> Self {
-        Self { cluster, router, others, policies: usage.policies.clone(), webhooks, usage, closing }
+        Self { cluster, router, others, policies: usage.policies.clone(), webhooks, usage, routes, closing }
     }
 
     /// Fails if the node is overloaded. Lists and watches are the first requests to be shed.
     fn check_overload(&self) -> Result<(), Status> {
         self.router.admit_listing().map_err(|failure| status::of_failure(&failure))
-    }
-
-    fn link(&self, node: rollcall_registry::model::ids::NodeId) -> Option<LinkView> {
-        self.router.link(node)
     }
 }
 
@@ -90,6 +88,7 @@ impl RegistryService for RegistryApi {
         let key = device_key(&request.namespace, &request.device_id)?;
         let index = fresh(&self.cluster, request.consistency, request.min_index).await?;
         let device = self.visible_device(&who, &extensions, &key)?;
+        let device = if request.with_health { self.with_health(device).await } else { device };
         Ok(Response::new(GetDeviceResponse {
             device: Some(device),
             index: index.0,
@@ -159,23 +158,12 @@ impl RegistryService for RegistryApi {
         request: Request<ExplainRouteRequest>,
     ) -> Result<Response<ExplainRouteResponse>, Status> {
         permit(&request, Verb::Read, &request.get_ref().namespace, &request.get_ref().group)?;
-        let request = request.into_inner();
-        validate::name("from", &request.from)?;
-        if request.group.is_empty() {
-            let key = device_key(&request.namespace, &request.device_id)?;
-            route_explanation::asked_here(&self.cluster, &request.from)?;
-            let explained = route_explanation::explain(&self.cluster, &key, |node| self.link(node));
-            return Ok(Response::new(explained));
+        let (_, extensions, request) = request.into_parts();
+        let mut explained = self.routes.explain(request, &extensions).await?;
+        if let Some(device) = explained.device.take() {
+            explained.device = Some(self.with_health(device).await);
         }
-        if !request.device_id.is_empty() {
-            return Err(InvalidField::new("device_id", "cannot be combined with `group`").into());
-        }
-        validate::name("namespace", &request.namespace)?;
-        validate::group(self.cluster.view(), &request.namespace, &request.group)?;
-        validate::required("action", &request.action)?;
-        validate::labels(&request.labels)?;
-        route_explanation::asked_here(&self.cluster, &request.from)?;
-        Ok(Response::new(group_route::explain(&self.cluster, &request, |node| self.link(node))))
+        Ok(Response::new(explained))
     }
 
     async fn create_device(

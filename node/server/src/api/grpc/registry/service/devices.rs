@@ -1,17 +1,18 @@
 //! Reads devices and groups, and disconnects devices.
 
-use std::collections::BTreeMap;
+use rollcall_proto::peer::{DeviceCondition, SearchDevicesRequest};
+use std::collections::{BTreeMap, HashMap};
 
 use rollcall_proto::api::{
-    Device, DisconnectDeviceRequest, DisconnectDeviceResponse, DisconnectReason, Group, ListDevicesRequest,
-    ListDevicesResponse, ListGroupsRequest, ListGroupsResponse,
+    Device, DeviceOrder, DisconnectDeviceRequest, DisconnectDeviceResponse, DisconnectReason, Group,
+    ListDevicesRequest, ListDevicesResponse, ListGroupsRequest, ListGroupsResponse, UnansweredNode,
 };
 use rollcall_registry::{
     Registrar,
     clock::{unix_now, wall_clock},
     commands::DeviceChange,
     model::ids::DeviceKey,
-    view::{DeviceFilter, DeviceView},
+    view::DeviceView,
 };
 use tonic::Extensions;
 
@@ -25,6 +26,7 @@ use crate::{
             consistency::{catch_up, cluster_id, fresh},
             convert,
             page::Page,
+            registry::device_search::{self, Found},
         },
     },
     calls::{InvalidField, validate},
@@ -36,17 +38,57 @@ impl RegistryApi {
     fn show(&self, known: &DeviceView) -> Device {
         let device = convert::device(known, self.cluster.view());
         let end = if device.session.is_none() { self.router.last_end(&known.key) } else { None };
-        let Some(end) = end else { return device };
-        let ended = || wall_clock().checked_sub(end.at.elapsed()).map(Into::into);
-        let disconnect_reason = match device.disconnect_reason() {
-            DisconnectReason::Unspecified => end.reason.to_proto(),
-            known => known,
+        let disconnect_reason = match (device.disconnect_reason(), end) {
+            (DisconnectReason::Unspecified, Some(end)) => end.reason.to_proto(),
+            (known, _) => known,
         };
+        let ended = device_search::disconnect_time(&self.router, known, wall_clock());
         Device {
-            disconnect_time: device.disconnect_time.or_else(ended),
+            disconnect_time: device.disconnect_time.or(ended),
             disconnect_reason: disconnect_reason as i32,
+            last_seen_time: ended,
             ..device
         }
+    }
+
+    /// Adds the information of the device's holder, if it responds.
+    pub(super) async fn with_health(&self, device: Device) -> Device {
+        let namespace = device.namespace.clone();
+        let mut devices = [device];
+        self.add_health(&namespace, &mut devices).await;
+        let [device] = devices;
+        device
+    }
+
+    /// Adds the information of the devices' holders. Returns the holders that did not respond.
+    async fn add_health(&self, namespace: &str, devices: &mut [Device]) -> Vec<UnansweredNode> {
+        let connected = devices.iter().filter(|device| device.session.is_some());
+        let device_ids: Vec<_> = connected.map(|device| device.device_id.clone()).collect();
+        if device_ids.is_empty() {
+            return Vec::new();
+        }
+        let query = ListDevicesRequest { namespace: namespace.to_owned(), ..ListDevicesRequest::default() };
+        let found = self.search(query, device_ids, None, devices.len()).await;
+        let conditions: HashMap<_, _> = found.devices.iter().map(|it| (it.device_id.as_str(), it)).collect();
+        for device in devices {
+            if let Some(condition) = conditions.get(device.device_id.as_str()) {
+                *device = device_search::with_condition(std::mem::take(device), condition);
+            }
+        }
+        found.unanswered
+    }
+
+    async fn search(
+        &self,
+        query: ListDevicesRequest,
+        device_ids: Vec<String>,
+        after: Option<String>,
+        limit: usize,
+    ) -> Found {
+        let query = Some(ListDevicesRequest { min_index: self.cluster.view().applied_index().0, ..query });
+        let limit = u32::try_from(limit).unwrap_or(u32::MAX);
+        let request = SearchDevicesRequest { query, device_ids, after, limit, clock: None };
+        device_search::search(&self.cluster, &self.router, &self.others, request).await
     }
 
     /// Looks up a device. One that `caller` may not read is reported as not found, to hide its
@@ -99,34 +141,72 @@ impl RegistryApi {
         if !request.id_contains.is_empty() {
             filters.extend(["id_contains", &request.id_contains]);
         }
+        if request.health().count() < request.health.len() {
+            return Err(InvalidField::new("health", "contains an unknown state").into());
+        }
+        DeviceOrder::try_from(request.order)
+            .map_err(|_| InvalidField::new("order", "is not a known order"))?;
+        let is_plain = request.health.is_empty() && request.order == 0 && !request.descending;
+        let selection = format!("{:?} {} {}", request.health, request.order, request.descending);
+        if !is_plain {
+            filters.push(&selection);
+        }
         let page = Page::read(request.page_size, &request.page_token, &filters)?;
 
         let index = fresh(&self.cluster, request.consistency, request.min_index).await?;
-        let view = self.cluster.view();
-        let node = (!request.node.is_empty()).then(|| view.node_by_name(&request.node).map(|node| node.id));
-        let devices = match node {
-            // The request filters by a node that does not exist.
-            Some(None) => Vec::new(),
-            _ => {
-                let filter = DeviceFilter {
-                    group: (!request.group.is_empty()).then_some(request.group.as_str()),
-                    labels: sorted.into_iter().collect(),
-                    node: node.flatten(),
-                    connected_only: request.connected_only,
-                    disconnected_only: request.disconnected_only,
-                    id_contains: &request.id_contains,
-                };
-                view.devices_after(namespace, page.after.as_deref(), &filter, page.limit())
-            }
+        let response = if is_plain && !request.with_counts {
+            self.page_from_replica(&request, &page).await
+        } else {
+            self.page_from_holders(&request, &page).await
         };
-        let (devices, next_page_token) =
-            page.fill(&devices, |device| device.key.device.as_str(), |device| self.show(device));
-        Ok(ListDevicesResponse {
+        Ok(ListDevicesResponse { index: index.0, cluster_id: cluster_id(&self.cluster), ..response })
+    }
+
+    /// Lists devices by ID. This avoids a scan of all devices for most pages.
+    async fn page_from_replica(&self, request: &ListDevicesRequest, page: &Page) -> ListDevicesResponse {
+        let view = self.cluster.view();
+        let devices = device_search::filter(view, request).map(|filter| {
+            view.devices_after(&request.namespace, page.after.as_deref(), &filter, page.limit())
+        });
+        let (mut devices, next_page_token) = page.fill(
+            &devices.unwrap_or_default(),
+            |device| device.key.device.as_str(),
+            |device| self.show(device),
+        );
+        let unanswered = if request.with_health {
+            self.add_health(&request.namespace, &mut devices).await
+        } else {
+            Vec::new()
+        };
+        ListDevicesResponse { devices, next_page_token, unanswered, ..ListDevicesResponse::default() }
+    }
+
+    /// Lists devices in a way that depends on their health or needs counts.
+    async fn page_from_holders(&self, request: &ListDevicesRequest, page: &Page) -> ListDevicesResponse {
+        let Found { devices, mut health_counts, unanswered } =
+            self.search(request.clone(), Vec::new(), page.after.clone(), page.limit()).await;
+        let show = |condition: &DeviceCondition| {
+            let known = self.cluster.view().device(&DeviceKey::new(&request.namespace, &condition.device_id));
+            known.map(|known| device_search::with_condition(self.show(&known), condition)).unwrap_or_default()
+        };
+        let (mut devices, next_page_token) = page.fill(&devices, |device| &device.sort_key, show);
+        // Drop the placeholders of devices that were deleted during the search.
+        devices.retain(|device| !device.device_id.is_empty());
+        if !request.with_counts {
+            health_counts.clear();
+        }
+        let matching = health_counts
+            .iter()
+            .filter(|it| request.health.is_empty() || request.health.contains(&it.health));
+        let total_size = matching.map(|count| count.devices).sum();
+        ListDevicesResponse {
             devices,
             next_page_token,
-            index: index.0,
-            cluster_id: cluster_id(&self.cluster),
-        })
+            total_size,
+            health_counts,
+            unanswered,
+            ..Default::default()
+        }
     }
 
     pub(super) async fn group_page(&self, request: ListGroupsRequest) -> Result<ListGroupsResponse, Refusal> {

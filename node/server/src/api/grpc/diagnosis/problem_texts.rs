@@ -1,0 +1,186 @@
+//! Describes a problem in words, and suggests the next step.
+
+use std::borrow::Cow;
+
+use rollcall_proto::api::{NamedCount, Problem, ProblemKind, Reason};
+use rollcall_registry::model::ids::DEFAULT_NAMESPACE;
+
+use crate::limits::{LOST_DEVICE_WINDOW, PROBLEM_WINDOW};
+
+/// Returns the summary and the advice for `problem`.
+pub(super) fn describe(problem: &Problem) -> (String, String) {
+    let group = group(problem);
+    let devices = || {
+        format!("{} of {group} ({})", count(problem.count, "device"), list(&problem.devices, problem.count))
+    };
+    let [is, has] = if problem.count == 1 { ["is", "has"] } else { ["are", "have"] };
+    let device_status = || {
+        let device = problem.devices.first().map_or("DEVICE", |device| &device.name);
+        command(problem, "devices status", &[device])
+    };
+    let nodes = list(&problem.nodes, problem.count);
+    let lost_minutes = LOST_DEVICE_WINDOW.as_secs() / 60;
+    match problem.kind() {
+        ProblemKind::Unspecified => {
+            (format!("A newer node reports a problem with {group}."), "Ask a node of the newest version.".to_owned())
+        }
+        ProblemKind::NodeDown => (
+            format!("{} {is} down: {nodes}.", count(problem.count, "node")),
+            "Start the node, or run `rollcall nodes remove` if it is permanently lost.".to_owned(),
+        ),
+        ProblemKind::DevicesEjected => (
+            format!("{} {is} ejected because handlers hang or the site was lost.", devices()),
+            format!("Check the device's handlers, or restart its agent. See {}.", device_status()),
+        ),
+        ProblemKind::DevicesSilent => (
+            format!("{} {is} silent: the connection is open, but nothing arrives.", devices()),
+            format!("Check the device's power and network. See {}.", device_status()),
+        ),
+        ProblemKind::DevicesLockedOut => (
+            format!("{} {is} locked out: credentials expired, were revoked or lost a permission.", devices()),
+            format!("Issue new credentials, or correct the access rules. See {}.", device_status()),
+        ),
+        ProblemKind::DevicesLost => (
+            format!("{} lost the connection in the last {lost_minutes} minutes and {has} not returned.", devices()),
+            format!("Check the device's power and network. See {}.", device_status()),
+        ),
+        ProblemKind::BreakerOpen => (
+            format!("The circuit breaker `{}` of {group} is open on {nodes}.", problem.rule),
+            format!("Unless the policy forces it open, it closes when the devices recover. See {}.", top(problem)),
+        ),
+        ProblemKind::WebhookFailing => (
+            format!("The webhook of {group} is failing on {nodes}: {}.", problem.detail),
+            "Check the receiving server and the URL in the policy. Events are dropped if retries keep failing."
+                .to_owned(),
+        ),
+        ProblemKind::CallsFailing => (failing_calls(problem), advice_for_calls(problem)),
+        ProblemKind::CredentialsRefused => (
+            format!(
+                "{} in the last {} minutes failed access control ({}), from {}.",
+                count(problem.count, "request"),
+                PROBLEM_WINDOW.as_secs() / 60,
+                problem.detail,
+                list(&problem.callers, problem.count),
+            ),
+            "Check the sender's credentials and the access rules. The audit log has the details.".to_owned(),
+        ),
+    }
+}
+
+fn failing_calls(problem: &Problem) -> String {
+    let reason = problem.reason().as_str_name().trim_start_matches("REASON_");
+    let (calls, group, minutes) =
+        (count(problem.count, "call"), group(problem), PROBLEM_WINDOW.as_secs() / 60);
+    let mut text = format!("{calls} to {group} failed with {reason} in the last {minutes} minutes");
+    if !problem.rule.is_empty() {
+        text += &format!(", because of the rule `{}`", problem.rule);
+    }
+    for (relation, names) in [("came from", &problem.callers), ("went to", &problem.devices)] {
+        if let Some(first) = names.first().filter(|first| first.count * 2 > problem.count) {
+            text += &format!("; {}% {relation} {}", first.count * 100 / problem.count.max(1), first.name);
+        }
+    }
+    text + "."
+}
+
+fn advice_for_calls(problem: &Problem) -> String {
+    let advice = match problem.reason() {
+        _ if !problem.rule.is_empty() => "Change the rule in the group's policy if this is not intended. ",
+        Reason::DeviceBusy | Reason::QueueFull => {
+            "Add capacity, or restrict the caller with a `limit` rule. "
+        }
+        Reason::NoDevice | Reason::ActionUnknown => "Check the names and labels that the caller uses. ",
+        Reason::PermissionDenied => "Check the caller's access rules. ",
+        _ => "",
+    };
+    format!("{advice}See {}.", top(problem))
+}
+
+/// Names the problem's group, and its namespace unless that is the default one.
+fn group(problem: &Problem) -> String {
+    match (problem.namespace.as_str(), problem.group.as_str()) {
+        ("", _) => "unidentified groups".to_owned(),
+        (namespace, "") => format!("namespace {namespace}"),
+        (DEFAULT_NAMESPACE, group) => format!("group {group}"),
+        (namespace, group) => format!("group {group} in namespace {namespace}"),
+    }
+}
+
+fn count(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Lists `names`, and indicates whether they account for less than `total`.
+fn list(names: &[NamedCount], total: u64) -> String {
+    let has_others = names.iter().map(|named| named.count).sum::<u64>() < total;
+    let names = names.iter().map(|named| named.name.as_str());
+    names.chain(has_others.then_some("others")).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the `rollcall top` command that shows the failures of the problem's group.
+fn top(problem: &Problem) -> String {
+    match (problem.namespace.as_str(), problem.group.as_str()) {
+        ("", _) => "`rollcall top --failures --all-namespaces`".to_owned(),
+        (_, "") => command(problem, "top --failures", &[]),
+        (_, group) => command(problem, "top --failures --group", &[group]),
+    }
+}
+
+fn command(problem: &Problem, command: &str, arguments: &[&str]) -> String {
+    let mut words = vec![Cow::from("rollcall"), command.into()];
+    words.extend(arguments.iter().map(|argument| quote(argument)));
+    if problem.namespace != DEFAULT_NAMESPACE {
+        words.extend(["--namespace".into(), quote(&problem.namespace)]);
+    }
+    format!("`{}`", words.join(" "))
+}
+
+/// Quotes a name for a shell. Devices and callers choose their names, and operators paste the
+/// suggested commands.
+fn quote(name: &str) -> Cow<'_, str> {
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:/@".contains(&byte));
+    if is_plain { name.into() } else { format!("'{}'", name.replace('\'', r"'\''")).into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn named(name: &str, count: u64) -> Vec<NamedCount> {
+        vec![NamedCount { name: name.to_owned(), count }]
+    }
+
+    #[test]
+    fn suggested_command_quotes_names_and_selects_namespace() {
+        let problem = Problem {
+            kind: ProblemKind::DevicesSilent.into(),
+            namespace: "shop".into(),
+            group: "doors".into(),
+            count: 2,
+            devices: named("it's $(x)", 1),
+            ..Problem::default()
+        };
+        let (summary, advice) = describe(&problem);
+        assert!(
+            summary.starts_with("2 devices of group doors in namespace shop (it's $(x), others) are"),
+            "{summary}"
+        );
+        assert!(advice.contains(r"`rollcall devices status 'it'\''s $(x)' --namespace shop`"), "{advice}");
+    }
+
+    #[test]
+    fn only_majority_caller_or_device_is_named() {
+        let problem = Problem {
+            kind: ProblemKind::CallsFailing.into(),
+            namespace: "default".into(),
+            group: "doors".into(),
+            reason: Reason::QueueFull.into(),
+            count: 200,
+            callers: named("token:batch", 190),
+            devices: named("door-1", 100),
+            ..Problem::default()
+        };
+        let expected = "200 calls to group doors failed with QUEUE_FULL in the last 5 minutes; 95% came from token:batch.";
+        assert_eq!(describe(&problem).0, expected);
+    }
+}

@@ -1,0 +1,51 @@
+//! Runs the limits and choose stages for a call without sending it, to explain its route.
+
+use rollcall_registry::{
+    Registrar,
+    model::ids::{Epoch, NodeId},
+};
+
+use super::engine::Engine;
+use crate::{
+    links::outbound::unreachable,
+    model::{call::Call, outcome::Failure},
+};
+
+/// A node to which a call could be sent.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Candidate {
+    pub node: NodeId,
+    /// The session of the device that the call names, or `None` if the node picks a device.
+    pub epoch: Option<Epoch>,
+    /// The failure of an attempt, if the node cannot be reached.
+    pub unreachable: Option<Failure>,
+}
+
+impl<R: Registrar> Engine<R> {
+    /// See [`crate::Router::check_admission`].
+    pub(crate) fn check_admission(&self, call: &Call) -> Result<(), Failure> {
+        self.check_load(self.context.calls.total())?;
+        self.check(&call.payload)
+    }
+
+    /// See [`crate::Router::candidates`].
+    pub(crate) fn candidates(&self, call: &Call) -> Result<Vec<Candidate>, Failure> {
+        let labels: Vec<(&str, &str)> = call.labels().collect();
+        let targets = match &call.device_id {
+            Some(device) => {
+                self.session_of(call, device).map(|session| vec![(session.node, Some(session.epoch))])
+            }
+            None => self
+                .holders(call.query(&labels), &[])
+                .map(|holders| holders.iter().map(|holder| (holder.node, None)).collect()),
+        };
+        let candidate = |(node, epoch)| {
+            let is_reachable =
+                node == self.registry.node() || self.peers.get(node).is_some_and(|peer| peer.is_up());
+            Candidate { node, epoch, unreachable: (!is_reachable).then(unreachable) }
+        };
+        targets
+            .map(|targets| targets.into_iter().map(candidate).collect())
+            .map_err(|failure| self.final_failure(call, failure))
+    }
+}

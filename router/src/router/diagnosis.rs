@@ -1,0 +1,121 @@
+//! The read-only part of [`Router`] that explains the state of devices and the routes of calls.
+
+use std::time::Duration;
+
+use compact_str::CompactString;
+use rollcall_registry::{
+    Registrar,
+    model::ids::{DeviceKey, Epoch, NodeId},
+};
+
+use super::Router;
+use crate::{
+    calls::dry_run::Candidate,
+    history::device_log::{EndReason, FailedCall, PastConnection, SessionEnd},
+    model::{call::Call, outcome::Failure},
+    placement::devices::Intake,
+    sessions::{
+        device::Start,
+        report::{SessionReport, SessionState},
+    },
+};
+
+impl<R: Registrar> Router<R> {
+    /// Returns the current state of a device's session, or `None` if this node is not its holder.
+    pub fn session(&self, device: &DeviceKey) -> Option<SessionReport> {
+        let registry = &self.inner.sessions.table.registry;
+        let held = registry.view().device(device)?.session?;
+        self.session_by_epoch(held.epoch).filter(|_| held.node == registry.node())
+    }
+
+    /// Returns the most recent session end that this node has recorded for `device`, wherever the
+    /// session was held.
+    pub fn last_end(&self, device: &DeviceKey) -> Option<SessionEnd> {
+        self.inner.sessions.table.context.device_log.last_end(device)
+    }
+
+    /// Returns the most recent failed calls to `device` that originated on this node, newest first.
+    pub fn failed_calls(&self, device: &DeviceKey) -> Vec<FailedCall> {
+        self.inner.sessions.table.context.device_log.failed_calls(device)
+    }
+
+    /// Returns how often a different agent process has recently taken over `device`, on any node.
+    pub fn takeovers(&self, device: &DeviceKey) -> u32 {
+        self.inner.sessions.attaches.takeovers(device)
+    }
+
+    /// Returns the current state of the local session with `epoch`.
+    pub fn session_by_epoch(&self, epoch: Epoch) -> Option<SessionReport> {
+        let live = self.inner.sessions.table.get(epoch)?;
+        live.connection.report(&live)
+    }
+
+    /// Returns the most recent connections of `device` to this node that have ended, newest first.
+    pub fn past_connections(&self, device: &DeviceKey) -> Vec<PastConnection> {
+        self.inner.sessions.table.context.device_log.connections(device)
+    }
+
+    /// Returns the devices that are connected to this node but receive no calls.
+    pub fn unhealthy_devices(&self) -> Vec<(DeviceKey, SessionState)> {
+        let sessions = self.inner.sessions.table.live.all();
+        let unhealthy = sessions.iter().filter(|live| live.load().intake == Intake::Nothing);
+        unhealthy.filter_map(|live| Some((live.key.clone(), live.connection.report(live)?.state))).collect()
+    }
+
+    /// Returns the devices whose connection to this node ended within `period`, and that have not
+    /// attached to any node since.
+    pub fn departed_devices(&self, period: Duration) -> Vec<(DeviceKey, EndReason)> {
+        let table = &self.inner.sessions.table;
+        let is_away = |(device, end): &(DeviceKey, SessionEnd)| match table
+            .registry
+            .view()
+            .device(device)
+            .filter(|known| known.enabled)
+            .map(|known| known.session)
+        {
+            None => false,
+            Some(Some(session)) => session.epoch == end.epoch && table.detached.is_resumable(end.epoch),
+            Some(None) => self.last_end(device).is_none_or(|last| last.epoch <= end.epoch),
+        };
+        let ends = table.context.device_log.latest_connection_ends(period);
+        ends.into_iter().filter(is_away).map(|(device, end)| (device, end.reason)).collect()
+    }
+
+    /// Checks whether this node would admit `call`. This and the following two methods make the
+    /// decisions of [`Self::invoke`] without sending or counting the call.
+    ///
+    /// # Errors
+    /// Fails if the node is overloaded or shutting down.
+    pub fn check_admission(&self, call: &Call) -> Result<(), Failure> {
+        self.inner.engine.check_admission(call)
+    }
+
+    /// Returns the nodes to which `call` could be sent.
+    ///
+    /// # Errors
+    /// Fails if the registry has no matching device.
+    pub fn candidates(&self, call: &Call) -> Result<Vec<Candidate>, Failure> {
+        self.inner.engine.candidates(call)
+    }
+
+    /// Checks whether this node would accept `call` from the node `origin`, either for the session
+    /// with `epoch` or for any matching device. Returns the ID of the device that would get it.
+    ///
+    /// # Errors
+    /// Returns the failure with which the node or the session would refuse the call.
+    pub fn check_delivery(
+        &self,
+        origin: NodeId,
+        epoch: Option<Epoch>,
+        call: &Call,
+    ) -> Result<(CompactString, Start), Failure> {
+        let labels: Vec<(&str, &str)> = call.labels().collect();
+        self.inner.sessions.local_calls.check_delivery(origin, epoch, call.query(&labels))
+    }
+
+    /// Returns the failure that the caller would receive if `failure` ended the last attempt of
+    /// `call`.
+    pub fn final_failure(&self, call: &Call, failure: Failure) -> Failure {
+        self.inner.engine.final_failure(call, failure)
+    }
+}
