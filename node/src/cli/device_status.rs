@@ -1,12 +1,13 @@
-//! `rollcall devices status`: shows a device's current session, how its previous session ended, and
-//! its recent failed calls.
+//! `rollcall devices status`: shows a device's current session, its recent connections and its
+//! recent failed calls.
 
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use prost_types::Timestamp;
 use rollcall_proto::api::{
-    FailedCall, GetDeviceStatusRequest, GetDeviceStatusResponse, SessionEnd, SessionState, SessionStatus,
+    Device, DeviceHealth, FailedCall, GetDeviceStatusRequest, GetDeviceStatusResponse, PastConnection,
+    SessionEnd, SessionState, SessionStatus,
 };
 use serde_json::{Value, json};
 
@@ -80,26 +81,18 @@ fn as_json(status: &GetDeviceStatusResponse) -> Value {
             "remote_addr": end.remote_addr,
         })
     };
-    let failed_call = |call: &FailedCall| {
-        let failure = call.failure.clone().unwrap_or_default();
-        json!({
-            "time": time(call.time),
-            "group": call.group,
-            "action": call.action,
-            "request_id": call.request_id,
-            "took_s": call.took.and_then(|took| Duration::try_from(took).ok()).map(|took| took.as_secs_f64()),
-            "node": call.node,
-            "reason": failure.reason().as_str_name().trim_start_matches("REASON_"),
-            "outcome": failure.outcome().as_str_name().trim_start_matches("OUTCOME_"),
-            "message": failure.message,
-        })
+    let connection = |connection: &PastConnection| {
+        let mut value = last_end(&connection.end.clone().unwrap_or_default());
+        value["connect_time"] = json!(time(connection.connect_time));
+        value
     };
     let unanswered = status.unanswered.iter().map(|it| json!({"node": it.node, "problem": it.problem}));
     json!({
         "device": status.device.as_ref().map(format::device),
         "session": status.session.as_ref().map(session),
         "last_end": status.last_end.as_ref().map(last_end),
-        "failed_calls": status.failed_calls.iter().map(failed_call).collect::<Vec<_>>(),
+        "failed_calls": status.failed_calls.iter().map(failed_call_json).collect::<Vec<_>>(),
+        "connections": status.connections.iter().map(connection).collect::<Vec<_>>(),
         "takeovers": status.takeovers,
         "unanswered": unanswered.collect::<Vec<_>>(),
         "clock": time(status.clock),
@@ -108,13 +101,43 @@ fn as_json(status: &GetDeviceStatusResponse) -> Value {
     })
 }
 
+pub(super) fn failed_call_json(call: &FailedCall) -> Value {
+    let failure = call.failure.clone().unwrap_or_default();
+    json!({
+        "time": call.time.map(|at| at.to_string()),
+        "caller": call.caller,
+        "namespace": call.namespace,
+        "group": call.group,
+        "action": call.action,
+        "device_id": failure.device_id,
+        "request_id": call.request_id,
+        "took_s": call.took.and_then(|took| Duration::try_from(took).ok()).map(|took| took.as_secs_f64()),
+        "node": call.node,
+        "reason": failure.reason().as_str_name().trim_start_matches("REASON_"),
+        "outcome": failure.outcome().as_str_name().trim_start_matches("OUTCOME_"),
+        "rule": failure.rule,
+        "message": failure.message,
+    })
+}
+
+/// Names the device's health. A node of version 0.1 reports only the state of the session.
+fn health(status: &GetDeviceStatusResponse, device: &Device) -> String {
+    match (device.health(), &status.session) {
+        (DeviceHealth::Unspecified, Some(session)) => state(session).to_owned(),
+        (DeviceHealth::Unspecified, None) if device.session.is_some() => {
+            "unknown (no details from its node)".to_owned()
+        }
+        (DeviceHealth::Unspecified, None) => if device.enabled { "offline" } else { "disabled" }.to_owned(),
+        (health, _) => health.as_str_name().trim_start_matches("DEVICE_HEALTH_").to_lowercase(),
+    }
+}
+
 fn in_words(status: &GetDeviceStatusResponse) -> String {
     let ago = |at: Option<Timestamp>| ago(at, status.clock);
     let device = status.device.clone().unwrap_or_default();
-    let mut facts = vec![("device", device.device_id)];
+    let mut facts = vec![("device", device.device_id.clone()), ("health", health(status, &device))];
     if let Some(session) = &status.session {
         facts.extend([
-            ("state", state(session).to_owned()),
             ("node", session.node.clone()),
             ("address", session.remote_addr.clone()),
             ("connected", ago(session.connect_time)),
@@ -125,10 +148,6 @@ fn in_words(status: &GetDeviceStatusResponse) -> String {
             heartbeat(session)
                 .map(|interval| ("heartbeat", humantime::format_duration(interval).to_string())),
         );
-    } else {
-        let state =
-            if device.session.is_some() { "connected (no details from its node)" } else { "disconnected" };
-        facts.push(("state", state.to_owned()));
     }
     if let Some(end) = &status.last_end {
         let place = if end.node.is_empty() { String::new() } else { format!(" (on {})", end.node) };
@@ -138,28 +157,42 @@ fn in_words(status: &GetDeviceStatusResponse) -> String {
         facts.push(("takeovers", format!("{} by other agent processes with this id", status.takeovers)));
     }
     facts.extend(status.unanswered.iter().map(|node| ("note", node.problem.clone())));
-    let facts = output::facts(facts);
-    if status.failed_calls.is_empty() {
-        return facts;
+    let mut sections = vec![output::facts(facts)];
+    let connection_row = |connection: &PastConnection| {
+        let end = connection.end.clone().unwrap_or_default();
+        let lasted =
+            between(connection.connect_time, end.time).map(|it| humantime::format_duration(it).to_string());
+        [ago(end.time), lasted.unwrap_or_default(), end.node, end.remote_addr, end.message]
+    };
+    if !status.connections.is_empty() {
+        let header = ["connection ended", "after", "node", "address", "why"];
+        sections.push(output::table(header, status.connections.iter().map(connection_row)));
     }
     let row = |call: &FailedCall| {
         let failure = call.failure.clone().unwrap_or_default();
         let reason = failure.reason().as_str_name().trim_start_matches("REASON_").to_owned();
         [ago(call.time), call.action.clone(), reason, failure.message, call.request_id.clone()]
     };
-    let header = ["failed", "action", "reason", "message", "request"];
-    format!("{facts}\n\n{}", output::table(header, status.failed_calls.iter().map(row)))
+    if !status.failed_calls.is_empty() {
+        let header = ["failed", "action", "reason", "message", "request"];
+        sections.push(output::table(header, status.failed_calls.iter().map(row)));
+    }
+    sections.join("\n\n")
+}
+
+/// Returns the time from `start` to `end` in whole seconds, or zero if it is negative.
+fn between(start: Option<Timestamp>, end: Option<Timestamp>) -> Option<Duration> {
+    let [start, end] = [start?, end?].map(|time| SystemTime::try_from(time).ok());
+    Some(Duration::from_secs(end?.duration_since(start?).unwrap_or_default().as_secs()))
 }
 
 /// Formats the time from `at` to `now` in whole seconds, such as `5s ago`.
-fn ago(at: Option<Timestamp>, now: Option<Timestamp>) -> String {
-    let time = |at: Option<Timestamp>| SystemTime::try_from(at?).ok();
-    let (Some(at), Some(now)) = (time(at), time(now)) else { return "at an unknown time".to_owned() };
-    let seconds = now.duration_since(at).unwrap_or_default().as_secs();
-    if seconds == 0 {
-        return "just now".to_owned();
+pub(super) fn ago(at: Option<Timestamp>, now: Option<Timestamp>) -> String {
+    match between(at, now) {
+        None => "at an unknown time".to_owned(),
+        Some(Duration::ZERO) => "just now".to_owned(),
+        Some(age) => format!("{} ago", humantime::format_duration(age)),
     }
-    format!("{} ago", humantime::format_duration(Duration::from_secs(seconds)))
 }
 
 #[cfg(test)]

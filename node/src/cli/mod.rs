@@ -62,6 +62,7 @@ mod spelling;
 mod target;
 mod tls;
 mod token;
+mod top;
 mod usage;
 mod whoami;
 
@@ -105,6 +106,7 @@ pub static EXAMPLES: LazyLock<Vec<&str>> = LazyLock::new(|| {
         snapshot::inspect::EXAMPLES,
         snapshot::restore::EXAMPLES,
         route::EXAMPLES,
+        top::EXAMPLES,
         access::EXAMPLES,
         usage::EXAMPLES,
         whoami::EXAMPLES,
@@ -209,11 +211,12 @@ pub enum Command {
     /// on the old node. The command returns when no node is above its share, or when the time
     /// allowed for the moves has passed. It is safe to interrupt and to run again.
     Rebalance(rebalance::Rebalance),
-    /// Check every node for problems and suggest fixes.
+    /// Check the nodes, devices and calls for problems, and suggest fixes.
     ///
     /// Checks readiness, version, clock skew, fsync latency, free disk space, lease, apply lag,
     /// open files, DNS resolution, certificate expiry, and settings that must match on all nodes.
-    /// Exits with code 1 if a problem must be fixed.
+    /// Also reports unhealthy devices, failing calls and webhooks, open circuit breakers and refused
+    /// credentials. Exits with code 1 if a problem with the nodes must be fixed.
     Doctor(doctor::Doctor),
     /// Probe the liveness or readiness of the local node.
     ///
@@ -236,6 +239,11 @@ pub enum Command {
     /// Save, inspect and restore backups of the registry.
     #[command(subcommand)]
     Snapshot(snapshot::Snapshot),
+    /// Show what was called, by whom, and what failed.
+    ///
+    /// Lists the top groups, actions, callers, devices and failure reasons of the whole cluster, and
+    /// the most recent failures. Each node keeps these statistics for one hour, until it restarts.
+    Top(top::Top),
     /// Diagnose the route to a device.
     #[command(subcommand)]
     Route(route::Route),
@@ -361,6 +369,7 @@ impl Cli {
             Command::Prestop(command) => command.run().await,
             Command::Log(command) => command.run().await,
             Command::Snapshot(command) => command.run().await,
+            Command::Top(command) => command.run().await,
             Command::Route(command) => command.run().await,
             Command::Access(command) => command.run().await,
             Command::Usage(command) => command.run().await,

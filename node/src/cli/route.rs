@@ -3,7 +3,7 @@
 
 use clap::{Args, Subcommand};
 use rollcall_proto::api::{
-    ExplainRouteRequest, ExplainRouteResponse, registry_service_client::RegistryServiceClient,
+    ExplainRouteRequest, ExplainRouteResponse, Failure, registry_service_client::RegistryServiceClient,
 };
 use rollcall_proto::control::escape;
 use serde_json::{Value, json};
@@ -22,6 +22,8 @@ pub(super) const EXAMPLES: &[&str] =
 #[derive(Debug, Subcommand)]
 pub enum Route {
     /// Explain whether a call can reach a device or group, step by step.
+    ///
+    /// The nodes check the call as they would a real one, but do not send it and charge no limits.
     Explain(Explain),
 }
 
@@ -31,15 +33,24 @@ pub struct Explain {
     /// Id of the device
     #[arg(required_unless_present = "group")]
     device: Option<String>,
-    /// Explain the route to any device in this group instead
-    #[arg(long, conflicts_with = "device", requires = "action")]
+    /// Group to call [default: a group of the device]
+    #[arg(long)]
     group: Option<String>,
-    /// Action to call on the group
-    #[arg(long, requires = "group")]
+    /// Action to call [default: an action of the device]
+    #[arg(long, required_unless_present = "device")]
     action: Option<String>,
     /// Only consider devices with this label (repeatable)
-    #[arg(short = 'l', long = "label", value_name = "KEY=VALUE", value_parser = format::key_value, requires = "group")]
+    #[arg(short = 'l', long = "label", value_name = "KEY=VALUE", value_parser = format::key_value)]
     labels: Vec<(String, String)>,
+    /// Metadata of the call, which policy rules can match (repeatable)
+    #[arg(long, value_name = "KEY=VALUE", value_parser = format::key_value)]
+    metadata: Vec<(String, String)>,
+    /// Request id of the call, which decides whether rules for a percentage of calls apply
+    #[arg(long, value_name = "ID")]
+    request_id: Option<String>,
+    /// Explain the call of this caller, such as token:shop (for administrators) [default: you]
+    #[arg(long, value_name = "NAME")]
+    caller: Option<String>,
     /// Name of the node where the call starts [default: the node that receives the request]
     #[arg(long, value_name = "NODE", default_value = "", hide_default_value = true)]
     from: String,
@@ -61,8 +72,16 @@ impl Route {
             group: explain.group.unwrap_or_default(),
             action: explain.action.unwrap_or_default(),
             labels: explain.labels.into_iter().collect(),
+            metadata: explain.metadata.into_iter().collect(),
+            request_id: explain.request_id.unwrap_or_default(),
+            caller: explain.caller.unwrap_or_default(),
         };
         let route = RegistryServiceClient::new(channel).explain_route(request).await?.into_inner();
+        if route.caller.is_empty() {
+            output::tell(
+                "rollcall: warning: this node runs version 0.1, which checks neither rules nor the device's health",
+            );
+        }
         match form {
             Format::Json => output::print_json(&as_json(&route))?,
             Format::Text => output::print(&in_words(&route))?,
@@ -79,6 +98,12 @@ fn as_json(route: &ExplainRouteResponse) -> Value {
         .collect();
     json!({
         "reachable": route.reachable,
+        "failure": route.failure.as_ref().map(|failure| {
+            json!({"reason": reason(failure), "message": failure.message, "rule": failure.rule})
+        }),
+        "caller": route.caller,
+        "group": route.group,
+        "action": route.action,
         "from": route.from,
         "steps": steps,
         "device": route.device.as_ref().map(format::device),
@@ -86,6 +111,10 @@ fn as_json(route: &ExplainRouteResponse) -> Value {
         "index": route.index,
         "cluster_id": route.cluster_id,
     })
+}
+
+fn reason(failure: &Failure) -> &'static str {
+    failure.reason().as_str_name().trim_start_matches("REASON_")
 }
 
 fn seconds(route: &ExplainRouteResponse) -> Option<f64> {
@@ -99,5 +128,12 @@ fn in_words(route: &ExplainRouteResponse) -> String {
         let ok = if step.ok { "ok" } else { "NO" };
         [step.name.clone(), ok.to_owned(), step.detail.clone()]
     });
-    format!("{verdict} from {}\n{}", escape(&route.from), output::table(["step", "", "found"], rows))
+    let result =
+        route.failure.as_ref().map(|failure| format!(": the call would fail with {}", reason(failure)));
+    format!(
+        "{verdict} from {}{}\n{}",
+        escape(&route.from),
+        result.unwrap_or_default(),
+        output::table(["step", "", "found"], rows)
+    )
 }

@@ -1,7 +1,7 @@
 //! Derives the findings of `rollcall doctor` (problems and suggested fixes) from the nodes'
 //! diagnostic reports. This module performs no I/O.
 
-use std::{collections::BTreeMap, time::SystemTime};
+use std::{borrow::Cow, collections::BTreeMap, time::SystemTime};
 
 use rollcall_proto::api::{ExamineNodeResponse, GetClusterResponse, Node, NodeRole};
 use rollcall_server::{
@@ -53,7 +53,7 @@ pub(super) struct Finding {
     /// The subject, such as a node's name or `cluster`.
     pub(super) about: String,
     pub(super) what: String,
-    pub(super) todo: &'static str,
+    pub(super) todo: Cow<'static, str>,
 }
 
 /// Returns all findings, most severe first.
@@ -67,8 +67,9 @@ pub(super) fn find(cluster: &GetClusterResponse, reports: &[NodeReport<'_>]) -> 
 
 fn about_cluster(cluster: &GetClusterResponse) -> Vec<Finding> {
     let mut found = Vec::new();
-    let mut add =
-        |severity, what: String, todo| found.push(Finding { severity, about: "cluster".into(), what, todo });
+    let mut add = |severity, what: String, todo: &'static str| {
+        found.push(Finding { severity, about: "cluster".into(), what, todo: todo.into() })
+    };
     if !cluster.has_quorum {
         add(
             Severity::Bad,
@@ -96,8 +97,8 @@ fn about_cluster(cluster: &GetClusterResponse) -> Vec<Finding> {
 
 fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
     let mut found = Vec::new();
-    let mut add = |severity, what: String, todo| {
-        found.push(Finding { severity, about: report.node.name.clone(), what, todo })
+    let mut add = |severity, what: String, todo: &'static str| {
+        found.push(Finding { severity, about: report.node.name.clone(), what, todo: todo.into() })
     };
     let Examination { answer, .. } = match report.examined {
         Ok(examined) => examined,
@@ -186,7 +187,7 @@ pub(super) fn about_caller(ends: Vec<(String, SystemTime)>, now: SystemTime) -> 
             Expiry::Ended => (Severity::Bad, format!("{what} has expired")),
             Expiry::In(days) => (Severity::Warning, format!("{what} expires in {days} days")),
         };
-        Some(Finding { severity, about: "you".into(), what, todo: "renew it" })
+        Some(Finding { severity, about: "you".into(), what, todo: "renew it".into() })
     };
     ends.into_iter().filter_map(finding).collect()
 }
@@ -194,8 +195,9 @@ pub(super) fn about_caller(ends: Vec<(String, SystemTime)>, now: SystemTime) -> 
 /// Reports clocks, versions and settings that differ between nodes.
 fn differences(reports: &[NodeReport<'_>]) -> Vec<Finding> {
     let mut found = Vec::new();
-    let mut add =
-        |severity, what: String, todo| found.push(Finding { severity, about: "nodes".into(), what, todo });
+    let mut add = |severity, what: String, todo: &'static str| {
+        found.push(Finding { severity, about: "nodes".into(), what, todo: todo.into() })
+    };
     let healthy: Vec<_> =
         reports.iter().filter_map(|report| Some((report.node, report.examined.ok()?))).collect();
     let ahead = healthy.iter().map(|(_, examined)| examined.ahead_s);

@@ -1,6 +1,7 @@
 //! `rollcall doctor`: examines every node and prints the problems found, with suggested fixes.
 
 mod findings;
+mod problems;
 mod zones;
 
 use std::time::{Duration, SystemTime};
@@ -11,6 +12,7 @@ use rollcall_proto::api::{
     ExamineNodeRequest, ExamineNodeResponse, GetClusterRequest, Node,
     cluster_service_client::ClusterServiceClient,
 };
+use rollcall_proto::control::escape;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -45,7 +47,7 @@ impl Doctor {
         let channel = self.nodes.connect().await?;
         let cluster =
             ClusterServiceClient::new(channel.clone()).get_cluster(GetClusterRequest {}).await?.into_inner();
-        let members = nodes::all(channel).await?;
+        let members = nodes::all(channel.clone()).await?;
         let examined = join_all(members.iter().map(|node| examine(&self.nodes, node))).await;
         let reports: Vec<NodeReport<'_>> = members
             .iter()
@@ -53,6 +55,7 @@ impl Doctor {
             .map(|(node, examined)| NodeReport { node, examined: examined.as_ref() })
             .collect();
         let mut findings = findings::find(&cluster, &reports);
+        findings.extend(problems::find(channel).await);
         findings.extend(zones::find(&members));
         findings.extend(findings::about_caller(self.nodes.credentials_end()?, SystemTime::now()));
         findings.sort_by_key(|finding| finding.severity);
@@ -127,15 +130,12 @@ fn in_words(reports: &[NodeReport<'_>], findings: &[Finding]) -> String {
     if findings.is_empty() {
         return format!("{table}\n\nNothing is wrong.");
     }
-    let rows = findings.iter().map(|finding| {
-        [
-            finding.severity.as_str().to_owned(),
-            finding.about.clone(),
-            finding.what.clone(),
-            finding.todo.to_owned(),
-        ]
-    });
-    format!("{table}\n\n{}", output::table(["", "about", "finding", "what to do"], rows))
+    // Findings are whole sentences, which a table would push off the screen.
+    let paragraph = |finding: &Finding| {
+        let [about, what, todo] = [&*finding.about, &finding.what, &finding.todo].map(escape);
+        format!("{:<7}  {about}: {what}\n         {todo}", finding.severity.as_str())
+    };
+    format!("{table}\n\n{}", findings.iter().map(paragraph).collect::<Vec<_>>().join("\n"))
 }
 
 const HEADER: [&str; 9] = ["node", "role", "state", "ready", "version", "clock", "fsync", "lag", "lease"];

@@ -13,11 +13,11 @@ pub(super) fn find(nodes: &[Node]) -> Vec<Finding> {
     if zones.len() < 2 {
         return Vec::new();
     }
-    let warning = |about: &str, what: String, todo| Finding {
+    let warning = |about: &str, what: String, todo: &'static str| Finding {
         severity: Severity::Warning,
         about: about.to_owned(),
         what,
-        todo,
+        todo: todo.into(),
     };
     if zones.contains("") {
         let without = nodes.iter().filter(|node| node.zone.is_empty());

@@ -1,0 +1,48 @@
+//! Turns the cluster's own list of problems with devices, calls and webhooks into findings.
+
+use rollcall_proto::api::{
+    ListProblemsRequest, Problem, ProblemKind, diagnosis_service_client::DiagnosisServiceClient,
+};
+use rollcall_transport::AuthorizedChannel;
+
+use super::findings::{Finding, Severity};
+
+/// Returns the problems of all namespaces. They are warnings, because the cluster itself works.
+pub(super) async fn find(channel: AuthorizedChannel) -> Vec<Finding> {
+    let request = ListProblemsRequest { all_namespaces: true, ..ListProblemsRequest::default() };
+    let not_checked = |why: &str| Finding {
+        severity: Severity::Warning,
+        about: "devices".to_owned(),
+        what: format!("devices, calls and webhooks were not fully checked: {why}"),
+        todo: "run `rollcall doctor` again when all nodes respond and run version 0.2.0 or later".into(),
+    };
+    match DiagnosisServiceClient::new(channel).list_problems(request).await {
+        Ok(response) => {
+            let response = response.into_inner();
+            let missing = response.unanswered.iter().map(|node| not_checked(&node.problem));
+            response.problems.into_iter().filter_map(finding).chain(missing).collect()
+        }
+        Err(status) => vec![not_checked(status.code().description())],
+    }
+}
+
+fn finding(problem: Problem) -> Option<Finding> {
+    let about = match problem.kind() {
+        // The examination of the node reports this in more detail.
+        ProblemKind::NodeDown => return None,
+        ProblemKind::DevicesEjected
+        | ProblemKind::DevicesSilent
+        | ProblemKind::DevicesLockedOut
+        | ProblemKind::DevicesLost => "devices",
+        ProblemKind::BreakerOpen | ProblemKind::CallsFailing => "calls",
+        ProblemKind::WebhookFailing => "webhook",
+        ProblemKind::CredentialsRefused => "access",
+        ProblemKind::Unspecified => "cluster",
+    };
+    Some(Finding {
+        severity: Severity::Warning,
+        about: about.to_owned(),
+        what: problem.summary,
+        todo: problem.advice.into(),
+    })
+}
