@@ -6,6 +6,7 @@
 mod calling;
 mod commands;
 mod devices;
+mod diagnosis;
 mod events;
 mod libraries;
 mod nodes;
