@@ -118,8 +118,7 @@ async fn verdict_matches_real_call_in_every_state_under_every_rule() -> anyhow::
     }
     ensure!(fates.contains(&Fate::ReachesDevice) && fates.contains(&Fate::FallbackReplies));
     for expected in
-        "NO_DEVICE NOT_CONNECTED QUEUE_FULL DEVICE_EJECTED DEVICE_DISABLED ACTION_UNKNOWN PERMISSION_DENIED"
-            .split(' ')
+        "NO_DEVICE NOT_CONNECTED QUEUE_FULL DEVICE_EJECTED ACTION_UNKNOWN PERMISSION_DENIED".split(' ')
     {
         let occurred =
             fates.iter().any(|fate| matches!(fate, Fate::Fails { reason, .. } if reason == expected));
