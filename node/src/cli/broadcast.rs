@@ -4,7 +4,6 @@
 use std::{collections::BTreeMap, process::ExitCode, time::Duration};
 
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
 use rollcall_proto::{
     api::{BroadcastRequest, BroadcastSummary, InvokeResponse},
     client::{BroadcastItem, CallError},
@@ -18,6 +17,7 @@ use super::{
     invoke::milliseconds,
     output::{self, Format, Output},
     payload_args::PayloadArgs,
+    progress,
 };
 
 /// Examples shown in `--help`.
@@ -69,7 +69,7 @@ impl Broadcast {
             Ok(answers) => answers,
             Err(error) => return Err(nodes.explain(error).await),
         };
-        let progress = progress(answers.start().targets);
+        let progress = progress::devices(answers.start().targets);
         if form == Format::Text {
             progress.suspend(|| output::say(&row("DEVICE", "OUTCOME", "NODE", "TIME", "ANSWER")))?;
         }
@@ -123,15 +123,6 @@ impl Broadcast {
             min_index: 0,
         })
     }
-}
-
-/// Creates a progress bar, which is drawn only if stderr is a terminal.
-fn progress(targets: u64) -> ProgressBar {
-    let bar = ProgressBar::new(targets);
-    if let Ok(style) = ProgressStyle::with_template("{bar:30} {pos}/{len} devices, {per_sec}, {elapsed}") {
-        bar.set_style(style);
-    }
-    bar
 }
 
 fn row(device: &str, outcome: &str, node: &str, time: &str, answer: &str) -> String {

@@ -1,37 +1,62 @@
-//! `rollcall devices`: lists, watches and disconnects devices. `devices_edit` changes their
-//! records.
+//! `rollcall devices`: lists, watches and disconnects devices. The submodules and `devices_edit`
+//! change their records.
 
-use clap::{Args, Subcommand};
+mod batch;
+mod cell;
+mod export;
+mod filter;
+mod import;
+mod label;
+mod selection;
+mod switch;
+
+use clap::{Args, Subcommand, ValueEnum};
 use rollcall_proto::api::{
-    Device, DeviceEventKind, DisconnectDeviceRequest, GetDeviceRequest, ListDevicesRequest, WatchCursor,
-    WatchDevicesRequest, WatchDevicesResponse, registry_service_client::RegistryServiceClient,
+    Device, DeviceEventKind, DeviceOrder, DisconnectDeviceRequest, GetDeviceRequest, ListDevicesRequest,
+    WatchCursor, WatchDevicesRequest, WatchDevicesResponse, registry_service_client::RegistryServiceClient,
 };
+use rollcall_proto::control::escape;
 use rollcall_transport::AuthorizedChannel;
 use serde_json::{Value, json};
 use tonic::Streaming;
 
+use self::{
+    export::Export,
+    filter::Filter,
+    import::Import,
+    label::Label,
+    switch::{State, Switch},
+};
 use super::{
     CliError, client,
     device_status::DeviceStatus,
-    devices_edit::{Access, Create, Delete, Policy, Switch, Update},
+    devices_edit::{Create, Policy, Update},
     format,
     output::{self, Format, Output},
-    pages, reopen,
+    reopen,
 };
 
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall devices list --group demo -l kind=demo --connected --output json",
     "rollcall devices list --disconnected --id-contains kiosk",
+    "rollcall devices list --health silent,ejected,detached --sort last-seen",
     "rollcall devices get demo-1",
     "rollcall devices status demo-1",
     "rollcall devices watch --group demo",
+    "rollcall devices export --group demo > devices.csv",
+    "rollcall devices export --assigned --output json",
+    "printf '%s\\n' device_id,groups,label:site kiosk-7,kiosks,hz1 > kiosks.csv && rollcall devices import kiosks.csv",
+    "rollcall devices export | rollcall devices import - --namespace staging --dry-run",
+    "rollcall devices label demo-1 site=hz1 floor=2",
+    "rollcall devices label demo-1 floor-",
+    "rollcall devices label --group demo -l kind=demo ring=canary --dry-run",
     "rollcall devices disconnect demo-3",
 ];
 
 #[derive(Debug, Subcommand)]
 pub enum Devices {
-    /// List devices, sorted by id.
+    /// List devices and their health.
     List(List),
     /// Show a device.
     Get(Get),
@@ -45,12 +70,23 @@ pub enum Devices {
     Create(Create),
     /// Change a device's assigned groups and labels.
     Update(Update),
-    /// Delete a device's record and end its session.
-    Delete(Delete),
-    /// Allow a disabled device to attach and receive calls again.
+    /// Set or remove single labels of a device, or of all devices that match selectors.
+    Label(Label),
+    /// Delete the records of devices and end their sessions.
+    Delete(Switch),
+    /// Allow disabled devices to attach and receive calls again.
     Enable(Switch),
-    /// End a device's session and refuse the device until it is enabled.
+    /// End the sessions of devices, and refuse the devices until they are enabled.
     Disable(Switch),
+    /// Print devices as CSV or JSON, for a spreadsheet or for `rollcall devices import`.
+    Export(Export),
+    /// Create and update devices from a CSV or JSON file.
+    ///
+    /// A CSV file needs a header row with the column `device_id`, and may have `groups`, `enabled`
+    /// and one `label:KEY` column per label. Whatever has no column stays as it is, and so do
+    /// devices that are not in the file. If any row is invalid, the command lists the errors,
+    /// changes nothing and exits with code 2.
+    Import(Import),
     /// Show or change which devices may attach and how long their records are kept.
     Policy(Policy),
 }
@@ -58,29 +94,41 @@ pub enum Devices {
 /// Arguments of `rollcall devices list`.
 #[derive(Debug, Args)]
 pub struct List {
-    /// Filter by group
-    #[arg(long, default_value = "", hide_default_value = true)]
-    group: String,
-    /// Filter by label (repeatable)
-    #[arg(short = 'l', long = "label", value_name = "KEY=VALUE", value_parser = format::key_value)]
-    labels: Vec<(String, String)>,
-    /// Only list devices connected to this node
-    #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
-    node: String,
-    /// Only list connected devices
+    /// Sort by id, health, last-seen (oldest first), node or address
+    #[arg(long, value_name = "COLUMN", value_enum, default_value_t = Sort::Id, hide_possible_values = true)]
+    sort: Sort,
+    /// Reverse the order
     #[arg(long)]
-    connected: bool,
-    /// Only list disconnected devices
-    #[arg(long, conflicts_with_all = ["connected", "node"])]
-    disconnected: bool,
-    /// Only list devices whose id contains this string (case-insensitive)
-    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
-    id_contains: String,
+    reverse: bool,
     /// Maximum number of devices to list [default: all]
     #[arg(long, value_name = "COUNT")]
     limit: Option<usize>,
     #[command(flatten)]
     common: Common,
+    #[command(flatten)]
+    filter: Filter,
+}
+
+/// The values of `--sort`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Sort {
+    Id,
+    Health,
+    LastSeen,
+    Node,
+    Address,
+}
+
+impl From<Sort> for DeviceOrder {
+    fn from(sort: Sort) -> Self {
+        match sort {
+            Sort::Id => Self::Unspecified,
+            Sort::Health => Self::Health,
+            Sort::LastSeen => Self::LastSeen,
+            Sort::Node => Self::Node,
+            Sort::Address => Self::Address,
+        }
+    }
 }
 
 /// Arguments of `rollcall devices get`.
@@ -151,9 +199,12 @@ impl Devices {
             Self::Disconnect(disconnect) => disconnect.run().await,
             Self::Create(create) => create.run().await,
             Self::Update(update) => update.run().await,
-            Self::Delete(delete) => delete.run().await,
-            Self::Enable(switch) => switch.run(Access::Enabled).await,
-            Self::Disable(switch) => switch.run(Access::Disabled).await,
+            Self::Label(label) => label.run().await,
+            Self::Delete(switch) => switch.run(State::Deleted).await,
+            Self::Enable(switch) => switch.run(State::Enabled).await,
+            Self::Disable(switch) => switch.run(State::Disabled).await,
+            Self::Export(export) => export.run().await,
+            Self::Import(import) => import.run().await,
             Self::Policy(policy) => policy.run().await,
         }
     }
@@ -161,9 +212,20 @@ impl Devices {
 
 impl List {
     async fn run(self) -> Result<(), CliError> {
-        let form = self.common.form();
-        let devices = self.all().await?;
-        match form {
+        let Common { namespace, nodes, .. } = &self.common;
+        let request = ListDevicesRequest {
+            with_health: true,
+            order: DeviceOrder::from(self.sort).into(),
+            descending: self.reverse,
+            ..self.filter.request(namespace)?
+        };
+        let devices = filter::list(&mut self.common.client().await?, request, self.limit).await?;
+        if devices.is_empty()
+            && let Some(hint) = self.filter.unknown_group(nodes, namespace).await
+        {
+            output::tell(&format!("rollcall: {hint}"));
+        }
+        match self.common.form() {
             Format::Json => {
                 let devices: Vec<Value> = devices.iter().map(format::device).collect();
                 output::print_json(&json!({ "devices": devices }))?;
@@ -172,32 +234,23 @@ impl List {
         }
         Ok(())
     }
-
-    async fn all(self) -> Result<Vec<Device>, CliError> {
-        let mut client = self.common.client().await?;
-        let request = ListDevicesRequest {
-            namespace: self.common.namespace,
-            group: self.group,
-            labels: self.labels.into_iter().collect(),
-            node: self.node,
-            connected_only: self.connected,
-            disconnected_only: self.disconnected,
-            id_contains: self.id_contains,
-            page_size: pages::size(self.limit),
-            ..ListDevicesRequest::default()
-        };
-        pages::read(self.limit, async |page_token| {
-            let request = ListDevicesRequest { page_token, ..request.clone() };
-            let page = client.list_devices(request).await?.into_inner();
-            Ok((page.devices, page.next_page_token))
-        })
-        .await
-    }
 }
 
-const HEADER: [&str; 8] = ["device", "node", "epoch", "capacity", "groups", "actions", "labels", "state"];
+const HEADER: [&str; 11] = [
+    "device",
+    "node",
+    "epoch",
+    "capacity",
+    "groups",
+    "actions",
+    "labels",
+    "state",
+    "health",
+    "last seen",
+    "address",
+];
 
-fn row(device: &Device) -> [String; 8] {
+fn row(device: &Device) -> [String; 11] {
     let session = device.session.as_ref();
     let state = match (device.enabled, session) {
         (false, _) => "disabled",
@@ -213,6 +266,9 @@ fn row(device: &Device) -> [String; 8] {
         session.map(|held| held.actions.join(",")).unwrap_or_default(),
         format::labels(device),
         state.to_owned(),
+        format::health(device).unwrap_or("unknown").to_owned(),
+        device.last_seen_time.and_then(format::age).unwrap_or_default(),
+        device.remote_addr.clone(),
     ]
 }
 
@@ -223,16 +279,28 @@ impl Get {
         let request = GetDeviceRequest {
             namespace: self.common.namespace,
             device_id: self.device,
+            with_health: true,
             ..GetDeviceRequest::default()
         };
         let device = client.get_device(request).await?.into_inner().device.unwrap_or_default();
+        if let (None, Some(session)) = (format::health(&device), &device.session) {
+            output::tell(&format!(
+                "rollcall: the health is unknown: {} did not respond, or a node's version does not report it",
+                escape(&session.node)
+            ));
+        }
         match form {
             Format::Json => output::print_json(&format::device(&device))?,
             Format::Text => {
-                let [id, node, epoch, capacity, groups, actions, labels, state] = row(&device);
+                let [id, node, epoch, capacity, groups, actions, labels, state, health, age, address] =
+                    row(&device);
+                let last_seen = device.last_seen_time.map(|at| format!("{age} ago, at {at}"));
                 output::print(&output::facts([
                     ("device", id),
                     ("state", state),
+                    ("health", health),
+                    ("last seen", last_seen.unwrap_or_default()),
+                    ("address", address),
                     ("node", node),
                     ("epoch", epoch),
                     ("capacity", capacity),

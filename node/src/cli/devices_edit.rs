@@ -1,13 +1,12 @@
-//! `rollcall devices create|update|delete|enable|disable|policy`: changes device records and the
-//! registry policy.
+//! `rollcall devices create|update|policy`: changes a device's record or the registry policy.
 
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use prost_types::FieldMask;
 use rollcall_proto::api::{
-    CreateDeviceRequest, DeleteDeviceRequest, Device, GetRegistryPolicyRequest, RegistrationMode,
-    RegistryPolicy, UpdateDeviceRequest, UpdateRegistryPolicyRequest,
+    CreateDeviceRequest, Device, GetRegistryPolicyRequest, RegistrationMode, RegistryPolicy,
+    UpdateDeviceRequest, UpdateRegistryPolicyRequest,
 };
 use serde_json::{Value, json};
 
@@ -24,7 +23,10 @@ pub(super) const EXAMPLES: &[&str] = &[
     "rollcall devices update demo-3 --group demo --group canary",
     "rollcall devices update demo-3 --own-groups --own-labels",
     "rollcall devices disable demo-3 --output json",
+    "rollcall devices disable --group demo -l kind=demo --dry-run",
     "rollcall devices enable demo-3",
+    "rollcall devices enable --group demo",
+    "rollcall devices delete --id-contains demo --dry-run",
     "rollcall devices delete demo-3",
     "rollcall devices policy",
     "rollcall devices policy --registration open --record-ttl 7days",
@@ -61,7 +63,7 @@ pub struct Update {
     #[arg(long)]
     own_groups: bool,
     /// Assign a label, overriding the device's own label with the same key (repeatable); replaces
-    /// all previously assigned labels
+    /// all previously assigned labels, unlike `rollcall devices label`
     #[arg(short = 'l', long = "label", value_name = "KEY=VALUE", value_parser = format::key_value, conflicts_with = "own_labels")]
     labels: Vec<(String, String)>,
     /// Remove the assigned labels and use only those that the device declares
@@ -72,37 +74,6 @@ pub struct Update {
     etag: String,
     #[command(flatten)]
     common: Common,
-}
-
-/// Arguments of `rollcall devices delete`.
-#[derive(Debug, Args)]
-pub struct Delete {
-    /// Id of the device
-    device: String,
-    /// Fail unless the record still has this etag
-    #[arg(long, default_value = "", hide_default_value = true)]
-    etag: String,
-    #[command(flatten)]
-    common: Common,
-}
-
-/// Arguments of `rollcall devices enable` and `disable`.
-#[derive(Debug, Args)]
-pub struct Switch {
-    /// Id of the device
-    device: String,
-    /// Fail unless the record still has this etag
-    #[arg(long, default_value = "", hide_default_value = true)]
-    etag: String,
-    #[command(flatten)]
-    common: Common,
-}
-
-/// The state that [`Switch`] sets.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Access {
-    Enabled,
-    Disabled,
 }
 
 /// Arguments of `rollcall devices policy`.
@@ -166,54 +137,8 @@ impl Update {
     }
 }
 
-impl Delete {
-    pub(super) async fn run(self) -> Result<(), CliError> {
-        let form = self.common.form();
-        let request = DeleteDeviceRequest {
-            namespace: self.common.namespace.clone(),
-            device_id: self.device.clone(),
-            etag: self.etag,
-        };
-        let deleted = self.common.client().await?.delete_device(request).await?.into_inner();
-        match form {
-            Format::Json => output::print_json(&json!({
-                "device_id": self.device,
-                "index": deleted.index,
-                "cluster_id": deleted.cluster_id,
-                "has_key": deleted.has_key,
-            }))?,
-            Format::Text if deleted.has_key => output::say(&format!(
-                "{}: deleted. The device is still enrolled and can reconnect: run `rollcall enrol revoke` \
-                 to revoke its key",
-                self.device
-            ))?,
-            Format::Text => output::say(&format!("{}: deleted", self.device))?,
-        }
-        Ok(())
-    }
-}
-
-impl Switch {
-    pub(super) async fn run(self, access: Access) -> Result<(), CliError> {
-        let form = self.common.form();
-        let request = UpdateDeviceRequest {
-            namespace: self.common.namespace.clone(),
-            device_id: self.device,
-            etag: self.etag,
-            enabled: access == Access::Enabled,
-            update_mask: Some(FieldMask { paths: vec!["enabled".to_owned()] }),
-            ..UpdateDeviceRequest::default()
-        };
-        let switched = self.common.client().await?.update_device(request).await?.into_inner();
-        let done = match access {
-            Access::Enabled => "enabled",
-            Access::Disabled => "disabled",
-        };
-        say(form, &switched.device.unwrap_or_default(), done)
-    }
-}
-
-fn say(form: Format, device: &Device, done: &str) -> Result<(), CliError> {
+/// Prints the result of a change to one device.
+pub(super) fn say(form: Format, device: &Device, done: &str) -> Result<(), CliError> {
     match form {
         Format::Json => output::print_json(&format::device(device))?,
         Format::Text => output::say(&format!("{}: {done}, etag {}", device.device_id, device.etag))?,

@@ -205,7 +205,7 @@ impl Failure {
         }
     }
 
-    fn of_status(status: &Status) -> Self {
+    pub(super) fn of_status(status: &Status) -> Self {
         let details = status.get_error_details();
         let info = details.error_info();
         let detail = |key: &str| info.and_then(|info| info.metadata.get(key)).cloned();

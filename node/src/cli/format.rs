@@ -1,10 +1,10 @@
 //! Formats API messages as JSON and table cells, and parses flag values.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use rollcall_proto::{
-    api::{Device, DisconnectReason, Node, NodeRole, NodeState, Session},
+    api::{Device, DeviceHealth, DisconnectReason, Node, NodeRole, NodeState, Session},
     client::{CallError, limits::TIMEOUT_MAX},
     control::is_control,
 };
@@ -30,7 +30,35 @@ pub(super) fn device(device: &Device) -> Value {
         "expire_time": device.expire_time.map(|at| at.to_string()),
         "disconnect_time": device.disconnect_time.map(|at| at.to_string()),
         "disconnect_reason": disconnect_reason(device.disconnect_reason()),
+        "health": health(device),
+        "last_seen_time": device.last_seen_time.map(|at| at.to_string()),
+        "remote_addr": Some(&device.remote_addr).filter(|address| !address.is_empty()),
     })
+}
+
+/// Returns a device's health, or `None` if its holder did not report it.
+pub(super) fn health(device: &Device) -> Option<&'static str> {
+    Some(match device.health() {
+        DeviceHealth::Ready => "ready",
+        DeviceHealth::Busy => "busy",
+        DeviceHealth::Silent => "silent",
+        DeviceHealth::Ejected => "ejected",
+        DeviceHealth::Detached => "detached",
+        DeviceHealth::Offline => "offline",
+        DeviceHealth::Disabled => "disabled",
+        // Older nodes report no health, but these two states follow from the record.
+        DeviceHealth::Unspecified if !device.enabled => "disabled",
+        DeviceHealth::Unspecified if device.session.is_none() => "offline",
+        DeviceHealth::Unspecified => return None,
+    })
+}
+
+/// Formats the time since `at` in one unit, such as `90s` or `3h`.
+pub(super) fn age(at: prost_types::Timestamp) -> Option<String> {
+    let seconds = SystemTime::try_from(at).ok()?.elapsed().unwrap_or_default().as_secs();
+    let units = [(86_400, 'd'), (3_600, 'h'), (60, 'm')];
+    let (length, unit) = units.into_iter().find(|(length, _)| seconds >= 2 * length).unwrap_or((1, 's'));
+    Some(format!("{}{unit}", seconds / length))
 }
 
 /// Returns the name of a disconnect reason without its prefix, or `None` if it is unspecified.

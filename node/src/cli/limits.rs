@@ -43,3 +43,17 @@ pub(super) const ADVICE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) const ADVICE_NAMES: usize = 20_000;
 /// The maximum number of names that a hint lists.
 pub(super) const ADVICE_NAMES_SHOWN: usize = 8;
+/// The number of concurrent requests of a command that changes many devices. The leader commits
+/// concurrent changes together.
+pub(super) const BATCH_IN_FLIGHT: usize = 32;
+/// How long such a command retries one change that a node asks it to retry.
+pub(super) const BATCH_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often `rollcall devices label` tries to update a record that others keep changing.
+pub(super) const LABEL_ATTEMPTS: u32 = 10;
+/// The maximum number of label columns in an exported CSV file. Devices choose their label keys, and
+/// each key adds a cell to every row.
+pub(super) const LABEL_COLUMNS: usize = 256;
+/// The maximum size of an imported file, which is enough for about a million rows.
+pub(super) const IMPORT_BYTES: u64 = 256 * 1024 * 1024;
+/// The maximum number of invalid rows that an import lists as text.
+pub(super) const IMPORT_ERRORS_SHOWN: usize = 100;

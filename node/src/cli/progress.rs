@@ -56,6 +56,12 @@ pub(super) async fn reading<T: Send + 'static>(
     }
 }
 
+/// Creates a progress bar for work on `count` devices.
+pub(super) fn devices(count: u64) -> ProgressBar {
+    let style = ProgressStyle::with_template("{bar:30} {pos}/{len} devices, {per_sec}, {elapsed}");
+    ProgressBar::new(count).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
+}
+
 /// Creates a progress bar for a transfer of `bytes` bytes.
 pub(super) fn bar(what: &'static str, bytes: u64) -> ProgressBar {
     let style = ProgressStyle::with_template("{msg} {bar:30} {bytes}/{total_bytes} {bytes_per_sec}");

@@ -52,7 +52,7 @@ pub struct Explain {
     #[arg(long, value_name = "NAME")]
     caller: Option<String>,
     /// Name of the node where the call starts [default: the node that receives the request]
-    #[arg(long, value_name = "NODE", default_value = "", hide_default_value = true)]
+    #[arg(long, visible_alias = "node", value_name = "NAME", default_value = "", hide_default_value = true)]
     from: String,
     #[command(flatten)]
     common: Common,

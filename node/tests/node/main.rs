@@ -9,6 +9,8 @@ mod compression;
 mod config_check;
 mod configuration;
 mod contexts;
+mod device_batches;
+mod device_files;
 mod documentation;
 mod error_advice;
 mod examples;

@@ -1,0 +1,145 @@
+//! The flags that select devices, shared by the commands that list, export and change them.
+
+use std::collections::{BTreeMap, HashMap};
+
+use clap::{Args, ValueEnum};
+use rollcall_proto::{
+    api::{Device, DeviceHealth, ListDevicesRequest},
+    control::escape,
+};
+
+use super::Client;
+use crate::cli::{
+    CliError, Exit,
+    advice::names::{self, Names},
+    client::Nodes,
+    format, output, pages,
+};
+
+#[derive(Debug, Default, PartialEq, Eq, Args)]
+#[command(next_help_heading = "Selectors")]
+pub(super) struct Filter {
+    /// Only devices in this group
+    #[arg(long)]
+    pub(super) group: Option<String>,
+    /// Only devices with this label (repeatable)
+    #[arg(short = 'l', long = "label", value_name = "KEY=VALUE", value_parser = format::key_value)]
+    labels: Vec<(String, String)>,
+    /// Only devices in one of these states: ready, busy, silent, ejected, detached, offline or
+    /// disabled
+    #[arg(
+        long,
+        value_name = "STATE,...",
+        value_enum,
+        value_delimiter = ',',
+        ignore_case = true,
+        hide_possible_values = true
+    )]
+    health: Vec<Health>,
+    /// Only devices connected to this node
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
+    /// Only connected devices
+    #[arg(long)]
+    connected: bool,
+    /// Only disconnected devices
+    #[arg(long, conflicts_with_all = ["connected", "node"])]
+    disconnected: bool,
+    /// Only devices whose id contains this string (case-insensitive)
+    #[arg(long, value_name = "TEXT")]
+    id_contains: Option<String>,
+}
+
+/// The values of `--health`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Health {
+    Ready,
+    Busy,
+    Silent,
+    Ejected,
+    Detached,
+    Offline,
+    Disabled,
+}
+
+impl From<Health> for DeviceHealth {
+    fn from(health: Health) -> Self {
+        match health {
+            Health::Ready => Self::Ready,
+            Health::Busy => Self::Busy,
+            Health::Silent => Self::Silent,
+            Health::Ejected => Self::Ejected,
+            Health::Detached => Self::Detached,
+            Health::Offline => Self::Offline,
+            Health::Disabled => Self::Disabled,
+        }
+    }
+}
+
+impl Filter {
+    /// Builds the request for the matching devices of `namespace`.
+    ///
+    /// # Errors
+    /// Fails if a label is given with two values, because the request could carry only one.
+    pub(super) fn request(&self, namespace: &str) -> Result<ListDevicesRequest, CliError> {
+        let mut labels = HashMap::new();
+        for (key, value) in &self.labels {
+            if labels.insert(key.clone(), value.clone()).is_some_and(|other| other != *value) {
+                return Err(CliError::Usage(format!(
+                    "the label `{}` is given with two values, but a device must match every --label",
+                    escape(key)
+                )));
+            }
+        }
+        Ok(ListDevicesRequest {
+            namespace: namespace.to_owned(),
+            group: self.group.clone().unwrap_or_default(),
+            labels,
+            health: self.health.iter().map(|health| DeviceHealth::from(*health).into()).collect(),
+            node: self.node.clone().unwrap_or_default(),
+            connected_only: self.connected,
+            disconnected_only: self.disconnected,
+            id_contains: self.id_contains.clone().unwrap_or_default(),
+            ..ListDevicesRequest::default()
+        })
+    }
+
+    /// Explains an empty result that is due to an unknown `--group`.
+    pub(super) async fn unknown_group(&self, nodes: &Nodes, namespace: &str) -> Option<String> {
+        let group = self.group.as_deref()?;
+        names::hint(nodes, namespace, async |names: Names| names.unknown_group(group).await).await
+    }
+}
+
+/// Reads the devices that match `request`, up to `limit`. Holders that did not respond are reported
+/// on stderr.
+///
+/// # Errors
+/// Fails if a request fails, or if the node ignored the health filter or the order.
+pub(super) async fn list(
+    client: &mut Client,
+    request: ListDevicesRequest,
+    limit: Option<usize>,
+) -> Result<Vec<Device>, CliError> {
+    // Older nodes ignore these fields. They are recognised by also ignoring `with_counts`.
+    let needs_support = !request.health.is_empty() || request.order != 0 || request.descending;
+    let request = ListDevicesRequest { page_size: pages::size(limit), with_counts: needs_support, ..request };
+    let mut unanswered = BTreeMap::new();
+    let devices = pages::read(limit, async |page_token| {
+        let page =
+            client.list_devices(ListDevicesRequest { page_token, ..request.clone() }).await?.into_inner();
+        if needs_support && page.total_size == 0 && !page.devices.is_empty() {
+            let message = "the node's version does not support --health, --sort or --reverse: upgrade it";
+            return Err(CliError::Local(Exit::Refused, message.to_owned()));
+        }
+        unanswered.extend(page.unanswered.into_iter().map(|holder| (holder.node, holder.problem)));
+        Ok((page.devices, page.next_page_token))
+    })
+    .await?;
+    let effect = if request.health.is_empty() { "have no health state" } else { "are left out" };
+    for (node, problem) in unanswered {
+        let (node, problem) = (escape(&node), escape(&problem));
+        output::tell(&format!("rollcall: the devices connected to {node} {effect}: {problem}"));
+    }
+    Ok(devices)
+}

@@ -1,0 +1,96 @@
+//! Finds the devices that a command changes: those that it names, or those that match selectors.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use rollcall_proto::api::{Consistency, Device, GetDeviceRequest, ListDevicesRequest};
+use tonic::Status;
+
+use super::{
+    Client, Common,
+    batch::{Batch, Change, Mode},
+    filter::{self, Filter},
+};
+use crate::cli::{CliError, Exit};
+
+/// The flags of the commands that can change many devices.
+#[derive(Debug, Args)]
+pub(super) struct Selection {
+    /// Print the changes without applying them
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    pub(super) common: Common,
+    #[command(flatten)]
+    filter: Filter,
+    /// Every device in the namespace
+    #[arg(long, conflicts_with = "Filter")]
+    all: bool,
+}
+
+impl Selection {
+    pub(super) fn has_selectors(&self) -> bool {
+        self.all || self.filter != Filter::default()
+    }
+
+    pub(super) fn mode(&self) -> Mode {
+        Mode::of_flag(self.dry_run)
+    }
+
+    /// Finds the devices, plans a change for each with `plan`, and applies the changes. `plan`
+    /// returns `None` for a device that needs no change.
+    ///
+    /// # Errors
+    /// Fails without changing anything if no device matches, a named device does not exist, or
+    /// `plan` fails. Also fails if a change is refused.
+    pub(super) async fn apply(
+        &self,
+        named: &[String],
+        plan: impl Fn(Device) -> Result<Option<Change>, CliError>,
+    ) -> Result<(), CliError> {
+        if named.is_empty() != self.has_selectors() {
+            let message =
+                "either name the devices, or select them with flags such as --group, --label or --all";
+            return Err(CliError::Usage(message.to_owned()));
+        }
+        let mut client = self.common.client().await?;
+        let mut devices = Vec::new();
+        for device_id in named.iter().collect::<BTreeSet<_>>() {
+            devices.push(latest(&mut client, &self.common.namespace, device_id).await?);
+        }
+        if named.is_empty() {
+            devices = self.matching(&mut client).await?;
+        }
+        let batch: Batch = devices.into_iter().map(plan).collect::<Result<_, _>>()?;
+        batch.run(&client, self.mode(), self.common.form()).await
+    }
+
+    async fn matching(&self, client: &mut Client) -> Result<Vec<Device>, CliError> {
+        let Common { namespace, nodes, .. } = &self.common;
+        let request = ListDevicesRequest {
+            consistency: Consistency::Linearizable.into(),
+            ..self.filter.request(namespace)?
+        };
+        let devices = filter::list(client, request, None).await?;
+        if devices.is_empty() {
+            let hint = self.filter.unknown_group(nodes, namespace).await;
+            let hint =
+                hint.as_deref().unwrap_or("`rollcall devices list` shows the devices and their labels");
+            let text =
+                format!("no device of the namespace `{namespace}` matches the selectors\n  hint: {hint}");
+            return Err(CliError::Local(Exit::Refused, text));
+        }
+        Ok(devices)
+    }
+}
+
+/// Reads a device's record, including every change that has been acknowledged.
+pub(super) async fn latest(client: &mut Client, namespace: &str, device_id: &str) -> Result<Device, Status> {
+    let request = GetDeviceRequest {
+        namespace: namespace.to_owned(),
+        device_id: device_id.to_owned(),
+        consistency: Consistency::Linearizable.into(),
+        ..GetDeviceRequest::default()
+    };
+    Ok(client.get_device(request).await?.into_inner().device.unwrap_or_default())
+}

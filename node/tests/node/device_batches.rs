@@ -1,0 +1,157 @@
+//! Tests the CLI commands that list devices by health, label them and change many at once.
+
+use std::{convert::Infallible, future::ready, process::Output};
+
+use bytes::Bytes;
+use futures::future::join_all;
+use http_body_util::{BodyExt, Full};
+use hyper_util::{
+    rt::{TokioExecutor, TokioIo},
+    server::conn::auto,
+    service::TowerToHyperService,
+};
+use prost::Message;
+use rollcall_proto::api::{Device, ListDevicesResponse, Session, UnansweredNode};
+use rollcall_server::config::table;
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+
+use super::{
+    commands::{ask, code, err, out, run},
+    support::{device::attach, node::TestNode},
+};
+
+pub(super) async fn devices(node: &TestNode, line: &str) -> Output {
+    ask(node, &["devices"].into_iter().chain(line.split(' ')).collect::<Vec<_>>()).await
+}
+
+/// Runs a command that must succeed, and returns its JSON output.
+pub(super) async fn json_of(node: &TestNode, line: &str) -> Value {
+    let output = devices(node, &format!("{line} --json")).await;
+    assert_eq!(code(&output), 0, "{line}: {}", err(&output));
+    serde_json::from_slice(&output.stdout).expect("JSON")
+}
+
+/// Returns the space-separated ids of the devices in the output of a command.
+pub(super) async fn ids(node: &TestNode, line: &str) -> String {
+    let printed = json_of(node, line).await;
+    let devices = printed["devices"].as_array().expect("output should list devices");
+    devices.iter().filter_map(|device| device["device_id"].as_str()).collect::<Vec<_>>().join(" ")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn list_shows_filters_and_sorts_by_health() {
+    let node = TestNode::ready(&[]).await;
+    let _held = attach(node.devices().await, "c", &["sign"], &[]).await;
+    json_of(&node, "create a --disabled").await;
+    json_of(&node, "create b").await;
+    assert_eq!(ids(&node, "list --health ready,disabled").await, "a c");
+    assert_eq!(ids(&node, "list --sort health").await, "c b a");
+    assert_eq!(ids(&node, "list --reverse --limit 2").await, "c b");
+    let device = json_of(&node, "get c").await;
+    assert!(device["health"] == "ready" && device["last_seen_time"].is_string(), "{device}");
+    let address = device["remote_addr"].as_str().expect("device should have an address");
+    for line in ["get c", "list --connected"] {
+        let text = out(&devices(&node, line).await);
+        assert!(text.contains("ready") && text.contains(address), "{text}");
+    }
+    let empty = devices(&node, "list --group sing").await;
+    assert!(code(&empty) == 0 && err(&empty).contains("did you mean `sign`?"), "{}", err(&empty));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn selectors_change_only_the_matching_devices() {
+    let node = TestNode::ready(&[]).await;
+    for line in ["a --group sign -l site=1", "b --group sign -l site=2", "c --group print -l site=1"] {
+        json_of(&node, &format!("create {line}")).await;
+    }
+    let planned = devices(&node, "disable -l site=1 --dry-run").await;
+    assert_eq!(out(&planned), "a: would be disabled\nc: would be disabled\n");
+    assert_eq!(ids(&node, "delete a --dry-run").await, "a");
+    assert_eq!(ids(&node, "list --health offline").await, "a b c");
+
+    assert_eq!(ids(&node, "disable --group sign -l site=1").await, "a");
+    assert_eq!(ids(&node, "disable --all").await, "b c");
+    assert_eq!(ids(&node, "enable a c").await, "a c");
+    assert_eq!(ids(&node, "delete --health disabled").await, "b");
+    for (line, exit_code, expected) in [
+        ("delete --group sing", 1, "did you mean `sign`?"),
+        ("delete a absent", 1, "NOT_FOUND"),
+        ("delete a --group sign", 2, "either name the devices"),
+        ("delete -l site=2,site=1", 2, "two values"),
+        ("delete a c --etag 5f1c000000000000", 2, "single device"),
+    ] {
+        let output = devices(&node, line).await;
+        assert!(code(&output) == exit_code && err(&output).contains(expected), "{line}: {}", err(&output));
+    }
+    assert_eq!(ids(&node, "list --health offline").await, "a c");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn label_keeps_the_other_labels() {
+    let node = TestNode::ready(&[]).await;
+    let _held = attach(node.devices().await, "phone-1", &["sign"], &[("model", "x")]).await;
+    let lines = ["label phone-1 a=1", "label phone-1 b=2", "label phone-1 c=3", "label --group sign d=4-"];
+    join_all(lines.map(|line| json_of(&node, line))).await;
+    assert_eq!(out(&devices(&node, "label phone-1 a- b=5 absent-").await), "phone-1: labelled (a-, b=5)\n");
+    assert_eq!(json_of(&node, "label phone-1 a- b=5").await["unchanged"], 1);
+    for (line, expected) in [
+        ("label phone-1 model- e=6", "declares the label `model`"),
+        ("label phone-1 --group sign e=6", "got `phone-1`"),
+        ("label phone-1 e=6 e-", "given twice"),
+        ("label e=6", "give a device"),
+    ] {
+        let printed = err(&devices(&node, line).await);
+        assert!(printed.contains(expected), "{line}: {printed}");
+    }
+    let device = json_of(&node, "get phone-1").await;
+    assert_eq!(device["assigned"]["labels"], json!({"b": "5", "c": "3", "d": "4-"}));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn batch_waits_for_the_request_rate_limit() {
+    let node = TestNode::ready(&[(&table::CALLER_RATE, "10")]).await;
+    let file = tempfile::NamedTempFile::new().expect("failed to create a temporary file");
+    let rows: Vec<String> = (0..25).map(|number| format!("pad-{number}")).collect();
+    std::fs::write(&file, format!("id\n{}", rows.join("\n"))).expect("failed to write the file");
+    assert_eq!(json_of(&node, &format!("import {}", file.path().display())).await["changed"], 25);
+}
+
+/// Runs `rollcall devices` against a mock node that responds to every request with `page`.
+async fn against_mock(page: &ListDevicesResponse, line: &str) -> Output {
+    let message = page.encode_to_vec();
+    let frame = Bytes::from([&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat());
+    let respond = tower::service_fn(move |_| {
+        let trailers = http::HeaderMap::from_iter([(tonic::Status::GRPC_STATUS, 0.into())]);
+        let body = Full::new(frame.clone()).with_trailers(ready(Some(Ok(trailers))));
+        ready(Ok::<_, Infallible>(http::Response::new(body)))
+    });
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("failed to bind a port");
+    let address = listener.local_addr().expect("failed to get the local address");
+    tokio::spawn(async move {
+        let (stream, _) = listener.accept().await.expect("failed to accept a connection");
+        let server = auto::Builder::new(TokioExecutor::new());
+        server.serve_connection(TokioIo::new(stream), TowerToHyperService::new(respond)).await.ok();
+    });
+    run(&format!("devices {line} --addr {address}").split(' ').collect::<Vec<_>>()).await
+}
+
+#[tokio::test]
+async fn health_that_the_node_does_not_report_is_not_guessed() {
+    let device = Device {
+        device_id: "pad".into(),
+        enabled: true,
+        session: Some(Session::default()),
+        ..Device::default()
+    };
+    let mut page = ListDevicesResponse { devices: vec![device], ..ListDevicesResponse::default() };
+    // An older node ignores the filter and returns every device.
+    for line in ["delete --health ejected --dry-run", "list --sort health"] {
+        let output = against_mock(&page, line).await;
+        assert!(code(&output) == 1 && err(&output).contains("does not support"), "{line}: {}", err(&output));
+    }
+    page.unanswered = vec![UnansweredNode { node: "n2".into(), problem: "timed out".into() }];
+    let output = against_mock(&page, "list").await;
+    assert!(out(&output).contains("unknown"), "{}", out(&output));
+    assert_eq!(err(&output), "rollcall: the devices connected to n2 have no health state: timed out\n");
+}
