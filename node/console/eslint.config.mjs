@@ -2,8 +2,13 @@ import settings from '../../agent/js/eslint.config.js';
 
 /** Browser globals that the shared configuration lacks. */
 const globals = [
-  'Text', 'TextDecoderStream', 'addEventListener', 'getSelection', 'history', 'innerHeight', 'innerWidth', 'location', 'requestAnimationFrame', 'sessionStorage',
+  'FontFace', 'FormData', 'ResizeObserver', 'TextDecoderStream', 'addEventListener', 'getComputedStyle', 'getSelection',
+  'history', 'localStorage', 'location', 'matchMedia', 'requestAnimationFrame', 'scrollTo', 'sessionStorage',
   'setInterval',
 ];
 
-export default [...settings, { languageOptions: { globals: Object.fromEntries(globals.map((name) => [name, 'readonly'])) } }];
+export default [
+  { ignores: ['vendor/'] },
+  ...settings,
+  { languageOptions: { globals: Object.fromEntries(globals.map((name) => [name, 'readonly'])) } },
+];

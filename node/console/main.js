@@ -1,84 +1,88 @@
-// The console's entry point: routing, layout and keyboard shortcuts.
-import { accessPage, tokenForm } from './access.js';
-import { callPage } from './call.js';
-import { clusterPage } from './cluster.js';
-import { devicePage } from './device.js';
-import { devicesPage } from './devices.js';
-import { h, redraw } from './dom.js';
-import { groupPage, groupsPage } from './groups.js';
-import { cluster } from './live.js';
-import { can, me } from './me.js';
-import { link, place } from './routes.js';
-import { notice } from './ui.js';
-import { mark, setClock } from './words.js';
+// The console's entry point: opens the page that the URL names.
+//
+// `core` has the API client, polling and routing, `ui` the shared components, `policy` the policy
+// file format, and `pages` one module for each page.
+import { followClock, isSignedOut } from './core/cluster.js';
+import { capitalize } from './core/format.js';
+import { can, hasNamespace, identityError, ownNamespaces } from './core/identity.js';
+import { handleKey } from './core/keyboard.js';
+import { namespace, path, setParams } from './core/router.js';
+import { loadTheme } from './core/theme.js';
+import { mount, redraw } from './core/view.js';
+import { accessPage } from './pages/access.js';
+import { callPage } from './pages/calls/call.js';
+import { samplesPage } from './pages/calls/samples.js';
+import { statisticsPage } from './pages/calls/statistics.js';
+import { commandPage } from './pages/commands/command.js';
+import { commandsPage } from './pages/commands/list.js';
+import { devicePage } from './pages/devices/device.js';
+import { devicesPage } from './pages/devices/list.js';
+import { enrolmentPage } from './pages/enrolment.js';
+import { eventsPage } from './pages/events.js';
+import { groupPage } from './pages/groups/group.js';
+import { groupsPage } from './pages/groups/list.js';
+import { nodePage, nodesPage } from './pages/nodes.js';
+import { overviewPage } from './pages/overview.js';
+import { signInPage } from './pages/sign-in.js';
+import { closeDialog } from './ui/dialog.js';
+import { focusRowWhenShown } from './ui/table.js';
+import { shell } from './ui/shell.js';
 
-/** Each page's required method, main view and detail view. @type {Record<string, [string, Page, Page?]>} */
-const PAGES = {
-  cluster: ['GetCluster', clusterPage],
-  devices: ['ListDevices', devicesPage, devicePage],
-  groups: ['ListGroups', groupsPage, groupPage],
-  call: ['Invoke', callPage],
-  access: ['WhoAmI', accessPage],
+/**
+ * The page for each first path segment, and the page for one of its items.
+ * @type {Record<string, [Page, Page?]>}
+ */
+const ROUTES = {
+  overview: [overviewPage],
+  devices: [devicesPage, devicePage],
+  groups: [groupsPage, groupPage],
+  calls: [statisticsPage],
+  samples: [samplesPage],
+  call: [callPage],
+  commands: [commandsPage, commandPage],
+  events: [eventsPage],
+  nodes: [nodesPage, nodePage],
+  enrolment: [enrolmentPage],
+  access: [accessPage],
 };
 
-let current = '';
-let leaving = new AbortController();
-/** @type {() => Children[]} */
-let view;
+/** @type {{ key: string, section: string, controller: AbortController, view: () => View } | undefined} */
+let current;
 
-/** Opens the page for the current URL. */
-function go() {
-  leaving.abort();
-  leaving = new AbortController();
-  const here = place();
-  const [first, name] = here.path;
-  current = first in PAGES ? first : can('GetCluster') ? 'cluster' : 'access';
-  const [, all, one] = PAGES[current];
-  document.title = `${name || current} – Rollcall`;
-  view = ((name && one) || all)(here, leaving.signal);
-  redraw(page);
+/** Opens the page for the URL, unless it is already open. @param {HashChangeEvent} [event] */
+function navigate(event) {
+  const key = JSON.stringify([namespace(), path()]);
+  if (key !== current?.key) {
+    current?.controller.abort();
+    closeDialog();
+    const [first, ...rest] = path();
+    const section = Object.hasOwn(ROUTES, first) ? first : can('GetCluster') ? 'overview' : 'access';
+    const [listPage, itemPage] = ROUTES[section];
+    const controller = new AbortController();
+    current = { key, section, controller, view: ((rest[0] && itemPage) || listPage)(controller.signal, ...rest) };
+    document.title = `${rest[0] || capitalize(section)} – Rollcall`;
+    scrollTo(0, 0);
+    focusRowWhenShown(event ? new URL(event.oldURL).hash : '');
+  }
+  redraw();
 }
 
-function page() {
-  const { value, error, at } = cluster;
-  if (error?.status === 401) return signIn(error.message);
-  if (value) setClock(Date.parse(value.clock) - at);
-  const isWell = value?.has_quorum && !error;
-  return [
-    h('header.top', h('a.brand', { href: '#/' }, 'Rollcall'),
-      h('nav', Object.entries(PAGES).map(([name, [needed]]) => can(needed) && h('a', { href: link([name]), 'aria-current': name === current && 'page' }, name))),
-      (value || error) && h('span', mark(isWell ? 'up' : 'down'), isWell ? value.node : error ? 'unreachable' : 'no quorum')),
-    h('main', { key: place().path.join('/') }, view()),
-    notice(),
-  ];
+await loadTheme();
+const signIn = signInPage();
+if (identityError) {
+  mount(signIn);
+} else {
+  // A tenant starts in a namespace that they can use.
+  if (!namespace() && !hasNamespace('default') && ownNamespaces().length) setParams({ namespace: ownNamespaces()[0] });
+  addEventListener('hashchange', navigate);
+  addEventListener('keydown', handleKey);
+  navigate();
+  mount(() => {
+    followClock();
+    if (!isSignedOut()) return current && shell(current.section, current.key, current.view());
+    current?.controller.abort();
+    return signIn();
+  });
+  // Keeps relative times current. Hidden tabs do not render.
+  setInterval(redraw, 1_000);
 }
-
-/** The view for unauthenticated users. */
-const signIn = (problem = '') => [h('main', h('section.empty', h('h1', 'Sign in'), h('p', problem), tokenForm()))];
-
-/** `/` focuses the search, arrows move between rows, Escape goes back. @param {KeyboardEvent} event */
-function press(event) {
-  const target = /** @type {HTMLElement} */ (event.target);
-  const search = document.getElementById('search');
-  const isTyping = target.matches('input, textarea');
-  const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
-  if (event.key === 'Escape' && isTyping) target.blur();
-  else if (event.key === 'Escape' && place().path[1]) history.back();
-  else if (event.key === '/' && !isTyping) search ? search.focus() : (location.hash = link(['devices']));
-  else if (step && (!isTyping || target === search)) {
-    const rows = /** @type {HTMLElement[]} */ ([search, ...document.querySelectorAll('a.row')].filter(Boolean));
-    rows[Math.max(rows.indexOf(target), 0) + step]?.focus();
-  } else return;
-  event.preventDefault();
-}
-
-addEventListener('hashchange', ({ oldURL }) => {
-  go();
-  // When returning to a list, focus the row that was opened.
-  requestAnimationFrame(() => /** @type {HTMLElement?} */ (document.querySelector(`a.row[href="${new URL(oldURL).hash}"]`))?.focus());
-});
-addEventListener('keydown', press);
-// Keep relative times current.
-setInterval(() => redraw(), 1_000);
-if (me.open || !me.problem) go();
-else redraw(() => signIn(me.problem));

@@ -25,9 +25,11 @@ use tokio::{
 
 use crate::{Scratch, host::tools::tool, limits, wait::wait_until};
 
-/// Chromium flags, which disable GPU detection and background network traffic.
-const FLAGS: [&str; 8] = [
+/// Chromium flags, which disable GPU detection and background network traffic, and keep the
+/// spacing of letters even in screenshots.
+const FLAGS: [&str; 9] = [
     "--headless",
+    "--font-render-hinting=none",
     "--disable-gpu",
     "--disable-quic",
     "--no-first-run",
@@ -155,11 +157,16 @@ impl Page {
         self.ask("Input.dispatchKeyEvent", json!({"type": "keyUp", "key": key})).await.map(drop)
     }
 
-    /// Takes a WebP screenshot with the given viewport size.
-    pub async fn picture(&self, width: u32, height: u32) -> anyhow::Result<Vec<u8>> {
-        let size = json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
-        self.ask("Emulation.setDeviceMetricsOverride", size).await?;
-        let taken = self.ask("Page.captureScreenshot", json!({"format": "webp", "quality": 80})).await?;
+    /// Sets the viewport's width and height in CSS pixels, and the device pixels per CSS pixel.
+    pub async fn resize(&self, (width, height): (u32, u32), scale: f64) -> anyhow::Result<()> {
+        let size = json!({"width": width, "height": height, "deviceScaleFactor": scale, "mobile": false});
+        self.ask("Emulation.setScrollbarsHidden", json!({"hidden": true})).await?;
+        self.ask("Emulation.setDeviceMetricsOverride", size).await.map(drop)
+    }
+
+    /// Takes a WebP screenshot of the viewport.
+    pub async fn picture(&self) -> anyhow::Result<Vec<u8>> {
+        let taken = self.ask("Page.captureScreenshot", json!({"format": "webp", "quality": 85})).await?;
         Ok(STANDARD.decode(taken["data"].as_str().context("response has no screenshot data")?)?)
     }
 

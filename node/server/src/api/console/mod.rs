@@ -35,17 +35,17 @@ const HEADERS: [(HeaderName, &str); 5] = [
 
 /// A static file with its content type and `ETag`.
 struct Page {
-    text: &'static str,
+    body: &'static [u8],
     kind: &'static str,
-    /// A hash of `text`.
+    /// A hash of `body`.
     etag: HeaderValue,
 }
 
 static PAGES: LazyLock<HashMap<&str, Page>> = LazyLock::new(|| {
-    let page = |&(name, text): &(&'static str, &'static str)| {
-        let hash = format!("\"{:.32x}\"", Sha256::digest(text.as_bytes()));
+    let page = |&(name, body): &(&'static str, &'static [u8])| {
+        let hash = format!("\"{:.32x}\"", Sha256::digest(body));
         let etag = HeaderValue::from_str(&hash).unwrap_or(HeaderValue::from_static("\"\""));
-        (name, Page { text, kind: kind(name), etag })
+        (name, Page { body, kind: kind(name), etag })
     };
     FILES.iter().map(page).collect()
 });
@@ -57,7 +57,7 @@ pub(crate) fn routes() -> Router {
         .route("/console", get(redirect_to_console))
         .route("/console/", get(async |headers: HeaderMap| file("index.html", &headers)))
         .route(
-            "/console/{name}",
+            "/console/{*name}",
             get(async |Path(name): Path<String>, headers: HeaderMap| file(&name, &headers)),
         )
 }
@@ -76,7 +76,7 @@ fn file(name: &str, request: &HeaderMap) -> Response {
     let is_known = request.get_all(header::IF_NONE_MATCH).iter().any(|etags| names(etags, &page.etag));
     let mut response = match is_known {
         true => (StatusCode::NOT_MODIFIED, HEADERS).into_response(),
-        false => (HEADERS, [(header::CONTENT_TYPE, page.kind)], page.text).into_response(),
+        false => (HEADERS, [(header::CONTENT_TYPE, page.kind)], page.body).into_response(),
     };
     response.headers_mut().insert(header::ETAG, page.etag.clone());
     response
@@ -93,8 +93,9 @@ fn kind(name: &str) -> &'static str {
     match name.rsplit_once('.').map(|(_, extension)| extension) {
         Some("html") => "text/html; charset=utf-8",
         Some("css") => "text/css; charset=utf-8",
-        Some("js") => "text/javascript; charset=utf-8",
+        Some("js" | "mjs") => "text/javascript; charset=utf-8",
         Some("svg") => "image/svg+xml",
+        Some("woff2") => "font/woff2",
         _ => "text/plain; charset=utf-8",
     }
 }
@@ -118,17 +119,39 @@ mod tests {
         routes().oneshot(request.body(Body::empty()).unwrap()).await.unwrap()
     }
 
+    /// Returns the paths of the files below `directory`, each preceded by `prefix`.
+    fn paths(directory: &Path, prefix: &str) -> Vec<String> {
+        let entries = fs::read_dir(directory).unwrap().map(Result::unwrap);
+        let paths = entries.flat_map(|entry| {
+            let path = format!("{prefix}{}", entry.file_name().to_str().unwrap());
+            if entry.path().is_dir() { paths(&entry.path(), &format!("{path}/")) } else { vec![path] }
+        });
+        paths.collect()
+    }
+
     #[test]
     fn every_console_file_is_served() {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../console");
-        let names =
-            fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        // The directory also holds the configuration of the console's linters.
-        let is_served =
-            |name: &String| [".html", ".css", ".js", ".svg"].iter().any(|end| name.ends_with(end));
-        let on_disk: BTreeSet<_> = names.filter(is_served).collect();
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../console");
+        // The directory also holds type declarations and the configuration of the linters.
+        let is_served = |path: &String| {
+            let endings = [".html", ".css", ".js", ".mjs", ".svg", ".woff2", "/LICENSE"];
+            endings.iter().any(|ending| path.ends_with(ending)) && path != "eslint.config.mjs"
+        };
+        let on_disk: BTreeSet<_> = paths(&directory, "").into_iter().filter(is_served).collect();
         let served: BTreeSet<_> = FILES.iter().map(|(name, _)| (*name).to_owned()).collect();
         assert_eq!(on_disk, served, "console directory (left) should match the list in files.rs (right)");
+    }
+
+    #[tokio::test]
+    async fn every_library_is_served_with_its_licence() {
+        let libraries = FILES.iter().filter_map(|(name, _)| name.strip_prefix("vendor/")?.split_once('/'));
+        let libraries: BTreeSet<_> = libraries.map(|(library, _)| library).collect();
+        assert!(!libraries.is_empty());
+        for library in libraries {
+            let response = get_page(&format!("/console/vendor/{library}/LICENSE"), None).await;
+            assert_eq!(response.status(), StatusCode::OK, "{library}");
+            assert_eq!(response.headers()["content-type"], "text/plain; charset=utf-8");
+        }
     }
 
     #[tokio::test]

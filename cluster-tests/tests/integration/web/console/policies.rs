@@ -1,0 +1,128 @@
+//! The policy editor, and its agreement with the CLI on the file format.
+
+use anyhow::{Context, anyhow, ensure};
+use rollcall_cluster_tests::{ClusterPlan, DeviceBuilder};
+use rollcall_server::policy_file;
+use serde_json::{Value, json};
+
+use super::{Fixture, tab::Tab};
+
+const MANUAL: &str = include_str!("../../../../../docs/operating/policies.md");
+
+/// Files beyond the manual's examples, valid and invalid.
+const FILES: &[&str] = &[
+    "[[policies]]\r\ngroup = '*'\r\ndefault_timeout = '1m 500ms'\r\nmax_timeout = '1.5hours'\r\n",
+    r#"{"policies": [{"group": "a\"\u202e", "max_timeout": "2days3us"}]}"#,
+    "[[policies]]\nquotas = { sample_bytes = '1.5 MB', webhooks = 0, policies = '18446744073709551615' }",
+    "[[policies]]\nwebhook = {}\nrules = [{ name = 'b', breaker = { open = false, window = '90s' } }]",
+    "[[policies]]\ngroups = 'sign'",
+    "[[policies]]\ndefault_timeout = 60",
+    "[[policies]]\ndefault_timeout = '60'",
+    "[[policies]]\ndefault_timeout = '5 fortnights'",
+    "[[policies]]\nrules = 5",
+    "[[policies]]\nrules = [{ deny = {}, sample = {} }]",
+    "[[policies]]\nrules = [{ limit.per_second = -1 }]",
+    "[[policies]]\nrules = [{ steer.labels.version = 2 }]",
+    "[[policies]]\nrules = [{ allow = {}, when.callers = [] }]",
+    "[[policies]]\nquotas.webhooks = '1KiB'",
+];
+
+/// Evaluates to the fields of `GroupPolicy`, at any depth, that the editor's schema lacks.
+const MISSING_FIELDS: &str = "(async () => {
+    const { POLICY } = await import('./policy/schema.js');
+    const { schemas } = (await (await fetch('../openapi.json')).json()).components;
+    const missing = (message, fields) => Object.entries(message.properties ?? {}).flatMap(([name, field]) => {
+        const inner = schemas[/schemas\\/(\\w+)/.exec(JSON.stringify(field))?.[1]];
+        return !fields[name] ? [name] : inner ? missing(inner, [fields[name]].flat()[0]) : [];
+    });
+    return missing(schemas.GroupPolicy, POLICY);
+})()";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn editor_reads_and_writes_the_files_of_the_cli() -> anyhow::Result<()> {
+    let Some(fixture) = Fixture::signed_in(ClusterPlan::of(1)).await? else { return Ok(()) };
+    let tab = &fixture.tab;
+    let examples: Vec<&str> =
+        MANUAL.split("<<'END'\n").skip(1).filter_map(|rest| Some(rest.split_once("\nEND\n")?.0)).collect();
+    ensure!(examples.len() >= 2, "the manual should have example files");
+
+    for file in examples.iter().chain(FILES) {
+        let expected = policy_file::read(file);
+        let read = run(tab, "read", "readPolicies", json!(file)).await?;
+        let read = read.and_then(|policies| policy_file::read(&json!({"policies": policies}).to_string()));
+        ensure!(read == expected, "{file}\nconsole: {read:?}\nCLI: {expected:?}");
+        for policy in expected.unwrap_or_default() {
+            let stored = policy_file::to_json(&policy).map_err(|error| anyhow!(error))?;
+            let written = run(tab, "write", "writePolicy", stored).await?.map_err(|error| anyhow!(error))?;
+            let written = written.as_str().context("a policy should be written as a string")?;
+            ensure!(policy_file::read(written) == Ok(vec![policy]), "{file}\nwas written as\n{written}");
+        }
+    }
+    let missing = tab.page.eval(MISSING_FIELDS).await?;
+    ensure!(missing == json!([]), "node/console/policy/schema.js lacks {missing}");
+    fixture.finish().await
+}
+
+/// Calls a function of a module in `policy`, and returns its result or its error message.
+async fn run(
+    tab: &Tab,
+    module: &str,
+    function: &str,
+    argument: Value,
+) -> anyhow::Result<Result<Value, String>> {
+    let script = format!(
+        "import('./policy/{module}.js').then((module) => ({{ value: module.{function}({argument}) }}))
+            .catch((error) => ({{ error: error.message }}))"
+    );
+    let mut result = tab.page.eval(&script).await?;
+    Ok(match result["error"].as_str() {
+        Some(error) => Err(error.to_owned()),
+        None => Ok(result["value"].take()),
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn policy_is_previewed_and_does_not_overwrite_a_concurrent_change() -> anyhow::Result<()> {
+    let Some(fixture) = Fixture::signed_in(ClusterPlan::of(1)).await? else { return Ok(()) };
+    let tab = &fixture.tab;
+    let kiosk = DeviceBuilder::new("kiosk-1", "kiosks").attach(&fixture.cluster.device_urls()).await?;
+    let set_max_timeout = async |timeout: &str| {
+        let request = json!({"policy": {"group": "kiosks", "max_timeout": timeout}});
+        tab.api("RegistryService/SetGroupPolicy", request).await
+    };
+    set_max_timeout("90s").await?;
+
+    tab.go("#/groups/kiosks").await?;
+    tab.click("Policy").await?;
+    let shown = tab.text_of("textarea").await?;
+    ensure!(shown == "[[policies]]\ngroup = \"kiosks\"\nmax_timeout = \"1m 30s\"\n", "{shown}");
+    tab.fill("policy", &shown.replace("max_timeout", "timeout")).await?;
+    tab.click("Preview").await?;
+    tab.wait_for_text("policies[0].timeout is unknown").await?;
+    let edited = shown.replace("1m 30s", "200ms");
+    tab.fill("policy", &edited).await?;
+    tab.click("Preview").await?;
+    tab.wait_for_text(r#"- max_timeout = "1m 30s" + max_timeout = "200ms""#).await?;
+    let stored = tab.api("RegistryService/GetGroupPolicy", json!({"group": "kiosks"})).await?;
+    ensure!(stored["policy"]["max_timeout"] == "90s", "a preview should change nothing: {stored}");
+
+    // Polling notices the other change, and leaves the typed text and the focus alone.
+    set_max_timeout("5s").await?;
+    tab.wait_for_text("Someone changed this policy").await?;
+    ensure!(tab.text_of("textarea:focus").await? == edited, "the typed text should be unchanged");
+    tab.click("Apply").await?;
+    tab.wait_for_text("Nothing was changed").await?;
+    tab.click("Preview").await?;
+    tab.wait_for_text(r#"- max_timeout = "5s" + max_timeout = "200ms""#).await?;
+    tab.click("Apply").await?;
+    tab.wait_for_text("Saved the policy of kiosks").await?;
+
+    tab.click("Call").await?;
+    tab.fill("action", "sleep").await?;
+    tab.fill("payload", "5000").await?;
+    tab.click("Call").await?;
+    tab.wait_for_text("DEADLINE").await?;
+
+    kiosk.shutdown().await;
+    fixture.finish().await
+}

@@ -1,0 +1,104 @@
+// A client for the JSON API of the node that served this page.
+
+const TOKEN_KEY = 'rollcall-token';
+const TIMEOUT_MS = 15_000;
+
+/** The API's base URL, including the path prefix of any proxy. */
+export const ROOT = new URL('..', document.baseURI).href;
+
+/** The services of the methods that are not in `RegistryService`. @type {Record<string, Method[]>} */
+export const SERVICES = {
+  Cluster: ['ExamineNode', 'GetActivity', 'GetCluster', 'ListNodes', 'WhoAmI'],
+  Command: ['CancelCommand', 'CancelCommands', 'CountCommands', 'GetCommand', 'ListCommands', 'SendCommand'],
+  Diagnosis: ['GetCallStatistics', 'ListNamespaces', 'ListProblems'],
+  Event: ['SubscribeEvents'],
+};
+
+export const token = () => sessionStorage.getItem(TOKEN_KEY) ?? '';
+
+/** Stores the token until the tab is closed, and reloads to discard the previous user's data. */
+export function switchToken(text = '') {
+  sessionStorage.setItem(TOKEN_KEY, text);
+  location.reload();
+}
+
+/** A failed request. */
+export class ApiError extends Error {
+  /** @param {Failure} failure @param {number} status the HTTP status, or 0 without a response */
+  constructor(failure, status) {
+    super(failure.message ?? `the node returned HTTP ${status}`);
+    this.failure = failure;
+    this.status = status;
+  }
+
+  /** Whether the node is too old for the method or for a field of the request. */
+  get isUnsupported() {
+    const lacksField = this.status === 400 && this.message.includes('unrecognized field name');
+    return lacksField || this.failure.code === 'unimplemented' || (this.status === 404 && !this.failure.reason);
+  }
+}
+
+/**
+ * Posts `body`, and throws an `ApiError` unless the response is successful.
+ * @param {string} path
+ * @param {{ body: string, type?: string, signal?: AbortSignal, bearer?: string }} request
+ */
+export async function post(path, { body, type = 'application/json', signal, bearer = token() }) {
+  const headers = { 'content-type': type, ...(bearer && { authorization: `Bearer ${bearer}` }) };
+  const response = await fetch(ROOT + path, { method: 'POST', headers, body, signal }).catch((error) => {
+    throw signal?.reason?.name === 'AbortError' ? error : new ApiError({ message: 'the node is not responding' }, 0);
+  });
+  if (response.ok) return response;
+  throw new ApiError(await response.json().catch(() => ({})), response.status);
+}
+
+/** @param {Method} method */
+function pathOf(method) {
+  const service = Object.keys(SERVICES).find((name) => SERVICES[name].includes(method)) ?? 'Registry';
+  return `rollcall.v1.${service}Service/${method}`;
+}
+
+/**
+ * Calls a unary method.
+ * @template {Method} M
+ * @param {M} method
+ * @param {object} [request]
+ * @param {{ signal?: AbortSignal, bearer?: string }} [options]
+ * @returns {Promise<Responses[M]>}
+ */
+export async function rpc(method, request = {}, { signal, bearer } = {}) {
+  const timeout = AbortSignal.timeout(TIMEOUT_MS);
+  const body = JSON.stringify(request);
+  const response = await post(pathOf(method), {
+    body,
+    bearer,
+    signal: signal ? AbortSignal.any([signal, timeout]) : timeout,
+  });
+  return response.json().catch(() => {
+    throw new ApiError(
+      { message: 'the response is incomplete or is not JSON; check any proxy in front of the node' }, 0,
+    );
+  });
+}
+
+/**
+ * Calls a streaming method, and yields its messages in batches as they arrive.
+ * @template {Method} M
+ * @param {M} method
+ * @param {object} request
+ * @param {AbortSignal} signal
+ * @returns {AsyncGenerator<Responses[M][]>}
+ */
+export async function* stream(method, request, signal) {
+  const response = await post(pathOf(method), { body: JSON.stringify(request), signal });
+  const reader = /** @type {ReadableStream} */ (response.body).pipeThrough(new TextDecoderStream()).getReader();
+  let partial = '';
+  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+    const lines = (partial + chunk.value).split('\n');
+    partial = lines.pop() ?? '';
+    const messages = lines.map((line) => JSON.parse(line));
+    yield messages.filter((message) => !message.error);
+    const failure = messages.at(-1)?.error;
+    if (failure) throw new ApiError(failure, response.status);
+  }
+}

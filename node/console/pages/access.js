@@ -1,0 +1,69 @@
+// The user's identity and permissions, recently refused credentials, and third-party licences.
+import { problems } from '../core/cluster.js';
+import { capitalize, count } from '../core/format.js';
+import { me } from '../core/identity.js';
+import { html } from '../core/view.js';
+import { badge, callout, card, empty, facts, moment, pageHeader, tag } from '../ui/layout.js';
+import { areRefusals } from '../ui/problems.js';
+import { table } from '../ui/table.js';
+import { tokenForm } from './sign-in.js';
+
+/** The name and the directory in `vendor` of each library. */
+const LIBRARIES = { Preact: 'preact', htm: 'htm', uPlot: 'uplot', 'smol-toml': 'smol-toml', Inter: 'inter' };
+
+/** @param {keyof Permission} name @param {string} title @returns {Column<Permission>} */
+const column = (name, title) => ({ title, class: 'wrap', cell: (rule) => rule[name]?.map((value) => tag(value)) });
+
+/** The senders whose credentials were refused. Only users who may read the whole cluster get them. */
+function refusals() {
+  const rows = (problems.value?.problems ?? []).filter(areRefusals).flatMap(({ detail, count, callers, nodes }) =>
+    (callers ?? [{ name: 'Unknown', count }]).map((caller) => ({ ...caller, detail, nodes })));
+  return rows.length > 0 && card(
+    { title: 'Refused credentials', note: 'last 5 min; the nodes’ audit logs have each request' },
+    table(rows, (row) => `${row.detail} ${row.name}`, [
+      { title: 'Sender', class: 'subject', cell: (row) => row.name },
+      { title: 'Reason', cell: (row) => badge('bad', capitalize(row.detail)) },
+      { title: 'Nodes', class: 'wide', cell: (row) => row.nodes?.map(({ name }) => tag(name)) },
+      { title: 'Requests', class: 'number', cell: (row) => count(row.count) },
+    ]),
+  );
+}
+
+/** @type {Page} */
+export function accessPage() {
+  const form = tokenForm('Use this token');
+  const rules = me.rules ?? [];
+  return () => html`
+    ${pageHeader({ title: me.open ? 'Access control is off' : `You are ${me.name}` })}
+    ${me.open && callout(
+      'warn',
+      'This node has no access rules',
+      'Anyone who can reach it has full access. Add rules before you expose it to a network.',
+    )}
+    ${refusals()}
+    <div class="grid two">
+      ${card({ title: 'Identity' }, facts({
+        Name: me.name,
+        Credential: me.credential,
+        Expires: moment(me.expire_time),
+        Roles: me.roles?.map((role) => tag(role)),
+        Node: me.node,
+        Cluster: me.cluster_id && html`<code>${me.cluster_id}</code>`,
+      }))}
+      ${card({ title: 'Use another token' }, form())}
+    </div>
+    ${!me.open && card({ title: 'Permissions' }, rules.length
+      ? table(rules, (rule) => rules.indexOf(rule), [
+        column('may', 'May'),
+        column('namespaces', 'Namespaces'),
+        column('groups', 'Groups'),
+        column('actions', 'Actions'),
+        column('devices', 'Devices'),
+      ])
+      : empty('lock', 'You have no permissions', 'Ask an administrator for a role.'))}
+    <p class="licences soft">
+      Third-party licences:
+      ${Object.entries(LIBRARIES).map(([name, directory]) =>
+        html`<a href="vendor/${directory}/LICENSE" target="_blank">${name}</a>`)}
+    </p>`;
+}

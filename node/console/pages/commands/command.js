@@ -1,0 +1,68 @@
+// One device command, with its payload and its result.
+import { rpc } from '../../core/api.js';
+import { can, may } from '../../core/identity.js';
+import { poll } from '../../core/poll.js';
+import { link } from '../../core/router.js';
+import { html } from '../../core/view.js';
+import { openDialog } from '../../ui/dialog.js';
+import { callout, card, facts, loaded, moment, pageHeader, tag } from '../../ui/layout.js';
+import { deviceHref, groupHref, policyHref } from '../../ui/links.js';
+import { payloadBlock } from '../../ui/payload.js';
+import { failureReason } from '../../ui/statistics.js';
+import { isOpen, stateBadge } from './states.js';
+
+/** @type {Page} */
+export function commandPage(signal, id) {
+  const polled = poll(signal, 'GetCommand', () => ({ command_id: id }));
+  const cancel = () => openDialog({
+    title: 'Cancel this command?',
+    body: () => html`<p>It is never sent again. If it is running, its handler is stopped.</p>`,
+    action: 'Cancel command',
+    isDestructive: true,
+    async submit() {
+      await rpc('CancelCommand', { command_id: id });
+      await polled.refresh();
+      return 'Cancelled the command';
+    },
+  });
+
+  return () => {
+    const command = polled.value?.command;
+    const isCancellable = command && isOpen(command) && can('CancelCommand')
+      && may('invoke', [command.group], command.action);
+    return html`
+      ${pageHeader({
+        title: `Command ${id}`,
+        parent: 'commands',
+        status: command && stateBadge(command),
+        actions: isCancellable && html`<button onClick=${cancel}>Cancel</button>`,
+      })}
+      ${loaded(polled, details)}`;
+  };
+}
+
+/** @param {Responses['GetCommand']} response */
+function details(response) {
+  const { command } = response;
+  const { group, failure, held_by: rule } = command;
+  return html`
+    <div class="grid two top">
+      ${card({ title: 'Details' }, facts({
+        Device: html`<a href=${deviceHref(command.device_id)}>${command.device_id}</a>`,
+        Group: tag(group, groupHref(group)),
+        Action: command.action,
+        Key: tag(command.key, link(['commands'], { group, key: command.key })),
+        'Held by': rule && tag(`rule ${rule}`, policyHref(group, { rule })),
+        Attempts: `${command.attempts ?? 0} of ${command.max_attempts}`,
+        Created: moment(command.create_time),
+        Sent: moment(command.send_time),
+        Started: moment(command.start_time),
+        Ended: moment(command.end_time),
+        Expires: isOpen(command) && moment(command.expire_time),
+      }))}
+      ${card({ title: 'Payload and result' },
+        payloadBlock('Payload', response),
+        command.response && payloadBlock('Reply', command.response),
+        failure && callout('bad', failureReason(failure, group), failure.message))}
+    </div>`;
+}

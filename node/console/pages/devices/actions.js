@@ -1,0 +1,163 @@
+// The changes that an administrator can make to devices, and the dialog that applies one to any
+// number of devices.
+import { ApiError, rpc } from '../../core/api.js';
+import { count, plural } from '../../core/format.js';
+import { namespace } from '../../core/router.js';
+import { parseLabels, parseNames } from '../../core/search.js';
+import { html } from '../../core/view.js';
+import { openDialog } from '../../ui/dialog.js';
+import { field } from '../../ui/forms.js';
+import { callout } from '../../ui/layout.js';
+
+/** Leaves two of the browser's six connections to a host for polling. */
+const CONCURRENCY = 4;
+const RATE_LIMIT_RETRIES = 5;
+const SHOWN_NAMES = 5;
+
+/**
+ * @typedef {object} Action
+ * @property {string} done the past tense
+ * @property {string} effect
+ * @property {boolean} [isDestructive]
+ * @property {() => View} [fields]
+ * @property {(fields: Record<string, string>) => (key: Key, device: Target) => Promise<unknown>} prepare
+ *   Validates the fields before any device is changed.
+ *
+ * @typedef {{ namespace: string, device_id: string }} Key
+ * @typedef {Pick<Device, 'device_id' | 'session'>} Target
+ */
+
+const setEnabled = (enabled = false) => () => (/** @type {Key} */ key) =>
+  rpc('UpdateDevice', { ...key, enabled, update_mask: 'enabled' });
+
+/** @satisfies {Record<string, Action>} */
+export const ACTIONS = {
+  Disconnect: {
+    done: 'Disconnected',
+    effect: 'The session ends, and calls in flight fail. A running agent reconnects.',
+    prepare: () => async (key, device) =>
+      device.session && rpc('DisconnectDevice', { ...key, epoch: device.session.epoch }),
+  },
+  Label: {
+    done: 'Labelled',
+    effect: 'Assigned labels override the labels that a device reports. Only assigned labels can be removed.',
+    fields: () => html`
+      ${field('Set', { name: 'set', placeholder: 'site=hz1 floor=2' })}
+      ${field('Remove', { name: 'remove', placeholder: 'canary' })}`,
+    prepare(fields) {
+      const added = parseLabels(fields.set);
+      const removed = parseNames(fields.remove);
+      if (!Object.keys(added).length && !removed.length) throw new Error('enter a label to set or to remove');
+      return async (key) => {
+        const { device } = await rpc('GetDevice', { ...key, consistency: 'CONSISTENCY_LINEARIZABLE' });
+        const assigned = device.assigned?.labels ?? {};
+        const reported = removed.find((name) =>
+          Object.hasOwn(device.labels ?? {}, name) && !Object.hasOwn(assigned, name));
+        if (reported) throw new Error(`the device itself reports the label ${reported}, so it can only be overridden`);
+        const kept = Object.fromEntries(Object.entries(assigned).filter(([name]) => !removed.includes(name)));
+        return rpc('UpdateDevice', { ...key, etag: device.etag, labels: { ...kept, ...added }, update_mask: 'labels' });
+      };
+    },
+  },
+  Enable: {
+    done: 'Enabled',
+    effect: 'An enabled device may attach again. A running agent does so within a minute.',
+    prepare: setEnabled(true),
+  },
+  Disable: {
+    done: 'Disabled',
+    effect: 'A disabled device is disconnected, and can neither attach nor be called until you enable it.',
+    isDestructive: true,
+    prepare: setEnabled(false),
+  },
+  Delete: {
+    done: 'Deleted',
+    effect: 'The record is deleted and the session ends. '
+      + 'This does not block a device: if it may attach again, it gets a new record.',
+    isDestructive: true,
+    prepare: () => (key) => rpc('DeleteDevice', key),
+  },
+};
+
+/**
+ * Repeats a request that the node refused because of a rate limit.
+ * @param {() => Promise<unknown>} request
+ */
+async function patiently(request) {
+  for (let retries = 0; ; retries++) {
+    try {
+      return await request();
+    } catch (error) {
+      if (!(error instanceof ApiError) || error.status !== 429 || retries === RATE_LIMIT_RETRIES) throw error;
+      await new Promise((resolve) => setTimeout(resolve, 1_000));
+    }
+  }
+}
+
+/**
+ * Asks for confirmation, and then applies an action to each device, showing the progress.
+ * @param {keyof typeof ACTIONS} name
+ * @param {Target[]} devices
+ * @param {(changed: Target[]) => unknown} onEnd also called if some devices failed or the user stopped
+ */
+export function confirmAction(name, devices, onEnd) {
+  /** @type {Action} */
+  const { done, effect, isDestructive, fields, prepare } = ACTIONS[name];
+  // The URL may change while requests are still being sent.
+  const where = namespace();
+  const subject = devices.length === 1 ? devices[0].device_id : plural(devices.length, 'device');
+  const names = devices.slice(0, SHOWN_NAMES).map((device) => device.device_id).join(', ');
+  /** @type {number | undefined} */
+  let finished;
+
+  /** @param {Record<string, string>} values @param {AbortSignal} signal */
+  async function submit(values, signal) {
+    const apply = prepare(values);
+    /** @type {Target[]} */
+    const changed = [];
+    /** @type {string[]} */
+    const failures = [];
+    const queue = devices.values();
+    finished = 0;
+    await Promise.all(Array.from({ length: CONCURRENCY }, async () => {
+      for (const device of queue) {
+        if (signal.aborted) return;
+        const key = { namespace: where, device_id: device.device_id };
+        await patiently(() => apply(key, device)).then(() => changed.push(device), (error) =>
+          failures.push(`${device.device_id}: ${error.message}`));
+        finished = changed.length + failures.length;
+      }
+    }));
+    finished = undefined;
+    if (devices.length === 1 && failures.length) throw new Error(failures[0]);
+    await onEnd(changed);
+    const partial = `${done} ${count(changed.length)} of ${subject}`;
+    if (!failures.length) return changed.length === devices.length ? `${done} ${subject}` : `Stopped. ${partial}`;
+    openDialog({
+      title: partial,
+      body: () => html`
+        ${callout(
+          'bad', `${plural(failures.length, 'device')} failed`, 'They remain selected, so that you can try again.',
+        )}
+        <pre>${failures.slice(0, 100).join('\n')}</pre>`,
+    });
+    return '';
+  }
+
+  openDialog({
+    title: `${name} ${subject}?`,
+    body: () => html`
+      <p>${effect}</p>
+      ${devices.length > 1 && html`<p class="soft">${names}${devices.length > SHOWN_NAMES
+        && ` and ${count(devices.length - SHOWN_NAMES)} more`}</p>`}
+      ${fields?.()}
+      ${devices.length > 1 && finished !== undefined && html`
+        <label class="field">
+          <progress max=${devices.length} value=${finished} />
+          <small>${count(finished)} of ${subject}</small>
+        </label>`}`,
+    action: name,
+    isDestructive,
+    submit,
+  });
+}

@@ -1,0 +1,184 @@
+// The device list. The node filters, sorts and counts, so the page holds only the visible rows.
+import { ApiError, rpc } from '../../core/api.js';
+import { deviceUrl } from '../../core/cluster.js';
+import { capitalize, count, enumName, plural, shellWord } from '../../core/format.js';
+import { can, may } from '../../core/identity.js';
+import { pollWith } from '../../core/poll.js';
+import { link, namespace, param, withParams } from '../../core/router.js';
+import { parseSearch } from '../../core/search.js';
+import { html } from '../../core/view.js';
+import { copyable, filterField } from '../../ui/forms.js';
+import { HEALTH, healthBadge, healthCounts, healthOf, healthValue } from '../../ui/health.js';
+import { callout, card, empty, groupChooser, loaded, missingNodes, moment, pageHeader, tag } from '../../ui/layout.js';
+import { deviceHref, groupDevicesHref, groupHref, labelHref } from '../../ui/links.js';
+import { pager, sortOrder, table } from '../../ui/table.js';
+import { Selection } from './selection.js';
+
+const PAGE_SIZE = 50;
+const INTERVAL_MS = 3_000;
+const SHOWN_TAGS = 2;
+
+/** The `DeviceOrder` for each value of the `sort` parameter. @type {Record<string, string>} */
+const ORDERS = {
+  health: 'DEVICE_ORDER_HEALTH',
+  seen: 'DEVICE_ORDER_LAST_SEEN',
+  node: 'DEVICE_ORDER_NODE',
+  address: 'DEVICE_ORDER_ADDRESS',
+};
+
+const chosenStates = () => param('health').split(',').filter(Boolean);
+
+/** The URL's filters, as fields of `ListDevicesRequest`. */
+const filters = () => ({
+  namespace: namespace(),
+  ...parseSearch(param('q')),
+  connected_only: param('state') === 'Connected',
+  disconnected_only: param('state') === 'Gone' || undefined,
+  health: chosenStates().map(healthValue),
+});
+
+/**
+ * Lists devices. An older node lists them by ID and without their health.
+ * @param {ReturnType<typeof filters>} request
+ * @param {AbortSignal} signal
+ */
+async function listDevices(request, signal) {
+  try {
+    return await rpc('ListDevices', request, { signal });
+  } catch (error) {
+    if (!(error instanceof ApiError && error.isUnsupported) || request.health.length) throw error;
+    const newerFields = { health: undefined, order: undefined, descending: undefined, with_counts: undefined };
+    return rpc('ListDevices', { ...request, ...newerFields }, { signal });
+  }
+}
+
+/** @type {Page} */
+export function devicesPage(signal) {
+  const isAllowed = () => may('read', [filters().group ?? '']);
+  const unknownState = () => chosenStates().find((state) => !Object.hasOwn(HEALTH, state));
+  const list = pollWith(signal, () => isAllowed() && !unknownState() && {
+    ...filters(),
+    order: ORDERS[sortOrder().by],
+    descending: sortOrder().isDescending,
+    with_counts: true,
+    page_size: PAGE_SIZE,
+    page_token: param('page'),
+  }, listDevices, INTERVAL_MS);
+  const selection = new Selection(filters, list.refresh);
+
+  const content = () => {
+    if (!isAllowed()) return groupChooser('read', (group) => groupDevicesHref(group));
+    if (unknownState()) return empty('search', `${unknownState()} is not a health state`, showAll());
+    return loaded(list, (value) => rows(value, selection));
+  };
+  return () => html`
+    ${pageHeader({
+      title: 'Devices',
+      summary: list.value?.total_size
+        ? `${plural(list.value.total_size, isFiltered() ? 'matching device' : 'device')}`
+        : '\u00a0',
+    })}
+    <div class="toolbar">
+      ${filterField('q', {
+        label: 'Search',
+        placeholder: 'Search by ID, group:sign, node:n1 or site=hz1',
+        isSearch: true,
+      })}
+      ${healthFilter(list.value)}
+    </div>
+    ${missingNodes(list.value)}
+    ${card({}, content())}
+    ${selection.toolbar(list.value)}`;
+}
+
+const isFiltered = () => Boolean(param('q') || param('state') || param('health'));
+const showAll = () => html`<a href=${link(['devices'])}>Show all devices</a>`;
+
+/** One link for each state, with its count. @param {DeviceList} [list] */
+function healthFilter(list = {}) {
+  const counts = healthCounts(list);
+  const chosen = chosenStates();
+  const connection = { Connected: 'Connected', Gone: 'Disconnected' }[param('state')];
+  const chip = (state = '') => html`
+    <a href=${withParams({ health: chosen.join() === state ? '' : state })}
+      aria-current=${chosen.includes(state)} title=${HEALTH[state]}>
+      <i class="dot ${state}" />${capitalize(state)}${list.health_counts && html`<b>${count(counts.get(state))}</b>`}
+    </a>`;
+  return html`
+    <nav class="chips" aria-label="Health">
+      <a href=${withParams({ health: '', state: '' })} aria-current=${!chosen.length && !connection}>All</a>
+      ${connection && html`<a href=${withParams({ state: '' })} aria-current="true">${connection}</a>`}
+      ${Object.keys(HEALTH).map(chip)}
+    </nav>`;
+}
+
+/** @param {View[]} tags */
+const firstTags = (tags) =>
+  [tags.slice(0, SHOWN_TAGS), tags.length > SHOWN_TAGS && html`<span class="soft">+${tags.length - SHOWN_TAGS}</span>`];
+
+/** @param {DeviceList} list @param {Selection} selection */
+function rows({ devices = [], total_size: total, next_page_token: next }, selection) {
+  if (!devices.length) {
+    if (param('page')) {
+      return empty('search', 'No more devices', html`<a href=${withParams({})}>Go to the first page</a>`);
+    }
+    return isFiltered() ? empty('search', 'No matching devices', showAll()) : attachHint();
+  }
+  // A node that does not count also ignores the health filter and the order.
+  if (!total && chosenStates().length) return empty('info', 'This node is too old to filter by health', showAll());
+  return html`
+    ${!total && callout('info', 'This node is too old to report health, sort or count')}
+    ${table(devices, (device) => device.device_id, [
+      can('UpdateDevice') && selection.column(devices),
+      {
+        title: 'Device',
+        sort: 'id',
+        class: 'subject',
+        cell: ({ device_id: id }) => html`<a class="row" href=${deviceHref(id)} title=${id}>${id}</a>`,
+      },
+      {
+        title: 'Health',
+        sort: 'health',
+        cell: (device) => html`${healthBadge(healthOf(device))}
+          ${healthOf(device) === 'offline' && device.disconnect_reason
+            && html`<span class="soft wide"> · ${enumName(device.disconnect_reason, 'DISCONNECT_REASON_')}</span>`}`,
+      },
+      {
+        title: 'Groups',
+        class: 'wide',
+        cell: ({ groups = [] }) => firstTags(groups.map((group) => tag(group, groupHref(group)))),
+      },
+      {
+        title: 'Labels',
+        class: 'wide',
+        cell: ({ labels = {} }) =>
+          firstTags(Object.entries(labels).sort().map(([key, value]) => tag(`${key}=${value}`, labelHref(key, value)))),
+      },
+      {
+        title: 'Node',
+        sort: 'node',
+        class: 'wide',
+        cell: ({ session }) => session && html`<a href=${link(['nodes', session.node])}>${session.node}</a>`,
+      },
+      {
+        title: 'Address',
+        sort: 'address',
+        class: 'wide soft',
+        cell: (device) => html`<code>${device.remote_addr}</code>`,
+      },
+      {
+        title: 'Last seen',
+        sort: 'seen',
+        class: 'soft time',
+        cell: (device) => moment(device.last_seen_time ?? device.disconnect_time),
+      },
+    ], 'id')}
+    ${pager({ shown: devices.length, next, total: total ? Number(total) : undefined })}`;
+}
+
+export const attachHint = () =>
+  empty('devices', 'No devices yet', 'Attach one, and it appears here:',
+    copyable(
+      `rollcall-agent --server ${deviceUrl()} \\\n  ${namespace() && `--namespace ${shellWord(namespace())} `}`
+        + '--device-id phone-1 --group sign --action echo=echo',
+    ));

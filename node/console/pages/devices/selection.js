@@ -1,0 +1,105 @@
+// The devices that are selected for a bulk action. The selection is a fixed set of IDs, which
+// persists across pages and searches, so an action never applies to devices that match only later.
+import { rpc } from '../../core/api.js';
+import { capitalize, count } from '../../core/format.js';
+import { html, redraw } from '../../core/view.js';
+import { openDialog } from '../../ui/dialog.js';
+import { callout } from '../../ui/layout.js';
+import { ACTIONS, confirmAction } from './actions.js';
+
+/** Each device takes one request, so larger changes belong in the CLI. */
+const MAX_SELECTED = 25_000;
+
+export class Selection {
+  /** @type {Map<string, import('./actions.js').Target>} */
+  #devices = new Map();
+  #isLoading = false;
+  #filters;
+  #onChange;
+
+  /**
+   * @param {() => object} filters the list's current filters
+   * @param {() => unknown} onChange called after an action
+   */
+  constructor(filters, onChange) {
+    this.#filters = filters;
+    this.#onChange = onChange;
+  }
+
+  /** The column of checkboxes. @param {Device[]} visible @returns {Column<Device>} */
+  column(visible) {
+    const checkbox = (label = '', /** @type {Device[]} */ devices) => html`
+      <label class="check">
+        <input type="checkbox" aria-label=${label} checked=${devices.every((device) =>
+          this.#devices.has(device.device_id))}
+          onClick=${(/** @type {FieldEvent} */ event) => this.#set(devices, event.currentTarget.checked)} />
+      </label>`;
+    return {
+      title: checkbox('Select all on this page', visible),
+      class: 'tight',
+      cell: (device) => checkbox(`Select ${device.device_id}`, [device]),
+    };
+  }
+
+  /** The bar of actions, if any device is selected. @param {DeviceList} [list] */
+  toolbar({ devices = [], total_size: total = '0' } = {}) {
+    if (!this.#devices.size) return null;
+    const isPageSelected = devices.every((device) => this.#devices.has(device.device_id));
+    const names = /** @type {(keyof typeof ACTIONS)[]} */ (Object.keys(ACTIONS));
+    const act = (/** @type {keyof typeof ACTIONS} */ name) => confirmAction(name, [...this.#devices.values()], (changed) => {
+      this.#set(changed, false);
+      return this.#onChange();
+    });
+    return html`
+      <div class="bulk" role="toolbar" aria-label="Bulk actions">
+        <b>${count(this.#devices.size)} selected</b>
+        ${isPageSelected && Number(total) > this.#devices.size && html`
+          <button class="plain" disabled=${this.#isLoading} onClick=${() => this.#selectMatching(Number(total))}>
+            Select all ${count(total)}
+          </button>`}
+        <button class="plain" onClick=${() => this.#devices.clear()}>Clear</button>
+        <span class="actions">${names.map((name) =>
+          html`<button disabled=${this.#isLoading} onClick=${() => act(name)}>${name}</button>`)}</span>
+      </div>`;
+  }
+
+  /** @param {import('./actions.js').Target[]} devices @param {boolean} isSelected */
+  #set(devices, isSelected) {
+    for (const { device_id: id, session } of devices) {
+      if (isSelected) this.#devices.set(id, { device_id: id, session });
+      else this.#devices.delete(id);
+    }
+  }
+
+  /** Replaces the selection with all devices that match the filters. @param {number} total */
+  async #selectMatching(total) {
+    const filters = this.#filters();
+    /** @type {Device[]} */
+    const matching = [];
+    this.#isLoading = true;
+    try {
+      let token = '';
+      do {
+        if (Math.max(total, matching.length) > MAX_SELECTED) {
+          throw new Error(
+            `at most ${count(MAX_SELECTED)} devices can be selected: narrow the search, or use the CLI with a selector`,
+          );
+        }
+        const page = await rpc('ListDevices', { ...filters, with_counts: true, page_size: 1_000, page_token: token });
+        // Behind a load balancer, any page may come from an older node, which ignores `health`.
+        if (page.devices && !page.total_size) throw new Error('a node that is too old to apply the filters responded');
+        matching.push(...(page.devices ?? []));
+        token = page.next_page_token ?? '';
+      } while (token);
+      this.#devices.clear();
+      this.#set(matching, true);
+    } catch (error) {
+      openDialog({
+        title: 'Cannot select all devices',
+        body: () => callout('bad', capitalize(/** @type {Error} */ (error).message)),
+      });
+    }
+    this.#isLoading = false;
+    redraw();
+  }
+}

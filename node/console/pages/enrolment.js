@@ -1,0 +1,140 @@
+// Enrolled devices and unused enrolment tokens, and the cluster's registration mode.
+import { rpc } from '../core/api.js';
+import { deviceUrl } from '../core/cluster.js';
+import { seconds, shellWord, span } from '../core/format.js';
+import { can, may, me } from '../core/identity.js';
+import { SLOW_INTERVAL_MS, poll } from '../core/poll.js';
+import { namespace, param } from '../core/router.js';
+import { parseNames } from '../core/search.js';
+import { html } from '../core/view.js';
+import { readDuration } from '../policy/units.js';
+import { openDialog } from '../ui/dialog.js';
+import { copyable, field } from '../ui/forms.js';
+import { icon } from '../ui/icons.js';
+import { badge, callout, card, empty, facts, loaded, moment, pageHeader, tag } from '../ui/layout.js';
+import { deviceHref } from '../ui/links.js';
+import { groupSuggestions } from '../ui/suggestions.js';
+import { pager, table } from '../ui/table.js';
+
+/** @type {Page} */
+export function enrolmentPage(signal) {
+  const list = poll(signal, 'ListEnrolments', () => ({
+    namespace: namespace(),
+    page_size: 50,
+    page_token: param('page'),
+  }));
+  const registry = poll(signal, 'GetRegistryPolicy', undefined, SLOW_INTERVAL_MS);
+  const suggestions = groupSuggestions(signal, 'administer');
+
+  const invite = () => openDialog({
+    title: 'Create an enrolment token',
+    body: () => html`
+      ${field(
+        'Device ID',
+        { name: 'device_id', required: true },
+        'An exact ID, whose existing key is replaced, or a prefix such as phone-*',
+      )}
+      ${field(
+        'Groups',
+        { name: 'groups', required: true, suggestions: suggestions.groups() },
+        'The groups that the device may join, separated by spaces',
+      )}
+      ${field('Valid for', { name: 'ttl', defaultValue: '1day', required: true })}`,
+    action: 'Create token',
+    async submit(fields) {
+      const ttl = readDuration(fields.ttl);
+      if (!ttl) throw new Error(`the validity must be a duration such as 1h or 7days, not ${fields.ttl}`);
+      showToken(
+        await rpc('InviteDevice', {
+          namespace: namespace(),
+          device_id: fields.device_id.trim(),
+          groups: parseNames(fields.groups),
+          ttl,
+        }),
+      );
+      list.refresh();
+    },
+  });
+
+  const revoke = (/** @type {Enrolment} */ { device_id: id, token_id: tokenId, enrol_time: enrolled }) => openDialog({
+    title: `Revoke the ${enrolled ? 'key' : 'token'} of ${id}?`,
+    body: () => html`<p>${enrolled
+      ? 'The device’s session ends, and it needs a new token to enrol again.'
+      : 'No device can enrol with this token afterwards.'}</p>`,
+    action: 'Revoke',
+    isDestructive: true,
+    async submit() {
+      await rpc('RevokeEnrolment', {
+        namespace: namespace(),
+        ...(enrolled ? { device_id: id } : { token_id: tokenId }),
+      });
+      await list.refresh();
+      return `Revoked the ${enrolled ? 'key' : 'token'} of ${id}`;
+    },
+  });
+
+  const rows = (/** @type {Responses['ListEnrolments']} */ { enrolments, next_page_token: next }) =>
+    !enrolments ? empty('enrolment', 'No enrolled devices or unused tokens') : html`
+      ${table(enrolments, (one) => `${one.device_id} ${one.token_id}`, [
+        {
+          title: 'Device',
+          class: 'subject',
+          cell: ({ device_id: id, enrol_time: time }) =>
+            (time ? html`<a class="row" href=${deviceHref(id)}>${id}</a>` : id),
+        },
+        { title: 'State', cell: (one) => (one.enrol_time ? badge('good', 'Enrolled') : badge('info', 'Token unused')) },
+        { title: 'Groups', class: 'wide', cell: (one) => one.groups?.map((group) => tag(group)) },
+        { title: 'Token ID', class: 'wide soft', cell: (one) => html`<code>${one.token_id}</code>` },
+        {
+          title: 'Time',
+          class: 'wide soft',
+          cell: (one) => html`${one.enrol_time ? 'enrolled' : 'expires'} ${moment(one.enrol_time ?? one.expire_time)}`,
+        },
+        can('RevokeEnrolment') && {
+          title: '',
+          class: 'number',
+          cell: (one) => may('administer', one.groups)
+            && html`<button class="small" onClick=${() => revoke(one)}>Revoke</button>`,
+        },
+      ])}
+      ${pager({ shown: enrolments.length, next })}`;
+
+  return () => html`
+    ${pageHeader({
+      title: 'Enrolment',
+      summary: 'A device exchanges a single-use token for a key of its own, so it needs no long-lived secret.',
+      actions: can('InviteDevice') && html`<button class="primary" onClick=${invite}>${icon('plus')}New token</button>`,
+    })}
+    ${me.open && callout('info', 'This node has no access rules', 'Devices can attach without enrolling.')}
+    ${card({}, loaded(list, rows))}
+    ${card({ title: 'Registration', note: 'for the whole cluster' }, loaded(registry, ({ policy }) => facts({
+      'May attach': policy.registration === 'REGISTRATION_MODE_KNOWN'
+        ? 'Only devices with a record or an enrolled key'
+        : 'Any device that the access rules allow',
+      'Unused records': policy.registration === 'REGISTRATION_MODE_KNOWN'
+        ? 'Never expire'
+        : `Expire after ${span(seconds(policy.record_ttl))}`,
+      'To change': html`<code>rollcall devices policy</code>`,
+    })))}`;
+}
+
+/** @param {Responses['InviteDevice']} invitation */
+function showToken({ token, enrolment: { device_id: id, groups = [] } }) {
+  const example = (pattern = '') => shellWord(pattern.replace(/\*$/, '1'));
+  const flags = [
+    `--server ${deviceUrl()}`,
+    `${namespace() && `--namespace ${shellWord(namespace())} `}--device-id ${example(id)} ${groups.map(
+      (group) => `--group ${example(group)}`,
+    ).join(' ')}`,
+    '--key-dir keys --enrol-token-file enrol.token',
+    '--action echo=echo',
+  ];
+  openDialog({
+    title: `Enrolment token for ${id}`,
+    body: () => html`
+      ${callout('warn', 'Copy the token now', 'It cannot be shown again.')}
+      ${copyable(token)}
+      <p>Save it as <code>enrol.token</code> on the device, and start the agent:</p>
+      ${copyable(`rollcall-agent ${flags.join(' \\\n  ')}`)}`,
+  });
+}

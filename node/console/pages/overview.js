@@ -1,0 +1,139 @@
+// The overview: whether anything is wrong, and where.
+import { cluster, nodes, problems } from '../core/cluster.js';
+import { capitalize, count, plural } from '../core/format.js';
+import { may } from '../core/identity.js';
+import { poll } from '../core/poll.js';
+import { link, namespace } from '../core/router.js';
+import { html } from '../core/view.js';
+import { activityCharts } from '../ui/activity.js';
+import { UNHEALTHY, healthBadge, healthCounts, healthDistribution, healthOf, healthValue } from '../ui/health.js';
+import { icon } from '../ui/icons.js';
+import { callout, card, empty, groupChooser, loaded, missingNodes, moment, moreLink } from '../ui/layout.js';
+import { deviceHref, groupHref } from '../ui/links.js';
+import { kindOf, problemList } from '../ui/problems.js';
+import { breakdown } from '../ui/statistics.js';
+import { table } from '../ui/table.js';
+import { attachHint } from './devices/list.js';
+import { faultTolerance, nodeTable } from './nodes.js';
+
+const TOP_ROWS = 5;
+/** More problems than this are shown on request. */
+const FIRST_PROBLEMS = 6;
+
+/** @type {Page} */
+export function overviewPage(signal) {
+  const isReader = may('read');
+  const activity = poll(signal, 'GetActivity');
+  const statistics = poll(signal, 'GetCallStatistics', () => isReader && { namespace: namespace(), limit: TOP_ROWS });
+  const unhealthy = poll(signal, 'ListDevices', () =>
+    isReader && { namespace: namespace(), health: UNHEALTHY.map(healthValue), with_counts: true, page_size: TOP_ROWS });
+  let showsAll = false;
+
+  const callsHref = (/** @type {Params} */ filters) => link(['calls'], filters);
+  const top = (title = '', /** @type {Breakdown} */ kind, filters = {}) =>
+    card(
+      { title, note: 'last 5 min', action: moreLink(callsHref(filters)) },
+      loaded(statistics, (value) => breakdown(value, kind, callsHref)),
+    );
+
+  return () => {
+    const all = problems.value?.problems ?? [];
+    const shown = showsAll ? all : all.slice(0, FIRST_PROBLEMS);
+    return html`
+      ${verdict()}
+      ${cluster.value && !cluster.value.ready
+        && callout('warn', `${cluster.value.node} is not ready`, cluster.value.readiness)}
+      ${missingNodes(problems.value)}
+      ${all.length > 0 && card({}, problemList(shown),
+        shown.length < all.length && html`
+          <footer class="pager">
+            <button onClick=${() => (showsAll = true)}>Show all ${all.length}</button>
+          </footer>`)}
+      ${loaded(activity, (value) => activityCharts(value))}
+      ${!isReader ? card({}, groupChooser('read', groupHref)) : html`
+        <div class="grid three">
+          ${top('Top groups', 'groups')}${top('Top callers', 'callers')}
+          ${top('Failures by reason', 'reasons', { failed: '1' })}
+        </div>`}
+      <div class="grid two">
+        ${isReader && card(
+          { title: 'Devices', note: `in ${namespace() || 'default'}`, action: moreLink(link(['devices'])) },
+          loaded(unhealthy, deviceHealth),
+        )}
+        ${card({ title: 'Nodes', action: moreLink(link(['nodes'])) }, loaded(nodes, (value) => nodeTable(value.nodes)))}
+      </div>`;
+  };
+}
+
+/**
+ * The health statement. It claims that all is well only if every node has reported so.
+ * @returns {[Tone, string]}
+ */
+function statement() {
+  const found = problems.value?.problems ?? [];
+  if (cluster.error) {
+    return [
+      'bad', cluster.error.status === 403 ? 'You may not see the cluster’s health' : 'This node is not responding',
+    ];
+  }
+  if (cluster.value && !cluster.value.has_quorum) return ['bad', 'The cluster has lost its quorum'];
+  if (found.length) {
+    const tone = found.some((problem) => kindOf(problem).tone === 'bad') ? 'bad' : 'warn';
+    return [tone, `${plural(found.length, 'problem')} ${found.length === 1 ? 'needs' : 'need'} attention`];
+  }
+  if (problems.error) {
+    return [
+      'warn', `Problems are unknown: ${problems.error.isUnsupported ? 'this node is too old' : problems.error.message}`,
+    ];
+  }
+  if (!problems.value || !cluster.value) return ['neutral', 'Checking the cluster…'];
+  if (problems.value.unanswered || !cluster.value.ready) {
+    return ['warn', 'No problems found, but not every node is working'];
+  }
+  return ['good', 'No problems found'];
+}
+
+function verdict() {
+  const [tone, title] = statement();
+  const { value, error } = cluster;
+  return html`
+    <header class="verdict ${tone}">
+      <span>${icon(tone)}</span>
+      <div>
+        <h1>${capitalize(title)}</h1>
+        ${value && !error && html`
+          <p>
+            <a href=${link(['nodes'])}>${faultTolerance(value).title}</a>
+            <a href=${link(['devices'], { state: 'Connected' })}>
+              ${count(value.sessions)} of ${plural(value.devices, 'device')} connected
+            </a>
+          </p>`}
+      </div>
+    </header>`;
+}
+
+/** @param {DeviceList} list */
+function deviceHealth(list) {
+  if (!list.health_counts) return list.devices
+    ? empty('info', 'This node is too old to report device health')
+    : attachHint();
+  const total = Number(list.total_size ?? 0);
+  const rows = () => table(list.devices ?? [], (device) => device.device_id, [
+    {
+      title: 'Unhealthy device',
+      class: 'subject',
+      cell: ({ device_id: id }) => html`<a class="row" href=${deviceHref(id)}>${id}</a>`,
+    },
+    { title: 'Health', cell: (device) => healthBadge(healthOf(device)) },
+    { title: 'Last seen', class: 'soft wide', cell: (device) => moment(device.last_seen_time) },
+  ]);
+  return html`
+    ${healthDistribution(list, (health) => link(['devices'], { health }))}
+    ${total > 0
+      ? rows()
+      : !healthCounts(list).has('unknown') && html`<p class="note">No device is silent, ejected or detached.</p>`}
+    ${total > TOP_ROWS && html`
+      <footer class="pager">${moreLink(
+        link(['devices'], { health: UNHEALTHY.join() }), `All ${count(total)} unhealthy devices`,
+      )}</footer>`}`;
+}
