@@ -43,7 +43,7 @@ pub(crate) enum Effect {
     Abort(CallId),
     /// Publish the new state of the device with this index.
     State(usize, AgentState),
-    /// Log and count a disconnect or attach of the device with this index.
+    /// Record a connectivity change in the log and statistics of the device with this index.
     ConnectionEvent(usize, ConnectionEvent),
     /// The agent has stopped.
     Done,
@@ -56,8 +56,8 @@ pub(crate) enum ConnectionEvent {
     Lost,
     /// The device has attached.
     Returned {
-        /// How long the device was disconnected. `None` for the first attach and for a move without
-        /// a gap.
+        /// How long the device was disconnected. `None` if this is its first attach, or if it moved
+        /// to a new connection without losing the previous one first.
         away: Option<Duration>,
         /// Whether the previous session was resumed.
         resumed: bool,

@@ -23,8 +23,8 @@ pub enum Trust {
     System,
     /// Trust the CAs in this file.
     Authorities(PathBuf),
-    /// Trust only the first certificate in this file, regardless of its names. Intended for a
-    /// server on the same machine.
+    /// Pin the first certificate in this file: accept only a server that presents it, without
+    /// verifying the host name or issuer. Intended for a server on the same machine.
     Pinned(PathBuf),
 }
 

@@ -1,4 +1,5 @@
-//! Reads the expiry times of a client's credentials, so that it can warn before they expire.
+//! Reads the expiry times of a client's certificate, trusted CAs and token, so that the client can
+//! warn the user before they expire.
 
 use std::time::{Duration, SystemTime};
 

@@ -43,13 +43,13 @@ impl IdentityFile {
         StorageId::from_bytes(&self.identity.lock().storage_id).unwrap_or_default()
     }
 
-    /// Returns the number of starts on this directory, including the current one.
+    /// Returns how many times a node has started with this data directory, including this start.
     pub fn boot(&self) -> BootCounter {
         BootCounter(self.identity.lock().boot_counter)
     }
 
-    /// Returns the cluster id and node id, or `None` if the node has no cluster. A founding member
-    /// has them as soon as it has consented.
+    /// Returns the cluster id and node id, or `None` if the node does not belong to a cluster.
+    /// During bootstrap, both ids are available as soon as [`Self::consent`] accepts a proposal.
     pub fn member_id(&self) -> Option<MemberId> {
         let identity = self.identity.lock();
         let member = ClusterId::from_bytes(&identity.cluster_id).filter(|_| identity.node_id != 0);

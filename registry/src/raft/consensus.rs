@@ -228,8 +228,8 @@ impl Consensus {
         }
     }
 
-    /// Converts an openraft write error. Only [`LeaderError::NotLeader`] guarantees that nothing
-    /// was written.
+    /// Converts an openraft write error to a [`LeaderError`]. Only [`LeaderError::NotLeader`]
+    /// guarantees that the entry was not written. After any other error, it may still be committed.
     pub(super) fn write_error(
         &self,
         error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>,

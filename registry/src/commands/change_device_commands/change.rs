@@ -70,7 +70,7 @@ pub enum DeviceCommandChange {
     },
 }
 
-/// The request of the commands created by [`DeviceCommandChange::Store`].
+/// The request shared by all device commands that one [`DeviceCommandChange::Store`] creates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StoredRequest {
     New(Box<DeviceCommandRequest>),
@@ -88,7 +88,8 @@ impl DeviceCommandChange {
         }
     }
 
-    /// Estimates the encoded size of the change. The estimate is never significantly too low.
+    /// Estimates the encoded size of the change in bytes. The actual size never exceeds the
+    /// estimate by a significant amount.
     pub fn encoded_bytes(&self) -> usize {
         let content = match self {
             Self::Store { request, devices } => {

@@ -55,8 +55,8 @@ impl OpenSlot {
         effects: &mut Effects,
     ) {
         self.detachment = None;
-        // Unblock calls that a site loss blocked, because reconnecting proves that the device is
-        // reachable.
+        // Reconnecting proves that the device is reachable, so clear the `suspect` flag (set when
+        // its site was lost) and the `silent` flag. Both block calls to the device.
         self.live.status.trust();
         self.live.status.set_silent(false);
         // Reset the health state, because any outstanding probe was lost with the old connection.
@@ -89,7 +89,7 @@ impl OpenSlot {
     }
 
     /// Completes a call with a result that arrived on another connection, possibly via another
-    /// node. Returns `Some(answer)` if no caller is waiting for it here.
+    /// node. If this slot has no pending call for `token`, returns the result unchanged.
     pub(crate) fn answered_elsewhere(
         &mut self,
         token: CallToken,

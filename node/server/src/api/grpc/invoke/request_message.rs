@@ -13,8 +13,8 @@ use tower::BoxError;
 /// Reads a message of at most `max_bytes` bytes.
 ///
 /// # Errors
-/// Fails unless the body contains exactly one complete, uncompressed message within the limit, or
-/// if the body itself fails.
+/// Fails if `body` cannot be read or does not contain exactly one complete message, or if the
+/// message is compressed or larger than `max_bytes`.
 pub(super) async fn read<B>(mut body: Pin<&mut B>, max_bytes: usize) -> Result<Bytes, Status>
 where
     B: Body<Data = Bytes, Error = BoxError>,
