@@ -536,9 +536,12 @@ pub const TRACE_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long call statistics are retained.
 pub const CALL_HISTORY: Duration = Duration::from_secs(3_600);
-/// Each of the four parts of the memory for one minute's call statistics, enough for about 450
-/// rows. An hour of full tables takes about 30 MB.
-pub const CALL_TABLE_BUDGET_BYTES: usize = 88 * 1024;
+/// Each of the seven parts of the memory for one minute's call statistics, enough for about 300
+/// rows. An hour of full tables takes about 30 MB, or up to twice that with spare capacity.
+pub const CALL_TABLE_BUDGET_BYTES: usize = 64 * 1024;
+/// The number of scans of the call statistics or the sessions that a node runs concurrently for
+/// `DiagnosisService`. Further requests wait, so that readers cannot occupy more cores.
+pub const DIAGNOSIS_SCANS: usize = 1;
 /// The number of combinations of group and reason whose most recent failures are retained.
 pub const FAILURE_KINDS: usize = 256;
 /// The number of failures retained for each combination of group and reason.

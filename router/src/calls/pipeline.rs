@@ -66,13 +66,24 @@ pub struct CallMetadata {
     /// idempotent call that does not accept gzip, because it can receive the stored reply to an
     /// earlier call that accepted gzip.
     pub must_decompress: bool,
+    /// Whether the result comes from a different group than `group`.
+    pub is_redirected: bool,
 }
 
 impl From<Call> for CallMetadata {
     fn from(call: Call) -> Self {
         let (payload_bytes, must_decompress) = (length(&call.payload), call.idempotent && !call.accept_gzip);
         let Call { request_id, namespace, group, action, arrived, .. } = call;
-        Self { request_id, namespace, group, action, arrived, payload_bytes, must_decompress }
+        Self {
+            request_id,
+            namespace,
+            group,
+            action,
+            arrived,
+            payload_bytes,
+            must_decompress,
+            is_redirected: false,
+        }
     }
 }
 
@@ -88,6 +99,7 @@ impl CallMetadata {
             arrived: *arrived,
             payload_bytes: length(&call.payload),
             must_decompress: call.idempotent && !call.accept_gzip,
+            is_redirected: false,
         }
     }
 
@@ -102,6 +114,7 @@ impl CallMetadata {
             arrived: *arrived,
             payload_bytes: length(&broadcast.payload),
             must_decompress: false,
+            is_redirected: false,
         }
     }
 }

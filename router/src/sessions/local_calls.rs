@@ -98,16 +98,22 @@ impl<R: Registrar> LocalCalls<R> {
         epoch: Option<Epoch>,
         query: GroupQuery<'_>,
     ) -> Result<(CompactString, Start), Failure> {
-        let live = match epoch {
-            Some(epoch) => self.session(epoch)?,
-            None => {
-                let (live, readiness) = self.table.live.peek(query).ok_or_else(|| self.no_device_here())?;
-                check_pick(&live, readiness, Queueing::Allowed)?;
-                live
-            }
+        let check = |live: Arc<LiveSession>| {
+            self.check_holder(&live, origin)?;
+            Ok((live.key.device.clone(), live.connection.check_delivery(&live)?))
         };
-        self.check_holder(&live, origin)?;
-        Ok((live.key.device.clone(), live.connection.check_delivery(&live)?))
+        if let Some(epoch) = epoch {
+            return check(self.session(epoch)?);
+        }
+        let mut checked = Err(self.no_device_here());
+        for (live, readiness) in (0..PICKS).map_while(|skipped| self.table.live.peek(query, skipped)) {
+            check_pick(&live, readiness, Queueing::Allowed)?;
+            checked = check(live);
+            if checked.is_ok() {
+                break;
+            }
+        }
+        checked
     }
 
     /// Delivers a call to the least loaded local device that matches `query`.

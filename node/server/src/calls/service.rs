@@ -234,6 +234,7 @@ impl CallService {
             if let Some(trace) = &mut trace {
                 trace.failed(failure);
             }
+            self.inner.recorder.record(&recorder.call, context.caller(), "", Err(failure));
         })?;
         let ends = BroadcastEnds { drained: Box::pin(self.inner.drained.clone().cancelled_owned()), denied };
         Ok(BroadcastReplies::new(started, request_id, self.cluster_id(), ends, in_flight, trace, recorder)
@@ -273,6 +274,7 @@ impl CallService {
                 arrived: context.arrival.at,
                 payload_bytes: 0,
                 must_decompress: false,
+                is_redirected: false,
             },
             context,
             error.into(),

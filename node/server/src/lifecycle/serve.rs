@@ -9,7 +9,7 @@ use rollcall_registry::{LogBounds, MembershipChange, Registrar, Registry, Regist
 use rollcall_router::{Router, RouterConfig};
 use rollcall_transport::{IdentityLimiter, critical_task, incoming};
 use tokio::{
-    sync::watch,
+    sync::{Semaphore, watch},
     task::JoinHandle,
     time::{Instant, timeout, timeout_at},
 };
@@ -45,7 +45,7 @@ use crate::{
         drain_control::StopRequests,
         readiness::{Progress, keep_judging},
     },
-    limits::{CLOSE_GRACE, COMMANDS_SETTLE},
+    limits::{CLOSE_GRACE, COMMANDS_SETTLE, DIAGNOSIS_SCANS},
     namespace_usage::NamespaceUsage,
     security::{self, Certificates},
     telemetry::{
@@ -219,6 +219,7 @@ impl Node {
             calls: CallStats::new(settings.access_log, access_log),
             policies: policies.clone(),
             webhooks: FailingWebhooks::default(),
+            scans: Arc::new(Semaphore::new(DIAGNOSIS_SCANS)),
         };
         let Bound { api, device, peer, http, sekiro, prestop } = bound;
         tracing::info!(

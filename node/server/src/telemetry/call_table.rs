@@ -1,17 +1,19 @@
 //! Counts the calls of one minute by namespace, group, action, caller, device and failure.
 //!
 //! Callers choose most of these names, and a fleet can have millions of devices, so the table has a
-//! fixed memory budget. It is divided among four levels of detail. A call that has no row yet gets
-//! one at the most detailed level that still has memory:
+//! fixed memory budget. It is divided among several levels of detail, and a call that has no row yet
+//! gets one at the most detailed level that still has memory:
 //!
 //! 1. All names. Successes and failures have separate budgets, so that a large healthy fleet cannot
 //!    hide a failing device.
 //! 2. Without the device.
-//! 3. Without the action, and without the group unless it has devices.
-//! 4. Only the failure reason. This level needs no budget, because there are few reasons.
+//! 3. Without the action too.
+//! 4. Without the caller too.
+//! 5. Only the failure reason. This level needs no budget, because there are few reasons.
 //!
-//! Totals are therefore always exact. Rows are assigned in order of arrival, which in practice
-//! gives one to every name with a significant share of the calls.
+//! Calls to groups that have no devices use two budgets of their own, so that invented names do not
+//! displace real groups. Rows are assigned in order of arrival, which in practice gives one to every
+//! name with a significant share of the calls.
 
 use std::{
     hash::{Hash, Hasher},
@@ -107,6 +109,9 @@ enum Budget {
     Failures,
     WithoutDevice,
     WithoutAction,
+    WithoutCaller,
+    UnknownGroups,
+    CallersOfUnknownGroups,
 }
 
 /// The calls of one minute.
@@ -114,33 +119,39 @@ enum Budget {
 pub(crate) struct CallTable {
     rows: IndexMap<RowKey, CallCounts, DefaultHashBuilder>,
     /// The bytes in use, by [`Budget`].
-    used: [usize; 4],
+    used: [usize; Budget::CallersOfUnknownGroups as usize + 1],
 }
 
 impl CallTable {
-    /// Counts a call. `group_exists` is called only if the table is nearly full.
+    /// Counts a call. `group_exists` is called only if the call has no row yet.
     pub(super) fn count(&mut self, ended: &EndedCall<'_>, group_exists: impl FnOnce() -> bool) {
         let micros = u64::try_from(ended.elapsed.as_micros()).unwrap_or(u64::MAX);
-        let (one, budget) = match ended.failure {
-            None => {
-                (CallCounts { calls: 1, failures: 0, total_us: micros, max_us: micros }, Budget::Successes)
-            }
-            Some(_) => (CallCounts { calls: 1, failures: 1, ..CallCounts::default() }, Budget::Failures),
+        let one = match ended.failure {
+            None => CallCounts { calls: 1, failures: 0, total_us: micros, max_us: micros },
+            Some(_) => CallCounts { calls: 1, failures: 1, ..CallCounts::default() },
         };
-        let mut names = RowNames::of(ended);
-        if self.add(names, budget, &one) {
-            return;
+        let all = RowNames::of(ended);
+        if let Some(row) = self.rows.get_mut(&all) {
+            return add_counts(row, &one);
         }
-        names.device_id = "";
-        if self.add(names, Budget::WithoutDevice, &one) {
-            return;
-        }
-        names.action = "";
-        if !group_exists() {
-            names.group = "";
-        }
-        if !self.add(names, Budget::WithoutAction, &one) {
-            let failure = names.failure.map(|(reason, _)| (reason, ""));
+        let without_device = RowNames { device_id: "", ..all };
+        let without_action = RowNames { action: "", ..without_device };
+        let is_counted = if group_exists() {
+            let budget = if all.failure.is_some() { Budget::Failures } else { Budget::Successes };
+            self.insert(all, budget, &one)
+                || self.add(without_device, Budget::WithoutDevice, &one)
+                || self.add(without_action, Budget::WithoutAction, &one)
+                || self.add(
+                    RowNames { caller: Caller::default(), ..without_action },
+                    Budget::WithoutCaller,
+                    &one,
+                )
+        } else {
+            self.insert(all, Budget::UnknownGroups, &one)
+                || self.add(RowNames { group: "", ..without_action }, Budget::CallersOfUnknownGroups, &one)
+        };
+        if !is_counted {
+            let failure = all.failure.map(|(reason, _)| (reason, ""));
             let key = RowKey::new(RowNames { failure, ..RowNames::default() });
             add_counts(self.rows.entry(key).or_default(), &one);
         }
@@ -152,6 +163,11 @@ impl CallTable {
             add_counts(row, counts);
             return true;
         }
+        self.insert(names, budget, counts)
+    }
+
+    /// Creates a row. Returns `false` if `budget` is used up.
+    fn insert(&mut self, names: RowNames<'_>, budget: Budget, counts: &CallCounts) -> bool {
         let used = &mut self.used[budget as usize];
         if *used >= CALL_TABLE_BUDGET_BYTES {
             return false;
@@ -216,13 +232,25 @@ mod tests {
         count(&mut table, ["real", "echo", "broken"], Some(Reason::Deadline));
         let bytes: usize = table.rows.keys().map(RowKey::row_bytes).sum();
         assert!(bytes < 3 * CALL_TABLE_BUDGET_BYTES, "{bytes}");
-        assert_eq!(calls(&table, |row| row.group == "real"), 1);
+        assert_eq!(calls(&table, |row| row.device_id == "broken"), 1);
         assert_eq!(calls(&table, |row| row.caller.name == "token:shop"), 20_001);
     }
 
     #[test]
+    fn group_total_survives_many_actions_and_callers() {
+        let mut table = CallTable::default();
+        let failure = Failure::not_executed(Reason::PermissionDenied, "");
+        for number in 0..5_000 {
+            let name = number.to_string();
+            let call = CallMetadata::of(&Call::new("real", &name, "r1"));
+            table.count(&EndedCall::new(&call, Caller::new(&name, None), Err(&failure)), || true);
+        }
+        assert_eq!(calls(&table, |row| (row.namespace, row.group) == ("default", "real")), 5_000);
+    }
+
+    #[test]
     fn totals_stay_exact_when_every_budget_is_used_up() {
-        let mut table = CallTable { used: [CALL_TABLE_BUDGET_BYTES; 4], ..CallTable::default() };
+        let mut table = CallTable { used: [CALL_TABLE_BUDGET_BYTES; 7], ..CallTable::default() };
         for reason in [None, None, Some(Reason::Deadline)] {
             count(&mut table, ["real", "echo", "d1"], reason);
         }

@@ -28,7 +28,10 @@ impl RecentFailure {
     /// Copies `ended`, keeping only the tail of a long message.
     pub(super) fn new(ended: &EndedCall<'_>, failure: &Failure) -> Self {
         let mut failure = failure.clone();
-        if failure.rule().is_none() && failure.message.len() > FAILED_CALL_MESSAGE_BYTES {
+        if ended.call.is_redirected {
+            // Those who may read this group's failures may have no access to the other group.
+            failure.message = Message::Text("the call failed in the group of a fallback rule".into());
+        } else if failure.rule().is_none() && failure.message.len() > FAILED_CALL_MESSAGE_BYTES {
             failure.message =
                 Message::Text(tail(&failure.message, FAILED_CALL_MESSAGE_BYTES).to_owned().into());
         }
@@ -107,6 +110,15 @@ mod tests {
         assert_eq!(all.len(), 2 * FAILURES_OF_A_KIND + 1);
         assert!(all.iter().any(|it| it.failure.reason == Reason::Deadline));
         assert!(all.iter().all(|it| it.failure.message.len() <= FAILED_CALL_MESSAGE_BYTES));
+    }
+
+    #[test]
+    fn message_from_fallback_group_is_not_stored() {
+        let call =
+            CallMetadata { is_redirected: true, ..CallMetadata::of(&Call::new("doors", "echo", "r1")) };
+        let failure = Failure::not_executed(Reason::DeviceError, "a secret");
+        let stored = RecentFailure::new(&EndedCall::new(&call, Caller::default(), Err(&failure)), &failure);
+        assert!(!stored.failure.message.contains("secret"));
     }
 
     #[test]

@@ -20,7 +20,13 @@ pub(super) async fn find(channel: AuthorizedChannel) -> Vec<Finding> {
         Ok(response) => {
             let response = response.into_inner();
             let missing = response.unanswered.iter().map(|node| not_checked(&node.problem));
-            response.problems.into_iter().filter_map(finding).chain(missing).collect()
+            let omitted = (response.omitted > 0).then(|| Finding {
+                severity: Severity::Warning,
+                about: "cluster".to_owned(),
+                what: format!("at least {} smaller problems of these kinds are not shown", response.omitted),
+                todo: "see `rollcall top --failures` and `rollcall devices list --health`".into(),
+            });
+            response.problems.into_iter().filter_map(finding).chain(omitted).chain(missing).collect()
         }
         Err(status) => vec![not_checked(status.code().description())],
     }

@@ -130,18 +130,26 @@ impl LiveTable {
     /// Picks the least loaded device that matches `query`, rotating among equals. Returns `None` if
     /// none matches.
     pub(crate) fn pick(&self, query: GroupQuery<'_>) -> Option<(Arc<LiveSession>, Readiness)> {
-        self.pick_advancing(query, 1)
+        self.pick_at(query, |turn| turn.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Like [`Self::pick`], but does not advance the rotation.
-    pub(crate) fn peek(&self, query: GroupQuery<'_>) -> Option<(Arc<LiveSession>, Readiness)> {
-        self.pick_advancing(query, 0)
+    /// Returns what [`Self::pick`] would after `skipped` other picks. Does not advance the rotation.
+    pub(crate) fn peek(
+        &self,
+        query: GroupQuery<'_>,
+        skipped: usize,
+    ) -> Option<(Arc<LiveSession>, Readiness)> {
+        self.pick_at(query, |turn| turn.load(Ordering::Relaxed).wrapping_add(skipped))
     }
 
-    fn pick_advancing(&self, query: GroupQuery<'_>, turns: usize) -> Option<(Arc<LiveSession>, Readiness)> {
+    fn pick_at(
+        &self,
+        query: GroupQuery<'_>,
+        turn: impl FnOnce(&AtomicUsize) -> usize,
+    ) -> Option<(Arc<LiveSession>, Readiness)> {
         let groups = self.groups(query.namespace, query.group).read();
         let members = groups.get(&GroupRef { namespace: query.namespace, group: query.group })?;
-        let (at, readiness) = members.pick(query, members.turn.fetch_add(turns, Ordering::Relaxed))?;
+        let (at, readiness) = members.pick(query, turn(&members.turn))?;
         members.devices.get_index(at).map(|(_, live)| (Arc::clone(live), readiness))
     }
 

@@ -63,6 +63,17 @@ impl<T: Account> Accounts<T> {
         }
     }
 
+    /// Like [`Self::get`], but a missing account is not added to the table.
+    pub(super) fn peek(&self, name: &str) -> Arc<T> {
+        let namespace = namespace_of(name);
+        let table = self.0.read();
+        let overflow = || {
+            let is_full = !table.shares.of(namespace, None).allows(1);
+            table.accounts.get(&format_compact!("{namespace}\0")).filter(|_| is_full)
+        };
+        table.accounts.get(name).or_else(overflow).cloned().unwrap_or_default()
+    }
+
     /// Visits all accounts, in any order.
     pub(super) fn each(&self, mut visit: impl FnMut(&CompactString, &Arc<T>)) {
         self.0.read().accounts.iter().for_each(|(name, account)| visit(name, account));

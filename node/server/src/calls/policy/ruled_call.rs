@@ -326,8 +326,12 @@ impl RuledCall {
         *time_allowed = TimeAllowed::of(call.deadline.saturating_duration_since(now), chain.default_timeout);
         for (at, rule) in chain.breakers.iter().enumerate().filter(|(_, rule)| rule.when.matches(view)) {
             let action = if rule.does.each_action { ["\0", view.action] } else { [""; 2] };
-            let breaker = states.breakers.get(&account(call, &rule.name, &action), states.since(now));
-            let breaker = if *is_dry_run { Arc::new(breaker.snapshot()) } else { breaker };
+            let name = account(call, &rule.name, &action);
+            let breaker = if *is_dry_run {
+                Arc::new(states.breakers.peek(&name).snapshot())
+            } else {
+                states.breakers.get(&name, states.since(now))
+            };
             let passage = breaker.begin(&rule.does, states.since(now)).map_err(|pause| {
                 let message = "refused this call: its circuit breaker is open";
                 rule.fails(not_executed, Reason::DeviceEjected, message).retry_after(pause)
@@ -340,10 +344,12 @@ impl RuledCall {
     fn charge_limits(&mut self, call: &Call, view: &CallView<'_>, now: Instant) -> Result<(), Failure> {
         let states = &self.states;
         let matching = self.chain.limits.iter().filter(|rule| rule.when.matches(view));
-        let usages = matching
+        let usage =
+            |name: &str| if self.is_dry_run { states.usages.peek(name) } else { states.usage(name, now) };
+        let usages: Vec<_> = matching
             .clone()
-            .map(|rule| (rule.does, states.usage(&account(call, &rule.name, &rule.does.apart(view)), now)));
-        let usages: Vec<_> = usages.collect();
+            .map(|rule| (rule.does, usage(&account(call, &rule.name, &rule.does.apart(view)))))
+            .collect();
         let admit = if self.is_dry_run { limit::check_all } else { limit::begin_all };
         if let Err(Exceeded { at, retry_after }) =
             admit(&usages, states.nodes.load(Relaxed), states.now_ns(now))
@@ -463,6 +469,7 @@ impl RuledCall {
     pub(in crate::calls) fn name_group(&self, facts: &mut CallMetadata) {
         if self.sent_by.is_some() {
             facts.group.clone_from(&self.group);
+            facts.is_redirected = true;
         }
     }
 }

@@ -7,7 +7,7 @@ mod problem_texts;
 pub(super) mod problems;
 pub(super) mod statistics;
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use rollcall_proto::api::{
     GetCallStatisticsRequest, GetCallStatisticsResponse, ListNamespacesRequest, ListNamespacesResponse,
@@ -15,6 +15,7 @@ use rollcall_proto::api::{
 };
 use rollcall_registry::{Registrar, Registry};
 use rollcall_router::Router;
+use tokio::{sync::Semaphore, task::spawn_blocking};
 use tonic::{Request, Response, Status};
 
 use super::{
@@ -38,6 +39,22 @@ pub struct LocalDiagnosis {
     pub calls: CallStats,
     pub policies: Policies,
     pub webhooks: FailingWebhooks,
+    /// Has [`DIAGNOSIS_SCANS`](crate::limits::DIAGNOSIS_SCANS) permits.
+    pub scans: Arc<Semaphore>,
+}
+
+impl LocalDiagnosis {
+    /// Runs `scan`, which may take tens of milliseconds, on a blocking thread when it is its turn.
+    async fn scan<T: Default + Send + 'static>(&self, scan: impl FnOnce(&Self) -> T + Send + 'static) -> T {
+        let permit = Arc::clone(&self.scans).acquire_owned().await;
+        let local = self.clone();
+        let scanned = spawn_blocking(move || {
+            let _permit = permit;
+            scan(&local)
+        });
+        // The task fails only while the runtime shuts down.
+        scanned.await.unwrap_or_default()
+    }
 }
 
 /// Implements `rollcall.v1.DiagnosisService`.

@@ -11,7 +11,6 @@ use rollcall_proto::{
 };
 use rollcall_registry::{Registrar, model::ids::DeviceKey};
 use rollcall_router::{EndReason, Reason, SessionState};
-use tokio::task::spawn_blocking;
 
 use super::{LocalDiagnosis, problem_texts};
 use crate::{
@@ -20,10 +19,11 @@ use crate::{
     limits::{LOST_DEVICE_WINDOW, PROBLEM_WINDOW},
 };
 
-const MAX_PROBLEMS: usize = 100;
-/// The number of problems that each node reports. It exceeds [`MAX_PROBLEMS`] because some may be
-/// hidden from the caller.
-const PROBLEMS_PER_NODE: usize = 500;
+/// The number of problems of each kind in a response, so that a common kind does not hide others.
+const PROBLEMS_OF_A_KIND: usize = 20;
+/// The number of problems of each kind that a node reports. It exceeds [`PROBLEMS_OF_A_KIND`]
+/// because some may be hidden from the caller.
+const PROBLEMS_OF_A_KIND_PER_NODE: usize = 200;
 /// The number of devices, callers or nodes that a problem names.
 const MAX_NAMES: usize = 5;
 /// Failures below this percentage of a group's calls on a node are not a problem, because a large
@@ -55,11 +55,13 @@ pub(super) async fn gather(
         tally.count += 1;
         tally.nodes.add(&node.name, 1);
     }
-    let mut problems = merged.most_severe(MAX_PROBLEMS);
+    let found = merged.0.len();
+    let mut problems = merged.most_severe(PROBLEMS_OF_A_KIND);
     for problem in &mut problems {
         (problem.summary, problem.advice) = problem_texts::describe(problem);
     }
-    ListProblemsResponse { problems, unanswered: responses.unanswered }
+    let omitted = u32::try_from(found - problems.len()).unwrap_or(u32::MAX);
+    ListProblemsResponse { problems, omitted, unanswered: responses.unanswered }
 }
 
 fn is_visible(problem: &Problem, caller: &Identity) -> bool {
@@ -73,13 +75,11 @@ fn is_visible(problem: &Problem, caller: &Identity) -> bool {
 /// Returns this node's problems in `namespace` (in all if it is empty), and those that belong to no
 /// namespace.
 pub(in crate::api::grpc) async fn describe(local: &LocalDiagnosis, namespace: String) -> Vec<Problem> {
-    let local = local.clone();
-    // This visits every session and five minutes of call statistics.
-    let found = spawn_blocking(move || {
+    let found = local.scan(move |local| {
         let mut problems = Problems::default();
-        problems.add_devices(&local);
-        problems.add_failing_calls(&local);
-        problems.add_policies(&local);
+        problems.add_devices(local);
+        problems.add_failing_calls(local);
+        problems.add_policies(local);
         recent_refusals::visit(PROBLEM_WINDOW, |why, sender, count| {
             let subject = Subject::new(ProblemKind::CredentialsRefused, "", "");
             let tally = problems.of(Subject { cause: why.to_owned(), ..subject });
@@ -91,9 +91,9 @@ pub(in crate::api::grpc) async fn describe(local: &LocalDiagnosis, namespace: St
             tally.nodes.add(&node, tally.count);
             namespace.is_empty() || subject.namespace.is_empty() || subject.namespace == namespace
         });
-        problems.most_severe(PROBLEMS_PER_NODE)
+        problems.most_severe(PROBLEMS_OF_A_KIND_PER_NODE)
     });
-    found.await.unwrap_or_default()
+    found.await
 }
 
 /// The fields that identify a problem. Reports with the same subject are added up.
@@ -251,6 +251,7 @@ impl Problems {
         tally.nodes.merge(&problem.nodes);
     }
 
+    /// Returns the `limit` largest problems of each kind, ordered by kind.
     fn most_severe(self, limit: usize) -> Vec<Problem> {
         let mut problems: Vec<_> = self.0.into_iter().collect();
         problems.sort_by_key(|(subject, tally)| (subject.kind, Reverse(tally.count)));
@@ -267,6 +268,26 @@ impl Problems {
             nodes: tally.nodes.top(),
             ..Problem::default()
         };
-        problems.into_iter().take(limit).map(problem).collect()
+        let mut taken: HashMap<i32, usize> = HashMap::new();
+        problems.retain(|(subject, _)| {
+            *taken.entry(subject.kind).and_modify(|count| *count += 1).or_default() < limit
+        });
+        problems.into_iter().map(problem).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_problems_of_one_kind_do_not_hide_another_kind() {
+        let mut problems = Problems::default();
+        for count in 1..=100 {
+            problems.of(Subject::new(ProblemKind::CallsFailing, "default", &count.to_string())).count = count;
+        }
+        problems.of(Subject::new(ProblemKind::DevicesLost, "default", "doors")).count = 1;
+        let groups: Vec<_> = problems.most_severe(2).into_iter().map(|problem| problem.group).collect();
+        assert_eq!(groups, ["100", "99", "doors"]);
     }
 }

@@ -16,7 +16,6 @@ use rollcall_proto::{
     peer::DescribeCallsRequest,
 };
 use rollcall_registry::{Registrar, clock::wall_clock};
-use tokio::task::spawn_blocking;
 
 use super::LocalDiagnosis;
 use crate::{
@@ -93,12 +92,12 @@ pub(in crate::api::grpc) async fn describe(
     local: &LocalDiagnosis,
     query: GetCallStatisticsRequest,
 ) -> Result<GetCallStatisticsResponse, InvalidField> {
-    let history = local.calls.history(window(&query)?);
-    let failures = local.calls.recent_failures();
-    let node = local.cluster.status().name;
-    // An hour of full tables takes tens of milliseconds to scan.
-    let summary = spawn_blocking(move || summarise(&query, &history, failures, &node));
-    Ok(summary.await.unwrap_or_default())
+    let window = window(&query)?;
+    let summary = local.scan(move |local| {
+        let node = local.cluster.status().name;
+        summarise(&query, &local.calls.history(window), local.calls.recent_failures(), &node)
+    });
+    Ok(summary.await)
 }
 
 fn window(query: &GetCallStatisticsRequest) -> Result<Duration, InvalidField> {

@@ -7,7 +7,6 @@
 use std::{
     collections::{BTreeMap, HashSet},
     net::{IpAddr, SocketAddr},
-    time::SystemTime,
 };
 
 use prost_types::Timestamp;
@@ -70,10 +69,7 @@ pub(super) async fn search(
         response.devices.into_iter().for_each(|device| results.keep(device));
         response.health_counts.iter().for_each(|count| results.count(count.health, count.devices));
     }
-    let SearchDevicesResponse { mut devices, health_counts } = results.finish();
-    // A device that moves during the search can be reported by both nodes.
-    let mut seen = HashSet::new();
-    devices.retain(|device| seen.insert(device.device_id.clone()));
+    let SearchDevicesResponse { devices, health_counts } = results.finish();
     Found { devices, health_counts, unanswered: responses.unanswered }
 }
 
@@ -121,7 +117,7 @@ fn search_here(
                 remote_addr: session.as_ref().map(|it| it.remote_addr.clone()).unwrap_or_default(),
                 last_seen_time: match &session {
                     Some(session) => session.heard_time,
-                    None => disconnect_time(router, &device, clock),
+                    None => disconnect_time(router, &device),
                 },
             };
             condition.sort_key = sort_key(query.order(), &condition, holder, view);
@@ -152,15 +148,11 @@ pub(super) fn filter<'a>(view: &RegistryView, query: &'a ListDevicesRequest) -> 
 }
 
 /// Returns when the last session of a disconnected device ended, if that is known.
-pub(super) fn disconnect_time(
-    router: &Router<Registry>,
-    device: &DeviceView,
-    clock: SystemTime,
-) -> Option<Timestamp> {
+pub(super) fn disconnect_time(router: &Router<Registry>, device: &DeviceView) -> Option<Timestamp> {
     if device.session.is_some() {
         return None;
     }
-    let observed = || clock.checked_sub(router.last_end(&device.key)?.at.elapsed()).map(Into::into);
+    let observed = || wall_clock().checked_sub(router.last_end(&device.key)?.at.elapsed()).map(Into::into);
     convert::away_since(&device.owner).or_else(observed)
 }
 

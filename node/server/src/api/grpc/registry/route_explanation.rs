@@ -187,7 +187,11 @@ impl RouteExplainer {
                         true,
                         format!("a rule sends the call to group {}", call.group),
                     ));
+                    let described = explained.steps.len();
                     result = self.route(&call, None, explained).await;
+                    if !Identity::of(extensions).may(Verb::Read, &call.namespace, Some(&call.group)) {
+                        explained.steps.truncate(described);
+                    }
                 }
             }
         }

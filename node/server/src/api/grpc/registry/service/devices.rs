@@ -1,18 +1,14 @@
 //! Reads devices and groups, and disconnects devices.
 
 use rollcall_proto::peer::{DeviceCondition, SearchDevicesRequest};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use rollcall_proto::api::{
     Device, DeviceOrder, DisconnectDeviceRequest, DisconnectDeviceResponse, DisconnectReason, Group,
     ListDevicesRequest, ListDevicesResponse, ListGroupsRequest, ListGroupsResponse, UnansweredNode,
 };
 use rollcall_registry::{
-    Registrar,
-    clock::{unix_now, wall_clock},
-    commands::DeviceChange,
-    model::ids::DeviceKey,
-    view::DeviceView,
+    Registrar, clock::unix_now, commands::DeviceChange, model::ids::DeviceKey, view::DeviceView,
 };
 use tonic::Extensions;
 
@@ -42,7 +38,7 @@ impl RegistryApi {
             (DisconnectReason::Unspecified, Some(end)) => end.reason.to_proto(),
             (known, _) => known,
         };
-        let ended = device_search::disconnect_time(&self.router, known, wall_clock());
+        let ended = device_search::disconnect_time(&self.router, known);
         Device {
             disconnect_time: device.disconnect_time.or(ended),
             disconnect_reason: disconnect_reason as i32,
@@ -190,8 +186,10 @@ impl RegistryApi {
             known.map(|known| device_search::with_condition(self.show(&known), condition)).unwrap_or_default()
         };
         let (mut devices, next_page_token) = page.fill(&devices, |device| &device.sort_key, show);
-        // Drop the placeholders of devices that were deleted during the search.
-        devices.retain(|device| !device.device_id.is_empty());
+        // Drop the placeholders of devices that were deleted during the search, and the second report
+        // of a device that moved between nodes.
+        let mut seen = HashSet::new();
+        devices.retain(|device| !device.device_id.is_empty() && seen.insert(device.device_id.clone()));
         if !request.with_counts {
             health_counts.clear();
         }
