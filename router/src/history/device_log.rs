@@ -53,10 +53,10 @@ pub enum EndReason {
     Superseded,
     /// An operator disconnected the device.
     Operator,
-    /// The device was disabled, or is not permitted to attach.
+    /// The device was disabled.
     Forbidden,
-    /// The connection's credential expired, was revoked or had its permissions changed.
-    CredentialEnded,
+    /// The connection's credential stopped being valid.
+    CredentialEnded(CredentialEnd),
     /// The device resumed its session on a new connection before the old one was found to be lost.
     Reconnected,
     /// The device's record was deleted.
@@ -69,6 +69,21 @@ pub enum EndReason {
     TooSlow,
 }
 
+/// Why the credential of a connection stopped being valid.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CredentialEnd {
+    Expired,
+    /// The credential was revoked, deleted or is no longer trusted.
+    Revoked,
+    /// The credential is still accepted, but has different permissions.
+    PermissionsChanged,
+}
+
+impl CredentialEnd {
+    /// All values, in the order of their discriminants.
+    pub(crate) const ALL: [Self; 3] = [Self::Expired, Self::Revoked, Self::PermissionsChanged];
+}
+
 impl EndReason {
     /// Converts the reason to its protobuf representation.
     pub fn to_proto(self) -> api::DisconnectReason {
@@ -79,7 +94,7 @@ impl EndReason {
             Self::Silent => api::DisconnectReason::Silent,
             Self::Superseded => api::DisconnectReason::Superseded,
             Self::Operator => api::DisconnectReason::Operator,
-            Self::Forbidden | Self::CredentialEnded => api::DisconnectReason::Forbidden,
+            Self::Forbidden | Self::CredentialEnded(_) => api::DisconnectReason::Forbidden,
             Self::Reconnected => api::DisconnectReason::Reconnected,
             Self::Deleted => api::DisconnectReason::Deleted,
             Self::NodeStopped => api::DisconnectReason::NodeStopped,

@@ -51,6 +51,7 @@ use super::{
 };
 use crate::{
     context::RouterContext,
+    history::device_log::CredentialEnd,
     load::reply_memory::Reservation,
     model::{
         call_token::CallToken,
@@ -190,8 +191,8 @@ impl Connection {
     }
 
     /// See [`OutgoingFrames::credential_ended`](outgoing::OutgoingFrames::credential_ended).
-    pub(crate) fn credential_ended(&self) {
-        self.state.lock().open_devices().for_each(|open| open.live.status.set_credential_ended(true));
+    pub(crate) fn credential_ended(&self, end: CredentialEnd) {
+        self.state.lock().open_devices().for_each(|open| open.live.status.set_credential_end(Some(end)));
     }
 
     /// Cancels a call. The caller gets a failure immediately, and the device gets a `Cancel` frame

@@ -4,7 +4,10 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
 
 use rollcall_proto::device::CloseCode;
 
-use crate::placement::devices::{Intake, Load};
+use crate::{
+    history::device_log::CredentialEnd,
+    placement::devices::{Intake, Load},
+};
 
 /// The load and availability of a session, in atomics. Shared by all versions of the session.
 #[derive(Debug)]
@@ -16,7 +19,8 @@ pub(crate) struct SessionStatus {
     suspect: AtomicBool,
     silent: AtomicBool,
     left: AtomicBool,
-    credential_ended: AtomicBool,
+    /// An index into [`CredentialEnd::ALL`], or `u8::MAX` while the credential is valid.
+    credential_end: AtomicU8,
     /// The close code with which the session last lost its connection.
     lost_by: AtomicU8,
 }
@@ -31,7 +35,7 @@ impl Default for SessionStatus {
             suspect: false.into(),
             silent: false.into(),
             left: false.into(),
-            credential_ended: false.into(),
+            credential_end: u8::MAX.into(),
             lost_by: 0.into(),
         }
     }
@@ -85,13 +89,13 @@ impl SessionStatus {
         self.left.load(Ordering::Relaxed)
     }
 
-    /// Sets whether the credential of the session's latest connection has stopped being valid.
-    pub(crate) fn set_credential_ended(&self, has_ended: bool) {
-        self.credential_ended.store(has_ended, Ordering::Relaxed);
+    /// Sets why the credential of the session's latest connection stopped being valid, if it did.
+    pub(crate) fn set_credential_end(&self, end: Option<CredentialEnd>) {
+        self.credential_end.store(end.map_or(u8::MAX, |end| end as u8), Ordering::Relaxed);
     }
 
-    pub(crate) fn has_credential_ended(&self) -> bool {
-        self.credential_ended.load(Ordering::Relaxed)
+    pub(crate) fn credential_end(&self) -> Option<CredentialEnd> {
+        CredentialEnd::ALL.get(usize::from(self.credential_end.load(Ordering::Relaxed))).copied()
     }
 
     /// Records why the connection was lost. `code` is `Unspecified` if the transport failed.

@@ -137,6 +137,8 @@ async fn history_has_lost_connection_and_revoked_token() -> anyhow::Result<()> {
     for finding in ["(door-1) is locked out", "(revoked), from token:door-1"] {
         ensure!(doctor.stdout.contains(finding), "{finding:?} is missing: {doctor:?}");
     }
+    let status = node.cli(&["devices", "status", "door-1"]).await?;
+    ensure!(status.stdout.contains("credentials were revoked"), "{status:?}");
     let log = node.output()?;
     let is_named = |line: &str| ["Attach", "revoked", "token:door-1"].iter().all(|part| line.contains(part));
     ensure!(log.lines().any(is_named), "the audit log does not name the refused device: {log}");

@@ -114,6 +114,14 @@ async fn every_kind_of_call_is_counted_and_logged_with_its_caller() -> anyhow::R
         json!(fields) == json!(["n2", "token:shop", "127.0.0.1", "door-1", "DEVICE_ERROR", "EXECUTED", 8]),
         "{line}"
     );
+
+    // The busiest caller is named even if only another caller's calls fail, on another node.
+    for _ in 0..10 {
+        first.api()?.call(call("doors", "echo")).await?;
+    }
+    as_shop(&["invoke", "doors", "sleep", "25000", "--timeout", "200ms"]).await?;
+    let (_, problems) = first.post_json("DiagnosisService/ListProblems", &json!({})).await?;
+    ensure!(problems.to_string().contains("77% of all calls to this group came from anyone@"), "{problems}");
     cluster.finish().await
 }
 
@@ -151,9 +159,9 @@ async fn doctor_reports_failing_webhook_and_deny_rule() -> anyhow::Result<()> {
     .await?;
 
     set_policy(json!({"group": "doors"})).await?;
-    wait_until("the removed webhook is not reported", HEAL_TIMEOUT, async || {
+    wait_until("the removed webhook and rule are not reported", HEAL_TIMEOUT, async || {
         let doctor = node.cli(&["doctor"]).await?;
-        ensure!(doctor.stdout.contains("n1") && !doctor.stdout.contains("webhook"), "{doctor:?}");
+        ensure!(doctor.stdout.contains("n1") && !doctor.stdout.contains("group doors"), "{doctor:?}");
         Ok(())
     })
     .await?;

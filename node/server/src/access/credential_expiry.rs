@@ -9,6 +9,7 @@ use std::{
 };
 
 use rollcall_proto::device::{AttachResponse, CloseCode, GoAway, attach_response::Frame};
+use rollcall_router::CredentialEnd;
 use tokio::time::{Sleep, sleep};
 
 use super::{AccessDenied, admission::CREDENTIAL_ENDED, session_credential::SessionCredential};
@@ -19,7 +20,7 @@ pub struct CredentialExpiry(State);
 
 enum State {
     /// Waiting for the credential to expire or change.
-    Watching(Pin<Box<dyn Future<Output = ()> + Send>>),
+    Watching(Pin<Box<dyn Future<Output = CredentialEnd> + Send>>),
     /// `GoAway` has been sent. The connection ends when the timer fires.
     Leaving(Pin<Box<Sleep>>),
 }
@@ -30,11 +31,15 @@ impl CredentialExpiry {
     }
 
     /// Yields a `GoAway` frame when the credential ends and, after the grace period, the error that
-    /// terminates the stream.
-    pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<AttachResponse, AccessDenied>> {
+    /// terminates the stream. `on_end` is called with the cause before the frame is yielded.
+    pub fn poll_next(
+        &mut self,
+        cx: &mut Context<'_>,
+        on_end: impl FnOnce(CredentialEnd),
+    ) -> Poll<Result<AttachResponse, AccessDenied>> {
         match &mut self.0 {
             State::Watching(ended) => {
-                ready!(ended.as_mut().poll(cx));
+                on_end(ready!(ended.as_mut().poll(cx)));
                 self.0 = State::Leaving(Box::pin(sleep(CREDENTIAL_END_GRACE)));
                 let code = CloseCode::GoingAway.into();
                 let go_away = GoAway { code, message: CREDENTIAL_ENDED.to_owned(), ..GoAway::default() };

@@ -6,6 +6,7 @@ use std::{
 };
 
 use rollcall_registry::model::ids::DeviceKey;
+use rollcall_router::CredentialEnd;
 use tokio::sync::watch;
 
 use super::{
@@ -14,7 +15,7 @@ use super::{
     credential::{Credential, CredentialRef},
     file::AccessError,
     identity::{Identity, Verb},
-    rule_set::Role,
+    rule_set::{CredentialError, Role},
 };
 use crate::limits::{CREDENTIAL_LOOK, REVIEW_SPREAD};
 
@@ -103,23 +104,26 @@ impl SessionCredential {
     }
 
     /// Waits until the credential expires, or resolves to a different identity or permissions.
-    pub(crate) async fn ended(self) {
+    pub(crate) async fn ended(self) -> CredentialEnd {
         let mut versions = self.control.versions();
         let mut renewed = self.current.subscribe();
-        // Check before waiting, because the rules may have changed since admission.
-        while self.is_same() {
+        loop {
+            // Check before waiting, because the rules may have changed since admission.
+            if let Err(end) = self.verify() {
+                return end;
+            }
             loop {
                 // Sleep in bounded steps, because the wall clock can jump.
                 let left = renewed.borrow_and_update().identity.left();
                 if left == Some(Duration::ZERO) {
-                    return;
+                    return CredentialEnd::Expired;
                 }
                 tokio::select! {
                     () = tokio::time::sleep(left.unwrap_or(CREDENTIAL_LOOK).min(CREDENTIAL_LOOK)) => {}
-                    changed = renewed.changed() => if changed.is_err() { return },
+                    changed = renewed.changed() => if changed.is_err() { return CredentialEnd::Revoked },
                     changed = versions.changed() => {
                         if changed.is_err() {
-                            return;
+                            return CredentialEnd::Revoked;
                         }
                         // Add jitter to spread the CPU load, because a rule change can make every
                         // stream verify a signature.
@@ -131,15 +135,20 @@ impl SessionCredential {
         }
     }
 
-    /// Returns whether the credential still has the same identity, and audits it if it has become
+    /// Checks that the credential still has the same identity, and audits it if it has become
     /// invalid. A token that was deleted from the rules can be named only here.
-    fn is_same(&self) -> bool {
+    fn verify(&self) -> Result<(), CredentialEnd> {
         let current = self.current.borrow().clone();
         let identity = self.control.identify(current.credential.shown()).inspect_err(|error| {
             let who = &current.identity.name;
             audit::refused(&Refused { who, from: None, what: "keep a stream open", why: error.why() });
         });
-        identity.is_ok_and(|now| now == current.identity)
+        match identity {
+            Ok(now) if now == current.identity => Ok(()),
+            Ok(_) => Err(CredentialEnd::PermissionsChanged),
+            Err(CredentialError::Expired) => Err(CredentialEnd::Expired),
+            Err(_) => Err(CredentialEnd::Revoked),
+        }
     }
 }
 

@@ -65,9 +65,7 @@ impl DeviceFrames {
             return Poll::Ready(Ok(answer));
         }
         let Some(expiry) = &mut self.expiry else { return Poll::Pending };
-        let go_away = ready!(expiry.poll_next(cx));
-        self.frames.credential_ended();
-        Poll::Ready(go_away.map(Box::new))
+        expiry.poll_next(cx, |end| self.frames.credential_ended(end)).map_ok(Box::new)
     }
 }
 

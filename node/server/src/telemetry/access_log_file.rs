@@ -143,7 +143,12 @@ impl RotatedFile {
                 self.file = append_to(&self.path)?;
             }
         }
-        self.file.write_all(line)
+        let written = self.file.write(line)?;
+        self.file.write_all(&line[written..]).inspect_err(|_| {
+            // Remove the partial line from the full disk, because it would corrupt the next line.
+            let length = self.file.metadata().map(|metadata| metadata.len().saturating_sub(written as u64));
+            let _ = length.and_then(|length| self.file.set_len(length));
+        })
     }
 }
 

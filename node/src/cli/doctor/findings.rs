@@ -5,6 +5,7 @@ use std::{borrow::Cow, collections::BTreeMap, time::SystemTime};
 
 use rollcall_proto::api::{ExamineNodeResponse, GetClusterResponse, Node, NodeRole};
 use rollcall_server::{
+    access::AccessDenied,
     health::{Expiry, ends_soon},
     limits::{FSYNC_SLOW, MAX_APPLY_LAG, MAX_CLOCK_SKEW, MIN_OPEN_FILES, NAME_SLOW},
 };
@@ -106,7 +107,12 @@ fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
             let learner = report.node.role() == NodeRole::Learner;
             let severity = if learner { Severity::Warning } else { Severity::Bad };
             let what = format!("cannot be queried: {}", problem.replace('\n', " "));
-            add(severity, what, "start the node, or run `rollcall nodes remove` if it is permanently lost");
+            let todo = if problem.contains(&AccessDenied::NotPermitted.to_string()) {
+                "examining a node requires the `administer` permission for the whole cluster"
+            } else {
+                "start the node, or run `rollcall nodes remove` if it is permanently lost"
+            };
+            add(severity, what, todo);
             return found;
         }
     };

@@ -126,7 +126,7 @@ impl<R: Registrar> Attaches<R> {
             self.table.connection_replaced(former);
         }
         // Forget why the previous connection ended.
-        live.status.set_credential_ended(false);
+        live.status.set_credential_end(None);
         live.status.lose(CloseCode::Unspecified);
         self.table.context.metrics.resumed.increment(1);
         tracing::debug!(device = %live.key, epoch = %live.epoch, "device resumed its session");

@@ -10,6 +10,7 @@ use std::{
 use futures::{Stream, StreamExt};
 
 use super::{Connection, outgoing_frame::OutgoingFrame};
+use crate::history::device_log::CredentialEnd;
 
 /// The stream of frames that a transport writes to an agent.
 ///
@@ -39,10 +40,10 @@ impl OutgoingFrames {
         self.connection.expects_more_calls()
     }
 
-    /// Records that the connection's credential has expired, was revoked or has different
-    /// permissions. This is reported as the reason when the connection ends.
-    pub fn credential_ended(&self) {
-        self.connection.credential_ended();
+    /// Records that the connection's credential has stopped being valid. This is reported as the
+    /// reason when the connection ends.
+    pub fn credential_ended(&self, end: CredentialEnd) {
+        self.connection.credential_ended(end);
     }
 
     /// Returns the next frame, or `None` once the stream has ended.

@@ -75,7 +75,7 @@ fn or_credential_ended(session: &SessionStatus, reason: EndReason) -> EndReason 
         reason,
         EndReason::Left | EndReason::ConnectionLost | EndReason::Superseded | EndReason::Reconnected
     );
-    if is_consequence && session.has_credential_ended() { EndReason::CredentialEnded } else { reason }
+    session.credential_end().filter(|_| is_consequence).map_or(reason, EndReason::CredentialEnded)
 }
 
 fn reason(session: &SessionStatus, code: CloseCode) -> EndReason {

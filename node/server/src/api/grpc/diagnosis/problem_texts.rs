@@ -67,6 +67,13 @@ pub(super) fn describe(problem: &Problem) -> (String, String) {
     }
 }
 
+/// Returns whether the problem is a failure that too many calls to one group can cause.
+pub(super) fn suggests_overload(problem: &Problem) -> bool {
+    use Reason::{Deadline, DeviceBusy, Overloaded, QueueFull, RateLimited};
+    !problem.group.is_empty()
+        && matches!(problem.reason(), DeviceBusy | QueueFull | Deadline | RateLimited | Overloaded)
+}
+
 fn failing_calls(problem: &Problem) -> String {
     let reason = problem.reason().as_str_name().trim_start_matches("REASON_");
     let (calls, group, minutes) =
@@ -117,11 +124,12 @@ fn list(names: &[NamedCount], total: u64) -> String {
     names.chain(has_others.then_some("others")).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns the `rollcall top` command that shows the failures of the problem's group.
+/// Returns the `rollcall top` command that shows the calls of the problem's group.
 fn top(problem: &Problem) -> String {
     match (problem.namespace.as_str(), problem.group.as_str()) {
         ("", _) => "`rollcall top --failures --all-namespaces`".to_owned(),
         (_, "") => command(problem, "top --failures", &[]),
+        (_, group) if suggests_overload(problem) => command(problem, "top --group", &[group]),
         (_, group) => command(problem, "top --failures --group", &[group]),
     }
 }

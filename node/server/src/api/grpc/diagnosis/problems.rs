@@ -5,14 +5,15 @@ use std::{
     collections::{BTreeMap, HashMap},
 };
 
+use futures::future::join_all;
 use rollcall_proto::{
-    api::{ListProblemsResponse, NamedCount, Problem, ProblemKind},
+    api::{GetCallStatisticsRequest, ListProblemsResponse, NamedCount, Problem, ProblemKind},
     peer::DescribeProblemsRequest,
 };
 use rollcall_registry::{Registrar, model::ids::DeviceKey};
 use rollcall_router::{EndReason, Reason, SessionState};
 
-use super::{LocalDiagnosis, problem_texts};
+use super::{LocalDiagnosis, problem_texts, statistics};
 use crate::{
     access::{Identity, Verb, recent_refusals},
     api::grpc::OtherNodes,
@@ -24,6 +25,8 @@ const PROBLEMS_OF_A_KIND: usize = 20;
 /// The number of problems of each kind that a node reports. It exceeds [`PROBLEMS_OF_A_KIND`]
 /// because some may be hidden from the caller.
 const PROBLEMS_OF_A_KIND_PER_NODE: usize = 200;
+/// The number of problems for which the busiest caller is looked up, at one scan each.
+const OVERLOADED_GROUPS: usize = 3;
 /// The number of devices, callers or nodes that a problem names.
 const MAX_NAMES: usize = 5;
 /// Failures below this percentage of a group's calls on a node are not a problem, because a large
@@ -60,8 +63,36 @@ pub(super) async fn gather(
     for problem in &mut problems {
         (problem.summary, problem.advice) = problem_texts::describe(problem);
     }
+    let overloaded = problems.iter_mut().filter(|problem| problem_texts::suggests_overload(problem));
+    join_all(
+        overloaded.take(OVERLOADED_GROUPS).map(|problem| name_busiest_caller(local, others, caller, problem)),
+    )
+    .await;
     let omitted = u32::try_from(found - problems.len()).unwrap_or(u32::MAX);
     ListProblemsResponse { problems, omitted, unanswered: responses.unanswered }
+}
+
+/// Adds the caller that makes most of a group's calls to the summary. A caller that floods a group
+/// may have no failures itself, and may use a different node than its victims.
+async fn name_busiest_caller(
+    local: &LocalDiagnosis,
+    others: &OtherNodes,
+    caller: &Identity,
+    problem: &mut Problem,
+) {
+    let query = GetCallStatisticsRequest {
+        namespace: problem.namespace.clone(),
+        group: problem.group.clone(),
+        limit: 2,
+        ..GetCallStatisticsRequest::default()
+    };
+    let Ok(statistics) = statistics::gather(local, others, caller, query).await else { return };
+    let [busiest, _other] = &statistics.callers[..] else { return };
+    let percent =
+        busiest.counts.unwrap_or_default().calls * 100 / statistics.total.unwrap_or_default().calls.max(1);
+    if percent > 50 && !busiest.name.is_empty() {
+        problem.summary += &format!(" {percent}% of all calls to this group came from {}.", busiest.name);
+    }
 }
 
 fn is_visible(problem: &Problem, caller: &Identity) -> bool {
@@ -94,6 +125,15 @@ pub(in crate::api::grpc) async fn describe(local: &LocalDiagnosis, namespace: St
         problems.most_severe(PROBLEMS_OF_A_KIND_PER_NODE)
     });
     found.await
+}
+
+/// Returns whether the failures of `subject` were caused by a rule that has since been deleted.
+fn names_deleted_rule(local: &LocalDiagnosis, subject: &Subject) -> bool {
+    let has_rule = |group: &str| {
+        let policy = local.cluster.view().group_policy(&subject.namespace, group);
+        policy.to_api(&subject.namespace, group).rules.iter().any(|rule| rule.name == subject.rule)
+    };
+    !subject.rule.is_empty() && !has_rule(&subject.group) && !has_rule("")
 }
 
 /// The fields that identify a problem. Reports with the same subject are added up.
@@ -171,7 +211,7 @@ impl Problems {
         }
         for (device, reason) in local.router.departed_devices(LOST_DEVICE_WINDOW) {
             match reason {
-                EndReason::CredentialEnded | EndReason::Forbidden => {
+                EndReason::CredentialEnded(_) => {
                     self.add_device(local, ProblemKind::DevicesLockedOut, &device);
                 }
                 EndReason::ConnectionLost
@@ -182,6 +222,7 @@ impl Problems {
                 }
                 // These departures are deliberate.
                 EndReason::Closed
+                | EndReason::Forbidden
                 | EndReason::Left
                 | EndReason::Reconnected
                 | EndReason::Superseded
@@ -222,7 +263,7 @@ impl Problems {
         }
         self.0.extend(failing.0.into_iter().filter(|(subject, tally)| {
             let calls = calls.get(&(&*subject.namespace, &*subject.group)).copied().unwrap_or_default();
-            tally.count * 100 >= calls * FAILING_PERCENT
+            tally.count * 100 >= calls * FAILING_PERCENT && !names_deleted_rule(local, subject)
         }));
     }
 

@@ -9,6 +9,7 @@ use std::{
 use bytes::Bytes;
 use http::HeaderMap;
 use http_body::{Body as HttpBody, Frame, SizeHint};
+use rollcall_router::CredentialEnd;
 use tonic::{Status, body::Body};
 
 use crate::access::{AccessDenied, SessionCredential};
@@ -17,7 +18,7 @@ use crate::access::{AccessDenied, SessionCredential};
 pub(super) struct StreamGuard {
     inner: Body,
     /// `None` once the guard has ended the response.
-    credential_ended: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    credential_ended: Option<Pin<Box<dyn Future<Output = CredentialEnd> + Send>>>,
 }
 
 impl StreamGuard {

@@ -13,7 +13,7 @@ use rollcall_proto::{
 };
 use rollcall_registry::{Registrar, Registry, clock::wall_clock, model::ids::DeviceKey, view::RegistryView};
 use rollcall_router::{
-    EndReason, Router, SessionReport,
+    CredentialEnd, EndReason, Router, SessionReport,
     limits::{FAILED_CALLS, PAST_CONNECTIONS},
 };
 use tokio::time::Instant;
@@ -232,12 +232,10 @@ fn describe_reason(reason: EndReason) -> &'static str {
         EndReason::Superseded => "a newer session of the device took over",
         EndReason::Reconnected => "the device resumed its session on a new connection",
         EndReason::Operator => "an operator disconnected the device",
-        EndReason::Forbidden => {
-            "the device was disabled, or its credentials or permissions are no longer valid"
-        }
-        EndReason::CredentialEnded => {
-            "the device's credentials expired or were revoked, or their permissions changed"
-        }
+        EndReason::Forbidden => "an administrator disabled the device",
+        EndReason::CredentialEnded(CredentialEnd::Expired) => "the device's credentials expired",
+        EndReason::CredentialEnded(CredentialEnd::Revoked) => "the device's credentials were revoked",
+        EndReason::CredentialEnded(CredentialEnd::PermissionsChanged) => "the device's permissions changed",
         EndReason::Deleted => "an administrator deleted the device's record",
         EndReason::NodeStopped => "the node that held the session shut down",
         EndReason::ProtocolError => "the agent violated the protocol",
