@@ -4,7 +4,7 @@ use std::{net::IpAddr, time::Duration};
 
 use anyhow::Context;
 use bytes::Bytes;
-use futures::{StreamExt, stream::SplitStream};
+use futures::{SinkExt, StreamExt, stream::SplitStream};
 use prost::Message as _;
 use rollcall_proto::device::{AttachRequest, AttachResponse, device_service_client::DeviceServiceClient};
 use tokio::{sync::mpsc, task::JoinSet};
@@ -76,12 +76,13 @@ impl Transport {
     }
 
     pub(super) fn websocket(socket: WebSocket) -> Self {
-        let (sink, down) = socket.split();
+        let (mut sink, down) = socket.split();
         let (up, messages) = mpsc::unbounded_channel();
         let mut writer = JoinSet::new();
         writer.spawn(async move {
-            // Ignore a write error here. The test observes it when its next send fails.
-            let _ = UnboundedReceiverStream::new(messages).map(Ok).forward(sink).await;
+            // Ignore a write error here. The test observes it when its next send fails. Unlike
+            // `forward`, `send_all` sends no close frame when the device is dropped.
+            let _ = sink.send_all(&mut UnboundedReceiverStream::new(messages).map(Ok)).await;
         });
         Self::WebSocket { up, down, writer }
     }
@@ -122,7 +123,8 @@ impl Transport {
                 while let Ok(Some(_)) = down.message().await {}
             }
             Self::WebSocket { up, mut down, writer } => {
-                drop(up);
+                // Sending fails only if the connection is already closed.
+                let _ = up.send(Message::Close(None));
                 while let Some(Ok(_)) = down.next().await {}
                 drop(writer);
             }
