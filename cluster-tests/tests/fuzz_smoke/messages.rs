@@ -31,6 +31,8 @@ pub(crate) const PEERS: &[MessageDecoder] = messages!("peer.v1" peer:
     AppendResponse InstallSnapshotResponse TransferLeaderResponse DescribeDeviceRequest
     DescribeDeviceResponse DescribeActivityRequest DescribeActivityResponse
     ReportUsageRequest ReportUsageResponse RelayRequest RelayResponse
+    SearchDevicesRequest SearchDevicesResponse CheckDeliveryRequest CheckDeliveryResponse
+    DescribeCallsRequest DescribeCallsResponse DescribeProblemsRequest DescribeProblemsResponse
 );
 
 /// Requests and responses of the caller API.
@@ -56,4 +58,6 @@ pub(crate) const SERVICES: &[MessageDecoder] = messages!("v1" api:
     CountCommandsRequest CountCommandsResponse CancelCommandsRequest CancelCommandsResponse
     SendCommandRequest GetCommandRequest ListCommandsRequest CancelCommandRequest WatchCommandsRequest
     SendCommandResponse GetCommandResponse ListCommandsResponse CancelCommandResponse WatchCommandsResponse
+    GetCallStatisticsRequest GetCallStatisticsResponse ListProblemsRequest ListProblemsResponse
+    ListNamespacesRequest ListNamespacesResponse
 );

@@ -214,7 +214,9 @@ async fn doctor_reports_down_node() -> anyhow::Result<()> {
     })
     .await?;
     let table = leader.cli(&["doctor"]).await?;
-    ensure!(table.stdout.contains("cannot be queried") && table.stdout.contains("WHAT TO DO"), "{table:?}");
+    for expected in ["cannot be queried", "start the node, or run `rollcall nodes remove`"] {
+        ensure!(table.stdout.contains(expected), "{expected:?} is missing: {table:?}");
+    }
     cluster.finish().await
 }
 
