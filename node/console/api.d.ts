@@ -282,6 +282,8 @@ interface Enrolment {
   token_id?: string;
   expire_time?: string;
   enrol_time?: string;
+  max_uses?: number;
+  uses?: number;
 }
 
 /** The response of each method. */

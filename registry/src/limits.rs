@@ -91,11 +91,11 @@ pub const RECORD_TTL: Duration = Duration::from_secs(24 * 3_600);
 pub const MIN_RECORD_TTL: Duration = Duration::from_secs(1);
 /// Maximum record TTL.
 pub const MAX_RECORD_TTL: Duration = Duration::from_secs(365 * 24 * 3_600);
-/// Maximum number of unused enrolment tokens. Enough for a shipment of devices that is enrolled
+/// Maximum number of stored enrolment tokens. Enough for a shipment of devices that is enrolled
 /// within days.
 pub const ENROLMENT_TOKENS: usize = 10_000;
-/// Maximum number of enrolled devices, at about 200 bytes each. Matches the design size of a
-/// registry.
+/// Maximum number of enrolled devices, at about 230 bytes each. Matches the design size of a
+/// registry. Revocations that are remembered for reusable tokens count towards it.
 pub const ENROLMENTS: usize = 1_000_000;
 /// Number of shards in a copy-on-write map. A change copies one shard, which for enrolments is at
 /// most 4,000 entries and takes a fraction of a millisecond.

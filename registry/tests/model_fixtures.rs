@@ -191,6 +191,19 @@ fn access_rules_encoding_is_stable() {
 }
 
 #[test]
+fn reusable_tokens_and_p256_keys_need_their_feature_level() {
+    let (token, key) = ("01".repeat(32), "04".repeat(65));
+    let device = "0a0764656661756c7412026431";
+    let invited = format!("da013e0a20{token}1218{device}1a047369676e20e80730321809");
+    let enrolled = format!("e201760a20{token}120d{device}1a41{key}2009");
+    for written in [invited, enrolled] {
+        let encoded = command_to_proto(&log(&written)[0], FeatureLevel::FLEET_ENROLMENT);
+        assert_eq!(hex(&encoded.encode_to_vec()), written);
+        assert_eq!(rollcall_registry::commands::level_of(&encoded), FeatureLevel::FLEET_ENROLMENT);
+    }
+}
+
+#[test]
 fn enrolment_encoding_is_stable() {
     let (token, key) = ("01".repeat(32), "02".repeat(32));
     let device = "0a0764656661756c7412026431";

@@ -4,8 +4,8 @@ use rollcall_registry::model::feature_level::FeatureLevel;
 
 use crate::ClusterPlan;
 
-/// The previous version's newest feature level, one below this version's.
-pub(crate) const LEVEL_BEFORE: u32 = FeatureLevel::NEWEST.0 - 1;
+/// The previous version's newest feature level.
+pub(crate) const LEVEL_BEFORE: u32 = FeatureLevel::ZONES.0;
 /// `LEVEL_BEFORE` as a flag value.
 const LEVEL_BEFORE_FLAG: &str = "6";
 const _: () = assert!(LEVEL_BEFORE == 6, "LEVEL_BEFORE_FLAG should match LEVEL_BEFORE");

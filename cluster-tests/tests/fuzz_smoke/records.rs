@@ -26,13 +26,14 @@ fn phone(device_id: &str) -> Option<DeviceName> {
     Some(DeviceName { namespace: "default".into(), device_id: device_id.into() })
 }
 
-fn invite(number: u8, device_id: &str) -> Kind {
+fn invite(number: u8, device_id: &str, max_uses: u32) -> Kind {
     let invitation = storage::Invitation {
         namespace: "default".into(),
         device_id: device_id.into(),
         groups: vec!["phones".into(), "site-*".into()],
         until_unix_ms: 10_000,
         since_unix_ms: 1_000,
+        max_uses,
     };
     Kind::InviteDevice(storage::InviteDevice {
         token_sha256: token(number),
@@ -86,9 +87,13 @@ fn commands() -> Vec<Kind> {
             new_etag: 7,
             text: "[[roles]]\n".into(),
         }),
-        invite(1, "phone-1"),
+        invite(1, "phone-1", 0),
         enrol(1, "phone-1"),
-        invite(2, "phone-*"),
+        invite(2, "phone-*", 50),
+        enrol(2, "phone-2"),
+        Kind::RevokeEnrolment(storage::RevokeEnrolment {
+            what: phone("phone-2").map(storage::revoke_enrolment::What::Device),
+        }),
         device_commands(),
     ];
     group_policy().into_iter().chain(others).collect()

@@ -1,4 +1,4 @@
-// Enrolled devices and unused enrolment tokens, and the cluster's registration mode.
+// Enrolled devices and enrolment tokens, and the cluster's registration mode.
 import { rpc } from '../core/api.js';
 import { deviceUrl } from '../core/cluster.js';
 import { seconds, shellWord, span } from '../core/format.js';
@@ -39,17 +39,26 @@ export function enrolmentPage(signal) {
         { name: 'groups', required: true, suggestions: suggestions.groups() },
         'The groups that the device may join, separated by spaces',
       )}
+      ${field(
+        'Number of devices',
+        { name: 'max_uses', defaultValue: '1', required: true },
+        'How many devices may enrol with this token. More than one requires a prefix',
+      )}
       ${field('Valid for', { name: 'ttl', defaultValue: '1day', required: true })}`,
     action: 'Create token',
     async submit(fields) {
       const ttl = readDuration(fields.ttl);
       if (!ttl) throw new Error(`the validity must be a duration such as 1h or 7days, not ${fields.ttl}`);
+      if (!/^[1-9]\d{0,8}$/.test(fields.max_uses.trim())) {
+        throw new Error(`the number of devices must be a positive whole number, not ${fields.max_uses}`);
+      }
       showToken(
         await rpc('InviteDevice', {
           namespace: namespace(),
           device_id: fields.device_id.trim(),
           groups: parseNames(fields.groups),
           ttl,
+          max_uses: Number(fields.max_uses),
         }),
       );
       list.refresh();
@@ -60,7 +69,7 @@ export function enrolmentPage(signal) {
     title: `Revoke the ${enrolled ? 'key' : 'token'} of ${id}?`,
     body: () => html`<p>${enrolled
       ? 'The device’s session ends, and it needs a new token to enrol again.'
-      : 'No device can enrol with this token afterwards.'}</p>`,
+      : 'No device can enrol with this token afterwards. Enrolled devices keep their keys.'}</p>`,
     action: 'Revoke',
     isDestructive: true,
     async submit() {
@@ -74,7 +83,7 @@ export function enrolmentPage(signal) {
   });
 
   const rows = (/** @type {Responses['ListEnrolments']} */ { enrolments, next_page_token: next }) =>
-    !enrolments ? empty('enrolment', 'No enrolled devices or unused tokens') : html`
+    !enrolments ? empty('enrolment', 'No enrolled devices or tokens') : html`
       ${table(enrolments, (one) => `${one.device_id} ${one.token_id}`, [
         {
           title: 'Device',
@@ -82,7 +91,7 @@ export function enrolmentPage(signal) {
           cell: ({ device_id: id, enrol_time: time }) =>
             (time ? html`<a class="row" href=${deviceHref(id)}>${id}</a>` : id),
         },
-        { title: 'State', cell: (one) => (one.enrol_time ? badge('good', 'Enrolled') : badge('info', 'Token unused')) },
+        { title: 'State', cell: stateBadge },
         { title: 'Groups', class: 'wide', cell: (one) => one.groups?.map((group) => tag(group)) },
         { title: 'Token ID', class: 'wide soft', cell: (one) => html`<code>${one.token_id}</code>` },
         {
@@ -102,7 +111,7 @@ export function enrolmentPage(signal) {
   return () => html`
     ${pageHeader({
       title: 'Enrolment',
-      summary: 'A device exchanges a single-use token for a key of its own, so it needs no long-lived secret.',
+      summary: 'A device exchanges a token for a key of its own, so it needs no long-lived secret.',
       actions: can('InviteDevice') && html`<button class="primary" onClick=${invite}>${icon('plus')}New token</button>`,
     })}
     ${me.open && callout('info', 'This node has no access rules', 'Devices can attach without enrolling.')}
@@ -116,6 +125,12 @@ export function enrolmentPage(signal) {
         : `Expire after ${span(seconds(policy.record_ttl))}`,
       'To change': html`<code>rollcall devices policy</code>`,
     })))}`;
+}
+
+/** @param {Enrolment} enrolment */
+function stateBadge({ enrol_time: enrolled, uses = 0, max_uses: maxUses = 1 }) {
+  if (enrolled) return badge('good', 'Enrolled');
+  return badge('info', maxUses > 1 ? `Token used ${uses} of ${maxUses}` : 'Token unused');
 }
 
 /** @param {Responses['InviteDevice']} invitation */

@@ -312,8 +312,8 @@ pub const REAUTH_AGAIN: Duration = Duration::from_secs(5);
 pub const PROOF_LONGEST: Duration = Duration::from_secs(3_600);
 /// The default lifetime of an enrolment token.
 pub const ENROLMENT_TOKEN_TTL: Duration = Duration::from_secs(24 * 3_600);
-/// The maximum lifetime of an enrolment token, which allows for shipping the device.
-pub const MAX_ENROLMENT_TOKEN_TTL: Duration = Duration::from_secs(30 * 24 * 3_600);
+/// The maximum lifetime of an enrolment token, which allows for a system image that contains it.
+pub const MAX_ENROLMENT_TOKEN_TTL: Duration = Duration::from_secs(365 * 24 * 3_600);
 /// The minimum lifetime of an enrolment token. A shorter one would expire before it could be used.
 pub const MIN_ENROLMENT_TOKEN_TTL: Duration = Duration::from_secs(1);
 /// How long a node waits for an unknown enrolment token to appear, as its replica may lag.

@@ -1,5 +1,5 @@
-//! `rollcall enrol`: issues the one-time tokens with which devices enrol their keys, and lists and
-//! revokes tokens and keys.
+//! `rollcall enrol`: issues the tokens with which devices enrol their keys, and lists and revokes
+//! tokens and keys.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -9,7 +9,7 @@ use rollcall_proto::api::{Enrolment, InviteDeviceRequest, ListEnrolmentsRequest,
 use serde_json::{Value, json};
 
 use super::{
-    CliError,
+    CliError, Exit,
     devices::Common,
     format,
     output::{self, Format},
@@ -20,7 +20,7 @@ use super::{
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall enrol token phone-1 --group sign --ttl 1h --out phone-1.token",
-    "rollcall enrol token 'phone-*' --group sign --group 'print*' --output json",
+    "rollcall enrol token 'phone-*' --group sign --group 'print*' --uses 50 --ttl 7days",
     "rollcall enrol list",
     "name=$(rollcall enrol token phone-2 --group sign | sed -n 's/^name *//p') && rollcall enrol revoke --token-name $name",
     "rollcall enrol revoke phone-1",
@@ -28,14 +28,16 @@ pub(super) const EXAMPLES: &[&str] = &[
 
 #[derive(Debug, Subcommand)]
 pub enum Enrol {
-    /// Issue a one-time enrolment token for a device.
+    /// Issue an enrolment token for a device or a fleet.
     ///
-    /// The device uses the token to enrol its own key. From then on, only the holder of that key
+    /// A device uses the token to enrol its own key. From then on, only the holder of that key
     /// can attach as the device.
     Token(Token),
-    /// List enrolled devices and unused tokens.
+    /// List enrolled devices and tokens.
     List(List),
-    /// Revoke a device's key and end its session, or revoke an unused token.
+    /// Revoke a device's key and end its session, or revoke a token.
+    ///
+    /// Revoking a token does not affect the devices that have enrolled with it.
     Revoke(Revoke),
 }
 
@@ -48,7 +50,10 @@ pub struct Token {
     /// Group that the device may join, or a prefix followed by `*` (repeatable)
     #[arg(long = "group", value_name = "GROUP", required = true)]
     groups: Vec<String>,
-    /// How long the token is valid (1s to 30days)
+    /// How many devices may enrol with the token. More than 1 requires a prefix as the device id
+    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    uses: u32,
+    /// How long the token is valid (1s to 365days)
     #[arg(long, value_name = "DURATION", value_parser = format::duration, default_value = "1day")]
     ttl: Duration,
     /// Write the token to this new file, readable only by its owner [default: print the token]
@@ -71,7 +76,7 @@ pub struct List {
 pub struct Revoke {
     /// Id of the device whose key to revoke
     device: Option<String>,
-    /// Name of the unused token to revoke, as shown by `rollcall enrol list`
+    /// Name of the token to revoke, as shown by `rollcall enrol list`
     #[arg(long = "token-name", alias = "token", value_name = "NAME")]
     token: Option<String>,
     #[command(flatten)]
@@ -97,9 +102,22 @@ impl Token {
             device_id: self.device,
             groups: self.groups,
             ttl: Some(ttl),
+            max_uses: self.uses,
         };
-        let made = self.common.client().await?.invite_device(request).await?.into_inner();
+        let mut client = self.common.client().await?;
+        let made = client.invite_device(request).await?.into_inner();
         let enrolment = made.enrolment.unwrap_or_default();
+        if self.uses > enrolment.max_uses.max(1) {
+            // An older node ignored `max_uses` and issued a single-use token.
+            let Enrolment { namespace, token_id, .. } = enrolment;
+            client
+                .revoke_enrolment(RevokeEnrolmentRequest { namespace, token_id, ..Default::default() })
+                .await?;
+            return Err(CliError::Local(
+                Exit::Refused,
+                "--uses needs feature level 8: upgrade every node first".to_owned(),
+            ));
+        }
         // The token cannot be retrieved again, so print it if the file cannot be written.
         let shown = match &self.out {
             None => made.token.clone(),
@@ -121,6 +139,7 @@ impl Token {
                 ("device", enrolment.device_id.clone()),
                 ("groups", enrolment.groups.join(",")),
                 ("name", enrolment.token_id.clone()),
+                ("uses", self.uses.to_string()),
                 ("expires", enrolment.expire_time.map(|at| at.to_string()).unwrap_or_default()),
                 ("token", shown),
             ]))?,
@@ -160,9 +179,10 @@ impl List {
                         time(it.enrol_time),
                         time(it.expire_time),
                         it.token_id.clone(),
+                        max_uses(it).map(|max| format!("{} of {max}", it.uses)).unwrap_or_default(),
                     ]
                 };
-                let header = ["device", "groups", "key since", "token until", "token"];
+                let header = ["device", "groups", "key since", "token until", "token", "used"];
                 output::print(&output::table(header, enrolments.iter().map(row)))?;
             }
         }
@@ -194,6 +214,11 @@ impl Revoke {
     }
 }
 
+/// Returns `None` for an enrolled device. Older nodes report no count for their single-use tokens.
+fn max_uses(enrolment: &Enrolment) -> Option<u32> {
+    enrolment.enrol_time.is_none().then_some(enrolment.max_uses.max(1))
+}
+
 fn as_json(enrolment: &Enrolment) -> Value {
     json!({
         "namespace": enrolment.namespace,
@@ -203,5 +228,7 @@ fn as_json(enrolment: &Enrolment) -> Value {
         "expire_time": enrolment.expire_time.map(|at| at.to_string()),
         "enrol_time": enrolment.enrol_time.map(|at| at.to_string()),
         "public_key": STANDARD.encode(&enrolment.public_key),
+        "max_uses": max_uses(enrolment),
+        "uses": max_uses(enrolment).map(|_| enrolment.uses),
     })
 }

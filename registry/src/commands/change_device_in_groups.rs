@@ -124,4 +124,11 @@ impl LogCommand for ChangeDeviceInGroups {
             }
         }
     }
+
+    fn level_of(message: &proto::ChangeDeviceInGroups) -> FeatureLevel {
+        match &message.change {
+            Some(Change::Invite(invite)) => InviteDevice::level_of(invite).max(Self::LEVEL),
+            _ => Self::LEVEL,
+        }
+    }
 }

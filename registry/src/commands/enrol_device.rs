@@ -17,7 +17,7 @@ use crate::{
     },
 };
 
-/// Consumes an enrolment token and binds the device to its public key.
+/// Consumes one use of an enrolment token and binds the device to its public key.
 ///
 /// Idempotent: the entry has no effect if the device already has this key from this token.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl LogCommand for EnrolDevice {
         proto::EnrolDevice {
             token_sha256: bytes_to_proto(&self.token.0),
             device: Some(device_key_to_proto(&self.device)),
-            public_key: bytes_to_proto(&self.key.0),
+            public_key: bytes_to_proto(self.key.as_bytes()),
             at_unix_ms: self.at.0,
         }
     }
@@ -57,25 +57,31 @@ impl LogCommand for EnrolDevice {
         })
     }
 
-    /// A token that does not permit this enrolment is reported as missing, so that the error
-    /// reveals nothing about other tokens.
+    /// A token that does not permit this enrolment is reported as missing. The proposer finds the
+    /// reason in its own replica.
     fn apply(&self, state: &mut State, _index: LogIndex) -> Result<Applied, CommandRefusal> {
         let enrolments = &mut state.founded()?.settings.enrolments;
         let bound = enrolments.devices.get(&self.device).map(AsRef::as_ref);
         if bound.is_some_and(|bound| bound.token == self.token && bound.key == self.key) {
             return Ok(Applied::default());
         }
-        let token = enrolments.tokens.get(&self.token);
-        let token = token.filter(|token| token.admits(&self.device, bound, self.at));
-        let groups = token.ok_or(RecordRefusal::Missing)?.groups.clone();
-        if bound.is_none() && enrolments.devices.len() >= ENROLMENTS {
+        let token = enrolments.check(&self.token, &self.device, self.at);
+        let groups = token.map_err(|_| RecordRefusal::Missing)?.groups.clone();
+        if enrolments.len_with(&self.device) > ENROLMENTS {
             return Err(CommandRefusal::TooManyEnrolments);
         }
         let enrolments = Arc::make_mut(enrolments);
-        enrolments.tokens.remove(&self.token);
+        enrolments.use_token(self.token);
         let enrolment = Enrolment { key: self.key, groups, token: self.token, since: self.at };
         enrolments.bind(self.device.clone(), enrolment);
         state.publish_cluster();
         Ok(Applied::default())
+    }
+
+    fn level_of(message: &proto::EnrolDevice) -> FeatureLevel {
+        match PublicKey::from_bytes(&message.public_key) {
+            Some(PublicKey::P256(_)) => FeatureLevel::FLEET_ENROLMENT,
+            Some(PublicKey::Ed25519(_)) | None => Self::LEVEL,
+        }
     }
 }

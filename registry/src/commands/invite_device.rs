@@ -20,7 +20,7 @@ use crate::{
 /// Stores an enrolment token, with which a device can register its own key.
 ///
 /// Idempotent: the token is not handed out until the entry is committed, so it cannot have been
-/// consumed before a retry.
+/// consumed before a retry. A repeat does not reset the count of a reusable token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InviteDevice {
     pub token: TokenDigest,
@@ -58,13 +58,18 @@ impl LogCommand for InviteDevice {
 
     fn apply(&self, state: &mut State, _index: LogIndex) -> Result<Applied, CommandRefusal> {
         let enrolments = Arc::make_mut(&mut state.founded()?.settings.enrolments);
-        enrolments.remove_expired_tokens(self.at);
-        let is_repeat = enrolments.tokens.get(&self.token).is_some();
-        let is_full = !is_repeat && enrolments.tokens.len() >= ENROLMENT_TOKENS;
-        if !is_full {
-            enrolments.tokens.insert(self.token, self.invitation.clone());
+        enrolments.remove_tokens(|_, token| token.until <= self.at);
+        let stored = enrolments.tokens.get(&self.token);
+        let is_full = stored.is_none() && enrolments.tokens.len() >= ENROLMENT_TOKENS;
+        if !is_full && stored.is_none_or(|token| token.reuse.is_none()) {
+            enrolments.add_token(self.token, self.invitation.clone());
         }
         state.publish_cluster();
         if is_full { Err(CommandRefusal::TooManyEnrolmentTokens) } else { Ok(Applied::default()) }
+    }
+
+    fn level_of(message: &proto::InviteDevice) -> FeatureLevel {
+        let is_reusable = message.invitation.as_ref().is_some_and(|invitation| invitation.max_uses > 0);
+        if is_reusable { FeatureLevel::FLEET_ENROLMENT } else { Self::LEVEL }
     }
 }

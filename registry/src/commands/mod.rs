@@ -169,7 +169,7 @@ commands! {
     SetAccessRules in set_access_rules;
     /// Stores an enrolment token.
     InviteDevice in invite_device;
-    /// Consumes an enrolment token and binds a device to its key.
+    /// Consumes one use of an enrolment token and binds a device to its key.
     EnrolDevice in enrol_device;
     /// Revokes an enrolment token or a device's key.
     RevokeEnrolment in revoke_enrolment;

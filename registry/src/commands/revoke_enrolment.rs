@@ -20,7 +20,7 @@ use crate::{
 /// device's session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RevokeEnrolment {
-    /// An unused token.
+    /// A token. Devices that have enrolled with it keep their keys.
     Token(TokenDigest),
     /// A device's key.
     Device(DeviceKey),
@@ -57,7 +57,7 @@ impl LogCommand for RevokeEnrolment {
     fn apply(&self, state: &mut State, _index: LogIndex) -> Result<Applied, CommandRefusal> {
         let enrolments = Arc::make_mut(&mut state.founded()?.settings.enrolments);
         let existed = match self {
-            Self::Token(token) => enrolments.tokens.remove(token).is_some(),
+            Self::Token(token) => enrolments.remove_tokens(|digest, _| digest == token),
             Self::Device(device) => enrolments.unbind(device),
         };
         if !existed {

@@ -32,8 +32,10 @@ impl FeatureLevel {
     /// Namespace quotas, and additional fields in group policies and device commands, which a level
     /// 6 node would ignore.
     pub const QUOTAS: Self = Self(7);
+    /// Reusable enrolment tokens, and P-256 device keys.
+    pub const FLEET_ENROLMENT: Self = Self(8);
     /// The newest level that this version supports.
-    pub const NEWEST: Self = Self::QUOTAS;
+    pub const NEWEST: Self = Self::FLEET_ENROLMENT;
 }
 
 impl fmt::Display for FeatureLevel {

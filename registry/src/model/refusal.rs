@@ -103,7 +103,7 @@ pub enum CommandRefusal {
     BatchTooLarge { changes: u64 },
     #[error("the limit of {GROUP_POLICIES} group policies is reached: remove unused policies")]
     TooManyGroupPolicies,
-    #[error("the limit of {ENROLMENT_TOKENS} unused enrolment tokens is reached: revoke some of them")]
+    #[error("the limit of {ENROLMENT_TOKENS} enrolment tokens is reached: revoke some of them")]
     TooManyEnrolmentTokens,
     #[error("the limit of {ENROLMENTS} enrolled devices is reached: revoke unused keys")]
     TooManyEnrolments,

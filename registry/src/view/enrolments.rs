@@ -1,11 +1,11 @@
-//! Lookups of enrolled devices and unused enrolment tokens.
+//! Lookups of enrolled devices and enrolment tokens.
 
 use std::sync::Arc;
 
 use super::RegistryView;
 use crate::model::{
-    enrolment::{Enrolment, EnrolmentToken, Enrolments, TokenDigest},
-    ids::DeviceKey,
+    enrolment::{Enrolment, EnrolmentToken, Enrolments, TokenDigest, TokenRefusal},
+    ids::{DeviceKey, UnixMillis},
 };
 
 /// An entry in a listing of enrolments.
@@ -13,7 +13,7 @@ use crate::model::{
 pub enum EnrolmentEntry {
     /// An enrolled device.
     Device(DeviceKey, Arc<Enrolment>),
-    /// An unused enrolment token.
+    /// An enrolment token.
     Token(TokenDigest, Arc<EnrolmentToken>),
 }
 
@@ -33,9 +33,17 @@ impl RegistryView {
         self.enrolments().devices.get(device).cloned()
     }
 
-    /// Returns the unused enrolment token with this digest. Lock-free.
-    pub fn invitation(&self, token: &TokenDigest) -> Option<Arc<EnrolmentToken>> {
-        self.enrolments().tokens.get(token).cloned()
+    /// Checks whether `token` allows `device` to enrol at time `at`. Lock-free.
+    ///
+    /// # Errors
+    /// See [`TokenRefusal`].
+    pub fn check_token(
+        &self,
+        token: &TokenDigest,
+        device: &DeviceKey,
+        at: UnixMillis,
+    ) -> Result<(), TokenRefusal> {
+        self.enrolments().check(token, device, at).map(drop)
     }
 
     /// Returns a counter that increases whenever a device's key is revoked or replaced.
@@ -65,7 +73,7 @@ impl RegistryView {
         page.into_iter().take(limit).map(|(_, entry)| entry).collect()
     }
 
-    /// Finds an unused enrolment token by the short id that is shown to users.
+    /// Finds an enrolment token by the short id that is shown to users.
     pub fn token_named(&self, namespace: &str, name: &str) -> Option<TokenDigest> {
         let all = self.enrolments();
         let mut tokens = all.tokens.iter().filter(|(_, token)| token.namespace == namespace);

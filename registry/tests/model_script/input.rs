@@ -11,7 +11,7 @@ use rollcall_registry::{
     },
     model::{
         device_command::{DeviceCommandRequest, DeviceCommandResult},
-        enrolment::{EnrolmentToken, PublicKey, TokenDigest},
+        enrolment::{EnrolmentToken, PublicKey, Reuse, TokenDigest},
         ids::{
             AttachNumber, AttemptId, DeviceCommandId, DeviceKey, Epoch, Etag, Incarnation, InstanceId,
             LogIndex, NodeId, UnixMillis,
@@ -123,12 +123,13 @@ impl<'a> Line<'a> {
     }
 
     /// Parses an `InviteDevice` for a device id or prefix. `token=` and `until=` are numbers, and
-    /// `t=` is the current time.
+    /// `t=` is the current time. `uses=` makes the token reusable.
     pub(crate) fn invite(self) -> Command {
         let DeviceKey { namespace, device } = device(self.word(1));
         let groups = self.all("group").map(Into::into).collect();
         let until = UnixMillis(self.number("until", 0));
-        let invitation = EnrolmentToken { namespace, device, groups, until, since: self.clock() };
+        let reuse = Some(self.number("uses", 0)).filter(|uses| *uses > 0).map(Reuse::new);
+        let invitation = EnrolmentToken { namespace, device, groups, until, since: self.clock(), reuse };
         Command::InviteDevice(InviteDevice { token: self.token(), invitation, at: self.clock() })
     }
 
@@ -137,7 +138,7 @@ impl<'a> Line<'a> {
         Command::EnrolDevice(EnrolDevice {
             token: self.token(),
             device: device(self.word(1)),
-            key: PublicKey([self.number("key", 0); 32]),
+            key: PublicKey::Ed25519([self.number("key", 0); 32]),
             at: self.clock(),
         })
     }

@@ -33,11 +33,12 @@ pub(crate) fn response(base: u64, response: &Response) -> String {
 pub(crate) fn enrolled(enrolled: &EnrolmentEntry) -> String {
     match enrolled {
         EnrolmentEntry::Device(device, it) => {
-            format!("{device} key={} groups {:?} since {}", it.key.0[0], it.groups, it.since)
+            format!("{device} key={} groups {:?} since {}", it.key.as_bytes()[0], it.groups, it.since)
         }
         EnrolmentEntry::Token(token, it) => {
             let device = format!("{}/{}", it.namespace, it.device);
-            format!("{device} token={} groups {:?} until {}", token.0[0], it.groups, it.until)
+            let uses = it.reuse.map(|it| format!(" used {} of {}", it.uses, it.max_uses)).unwrap_or_default();
+            format!("{device} token={} groups {:?} until {}{uses}", token.0[0], it.groups, it.until)
         }
     }
 }

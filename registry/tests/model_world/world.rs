@@ -13,7 +13,7 @@ use rollcall_registry::{
     },
     model::{
         device_command::{DeviceCommandRequest, DeviceCommandResult},
-        enrolment::{EnrolmentToken, PublicKey, TokenDigest},
+        enrolment::{EnrolmentToken, PublicKey, Reuse, TokenDigest},
         event::Event,
         feature_level::FeatureLevel,
         ids::{
@@ -199,13 +199,14 @@ impl World {
                     groups: vec!["all".into()],
                     until: UnixMillis(self.now().0 + 10),
                     since: self.now(),
+                    reuse: (number.is_none() && self.now().0.is_multiple_of(2)).then(|| Reuse::new(3)),
                 };
                 Command::InviteDevice(InviteDevice { token: token(*number), invitation, at: self.now() })
             }
             Step::Enrol { device: number, for_any, key } => Command::EnrolDevice(EnrolDevice {
                 token: token((!for_any).then_some(*number)),
                 device: device(*number),
-                key: PublicKey([*key; 32]),
+                key: if key % 2 == 0 { PublicKey::Ed25519([*key; 32]) } else { PublicKey::P256([4; 65]) },
                 at: self.now(),
             }),
             Step::Revoke { device: number } => {

@@ -4,6 +4,7 @@ mod access;
 mod attacks;
 mod bad_input;
 mod enrolment;
+mod fleet_enrolment;
 mod oversized;
 mod proxy_protocol;
 mod renewal;

@@ -1,8 +1,8 @@
 //! Authenticates enrolled devices by their own keys.
 //!
-//! A device presents a short-lived JWT signed with `EdDSA`, whose `kid` names the device. The
-//! signature is verified against the public key in the registry, so the token is valid only while
-//! that key remains enrolled.
+//! A device presents a short-lived JWT signed with `EdDSA` or `ES256`, whose `kid` names the
+//! device. The signature is verified against the public key in the registry, so the token is valid
+//! only while that key remains enrolled.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -13,7 +13,10 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header, errors::ErrorKind};
 use rollcall_registry::{
     RegistryView,
-    model::{enrolment::Enrolment, ids::DeviceKey},
+    model::{
+        enrolment::{Enrolment, PublicKey},
+        ids::DeviceKey,
+    },
 };
 use rollcall_router::was_attached;
 use serde::Deserialize;
@@ -109,13 +112,17 @@ impl DeviceKeys {
             if self.had_session(token, &device) { CredentialError::KeyRevoked } else { otherwise }
         };
         let enrolment = self.key_of(&device).ok_or_else(|| unknown(CredentialError::NoKey))?;
-        let mut validation = Validation::new(Algorithm::EdDSA);
+        // The enrolled key determines the algorithm, regardless of the token's header.
+        let (algorithm, key) = match &enrolment.key {
+            PublicKey::Ed25519(key) => (Algorithm::EdDSA, DecodingKey::from_ed_der(key)),
+            PublicKey::P256(point) => (Algorithm::ES256, DecodingKey::from_ec_der(point)),
+        };
+        let mut validation = Validation::new(algorithm);
         validation.set_audience(&[AUDIENCE]);
         validation.set_required_spec_claims(&["exp", "aud"]);
         validation.leeway = CLOCK_SKEW.as_secs();
-        let key = DecodingKey::from_ed_der(&enrolment.key.0);
         let claims = decode::<Claims>(token, &key, &validation).map_err(|error| match error.kind() {
-            ErrorKind::InvalidSignature => unknown(CredentialError::Token),
+            ErrorKind::InvalidSignature | ErrorKind::InvalidAlgorithm => unknown(CredentialError::Token),
             _ => CredentialError::Token,
         });
         let claims = claims?.claims;

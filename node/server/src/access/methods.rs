@@ -28,7 +28,7 @@ pub(super) enum Requirement {
 pub(super) fn requirement(path: &str) -> Requirement {
     match path {
         "/grpc.health.v1.Health/Check" | "/grpc.health.v1.Health/Watch" => Requirement::Nothing,
-        // Authenticated by the single-use enrolment token in the request message.
+        // Authenticated by the enrolment token in the request message.
         "/rollcall.device.v1.DeviceService/Enrol" => Requirement::Nothing,
         // Only reports the caller's own permissions.
         "/rollcall.v1.ClusterService/WhoAmI" => Requirement::Identified,

@@ -31,10 +31,10 @@ use crate::{
         Port,
         grpc::{
             ATTACH, AccessLayer, ClusterApi, CommandApi, DeadlineLayer, DeviceApi, DiagnosisApi,
-            DrainSignals, EventApi, EventRelayApi, HealthApi, INVOKE, INVOKE_STREAM, InvokeApi, InvokeServer,
-            LocalDiagnosis, OtherNodes, ReadTimeoutLayer, RegistryApi, RequestLayer, RouteExplainer,
-            SingleMethod, StatusApi, UnaryCallLayer, UnaryCalls, UnreadResponsesLayer, UsageApi, connect,
-            reflection,
+            DrainSignals, EnrolRoute, EventApi, EventRelayApi, HealthApi, INVOKE, INVOKE_STREAM, InvokeApi,
+            InvokeServer, LocalDiagnosis, OtherNodes, ReadTimeoutLayer, RegistryApi, RequestLayer,
+            RouteExplainer, SingleMethod, StatusApi, UnaryCallLayer, UnaryCalls, UnreadResponsesLayer,
+            UsageApi, connect, reflection,
         },
         http::CallRoute,
         probes::{self, ProbeState},
@@ -209,7 +209,9 @@ pub(super) fn serve_devices(
         (&settings.connections, settings.calls.max_payload_bytes + MESSAGE_OVERHEAD_BYTES);
     let bridge = |heartbeat| DeviceBridge::new(router.clone(), limits.devices, heartbeat);
     let (devices, admission) = (bridge(settings.websocket_heartbeat), access.admission().clone());
-    let routes = WebSocketDevices { devices, admission, message_bytes }.routes();
+    let request_timeout = limits.request_timeout;
+    let enrol = EnrolRoute { cluster: cluster.clone(), admission: admission.clone(), request_timeout };
+    let routes = WebSocketDevices { devices, admission, message_bytes }.routes().merge(enrol.routes());
     let devices = bridge(settings.heartbeat_interval).with_relaxed_heartbeat(settings.relaxed_heartbeat);
     let devices = DeviceApi::new(devices, cluster, message_bytes);
     let metrics = GrpcMetricsLayer::new(FILE_DESCRIPTOR_SET, &["rollcall.device.v1.DeviceService"]);

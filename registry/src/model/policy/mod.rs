@@ -17,7 +17,7 @@ use std::sync::Arc;
 use rollcall_proto::storage::snapshot_record::Kind;
 
 use super::{
-    enrolment::{Enrolment, EnrolmentToken, Enrolments, TokenDigest},
+    enrolment::{Enrolment, EnrolmentToken, Enrolments, Revocation, TokenDigest},
     ids::{DeviceKey, GroupKey},
     snapshot::RecordError,
 };
@@ -48,13 +48,15 @@ impl Settings {
         let tokens = tokens.map(|(digest, token)| Kind::Invitation(token.to_record(*digest)));
         let keys = self.enrolments.devices.sorted().into_iter();
         let keys = keys.map(|(device, enrolment)| Kind::Enrolment(enrolment.to_record(device)));
-        rules.chain(groups).chain(tokens).chain(keys)
+        let revoked = self.enrolments.revoked.sorted().into_iter();
+        let revoked = revoked.map(|(device, revocation)| Kind::Revocation(revocation.to_record(device)));
+        rules.chain(groups).chain(tokens).chain(keys).chain(revoked)
     }
 
     /// Returns the number of records that [`Self::records`] yields.
     pub(crate) fn record_count(&self) -> usize {
-        let enrolments = self.enrolments.tokens.len() + self.enrolments.devices.len();
-        self.access_rules.iter().len() + self.groups.len() + enrolments
+        let Enrolments { tokens, devices, revoked, .. } = &*self.enrolments;
+        self.access_rules.iter().len() + self.groups.len() + tokens.len() + devices.len() + revoked.len()
     }
 
     /// Adds a setting read from a snapshot.
@@ -71,6 +73,9 @@ impl Settings {
             Setting::Key(device, enrolment) => {
                 Arc::make_mut(&mut self.enrolments).devices.insert(device, enrolment).is_none()
             }
+            Setting::Revocation(device, revocation) => {
+                Arc::make_mut(&mut self.enrolments).revoked.insert(device, revocation).is_none()
+            }
         };
         if is_new { Ok(()) } else { Err(RecordError::Inconsistent("duplicate setting")) }
     }
@@ -82,6 +87,7 @@ pub(crate) enum Setting {
     Group(GroupKey, GroupPolicy),
     Token(TokenDigest, EnrolmentToken),
     Key(DeviceKey, Enrolment),
+    Revocation(DeviceKey, Revocation),
 }
 
 impl Setting {
@@ -103,6 +109,10 @@ impl Setting {
             Kind::Enrolment(record) => {
                 let (device, enrolment) = Enrolment::from_record(record)?;
                 Self::Key(device, enrolment)
+            }
+            Kind::Revocation(record) => {
+                let (device, revocation) = Revocation::from_record(record)?;
+                Self::Revocation(device, revocation)
             }
             Kind::Cluster(_)
             | Kind::Node(_)

@@ -82,9 +82,9 @@ pub mod kind {
     pub const FEATURE_LEVEL_TOO_LOW: ErrorKind = kind(Code::FailedPrecondition, "FEATURE_LEVEL_TOO_LOW");
     /// The node runs without access control, so stored rules and enrolment would have no effect.
     pub const ACCESS_IS_OPEN: ErrorKind = kind(Code::FailedPrecondition, "ACCESS_IS_OPEN");
-    /// The limit on device keys or on unused enrolment tokens has been reached.
+    /// The limit on device keys or on enrolment tokens has been reached.
     pub const TOO_MANY_ENROLMENTS: ErrorKind = kind(Code::ResourceExhausted, "TOO_MANY_ENROLMENTS");
-    /// The device has no key, or the enrolment token is not pending.
+    /// The device has no key, or the enrolment token does not exist.
     pub const NOT_ENROLLED: ErrorKind = kind(Code::NotFound, "NOT_ENROLLED");
     /// The device command does not exist or has been deleted.
     pub const UNKNOWN_COMMAND: ErrorKind = kind(Code::NotFound, "UNKNOWN_COMMAND");

@@ -27,6 +27,7 @@ mod registry;
 pub use cluster::service::ClusterApi;
 pub use commands::service::CommandApi;
 pub use connection_end::DrainSignals;
+pub(crate) use device::enrol_route::EnrolRoute;
 pub use device::service::{ATTACH, DeviceApi};
 pub use diagnosis::{DiagnosisApi, LocalDiagnosis};
 pub use events::codec::JsonMessages;

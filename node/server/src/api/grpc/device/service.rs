@@ -31,7 +31,7 @@ use crate::{
 
 /// The path of the method that devices call to connect.
 pub const ATTACH: &str = "/rollcall.device.v1.DeviceService/Attach";
-const ENROL: &str = "/rollcall.device.v1.DeviceService/Enrol";
+pub(super) const ENROL: &str = "/rollcall.device.v1.DeviceService/Enrol";
 
 /// Implements `rollcall.device.v1.DeviceService`.
 #[derive(Clone)]

@@ -1,5 +1,5 @@
-//! Device enrolment. Administrators issue one-time enrolment tokens, list enrolments and revoke
-//! keys. A device redeems a token to register its public key.
+//! Device enrolment. Administrators issue enrolment tokens, list enrolments and revoke keys. A
+//! device redeems a token to register its public key.
 
 use std::{
     net::SocketAddr,
@@ -19,8 +19,9 @@ use rollcall_registry::{
     AdminError, Registrar, Registry, RegistryView,
     clock::unix_now,
     commands::{Command, DeviceChange, EnrolDevice, InviteDevice, RevokeEnrolment},
+    limits::ENROLMENTS,
     model::{
-        enrolment::{EnrolmentToken, PublicKey, TokenDigest},
+        enrolment::{EnrolmentToken, PublicKey, Reuse, TokenDigest, TokenRefusal},
         ids::{DeviceKey, UnixMillis},
         refusal::RecordRefusal,
     },
@@ -94,14 +95,25 @@ fn parse_invitation(request: InviteDeviceRequest) -> Result<(EnrolmentToken, Uni
     }
     let ttl = request.ttl.map_or(Some(ENROLMENT_TOKEN_TTL), from_proto);
     let ttl = ttl.filter(|ttl| (MIN_ENROLMENT_TOKEN_TTL..=MAX_ENROLMENT_TOKEN_TTL).contains(ttl));
-    let ttl = ttl.ok_or_else(|| InvalidField::new("ttl", "must be between 1 s and 30 days"))?;
+    let ttl = ttl.ok_or_else(|| InvalidField::new("ttl", "must be between 1 s and 365 days"))?;
+    if request.max_uses as usize > ENROLMENTS {
+        return Err(InvalidField::new("max_uses", format!("must be at most {ENROLMENTS}")));
+    }
+    let reuse = (request.max_uses > 1).then(|| Reuse::new(request.max_uses));
+    if reuse.is_some() && !device.ends_with('*') {
+        return Err(InvalidField::new(
+            "device_id",
+            "must end with `*` in a reusable token, because each device needs its own id",
+        ));
+    }
     let at = unix_now();
     let until = UnixMillis(at.0 + u64::try_from(ttl.as_millis()).unwrap_or(0));
     let groups = request.groups.into_iter().map(Into::into).collect();
-    Ok((EnrolmentToken { namespace: namespace.into(), device: device.into(), groups, until, since: at }, at))
+    let (namespace, device) = (namespace.into(), device.into());
+    Ok((EnrolmentToken { namespace, device, groups, until, since: at, reuse }, at))
 }
 
-/// Lists enrolled devices and unused tokens.
+/// Lists enrolled devices and tokens.
 pub(crate) fn list(
     cluster: &Registry,
     request: &ListEnrolmentsRequest,
@@ -167,60 +179,64 @@ fn refusal(name: &str, error: &AdminError) -> Refusal {
 }
 
 fn missing(name: &str) -> Refusal {
-    Refusal::new(kind::NOT_ENROLLED, format!("no device key or unused enrolment token found for {name}"))
+    Refusal::new(kind::NOT_ENROLLED, format!("no device key or enrolment token found for {name}"))
 }
 
 /// Redeems an enrolment token and registers the device's key.
 ///
 /// # Errors
-/// Fails if the token is not valid for the device. The message does not reveal why.
+/// Fails if the token is not valid for the device.
 pub(crate) async fn redeem(
     cluster: &Registry,
     from: Option<SocketAddr>,
     request: EnrolRequest,
 ) -> Result<EnrolResponse, Refusal> {
     validate::device(&request.namespace, &request.device_id)?;
-    let key = request.public_key.as_ref().try_into().map(PublicKey);
-    let key = key.map_err(|_| InvalidField::new("public_key", "must be a 32-byte Ed25519 public key"))?;
+    let key = PublicKey::from_bytes(&request.public_key).ok_or_else(|| {
+        InvalidField::new("public_key", "must be a raw Ed25519 key (32 bytes) or P-256 point (65 bytes)")
+    })?;
     let device = DeviceKey::new(&request.namespace, &request.device_id);
     validate::plain("device_id", &device.device, || cluster.view().device(&device).is_some())?;
     let enrol = EnrolDevice { token: digest_of(&request.token), device, key, at: unix_now() };
-    let (who, what) = (format!("one-time token {}", enrol.token), format!("enrol {}", enrol.device));
-    let refused = || {
+    let (who, what) = (format!("enrolment token {}", enrol.token), format!("enrol {}", enrol.device));
+    let refused = |refusal: TokenRefusal| {
+        let what = format!("{what} (the token is not accepted: {refusal})");
+        // `why` is a label of `rollcall_access_refused_total`.
         audit::refused(&Refused { who: &who, from, what: &what, why: "bad one-time token" });
-        let message = "the one-time token is not accepted for this device: it is unknown, expired, \
-            already used, or was issued for another device";
+        let message = format!("the enrolment token is not accepted for {}: {refusal}", enrol.device);
         Refusal::of_reason(Reason::Unauthenticated, Outcome::NotExecuted, message)
     };
-    if !is_token_valid(cluster.view(), &enrol).await {
-        return Err(refused());
-    }
-    let device = enrol.device.clone();
-    match Box::pin(cluster.administer(Command::EnrolDevice(enrol))).await {
+    check_token(cluster.view(), &enrol).await.map_err(refused)?;
+    let device = &enrol.device;
+    match Box::pin(cluster.administer(Command::EnrolDevice(enrol.clone()))).await {
         Ok(_) => {}
-        Err(AdminError::Record(_)) => return Err(refused()),
+        // Another device was faster. Catch up, so that the replica shows what it took.
+        Err(AdminError::Record(_)) => {
+            catch_up(cluster).await?;
+            let checked = cluster.view().check_token(&enrol.token, device, enrol.at);
+            return Err(refused(checked.err().unwrap_or(TokenRefusal::Unknown)));
+        }
         Err(error) => return Err(refusal(&device.device, &error)),
     }
     let from = from.map(tracing::field::display);
     tracing::info!(target: "audit", who, from, what, "enrolled a device key");
-    let groups = cluster.view().enrolment(&device).map(|enrolment| enrolment.groups.clone());
+    let groups = cluster.view().enrolment(device).map(|enrolment| enrolment.groups.clone());
     let groups = groups.into_iter().flatten().map(Into::into).collect();
     Ok(EnrolResponse { cluster_id: cluster_id(cluster), groups })
 }
 
 /// Checks the token against the local replica, so that guessed tokens never reach the Raft log.
 /// Waits briefly for an unknown token, in case the replica is behind.
-async fn is_token_valid(view: &RegistryView, enrol: &EnrolDevice) -> bool {
+async fn check_token(view: &RegistryView, enrol: &EnrolDevice) -> Result<(), TokenRefusal> {
     let until = Instant::now() + ENROLMENT_TOKEN_WAIT;
     loop {
         let bound = view.enrolment(&enrol.device);
         if bound.as_ref().is_some_and(|bound| bound.token == enrol.token && bound.key == enrol.key) {
-            return true;
+            return Ok(());
         }
-        match view.invitation(&enrol.token) {
-            Some(invitation) => return invitation.admits(&enrol.device, bound.as_deref(), enrol.at),
-            None if Instant::now() >= until => return false,
-            None => sleep(ENROLMENT_TOKEN_POLL).await,
+        match view.check_token(&enrol.token, &enrol.device, enrol.at) {
+            Err(TokenRefusal::Unknown) if Instant::now() < until => sleep(ENROLMENT_TOKEN_POLL).await,
+            checked => return checked,
         }
     }
 }
@@ -238,7 +254,7 @@ fn shown(enrolled: &EnrolmentEntry) -> Shown {
             groups: enrolment.groups.iter().map(ToString::to_string).collect(),
             token_id: enrolment.token.to_string(),
             enrol_time: time(enrolment.since),
-            public_key: enrolment.key.0.to_vec().into(),
+            public_key: enrolment.key.as_bytes().to_vec().into(),
             ..Shown::default()
         },
         EnrolmentEntry::Token(token, invitation) => Shown {
@@ -247,6 +263,8 @@ fn shown(enrolled: &EnrolmentEntry) -> Shown {
             groups: invitation.groups.iter().map(ToString::to_string).collect(),
             token_id: token.to_string(),
             expire_time: time(invitation.until),
+            max_uses: invitation.reuse.map_or(1, |reuse| reuse.max_uses),
+            uses: invitation.reuse.map_or(0, |reuse| reuse.uses),
             ..Shown::default()
         },
     }

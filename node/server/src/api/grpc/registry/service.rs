@@ -344,7 +344,7 @@ impl RegistryService for RegistryApi {
     ) -> Result<Response<RevokeEnrolmentResponse>, Status> {
         let asked = request.get_ref();
         let scope = if asked.device_id.is_empty() {
-            audit::about(request.extensions(), || format!("one-time token {}", asked.token_id));
+            audit::about(request.extensions(), || format!("enrolment token {}", asked.token_id));
             permit(&request, Verb::Administer, &asked.namespace, "")?;
             Scope::Namespace
         } else {
