@@ -6,6 +6,7 @@
 
 use std::{
     fs::{self, DirBuilder, File},
+    io::ErrorKind,
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
@@ -55,7 +56,8 @@ pub enum EnrolError {
     /// The server list is empty or contains an invalid URL.
     #[error(transparent)]
     Server(#[from] InvalidDevice),
-    /// The cluster rejected the token: it has been used, has expired or is for another device.
+    /// The cluster rejected the token: for example, it is used up, has expired or is for another
+    /// device.
     #[error("enrolment refused: {0}")]
     Refused(String),
     /// The request is invalid, for example because the device id is too long.
@@ -122,24 +124,50 @@ impl Enrolment {
             problem: problem.to_owned(),
         };
         let token = token_in(text.as_bytes()).map_err(malformed)?;
-        if !self.folder.join(NEW_KEY).exists() {
-            let made = DirBuilder::new().recursive(true).mode(0o700).create(&self.folder);
-            made.map_err(|cause| unreadable(&self.folder, cause))?;
-            DeviceKey::make(&self.folder.join(NEW_KEY))?;
+        let key = match self.load(NEW_KEY) {
+            Ok(key) => key,
+            Err(TlsError::Unreadable { cause, .. }) if cause.kind() == ErrorKind::NotFound => {
+                self.generate()?
+            }
+            Err(error @ TlsError::Unreadable { .. }) => return Err(error.into()),
+            // A power cut or a full disk left part of a key, which was never sent to the cluster.
+            Err(_) => self.generate()?,
+        };
+        Ok((key, token.to_owned()))
+    }
+
+    /// Generates the new key and stores it durably, because a device that loses a key which the
+    /// cluster has accepted cannot enrol again with the same token.
+    fn generate(&self) -> Result<DeviceKey, EnrolError> {
+        let path = self.folder.join(NEW_KEY);
+        let unwritable = |cause| unwritable(&self.folder, &cause);
+        DirBuilder::new().recursive(true).mode(0o700).create(&self.folder).map_err(unwritable)?;
+        if path.exists() {
+            fs::remove_file(&path).map_err(unwritable)?;
         }
-        Ok((self.load(NEW_KEY)?, token.to_owned()))
+        DeviceKey::make(&path).map_err(|error| match error {
+            TlsError::Unreadable { cause, .. } => unwritable(cause),
+            error => error.into(),
+        })?;
+        File::open(&self.folder).and_then(|folder| folder.sync_all()).map_err(unwritable)?;
+        Ok(self.load(NEW_KEY)?)
     }
 
     /// Atomically and durably replaces the device key with the new one.
     fn keep(&self) -> Result<(), EnrolError> {
         let kept = fs::rename(self.folder.join(NEW_KEY), self.folder.join(KEY))
             .and_then(|()| File::open(&self.folder)?.sync_all());
-        kept.map_err(|cause| unreadable(&self.folder, cause))
+        kept.map_err(|cause| unwritable(&self.folder, &cause))
     }
 }
 
 fn unreadable(path: &Path, cause: std::io::Error) -> EnrolError {
     TlsError::Unreadable { path: path.to_owned(), cause }.into()
+}
+
+fn unwritable(folder: &Path, cause: &std::io::Error) -> EnrolError {
+    let problem = format!("the device key cannot be stored there: {cause}");
+    TlsError::Unusable { path: folder.to_owned(), problem }.into()
 }
 
 /// Sends `request` to each server in turn, with backoff, until one accepts or rejects it.
@@ -181,4 +209,43 @@ async fn ask(server: &str, access: &Access, request: EnrolRequest) -> Result<(),
 
 fn is_refusal(code: Code) -> bool {
     matches!(code, Code::Unauthenticated | Code::PermissionDenied)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn enrolment(directory: &Path) -> Enrolment {
+        fs::write(
+            directory.join("token"),
+            "rollcall_enrol_x
+",
+        )
+        .unwrap();
+        let (folder, token) = (directory.join("keys"), Some(directory.join("token")));
+        Enrolment { folder, token, namespace: "default".to_owned(), device_id: "pi-1".to_owned() }
+    }
+
+    #[test]
+    fn unconfirmed_key_is_reused_unless_it_is_truncated() {
+        let directory = tempfile::tempdir().unwrap();
+        let enrolment = enrolment(directory.path());
+        let public_key = || enrolment.prepare().unwrap().0.public();
+        let path = enrolment.folder.join(NEW_KEY);
+        for length in [0, 40] {
+            let first = public_key();
+            assert_eq!(public_key(), first);
+            fs::write(&path, &fs::read(&path).unwrap()[..length]).unwrap();
+            assert_ne!(public_key(), first);
+        }
+    }
+
+    #[test]
+    fn failure_to_store_key_is_reported_as_such() {
+        let directory = tempfile::tempdir().unwrap();
+        let enrolment = enrolment(directory.path());
+        std::os::unix::fs::symlink("missing/keys", &enrolment.folder).unwrap();
+        let error = enrolment.prepare().unwrap_err().to_string();
+        assert!(error.contains("the device key cannot be stored there"), "{error}");
+    }
 }
