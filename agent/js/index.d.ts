@@ -59,6 +59,43 @@ export interface CallContext {
  */
 export type Action = (value: any, call: CallContext) => unknown;
 
+/**
+ * Keeps the key of one device somewhere other than in a file or IndexedDB, such as in a keychain.
+ * The text contains the private key. If a method fails while the device has no usable key, the
+ * device stops.
+ */
+export interface KeyStore {
+  /** Returns the saved text, or `undefined` or `null` if there is none. */
+  load(): string | undefined | null | Promise<string | undefined | null>;
+  /** Replaces the saved text. It must be stored durably when this returns or resolves. */
+  save(text: string): unknown;
+  /**
+   * Like `save`, but does nothing if a text is already saved. Implement it if several processes may
+   * enrol with one store at the same time.
+   */
+  create?(text: string): unknown;
+}
+
+/** How a device enrols, and where it keeps its key. */
+export interface EnrolmentOptions {
+  /**
+   * The enrolment token, or a function that returns one. It is used only if the device has no key,
+   * or the cluster rejects its key.
+   */
+  token?: Token;
+  /** A file that contains the enrolment token, instead of `token`. Node.js only. */
+  tokenFile?: string | URL;
+  /**
+   * The directory for key files, which is created if necessary. Node.js only. Defaults to
+   * `rollcall` in `$XDG_STATE_HOME` or `~/.local/state`. Browsers keep the key in IndexedDB.
+   */
+  keyDir?: string | URL;
+  /** Replaces the key file or IndexedDB. */
+  store?: KeyStore;
+  /** Sends the enrolment requests. Needed if the `WebSocket` option sets its own proxy or CA. */
+  fetch?: typeof fetch;
+}
+
 /** Options of a {@link Device}. */
 export interface DeviceOptions {
   /**
@@ -70,8 +107,13 @@ export interface DeviceOptions {
   group: string | readonly string[];
   /** Handlers by action name, at most 256. The action `*` receives calls for all other names. */
   actions: Readonly<Record<string, Action>> | ReadonlyMap<string, Action>;
-  /** The device's bearer token. May be omitted only if the node does not require authentication. */
+  /** The device's bearer token. A node that requires authentication needs this or `enrolment`. */
   token?: Token;
+  /**
+   * Makes the device register a key of its own and authenticate with that, instead of with `token`.
+   * In a browser, this requires a secure context.
+   */
+  enrolment?: EnrolmentOptions;
   /** Key-value pairs by which callers can select the device. */
   labels?: TextsInput;
   /**
@@ -105,7 +147,8 @@ export interface DeviceOptions {
  * - `connecting`: the first connection is being opened.
  * - `attached`: the device receives calls through `node`.
  * - `waiting`: the device is disconnected, and retries in `retryIn` milliseconds.
- * - `stopped`: the device was closed or, if `why` is set, a node rejected it permanently.
+ * - `stopped`: the device was closed or, if `why` is set, it cannot continue. The `code`
+ *   `UNAUTHENTICATED` means that its key was revoked.
  */
 export type DeviceState =
   | { readonly name: 'connecting' }
@@ -283,6 +326,10 @@ export interface Commands {
   list(filter?: CommandFilter & { states?: readonly CommandState[]; minIndex?: string }): AsyncGenerator<Command, void, void>;
   /** Cancels a command that has not ended, and returns it. */
   cancel(id: string, options?: { signal?: AbortSignal }): Promise<Command>;
+  /** Counts the matching commands by state, without listing them. */
+  count(filter?: CommandFilter & { minIndex?: string }): Promise<CommandCounts>;
+  /** Cancels all commands with a key that have not ended, optionally only those of one group. */
+  cancelAll(key: string, options?: { group?: string; signal?: AbortSignal }): Promise<CancelledCommands>;
   /**
    * Yields the matching commands, then each change to them, until the loop is left. After a
    * reconnect, it starts again with all matching commands.
@@ -373,6 +420,39 @@ export interface StoredCommands {
    */
   readonly refused: number;
   /** The registry index at which the commands were stored. Can be passed as `minIndex`. */
+  readonly index: string;
+}
+
+/** The result of {@link Commands.count}. */
+export interface CommandCounts {
+  readonly queued: number;
+  readonly sent: number;
+  readonly running: number;
+  readonly succeeded: number;
+  readonly failed: number;
+  readonly expired: number;
+  readonly cancelled: number;
+  /** The unfinished commands that are in flight or whose device is connected. */
+  readonly active: number;
+  /**
+   * The commands that may have run but have no reply, plus the expired ones whose device is
+   * connected.
+   */
+  readonly unanswered: number;
+  /** The registry index that the counts reflect. */
+  readonly index: string;
+}
+
+/** The result of {@link Commands.cancelAll}. */
+export interface CancelledCommands {
+  /**
+   * The number of commands that the request cancelled. After a lost response, this counts only what
+   * the retry cancelled.
+   */
+  readonly cancelled: number;
+  /** The number of commands with the key that the caller may cancel, including ended ones. */
+  readonly count: number;
+  /** The registry index of the last cancellation. Can be passed as `minIndex`. */
   readonly index: string;
 }
 

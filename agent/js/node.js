@@ -1,11 +1,13 @@
 // The entry point for Node.js. It has the same API as index.js, with these replacements: a
 // WebSocket client that works in every supported version and reports why a connection failed, a
-// `fetch` for subscriptions that has no idle timeout, and zlib for compression.
+// `fetch` for subscriptions that has no idle timeout, zlib for compression, and files for the keys
+// of enrolled devices.
 import { AsyncLocalStorage } from 'node:async_hooks';
 
 import { Client as AnyClient } from './src/client/client.js';
 import { Device as AnyDevice } from './src/device/device.js';
 import { clientPlatform } from './src/node/client_platform.js';
+import { enrolmentPlatform } from './src/node/enrolment_platform.js';
 import { gzip } from './src/node/gzip.js';
 import { NodeWebSocket } from './src/node/websocket.js';
 
@@ -23,7 +25,7 @@ export class Device extends AnyDevice {
    * @param {import('./index.js').DeviceOptions} options
    */
   constructor(urls, options) {
-    super(urls, options, { WebSocket: NodeWebSocket, scope, gzip });
+    super(urls, options, { WebSocket: NodeWebSocket, scope, gzip, enrolment: enrolmentPlatform });
   }
 }
 

@@ -15,7 +15,7 @@ import { isNewerGlobal, MEMBERS, OLDEST } from './browser_support.js';
  * Property names to ignore, because the package's own objects share them with newer APIs. The
  * package also reads `signal.reason`, but tolerates `undefined`.
  */
-const OWN_NAMES = new Set(['bytes', 'cause', 'drop', 'reason', 'take', 'timeout']);
+const OWN_NAMES = new Set(['bytes', 'cause', 'drop', 'load', 'reason', 'store', 'take', 'timeout']);
 
 const supportedNames = new Set(MEMBERS.filter(({ isSupported }) => isSupported).map(({ member }) => member));
 const newer = MEMBERS.filter(({ isSupported }) => !isSupported);

@@ -120,6 +120,9 @@ export function toBase64(bytes) {
   return btoa(binary);
 }
 
+/** Encodes in URL-safe base64 without padding. @param {Uint8Array} bytes */
+export const toBase64Url = (bytes) => toBase64(bytes).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
+
 /** @param {string} text */
 export function fromBase64(text) {
   const binary = atob(text);

@@ -99,6 +99,16 @@ export const NOTICED_INTERVALS = 3;
 export const RESUME_WINDOW = 10_000;
 /** Timeout for a device's token function. */
 export const TOKEN_TIMEOUT = 60_000;
+/** Timeout for an enrolment request. The node itself waits up to 10 s for the commit. */
+export const ENROL_TIMEOUT = 20_000;
+/** Maximum size of an enrolment response or a token file. */
+export const ENROL_BYTES = 64 * 1024;
+/** The lifetime of a token that a device signs with its key. */
+export const SIGNED_TOKEN_LIFE = 600_000;
+/** A clock correction above this is assumed to explain why a signed token was rejected. */
+export const CLOCK_SKEW = 30_000;
+/** A `Reauth` within this time of the previous one means that the renewed token was not accepted. */
+export const RENEWAL_REPEAT = 60_000;
 /** Timeout for opening a connection: enough for a TLS handshake on a mobile network. */
 export const DIAL_TIMEOUT = 10_000;
 /**

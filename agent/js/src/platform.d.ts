@@ -1,5 +1,6 @@
 // The parts of the package that differ between browsers and Node.js.
 import type { WebSocketConstructor } from '../index.js';
+import type { RecordStore } from './enrolment/record.js';
 
 /** A WebSocket. Only the package's own client for Node.js has the optional members. */
 export interface Socket extends InstanceType<WebSocketConstructor> {
@@ -10,6 +11,8 @@ export interface Socket extends InstanceType<WebSocketConstructor> {
    * `Infinity` between messages.
    */
   readonly incompleteSince?: number;
+  /** The headers of the handshake response, with lower-case names. */
+  readonly responseHeaders?: Record<string, unknown>;
   /** Called when a full send buffer has emptied. */
   ondrain?: (() => void) | null;
   /** Writes the messages that were sent in this tick immediately. */
@@ -23,6 +26,17 @@ export type Gzip = (data: Uint8Array) => Promise<Uint8Array>;
 
 /** Decompresses gzip. Rejects if the data is corrupt or expands beyond `maxBytes`. */
 export type Gunzip = (data: Uint8Array, maxBytes: number) => Promise<Uint8Array>;
+
+/** Sends a POST request with `body`, or a GET request without one. */
+export type HttpRequest = (url: string, body: string | undefined, signal: AbortSignal) => Promise<{ status: number; date: string; text: string }>;
+
+export interface EnrolmentPlatform {
+  /** Returns the store for the key of `device` in `directory`, or in the default directory. */
+  fileStore: (directory: string | URL | undefined, device: string) => RecordStore;
+  /** Returns a function that reads an enrolment token from `file`. */
+  tokenReader: (file: string | URL) => () => Promise<string>;
+  request: HttpRequest;
+}
 
 export interface ClientPlatform {
   /** Opens the WebSocket of a call stream. Absent if the runtime has no WebSocket. */

@@ -1,7 +1,7 @@
 // The option `token`. Error messages never contain the token itself.
 /** @import { Token } from '../index.js' */
 import { text } from './arguments.js';
-import { fromBase64, toBase64 } from './bytes.js';
+import { fromBase64, toBase64Url } from './bytes.js';
 
 /**
  * Throws unless the option is absent, a valid token, a function or a promise. Returns the token if
@@ -25,8 +25,7 @@ export async function fetchToken(token) {
  */
 export function subprotocols(protocol, token) {
   if (!token) return [protocol];
-  const base64url = toBase64(new TextEncoder().encode(token)).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
-  return [protocol, `rollcall.bearer.${base64url}`];
+  return [protocol, `rollcall.bearer.${toBase64Url(new TextEncoder().encode(token))}`];
 }
 
 /**

@@ -27,7 +27,7 @@ test('a browser device serves calls and reconnects', { skip }, async (t) => {
 test('a connection blocked by Content-Security-Policy reports the likely causes', { skip }, async (t) => {
   const node = await MockNode.start(t);
   const script = `new Device('${node.url}', { id: 'tab-1', group: 'pages', actions: {}, onState: report });`;
-  const next = await open(t, script, "connect-src 'self'");
+  const next = await open(t, script, { policy: "connect-src 'self'" });
   const { name, why } = await next();
   assert.equal(name, 'waiting');
   assert.match(why, /cannot connect to ws:.*the page's Content-Security-Policy does not allow the address/);

@@ -221,6 +221,9 @@ test('a queued command runs when its device connects', { skip }, async (t) => {
   const listed = [];
   for await (const { id } of commands.list({ group: 'js-late', key, states: ['SUCCEEDED'] })) listed.push(id);
   assert.deepEqual(listed, [command.id]);
+  assert.equal((await commands.count({ key })).succeeded, 1);
+  const all = await commands.cancelAll(key);
+  assert.deepEqual([all.cancelled, all.count], [0, 1]);
 });
 
 test('device events reach subscribers on other nodes', { skip }, async (t) => {
@@ -257,7 +260,8 @@ test('calls and commands preserve metadata names', { skip }, async (t) => {
 
 test("the JavaScript examples in the documentation work", { skip }, async (t) => {
   const page = (section) => readFileSync(new URL(`../../../docs/${section}/javascript.md`, import.meta.url), 'utf8');
-  const manual = page('devices') + page('calling');
+  // cluster_enrolment.test.js runs the examples that enrol.
+  const manual = page('devices').replace(/^## Enrolment$.*?(?=^## )/ms, '') + page('calling');
   const [device, caller, command, subscriber] = [...manual.matchAll(/^```js\n(.*?)^```/gms)].map(([, code]) =>
     code.replaceAll('wss://rollcall.example.com:7401', ports[0]).replaceAll('https://rollcall.example.com:7400', apis.at(-1)),
   );

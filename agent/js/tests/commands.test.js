@@ -152,3 +152,17 @@ test('a subscription fails on abort or when no node is available', async (t) => 
   t.mock.method(performance, 'now', () => 0);
   await assert.rejects(new Client(url).events({ timeout: 100 }).ready(), /no leader/);
 });
+
+test('count() and cancelAll() send their filters and convert the counts', async (t) => {
+  const { url, requests } = await serve(t, (response, _, number) => answer(response, number === 1 ? { queued: '2', active: '1', index: '7' } : { cancelled: '2', commands: '3', index: '8' }));
+  const { commands } = new Client(url, { namespace: 'blue' });
+  const none = { sent: 0, running: 0, succeeded: 0, failed: 0, expired: 0, cancelled: 0, unanswered: 0 };
+  assert.deepEqual(await commands.count({ key: 'k', device: 'board-1', minIndex: '7' }), { ...none, queued: 2, active: 1, index: '7' });
+  assert.deepEqual(await commands.cancelAll('k', { group: 'boards' }), { cancelled: 2, count: 3, index: '8' });
+  await assert.rejects(commands.cancelAll(''), TypeError);
+  await assert.rejects(commands.cancelAll('k', { device: 'board-1' }), /cannot filter by device/);
+  assert.deepEqual(requests.map(({ path, bytes }) => [path.split('/')[2], JSON.parse(bytes)]), [
+    ['CountCommands', { namespace: 'blue', device_id: 'board-1', key: 'k', min_index: '7' }],
+    ['CancelCommands', { namespace: 'blue', group: 'boards', key: 'k' }],
+  ]);
+});

@@ -132,7 +132,11 @@ class MockConnection {
 
 export class MockNode {
   connections = 0;
-  #server = createServer((_, response) => response.writeHead(404).end());
+  /** Handles plain HTTP requests. */
+  onRequest = (_, response) => response.writeHead(404).end();
+  /** Additional lines for the handshake response. */
+  handshakeHeaders = '';
+  #server = createServer((request, response) => this.onRequest(request, response));
   #accepted = new Inbox();
   #open = new Set();
 
@@ -144,7 +148,7 @@ export class MockNode {
       const key = request.headers['sec-websocket-key'];
       const accept = createHash('sha1').update(`${key}258EAFA5-E914-47DA-95CA-C5AB0DC85B11`).digest('base64');
       socket.write(
-        'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n' +
+        'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n' + node.handshakeHeaders +
           `Sec-WebSocket-Accept: ${accept}\r\nSec-WebSocket-Protocol: rollcall.device.v1\r\n\r\n`,
       );
       node.#open.add(socket);
@@ -173,6 +177,7 @@ export class MockNode {
 
   async #stop() {
     for (const socket of this.#open) socket.destroy();
+    this.#server.closeAllConnections();
     this.#server.close();
     await once(this.#server, 'close');
   }

@@ -16,8 +16,12 @@ const downgrade = `for (const { owner, member } of ${JSON.stringify(MEMBERS.filt
   for (const object of [globalThis[owner], globalThis[owner]?.prototype]) if (object) Reflect.deleteProperty(object, member);
 }`;
 
-/** Opens a page that runs `script`. Returns a function that waits for the page's next report. */
-export async function open(t, script, policy) {
+/**
+ * Opens a page that runs `script`. Returns a function that waits for the page's next report.
+ * `bundle` is a file to load with a script tag instead of the modules. The page's `host` resolves to
+ * loopback.
+ */
+export async function open(t, script, { policy, bundle, host = '127.0.0.1', flags = [] } = {}) {
   const reports = [];
   let wake = () => {};
   const server = createServer(async (request, response) => {
@@ -34,11 +38,11 @@ export async function open(t, script, policy) {
     if (request.url === '/favicon.ico' || request.url === '/v1/calls') return response.writeHead(404).end();
     if (request.url !== '/') {
       response.writeHead(200, { 'content-type': 'text/javascript' });
-      return response.end(readFileSync(new URL(`..${request.url}`, import.meta.url)));
+      return response.end(readFileSync(bundle ?? new URL(`..${request.url}`, import.meta.url)));
     }
     response.writeHead(200, { 'content-type': 'text/html', ...(policy && { 'content-security-policy': policy }) });
-    return response.end(`<!doctype html><title>A page</title><script>${downgrade}</script><script type="module">
-      import { Client, Device } from '/index.js';
+    return response.end(`<!doctype html><title>A page</title><script>${downgrade}</script>${bundle ? '<script src="/bundle.js"></script>' : ''}<script type="module">
+      ${bundle ? 'const { Client, Device } = Rollcall;' : "import { Client, Device } from '/index.js';"}
       const report = (value) => fetch('/', { method: 'POST', body: JSON.stringify(value) });
       ${script}
     </script>`);
@@ -46,7 +50,8 @@ export async function open(t, script, policy) {
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');
   const profileDir = mkdtempSync(join(tmpdir(), 'rollcall-page-'));
-  const browser = spawn(chromium, ['--headless=new', '--no-sandbox', '--disable-gpu', `--user-data-dir=${profileDir}`, `http://127.0.0.1:${server.address().port}/`], { stdio: 'ignore', detached: true });
+  const options = ['--headless=new', '--no-sandbox', '--disable-gpu', '--no-proxy-server', `--user-data-dir=${profileDir}`, `--host-resolver-rules=MAP ${host} 127.0.0.1`];
+  const browser = spawn(chromium, [...options, ...flags, `http://${host}:${server.address().port}/`], { stdio: 'ignore', detached: true });
   t.after(async () => {
     // Kill the whole process group, or the browser's children keep writing to the directory while
     // it is being removed.

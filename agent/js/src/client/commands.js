@@ -1,5 +1,5 @@
 // Device commands: calls that the cluster stores and delivers until the device replies.
-/** @import { Command, CommandFilter, CommandOptions, StoredCommand } from '../../index.js' */
+/** @import { Command, CommandCounts, CommandFilter, CommandOptions, StoredCommand } from '../../index.js' */
 /** @import { Nodes } from './nodes.js' */
 import { count, deviceOf, isAbsent, labelsOf, listOf, metadataOf, name, optional, optionsOf, signalOf, text } from '../arguments.js';
 import { toBase64 } from '../bytes.js';
@@ -11,6 +11,7 @@ import { Subscription } from './subscription.js';
 
 const SEND_OPTIONS = ['device', 'deviceId', 'labels', 'key', 'ttl', 'maxAttempts', 'timeout', 'metadata', 'signal'];
 const FILTER_OPTIONS = ['group', 'device', 'deviceId', 'key', 'signal'];
+const COUNTS = ['queued', 'sent', 'running', 'succeeded', 'failed', 'expired', 'cancelled', 'active', 'unanswered'];
 
 export class Commands {
   #nodes;
@@ -97,6 +98,28 @@ export class Commands {
   async cancel(id, options) {
     const { signal } = optionsOf('commands.cancel()', options, ['signal']);
     return commandOf((await this.#ask('CancelCommand', { command_id: name('id', id) }, signalOf(signal))).command);
+  }
+
+  /** @param {CommandFilter & { minIndex?: string }} [filter] */
+  async count(filter) {
+    const given = optionsOf('commands.count()', filter, [...FILTER_OPTIONS, 'minIndex']);
+    const answer = await this.#ask('CountCommands', { ...this.#filter(given), min_index: indexOf(given.minIndex) }, signalOf(given.signal));
+    const counts = Object.fromEntries(COUNTS.map((field) => [field, Number(answer[field] ?? 0)]));
+    return /** @type {CommandCounts} */ ({ ...counts, index: answer.index ?? '0' });
+  }
+
+  /**
+   * @param {string} key
+   * @param {{ group?: string, signal?: AbortSignal }} [options]
+   */
+  async cancelAll(key, options) {
+    // An ignored filter such as `device` would cancel more commands than the caller intends.
+    const unsupported = ['device', 'deviceId', 'labels', 'states'].find((option) => option in Object(options));
+    if (unsupported) throw new TypeError(`commands.cancelAll() cannot filter by ${unsupported}; use list() and cancel()`);
+    const { group, signal } = optionsOf('commands.cancelAll()', options, ['group', 'signal']);
+    const request = { namespace: this.#namespace, group: optional(name, 'group', group), key: name('key', key) };
+    const { cancelled = 0, commands = 0, index = '0' } = await this.#ask('CancelCommands', request, signalOf(signal));
+    return { cancelled: Number(cancelled), count: Number(commands), index };
   }
 
   /**

@@ -11,8 +11,8 @@ export function usualCauses(url, page = globalThis.location) {
   if (!page) return '';
   const { protocol, hostname } = new URL(url);
   const causes = ['the node cannot be reached', "the page's Content-Security-Policy does not allow the address (connect-src)"];
-  if (protocol === 'wss:') causes.push("the node's certificate is not trusted");
-  if (protocol === 'ws:' && page.protocol === 'https:') causes.push('a page on https: may open only wss: addresses');
+  if (protocol === 'wss:' || protocol === 'https:') causes.push("the node's certificate is not trusted");
+  if ((protocol === 'ws:' || protocol === 'http:') && page.protocol === 'https:') causes.push('a page on https: may open only wss: addresses');
   if (LOCAL.test(hostname) && !LOCAL.test(page.hostname)) {
     causes.push('the browser requires permission for a public page to connect to a local address');
   }

@@ -32,6 +32,8 @@ const CODES = [
 
 export const GOING_AWAY = 1;
 export const SUPERSEDED = 2;
+export const INVALID = 8;
+export const UNAUTHENTICATED = 9;
 
 /**
  * Returns the name and policy of a code. Unknown codes are treated as `UNSPECIFIED`.

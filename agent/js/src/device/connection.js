@@ -24,9 +24,9 @@ const PROTOCOL = 'rollcall.device.v1';
 const TO_BE_RESUMED = 4_000;
 
 /**
- * Why a connection ended: a message, the node's close code and requested delay, and whether the
- * heartbeat timed out.
- * @typedef {{ message: string, code?: number, wait?: number, isSilent?: boolean }} Fault
+ * Why a connection ended: a message, the node's close code and requested delay, whether the
+ * heartbeat timed out, and whether the device must stop regardless of the code.
+ * @typedef {{ message: string, code?: number, wait?: number, isSilent?: boolean, isFinal?: boolean }} Fault
  */
 
 /**
@@ -122,6 +122,16 @@ export class Connection {
     socket.onclose = ({ code, reason }) => {
       this.drop({ message: isOpen ? `${this.url} closed the connection: ${reason || `code ${code}`}` : unreachable() });
     };
+  }
+
+  /** True once the device has obtained a token and dialled. */
+  get wasDialled() {
+    return !!this.#socket;
+  }
+
+  /** True if the handshake response reported a revoked key. Browsers hide that response. */
+  get isKeyRevoked() {
+    return this.#socket?.responseHeaders?.['rollcall-key-revoked'] === 'true';
   }
 
   /** Sends a small frame. @param {UpFrame} frame */

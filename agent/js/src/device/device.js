@@ -5,13 +5,15 @@
 // connection, which keeps serving until the device has attached elsewhere and then delivers its
 // remaining results. Failed connections are retried with jittered exponential backoff, as
 // close_codes.js specifies for each close code.
-/** @import { Gzip } from '../platform.js' */
+/** @import { EnrolmentPlatform, Gzip } from '../platform.js' */
 /** @import { DownFrame } from '../wire/frames.js' */
 /** @import { Fault } from './connection.js' */
 /** @import { HandlerScope } from './handler_scope.js' */
 /** @import { Action, DeviceOptions, DeviceState, WebSocketConstructor } from '../../index.js' */
 import { number, optional, optionsOf, text } from '../arguments.js';
 import { advised, DIAL, MINUTE, pause, REFUSED } from '../backoff.js';
+import { DeviceKey } from '../enrolment/device_key.js';
+import { EnrolError } from '../enrolment/enrol_route.js';
 import { describe, logError } from '../errors.js';
 import { webGzip } from '../gzip.js';
 import { DURATION_MAX, EVENT_BYTES, NOTICED_INTERVALS, STABLE_SESSION, STOP_GRACE, TOKEN_TIMEOUT, TOPIC_BYTES } from '../limits.js';
@@ -20,7 +22,7 @@ import { byteLength } from '../text.js';
 import { fetchToken } from '../token.js';
 import { millis } from '../wire/duration.js';
 import { Calls } from './calls.js';
-import { closeCode, GOING_AWAY, SUPERSEDED } from './close_codes.js';
+import { closeCode, GOING_AWAY, SUPERSEDED, UNAUTHENTICATED } from './close_codes.js';
 import { Connection } from './connection.js';
 import { readDeviceOptions } from './options.js';
 import { SLOT } from './result_queue.js';
@@ -32,6 +34,8 @@ export class Device {
   #servers;
   #calls;
   #actions;
+  /** Absent if the device uses the option `token`. */
+  #key;
   /** A random id by which nodes distinguish this object's reconnects from other processes. */
   #instance = crypto.getRandomValues(new BigUint64Array(1))[0] | 1n;
   #attaches = 0;
@@ -67,13 +71,14 @@ export class Device {
   /**
    * @param {import('../../index.js').Addresses} urls
    * @param {DeviceOptions} options
-   * @param {{ WebSocket?: WebSocketConstructor, scope?: HandlerScope, gzip?: Gzip }} [platform]
+   * @param {{ WebSocket?: WebSocketConstructor, scope?: HandlerScope, gzip?: Gzip, enrolment?: EnrolmentPlatform }} [platform]
    *   overrides for the browser defaults
    */
-  constructor(urls, options, { WebSocket = globalThis.WebSocket, scope, gzip = webGzip() } = {}) {
+  constructor(urls, options, { WebSocket = globalThis.WebSocket, scope, gzip = webGzip(), enrolment } = {}) {
     this.#options = readDeviceOptions(options, WebSocket);
     const { actions, capacity, compression, onState, onError } = this.#options;
     this.#actions = actions;
+    this.#key = this.#options.enrolment === undefined ? undefined : new DeviceKey(this.#options.enrolment, this.#options.namespace, this.#options.id, enrolment);
     this.#states = new States(onState);
     // Browser pages and workers, which have a `location`, ignore the addresses that nodes
     // advertise.
@@ -163,10 +168,10 @@ export class Device {
       lost: (from, fault) => this.#lost(from, fault),
     });
     this.#current = connection;
-    connection.expect(TOKEN_TIMEOUT, 'failed to get a token: the token function timed out');
-    const token = await fetchToken(this.#options.token).catch((error) => {
+    connection.expect(TOKEN_TIMEOUT, this.#key ? 'timed out waiting for the key store or the enrolment token' : 'failed to get a token: the token function timed out');
+    const token = await (this.#key?.token(connection.url) ?? fetchToken(this.#options.token)).catch((error) => {
       // The network is usually the cause, so treat this like any lost connection and retry soon.
-      connection.drop({ message: `failed to get a token: ${describe(error)}` });
+      connection.drop(this.#key && error instanceof EnrolError ? error : { message: `failed to get a token: ${describe(error)}` });
       return undefined;
     });
     connection.open(this.#options.WebSocket, token, this.#servers.timeout(connection.url), this.#options.heartbeat);
@@ -221,6 +226,7 @@ export class Device {
     if (clusterId !== this.#session.clusterId || epoch >= this.#session.newestEpoch) {
       this.#session = { clusterId, newestEpoch: epoch, resumeToken };
     }
+    this.#key?.attached(clusterId, epoch, resumeToken);
     // An attached device receives `Attached` again, with a new epoch, if its node re-registers.
     if (!connection.attachedAt) {
       connection.attached(resumed || replay);
@@ -277,7 +283,7 @@ export class Device {
    * @param {Connection} connection
    */
   async #renew(connection) {
-    const token = await fetchToken(this.#options.token).catch(() => undefined);
+    const token = await (this.#key?.renew(connection.url) ?? fetchToken(this.#options.token)).catch(() => undefined);
     if (token) connection.sendFirst({ credentials: { token } });
   }
 
@@ -354,7 +360,9 @@ export class Device {
    * @param {Connection} connection
    * @param {Fault} fault
    */
-  #lost(connection, { code = 0, message: why, wait, isSilent }) {
+  #lost(connection, fault) {
+    const isRejected = connection.wasDialled && !connection.attachedAt && (fault.code === UNAUTHENTICATED || connection.isKeyRevoked);
+    const { code = 0, message: why, wait, isSilent, isFinal } = this.#key && isRejected ? this.#key.rejected(fault, connection.isKeyRevoked) : fault;
     this.#calls.lost(connection);
     if (isSilent) this.#servers.heartbeatTimedOut(connection.url);
     const wasOlder = this.#older.delete(connection);
@@ -369,7 +377,7 @@ export class Device {
       return;
     }
     const [name, reconnect] = closeCode(code);
-    if (reconnect === 'never') return this.#stop(why, name);
+    if (reconnect === 'never' || isFinal) return this.#stop(why, name);
     if (connection.attachedAt && performance.now() - connection.attachedAt >= STABLE_SESSION) this.#failures = 0;
     let backoff = pause(MINUTE, 0);
     if (reconnect === 'slowly') backoff = pause(REFUSED, this.#refusals++);
@@ -408,6 +416,7 @@ export class Device {
     globalThis.document?.removeEventListener('visibilitychange', this.#onVisibilityChange);
     globalThis.removeEventListener?.('online', this.#onOnline);
     this.#actions.stop();
+    this.#key?.stop();
     for (const older of this.#older) older.end();
     this.#report(why ? { name: 'stopped', why, code } : { name: 'stopped' });
   }

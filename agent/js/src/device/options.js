@@ -1,11 +1,11 @@
 // Validates the options of a device.
 /** @import { DeviceOptions, WebSocketConstructor } from '../../index.js' */
-import { callback, count, flag, labelsOf, listOf, name, optional, optionsOf, text } from '../arguments.js';
+import { callback, count, flag, isAbsent, labelsOf, listOf, name, optional, optionsOf, text } from '../arguments.js';
 import { CAPACITY, DURATION_MAX, HEARTBEAT_MIN } from '../limits.js';
 import { checkTokenOption } from '../token.js';
 import { Actions } from './actions.js';
 
-const KNOWN = ['id', 'group', 'actions', 'token', 'labels', 'capacity', 'namespace', 'heartbeat', 'compression', 'onState', 'onError', 'WebSocket'];
+const KNOWN = ['id', 'group', 'actions', 'token', 'enrolment', 'labels', 'capacity', 'namespace', 'heartbeat', 'compression', 'onState', 'onError', 'WebSocket'];
 
 /**
  * @param {DeviceOptions} options
@@ -21,11 +21,13 @@ export function readDeviceOptions(options, defaultWebSocket) {
   const heartbeat = optional(count, 'heartbeat', given.heartbeat);
   if (heartbeat !== undefined && heartbeat < HEARTBEAT_MIN) throw new TypeError(`heartbeat must be at least ${HEARTBEAT_MIN} milliseconds, not ${heartbeat}`);
   checkTokenOption(token);
+  if (token && !isAbsent(given.enrolment)) throw new TypeError('pass either token or enrolment, not both; an enrolment token belongs in enrolment.token');
   return {
     id: name('id', id),
     groups,
     actions: new Actions(actions),
     token,
+    enrolment: given.enrolment ?? undefined,
     labels: labelsOf(labels),
     capacity,
     namespace: optional(text, 'namespace', namespace) ?? 'default',

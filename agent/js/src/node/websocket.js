@@ -24,6 +24,8 @@ export class NodeWebSocket {
   binaryType = 'arraybuffer';
   bytesReceived = 0;
   incompleteSince = Infinity;
+  /** @type {Record<string, unknown> | undefined} */
+  responseHeaders;
   /** @type {(() => void) | null} */
   onopen = null;
   /** @type {((event: { data: Uint8Array | string }) => void) | null} */
@@ -60,6 +62,7 @@ export class NodeWebSocket {
       if (this.readyState !== 0) return void (socket ?? body)?.destroy();
       if (!socket) return this.#fail(`the server responded with HTTP ${status}`);
       this.#socket = socket;
+      this.responseHeaders = answer;
       const accepted = createHash('sha1').update(key + ACCEPT).digest('base64');
       if (answer['sec-websocket-accept'] !== accepted) return this.#fail('invalid WebSocket handshake response');
       if (!protocols.includes(String(answer['sec-websocket-protocol']))) return this.#fail('the server did not select a requested subprotocol');

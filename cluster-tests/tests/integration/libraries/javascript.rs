@@ -6,7 +6,7 @@
 use std::{process::Stdio, time::Duration};
 
 use anyhow::{Context, ensure};
-use rollcall_cluster_tests::{Cluster, ClusterPlan, HEAL_TIMEOUT, SPREAD_TIMEOUT, not_run};
+use rollcall_cluster_tests::{Cluster, ClusterPlan, HEAL_TIMEOUT, SPREAD_TIMEOUT, binaries, not_run};
 use tokio::{process::Command, time::timeout};
 
 use super::rules;
@@ -27,6 +27,36 @@ async fn javascript_package_authenticates_with_tokens() -> anyhow::Result<()> {
     let authority = cluster.certificates()?.file("ca.pem").display().to_string();
     let more = [("NODE_EXTRA_CA_CERTS", authority.as_str()), ("ROLLCALL_SECURED", "1")];
     run(&cluster, "credentials.test.js", &more).await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn javascript_devices_enrol_in_node_js() -> anyhow::Result<()> {
+    enrol("node").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn javascript_devices_enrol_in_chromium() -> anyhow::Result<()> {
+    if Command::new("chromium").arg("--version").output().await.is_err() {
+        not_run("requires Chromium");
+        return Ok(());
+    }
+    enrol("browser").await
+}
+
+/// Runs the enrolment tests for `runtime`, which create and revoke tokens with the CLI.
+async fn enrol(runtime: &str) -> anyhow::Result<()> {
+    let cluster = ClusterPlan::of(1).secured().access(&rules(), &[]).start().await?;
+    let certificates = cluster.certificates()?.folder().display().to_string();
+    let ca = format!("{certificates}/ca.pem");
+    let cli = binaries().await?.rollcall.display().to_string();
+    let more = [
+        ("NODE_EXTRA_CA_CERTS", ca.as_str()),
+        ("ROLLCALL_CERTIFICATES", &certificates),
+        ("ROLLCALL_CLI", &cli),
+        ("ROLLCALL_RUNTIME", runtime),
+    ];
+    run(&cluster, "cluster_enrolment.test.js", &more).await?;
     cluster.finish().await
 }
 
