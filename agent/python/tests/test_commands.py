@@ -250,3 +250,19 @@ def test_close_from_another_thread_ends_iteration() -> None:
         threading.Timer(0.05, events.close).start()
         assert list(events) == []
     assert len(node.requests) == 1
+
+
+@pytest.mark.parametrize("ask", [plain, with_asyncio])
+def test_count_and_cancel_all_send_filters_and_convert_counts(ask) -> None:
+    counted, cancelled = {"queued": "2", "active": "1", "index": "7"}, {"cancelled": "2", "commands": "3", "index": "8"}
+    with http_node(sequence(message(counted), message(cancelled))) as node:
+        counts = ask(node.url, lambda client: client.commands.count(key="k", device="board-1"))
+        result = ask(node.url, lambda client: client.commands.cancel_all("k", group="boards"))
+        with pytest.raises(ValueError, match="key"):
+            ask(node.url, lambda client: client.commands.cancel_all(""))
+    assert (counts.queued, counts.sent, counts.active, counts.index) == (2, 0, 1, 7)
+    assert (result.cancelled, result.count, result.index) == (2, 3, 8)
+    assert [(request.path.rpartition("/")[2], json.loads(request.body)) for request in node.requests] == [
+        ("CountCommands", {"device_id": "board-1", "key": "k"}),
+        ("CancelCommands", {"group": "boards", "key": "k"}),
+    ]

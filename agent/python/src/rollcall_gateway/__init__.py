@@ -10,12 +10,13 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from ._caller.call import Answer
-from ._caller.commands import Command, SentCommands
+from ._caller.commands import CancelledCommands, Command, CommandCounts, SentCommands
 from ._caller.events import DeviceEvent
 from ._version import __version__
 from .async_client import AsyncClient
 from .async_stream import AsyncStream
 from .client import Client
+from .enrolment import Enrolment, KeyStore
 from .errors import CallError, Executed, NotExecuted, PerhapsExecuted
 from .stream import Stream
 
@@ -30,12 +31,16 @@ __all__ = [
     "AsyncStream",
     "Call",
     "CallError",
+    "CancelledCommands",
     "Client",
     "Command",
+    "CommandCounts",
     "Device",
     "DeviceEvent",
     "DeviceRefused",
+    "Enrolment",
     "Executed",
+    "KeyStore",
     "NotExecuted",
     "PerhapsExecuted",
     "Reply",

@@ -17,7 +17,7 @@ from ._caller.attempts import DEADLINE, TOO_LATE, UNAUTHENTICATED, Broken, Excha
 from ._caller.call import Answer, CallRequest, Invocation
 from ._caller.call_stream import CallStream
 from ._caller.caller import Caller
-from ._caller.commands import Command, Commands, SentCommands
+from ._caller.commands import CancelledCommands, Command, CommandCounts, Commands, SentCommands
 from ._caller.decompression import decompressed_async, is_compressed
 from ._caller.events import DeviceEvent
 from ._caller.http1 import BadResponse, Response, ResponseReader
@@ -79,7 +79,13 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
     @property
     def commands(
         self,
-    ) -> Commands[Coroutine[Any, Any, SentCommands], Coroutine[Any, Any, Command], AsyncStream[Command]]:
+    ) -> Commands[
+        Coroutine[Any, Any, SentCommands],
+        Coroutine[Any, Any, Command],
+        AsyncStream[Command],
+        Coroutine[Any, Any, CommandCounts],
+        Coroutine[Any, Any, CancelledCommands],
+    ]:
         """The API for device commands, which the cluster stores until the device replies."""
         return Commands(self._attempts, self._send, self._stream, has_renewable_token=self._token.is_renewable)
 

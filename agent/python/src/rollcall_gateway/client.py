@@ -17,7 +17,7 @@ from ._caller import limits
 from ._caller.attempts import DEADLINE, TOO_LATE, UNAUTHENTICATED, Broken, Exchange, Pause
 from ._caller.call import Answer, CallRequest, Invocation
 from ._caller.caller import Caller, Node
-from ._caller.commands import Command, Commands, SentCommands
+from ._caller.commands import CancelledCommands, Command, CommandCounts, Commands, SentCommands
 from ._caller.decompression import decompressed, is_compressed
 from ._caller.events import DeviceEvent
 from ._caller.http1 import BadResponse, Response, ResponseReader
@@ -67,7 +67,7 @@ class Client(Caller[Answer, Stream[DeviceEvent]]):
         self._pool = _Pool()
 
     @property
-    def commands(self) -> Commands[SentCommands, Command, Stream[Command]]:
+    def commands(self) -> Commands[SentCommands, Command, Stream[Command], CommandCounts, CancelledCommands]:
         """The API for device commands, which the cluster stores until the device replies."""
         return Commands(self._attempts, self._send, self._stream, has_renewable_token=self._token.is_renewable)
 

@@ -7,7 +7,7 @@ import math
 import re
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import ExitStack, suppress
-from typing import Any, TypeVar, overload
+from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from . import _arguments as arguments
 from ._core import limits
@@ -23,6 +23,10 @@ from ._worker.dial import ATTACH_PATH
 from ._worker.handlers import Action
 from ._worker.signals import on_sigterm
 from ._worker.worker import Options, Worker
+from .enrolment import Enrolment
+
+if TYPE_CHECKING:
+    from ._enrolment.device_key import DeviceKey
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -31,11 +35,11 @@ _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066
 
 
 class DeviceRefused(Exception):
-    """The cluster rejected the device permanently. The program or its configuration has to change."""
+    """The cluster rejected the device permanently, or it cannot enrol. Retrying cannot help."""
 
     def __init__(self, code: str, message: str) -> None:
         super().__init__(f"{code}: {message}")
-        #: The close code, such as `INVALID`.
+        #: The close code, such as `INVALID`. `UNAUTHENTICATED` means that the device's key was revoked.
         self.code = code
 
 
@@ -182,6 +186,7 @@ class Device:
         *servers: str | Iterable[str],
         token: AsyncTokenSource | None = None,
         token_file: File | None = None,
+        enrolment: Enrolment | None = None,
         ca: File | None = None,
         cert: File | None = None,
         key: File | None = None,
@@ -199,6 +204,8 @@ class Device:
                 for each connection, and again before the token expires.
             token_file: A file that contains the token and is read for each connection and renewal.
                 Conflicts with `token`.
+            enrolment: Makes the device register a key of its own and authenticate with that. Conflicts
+                with `token` and `token_file`.
             ca: A PEM file with the CA of the nodes' certificates. Defaults to the system trust store.
             cert: A PEM file with a client certificate. Requires `key`.
             key: A PEM file with the private key of `cert`.
@@ -209,7 +216,7 @@ class Device:
             compression: If True, text replies are compressed for callers that accept it.
 
         Raises:
-            DeviceRefused: The cluster rejected the device permanently.
+            DeviceRefused: The cluster rejected the device permanently, or the device cannot enrol.
             RuntimeError: The device is already being served, or `stop_on_sigterm` was set outside the
                 main thread.
             TypeError: An argument has the wrong type.
@@ -226,7 +233,10 @@ class Device:
         if heartbeat is not None and heartbeat <= 0:
             raise ValueError(f"heartbeat must be a positive number of seconds, not {heartbeat:g}")
         compression = arguments.flag("compression", compression)
-        options = Options(Token(token, token_file), Tls(ca, cert, key), heartbeat, compression)
+        if enrolment is not None and (token is not None or token_file is not None):
+            raise ValueError("pass either a token or enrolment, not both; an enrolment token belongs in Enrolment()")
+        tls = Tls(ca, cert, key)
+        options = Options(Token(token, token_file), tls, heartbeat, compression, self._device_key(enrolment, tls))
         profile = Profile(self._groups, self._labels, list(self._actions), self._capacity)
         core = Core(RANDOM.getrandbits(63) + 1, urls, Session(self._namespace, self.device_id, profile))
         self._worker = worker = Worker(core, self._actions, options)
@@ -244,6 +254,16 @@ class Device:
             self._worker = None
         if isinstance(worker.state, Stopped) and worker.state.code is not None:
             raise DeviceRefused(worker.state.code.name, worker.state.message)
+
+    def _device_key(self, enrolment: Enrolment | None, tls: Tls) -> DeviceKey | None:
+        if enrolment is None:
+            return None
+        if not isinstance(enrolment, Enrolment):
+            raise TypeError(f"enrolment must be an Enrolment, not {type(enrolment).__name__}")
+        # Imported here because it needs the optional dependency `cryptography`.
+        from ._enrolment.device_key import DeviceKey
+
+        return DeviceKey(enrolment, self._namespace, self.device_id, tls)
 
     def stop(self) -> None:
         """Starts a graceful shutdown: refuses new calls, lets running ones finish, and makes `serve` return.

@@ -331,6 +331,9 @@ def test_queued_command_runs_when_device_connects() -> None:
             assert runs == [{"by": "test"}]
             listed = [one.command_id async for one in commands.list(key=sent.key, states=["SUCCEEDED"])]
             assert listed == [command.command_id]
+            assert (await client.commands.count(key=sent.key)).succeeded == 1
+            result = await client.commands.cancel_all(sent.key)
+            assert (result.cancelled, result.count) == (0, 1)
 
     run(scenario)
 

@@ -8,7 +8,7 @@ use std::{process::Stdio, time::Duration};
 
 use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{
-    Cluster, ClusterPlan, HEAL_TIMEOUT, SPREAD_TIMEOUT, not_run, python_with, tool,
+    Cluster, ClusterPlan, HEAL_TIMEOUT, SPREAD_TIMEOUT, binaries, not_run, python_with, tool,
 };
 use tokio::{process::Command, time::timeout};
 
@@ -27,6 +27,20 @@ async fn python_package_authenticates_with_tokens_and_certificates() -> anyhow::
     let cluster = ClusterPlan::of(1).secured().access(&super::rules(), &[]).start().await?;
     let certificates = cluster.certificates()?.folder().display().to_string();
     run(&cluster, "test_credentials.py", &[("ROLLCALL_CERTIFICATES", &certificates)]).await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn python_devices_enrol() -> anyhow::Result<()> {
+    if python_with("import cryptography, websockets, pytest").await.is_none() {
+        not_run("requires Python with cryptography, websockets and pytest");
+        return Ok(());
+    }
+    let cluster = ClusterPlan::of(1).secured().access(&super::rules(), &[]).start().await?;
+    let certificates = cluster.certificates()?.folder().display().to_string();
+    let cli = binaries().await?.rollcall.display().to_string();
+    let more = [("ROLLCALL_CERTIFICATES", certificates.as_str()), ("ROLLCALL_CLI", &cli)];
+    run(&cluster, "test_own_keys.py", &more).await?;
     cluster.finish().await
 }
 

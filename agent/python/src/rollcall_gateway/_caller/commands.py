@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import secrets
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterable, Mapping
@@ -27,6 +28,8 @@ T = TypeVar("T")
 Sent = TypeVar("Sent", covariant=True)
 One = TypeVar("One", covariant=True)
 Many = TypeVar("Many", covariant=True)
+Counts = TypeVar("Counts", covariant=True)
+Cancelled = TypeVar("Cancelled", covariant=True)
 
 
 @dataclass(frozen=True)
@@ -85,11 +88,44 @@ class SentCommands:
     index: int
 
 
-class Commands(Generic[Sent, One, Many]):
+@dataclass(frozen=True)
+class CommandCounts:
+    """The result of `Commands.count`: the number of commands in each state."""
+
+    queued: int
+    sent: int
+    running: int
+    succeeded: int
+    failed: int
+    expired: int
+    cancelled: int
+    #: The unfinished commands that are in flight or whose device is connected.
+    active: int
+    #: The commands that may have run but have no reply, plus the expired ones whose device is
+    #: connected.
+    unanswered: int
+    #: The registry index that the counts reflect.
+    index: int
+
+
+@dataclass(frozen=True)
+class CancelledCommands:
+    """The result of `Commands.cancel_all`."""
+
+    #: The number of commands that the request cancelled. After a lost response, this counts only
+    #: what the retry cancelled.
+    cancelled: int
+    #: The number of commands with the key that the caller may cancel, including ended ones.
+    count: int
+    #: The registry index of the last cancellation. Can be passed as `min_index`.
+    index: int
+
+
+class Commands(Generic[Sent, One, Many, Counts, Cancelled]):
     """The device command API, available as `client.commands`.
 
-    With an `AsyncClient`, await `send`, `get` and `cancel`, and iterate over `list` and `watch`
-    with `async for`. Failed requests raise `CallError`. Invalid arguments raise `TypeError` or
+    With an `AsyncClient`, iterate over `list` and `watch` with `async for`, and await the other
+    methods. Failed requests raise `CallError`. Invalid arguments raise `TypeError` or
     `ValueError` before anything is sent.
     """
 
@@ -203,6 +239,54 @@ class Commands(Generic[Sent, One, Many]):
         request = _request("CancelCommand", message, lambda answer: _command(answer["command"]))
         command: One = self._send(request)
         return command
+
+    def cancel_all(self, key: str, *, group: str | None = None, namespace: str | None = None) -> Cancelled:
+        """Cancels all commands with a key that have not ended, and returns `CancelledCommands`.
+
+        Args:
+            key: The key of the commands; see `SentCommands.key`.
+            group: Selects only commands for this group.
+            namespace: The namespace of the commands.
+
+        Raises:
+            CallError: The request failed.
+        """
+
+        def read(answer: Message) -> CancelledCommands:
+            return CancelledCommands(*(int(answer.get(name, 0)) for name in ("cancelled", "commands", "index")))
+
+        message = _filter(namespace, group, None, arguments.name("key", key))
+        cancelled: Cancelled = self._send(_request("CancelCommands", message, read))
+        return cancelled
+
+    def count(
+        self,
+        *,
+        group: str | None = None,
+        device: str | None = None,
+        key: str | None = None,
+        min_index: int | None = None,
+        namespace: str | None = None,
+    ) -> Counts:
+        """Counts the matching commands by state without listing them, and returns `CommandCounts`.
+
+        Args:
+            group: Selects only commands for this group.
+            device: Selects only commands for this device.
+            key: Selects only commands with this key.
+            min_index: Waits until the node has applied this registry index; see `SentCommands.index`.
+            namespace: The namespace of the commands.
+
+        Raises:
+            CallError: The request failed.
+        """
+
+        def read(answer: Message) -> CommandCounts:
+            return CommandCounts(*(int(answer.get(count.name, 0)) for count in dataclasses.fields(CommandCounts)))
+
+        message = {**_filter(namespace, group, device, key), "min_index": log_index(min_index)}
+        counts: Counts = self._send(_request("CountCommands", message, read))
+        return counts
 
     def list(
         self,

@@ -27,9 +27,11 @@ class Response:
     is_reusable: bool
 
 
-def encode_request(target: str, host: str, headers: Iterable[tuple[str, str]], body: bytes) -> bytes:
-    """Serializes a POST request. Header names and values must be ASCII without line breaks."""
-    lines = [f"POST {target} HTTP/1.1", f"host: {host}", f"content-length: {len(body)}"]
+def encode_request(
+    target: str, host: str, headers: Iterable[tuple[str, str]], body: bytes, method: str = "POST"
+) -> bytes:
+    """Serializes a request. Header names and values must be ASCII without line breaks."""
+    lines = [f"{method} {target} HTTP/1.1", f"host: {host}", f"content-length: {len(body)}"]
     lines += (f"{name}: {value}" for name, value in headers)
     head = "\r\n".join(lines)
     if not head.isascii() or any(end in line for line in lines for end in "\r\n\0"):

@@ -5,6 +5,16 @@ PROTOCOL = 1
 
 #: Timeout for the application's token function.
 TOKEN_TIMEOUT = 60.0
+#: Timeout for an enrolment request. The node itself waits up to 10 s for the commit.
+ENROL_TIMEOUT = 20.0
+#: Maximum size of an enrolment response or a token file.
+ENROL_BYTES = 64 * 1024
+#: The lifetime of a token that a device signs with its key.
+SIGNED_TOKEN_LIFE = 600.0
+#: A clock correction above this is assumed to explain why a signed token was rejected.
+CLOCK_SKEW = 30.0
+#: A `Reauth` within this time of the previous one means that the renewed token was not accepted.
+RENEWAL_REPEAT = 60.0
 #: Timeout for opening a connection.
 DIAL_TIMEOUT = 5.0
 #: Replaces `DIAL_TIMEOUT` for a server that missed its heartbeats, if there are other servers. Its

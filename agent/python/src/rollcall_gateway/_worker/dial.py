@@ -1,30 +1,28 @@
-"""Opens a device's WebSocket with the `websockets` library, which handles proxies, TLS and redirects."""
+"""Opens a device's WebSocket with its current credentials."""
 
 from __future__ import annotations
 
 import asyncio
-import re
 import socket
 from contextlib import suppress
-from functools import partial
-from typing import NamedTuple, cast
+from typing import TYPE_CHECKING, NamedTuple, cast
 
-from websockets.asyncio.client import ClientConnection, connect
-from websockets.exceptions import InvalidProxy, InvalidStatus
+from websockets.asyncio.client import ClientConnection
+from websockets.exceptions import InvalidStatus
 from websockets.typing import Subprotocol
 
 from .._core import limits
 from .._credentials import Tls, Token
 from .._exceptions import reason
 from .._session.messages import CloseCode
-from .._version import __version__
+from .connect import KEY_REVOKED, NoCredentials, open_connection, redacted
+
+if TYPE_CHECKING:
+    from .._enrolment.device_key import DeviceKey
 
 SUBPROTOCOL = Subprotocol("rollcall.device.v1")
 ATTACH_PATH = "/v1/attach"
 
-_LOCAL = re.compile(r"wss?://(localhost|127\.[\d.]+|\[::1\])[:/]", re.IGNORECASE)
-#: Matches credentials in a URL, for redaction. Errors about a malformed proxy quote the whole URL.
-_USER_INFO = re.compile(r"(?<=://)\S*@")
 _HTTP_CODES = {401: CloseCode.UNAUTHENTICATED, 403: CloseCode.FORBIDDEN}
 
 
@@ -60,57 +58,58 @@ class _Handshake(ClientConnection):
 
 
 class Dialler:
-    """Opens connections with a device's current credentials."""
+    """Opens connections with a device's current credentials, which are `key` if it is given."""
 
-    def __init__(self, token: Token, tls: Tls) -> None:
+    def __init__(self, token: Token, tls: Tls, key: DeviceKey | None = None) -> None:
         self._token = token
         self._tls = tls
+        self._key = key
 
     async def dial(self, server: str) -> Opened | NotOpened:
         """Connects to `server`. The caller must take over the transport before it yields to the event loop."""
         try:
             connection = cast(_Handshake, await self._connect(server))
+            self._check_response(connection)
+        except NoCredentials as failure:
+            return NotOpened(failure.message, failure.code, failure.is_final)
         except InvalidStatus as error:
             status = error.response.status_code
             hint = "; check that this is the device port of a node" if status == 404 else ""
             code = _HTTP_CODES.get(status, CloseCode.UNSPECIFIED)
             return NotOpened(f"{server} responded with HTTP {status}{hint}", code)
         except Exception as error:  # noqa: BLE001 any dial failure leads to a retry
-            return NotOpened(f"failed to connect to {server}: {_USER_INFO.sub('***@', reason(error))}")
-        if connection.response and connection.response.headers.get("rollcall-key-revoked") == "true":
-            connection.transport.abort()
-            return NotOpened("the device's key was revoked", CloseCode.UNAUTHENTICATED, is_final=True)
+            return NotOpened(f"failed to connect to {server}: {redacted(error)}")
         _limit_unsent(connection.transport)
         return Opened(connection.transport, connection.received)
 
+    def _check_response(self, connection: ClientConnection) -> None:
+        # `Headers.get` raises if a proxy has repeated the header.
+        items = connection.response.headers.raw_items() if connection.response else ()
+        headers = {name.lower(): value for name, value in items}
+        if self._key:
+            self._key.handshake_completed(headers.get("date", ""))
+        if headers.get("rollcall-key-revoked") == "true":
+            connection.transport.abort()
+            if self._key:
+                raise self._key.revoked()
+            raise NoCredentials(KEY_REVOKED, CloseCode.UNAUTHENTICATED, is_final=True)
+
     async def _connect(self, server: str) -> ClientConnection:
-        scheme, _, rest = server.partition("://")
-        url = f"{scheme.replace('http', 'ws')}://{rest}{ATTACH_PATH}"
-        try:
-            token = await asyncio.wait_for(self._token.get_async(), limits.TOKEN_TIMEOUT)
-        except Exception as error:
-            raise ConnectionError(f"failed to get a token: {reason(error)}") from error
-        dial = partial(
-            connect,
-            url,
+        token = await (self._key.token(server) if self._key else self._bearer_token())
+        return await open_connection(
+            server,
+            ATTACH_PATH,
+            self._tls,
             subprotocols=[SUBPROTOCOL],
             additional_headers={"authorization": f"Bearer {token}"} if token else None,
-            user_agent_header=f"rollcall-python/{__version__}",
-            ssl=self._tls.context() if url.startswith("wss:") else None,
-            open_timeout=limits.DIAL_TIMEOUT,
-            # The protocol has its own heartbeats and compression.
-            ping_interval=None,
-            compression=None,
             create_connection=_Handshake,
         )
+
+    async def _bearer_token(self) -> str | None:
         try:
-            # Use the proxy from the environment, except for loopback addresses.
-            return await dial(proxy=None if _LOCAL.match(url) else True)
-        except InvalidProxy as error:
-            if "://" in error.proxy:
-                raise
-            # Accept `https_proxy=HOST:PORT` without a scheme, as curl and pip do.
-            return await dial(proxy=f"http://{error.proxy}")
+            return await asyncio.wait_for(self._token.get_async(), limits.TOKEN_TIMEOUT)
+        except Exception as error:
+            raise ConnectionError(f"failed to get a token: {reason(error)}") from error
 
 
 def _limit_unsent(transport: asyncio.Transport) -> None:

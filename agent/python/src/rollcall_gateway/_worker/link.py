@@ -47,7 +47,7 @@ class Link(WebSocket):
         self.emitted: deque[Event] = deque()
         #: The time at which the connection becomes idle, unless it receives more data.
         self.active_until = 0.0
-        self._server = server
+        self.server = server
         self._report = report
         self._deliver = receive
         self._loop = asyncio.get_running_loop()
@@ -93,7 +93,7 @@ class Link(WebSocket):
                 if isinstance(frame.body, Event):
                     self.event_room.release(frame.body)
         except Exception as error:  # noqa: BLE001 the device reconnects
-            log_exception(f"failed to send a frame to {self._server}", error)
+            log_exception(f"failed to send a frame to {self.server}", error)
             self.fail(f"failed: {reason(error)}")
         if self._is_ending and self.is_writable:
             self.send_close()
@@ -121,7 +121,7 @@ class Link(WebSocket):
 
     def ended(self, why: str) -> None:
         """Reports the lost connection."""
-        self._report(Lost(self.id, f"the connection to {self._server} {why}"))
+        self._report(Lost(self.id, f"the connection to {self.server} {why}"))
 
     def _flush_scheduled(self) -> None:
         self._is_flush_scheduled = False
@@ -130,7 +130,7 @@ class Link(WebSocket):
             self.fail("was dropped because the node is not reading")
 
     async def _dial(self, dialler: Dialler) -> None:
-        opened = await dialler.dial(self._server)
+        opened = await dialler.dial(self.server)
         if isinstance(opened, NotOpened):
             self._report(Lost(self.id, *opened))
             return

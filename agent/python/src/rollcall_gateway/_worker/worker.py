@@ -6,7 +6,7 @@ import asyncio
 import os
 from collections.abc import Callable
 from itertools import count
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from .._core import limits
 from .._core.admission import SLOT
@@ -49,12 +49,15 @@ from .._random import RANDOM
 from .._session.call_codec import decode_call, encode_reply
 from .._session.codec import MalformedFrame
 from .._session.limits import WINDOW_BYTES
-from .._session.messages import FROM_NODE, Call, Credentials, Event, FromNode, Hello, Pong, decode_frame
+from .._session.messages import FROM_NODE, Call, CloseCode, Credentials, Event, FromNode, Hello, Pong, decode_frame
 from .._version import __version__
 from .._websocket.frames import BINARY
 from .dial import Dialler
 from .handlers import Action, Handlers, Run
 from .link import Link
+
+if TYPE_CHECKING:
+    from .._enrolment.device_key import DeviceKey
 
 
 class Options(NamedTuple):
@@ -65,6 +68,8 @@ class Options(NamedTuple):
     #: The heartbeat interval to request, or None for the node's default.
     heartbeat: float | None
     compression: bool
+    #: Replaces `token` if the device enrols.
+    key: DeviceKey | None = None
 
 
 class Worker:
@@ -73,7 +78,8 @@ class Worker:
     def __init__(self, core: Core, actions: dict[str, Action], options: Options) -> None:
         self._core = core
         self._token = options.token
-        self._dialler = Dialler(options.token, options.tls)
+        self._key = options.key
+        self._dialler = Dialler(options.token, options.tls, options.key)
         self._compresses = options.compression
         self._hello = Hello(
             protocol_min=limits.PROTOCOL,
@@ -117,6 +123,8 @@ class Worker:
             for renewal in self._renewals.values():
                 renewal.cancel()
             self._handlers.close()
+            if self._key:
+                self._key.close()
 
     def stop(self, grace: float) -> None:
         """Ends the session once running handlers have finished, or after `grace` seconds. Thread-safe."""
@@ -281,8 +289,9 @@ class Worker:
         for failures in count():
             if connection not in self._links:
                 return
+            renewal = self._key.renew(self._links[connection].server) if self._key else self._token.get_async()
             try:
-                token = await asyncio.wait_for(self._token.get_async(), limits.TOKEN_TIMEOUT)
+                token = await asyncio.wait_for(renewal, limits.TOKEN_TIMEOUT)
             except Exception as error:  # noqa: BLE001 the program's function may fail in any way
                 log.warning("failed to renew the token of %s: %s", self._core.session.device_id, reason(error))
                 await asyncio.sleep(DIAL.pause(failures, RANDOM.random()))
@@ -295,7 +304,12 @@ class Worker:
 
     def _report(self, state: State) -> None:
         self.state = state
-        device = self._core.session.device_id
+        session = self._core.session
+        device = session.device_id
+        if self._key and isinstance(state, AttachedTo):
+            self._key.attached(session.cluster_id, session.newest, session.resume_token)
+        elif self._key and isinstance(state, RefusedBy) and state.code is CloseCode.UNAUTHENTICATED:
+            self._key.rejected()
         if isinstance(state, Connecting):
             log.info("%s is connecting to %s", device, state.server)
         elif isinstance(state, AttachedTo):
