@@ -28,7 +28,7 @@ async function createToken(t, device, flags = [], file = join(scratch(t), 'token
 const ping = async (device) => (await new Client(api, { token: 'the-token-of-shop' }).call('boards', 'ping', undefined, { device, connectWait: 60_000, timeout: 90_000 })).value;
 const start = (t, id, enrolment) => startDevice(t, Device, devices, { id, group: 'boards', actions: { ping: () => id }, enrolment });
 
-if (!runtime) test('enrolment against a real node', { skip: 'NOT RUN: ROLLCALL_RUNTIME is not set' });
+if (!runtime) test('enrolment against a real node', { skip: 'NOT RUN: ROLLCALL_API and ROLLCALL_RUNTIME are not set' });
 
 if (runtime === 'node') {
   test('the example in the documentation enrols', async (t) => {
