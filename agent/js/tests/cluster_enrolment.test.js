@@ -66,7 +66,7 @@ if (runtime === 'node') {
 }
 
 if (runtime === 'browser') {
-  test('a page enrols, keeps its key across a reload with a wrong clock, and reports revocation', async (t) => {
+  test('a page enrols, keeps its key across a reload with a wrong clock, and stops when revoked', async (t) => {
     const next = await open(t, `
       const isReloaded = !!sessionStorage.reloaded;
       const { now } = Date;
@@ -78,7 +78,7 @@ if (runtime === 'browser') {
       await device.ready();
       if (isReloaded) {
         await report('reloaded');
-        const poll = setInterval(() => /revoked/.test(device.state.why) && (clearInterval(poll), report(device.state)), 10);
+        const poll = setInterval(() => device.state.name === 'stopped' && (clearInterval(poll), report(device.state)), 10);
       } else {
         sessionStorage.reloaded = true;
         location.reload();
@@ -86,6 +86,7 @@ if (runtime === 'browser') {
     assert.equal(await next(), 'reloaded');
     assert.equal(await ping('page-1'), true);
     await cli('enrol', 'revoke', 'page-1');
-    assert.equal((await next()).code, 'UNAUTHENTICATED');
+    const { code, why } = await next();
+    assert.deepEqual([code, /key was revoked/.test(why)], ['UNAUTHENTICATED', true]);
   });
 }

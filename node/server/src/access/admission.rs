@@ -62,8 +62,9 @@ pub enum AccessDenied {
     #[error("authentication failed: missing or invalid credentials")]
     Unauthenticated,
     /// The device's key was revoked. Reported only if the device proves its identity with the
-    /// secret of its last session, so that it stops retrying.
-    #[error("authentication failed: missing or invalid credentials")]
+    /// secret of its last session, so that it stops retrying. The message is part of the device
+    /// protocol, because browsers cannot read the response header.
+    #[error("authentication failed: the device's key was revoked")]
     KeyRevoked,
     /// The access rules deny the request. Does not reveal whether the target exists.
     #[error("this request is not permitted by the access rules")]
