@@ -1,7 +1,10 @@
 //! The index from groups to their device classes, which lets a group lookup read class counts
 //! instead of rows.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use compact_str::CompactString;
 use indexmap::IndexMap;
@@ -24,6 +27,13 @@ impl Group {
     pub(super) fn classes(&self) -> impl Iterator<Item = &Arc<DeviceClass>> {
         self.classes.values()
     }
+
+    fn remove(&mut self, class: &DeviceClass) {
+        self.classes.swap_remove(&class.id);
+        if self.classes.capacity() > 64 && self.classes.len() * 8 < self.classes.capacity() {
+            self.classes.shrink_to(self.classes.len() * 2);
+        }
+    }
 }
 
 /// All groups, by namespace and name. A group without devices remains until its empty classes are
@@ -31,6 +41,8 @@ impl Group {
 #[derive(Debug, Default)]
 pub(super) struct GroupIndex {
     namespaces: BTreeMap<CompactString, BTreeMap<CompactString, Group>>,
+    /// The classes that belong to no group, by namespace.
+    ungrouped: BTreeMap<CompactString, Group>,
 }
 
 impl GroupIndex {
@@ -43,15 +55,18 @@ impl GroupIndex {
         self.namespaces.get(namespace)
     }
 
-    /// Returns the namespaces that have a device in some group, sorted by name.
-    pub(super) fn namespaces(&self) -> impl Iterator<Item = &CompactString> {
-        let populated = |groups: &BTreeMap<_, Group>| groups.values().any(Group::has_devices);
-        self.namespaces.iter().filter(move |(_, groups)| populated(groups)).map(|(name, _)| name)
+    /// Returns the namespaces that have a device.
+    pub(super) fn namespaces(&self) -> BTreeSet<&CompactString> {
+        let grouped = self.namespaces.iter().filter(|(_, groups)| groups.values().any(Group::has_devices));
+        let ungrouped = self.ungrouped.iter().filter(|(_, classes)| classes.has_devices());
+        grouped.map(|(name, _)| name).chain(ungrouped.map(|(name, _)| name)).collect()
     }
 
     /// Adds a class to each group in its profile.
     pub(super) fn add(&mut self, class: &Arc<DeviceClass>) {
         if class.profile.groups.is_empty() {
+            let ungrouped = self.ungrouped.entry(class.namespace.clone()).or_default();
+            ungrouped.classes.insert(class.id, Arc::clone(class));
             return;
         }
         let groups = self.namespaces.entry(class.namespace.clone()).or_default();
@@ -62,13 +77,18 @@ impl GroupIndex {
 
     /// Removes a class from its groups, and drops the groups that become empty.
     pub(super) fn remove(&mut self, class: &DeviceClass) {
+        if class.profile.groups.is_empty()
+            && let Some(ungrouped) = self.ungrouped.get_mut(&class.namespace)
+        {
+            ungrouped.remove(class);
+            if ungrouped.classes.is_empty() {
+                self.ungrouped.remove(&class.namespace);
+            }
+        }
         let Some(groups) = self.namespaces.get_mut(&class.namespace) else { return };
         for name in &class.profile.groups {
             let Some(group) = groups.get_mut(name) else { continue };
-            group.classes.swap_remove(&class.id);
-            if group.classes.capacity() > 64 && group.classes.len() * 8 < group.classes.capacity() {
-                group.classes.shrink_to(group.classes.len() * 2);
-            }
+            group.remove(class);
             if group.classes.is_empty() {
                 groups.remove(name);
             }

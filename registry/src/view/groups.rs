@@ -107,11 +107,11 @@ impl RegistryView {
         groups.group(namespace_or_default(namespace), group).is_some_and(Group::has_devices)
     }
 
-    /// Returns the sorted names of all namespaces that have groups.
+    /// Returns the sorted names of all namespaces that have devices.
     pub fn namespaces(&self) -> Vec<CompactString> {
         let tables = self.tables.load();
         let groups = tables.groups.read();
-        groups.namespaces().cloned().collect()
+        groups.namespaces().into_iter().cloned().collect()
     }
 }
 
