@@ -536,8 +536,8 @@ pub const TRACE_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long call statistics are retained.
 pub const CALL_HISTORY: Duration = Duration::from_secs(3_600);
-/// Each of the seven parts of the memory for one minute's call statistics, enough for about 300
-/// rows. An hour of full tables takes about 30 MB, or up to twice that with spare capacity.
+/// Each of the eight parts of the memory for one minute's call statistics, enough for about 300
+/// rows. An hour of full tables takes about 35 MB, or up to twice that with spare capacity.
 pub const CALL_TABLE_BUDGET_BYTES: usize = 64 * 1024;
 /// The number of scans of the call statistics or the sessions that a node runs concurrently for
 /// `DiagnosisService`. Further requests wait, so that readers cannot occupy more cores.
@@ -546,6 +546,9 @@ pub const DIAGNOSIS_SCANS: usize = 1;
 pub const FAILURE_KINDS: usize = 256;
 /// The number of failures retained for each combination of group and reason.
 pub const FAILURES_OF_A_KIND: usize = 10;
+/// The lines per second in the access log file for calls that admission control denies, so that a
+/// client without credentials cannot fill the log's queue.
+pub const DENIED_CALL_LINES: u32 = 100;
 /// The number of combinations of cause and sender whose refusals are counted separately per minute.
 pub const REFUSED_SENDERS: usize = 256;
 /// How long failed calls and refused credentials are reported as a problem.

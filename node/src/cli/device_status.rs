@@ -171,10 +171,17 @@ fn in_words(status: &GetDeviceStatusResponse) -> String {
     let row = |call: &FailedCall| {
         let failure = call.failure.clone().unwrap_or_default();
         let reason = failure.reason().as_str_name().trim_start_matches("REASON_").to_owned();
-        [ago(call.time), call.action.clone(), reason, failure.message, call.request_id.clone()]
+        [
+            ago(call.time),
+            call.caller.clone(),
+            call.action.clone(),
+            reason,
+            failure.message,
+            call.request_id.clone(),
+        ]
     };
     if !status.failed_calls.is_empty() {
-        let header = ["failed", "action", "reason", "message", "request"];
+        let header = ["failed", "caller", "action", "reason", "message", "request"];
         sections.push(output::table(header, status.failed_calls.iter().map(row)));
     }
     sections.join("\n\n")

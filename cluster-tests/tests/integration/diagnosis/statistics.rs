@@ -10,6 +10,10 @@ use rollcall_cluster_tests::{
 };
 use rollcall_proto::api::InvokeRequest;
 use serde_json::{Value, json};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
 
 /// Returns the name, the calls and the failures of each row.
 fn rows(rows: &Value) -> Value {
@@ -83,6 +87,9 @@ async fn every_kind_of_call_is_counted_and_logged_with_its_caller() -> anyhow::R
         "{filtered:?}"
     );
 
+    let status = as_shop(&["devices", "status", "door-1", "--output", "json"]).await?.json()?;
+    ensure!(status["failed_calls"][0]["caller"] == "token:shop", "{status}");
+
     // A reader of one group sees only that group, and no message of an action that it may not call.
     let refused = first.cli(&["top"]).await?;
     ensure!(refused.code == Some(1), "{refused:?}");
@@ -122,6 +129,88 @@ async fn every_kind_of_call_is_counted_and_logged_with_its_caller() -> anyhow::R
     as_shop(&["invoke", "doors", "sleep", "25000", "--timeout", "200ms"]).await?;
     let (_, problems) = first.post_json("DiagnosisService/ListProblems", &json!({})).await?;
     ensure!(problems.to_string().contains("77% of all calls to this group came from anyone@"), "{problems}");
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn denied_and_malformed_calls_are_recorded_with_their_names() -> anyhow::Result<()> {
+    let scratch = Scratch::new("refusals")?;
+    let [access, token, log] = ["access.toml", "my.token", "calls.log"].map(|name| scratch.path().join(name));
+    let rules = format!(
+        r#"
+        revoked = ["token:former"]
+        tokens = [{{ name = "former", sha256 = "{}" }}]
+        roles = [{{ name = "all", members = ["anyone"], allow = [
+            {{ may = ["read", "invoke"], namespaces = ["*"], groups = ["*"], actions = ["*"] }},
+        ] }}]
+        "#,
+        sha256("former")
+    );
+    fs::write(&access, rules)?;
+    let [access, token, log] = [access, token, log].map(|path| path.display().to_string());
+    let cluster = ClusterPlan::of(1).flag("access", &access).flag("access-log-file", &log).start().await?;
+    let node = &cluster.nodes[0];
+
+    for (secret, command) in [("former", "invoke"), ("guess", "broadcast")] {
+        fs::write(&token, secret)?;
+        node.cli(&[command, "doors", "open", "--token-file", &token]).await?;
+    }
+    for (headers, query) in
+        [("authorization: Bearer former\r\n", "request_id=r1"), ("", "timeout=bad&request_id=r2&device_id=d")]
+    {
+        let mut stream = TcpStream::connect(node.api_url().trim_start_matches("http://")).await?;
+        let head =
+            format!("POST /v1/groups/doors/actions/open?{query} HTTP/1.1\r\nhost: localhost\r\n{headers}");
+        stream.write_all(format!("{head}content-length: 0\r\n\r\n").as_bytes()).await?;
+        stream.read_u8().await?;
+    }
+    for (request_id, seconds) in [("r3", 0), ("r4", -1), ("r5\x1b", 1)] {
+        let mut request = InvokeRequest { request_id: request_id.into(), ..call("doors", "open") };
+        request.timeout.insert(Default::default()).seconds = seconds;
+        ensure!(node.api()?.call(request).await.is_err());
+    }
+
+    let expected = json!([
+        ["token:former", "", "", "", "UNAUTHENTICATED"],
+        ["unknown@127.0.0.1", "", "", "", "UNAUTHENTICATED"],
+        ["token:former", "doors", "", "r1", "UNAUTHENTICATED"],
+        ["anyone", "doors", "d", "r2", "INVALID_ARGUMENT"],
+        ["anyone", "doors", "", "r3", "INVALID_ARGUMENT"],
+        ["anyone", "doors", "", "r4", "INVALID_ARGUMENT"],
+        ["anyone", "doors", "", "", "INVALID_ARGUMENT"],
+    ]);
+    wait_until("the access log has every call", SPREAD_TIMEOUT, async || {
+        let text = fs::read_to_string(&log)?;
+        let lines = text.lines().map(serde_json::from_str).collect::<Result<Vec<Value>, _>>()?;
+        let fields = |line: &Value| {
+            json!(["caller", "group", "device", "request_id", "reason"].map(|name| &line[name]))
+        };
+        ensure!(Value::from_iter(lines.iter().map(fields)) == expected, "{text}");
+        Ok(())
+    })
+    .await?;
+    let top = node.cli(&["top", "--all-namespaces", "--output", "json"]).await?.json()?;
+    ensure!(rows(&top["reasons"]) == json!([["INVALID_ARGUMENT", 4, 4], ["UNAUTHENTICATED", 3, 3]]), "{top}");
+    let (_, problems) = node.post_json("DiagnosisService/ListProblems", &json!({})).await?;
+    ensure!(
+        !problems.to_string().contains("UNAUTHENTICATED"),
+        "strangers should not blame a group: {problems}"
+    );
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg(target_os = "linux")]
+async fn doctor_reports_dropped_access_log_lines() -> anyhow::Result<()> {
+    let cluster = ClusterPlan::of(1).flag("access-log-file", "/dev/full").start().await?;
+    let node = &cluster.nodes[0];
+    ensure!(node.api()?.call(call("doors", "echo")).await.is_err());
+    wait_until("doctor reports the lost line", HEAL_TIMEOUT, async || {
+        let doctor = node.cli(&["doctor"]).await?;
+        ensure!(doctor.stdout.contains("access_log_file: lines were dropped"), "{doctor:?}");
+        Ok(())
+    })
+    .await?;
     cluster.finish().await
 }
 

@@ -2,10 +2,10 @@
 //! method requires, and applies connection and rate limits. Checks that depend on the request body,
 //! such as the target group, are left to the service.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{fmt::Debug, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::{FutureExt, future::BoxFuture};
-use http::{HeaderValue, Request, header::AUTHORIZATION};
+use http::{HeaderValue, Request, Uri, header::AUTHORIZATION};
 use rollcall_transport::{ConnectionBudget, IdentityLimiter, Peer, UnauthenticatedRequest};
 use thiserror::Error;
 
@@ -16,10 +16,17 @@ use super::{
     identity::{Identity, Verb},
     methods::{self, Requirement},
     origins::Origins,
+    recent_refusals,
     request_limiter::RequestRateLimiter,
     rule_set::{ANYONE, CredentialError},
     session_credential::SessionCredential,
 };
+use crate::telemetry::Caller;
+
+/// Receives the calls that [`Admission`] denies, which never reach the call service.
+pub trait DeniedCalls: Debug + Send + Sync {
+    fn record(&self, uri: &Uri, caller: Caller<'_>, denied: AccessDenied);
+}
 
 /// Admits or denies requests based on their headers. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -27,6 +34,7 @@ pub struct Admission {
     control: AccessControl,
     connection_limiter: IdentityLimiter,
     limiter: RequestRateLimiter,
+    denied_calls: Option<Arc<dyn DeniedCalls>>,
 }
 
 /// The result of an admission check.
@@ -111,6 +119,7 @@ struct Head<'a> {
     /// authenticate it. Holds the error to return if the request has no token.
     distrust: Option<AccessDenied>,
     method: &'a str,
+    uri: &'a Uri,
     requirement: Requirement,
 }
 
@@ -135,7 +144,13 @@ impl Admission {
         connection_limiter: IdentityLimiter,
         limiter: RequestRateLimiter,
     ) -> Self {
-        Self { control, connection_limiter, limiter }
+        Self { control, connection_limiter, limiter, denied_calls: None }
+    }
+
+    /// Reports every denied call to `denied_calls`.
+    #[must_use]
+    pub fn reporting_to(self, denied_calls: Arc<dyn DeniedCalls>) -> Self {
+        Self { denied_calls: Some(denied_calls), ..self }
     }
 
     /// Returns the access rules.
@@ -160,6 +175,7 @@ impl Admission {
             peer: request.extensions().get::<Peer>(),
             distrust: self.control.origins().distrust(request),
             method,
+            uri: request.uri(),
             requirement: methods::requirement(method),
         };
         if head.requirement == Requirement::Nothing {
@@ -172,7 +188,7 @@ impl Admission {
             Err(NotAdmitted::Denied(denied)) => Decision::Denied(denied),
             Err(NotAdmitted::UnknownKey) => match self.control.next_keys() {
                 Some(keys) => Decision::Pending(self.admit_after(keys, head)),
-                None => Decision::Denied(head.unauthenticated("", CredentialError::Key)),
+                None => Decision::Denied(self.unauthenticated(head, "", CredentialError::Key)),
             },
         }
     }
@@ -186,13 +202,14 @@ impl Admission {
         let (admission, method) = (self.clone(), head.method.to_owned());
         let (distrust, requirement) = (head.distrust, head.requirement);
         let (authorization, peer) = (head.authorization.cloned(), head.peer.cloned());
+        let uri = head.uri.clone();
         async move {
             keys.await;
             let (authorization, peer) = (authorization.as_ref(), peer.as_ref());
-            let head = Head { authorization, peer, distrust, method: &method, requirement };
+            let head = Head { authorization, peer, distrust, method: &method, uri: &uri, requirement };
             admission.admit(head).map_err(|error| match error {
                 NotAdmitted::Denied(denied) => denied,
-                NotAdmitted::UnknownKey => head.unauthenticated("", CredentialError::Key),
+                NotAdmitted::UnknownKey => admission.unauthenticated(head, "", CredentialError::Key),
             })
         }
         .boxed()
@@ -205,28 +222,26 @@ impl Admission {
         if let Some(denied) = head.distrust
             && (head.authorization.is_none() || self.control.is_open())
         {
-            head.refused("", "web page");
-            return Err(denied.into());
+            return Err(self.deny(head, "", "web page", denied).into());
         }
-        let presented = CredentialRef::of(head.authorization, head.peer).map_err(|_malformed| {
-            head.refused("", "malformed");
-            AccessDenied::Unauthenticated
-        })?;
+        let presented = CredentialRef::of(head.authorization, head.peer)
+            .map_err(|_malformed| self.deny(head, "", "malformed", AccessDenied::Unauthenticated))?;
         let identity =
             self.control.identify_on(head.connection(), presented).map_err(|error| match error {
                 CredentialError::Key => NotAdmitted::UnknownKey,
-                error => head.unauthenticated(&self.control.name_of_refused(presented, error), error).into(),
+                error => {
+                    self.unauthenticated(head, &self.control.name_of_refused(presented, error), error).into()
+                }
             })?;
         if !requirement.allows(&identity) {
-            head.refused(&identity.name, "not permitted");
-            return Err(AccessDenied::NotPermitted.into());
+            return Err(self.deny(head, &identity.name, "not permitted", AccessDenied::NotPermitted).into());
         }
         // Anonymous callers are exempt from the per-identity connection limit.
         if identity.name != ANYONE
             && !head.connection().admit_identity(&identity.name, &self.connection_limiter)
         {
-            head.refused(&identity.name, "too many connections");
-            return Err(AccessDenied::TooManyConnections.into());
+            let denied = AccessDenied::TooManyConnections;
+            return Err(self.deny(head, &identity.name, "too many connections", denied).into());
         }
         if requirement.is_no_call() {
             self.limiter.take(&identity.name).map_err(AccessDenied::TooFast)?;
@@ -242,6 +257,29 @@ impl Admission {
             is_device: requirement == Requirement::Somewhere(Verb::Attach),
         })
     }
+
+    fn unauthenticated(&self, head: Head<'_>, who: &str, unknown: CredentialError) -> AccessDenied {
+        let (from, what) = (head.address().map(tracing::field::display), head.method);
+        tracing::debug!(from, what, %unknown, "authentication failed");
+        let denied = match unknown {
+            CredentialError::KeyRevoked => AccessDenied::KeyRevoked,
+            _ => AccessDenied::Unauthenticated,
+        };
+        self.deny(head, who, unknown.why(), denied)
+    }
+
+    /// Records the denial of a request from `who`, which is empty if the sender is unknown.
+    #[cold]
+    fn deny(&self, head: Head<'_>, who: &str, why: &'static str, denied: AccessDenied) -> AccessDenied {
+        let refused = Refused { who, from: head.address(), what: head.method, why };
+        audit::refused(&refused);
+        if head.requirement == Requirement::Somewhere(Verb::Invoke)
+            && let Some(calls) = &self.denied_calls
+        {
+            calls.record(head.uri, Caller::new(&recent_refusals::sender(&refused), refused.from), denied);
+        }
+        denied
+    }
 }
 
 impl Head<'_> {
@@ -251,21 +289,6 @@ impl Head<'_> {
 
     fn address(&self) -> Option<SocketAddr> {
         self.peer.and_then(|peer| peer.address)
-    }
-
-    fn refused(&self, who: &str, why: &'static str) {
-        audit::refused(&Refused { who, from: self.address(), what: self.method, why });
-    }
-
-    fn unauthenticated(&self, who: &str, unknown: CredentialError) -> AccessDenied {
-        let (from, what) = (self.address().map(tracing::field::display), self.method);
-        tracing::debug!(from, what, %unknown, "authentication failed");
-        self.refused(who, unknown.why());
-        if unknown == CredentialError::KeyRevoked {
-            AccessDenied::KeyRevoked
-        } else {
-            AccessDenied::Unauthenticated
-        }
     }
 }
 

@@ -42,7 +42,7 @@ mod rule_set;
 mod session_credential;
 mod who_am_i;
 
-pub use admission::{AccessDenied, Admission, Admitted, Decision};
+pub use admission::{AccessDenied, Admission, Admitted, Decision, DeniedCalls};
 pub use caller::StreamCaller;
 pub use control::AccessControl;
 pub use credential_expiry::CredentialExpiry;

@@ -25,12 +25,16 @@ static RECENT: LazyLock<Mutex<MinuteLog<Counts>>> = LazyLock::new(|| {
     Mutex::new(MinuteLog::new(minutes, Instant::now(), SystemTime::now()))
 });
 
-pub(super) fn count(refused: &Refused<'_>) {
-    let sender = match (refused.who, refused.from) {
+/// Returns the name of the refused credential, or `unknown@ADDRESS` if it has none.
+pub(super) fn sender(refused: &Refused<'_>) -> String {
+    match (refused.who, refused.from) {
         ("", Some(from)) => format!("unknown@{}", from.ip().to_canonical()),
         (who, _) => who.to_owned(),
-    };
-    let mut key = (refused.why, sender);
+    }
+}
+
+pub(super) fn count(refused: &Refused<'_>) {
+    let mut key = (refused.why, sender(refused));
     let mut recent = RECENT.lock();
     let counts = recent.current(Instant::now());
     if counts.len() >= REFUSED_SENDERS && !counts.contains_key(&key) {

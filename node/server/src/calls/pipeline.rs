@@ -12,7 +12,7 @@ use rollcall_transport::ConnectionBudget;
 use tokio::time::Instant;
 
 use super::{
-    CallContext, CallError, CallReply, CallRequest, CallService, InvalidField,
+    CallContext, CallError, CallNames, CallReply, CallRequest, CallService, InvalidField,
     admitted_call::{AdmittedCall, EarlyEnd},
     limiter::CallsInFlight,
     policy::{CallPath, DenyWatch, InFlightCall, Next, RuledCall},
@@ -87,7 +87,7 @@ impl CallPipeline {
         let is_answered = || self.answered.iter().any(|(answered, _)| *answered == tag);
         if is_ruled || self.calls.contains(tag) || is_answered() {
             let invalid = InvalidField::new("tag", "a call with this tag is already in flight");
-            return Err(self.service.refuse(context, invalid));
+            return Err(self.service.refuse(context, &CallNames::of(&request), invalid));
         }
         match self.service.admit(request, context, &mut self.in_flight) {
             Ok(AdmittedCall { call, trace, ruled }) => {

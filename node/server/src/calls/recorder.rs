@@ -1,5 +1,5 @@
 //! Adds the calls that do not end in [`CallService::invoke`](super::CallService::invoke) to the call
-//! statistics and the access log file: abandoned calls, broadcasts and device commands.
+//! statistics and the access log file: denied and abandoned calls, broadcasts and device commands.
 
 use std::net::IpAddr;
 
@@ -7,6 +7,7 @@ use compact_str::CompactString;
 use rollcall_registry::RegistryView;
 use rollcall_router::{CallMetadata, Failure, Outcome, Reason, Reply};
 
+use super::CallNames;
 use crate::telemetry::{CallStats, Caller, EndedCall};
 
 /// Records calls in the call statistics and the access log file. Cheap to clone.
@@ -35,6 +36,15 @@ impl CallRecorder {
     ) {
         let ended = EndedCall { device_id, ..EndedCall::new(call, caller, result) };
         self.stats.remember(&ended, || self.has_group(call));
+    }
+
+    /// Records a call that admission control refused.
+    pub(crate) fn denied(&self, names: &CallNames, caller: Caller<'_>, failure: &Failure) {
+        let call = names.metadata(tokio::time::Instant::now());
+        self.stats.denied(&EndedCall {
+            device_id: &names.device_id,
+            ..EndedCall::new(&call, caller, Err(failure))
+        });
     }
 
     /// Records a call whose caller stopped waiting for it.

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Arrival, BroadcastReplies, BroadcastRequest, CallError, CallPipeline, CallRequest,
+    Arrival, BroadcastReplies, BroadcastRequest, CallError, CallNames, CallPipeline, CallRequest,
     admitted_call::{AdmittedCall, EarlyEnd},
     broadcast::BroadcastEnds,
     compression,
@@ -32,7 +32,7 @@ use crate::{
     },
     config::{CallLimits, RateLimits},
     telemetry::{
-        Caller, EndedCall,
+        CallStats, Caller, EndedCall,
         traces::{CallTrace, Method, Traces},
     },
 };
@@ -196,12 +196,14 @@ impl CallService {
         context: CallContext<'_>,
     ) -> Result<BroadcastReplies, CallError> {
         let arrival = context.arrival;
+        let names =
+            CallNames::new(&request.namespace, &request.group, &request.action, "", &request.request_id);
         request.payload = memory::hold_request(context.connection, request.payload)
-            .map_err(|failure| self.refuse(context, failure))?;
+            .map_err(|failure| self.refuse(context, &names, failure))?;
         let rules = self.rules_of(&request.namespace, &request.group);
         let limits = self.limits_of(rules.as_deref());
         let mut broadcast = validate::broadcast(request, arrival, &limits)
-            .map_err(|invalid| self.refuse(context, invalid))?;
+            .map_err(|invalid| self.refuse(context, &names, invalid))?;
         let (facts, mut in_flight) = (CallMetadata::of_broadcast(&broadcast), CallsInFlight::default());
         self.permit(context, &facts.namespace, &facts.group, &facts.action, &mut in_flight)
             .map_err(|failure| self.refused(&facts, context, failure.into()))?;
@@ -262,23 +264,18 @@ impl CallService {
         CallPipeline::new(self.clone(), self.inner.router.pipeline())
     }
 
-    /// Records a call that a front end rejected before fully decoding it, and returns the error.
-    pub fn refuse(&self, context: CallContext<'_>, error: impl Into<CallError>) -> CallError {
-        let [request_id, namespace, group, action] = [const { CompactString::const_new("") }; 4];
-        self.refused(
-            &CallMetadata {
-                request_id,
-                namespace,
-                group,
-                action,
-                arrived: context.arrival.at,
-                payload_bytes: 0,
-                must_decompress: false,
-                is_redirected: false,
-            },
-            context,
-            error.into(),
-        )
+    pub(crate) fn stats(&self) -> &CallStats {
+        &self.inner.recorder.stats
+    }
+
+    /// Records a call that was rejected before it passed validation, and returns the error.
+    pub fn refuse(
+        &self,
+        context: CallContext<'_>,
+        names: &CallNames,
+        error: impl Into<CallError>,
+    ) -> CallError {
+        self.refused_for(&names.metadata(context.arrival.at), &names.device_id, context, error.into())
     }
 
     /// Runs all admission checks. On success, the call has been added to `in_flight`.
@@ -293,14 +290,25 @@ impl CallService {
         in_flight: &mut CallsInFlight,
     ) -> Result<AdmittedCall, EarlyEnd> {
         let arrival = context.arrival;
-        request.payload = memory::hold_request(context.connection, request.payload)
-            .map_err(|failure| self.refuse(context, failure))?;
+        request.payload = memory::hold_request(context.connection, request.payload).map_err(|failure| {
+            let names = CallNames::new(
+                &request.namespace,
+                &request.group,
+                &request.action,
+                &request.device_id,
+                &request.request_id,
+            );
+            self.refuse(context, &names, failure)
+        })?;
         let rules = self.rules_of(&request.namespace, &request.group);
         let limits = self.limits_of(rules.as_deref());
-        let mut call =
-            validate::call(request, arrival, &limits).map_err(|invalid| self.refuse(context, invalid))?;
-        self.permit(context, &call.namespace, &call.group, &call.action, in_flight)
-            .map_err(|failure| self.refused(&CallMetadata::of(&call), context, failure.into()))?;
+        validate::check_call(&request, &limits)
+            .map_err(|invalid| self.refuse(context, &CallNames::of(&request), invalid))?;
+        let mut call = validate::to_call(request, arrival, &limits);
+        self.permit(context, &call.namespace, &call.group, &call.action, in_flight).map_err(|failure| {
+            let device_id = call.device_id.as_deref().unwrap_or_default();
+            self.refused_for(&CallMetadata::of(&call), device_id, context, failure.into())
+        })?;
         let begun =
             rules.and_then(|rules| self.inner.policies.begin(&rules, &mut call, context, || self.pressure()));
         let mut ruled = None;
@@ -413,9 +421,23 @@ impl CallService {
     }
 
     fn refused(&self, call: &CallMetadata, context: CallContext<'_>, error: CallError) -> CallError {
+        self.refused_for(call, "", context, error)
+    }
+
+    /// Records a refused call that names `device_id`, or no device if that is empty.
+    fn refused_for(
+        &self,
+        call: &CallMetadata,
+        device_id: &str,
+        context: CallContext<'_>,
+        error: CallError,
+    ) -> CallError {
         let failure = Failure::from(error.clone());
         self.inner.router.refused(&failure);
-        let ended = EndedCall::new(call, context.caller(), Err(&failure));
+        let mut ended = EndedCall::new(call, context.caller(), Err(&failure));
+        if !device_id.is_empty() {
+            ended.device_id = device_id;
+        }
         self.inner.recorder.stats.refused(&ended, || self.inner.recorder.has_group(call));
         error
     }

@@ -25,6 +25,12 @@ use crate::{
 /// # Errors
 /// Returns the first invalid field.
 pub fn call(request: CallRequest, arrival: Arrival, limits: &CallLimits) -> Result<Call, InvalidField> {
+    check_call(&request, limits)?;
+    Ok(to_call(request, arrival, limits))
+}
+
+/// Returns the first invalid field of `request`.
+pub(super) fn check_call(request: &CallRequest, limits: &CallLimits) -> Result<(), InvalidField> {
     required("group", &request.group)?;
     required("action", &request.action)?;
     name("namespace", &request.namespace)?;
@@ -35,8 +41,12 @@ pub fn call(request: CallRequest, arrival: Arrival, limits: &CallLimits) -> Resu
     at_most(PAYLOAD, request.payload.len(), limits.max_payload_bytes)?;
     headers(&request.headers)?;
     labels(&request.labels)?;
-    positive("timeout", request.timeout)?;
-    Ok(Call {
+    positive("timeout", request.timeout)
+}
+
+/// Converts a request that has passed [`check_call`].
+pub(super) fn to_call(request: CallRequest, arrival: Arrival, limits: &CallLimits) -> Call {
+    Call {
         namespace: namespace(&request.namespace).into(),
         group: request.group,
         action: request.action,
@@ -54,7 +64,7 @@ pub fn call(request: CallRequest, arrival: Arrival, limits: &CallLimits) -> Resu
         min_index: LogIndex(request.min_index),
         arrived: arrival.at,
         deadline: arrival.call_deadline(request.timeout, limits),
-    })
+    }
 }
 
 /// Validates a request and converts it to the router's [`Broadcast`].

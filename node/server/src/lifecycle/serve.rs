@@ -32,6 +32,7 @@ use super::{
 use crate::{
     access::{AccessControl, RequestRateLimiter},
     api::{
+        DeniedCallRecorder,
         grpc::{AccessLayer, ClusterApi, DrainSignals, LocalDiagnosis, OtherNodes},
         probes::ProbeState,
         sekiro::{self, Sekiro},
@@ -263,6 +264,7 @@ impl Node {
         let others = OtherNodes::new(cluster.clone(), certificates.connector.clone());
         // Peers query each other's status through the same service that callers use.
         let cluster_api = ClusterApi {
+            calls: diagnosis.calls.clone(),
             cluster: cluster.clone(),
             router: router.clone(),
             readiness: readiness.clone(),
@@ -369,8 +371,9 @@ impl Node {
             let sekiro = sekiro.map(listen).transpose()?;
             let owners = IdentityLimiter::new(self.settings.connections.of_identity);
             let requests = RequestRateLimiter::new(self.settings.rates.caller_per_second);
-            let access = AccessLayer::new(self.access.clone(), owners, requests);
             let recorder = CallRecorder::new(self.diagnosis.calls.clone(), self.cluster.view().clone());
+            let access = AccessLayer::new(self.access.clone(), owners, requests)
+                .reporting_to(Arc::new(DeniedCallRecorder(recorder.clone())));
             let services = Api {
                 recorder: recorder.clone(),
                 diagnosis: self.diagnosis.clone(),

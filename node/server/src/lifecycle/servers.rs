@@ -105,6 +105,7 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
     let cluster = ClusterApi {
         cluster: api.cluster.clone(),
         router: api.router.clone(),
+        calls: api.diagnosis.calls.clone(),
         readiness: api.readiness.clone(),
         drain_control: api.drain_control,
         drained: api.closing.drained.clone(),

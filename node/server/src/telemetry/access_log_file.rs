@@ -9,18 +9,22 @@ use std::{
     net::IpAddr,
     os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
-    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     time::{Duration, Instant, SystemTime},
 };
 
 use metrics::{Counter, counter};
+use parking_lot::Mutex;
 use rollcall_logging::{ErrorCounter, LogGuard, LogStyle, LogWriter};
 use serde::Serialize;
 use thiserror::Error;
 use tracing_subscriber::fmt::MakeWriter;
 
 use super::{EndedCall, metric_names::ACCESS_LOG_LINES_DROPPED};
-use crate::limits::LOG_LINES;
+use crate::limits::{LOG_LINES, PROBLEM_WINDOW};
 
 /// The path that stands for standard output.
 const STDOUT: &str = "-";
@@ -41,7 +45,28 @@ pub struct AccessLogFile {
     node: String,
     /// The number of lines that did not fit in the queue, and how many of them `dropped` includes.
     overflowed: (ErrorCounter, AtomicUsize),
-    dropped: Counter,
+    dropped: Arc<DroppedLines>,
+}
+
+/// Counts the lines that are missing from the file.
+struct DroppedLines {
+    metric: Counter,
+    /// The total, and when it last grew.
+    latest: Mutex<Option<(u64, Instant)>>,
+}
+
+impl DroppedLines {
+    fn new(metric: Counter) -> Arc<Self> {
+        Arc::new(Self { metric, latest: Mutex::default() })
+    }
+
+    fn increment(&self, lines: u64) {
+        if lines > 0 {
+            self.metric.increment(lines);
+            let mut latest = self.latest.lock();
+            *latest = Some((latest.map_or(0, |(total, _)| total) + lines, Instant::now()));
+        }
+    }
 }
 
 /// A line of the log. Its fields are documented in `docs/reference/metrics.md`.
@@ -70,7 +95,7 @@ impl AccessLogFile {
     /// # Errors
     /// Fails if the file cannot be created or appended to.
     pub fn open(path: &Path, node: &str) -> Result<(Self, LogGuard), AccessLogError> {
-        let dropped = counter!(ACCESS_LOG_LINES_DROPPED);
+        let dropped = DroppedLines::new(counter!(ACCESS_LOG_LINES_DROPPED));
         let (queue, guard) = if path == Path::new(STDOUT) {
             rollcall_logging::to(io::stdout(), LOG_LINES, LogStyle::Json)
         } else {
@@ -79,13 +104,26 @@ impl AccessLogFile {
                 path: path.to_owned(),
                 file,
                 checked: Instant::now(),
-                dropped: dropped.clone(),
+                dropped: Arc::clone(&dropped),
                 is_failing: false,
             };
             rollcall_logging::to(output, LOG_LINES, LogStyle::Json)
         };
         let overflowed = (guard.dropped_lines(), AtomicUsize::new(0));
         Ok((Self { queue, node: node.to_owned(), overflowed, dropped }, guard))
+    }
+
+    /// Returns a warning if a line was dropped within [`PROBLEM_WINDOW`].
+    pub(super) fn warning(&self) -> Option<String> {
+        let (total, at) = (*self.dropped.latest.lock())?;
+        let age = at.elapsed();
+        (age <= PROBLEM_WINDOW).then(|| {
+            format!(
+                "access_log_file: lines were dropped because writing was too slow or failed ({total} since \
+                 the start, the last {} s ago)",
+                age.as_secs()
+            )
+        })
     }
 
     /// Queues the line for a call. It omits the failure's message, which a device may have derived
@@ -129,7 +167,7 @@ struct RotatedFile {
     path: PathBuf,
     file: File,
     checked: Instant,
-    dropped: Counter,
+    dropped: Arc<DroppedLines>,
     /// Whether the previous write failed. Only the first of a series of errors is logged.
     is_failing: bool,
 }
@@ -182,7 +220,7 @@ mod tests {
             path: path.clone(),
             file: append_to(&path).unwrap(),
             checked: Instant::now(),
-            dropped: Counter::noop(),
+            dropped: DroppedLines::new(Counter::noop()),
             is_failing: false,
         };
         file.write_all(b"old\n").unwrap();

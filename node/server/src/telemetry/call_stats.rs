@@ -24,7 +24,7 @@ use super::{
     recent_failures::{RecentFailure, RecentFailures},
 };
 use crate::{
-    limits::{CALL_HISTORY, GROUPS_OF_NOBODY_SHOWN, GROUPS_SHOWN},
+    limits::{CALL_HISTORY, DENIED_CALL_LINES, GROUPS_OF_NOBODY_SHOWN, GROUPS_SHOWN},
     minute_log::{MinuteLog, Minutes},
 };
 
@@ -54,6 +54,8 @@ struct Inner {
     history: Mutex<MinuteLog<CallTable>>,
     failures: Mutex<RecentFailures>,
     file: Option<AccessLogFile>,
+    /// Limits the lines for denied calls in `file`.
+    denied_lines: LogRate,
 }
 
 /// The groups that have dedicated counters.
@@ -76,6 +78,7 @@ impl CallStats {
             history: Mutex::new(MinuteLog::new(minutes, Instant::now(), SystemTime::now())),
             failures: Mutex::default(),
             file,
+            denied_lines: LogRate::new(DENIED_CALL_LINES),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -108,6 +111,26 @@ impl CallStats {
         if let Some(file) = &self.inner.file {
             file.write(ended);
         }
+    }
+
+    /// Records a call that admission control denied. Its sender needs no credentials, so it must
+    /// displace neither the statistics nor the log lines of other calls.
+    pub fn denied(&self, ended: &EndedCall<'_>) {
+        self.inner.history.lock().current(ended.ended_at()).count_denied(ended);
+        if let Some(failure) = ended.failure {
+            let failure = Arc::new(RecentFailure::new(ended, failure));
+            self.inner.failures.lock().add(failure, false);
+        }
+        if let Some(file) = &self.inner.file
+            && self.inner.denied_lines.next().is_some()
+        {
+            file.write(ended);
+        }
+    }
+
+    /// Returns a warning if the access log file has recently lost lines.
+    pub(crate) fn access_log_warning(&self) -> Option<String> {
+        self.inner.file.as_ref()?.warning()
     }
 
     /// Returns the statistics of the last `window`, rounded up to whole minutes.

@@ -14,6 +14,9 @@
 //! Calls to groups that have no devices use two budgets of their own, so that invented names do not
 //! displace real groups. Rows are assigned in order of arrival, which in practice gives one to every
 //! name with a significant share of the calls.
+//!
+//! Anyone who can reach the port can send calls that admission control denies, so these have separate
+//! rows with one more budget. Its first half is for all names, and the rest for the caller alone.
 
 use std::{
     hash::{Hash, Hasher},
@@ -120,6 +123,8 @@ pub(crate) struct CallTable {
     rows: IndexMap<RowKey, CallCounts, DefaultHashBuilder>,
     /// The bytes in use, by [`Budget`].
     used: [usize; Budget::CallersOfUnknownGroups as usize + 1],
+    denied: IndexMap<RowKey, CallCounts, DefaultHashBuilder>,
+    denied_bytes: usize,
 }
 
 impl CallTable {
@@ -157,6 +162,25 @@ impl CallTable {
         }
     }
 
+    /// Counts a call that admission control denied.
+    pub(super) fn count_denied(&mut self, ended: &EndedCall<'_>) {
+        let all = RowNames::of(ended);
+        let reason = RowNames { failure: all.failure, ..RowNames::default() };
+        let levels = [
+            (all, CALL_TABLE_BUDGET_BYTES / 2),
+            (RowNames { caller: all.caller, ..reason }, CALL_TABLE_BUDGET_BYTES),
+        ];
+        let level = levels
+            .iter()
+            .find(|(names, limit)| self.denied_bytes < *limit || self.denied.contains_key(names));
+        let key = RowKey::new(level.map_or(reason, |(names, _)| *names));
+        let row = self.denied.entry(key).or_insert_with_key(|key| {
+            self.denied_bytes += key.row_bytes();
+            CallCounts::default()
+        });
+        add_counts(row, &CallCounts { calls: 1, failures: 1, ..CallCounts::default() });
+    }
+
     /// Adds `counts` to a row. Returns `false` if the row is missing and `budget` is used up.
     fn add(&mut self, names: RowNames<'_>, budget: Budget, counts: &CallCounts) -> bool {
         if let Some(row) = self.rows.get_mut(&names) {
@@ -178,8 +202,13 @@ impl CallTable {
         true
     }
 
-    /// Iterates over the rows.
+    /// Iterates over all rows.
     pub(crate) fn rows(&self) -> impl Iterator<Item = (RowNames<'_>, &CallCounts)> {
+        self.admitted_rows().chain(self.denied.iter().map(|(key, counts)| (key.names(), counts)))
+    }
+
+    /// Iterates over the rows of the calls that passed admission control.
+    pub(crate) fn admitted_rows(&self) -> impl Iterator<Item = (RowNames<'_>, &CallCounts)> {
         self.rows.iter().map(|(key, counts)| (key.names(), counts))
     }
 }
@@ -257,5 +286,18 @@ mod tests {
         assert_eq!(table.rows.len(), 2);
         assert_eq!(calls(&table, |row| row == RowNames::default()), 2);
         assert_eq!(calls(&table, |row| row.failure == Some((Reason::Deadline, ""))), 1);
+    }
+
+    #[test]
+    fn denied_flood_is_bounded_and_uses_no_other_budget() {
+        let mut table = CallTable::default();
+        let failure = Failure::not_executed(Reason::Unauthenticated, "");
+        for number in 0..5_000 {
+            let name = number.to_string();
+            let call = CallMetadata::of(&Call::new("real", &name, "r1"));
+            table.count_denied(&EndedCall::new(&call, Caller::new(&name, None), Err(&failure)));
+        }
+        assert!(table.denied.keys().map(RowKey::row_bytes).sum::<usize>() < 2 * CALL_TABLE_BUDGET_BYTES);
+        assert_eq!((calls(&table, |_| true), table.used), (5_000, [0; 7]));
     }
 }

@@ -42,7 +42,7 @@ impl<'a> Caller<'a> {
 /// A completed call.
 #[derive(Debug, Clone, Copy)]
 pub struct EndedCall<'a> {
-    /// Its names are empty if the request was refused before they were validated.
+    /// Names that are unknown or invalid are empty.
     pub call: &'a CallMetadata,
     pub caller: Caller<'a>,
     /// The length of the reply payload, after any compression by the device.

@@ -162,11 +162,12 @@ fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
         );
     }
     for warning in &answer.start_warnings {
-        add(
-            Severity::Warning,
-            warning.clone(),
-            "docs/operating/access.md explains how to renew certificates and change access rules",
-        );
+        let todo = if warning.starts_with("access_log_file:") {
+            "check the free space and the speed of the file's disk; the node's log names write errors"
+        } else {
+            "docs/operating/access.md explains how to renew certificates and change access rules"
+        };
+        add(Severity::Warning, warning.clone(), todo);
     }
     for name in &answer.names {
         if !name.error.is_empty() {

@@ -279,27 +279,31 @@ impl From<CallError> for Refusal {
     }
 }
 
+/// Returns the reason with which a denied request fails.
+pub(crate) fn reason_of_denial(denied: AccessDenied) -> Reason {
+    match denied {
+        AccessDenied::Unauthenticated
+        | AccessDenied::KeyRevoked
+        | AccessDenied::CredentialEnded
+        | AccessDenied::DeviceCredentialEnded => Reason::Unauthenticated,
+        AccessDenied::NotPermitted | AccessDenied::ForeignPage | AccessDenied::UnknownHost => {
+            Reason::PermissionDenied
+        }
+        AccessDenied::TooManyConnections
+        | AccessDenied::TooManyAnonymousRequests
+        | AccessDenied::TooFast(_) => Reason::RateLimited,
+    }
+}
+
 impl From<AccessDenied> for Refusal {
     fn from(denied: AccessDenied) -> Self {
-        let message = denied.to_string();
+        let (reason, message) = (reason_of_denial(denied), denied.to_string());
         match denied {
-            AccessDenied::Unauthenticated | AccessDenied::KeyRevoked => {
-                Self::not_executed(Reason::Unauthenticated, message)
-            }
-            AccessDenied::NotPermitted | AccessDenied::ForeignPage | AccessDenied::UnknownHost => {
-                Self::not_executed(Reason::PermissionDenied, message)
-            }
-            AccessDenied::TooManyConnections | AccessDenied::TooManyAnonymousRequests => {
-                Self::not_executed(Reason::RateLimited, message)
-            }
-            AccessDenied::TooFast(pause) => {
-                Self::not_executed(Reason::RateLimited, message).retry_after(pause)
-            }
+            AccessDenied::TooFast(pause) => Self::not_executed(reason, message).retry_after(pause),
             // The request may have been executed before the credential expired.
-            AccessDenied::CredentialEnded => {
-                Self::of_reason(Reason::Unauthenticated, Outcome::Unknown, message)
-            }
+            AccessDenied::CredentialEnded => Self::of_reason(reason, Outcome::Unknown, message),
             AccessDenied::DeviceCredentialEnded => Self::new(kind::DEVICE_CREDENTIAL_ENDED, message),
+            _ => Self::not_executed(reason, message),
         }
     }
 }

@@ -63,6 +63,11 @@ pub(super) fn read_query(query: &str, call: &mut CallRequest) -> Result<(), Inva
     Ok(())
 }
 
+/// Returns the first value of the parameter `name`, without validating the rest of `query`.
+pub(super) fn parameter<'a>(query: &'a str, name: &str) -> Option<Cow<'a, str>> {
+    decode(query.split('&').find_map(|parameter| parameter.strip_prefix(name)?.strip_prefix('='))?).ok()
+}
+
 /// Returns `NAME` for `labels.NAME`, and for `labels[NAME]`, which OpenAPI clients send.
 fn label_name(parameter: &str) -> Option<&str> {
     parameter.strip_prefix("labels.").or_else(|| parameter.strip_prefix("labels[")?.strip_suffix(']'))

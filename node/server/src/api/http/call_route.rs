@@ -16,7 +16,7 @@ use rollcall_transport::{Connection, ConnectionBudget, Peer};
 
 use super::{
     call_connection::{CallConnection, CallResult, Calls},
-    call_fields::{read_headers, read_query},
+    call_fields::{parameter, read_headers, read_query},
     metadata::MetadataForm,
     reply_headers::{self, HttpReply},
 };
@@ -26,7 +26,7 @@ use crate::{
         browsers,
         error::{Refusal, json::Failure as FailureResponse, status},
     },
-    calls::{Arrival, CallContext, CallRequest, CallService, InvalidField, compression},
+    calls::{Arrival, CallContext, CallNames, CallRequest, CallService, InvalidField, compression},
     config::Settings,
     gzip,
     limits::CONTENT_TYPE_BYTES,
@@ -115,7 +115,7 @@ impl CallRoute {
         let body = RequestBody::new(body, self.request_timeout, context.connection.clone());
         call.payload = body.whole(self.max_payload_bytes).await.map_err(|error| {
             let status = (error == BodyError::TooSlow).then_some(StatusCode::REQUEST_TIMEOUT);
-            let refusal = self.calls.refuse(context, Failure::from(error)).into();
+            let refusal = self.calls.refuse(context, &names(&head.uri), Failure::from(error)).into();
             Refused { refusal, status }
         })?;
         pin!(self.invoke(call, &head.headers, context)).await
@@ -138,7 +138,7 @@ impl CallRoute {
         context: CallContext<'_>,
     ) -> Result<CallRequest, Refused> {
         let read = call_request(uri, headers);
-        read.map_err(|invalid| self.calls.refuse(context, invalid).into())
+        read.map_err(|invalid| self.calls.refuse(context, &names(uri), invalid).into())
     }
 
     async fn invoke(
@@ -227,6 +227,16 @@ pub(super) fn target(path: &str) -> Option<(&str, &str)> {
     let (group, rest) = path.strip_prefix("/v1/groups/")?.split_once('/')?;
     let action = rest.strip_prefix("actions/")?;
     (!group.is_empty() && !action.is_empty() && !action.contains('/')).then_some((group, action))
+}
+
+/// Extracts the names from the URI of a refused call, whatever else is wrong with it. Returns no
+/// names if `uri` is not that of an HTTP call.
+pub(in crate::api) fn names(uri: &Uri) -> CallNames {
+    let Some((group, action)) = target(uri.path()) else { return CallNames::default() };
+    let [group, action] = [group, action].map(|part| percent_decode_str(part).decode_utf8_lossy());
+    let [namespace, device_id, request_id] = ["namespace", "device_id", "request_id"]
+        .map(|name| parameter(uri.query().unwrap_or_default(), name).unwrap_or_default());
+    CallNames::new(&namespace, &group, &action, &device_id, &request_id)
 }
 
 fn call_request(uri: &Uri, headers: &HeaderMap) -> Result<CallRequest, InvalidField> {

@@ -12,6 +12,7 @@ use crate::{
     api::error::{Refusal, status::kind},
     config::{self, AccessSource, Settings},
     health::{NextStart, Readiness, examine, without_effect},
+    telemetry::CallStats,
 };
 
 /// Runs the checks and returns their results.
@@ -21,6 +22,7 @@ use crate::{
 pub(super) async fn examine(
     cluster: &Registry,
     router: &Router<Registry>,
+    calls: &CallStats,
     settings: &Settings,
     readiness: Readiness,
 ) -> Result<ExamineNodeResponse, Refusal> {
@@ -36,6 +38,7 @@ pub(super) async fn examine(
     {
         next_start.warnings.extend(without_effect(path, &stored.text));
     }
+    next_start.warnings.extend(calls.access_log_warning());
     let status = cluster.status();
     Ok(ExamineNodeResponse {
         node: status.name,

@@ -38,6 +38,7 @@ use crate::{
     config::Settings,
     health::{DrainControl, Readiness, tolerance::failure_tolerance},
     logging,
+    telemetry::CallStats,
 };
 
 /// Implements `rollcall.v1.ClusterService`.
@@ -45,6 +46,7 @@ use crate::{
 pub struct ClusterApi {
     pub cluster: Registry,
     pub router: Router<Registry>,
+    pub calls: CallStats,
     pub readiness: watch::Receiver<Readiness>,
     pub drain_control: DrainControl,
     /// Cancelled once this node has drained.
@@ -248,7 +250,9 @@ impl ClusterService for ClusterApi {
         about_node(&request, &request.get_ref().name);
         asked_here(&self.cluster, &request.into_inner().name)?;
         let readiness = self.readiness.borrow().clone();
-        let examined = examine_node::examine(&self.cluster, &self.router, &self.settings, readiness).await?;
+        let examined =
+            examine_node::examine(&self.cluster, &self.router, &self.calls, &self.settings, readiness)
+                .await?;
         Ok(Response::new(examined))
     }
 

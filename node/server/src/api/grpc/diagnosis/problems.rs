@@ -247,7 +247,8 @@ impl Problems {
         let history = local.calls.history(PROBLEM_WINDOW);
         let mut calls: HashMap<(&str, &str), u64> = HashMap::new();
         let mut failing = Self::default();
-        for (names, counts) in history.tables.iter().flat_map(|table| table.rows()) {
+        // Denied calls are reported as refused credentials.
+        for (names, counts) in history.tables.iter().flat_map(|table| table.admitted_rows()) {
             *calls.entry((names.namespace, names.group)).or_default() += counts.calls;
             // Callers cancel calls in normal operation.
             let Some((reason, rule)) = names.failure.filter(|(reason, _)| *reason != Reason::Cancelled)

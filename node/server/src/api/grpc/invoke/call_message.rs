@@ -16,7 +16,7 @@ use rollcall_proto::{
 use tonic::Status;
 
 use super::service::{call_request, duration};
-use crate::calls::{CallRequest, Headers, InvalidField};
+use crate::calls::{CallNames, CallRequest, Headers, InvalidCall};
 
 /// If the receive buffer is larger than this and the payload fills less than half of it, the
 /// payload is copied instead of sliced. The largest batches of calls that Rollcall's own client
@@ -28,14 +28,14 @@ const SHARED_BYTES: usize = 64 * 1024;
 ///
 /// # Errors
 /// Fails if the message is malformed.
-pub(super) fn read(message: &[u8], buffer: &Bytes) -> Result<Result<CallRequest, InvalidField>, Status> {
+pub(super) fn read(message: &[u8], buffer: &Bytes) -> Result<Result<CallRequest, Box<InvalidCall>>, Status> {
     read_usual(message, buffer).or_else(|Unusual| {
         let request = InvokeRequest::decode(buffer.slice_ref(message));
         request.map(call_request).map_err(|error| Status::internal(error.to_string()))
     })
 }
 
-fn read_usual(message: &[u8], buffer: &Bytes) -> Result<Result<CallRequest, InvalidField>, Unusual> {
+fn read_usual(message: &[u8], buffer: &Bytes) -> Result<Result<CallRequest, Box<InvalidCall>>, Unusual> {
     let mut request = CallRequest::default();
     let (mut content_type, mut metadata) = Default::default();
     let (mut connect_wait, mut timeout) = (None, None);
@@ -74,7 +74,10 @@ fn read_usual(message: &[u8], buffer: &Bytes) -> Result<Result<CallRequest, Inva
     request.headers = Headers::new(content_type, metadata);
     let times = duration("connect_wait", connect_wait)
         .and_then(|connect_wait| Ok((connect_wait, duration("timeout", timeout)?)));
-    Ok(times.map(|(connect_wait, timeout)| CallRequest { connect_wait, timeout, ..request }))
+    Ok(match times {
+        Ok((connect_wait, timeout)) => Ok(CallRequest { connect_wait, timeout, ..request }),
+        Err(invalid) => Err(CallNames::of(&request).with(invalid)),
+    })
 }
 
 fn add_entry(entry: Value<'_>, to: &mut HashMap<String, String>) -> Result<(), Unusual> {
@@ -113,7 +116,7 @@ mod tests {
         }
     }
 
-    fn both(bytes: Vec<u8>) -> [Option<Result<CallRequest, InvalidField>>; 2] {
+    fn both(bytes: Vec<u8>) -> [Option<Result<CallRequest, Box<InvalidCall>>>; 2] {
         let bytes = Bytes::from(bytes);
         [read(&bytes, &bytes).ok(), InvokeRequest::decode(bytes).ok().map(call_request)]
     }

@@ -34,8 +34,8 @@ use crate::{
         grpc::connection_end::{DrainSignals, connection_end},
     },
     calls::{
-        Arrival, BroadcastReplies, BroadcastRequest, CallContext, CallReply, CallRequest, CallService,
-        Headers, InvalidField,
+        Arrival, BroadcastReplies, BroadcastRequest, CallContext, CallNames, CallReply, CallRequest,
+        CallService, Headers, InvalidCall, InvalidField,
     },
     limits,
     messages::response,
@@ -114,8 +114,8 @@ impl InvokeService for InvokeApi {
     async fn invoke(&self, request: Request<InvokeRequest>) -> Result<Response<InvokeResponse>, Status> {
         let (metadata, extensions, request) = request.into_parts();
         let sender = Sender::of(&extensions);
-        let mut request =
-            call_request(request).map_err(|invalid| self.calls.refuse(sender.context(&INVOKE), invalid))?;
+        let mut request = call_request(request)
+            .map_err(|call| self.calls.refuse(sender.context(&INVOKE), &call.names, call.invalid))?;
         adopt_trace(&metadata, &mut request.headers);
         let reply = self.calls.invoke(request, sender.context(&INVOKE)).await?;
         Ok(Response::new(invoke_response(reply)))
@@ -139,7 +139,7 @@ impl InvokeService for InvokeApi {
         let (metadata, extensions, request) = request.into_parts();
         let sender = Sender::of(&extensions);
         let mut request = broadcast_request(request)
-            .map_err(|invalid| self.calls.refuse(sender.context(&BROADCAST), invalid))?;
+            .map_err(|call| self.calls.refuse(sender.context(&BROADCAST), &call.names, call.invalid))?;
         adopt_trace(&metadata, &mut request.headers);
         let replies = self.calls.broadcast(request, sender.context(&BROADCAST)).await?;
         Ok(Response::new(Box::pin(broadcast_responses(replies))))
@@ -151,10 +151,12 @@ fn adopt_trace(metadata: &MetadataMap, headers: &mut Headers) {
     traces::adopt(|key| metadata.get(key)?.to_str().ok(), headers);
 }
 
-pub(crate) fn call_request(request: InvokeRequest) -> Result<CallRequest, InvalidField> {
+pub(crate) fn call_request(request: InvokeRequest) -> Result<CallRequest, Box<InvalidCall>> {
+    let InvokeRequest { namespace, group, action, device_id, request_id, .. } = &request;
+    let named = |invalid| CallNames::new(namespace, group, action, device_id, request_id).with(invalid);
     Ok(CallRequest {
-        connect_wait: duration("connect_wait", request.connect_wait)?,
-        timeout: duration("timeout", request.timeout)?,
+        connect_wait: duration("connect_wait", request.connect_wait).map_err(named)?,
+        timeout: duration("timeout", request.timeout).map_err(named)?,
         namespace: request.namespace.into(),
         group: request.group.into(),
         action: request.action.into(),
@@ -170,10 +172,12 @@ pub(crate) fn call_request(request: InvokeRequest) -> Result<CallRequest, Invali
     })
 }
 
-fn broadcast_request(request: api::BroadcastRequest) -> Result<BroadcastRequest, InvalidField> {
+fn broadcast_request(request: api::BroadcastRequest) -> Result<BroadcastRequest, Box<InvalidCall>> {
+    let api::BroadcastRequest { namespace, group, action, request_id, .. } = &request;
+    let named = |invalid| CallNames::new(namespace, group, action, "", request_id).with(invalid);
     Ok(BroadcastRequest {
-        timeout: duration("timeout", request.timeout)?,
-        device_timeout: duration("device_timeout", request.device_timeout)?,
+        timeout: duration("timeout", request.timeout).map_err(named)?,
+        device_timeout: duration("device_timeout", request.device_timeout).map_err(named)?,
         namespace: request.namespace,
         group: request.group,
         action: request.action,

@@ -31,7 +31,10 @@ use crate::{
         error::{refusal::Refusal, status::kind},
         grpc::connection_end::ConnectionEnd,
     },
-    calls::{Arrival, CallContext, CallError, CallPipeline, CallRequest, CallService, InvalidField},
+    calls::{
+        Arrival, CallContext, CallError, CallNames, CallPipeline, CallRequest, CallService, InvalidCall,
+        InvalidField,
+    },
     limits::{STREAM_ANSWERS, STREAM_BURST, STREAM_CALLS},
     telemetry::traces::Method,
 };
@@ -198,7 +201,7 @@ impl InvokeStream {
     fn start(
         &mut self,
         tag: u64,
-        request: Result<CallRequest, InvalidField>,
+        request: Result<CallRequest, Box<InvalidCall>>,
         arrival: Arrival,
     ) -> Result<(), CallError> {
         if let Some(why) = self.connection_end {
@@ -218,9 +221,14 @@ impl InvokeStream {
                 "this stream is at its limit of {STREAM_CALLS} calls in flight: wait for results or \
                  open another stream"
             );
-            return Err(self.service.refuse(context, Failure::not_executed(Reason::Overloaded, message)));
+            let names = request.map_or_else(|call| call.names, |request| CallNames::of(&request));
+            return Err(self.service.refuse(
+                context,
+                &names,
+                Failure::not_executed(Reason::Overloaded, message),
+            ));
         }
-        let request = request.map_err(|invalid| self.service.refuse(context, invalid))?;
+        let request = request.map_err(|call| self.service.refuse(context, &call.names, call.invalid))?;
         self.calls.start(tag, request, context)
     }
 

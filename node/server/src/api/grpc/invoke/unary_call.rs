@@ -216,7 +216,7 @@ impl UnaryCalls {
             .map_err(|error| Refusal::not_executed(Reason::InvalidArgument, error.to_string()))?;
         let request =
             call_message::read(&message, &message).map_err(|status| Refusal::of_transport(&status))?;
-        let mut request = request.map_err(|invalid| self.calls.refuse(context, invalid))?;
+        let mut request = request.map_err(|call| self.calls.refuse(context, &call.names, call.invalid))?;
         traces::adopt(|key| head.trace.get(key), &mut request.headers);
         Ok(request)
     }

@@ -3,6 +3,7 @@
 
 use std::{
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -15,7 +16,7 @@ use tower::{Layer, Service};
 
 use super::stream_guard::StreamGuard;
 use crate::access::{
-    AccessControl, AccessDenied, Admission, Admitted, Decision, RequestRateLimiter,
+    AccessControl, AccessDenied, Admission, Admitted, Decision, DeniedCalls, RequestRateLimiter,
     audit::{AdminAction, Outcome},
 };
 
@@ -30,6 +31,12 @@ impl AccessLayer {
     /// each identity, and `limiter` its rate of requests other than calls.
     pub fn new(control: AccessControl, owners: IdentityLimiter, limiter: RequestRateLimiter) -> Self {
         Self { admission: Admission::new(control, owners, limiter) }
+    }
+
+    /// Reports every denied call to `denied_calls`.
+    #[must_use]
+    pub fn reporting_to(self, denied_calls: Arc<dyn DeniedCalls>) -> Self {
+        Self { admission: self.admission.reporting_to(denied_calls) }
     }
 
     /// Returns the admission control, for use by handlers outside gRPC.

@@ -40,7 +40,12 @@ impl StatusService for StatusApi {
         let DescribeDeviceRequest { namespace, device_id } = request.into_inner();
         validate::device(&namespace, &device_id)?;
         let device = DeviceKey::new(&namespace, &device_id);
-        Ok(Response::new(device_status::describe(&self.local.cluster, &self.local.router, &device)))
+        Ok(Response::new(device_status::describe(
+            &self.local.cluster,
+            &self.local.router,
+            &self.local.calls,
+            &device,
+        )))
     }
 
     async fn describe_activity(

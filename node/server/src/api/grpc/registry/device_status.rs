@@ -1,7 +1,10 @@
 //! `GetDeviceStatus`: merges all nodes' reports of a device's session, its recent connections and its
 //! recent failed calls.
 
-use std::{cmp::Reverse, time::SystemTime};
+use std::{
+    cmp::Reverse,
+    time::{Duration, SystemTime},
+};
 
 use prost_types::Timestamp;
 use rollcall_proto::{
@@ -24,12 +27,17 @@ use crate::{
         error::status,
         grpc::{consistency::cluster_id, convert, peer::other_nodes::OtherNodes},
     },
+    telemetry::CallStats,
 };
+
+/// The most by which the router and the call statistics may differ on when a call ended.
+const SAME_CALL: Duration = Duration::from_secs(1);
 
 /// Collects the status of `device`, which `caller` must already be authorized to read.
 pub(crate) async fn gather(
     cluster: &Registry,
     router: &Router<Registry>,
+    calls: &CallStats,
     others: &OtherNodes,
     caller: &Identity,
     device: Device,
@@ -39,7 +47,7 @@ pub(crate) async fn gather(
     let question = DescribeDeviceRequest { namespace, device_id };
     let answers =
         others.ask(&question, |mut node, asked| async move { node.describe_device(asked).await }).await;
-    let (mut known, mut unanswered) = (vec![describe(cluster, router, &key)], Vec::new());
+    let (mut known, mut unanswered) = (vec![describe(cluster, router, calls, &key)], Vec::new());
     let clock = wall_clock();
     for answer in answers {
         match answer.answer {
@@ -134,6 +142,7 @@ pub(in crate::api::grpc) fn redact_for(caller: &Identity, call: &mut FailedCall)
 pub(crate) fn describe(
     cluster: &Registry,
     router: &Router<Registry>,
+    calls: &CallStats,
     device: &DeviceKey,
 ) -> DescribeDeviceResponse {
     let (now, clock, name) = (Instant::now(), wall_clock(), cluster.status().name);
@@ -150,7 +159,17 @@ pub(crate) fn describe(
         .past_connections(device)
         .into_iter()
         .map(|past| PastConnection { connect_time: at(past.since), end: Some(session_end(past.end)) });
+    // The router does not know callers, so they are taken from the call statistics.
+    let mut recent = calls.recent_failures();
+    recent.retain(|it| it.names().namespace == device.namespace && it.names().device_id == device.device);
+    let caller = |request_id: &str, at: Instant| {
+        // Callers may reuse a request ID.
+        let distance = |other: Instant| other.max(at) - other.min(at);
+        let same = recent.iter().filter(|it| it.request_id == request_id && distance(it.at) < SAME_CALL);
+        same.min_by_key(|it| distance(it.at)).map(|it| it.names().caller.label().into_owned())
+    };
     let failed_calls = router.failed_calls(device).into_iter().map(|call| FailedCall {
+        caller: caller(&call.request_id, call.at).unwrap_or_default(),
         time: at(call.at),
         group: call.group.to_string(),
         action: call.action.to_string(),
@@ -245,8 +264,6 @@ fn describe_reason(reason: EndReason) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]

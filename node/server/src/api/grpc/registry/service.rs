@@ -104,7 +104,9 @@ impl RegistryService for RegistryApi {
         let (_, extensions, request) = request.into_parts();
         let key = device_key(&request.namespace, &request.device_id)?;
         let device = self.visible_device(&who, &extensions, &key)?;
-        let status = device_status::gather(&self.cluster, &self.router, &self.others, &who, device).await;
+        let calls = self.routes.calls.stats();
+        let status =
+            device_status::gather(&self.cluster, &self.router, calls, &self.others, &who, device).await;
         Ok(Response::new(status))
     }
 
