@@ -9,6 +9,7 @@ use rollcall_cluster_tests::{
 };
 use rollcall_proto::api::{DeviceHealth, GetDeviceStatusRequest, InvokeRequest};
 use rollcall_router::limits::{DEVICE_QUEUE, SUSPECT_TIMEOUTS};
+use rollcall_transport::{Access, AccessFiles};
 
 /// Each device is alone in a group of the same name.
 pub(super) const STATES: [(&str, DeviceHealth); 8] = [
@@ -25,12 +26,17 @@ pub(super) const STATES: [(&str, DeviceHealth); 8] = [
 /// Longer than any test, so that the states do not change.
 const FOREVER: Duration = Duration::from_secs(280);
 
-/// Anonymous callers may do everything except call the action `secret`.
+/// Anonymous callers may do everything except call the action `secret`. `token:operator` may call all
+/// groups of the cluster, and is therefore told if a device is disabled.
 fn rules() -> String {
     format!(
         r#"
         revoked = ["token:former"]
-        tokens = [{{ name = "shop", sha256 = "{}" }}, {{ name = "former", sha256 = "{}" }}]
+        tokens = [
+            {{ name = "shop", sha256 = "{}" }},
+            {{ name = "former", sha256 = "{}" }},
+            {{ name = "operator", sha256 = "{}" }},
+        ]
 
         [[roles]]
         name = "everyone"
@@ -44,9 +50,15 @@ fn rules() -> String {
         name = "shops"
         members = ["token:shop"]
         allow = [{{ may = ["invoke"], groups = ["ready"], actions = ["*"] }}]
+
+        [[roles]]
+        name = "operators"
+        members = ["token:operator"]
+        allow = [{{ may = ["read", "invoke"], namespaces = ["*"], groups = ["*"], actions = ["*"] }}]
         "#,
         sha256("shop"),
         sha256("former"),
+        sha256("operator"),
     )
 }
 
@@ -57,7 +69,7 @@ pub(super) struct Fleet {
     _hung: AgentProcess,
     _proxies: [Proxy; 2],
     _calls: Vec<PendingCall>,
-    _scratch: Scratch,
+    scratch: Scratch,
 }
 
 impl Fleet {
@@ -112,14 +124,15 @@ impl Fleet {
         }
         wait_for_queue(&api, "full", DEVICE_QUEUE).await?;
         cluster.caught_up(SPREAD_TIMEOUT).await?;
-        Ok(Self {
-            cluster,
-            _devices: devices,
-            _hung: hung,
-            _proxies: proxies,
-            _calls: calls,
-            _scratch: scratch,
-        })
+        Ok(Self { cluster, _devices: devices, _hung: hung, _proxies: proxies, _calls: calls, scratch })
+    }
+
+    /// Returns a client of the first node that authenticates as `token:operator`.
+    pub(super) fn operator(&self) -> anyhow::Result<Api> {
+        let token = self.scratch.path().join("operator.token");
+        fs::write(&token, "operator")?;
+        let access = Access::load(AccessFiles { ca: None, identity: None, token: Some(token) })?;
+        Api::at("n1", &self.cluster.nodes[0].api_url(), &access)
     }
 }
 

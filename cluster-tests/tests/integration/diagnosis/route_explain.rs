@@ -93,24 +93,27 @@ async fn verdict_matches_real_call_in_every_state_under_every_rule() -> anyhow::
     let _spare =
         DeviceBuilder::new("spare", "spare").capacity(64).attach(&[cluster.nodes[0].device_url()]).await?;
     let groups: Vec<_> = STATES.iter().map(|(name, _)| *name).chain(["unknown"]).collect();
-    let apis = [cluster.nodes[0].api()?, cluster.nodes[1].api()?];
+    let apis = [cluster.nodes[0].api()?, cluster.nodes[1].api()?, fleet.operator()?];
     let mut fates = Vec::new();
     for rules in policies() {
         set_rules(cluster, &groups, &rules).await?;
         for group in &groups {
             // The devices do not offer `missing`, and the caller may not invoke `secret`.
             let calls = [("echo", *group, 0), ("echo", "", 0), ("echo", *group, 1), ("echo", "", 1)];
-            for (action, device, node) in
-                calls.into_iter().chain([("missing", *group, 0), ("missing", "", 1), ("secret", "", 0)])
-            {
+            for (action, device, client) in calls.into_iter().chain([
+                ("missing", *group, 0),
+                ("missing", "", 1),
+                ("secret", "", 0),
+                ("echo", *group, 2),
+            ]) {
                 let request = InvokeRequest {
                     device_id: device.into(),
                     request_id: format!("r{}", fates.len()),
                     metadata: [("stage".into(), ["test", "live", "live"][fates.len() % 3].into())].into(),
                     ..call(group, action)
                 };
-                let route = explain(&apis[node], &request).await?;
-                let fate = observed(&apis[node], request.clone()).await?;
+                let route = explain(&apis[client], &request).await?;
+                let fate = observed(&apis[client], request.clone()).await?;
                 ensure!(predicted(&route) == fate, "with {rules}, {request:?} got {fate:?}, but {route:#?}");
                 fates.push(fate);
             }
@@ -118,7 +121,8 @@ async fn verdict_matches_real_call_in_every_state_under_every_rule() -> anyhow::
     }
     ensure!(fates.contains(&Fate::ReachesDevice) && fates.contains(&Fate::FallbackReplies));
     for expected in
-        "NO_DEVICE NOT_CONNECTED QUEUE_FULL DEVICE_EJECTED ACTION_UNKNOWN PERMISSION_DENIED".split(' ')
+        "NO_DEVICE NOT_CONNECTED QUEUE_FULL DEVICE_EJECTED DEVICE_DISABLED ACTION_UNKNOWN PERMISSION_DENIED"
+            .split(' ')
     {
         let occurred =
             fates.iter().any(|fate| matches!(fate, Fate::Fails { reason, .. } if reason == expected));
