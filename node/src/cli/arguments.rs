@@ -19,7 +19,8 @@ pub(super) fn check(command: &Command, matches: &ArgMatches) -> Result<(), Error
         let is_path = arg.get_value_parser().type_id() == TypeId::of::<PathBuf>();
         for value in matches.get_raw(arg.get_id().as_str()).into_iter().flatten() {
             let problem = if value.is_empty() && !may_be_empty(arg) {
-                "is empty: give a value, or omit it to use the default".to_owned()
+                // Never suggest omitting the argument: without a selector, a command affects more devices.
+                "is empty: give a value, and check any shell variable that it comes from".to_owned()
             } else if let Some(bad) = whole_path(value.as_ref()).err().filter(|_| is_path) {
                 format!("= `{}`: {bad}", value.to_string_lossy())
             } else {
@@ -72,6 +73,7 @@ mod tests {
         ] {
             let message = problem(line).unwrap_or_else(|| panic!("{line:?} should be rejected"));
             assert!(message.starts_with(&format!("error: {named} is empty")), "{message}");
+            assert!(!message.contains("omit"), "{message}");
         }
         assert_eq!(problem(&["invoke", "doors", "open", "", "--content-type", ""]), None);
         assert_eq!(problem(&["serve", "--join", "", "--advertise-device-addr="]), None);

@@ -6,7 +6,7 @@ mod cell;
 mod export;
 mod filter;
 mod import;
-mod label;
+pub(super) mod label;
 mod selection;
 mod switch;
 
@@ -87,7 +87,7 @@ pub enum Devices {
     /// devices that are not in the file. If any row is invalid, the command lists the errors,
     /// changes nothing and exits with code 2.
     Import(Import),
-    /// Show or change which devices may attach and how long their records are kept.
+    /// Show or change which devices may attach and how long their records are kept, in all namespaces.
     Policy(Policy),
 }
 
@@ -221,7 +221,7 @@ impl List {
         };
         let devices = filter::list(&mut self.common.client().await?, request, self.limit).await?;
         if devices.is_empty()
-            && let Some(hint) = self.filter.unknown_group(nodes, namespace).await
+            && let Some(hint) = self.filter.unknown_name(nodes, namespace).await
         {
             output::tell(&format!("rollcall: {hint}"));
         }

@@ -6,15 +6,17 @@ use clap::{Args, ValueEnum};
 use prost_types::FieldMask;
 use rollcall_proto::api::{
     CreateDeviceRequest, Device, GetRegistryPolicyRequest, RegistrationMode, RegistryPolicy,
-    UpdateDeviceRequest, UpdateRegistryPolicyRequest,
+    UpdateDeviceRequest, UpdateRegistryPolicyRequest, registry_service_client::RegistryServiceClient,
 };
+use rollcall_proto::control::escape;
 use serde_json::{Value, json};
 
 use super::{
     CliError,
-    devices::Common,
+    client::Nodes,
+    devices::{Common, label::Labels},
     format,
-    output::{self, Format},
+    output::{self, Format, Output},
 };
 
 /// Examples shown in `--help`.
@@ -85,8 +87,11 @@ pub struct Policy {
     /// How long to keep the record of an unregistered device after it disconnects (1s to 365days)
     #[arg(long, value_name = "DURATION", value_parser = format::duration)]
     record_ttl: Option<Duration>,
+    // The policy applies to all namespaces, so there is no --namespace.
     #[command(flatten)]
-    common: Common,
+    nodes: Nodes,
+    #[command(flatten)]
+    output: Output,
 }
 
 /// The values of `--registration`.
@@ -101,11 +106,12 @@ enum Registration {
 impl Create {
     pub(super) async fn run(self) -> Result<(), CliError> {
         let form = self.common.form();
+        warn_of_lists(&self.groups, &self.labels);
         let request = CreateDeviceRequest {
             namespace: self.common.namespace.clone(),
             device_id: self.device,
             groups: self.groups,
-            labels: self.labels.into_iter().collect(),
+            labels: unique(self.labels)?,
             disabled: self.disabled,
         };
         let created = self.common.client().await?.create_device(request).await?.into_inner();
@@ -123,17 +129,44 @@ impl Update {
         if self.own_labels || !self.labels.is_empty() {
             paths.push("labels".to_owned());
         }
+        warn_of_lists(&self.groups, &self.labels);
         let request = UpdateDeviceRequest {
             namespace: self.common.namespace.clone(),
             device_id: self.device,
             etag: self.etag,
             groups: self.groups,
-            labels: self.labels.into_iter().collect(),
+            labels: unique(self.labels)?,
             update_mask: Some(FieldMask { paths }),
             ..UpdateDeviceRequest::default()
         };
         let updated = self.common.client().await?.update_device(request).await?.into_inner();
         say(form, &updated.device.unwrap_or_default(), "updated")
+    }
+}
+
+/// Collects labels, and rejects a key with two values, of which only one could be stored.
+fn unique(pairs: Vec<(String, String)>) -> Result<Labels, CliError> {
+    let mut labels = Labels::new();
+    for (key, value) in pairs {
+        if labels.insert(key.clone(), value.clone()).is_some_and(|other| other != value) {
+            return Err(CliError::Usage(format!("the label `{}` is given with two values", escape(&key))));
+        }
+    }
+    Ok(labels)
+}
+
+/// Warns of flag values that look like lists. They are not split, because names may contain commas.
+fn warn_of_lists(groups: &[String], labels: &[(String, String)]) {
+    for group in groups.iter().filter(|group| group.contains(',')) {
+        output::tell(&format!(
+            "rollcall: `{}` is one group: repeat --group to assign several",
+            escape(group)
+        ));
+    }
+    let is_list = |value: &str| value.split(',').skip(1).any(|part| part.contains('='));
+    for (key, value) in labels.iter().filter(|(_, value)| is_list(value)) {
+        let label = format!("{key}={value}");
+        output::tell(&format!("rollcall: `{}` is one label: use -l to assign a list", escape(&label)));
     }
 }
 
@@ -148,7 +181,7 @@ pub(super) fn say(form: Format, device: &Device, done: &str) -> Result<(), CliEr
 
 impl Policy {
     pub(super) async fn run(self) -> Result<(), CliError> {
-        let mut client = self.common.client().await?;
+        let mut client = RegistryServiceClient::new(self.nodes.connect().await?);
         let policy = if self.registration.is_none() && self.record_ttl.is_none() {
             client.get_registry_policy(GetRegistryPolicyRequest {}).await?.into_inner().policy
         } else {
@@ -156,7 +189,7 @@ impl Policy {
             client.update_registry_policy(wanted).await?.into_inner().policy
         };
         let policy = policy.unwrap_or_default();
-        match self.common.form() {
+        match self.output.output {
             Format::Json => output::print_json(&as_json(&policy))?,
             Format::Text => output::print(&output::facts([
                 ("registration", mode(&policy).to_owned()),

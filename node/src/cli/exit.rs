@@ -266,8 +266,16 @@ impl fmt::Display for Failure {
         for (key, value) in &self.details {
             write!(f, "\n  {key}: {}", escape(value))?;
         }
-        self.retry_after
-            .map_or(Ok(()), |delay| write!(f, "\n  retry after: {}", humantime::format_duration(delay)))
+        self.retry_after.map_or(Ok(()), |delay| write!(f, "\n  retry after: {}", rounded_up(delay)))
+    }
+}
+
+/// Formats a delay in milliseconds or, from one second on, in seconds. It is rounded up, because an
+/// earlier retry would be refused again.
+fn rounded_up(delay: Duration) -> String {
+    match delay.as_nanos().div_ceil(1_000_000) {
+        millis @ ..1_000 => format!("{millis}ms"),
+        millis => format!("{}s", millis.div_ceil(1_000)),
     }
 }
 
@@ -310,4 +318,15 @@ fn hint(reason: &str, outcome: Option<&str>) -> Option<&'static str> {
         }
         _ => return None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_delay_is_rounded_up_to_one_unit() {
+        let delays = [230_941, 1_000_000, 1_230_941].map(Duration::from_micros);
+        assert_eq!(delays.map(rounded_up), ["231ms", "1s", "2s"]);
+    }
 }

@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use self::apply::Apply;
 use super::{
     CliError,
+    advice::names::{self, Names},
     devices::Common,
     format,
     output::{self, Format},
@@ -170,7 +171,7 @@ impl List {
         let form = self.common.form();
         let mut client = self.common.client().await?;
         let request = ListGroupsRequest {
-            namespace: self.common.namespace,
+            namespace: self.common.namespace.clone(),
             page_size: pages::size(None),
             ..ListGroupsRequest::default()
         };
@@ -180,6 +181,12 @@ impl List {
             Ok((page.groups, page.next_page_token))
         })
         .await?;
+        let lookup = async |names: Names| names.unknown_namespace().await;
+        if groups.is_empty()
+            && let Some(hint) = names::hint(&self.common.nodes, &self.common.namespace, lookup).await
+        {
+            output::tell(&format!("rollcall: {hint}"));
+        }
         match form {
             Format::Json => {
                 let groups: Vec<Value> = groups.iter().map(group_as_json).collect();

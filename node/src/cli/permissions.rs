@@ -39,6 +39,31 @@ impl Operation<'_> {
     }
 }
 
+/// Checks that `caller` may administer a device in `groups`. A device without groups may join any.
+pub(super) fn check_device(
+    caller: &WhoAmIResponse,
+    namespace: &str,
+    groups: &[String],
+) -> Result<(), String> {
+    let check = |group: Option<&str>| {
+        let operation =
+            Operation { verb: "administer", namespace: Some(namespace), group, ..Operation::default() };
+        operation.is_allowed_for(caller).then_some(()).ok_or_else(|| match group {
+            Some(group) => format!("{} may not administer the group `{group}`", caller.name),
+            None => format!("{} may not administer a device without groups", caller.name),
+        })
+    };
+    if groups.is_empty() { check(None) } else { groups.iter().try_for_each(|group| check(Some(group))) }
+}
+
+/// Returns the group names and patterns for which `caller` has `verb` in `namespace`.
+pub(super) fn groups_with<'a>(caller: &'a WhoAmIResponse, verb: &str, namespace: &str) -> Vec<&'a str> {
+    let applies = |rule: &&Permission| {
+        rule.may.iter().any(|may| may == verb) && matches(&rule.namespaces, Some(namespace))
+    };
+    caller.rules.iter().filter(applies).flat_map(|rule| &rule.groups).map(String::as_str).collect()
+}
+
 /// Returns whether one of `patterns` matches `name`, or every name if it is `None`.
 pub(super) fn matches(patterns: &[impl AsRef<str>], name: Option<&str>) -> bool {
     patterns.iter().map(AsRef::as_ref).any(|pattern| match (pattern.strip_suffix('*'), name) {

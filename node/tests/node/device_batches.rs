@@ -18,7 +18,8 @@ use tokio::net::TcpListener;
 
 use super::{
     commands::{ask, code, err, out, run},
-    support::{device::attach, node::TestNode},
+    contexts::ask_as,
+    support::{device::attach, node::TestNode, secured::SecuredNode},
 };
 
 pub(super) async fn devices(node: &TestNode, line: &str) -> Output {
@@ -106,6 +107,56 @@ async fn label_keeps_the_other_labels() {
     }
     let device = json_of(&node, "get phone-1").await;
     assert_eq!(device["assigned"]["labels"], json!({"b": "5", "c": "3", "d": "4-"}));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lists_of_labels_are_never_misread_silently() {
+    let node = TestNode::ready(&[]).await;
+    json_of(&node, "create pad").await;
+    for (edits, expected) in
+        [("a=1,b=2, c=3", "a=1, b=2, c=3"), ("a-,b-,c=4", "a-, b-, c=4"), ("d=x,y", "d=x,y")]
+    {
+        let output = devices(&node, &format!("label pad {edits}")).await;
+        assert_eq!(out(&output), format!("pad: labelled ({expected})\n"));
+    }
+    for (line, exit_code, expected) in [
+        ("label pad a=1,b=2,c", 2, "got `c`"),
+        ("update pad -l a=1,a=2", 2, "two values"),
+        ("update pad --label a=1,b=2", 0, "is one label"),
+        ("update pad --group a,b", 0, "is one group"),
+    ] {
+        let output = devices(&node, line).await;
+        assert!(code(&output) == exit_code && err(&output).contains(expected), "{line}: {output:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dry_run_reports_the_changes_that_are_not_permitted() {
+    let secured = SecuredNode::ready().await;
+    for line in ["devices create a --group hall-1", "devices create b --group hall-1 --group sign"] {
+        assert_eq!(code(&ask_as(&secured, "admin", line).await), 0);
+    }
+    for change in ["delete a b", "disable --group hall-1", "label --group hall-1 x=1"] {
+        let output = ask_as(&secured, "halls", &format!("devices {change} --dry-run")).await;
+        let refusal = "b: would be refused: token:halls may not administer the group `sign`\n";
+        assert!(code(&output) == 1 && out(&output).ends_with(refusal), "{change}: {output:?}");
+        assert!(err(&output).contains("1 to change, 0 unchanged, 1 not permitted"), "{change}: {output:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mistyped_or_useless_namespace_is_pointed_out() {
+    let node = TestNode::ready(&[]).await;
+    // The namespace has no groups.
+    json_of(&node, "create pad -n shop").await;
+    for line in ["devices list", "devices export", "devices list --group sign", "groups list"] {
+        let output = ask(&node, &format!("{line} -n shpo").split(' ').collect::<Vec<_>>()).await;
+        assert!(code(&output) == 0 && err(&output).contains("did you mean `shop`?"), "{line}: {output:?}");
+    }
+    assert_eq!(err(&devices(&node, "list -n shop --connected").await), "");
+    assert_eq!(code(&devices(&node, "policy -n shop --registration known").await), 2);
+    json_of(&node, "delete pad -n shop").await;
+    assert_eq!(err(&devices(&node, "list -n shpo").await), "");
 }
 
 #[tokio::test(flavor = "multi_thread")]

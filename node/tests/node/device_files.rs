@@ -72,7 +72,7 @@ async fn import_changes_only_what_the_file_has_columns_for() {
         (&json!({"groups": [], "labels": {"floor": "2"}}), &false.into())
     );
     assert_eq!(json_of(&node, &import).await["unchanged"], 4);
-    let (_file, import) = file("ID,LABEL:SITE\nphone-1,hz2");
+    let (_file, import) = file("ID,label:SITE\nphone-1,hz2");
     assert!(err(&devices(&node, &import).await).contains("differs only by case"));
 }
 
@@ -122,4 +122,37 @@ async fn import_checks_permissions_first_and_continues_after_a_refused_row() {
         "{}",
         err(&output)
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn group_administrator_imports_without_naming_the_current_groups() {
+    let secured = SecuredNode::ready().await;
+    for line in ["devices create a --group sign", "devices create b --group hall-1"] {
+        assert_eq!(code(&ask_as(&secured, "admin", line).await), 0);
+    }
+    for (caller, contents, expected) in [
+        ("shop", "id,label:site\na,1", "a: updated (site=1)"),
+        ("halls", "id,label:site\nb,1", "b: updated (site=1)"),
+        ("halls", "id,groups\nb,hall-2\nc,hall-2", "b: updated (in hall-2)\nc: created"),
+        ("shop", "id,label:site\nb,2", "row 2: `b` was not found"),
+    ] {
+        let (_file, import) = file(contents);
+        let output = ask_as(&secured, caller, &format!("devices {import}")).await;
+        assert!((out(&output) + &err(&output)).contains(expected), "{contents}: {output:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn import_refuses_a_file_that_it_would_misread() {
+    let node = TestNode::ready(&[]).await;
+    for (contents, flags, expected) in [
+        ("id,groups\na,\"sign\nb,print\n", "--dry-run", "row 2: a quote is not closed"),
+        ("ID,LABEL:SITE\na,1", "--dry-run", "case-sensitive"),
+        ("id,groups\na,sign", "--ignore-column grups", "`grups`, which is not in the file"),
+        (r#"[{"device_id": "a"}]"#, "--ignore-column grups", "`grups`, which is not in the file"),
+    ] {
+        let (_file, import) = file(contents);
+        let output = devices(&node, &format!("{import} {flags}")).await;
+        assert!(code(&output) == 2 && err(&output).contains(expected), "{contents}: {output:?}");
+    }
 }

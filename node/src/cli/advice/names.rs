@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use rollcall_proto::{
     api::{
-        Device, GetDeviceRequest, ListDevicesRequest, ListGroupsRequest,
-        registry_service_client::RegistryServiceClient,
+        Device, GetDeviceRequest, ListDevicesRequest, ListGroupsRequest, ListNamespacesRequest,
+        diagnosis_service_client::DiagnosisServiceClient, registry_service_client::RegistryServiceClient,
     },
     control::escape,
 };
@@ -23,6 +23,7 @@ use crate::cli::{
 /// includes the case that the user may not read the names.
 pub(in crate::cli) struct Names {
     client: RegistryServiceClient<AuthorizedChannel>,
+    diagnosis: DiagnosisServiceClient<AuthorizedChannel>,
     namespace: String,
 }
 
@@ -38,8 +39,28 @@ pub(in crate::cli) async fn hint(
 
 impl Names {
     pub(super) async fn connect(nodes: &Nodes, namespace: &str) -> Option<Self> {
-        let client = RegistryServiceClient::new(nodes.connect().await.ok()?);
-        Some(Self { client, namespace: namespace.to_owned() })
+        let channel = nodes.connect().await.ok()?;
+        Some(Self {
+            client: RegistryServiceClient::new(channel.clone()),
+            diagnosis: DiagnosisServiceClient::new(channel),
+            namespace: namespace.to_owned(),
+        })
+    }
+
+    /// Explains that the namespace is empty, if that is the case and another one is not.
+    pub(in crate::cli) async fn unknown_namespace(&self) -> Option<String> {
+        let response = self.diagnosis.clone().list_namespaces(ListNamespacesRequest {}).await.ok()?;
+        let known: BTreeSet<String> = response.into_inner().namespaces.into_iter().collect();
+        // The list may be incomplete, so the absence of devices is checked too.
+        if known.is_empty()
+            || known.contains(&self.namespace)
+            || !self.devices(None, Presence::Any, 1).await?.is_empty()
+        {
+            return None;
+        }
+        let next = spelling::suggestion(&self.namespace, &known)
+            .unwrap_or_else(|| format!("try --namespace with {}", listed(&known)));
+        Some(format!("the namespace `{}` has no devices: {next}", escape(&self.namespace)))
     }
 
     /// Explains that `group` does not exist, if that is the case.
@@ -60,9 +81,9 @@ impl Names {
         }
         let namespace = escape(&self.namespace);
         if groups.is_empty() {
-            return Some(format!(
-                "the namespace `{namespace}` has no devices: connect one, or check --namespace"
-            ));
+            let empty =
+                || format!("the namespace `{namespace}` has no devices: connect one, or check --namespace");
+            return Some(self.unknown_namespace().await.unwrap_or_else(empty));
         }
         let next =
             spelling::suggestion(group, &groups).unwrap_or_else(|| format!("it has {}", listed(&groups)));

@@ -4,7 +4,7 @@
 //! validate all changes first, and leave out the devices that are already in the wanted state. A
 //! batch that fails or is interrupted can simply be run again.
 
-use std::{cell::Cell, error::Error, pin::pin, time::Duration};
+use std::{cell::Cell, collections::HashMap, error::Error, pin::pin, time::Duration};
 
 use futures::{StreamExt, future::ready, stream};
 use rollcall_proto::api::{CreateDeviceRequest, DeleteDeviceRequest, UpdateDeviceRequest};
@@ -31,6 +31,8 @@ pub(super) struct Batch {
     pub(super) changes: Vec<Change>,
     /// The number of selected devices that need no change.
     pub(super) unchanged: usize,
+    /// The devices that a dry run reports as refused, with the reason.
+    pub(super) forbidden: HashMap<String, String>,
 }
 
 /// A change to one device.
@@ -97,8 +99,13 @@ impl Batch {
         let is_stopped = Cell::new(false);
         let results = stream::iter(&self.changes).take_while(|_| ready(!is_stopped.get())).map(
             async |change| match mode {
-                Mode::Apply => (change, change.request.send_with_retries(client).await),
-                Mode::DryRun => (change, Ok(Applied::default())),
+                Mode::Apply => {
+                    (change, with_retries(async || change.request.send(client.clone()).await).await)
+                }
+                Mode::DryRun => match self.forbidden.get(&change.device_id) {
+                    Some(reason) => (change, Err(Status::permission_denied(reason))),
+                    None => (change, Ok(Applied::default())),
+                },
             },
         );
         let mut results = pin!(results.buffered(BATCH_IN_FLIGHT));
@@ -138,6 +145,13 @@ impl Batch {
                 "skipped": skipped,
             }))?;
         }
+        if failed > 0 && mode == Mode::DryRun {
+            let text = format!(
+                "dry run: {changed} to change, {unchanged} unchanged, {failed} not permitted\n  hint: `rollcall \
+                 whoami` lists your permissions"
+            );
+            return Err(CliError::Local(exit, text));
+        }
         if failed > 0 {
             let text = format!(
                 "{changed} changed, {unchanged} unchanged, {failed} failed, {skipped} skipped\n  hint: the \
@@ -162,22 +176,22 @@ fn affects_all_requests(status: &Status) -> bool {
         || status.source().is_some()
 }
 
-impl Request {
-    /// Sends the request, retrying for as long as the node asks for it, as it does when the caller
-    /// exceeds its request rate.
-    async fn send_with_retries(&self, client: &Client) -> Result<Applied, Status> {
-        let deadline = Instant::now() + BATCH_RETRY_TIMEOUT;
-        loop {
-            let result = Box::pin(self.send(client.clone())).await;
-            match result.as_ref().err().and_then(|status| status.get_details_retry_info()?.retry_delay) {
-                Some(delay) if delay < deadline.duration_since(Instant::now()) => {
-                    sleep(delay.max(MIN_RETRY_DELAY)).await;
-                }
-                _ => return result,
+/// Sends a request, retrying for as long as the node asks for it, as it does when the caller exceeds
+/// its request rate.
+pub(super) async fn with_retries<T>(mut send: impl AsyncFnMut() -> Result<T, Status>) -> Result<T, Status> {
+    let deadline = Instant::now() + BATCH_RETRY_TIMEOUT;
+    loop {
+        let result = Box::pin(send()).await;
+        match result.as_ref().err().and_then(|status| status.get_details_retry_info()?.retry_delay) {
+            Some(delay) if delay < deadline.duration_since(Instant::now()) => {
+                sleep(delay.max(MIN_RETRY_DELAY)).await;
             }
+            _ => return result,
         }
     }
+}
 
+impl Request {
     async fn send(&self, mut client: Client) -> Result<Applied, Status> {
         match self {
             Self::Create(request) => drop(client.create_device(request.clone()).await?),
@@ -203,6 +217,9 @@ impl Change {
                 format!("{device_id}: {kind}, but still enrolled: `rollcall enrol revoke` revokes its key")
             }
             Ok(_) => format!("{device_id}: {kind}{detail}"),
+            Err(status) if mode == Mode::DryRun => {
+                format!("{device_id}: would be refused: {}", status.message())
+            }
             Err(status) => {
                 let row = self.row.map(|row| format!(" in row {row}")).unwrap_or_default();
                 format!("{device_id}: FAILED{row}: {}", describe(status))

@@ -59,7 +59,11 @@ pub(super) fn is_padding(c: char) -> bool {
 /// Joins names with commas, or writes them as a JSON array if that would be ambiguous.
 pub(super) fn write_list(names: &[String]) -> String {
     let joined = names.join(",");
-    if read_list(&joined) == names { joined } else { serde_json::json!(names).to_string() }
+    if !joined.starts_with('[') && read_list(&joined) == names {
+        joined
+    } else {
+        serde_json::json!(names).to_string()
+    }
 }
 
 /// Splits the text of a cell into names.

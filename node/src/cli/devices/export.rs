@@ -50,7 +50,7 @@ impl Export {
         let mut client = RegistryServiceClient::new(self.nodes.connect().await?);
         let mut devices = filter::list(&mut client, request, None).await?;
         if devices.is_empty()
-            && let Some(hint) = self.filter.unknown_group(&self.nodes, &self.namespace).await
+            && let Some(hint) = self.filter.unknown_name(&self.nodes, &self.namespace).await
         {
             output::tell(&format!("rollcall: {hint}"));
         }

@@ -104,10 +104,13 @@ impl Filter {
         })
     }
 
-    /// Explains an empty result that is due to an unknown `--group`.
-    pub(super) async fn unknown_group(&self, nodes: &Nodes, namespace: &str) -> Option<String> {
-        let group = self.group.as_deref()?;
-        names::hint(nodes, namespace, async |names: Names| names.unknown_group(group).await).await
+    /// Explains an empty result that is due to an unknown `--namespace` or `--group`.
+    pub(super) async fn unknown_name(&self, nodes: &Nodes, namespace: &str) -> Option<String> {
+        let lookup = async |names: Names| match &self.group {
+            Some(group) => names.unknown_group(group).await,
+            None => names.unknown_namespace().await,
+        };
+        names::hint(nodes, namespace, lookup).await
     }
 }
 

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::cli::{CliError, Exit, limits::LABEL_ATTEMPTS};
 
-pub(super) type Labels = HashMap<String, String>;
+pub(in crate::cli) type Labels = HashMap<String, String>;
 
 /// The new value of each label to edit, or `None` to remove it.
 type Edits = BTreeMap<String, Option<String>>;
@@ -34,7 +34,7 @@ type Edits = BTreeMap<String, Option<String>>;
 #[command(override_usage = "rollcall devices label [OPTIONS] <DEVICE | SELECTORS> <KEY=VALUE | KEY->...")]
 pub struct Label {
     /// Id of the device, unless selectors are given, followed by KEY=VALUE to set a label or KEY- to
-    /// remove one
+    /// remove one; commas may separate these too
     #[arg(value_name = "ARGUMENTS", required = true)]
     arguments: Vec<String>,
     #[command(flatten)]
@@ -57,9 +57,18 @@ impl Label {
     }
 }
 
+/// Splits a list such as `a=1,b-`, as `-l` does. An argument such as `note=red,green`, in which no
+/// edit follows a comma, is one label.
+fn split_list(argument: &str) -> Vec<&str> {
+    let parts = argument.split(',').map(str::trim_start);
+    let is_list =
+        parts.clone().skip(1).any(|part| part.is_empty() || part.contains('=') || part.ends_with('-'));
+    if is_list { parts.filter(|part| !part.is_empty()).collect() } else { vec![argument] }
+}
+
 fn parse(arguments: &[String]) -> Result<Edits, String> {
     let mut edits = Edits::new();
-    for argument in arguments {
+    for argument in arguments.iter().flat_map(|argument| split_list(argument)) {
         let (key, value) = match (argument.split_once('='), argument.strip_suffix('-')) {
             (Some((key, value)), _) if !key.is_empty() => (key, Some(value.to_owned())),
             (None, Some(key)) if !key.is_empty() => (key, None),

@@ -1,17 +1,17 @@
 //! Finds the devices that a command changes: those that it names, or those that match selectors.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use clap::Args;
 use rollcall_proto::api::{Consistency, Device, GetDeviceRequest, ListDevicesRequest};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::{
     Client, Common,
-    batch::{Batch, Change, Mode},
+    batch::{Batch, Change, Mode, with_retries},
     filter::{self, Filter},
 };
-use crate::cli::{CliError, Exit};
+use crate::cli::{CliError, Exit, permissions};
 
 /// The flags of the commands that can change many devices.
 #[derive(Debug, Args)]
@@ -56,13 +56,30 @@ impl Selection {
         let mut client = self.common.client().await?;
         let mut devices = Vec::new();
         for device_id in named.iter().collect::<BTreeSet<_>>() {
-            devices.push(latest(&mut client, &self.common.namespace, device_id).await?);
+            devices.push(
+                with_retries(async || latest(&mut client, &self.common.namespace, device_id).await).await?,
+            );
         }
         if named.is_empty() {
             devices = self.matching(&mut client).await?;
         }
+        let forbidden = if self.dry_run { self.forbidden(&devices).await? } else { HashMap::new() };
         let batch: Batch = devices.into_iter().map(plan).collect::<Result<_, _>>()?;
-        batch.run(&client, self.mode(), self.common.form()).await
+        Batch { forbidden, ..batch }.run(&client, self.mode(), self.common.form()).await
+    }
+
+    /// Returns the reason for each of `devices` that the caller may not change.
+    async fn forbidden(&self, devices: &[Device]) -> Result<HashMap<String, String>, CliError> {
+        let caller = match permissions::who_am_i(self.common.nodes.connect().await?).await {
+            // The node is too old to report permissions.
+            Err(status) if status.code() == Code::Unimplemented => return Ok(HashMap::new()),
+            caller => caller?,
+        };
+        let reason = |device: &Device| {
+            let reason = permissions::check_device(&caller, &self.common.namespace, &device.groups).err()?;
+            Some((device.device_id.clone(), reason))
+        };
+        Ok(devices.iter().filter_map(reason).collect())
     }
 
     async fn matching(&self, client: &mut Client) -> Result<Vec<Device>, CliError> {
@@ -73,7 +90,7 @@ impl Selection {
         };
         let devices = filter::list(client, request, None).await?;
         if devices.is_empty() {
-            let hint = self.filter.unknown_group(nodes, namespace).await;
+            let hint = self.filter.unknown_name(nodes, namespace).await;
             let hint =
                 hint.as_deref().unwrap_or("`rollcall devices list` shows the devices and their labels");
             let text =

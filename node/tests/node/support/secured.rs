@@ -24,6 +24,11 @@ allow = [
 ]
 
 [[roles]]
+name = "halls"
+members = ["token:halls"]
+allow = [{ may = ["read", "administer"], groups = ["hall-*"] }, { may = ["read"], groups = ["sign"] }]
+
+[[roles]]
 name = "devices"
 members = ["anyone"]
 allow = [{ may = ["attach"], groups = ["*"], devices = ["phone-*"] }]
@@ -38,7 +43,7 @@ impl SecuredNode {
     pub async fn ready() -> Self {
         let directory = tempfile::tempdir().expect("failed to create a temporary directory");
         let mut rules = ROLES.to_owned();
-        for name in ["admin", "shop"] {
+        for name in ["admin", "shop", "halls"] {
             fs::write(directory.path().join(name), name).expect("failed to write the token");
             writeln!(rules, "[[tokens]]\nname = '{name}'\nsha256 = '{:x}'", Sha256::digest(name))
                 .expect("writing to a String cannot fail");

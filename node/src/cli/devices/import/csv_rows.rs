@@ -3,12 +3,13 @@
 
 use std::{
     collections::{BTreeSet, HashSet},
+    iter,
     sync::Arc,
 };
 
 use csv::{ReaderBuilder, StringRecord};
 
-use super::{LabelScope, Row, RowError, Rows, boolean};
+use super::{LabelScope, Row, RowError, Rows, boolean, check_ignored, list};
 use crate::cli::{
     devices::{
         cell,
@@ -47,36 +48,78 @@ pub(super) fn parse(text: &str, ignored: &[String]) -> Result<Rows, String> {
         let mut records = records(&text, delimiter);
         let is_header =
             |record: &StringRecord| record.iter().any(|title| known(title) == Some(Column::DeviceId));
-        let header = records.by_ref().take(HEADER_ROWS).find(|(_, record)| is_header(record))?;
+        let header = records.by_ref().take(HEADER_ROWS).find(|record| is_header(&record.cells))?;
         Some((header, records))
     };
     // A wrong delimiter finds the header only if it leaves the other columns joined together.
-    let best = DELIMITERS.into_iter().filter_map(with_header).max_by_key(|((_, header), _)| header.len());
-    let ((number, header), records) = best.ok_or("no header row with a `device_id` column was found")?;
-    let columns = columns(&header, ignored).map_err(|problem| format!("row {number}: {problem}"))?;
+    let best = DELIMITERS.into_iter().filter_map(with_header).max_by_key(|(header, _)| header.cells.len());
+    let (header, records) = best.ok_or("no header row with a `device_id` column was found")?;
+    check_ignored(ignored, |name| header.cells.iter().any(|title| normalised(title) == normalised(name)))?;
+    let columns = header.quotes.and_then(|()| columns(&header.cells, ignored));
+    let columns = columns.map_err(|problem| format!("row {}: {problem}", header.number))?;
     let scope = label_scope(&columns);
-    let parse = |(number, record)| {
+    let parse = |Record { number, cells, quotes }| {
         let row = Row { number, label_scope: scope.clone(), ..Row::default() };
-        fill(row, &columns, &record).map_err(|message| RowError { number, message })
+        quotes.and_then(|()| fill(row, &columns, &cells)).map_err(|message| RowError { number, message })
     };
-    Ok(records.filter(|(_, record)| !is_blank(record) && *record != header).map(parse).collect())
+    Ok(records.filter(|record| !is_blank(&record.cells) && record.cells != header.cells).map(parse).collect())
 }
 
-/// Iterates over the records with their row numbers. Lines must end with `\n`.
-fn records(text: &str, delimiter: u8) -> impl Iterator<Item = (usize, StringRecord)> {
-    let reader = ReaderBuilder::new()
+/// A row of the file.
+struct Record {
+    number: usize,
+    cells: StringRecord,
+    /// The result of [`check_quotes`].
+    quotes: Result<(), String>,
+}
+
+/// Iterates over the records. Lines must end with `\n`.
+fn records(text: &str, delimiter: u8) -> impl Iterator<Item = Record> {
+    let mut reader = ReaderBuilder::new()
         .delimiter(delimiter)
         .has_headers(false)
         .flexible(true)
         .from_reader(text.as_bytes());
     let mut number = 0;
-    // Reading cannot fail, because the input is a string and records may have any length.
-    reader.into_records().map_while(Result::ok).map(move |record| {
+    iter::from_fn(move || {
+        let start = reader.position().byte() as usize;
+        let mut cells = StringRecord::new();
+        // Reading cannot fail, because the input is a string and records may have any length.
+        reader.read_record(&mut cells).ok().filter(|found| *found)?;
+        let source = text.as_bytes().get(start..reader.position().byte() as usize)?;
         // The reader skips empty lines, which a spreadsheet counts as rows.
-        let start = record.position().map_or(0, |position| position.byte() as usize);
-        number += 1 + text.bytes().skip(start).take_while(|byte| *byte == b'\n').count();
-        (number, record)
+        number += 1 + source.iter().take_while(|byte| **byte == b'\n').count();
+        Some(Record { number, cells, quotes: check_quotes(source, delimiter) })
     })
+}
+
+/// Rejects the quotes in a record's `source` that the reader tolerates. It would add the following
+/// rows to a cell whose quote is not closed, and keep a quote that follows a space as text.
+fn check_quotes(source: &[u8], delimiter: u8) -> Result<(), String> {
+    enum State {
+        CellStart,
+        Padding,
+        Text,
+        Quoted,
+        AfterQuote,
+        AfterCell,
+    }
+    const UNCLOSED: &str =
+        "a quote is not closed at the end of its cell: close it, and double any quote in the cell";
+    let mut state = State::CellStart;
+    for &byte in source {
+        state = match (state, byte) {
+            (State::Quoted, b'"') => State::AfterQuote,
+            (State::Quoted, _) | (State::CellStart | State::AfterQuote, b'"') => State::Quoted,
+            _ if byte == delimiter || byte == b'\n' => State::CellStart,
+            (State::AfterQuote | State::AfterCell, b' ') => State::AfterCell,
+            (State::AfterQuote | State::AfterCell, _) => return Err(UNCLOSED.to_owned()),
+            (State::Padding, b'"') => return Err("a quoted cell must not begin with a space".to_owned()),
+            (State::CellStart | State::Padding, b' ') => State::Padding,
+            _ => State::Text,
+        };
+    }
+    if matches!(state, State::Quoted) { Err(UNCLOSED.to_owned()) } else { Ok(()) }
 }
 
 fn is_blank(record: &StringRecord) -> bool {
@@ -125,6 +168,17 @@ fn columns(header: &StringRecord, ignored: &[String]) -> Result<Vec<Column>, Str
                 });
             return Err(format!("the column `{title}` is unknown: {next}"));
         };
+        // Keys are case-sensitive, and a capital in the prefix shows that the title was restyled.
+        if let Column::Label(key) = &column
+            && !title.starts_with(LABEL_PREFIX)
+            && *key != key.to_lowercase()
+        {
+            return Err(format!(
+                "the column `{title}` has capitals, but label keys are case-sensitive: rename it to \
+                 `{LABEL_PREFIX}{}`, or to `{LABEL_PREFIX}{key}` to keep them",
+                key.to_lowercase()
+            ));
+        }
         if !matches!(column, Column::Untitled | Column::Ignored) && !seen.insert(column.clone()) {
             return Err(format!(
                 "the column `{title}` repeats an earlier one: remove either, or use --ignore-column"
@@ -162,7 +216,7 @@ fn fill(mut row: Row, columns: &[Column], record: &StringRecord) -> Result<Row, 
         let text = cell::read(field);
         match columns.get(index).unwrap_or(&Column::Untitled) {
             Column::DeviceId => row.device_id = text,
-            Column::Groups => row.groups = Some(cell::read_list(&text)),
+            Column::Groups => row.groups = Some(list("groups", &text)?),
             Column::Enabled => row.enabled = boolean("enabled", &text)?,
             Column::Registered => row.registered = boolean("registered", &text)?,
             Column::Ignored => {}
@@ -170,9 +224,14 @@ fn fill(mut row: Row, columns: &[Column], record: &StringRecord) -> Result<Row, 
             Column::Namespace => row.namespace = Some(text),
             Column::Label(key) => add_label(&mut row, (key.clone(), text))?,
             Column::Labels => {
-                for pair in cell::read_list(&text) {
+                for pair in list("labels", &text)? {
                     let (key, value) =
                         format::key_value(&pair).map_err(|problem| format!("`labels`: {problem}"))?;
+                    if value.split_whitespace().skip(1).any(|word| word.contains('=')) {
+                        return Err(format!(
+                            "`labels`: `{pair}` looks like several labels: separate them with `;`"
+                        ));
+                    }
                     add_label(&mut row, (key.trim().to_owned(), value.trim().to_owned()))?;
                 }
             }
@@ -206,7 +265,8 @@ mod tests {
             }
             Err(RowError { number, message }) => format!("{number} {message}"),
         };
-        parse(text, &["Notes".to_owned()]).unwrap().into_iter().map(describe).collect()
+        let ignored = Vec::from_iter(text.contains("notes").then(|| "Notes".to_owned()));
+        parse(text, &ignored).unwrap().into_iter().map(describe).collect()
     }
 
     #[test]
@@ -236,12 +296,29 @@ mod tests {
     }
 
     #[test]
+    fn cell_that_would_be_misread_is_an_error() {
+        for (rows, expected) in [
+            ("a,,\"site=1\nb,,\nc,,\n", "2 a quote is not closed"),
+            ("a,\"sign,\nb,\"print\",\n", "2 a quote is not closed"),
+            ("a, \"sign\",", "2 a quoted cell must not"),
+            ("a,\"['x', 'y']\",", "2 `groups` is"),
+            ("a,,site=1 floor=2", "2 `labels`: `site=1 floor=2` looks like"),
+            ("5\" pad,\"a\"\"b\" ,", r#"2 5" pad ["a\"b"]"#),
+        ] {
+            let found = parsed(&format!("id,groups,labels\n{rows}"));
+            assert!(found[0].starts_with(expected), "{found:?}");
+        }
+    }
+
+    #[test]
     fn invalid_header_is_rejected() {
         for (text, expected) in [
             ("pad,sign", "no header row"),
             ("id,gruops", "did you mean `groups`?"),
             ("id,Site", "`label:Site`"),
             ("id,device", "repeats"),
+            ("ID,LABEL:SITE", "rename it to `label:site`"),
+            ("id,\"label:a\npad,1", "not closed"),
         ] {
             assert!(parse(text, &[]).unwrap_err().contains(expected), "{text}");
         }

@@ -3,8 +3,8 @@
 
 use serde_json::{Deserializer, Value};
 
-use super::{LabelScope, Row, RowError, Rows, boolean};
-use crate::cli::devices::{cell, export::STATE_FIELDS};
+use super::{LabelScope, Row, RowError, Rows, boolean, check_ignored, list};
+use crate::cli::devices::export::STATE_FIELDS;
 
 /// The further fields in the output of `devices list`, which an import does not change.
 const LIST_FIELDS: [&str; 6] =
@@ -23,6 +23,7 @@ pub(super) fn parse(text: &str, ignored: &[String]) -> Result<Rows, String> {
             device => devices.push(device),
         }
     }
+    check_ignored(ignored, |name| devices.iter().any(|device| device.get(name).is_some()))?;
     let parse =
         |(number, device)| row(number, device, ignored).map_err(|message| RowError { number, message });
     Ok((1..).zip(devices).map(parse).collect())
@@ -45,7 +46,7 @@ fn row(number: usize, device: Value, ignored: &[String]) -> Result<Row, String> 
                 row.groups =
                     Some(groups.into_iter().map(|group| scalar(&name, group)).collect::<Result<_, _>>()?);
             }
-            ("groups", value) => row.groups = Some(cell::read_list(&scalar(&name, value)?)),
+            ("groups", value) => row.groups = Some(list(&name, &scalar(&name, value)?)?),
             ("labels", Value::Object(labels)) => {
                 row.label_scope = LabelScope::All;
                 for (key, value) in labels.into_iter().filter(|(_, value)| !value.is_null()) {

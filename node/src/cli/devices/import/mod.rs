@@ -4,35 +4,25 @@
 //! them with the cluster's records. The resulting batch is applied only if no row has an error.
 
 mod csv_rows;
+mod existing;
 mod json_rows;
 mod plan;
 mod text;
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    path::PathBuf,
-    sync::Arc,
-};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 use clap::Args;
 use encoding_rs::Encoding;
-use rollcall_proto::{
-    api::{
-        Consistency, Device, ListDevicesRequest, WhoAmIResponse,
-        registry_service_client::RegistryServiceClient,
-    },
-    control::escape,
-};
+use rollcall_proto::{api::registry_service_client::RegistryServiceClient, control::escape};
 use serde_json::{Value, json};
 
 use self::plan::Planner;
-use super::{Client, Common, batch::Mode, filter, label::Labels};
+use super::{Common, batch::Mode, cell, label::Labels};
 use crate::cli::{
     CliError,
     limits::IMPORT_ERRORS_SHOWN,
     output::{self, Format},
-    permissions::{self, Operation},
-    progress,
+    permissions, progress,
 };
 
 /// Arguments of `rollcall devices import`.
@@ -95,7 +85,7 @@ impl Import {
         let channel = self.common.nodes.connect().await?;
         let caller = permissions::who_am_i(channel.clone()).await?;
         let mut client = RegistryServiceClient::new(channel);
-        let existing = self.existing(&mut client, &caller, &rows).await?;
+        let existing = existing::read(&mut client, &caller, &self.common.namespace, &rows).await?;
         match Planner::new(&self.common.namespace, &existing, &caller).plan(rows) {
             Ok(batch) => batch.run(&client, Mode::of_flag(self.dry_run), self.common.form()).await,
             Err(errors) => Err(self.report(&errors)?),
@@ -115,39 +105,6 @@ impl Import {
             .map_err(|problem| CliError::Usage(format!("{}: {}", self.file.display(), escape(&problem))))
     }
 
-    /// Reads the namespace's records. For a caller who may read only some groups, reads those of
-    /// them that the file mentions.
-    async fn existing(
-        &self,
-        client: &mut Client,
-        caller: &WhoAmIResponse,
-        rows: &Rows,
-    ) -> Result<HashMap<String, Device>, CliError> {
-        let namespace = self.common.namespace.as_str();
-        let may_read = |group| {
-            Operation { verb: "read", namespace: Some(namespace), group, ..Operation::default() }
-                .is_allowed_for(caller)
-        };
-        let mentioned = rows.iter().flatten().flat_map(|row| row.groups.iter().flatten());
-        let mut groups: BTreeSet<&str> =
-            mentioned.map(String::as_str).filter(|it| may_read(Some(*it))).collect();
-        if may_read(None) || groups.is_empty() {
-            groups = BTreeSet::from([""]);
-        }
-        let mut existing = HashMap::new();
-        for group in groups {
-            let request = ListDevicesRequest {
-                namespace: namespace.to_owned(),
-                group: group.to_owned(),
-                consistency: Consistency::Linearizable.into(),
-                ..ListDevicesRequest::default()
-            };
-            let devices = filter::list(client, request, None).await?;
-            existing.extend(devices.into_iter().map(|device| (device.device_id.clone(), device)));
-        }
-        Ok(existing)
-    }
-
     /// Returns the error that lists the invalid rows. With JSON output, also prints all of them.
     fn report(&self, errors: &[RowError]) -> Result<CliError, CliError> {
         if self.common.form() == Format::Json {
@@ -163,6 +120,26 @@ impl Import {
         }
         Ok(CliError::Usage(lines.join("\n  ")))
     }
+}
+
+/// Rejects an `--ignore-column` that names nothing in the file, because the column that it was meant
+/// for would be imported.
+fn check_ignored(ignored: &[String], is_in_file: impl Fn(&str) -> bool) -> Result<(), String> {
+    match ignored.iter().find(|name| !is_in_file(name)) {
+        Some(name) => Err(format!("--ignore-column names `{name}`, which is not in the file")),
+        None => Ok(()),
+    }
+}
+
+/// Splits the text of `field` into names. Rejects a list in another syntax, such as Python's
+/// `['a', 'b']`, whose brackets and quotes would become part of the names.
+fn list(field: &str, text: &str) -> Result<Vec<String>, String> {
+    if text.starts_with('[') && serde_json::from_str::<Vec<String>>(text).is_err() {
+        return Err(format!(
+            "`{field}` is `{text}`, which is not a JSON list of strings: write `a,b` instead"
+        ));
+    }
+    Ok(cell::read_list(text))
 }
 
 /// Parses a boolean as people and localized spreadsheets write it. An empty string is `None`.

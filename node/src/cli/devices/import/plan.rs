@@ -19,7 +19,7 @@ use crate::cli::{
         batch::{Batch, Change, Request},
         label::{self, Labels},
     },
-    permissions::Operation,
+    permissions,
 };
 
 pub(super) struct Planner<'a> {
@@ -105,7 +105,10 @@ impl<'a> Planner<'a> {
             .and_then(|()| check_groups(&groups, &[]))
             .map_err(|invalid| invalid.to_string())?;
         check_labels(&Labels::new(), &row.labels)?;
-        self.check_permission(&groups)?;
+        self.check_permission(&groups).map_err(|problem| match groups[..] {
+            [] => format!("`{}` was not found, and {problem}", row.device_id),
+            _ => problem,
+        })?;
         let mut details = Vec::from_iter((!groups.is_empty()).then(|| describe_groups(&groups)));
         details.extend(label::differences(&Labels::new(), &row.labels));
         details.extend(disabled.then(|| "disabled".to_owned()));
@@ -179,22 +182,8 @@ impl<'a> Planner<'a> {
         }))
     }
 
-    /// Checks that the caller may administer a device in `groups`. A device without groups may join
-    /// any.
     fn check_permission(&self, groups: &[String]) -> Result<(), String> {
-        let check = |group: Option<&str>| {
-            let operation = Operation {
-                verb: "administer",
-                namespace: Some(self.namespace),
-                group,
-                ..Operation::default()
-            };
-            operation.is_allowed_for(self.caller).then_some(()).ok_or_else(|| match group {
-                Some(group) => format!("{} may not administer the group `{group}`", self.caller.name),
-                None => format!("{} may not administer a device without groups", self.caller.name),
-            })
-        };
-        if groups.is_empty() { check(None) } else { groups.iter().try_for_each(|group| check(Some(group))) }
+        permissions::check_device(self.caller, self.namespace, groups)
     }
 }
 
