@@ -42,6 +42,7 @@ interface DeviceList extends Paged, Partly {
 
 interface SessionEnd {
   time: string;
+  epoch?: string;
   reason?: string;
   message?: string;
   node?: string;
@@ -303,7 +304,7 @@ interface Responses {
 
   GetCallStatistics: Statistics;
   ListNamespaces: { namespaces?: string[] };
-  ListProblems: Partly & { problems?: Problem[] };
+  ListProblems: Partly & { problems?: Problem[]; omitted?: number };
 
   SubscribeEvents: { event?: DeviceEvent; lost?: string };
 

@@ -17,8 +17,6 @@ import { attachHint } from './devices/list.js';
 import { faultTolerance, nodeTable } from './nodes.js';
 
 const TOP_ROWS = 5;
-/** More problems than this are shown on request. */
-const FIRST_PROBLEMS = 6;
 
 /** @type {Page} */
 export function overviewPage(signal) {
@@ -27,7 +25,6 @@ export function overviewPage(signal) {
   const statistics = poll(signal, 'GetCallStatistics', () => isReader && { namespace: namespace(), limit: TOP_ROWS });
   const unhealthy = poll(signal, 'ListDevices', () =>
     isReader && { namespace: namespace(), health: UNHEALTHY.map(healthValue), with_counts: true, page_size: TOP_ROWS });
-  let showsAll = false;
 
   const callsHref = (/** @type {Params} */ filters) => link(['calls'], filters);
   const top = (title = '', /** @type {Breakdown} */ kind, filters = {}) =>
@@ -38,17 +35,14 @@ export function overviewPage(signal) {
 
   return () => {
     const all = problems.value?.problems ?? [];
-    const shown = showsAll ? all : all.slice(0, FIRST_PROBLEMS);
+    const omitted = problems.value?.omitted ?? 0;
     return html`
       ${verdict()}
       ${cluster.value && !cluster.value.ready
         && callout('warn', `${cluster.value.node} is not ready`, cluster.value.readiness)}
       ${missingNodes(problems.value)}
-      ${all.length > 0 && card({}, problemList(shown),
-        shown.length < all.length && html`
-          <footer class="pager">
-            <button onClick=${() => (showsAll = true)}>Show all ${all.length}</button>
-          </footer>`)}
+      ${all.length > 0 && card({}, problemList(all), omitted > 0 && html`
+        <footer class="pager">The list omits ${plural(omitted, 'smaller problem')} of these kinds.</footer>`)}
       ${loaded(activity, (value) => activityCharts(value))}
       ${!isReader ? card({}, groupChooser('read', groupHref)) : html`
         <div class="grid three">
@@ -79,7 +73,8 @@ function statement() {
   if (cluster.value && !cluster.value.has_quorum) return ['bad', 'The cluster has lost its quorum'];
   if (found.length) {
     const tone = found.some((problem) => kindOf(problem).tone === 'bad') ? 'bad' : 'warn';
-    return [tone, `${plural(found.length, 'problem')} ${found.length === 1 ? 'needs' : 'need'} attention`];
+    const total = found.length + (problems.value?.omitted ?? 0);
+    return [tone, `${plural(total, 'problem')} ${total === 1 ? 'needs' : 'need'} attention`];
   }
   if (problems.error) {
     return [

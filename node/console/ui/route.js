@@ -9,12 +9,20 @@ import { filterField } from './forms.js';
 import { icon } from './icons.js';
 import { callout, card, empty, loaded, prose } from './layout.js';
 
+const MARKS = /** @type {const} */ ({
+  passes: { tone: 'good', label: 'passes', symbol: 'check' },
+  fails: { tone: 'bad', label: 'fails', symbol: 'close' },
+  notApplicable: { tone: 'neutral', label: 'applies only to you', symbol: 'info' },
+});
+
 /** @param {Route} route */
 export function routeSteps({ reachable, failure, from, caller, action, steps = [] }) {
   // A user who may only read must not mistake their own permissions for a fault of the device.
-  const isOnlyForbidden = !can('Invoke') && caller === me.name
-    && steps.every(({ name, ok }) => ok || name === 'access');
-  const failed = failure ? `would fail with ${reasonName(failure.reason)}` : 'would not reach a device';
+  const isReader = !can('Invoke') && caller === me.name;
+  const isOnlyForbidden = isReader && steps.every(({ name, ok }) => ok || name === 'access');
+  const failed = failure && !isReader ? `would fail with ${reasonName(failure.reason)}` : 'would not reach a device';
+  const mark = (name = '', ok = false) =>
+    (ok ? MARKS.passes : isReader && name === 'access' ? MARKS.notApplicable : MARKS.fails);
   const call = [action && `Action ${action}`, caller && `called by ${caller}`, `through ${from}`].filter(Boolean).join(', ');
   return html`
     <div class="route">
@@ -25,8 +33,8 @@ export function routeSteps({ reachable, failure, from, caller, action, steps = [
         )}
       <ol>
         ${steps.map(({ name, ok, detail }) => html`
-          <li class=${ok ? 'good' : 'bad'}>
-            <span role="img" aria-label=${ok ? 'passes' : 'fails'}>${icon(ok ? 'check' : 'close')}</span>
+          <li class=${mark(name, ok).tone}>
+            <span role="img" aria-label=${mark(name, ok).label}>${icon(mark(name, ok).symbol)}</span>
             <b>${capitalize(name)}</b><p>${prose(detail)}</p>
           </li>`)}
       </ol>

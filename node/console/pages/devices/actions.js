@@ -3,7 +3,7 @@
 import { ApiError, rpc } from '../../core/api.js';
 import { count, plural } from '../../core/format.js';
 import { namespace } from '../../core/router.js';
-import { parseLabels, parseNames } from '../../core/search.js';
+import { parseKeys, parseLabels } from '../../core/search.js';
 import { html } from '../../core/view.js';
 import { openDialog } from '../../ui/dialog.js';
 import { field } from '../../ui/forms.js';
@@ -20,11 +20,11 @@ const SHOWN_NAMES = 5;
  * @property {string} effect
  * @property {boolean} [isDestructive]
  * @property {() => View} [fields]
- * @property {(fields: Record<string, string>) => (key: Key, device: Target) => Promise<unknown>} prepare
+ * @property {(fields: Record<string, string>) => (key: Key) => Promise<unknown>} prepare
  *   Validates the fields before any device is changed.
  *
  * @typedef {{ namespace: string, device_id: string }} Key
- * @typedef {Pick<Device, 'device_id' | 'session'>} Target
+ * @typedef {Pick<Device, 'device_id'>} Target
  */
 
 const setEnabled = (enabled = false) => () => (/** @type {Key} */ key) =>
@@ -35,8 +35,11 @@ export const ACTIONS = {
   Disconnect: {
     done: 'Disconnected',
     effect: 'The session ends, and calls in flight fail. A running agent reconnects.',
-    prepare: () => async (key, device) =>
-      device.session && rpc('DisconnectDevice', { ...key, epoch: device.session.epoch }),
+    // The device may have reconnected since it was selected.
+    prepare: () => async (key) => {
+      const { device } = await rpc('GetDevice', { ...key, consistency: 'CONSISTENCY_LINEARIZABLE' });
+      return device.session && rpc('DisconnectDevice', { ...key, epoch: device.session.epoch });
+    },
   },
   Label: {
     done: 'Labelled',
@@ -46,8 +49,10 @@ export const ACTIONS = {
       ${field('Remove', { name: 'remove', placeholder: 'canary' })}`,
     prepare(fields) {
       const added = parseLabels(fields.set);
-      const removed = parseNames(fields.remove);
+      const removed = parseKeys(fields.remove);
       if (!Object.keys(added).length && !removed.length) throw new Error('enter a label to set or to remove');
+      const both = removed.find((name) => name in added);
+      if (both) throw new Error(`the label ${both} cannot be both set and removed`);
       return async (key) => {
         const { device } = await rpc('GetDevice', { ...key, consistency: 'CONSISTENCY_LINEARIZABLE' });
         const assigned = device.assigned?.labels ?? {};
@@ -123,7 +128,7 @@ export function confirmAction(name, devices, onEnd) {
       for (const device of queue) {
         if (signal.aborted) return;
         const key = { namespace: where, device_id: device.device_id };
-        await patiently(() => apply(key, device)).then(() => changed.push(device), (error) =>
+        await patiently(() => apply(key)).then(() => changed.push(device), (error) =>
           failures.push(`${device.device_id}: ${error.message}`));
         finished = changed.length + failures.length;
       }

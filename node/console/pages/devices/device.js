@@ -131,6 +131,7 @@ function diagnosis(status) {
         end ?? (device.disconnect_time
           ? { time: device.disconnect_time, reason: device.disconnect_reason }
           : undefined),
+        connections?.[0].end,
       );
     default:
       return callout('info', `Connected to ${node}`, 'That node did not report the device’s health.');
@@ -145,15 +146,17 @@ function detached(end) {
     : callout('warn', title, 'Calls wait briefly for the device to resume its session.');
 }
 
-/** @param {SessionEnd} [end] */
-function offline(end) {
+/** @param {SessionEnd} [end] @param {SessionEnd} [connectionEnd] the end of the latest connection */
+function offline(end, connectionEnd) {
   if (!end) return callout('neutral', 'Not connected', 'No node has a record of its last session.');
   const reason = reasonOf(end.reason);
+  // A session outlives its connection by the resume window, but the device has been gone since then.
+  const since = connectionEnd?.epoch && connectionEnd.epoch === end.epoch ? connectionEnd.time : end.time;
   const advice = reason === 'forbidden' ? FORBIDDEN_ADVICE : '';
   return callout(
     ORDERLY_ENDS.includes(reason) ? 'neutral' : 'bad',
     `Offline: ${end.message || reason}`,
-    html`The session ended ${moment(end.time)}. ${advice}`,
+    html`The device disconnected ${moment(since)}. ${advice}`,
   );
 }
 

@@ -28,7 +28,17 @@ const ORDERS = {
 
 const chosenStates = () => param('health').split(',').filter(Boolean);
 
-/** The URL's filters, as fields of `ListDevicesRequest`. */
+/** Why the search is invalid, or an empty string. */
+function searchError() {
+  try {
+    parseSearch(param('q'));
+    return '';
+  } catch (error) {
+    return /** @type {Error} */ (error).message;
+  }
+}
+
+/** The URL's filters, as fields of `ListDevicesRequest`. Throws if the search is invalid. */
 const filters = () => ({
   namespace: namespace(),
   ...parseSearch(param('q')),
@@ -56,7 +66,7 @@ async function listDevices(request, signal) {
 export function devicesPage(signal) {
   const isAllowed = () => may('read', [filters().group ?? '']);
   const unknownState = () => chosenStates().find((state) => !Object.hasOwn(HEALTH, state));
-  const list = pollWith(signal, () => isAllowed() && !unknownState() && {
+  const list = pollWith(signal, () => !searchError() && isAllowed() && !unknownState() && {
     ...filters(),
     order: ORDERS[sortOrder().by],
     descending: sortOrder().isDescending,
@@ -65,8 +75,15 @@ export function devicesPage(signal) {
     page_token: param('page'),
   }, listDevices, INTERVAL_MS);
   const selection = new Selection(filters, list.refresh);
+  const view = () => JSON.stringify(['q', 'state', 'health'].map((name) => param(name)));
+  let shownView = view();
+  addEventListener('hashchange', () => {
+    if (view() !== shownView) selection.clear();
+    shownView = view();
+  }, { signal });
 
   const content = () => {
+    if (searchError()) return empty('search', 'This search is not valid', capitalize(searchError()));
     if (!isAllowed()) return groupChooser('read', (group) => groupDevicesHref(group));
     if (unknownState()) return empty('search', `${unknownState()} is not a health state`, showAll());
     return loaded(list, (value) => rows(value, selection));

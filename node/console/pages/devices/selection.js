@@ -1,5 +1,5 @@
-// The devices that are selected for a bulk action. The selection is a fixed set of IDs, which
-// persists across pages and searches, so an action never applies to devices that match only later.
+// The devices that are selected for a bulk action. The selection is a fixed set of IDs, so an action
+// never applies to devices that match only later. It persists across pages, but not across searches.
 import { rpc } from '../../core/api.js';
 import { capitalize, count } from '../../core/format.js';
 import { html, redraw } from '../../core/view.js';
@@ -14,6 +14,8 @@ export class Selection {
   /** @type {Map<string, import('./actions.js').Target>} */
   #devices = new Map();
   #isLoading = false;
+  /** Counts the calls of `clear`, each of which cancels a running "Select all". */
+  #generation = 0;
   #filters;
   #onChange;
 
@@ -24,6 +26,11 @@ export class Selection {
   constructor(filters, onChange) {
     this.#filters = filters;
     this.#onChange = onChange;
+  }
+
+  clear() {
+    this.#devices.clear();
+    this.#generation++;
   }
 
   /** The column of checkboxes. @param {Device[]} visible @returns {Column<Device>} */
@@ -44,7 +51,8 @@ export class Selection {
   /** The bar of actions, if any device is selected. @param {DeviceList} [list] */
   toolbar({ devices = [], total_size: total = '0' } = {}) {
     if (!this.#devices.size) return null;
-    const isPageSelected = devices.every((device) => this.#devices.has(device.device_id));
+    const shown = devices.filter((device) => this.#devices.has(device.device_id)).length;
+    const hidden = this.#devices.size - shown;
     const names = /** @type {(keyof typeof ACTIONS)[]} */ (Object.keys(ACTIONS));
     const act = (/** @type {keyof typeof ACTIONS} */ name) => confirmAction(name, [...this.#devices.values()], (changed) => {
       this.#set(changed, false);
@@ -53,11 +61,12 @@ export class Selection {
     return html`
       <div class="bulk" role="toolbar" aria-label="Bulk actions">
         <b>${count(this.#devices.size)} selected</b>
-        ${isPageSelected && Number(total) > this.#devices.size && html`
+        ${hidden > 0 && html`<span class="soft">${count(hidden)} not on this page</span>`}
+        ${shown === devices.length && Number(total) > this.#devices.size && html`
           <button class="plain" disabled=${this.#isLoading} onClick=${() => this.#selectMatching(Number(total))}>
             Select all ${count(total)}
           </button>`}
-        <button class="plain" onClick=${() => this.#devices.clear()}>Clear</button>
+        <button class="plain" onClick=${() => this.clear()}>Clear</button>
         <span class="actions">${names.map((name) =>
           html`<button disabled=${this.#isLoading} onClick=${() => act(name)}>${name}</button>`)}</span>
       </div>`;
@@ -65,8 +74,8 @@ export class Selection {
 
   /** @param {import('./actions.js').Target[]} devices @param {boolean} isSelected */
   #set(devices, isSelected) {
-    for (const { device_id: id, session } of devices) {
-      if (isSelected) this.#devices.set(id, { device_id: id, session });
+    for (const { device_id: id } of devices) {
+      if (isSelected) this.#devices.set(id, { device_id: id });
       else this.#devices.delete(id);
     }
   }
@@ -74,6 +83,7 @@ export class Selection {
   /** Replaces the selection with all devices that match the filters. @param {number} total */
   async #selectMatching(total) {
     const filters = this.#filters();
+    const generation = this.#generation;
     /** @type {Device[]} */
     const matching = [];
     this.#isLoading = true;
@@ -91,8 +101,10 @@ export class Selection {
         matching.push(...(page.devices ?? []));
         token = page.next_page_token ?? '';
       } while (token);
-      this.#devices.clear();
-      this.#set(matching, true);
+      if (generation === this.#generation) {
+        this.#devices.clear();
+        this.#set(matching, true);
+      }
     } catch (error) {
       openDialog({
         title: 'Cannot select all devices',

@@ -15,6 +15,9 @@ import { policyHref } from '../../ui/links.js';
 import { table } from '../../ui/table.js';
 import { showToast } from '../../ui/toast.js';
 
+/** The etag that matches only while no policy is stored. An empty etag would match any policy. */
+const NO_POLICY = '0000000000000000';
+
 /** Rules that the user can append and then adapt. */
 const EXAMPLES = {
   limit: 'limit = { per_second = 100, each_caller = true }',
@@ -85,7 +88,7 @@ export function policyTab(signal, group) {
     // Only the previewed changes are sent, each on condition that its policy is still as previewed.
     await request(changes.flatMap(({ before }) => policies
       .filter((policy) => policy.group === (before.group ?? '') && policy.namespace === (before.namespace || 'default'))
-      .map((policy) => ({ ...policy, etag: before.etag }))));
+      .map((policy) => ({ ...policy, etag: before.etag ?? NO_POLICY }))));
     await stored.refresh();
     edit(undefined);
     showToast(

@@ -131,10 +131,8 @@ async fn each_fault_is_diagnosed_within_three_clicks() -> anyhow::Result<()> {
 }
 
 async fn diagnose(tab: &Tab, Diagnosis { clicks, evidence, .. }: &Diagnosis) -> anyhow::Result<()> {
-    // With this many problems, the first click expands their list.
-    ensure!(clicks.len() < MAX_CLICKS, "the diagnosis takes too many clicks");
+    ensure!(clicks.len() <= MAX_CLICKS, "the diagnosis takes too many clicks");
     tab.go("#/").await?;
-    tab.click("Show all").await?;
     for (selector, text) in *clicks {
         tab.click_in(selector, text).await?;
     }

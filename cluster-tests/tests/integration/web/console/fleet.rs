@@ -160,6 +160,41 @@ async fn bulk_actions_and_rollouts_cover_all_pages() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn bulk_action_applies_only_to_what_the_search_shows() -> anyhow::Result<()> {
+    let Some(fixture) = Fixture::signed_in(ClusterPlan::of(1)).await? else { return Ok(()) };
+    let tab = &fixture.tab;
+    for id in ["keep-1", "old-1"] {
+        tab.api("RegistryService/CreateDevice", json!({"device_id": id})).await?;
+    }
+    tab.go("#/devices").await?;
+    for (search, problem) in [
+        ("old 1", "only one part of the ID"),
+        ("group:a group:b", "only one group"),
+        ("a=1 a=2", "given twice"),
+        ("group:a,b", "lists are not supported"),
+        ("group:\"\"", "needs a value"),
+        ("site=\"Hall 3", "unclosed or misplaced quote"),
+    ] {
+        tab.fill("q", search).await?;
+        tab.wait_for_text(problem).await?;
+        tab.wait_for_rows(&[]).await?;
+    }
+
+    for id in ["keep-1", "old-1"] {
+        tab.fill("q", id).await?;
+        tab.wait_for_rows(&[id]).await?;
+        tab.click_in("th input", "").await?;
+    }
+    tab.click("Label").await?;
+    tab.fill("set", "ring=a,floor=2").await?;
+    tab.click("Label").await?;
+    tab.wait_for_text("Labelled old-1").await?;
+    let labelled = tab.api("RegistryService/GetDevice", json!({"device_id": "old-1"})).await?;
+    ensure!(labelled["device"]["labels"] == json!({"ring": "a", "floor": "2"}), "{labelled}");
+    fixture.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn device_enrols_with_a_console_token_and_events_arrive_live() -> anyhow::Result<()> {
     let Some(fixture) = Fixture::signed_in(ClusterPlan::of(1)).await? else { return Ok(()) };
     let (tab, servers) = (&fixture.tab, fixture.cluster.device_urls());

@@ -90,10 +90,19 @@ async fn policy_is_previewed_and_does_not_overwrite_a_concurrent_change() -> any
         let request = json!({"policy": {"group": "kiosks", "max_timeout": timeout}});
         tab.api("RegistryService/SetGroupPolicy", request).await
     };
-    set_max_timeout("90s").await?;
 
+    // The preview of a new policy is outdated by one that someone else creates.
     tab.go("#/groups/kiosks").await?;
     tab.click("Policy").await?;
+    tab.fill("policy", "[[policies]]\ngroup = 'kiosks'\ndefault_timeout = '7s'").await?;
+    tab.click("Preview").await?;
+    tab.wait_for_text("Creates the policy of kiosks").await?;
+    set_max_timeout("90s").await?;
+    tab.click("Apply").await?;
+    tab.wait_for_text("was changed by another request").await?;
+    tab.click("Discard").await?;
+    tab.wait_for("document.querySelector('textarea').value.includes('max_timeout')").await?;
+
     let shown = tab.text_of("textarea").await?;
     ensure!(shown == "[[policies]]\ngroup = \"kiosks\"\nmax_timeout = \"1m 30s\"\n", "{shown}");
     tab.fill("policy", &shown.replace("max_timeout", "timeout")).await?;
@@ -116,6 +125,10 @@ async fn policy_is_previewed_and_does_not_overwrite_a_concurrent_change() -> any
     tab.wait_for_text(r#"- max_timeout = "5s" + max_timeout = "200ms""#).await?;
     tab.click("Apply").await?;
     tab.wait_for_text("Saved the policy of kiosks").await?;
+    tab.fill("policy", &edited.replace("kiosks", "doors")).await?;
+    tab.click("Preview").await?;
+    tab.click("Apply").await?;
+    tab.wait_for_text("Saved the policy of doors").await?;
 
     tab.click("Call").await?;
     tab.fill("action", "sleep").await?;

@@ -77,6 +77,7 @@ async fn read_only_user_is_offered_no_changes_and_operator_switches_namespace() 
         tab.wait_for_text(text).await?;
         let found = tab.page.eval(&count_controls).await?;
         ensure!(found == 0, "{link} should offer a read-only user no actions, but has {found}");
+        tab.wait_for("!document.querySelector('.route .bad')").await?;
     }
 
     tab.switch_to("operator").await?;
