@@ -70,7 +70,7 @@ export function shell(section, key, content) {
 /** @param {string} title @param {Entry[]} entries @param {string} active */
 function navigationGroup(title, entries, active) {
   const allowed = entries.filter(([, , method]) => can(method));
-  const problemCount = problems.value?.problems?.length;
+  const problemCount = problems.value?.problems && problems.value.problems.length + (problems.value.omitted ?? 0);
   return allowed.length > 0 && html`
     <h2>${title}</h2>
     ${allowed.map(([name, label]) => html`

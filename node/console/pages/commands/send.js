@@ -52,6 +52,11 @@ export function openSendDialog(suggestions, onSent) {
         'For the next wave, send the same command and key with a larger percentage.')}
       ${field('Payload', { ...bind(form, 'payload'), rows: 3 })}
       ${choice(['JSON', 'Text'], form.type, (type) => (form.type = type))}
+      ${param('key') && form.key !== param('key') && callout(
+        'info',
+        'This starts a new rollout',
+        `For the next wave of ${param('key')}, enter that key and the same command. Otherwise, devices run it again.`,
+      )}
       ${form.group && !form.device && callout(
         'warn',
         `This goes to ${form.percent}% of the ${form.labels ? 'matching ' : ''}devices in ${form.group}, connected or not`,

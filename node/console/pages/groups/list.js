@@ -5,7 +5,7 @@ import { SLOW_INTERVAL_MS, poll } from '../../core/poll.js';
 import { link, namespace, param } from '../../core/router.js';
 import { html } from '../../core/view.js';
 import { filterField } from '../../ui/forms.js';
-import { badge, card, empty, groupChooser, loaded, pageHeader, tag } from '../../ui/layout.js';
+import { badge, callout, card, empty, groupChooser, loaded, pageHeader, tag } from '../../ui/layout.js';
 import { groupDevicesHref, groupHref, policyHref } from '../../ui/links.js';
 import { kindOf, problemsHere } from '../../ui/problems.js';
 import { latency, numbers } from '../../ui/statistics.js';
@@ -58,6 +58,7 @@ export function groupsPage(signal) {
       statistics.value && (countsOf.has(name) || countsOf.size < STATISTICS_ROWS)
       && html`<a href=${link(['calls'], { group: name, failed })}>${text(numbers(countsOf.get(name)))}</a>`;
     return html`
+      ${search && (next || param('page')) && callout('info', 'The search covers only the groups on this page')}
       ${table(shown, ({ name }) => name, [
         {
           title: 'Group',

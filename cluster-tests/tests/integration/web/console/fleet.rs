@@ -124,6 +124,10 @@ async fn bulk_actions_and_rollouts_cover_all_pages() -> anyhow::Result<()> {
     tab.wait_for_text("Rollout v2 In progress 1 of 53 commands ended").await?;
     tab.go("#/commands").await?;
     tab.click_in("a.row", "v2").await?;
+    tab.click("Send command").await?;
+    tab.wait_for_text("This starts a new rollout").await?;
+    tab.click("Cancel").await?;
+    tab.wait_for("!document.querySelector('dialog')").await?;
     tab.click("Cancel rollout").await?;
     tab.click("Cancel commands").await?;
     tab.wait_for_text("Cancelled 52 commands").await?;
@@ -191,6 +195,16 @@ async fn bulk_action_applies_only_to_what_the_search_shows() -> anyhow::Result<(
     tab.wait_for_text("Labelled old-1").await?;
     let labelled = tab.api("RegistryService/GetDevice", json!({"device_id": "old-1"})).await?;
     ensure!(labelled["device"]["labels"] == json!({"ring": "a", "floor": "2"}), "{labelled}");
+
+    // An action applies to the device as it is then, not as it was when it was selected.
+    tab.click_in("th input", "").await?;
+    let device = kiosk("old-1").attach(&fixture.cluster.device_urls()).await?;
+    tab.click("Disconnect").await?;
+    tab.click("Disconnect").await?;
+    tab.wait_for_text("Disconnected old-1").await?;
+    tab.go("#/devices/old-1").await?;
+    tab.wait_for_text("an operator disconnected the device").await?;
+    device.shutdown().await;
     fixture.finish().await
 }
 
