@@ -19,7 +19,7 @@ pub(super) fn check(command: &Command, matches: &ArgMatches) -> Result<(), Error
         let is_path = arg.get_value_parser().type_id() == TypeId::of::<PathBuf>();
         for value in matches.get_raw(arg.get_id().as_str()).into_iter().flatten() {
             let problem = if value.is_empty() && !may_be_empty(arg) {
-                // Never suggest omitting the argument: without a selector, a command affects more devices.
+                // Never suggest omitting it: without a selector, a command affects more devices.
                 "is empty: give a value, and check any shell variable that it comes from".to_owned()
             } else if let Some(bad) = whole_path(value.as_ref()).err().filter(|_| is_path) {
                 format!("= `{}`: {bad}", value.to_string_lossy())

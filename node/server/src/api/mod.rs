@@ -10,13 +10,12 @@
 //! | `openapi` | the OpenAPI description of the HTTP API |
 //! | `probes` | `/livez`, `/readyz` and `/metrics` |
 //!
-//! Front ends do not import each other. `port`, `routes` and `denied_calls` combine them. `error` and
+//! Front ends do not import each other. `port` and `routes` combine them on a listener. `error` and
 //! the remaining modules are shared.
 
 mod browsers;
 mod console;
 mod content_type;
-mod denied_calls;
 pub mod error;
 pub mod grpc;
 mod header_text;
@@ -30,5 +29,4 @@ pub mod sekiro;
 pub mod websocket;
 mod websocket_upgrade;
 
-pub(crate) use denied_calls::DeniedCallRecorder;
 pub(crate) use port::Port;

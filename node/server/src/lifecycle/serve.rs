@@ -32,8 +32,8 @@ use super::{
 use crate::{
     access::{AccessControl, RequestRateLimiter},
     api::{
-        DeniedCallRecorder,
         grpc::{AccessLayer, ClusterApi, DrainSignals, LocalDiagnosis, OtherNodes},
+        http::DeniedCallRecorder,
         probes::ProbeState,
         sekiro::{self, Sekiro},
     },

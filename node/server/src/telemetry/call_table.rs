@@ -15,8 +15,8 @@
 //! displace real groups. Rows are assigned in order of arrival, which in practice gives one to every
 //! name with a significant share of the calls.
 //!
-//! Anyone who can reach the port can send calls that admission control denies, so these have separate
-//! rows with one more budget. Its first half is for all names, and the rest for the caller alone.
+//! Anyone who can reach the port can send calls that admission control denies, so these have
+//! separate rows and one more budget. Its first half is for all names, and the rest for callers.
 
 use std::{
     hash::{Hash, Hasher},

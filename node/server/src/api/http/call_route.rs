@@ -231,7 +231,7 @@ pub(super) fn target(path: &str) -> Option<(&str, &str)> {
 
 /// Extracts the names from the URI of a refused call, whatever else is wrong with it. Returns no
 /// names if `uri` is not that of an HTTP call.
-pub(in crate::api) fn names(uri: &Uri) -> CallNames {
+pub(super) fn names(uri: &Uri) -> CallNames {
     let Some((group, action)) = target(uri.path()) else { return CallNames::default() };
     let [group, action] = [group, action].map(|part| percent_decode_str(part).decode_utf8_lossy());
     let [namespace, device_id, request_id] = ["namespace", "device_id", "request_id"]

@@ -4,7 +4,9 @@
 mod call_connection;
 mod call_fields;
 pub(crate) mod call_route;
+mod denied_calls;
 mod metadata;
 mod reply_headers;
 
 pub(crate) use call_route::CallRoute;
+pub(crate) use denied_calls::DeniedCallRecorder;

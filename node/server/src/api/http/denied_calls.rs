@@ -5,15 +5,16 @@ use std::fmt;
 use http::Uri;
 use rollcall_router::Failure;
 
-use super::{error::status::reason_of_denial, http::call_route};
+use super::call_route;
 use crate::{
     access::{AccessDenied, DeniedCalls},
+    api::error::status::reason_of_denial,
     calls::CallRecorder,
     telemetry::Caller,
 };
 
-/// Records denied calls. Their bodies are never read, so only HTTP calls, which have their names in
-/// the URI, are recorded with a namespace, group and action.
+/// Records the denied calls of all front ends. Their bodies are never read, so only HTTP calls,
+/// which have their names in the URI, are recorded with a namespace, group and action.
 pub(crate) struct DeniedCallRecorder(pub(crate) CallRecorder);
 
 impl DeniedCalls for DeniedCallRecorder {
