@@ -6,17 +6,16 @@ use clap::{Args, ValueEnum};
 use prost_types::FieldMask;
 use rollcall_proto::api::{
     CreateDeviceRequest, Device, GetRegistryPolicyRequest, RegistrationMode, RegistryPolicy,
-    UpdateDeviceRequest, UpdateRegistryPolicyRequest, registry_service_client::RegistryServiceClient,
+    UpdateDeviceRequest, UpdateRegistryPolicyRequest,
 };
 use rollcall_proto::control::escape;
 use serde_json::{Value, json};
 
 use super::{
     CliError,
-    client::Nodes,
     devices::{Common, label::Labels},
     format,
-    output::{self, Format, Output},
+    output::{self, Format},
 };
 
 /// Examples shown in `--help`.
@@ -87,11 +86,8 @@ pub struct Policy {
     /// How long to keep the record of an unregistered device after it disconnects (1s to 365days)
     #[arg(long, value_name = "DURATION", value_parser = format::duration)]
     record_ttl: Option<Duration>,
-    // The policy applies to all namespaces, so there is no --namespace.
     #[command(flatten)]
-    nodes: Nodes,
-    #[command(flatten)]
-    output: Output,
+    common: Common,
 }
 
 /// The values of `--registration`.
@@ -181,15 +177,22 @@ pub(super) fn say(form: Format, device: &Device, done: &str) -> Result<(), CliEr
 
 impl Policy {
     pub(super) async fn run(self) -> Result<(), CliError> {
-        let mut client = RegistryServiceClient::new(self.nodes.connect().await?);
+        let mut client = self.common.client().await?;
         let policy = if self.registration.is_none() && self.record_ttl.is_none() {
             client.get_registry_policy(GetRegistryPolicyRequest {}).await?.into_inner().policy
         } else {
+            // Not an error, because scripts pass the same flags to every `devices` command.
+            if !matches!(self.common.namespace.as_str(), "" | "default") {
+                let namespace = escape(&self.common.namespace);
+                output::tell(&format!(
+                    "rollcall: this policy applies to all namespaces, not only to `{namespace}`"
+                ));
+            }
             let wanted = UpdateRegistryPolicyRequest { policy: Some(self.wanted()?) };
             client.update_registry_policy(wanted).await?.into_inner().policy
         };
         let policy = policy.unwrap_or_default();
-        match self.output.output {
+        match self.common.form() {
             Format::Json => output::print_json(&as_json(&policy))?,
             Format::Text => output::print(&output::facts([
                 ("registration", mode(&policy).to_owned()),

@@ -154,7 +154,8 @@ async fn mistyped_or_useless_namespace_is_pointed_out() {
         assert!(code(&output) == 0 && err(&output).contains("did you mean `shop`?"), "{line}: {output:?}");
     }
     assert_eq!(err(&devices(&node, "list -n shop --connected").await), "");
-    assert_eq!(code(&devices(&node, "policy -n shop --registration known").await), 2);
+    let changed = devices(&node, "policy -n shop --registration known").await;
+    assert!(code(&changed) == 0 && err(&changed).contains("applies to all namespaces"), "{changed:?}");
     json_of(&node, "delete pad -n shop").await;
     assert_eq!(err(&devices(&node, "list -n shpo").await), "");
 }
