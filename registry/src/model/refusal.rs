@@ -105,7 +105,7 @@ pub enum CommandRefusal {
     TooManyGroupPolicies,
     #[error("the limit of {ENROLMENT_TOKENS} enrolment tokens is reached: revoke some of them")]
     TooManyEnrolmentTokens,
-    #[error("the limit of {ENROLMENTS} enrolled devices is reached: revoke unused keys")]
+    #[error("the limit of {ENROLMENTS} enrolled devices is reached: revoke unused keys and tokens")]
     TooManyEnrolments,
     /// The stored record does not meet the command's precondition.
     #[error(transparent)]

@@ -104,6 +104,13 @@ async fn concurrent_devices_get_exactly_the_allowed_uses() -> anyhow::Result<()>
     }
     let list = cluster.nodes[0].cli(&["enrol", "list"]).await?;
     ensure!(list.stdout.contains("5 of 5") && list.stdout.matches(&name).count() == 6, "{list:?}");
+    wait_until("exactly five enrolments are audited", SPREAD_TIMEOUT, async || {
+        let logs = cluster.nodes.iter().map(|node| node.output()).collect::<anyhow::Result<String>>()?;
+        let audited = logs.matches("enrolled a device key").count();
+        ensure!(audited == 5, "{audited} enrolments are audited");
+        Ok(())
+    })
+    .await?;
     cluster.finish().await
 }
 

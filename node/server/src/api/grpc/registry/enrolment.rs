@@ -208,6 +208,13 @@ pub(crate) async fn redeem(
     };
     check_token(cluster.view(), &enrol).await.map_err(refused)?;
     let device = &enrol.device;
+    // A repeated request stays valid as long as the key, so it must not write to the Raft log.
+    if is_repeat(cluster.view(), &enrol) {
+        catch_up(cluster).await?;
+        if is_repeat(cluster.view(), &enrol) {
+            return Ok(enrolled(cluster, device));
+        }
+    }
     match Box::pin(cluster.administer(Command::EnrolDevice(enrol.clone()))).await {
         Ok(_) => {}
         // Another device was faster. Catch up, so that the replica shows what it took.
@@ -220,9 +227,18 @@ pub(crate) async fn redeem(
     }
     let from = from.map(tracing::field::display);
     tracing::info!(target: "audit", who, from, what, "enrolled a device key");
+    Ok(enrolled(cluster, device))
+}
+
+fn enrolled(cluster: &Registry, device: &DeviceKey) -> EnrolResponse {
     let groups = cluster.view().enrolment(device).map(|enrolment| enrolment.groups.clone());
     let groups = groups.into_iter().flatten().map(Into::into).collect();
-    Ok(EnrolResponse { cluster_id: cluster_id(cluster), groups })
+    EnrolResponse { cluster_id: cluster_id(cluster), groups }
+}
+
+/// Returns whether the device already has this key from this token.
+fn is_repeat(view: &RegistryView, enrol: &EnrolDevice) -> bool {
+    view.enrolment(&enrol.device).is_some_and(|bound| bound.token == enrol.token && bound.key == enrol.key)
 }
 
 /// Checks the token against the local replica, so that guessed tokens never reach the Raft log.
@@ -230,8 +246,7 @@ pub(crate) async fn redeem(
 async fn check_token(view: &RegistryView, enrol: &EnrolDevice) -> Result<(), TokenRefusal> {
     let until = Instant::now() + ENROLMENT_TOKEN_WAIT;
     loop {
-        let bound = view.enrolment(&enrol.device);
-        if bound.as_ref().is_some_and(|bound| bound.token == enrol.token && bound.key == enrol.key) {
+        if is_repeat(view, enrol) {
             return Ok(());
         }
         match view.check_token(&enrol.token, &enrol.device, enrol.at) {
