@@ -1,0 +1,13 @@
+package rollcall.device;
+
+/** The implementation of an action. Up to the device's capacity, calls run concurrently. */
+public interface Handler {
+    /**
+     * Handles one call. The thread is interrupted if the call is cancelled or times out.
+     *
+     * @return the reply, which must not be null
+     * @throws Exception fails the call with {@code DEVICE_ERROR}, as does any other {@code Throwable}.
+     *     The caller receives the class name and message.
+     */
+    Reply handle(Call call) throws Exception;
+}

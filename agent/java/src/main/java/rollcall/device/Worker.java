@@ -1,0 +1,582 @@
+package rollcall.device;
+
+import java.io.Closeable;
+import java.security.SecureRandom;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Random;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.locks.Condition;
+import java.util.concurrent.locks.ReentrantLock;
+import java.util.logging.Level;
+import javax.net.ssl.SSLSocketFactory;
+import rollcall.device.internal.core.Core;
+import rollcall.device.internal.core.Effects;
+import rollcall.device.internal.core.Limits;
+import rollcall.device.internal.core.Loss;
+import rollcall.device.internal.core.Session;
+import rollcall.device.internal.net.Address;
+import rollcall.device.internal.net.Connector;
+import rollcall.device.internal.session.SendQueue;
+import rollcall.device.internal.wire.CloseCode;
+import rollcall.device.internal.wire.FromNode;
+import rollcall.device.internal.wire.Outcome;
+import rollcall.device.internal.wire.Profile;
+import rollcall.device.internal.wire.ToNode;
+
+/**
+ * Drives the state machine: feeds it inputs, and performs its effects.
+ *
+ * <p>One lock guards the state machine, the send queues and the table of handlers. Readers, writers
+ * and handlers take it briefly to pass their input, and never block on I/O while they hold it. The
+ * worker's own thread runs the timers, and the inputs of the application's threads that may close a
+ * socket. It is the only thread that keeps the JVM alive.
+ *
+ * <p>If the library's own code fails, usually because the application has exhausted the heap, the
+ * state machine may be inconsistent. The worker then starts over as a new instance, which the
+ * cluster treats like a restarted process.
+ */
+final class Worker {
+    /** A timed wait does not advance while the system sleeps, so the clock is checked this often. */
+    private static final long MAX_WAIT = 5 * Limits.SECOND;
+    private static final long RESTART_DELAY_MILLIS = 1_000;
+    /** Beyond this many queued frames, the node is not reading and the connection is dropped. */
+    private static final int MAX_QUEUED_FRAMES = 131_072;
+
+    final ReentrantLock lock = new ReentrantLock();
+    final Threads threads;
+    final Credentials credentials;
+
+    private final Condition timerChanged = lock.newCondition();
+    private final Condition stateChanged = lock.newCondition();
+    private final CountDownLatch terminated = new CountDownLatch(1);
+    private final Platform platform;
+    private final Clock clock;
+    private final Callable<SSLSocketFactory> tls;
+    private final long heartbeat;
+    private final long grace;
+    /** False if all servers are on this host, as with {@code adb reverse}, which needs no network. */
+    private final boolean needsNetwork;
+    private final List<String> servers;
+    private final String namespace;
+    private final String deviceId;
+    private final Profile profile;
+    private final Handlers handlers;
+    private final Notifier notifier;
+    private final Events events = new Events();
+    private final Map<Integer, Link> links = new HashMap<>();
+    private final Random random = new Random(new SecureRandom().nextLong());
+
+    private volatile DeviceState state = new DeviceState(DeviceState.Kind.CONNECTING, null, null, "starting");
+    /** An error in the library's own code. Inputs are ignored until the worker has started over. */
+    private volatile Throwable failure;
+    private Core core;
+    private boolean isStopRequested;
+    /** A network change that the worker's thread has not processed, or null. */
+    private Boolean pendingNetwork;
+    /** When the worker's thread wakes next. */
+    private long timerAt;
+    private boolean holdsWakeLock;
+    private volatile boolean isDone;
+
+    Worker(Device.Builder settings, List<String> servers) {
+        this.servers = servers;
+        namespace = settings.namespace;
+        deviceId = settings.deviceId;
+        profile = settings.profile();
+        platform = settings.platform;
+        clock = new Clock(platform);
+        tls = settings.tls();
+        heartbeat = settings.heartbeat;
+        grace = settings.grace;
+        threads = new Threads(deviceId, new Thread.UncaughtExceptionHandler() {
+            @Override
+            public void uncaughtException(Thread thread, Throwable error) {
+                failure = error;
+            }
+        });
+        credentials = new Credentials(settings, threads, clock);
+        handlers = new Handlers(this, settings, threads, clock);
+        notifier = new Notifier(deviceId, settings.listener, threads);
+        boolean hasRemoteServer = false;
+        for (String server : servers) {
+            hasRemoteServer |= !Address.parse(server).isLoopback();
+        }
+        needsNetwork = hasRemoteServer;
+        // Spread the devices that share a list of servers over its nodes.
+        Collections.shuffle(servers, random);
+        core = newInstance();
+    }
+
+    // Called by the application.
+
+    void start() {
+        Thread thread = threads.create("timer", new Runnable() {
+            @Override
+            public void run() {
+                runUntilDone();
+            }
+        });
+        thread.setDaemon(false);
+        thread.start();
+    }
+
+    DeviceState state() {
+        return state;
+    }
+
+    void stop() {
+        lock.lock();
+        try {
+            isStopRequested = true;
+            timerChanged.signal();
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    void addAction(String name, Handler handler) {
+        lock.lock();
+        try {
+            Arguments.addAction(handlers.actions, name, handler);
+            core.setActions(handlers.actions.keySet());
+            timerChanged.signal();
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    boolean emit(ToNode.Event event) {
+        lock.lock();
+        try {
+            return isMoving() ? events.hold(event) : events.send(links.get(core.eventConnection()), event);
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    boolean awaitAttached(long nanos) throws InterruptedException {
+        lock.lockInterruptibly();
+        try {
+            long left = nanos;
+            while (state.kind() != DeviceState.Kind.ATTACHED && state.kind() != DeviceState.Kind.STOPPED && left > 0) {
+                left = stateChanged.awaitNanos(left);
+            }
+            return state.kind() == DeviceState.Kind.ATTACHED;
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    void awaitTermination() throws InterruptedException {
+        terminated.await();
+    }
+
+    // Called by links and handlers.
+
+    void dialling(final Link link) {
+        new Input(link) {
+            @Override
+            void apply() {
+                link.dialDeadline = clock.now() + Link.DIAL_TIMEOUT;
+            }
+        }.process();
+    }
+
+    void connected(final Link link) {
+        new Input(link) {
+            @Override
+            void apply() {
+                link.dialDeadline = Limits.NEVER;
+                core.connected(link.id);
+            }
+        }.process();
+    }
+
+    void lost(final Link link, final Loss loss) {
+        new Input(link) {
+            @Override
+            void apply() {
+                dropLink(link, loss);
+            }
+        }.process();
+    }
+
+    void received(final Link link, final List<FromNode> frames) {
+        new Input(link) {
+            @Override
+            void apply() {
+                for (FromNode frame : frames) {
+                    core.received(link.id, frame);
+                    if (!(frame instanceof FromNode.Call)) {
+                        core.settle();
+                    }
+                }
+                if (link.queue.size() > MAX_QUEUED_FRAMES) {
+                    dropLink(link, new Loss("dropped the connection because " + link.server + " is not reading"));
+                }
+            }
+        }.process();
+    }
+
+    void finished(final long id, final Call call, final Outcome outcome) {
+        new Input(null) {
+            @Override
+            void apply() {
+                if (handlers.finish(id, call)) {
+                    core.finished(id, call.isCancelled() ? null : outcome);
+                }
+            }
+        }.process();
+    }
+
+    /** The link's writer is about to write {@code batch}. */
+    void taken(final Link link, final List<SendQueue.Outgoing> batch) {
+        new Input(link) {
+            @Override
+            void apply() {
+                for (SendQueue.Outgoing outgoing : batch) {
+                    if (outgoing.call != SendQueue.NO_CALL) {
+                        link.isWritingResults = true;
+                        core.written(outgoing.call);
+                    } else if (outgoing.frame instanceof ToNode.Event) {
+                        events.written(link, (ToNode.Event) outgoing.frame);
+                    }
+                }
+            }
+        }.process();
+    }
+
+    /** The link's writer, which holds the lock, has written its batch. */
+    void flushed(Link link) {
+        link.isWritingResults = false;
+        updateWakeLock();
+    }
+
+    private void runUntilDone() {
+        Closeable networkWatch = needsNetwork ? watchNetwork() : null;
+        while (!isDone) {
+            try {
+                runTimersOrRestart();
+            } catch (InterruptedException e) {
+                // A container that shuts down interrupts the threads of its applications.
+                stop();
+            } catch (Throwable e) {
+                failure = e;
+            }
+        }
+        try {
+            notifier.shutDown();
+        } catch (InterruptedException e) {
+            Log.log(Level.FINE, "interrupted while waiting for the state listener", e);
+        }
+        try {
+            if (networkWatch != null) {
+                networkWatch.close();
+            }
+        } catch (Throwable e) {
+            Log.warn("cannot stop watching the network", e);
+        }
+        terminated.countDown();
+    }
+
+    private void runTimersOrRestart() throws InterruptedException {
+        Throwable cause = failure;
+        if (cause != null) {
+            Thread.sleep(RESTART_DELAY_MILLIS);
+        }
+        lock.lock();
+        try {
+            if (cause != null && !isDone) {
+                restart(cause);
+            }
+            tick();
+            if (!isDone && failure == null) {
+                timerAt = Math.min(nextTimer(), clock.now() + MAX_WAIT);
+                timerChanged.awaitNanos(timerAt - clock.now());
+            }
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    private void restart(Throwable cause) {
+        abandonAll();
+        core = newInstance();
+        failure = null;
+        Log.log(Level.SEVERE, deviceId + ": restarting after an internal error", cause);
+        report(DeviceState.Kind.WAITING, null, null, "not connected: restarting after " + Log.describe(cause));
+    }
+
+    private Core newInstance() {
+        long instance = new SecureRandom().nextLong() | 1;
+        Session session = new Session(namespace, deviceId, instance, profile.withActions(handlers.actions.keySet()));
+        return new Core(new Performer(), session, servers);
+    }
+
+    private Closeable watchNetwork() {
+        try {
+            return platform.watchNetwork(new Platform.NetworkListener() {
+                @Override
+                public void onNetworkChanged(boolean isAvailable) {
+                    lock.lock();
+                    try {
+                        pendingNetwork = isAvailable;
+                        timerChanged.signal();
+                    } finally {
+                        lock.unlock();
+                    }
+                }
+            });
+        } catch (Throwable e) {
+            Log.warn("cannot watch the network, so only heartbeats will detect a change", e);
+            return null;
+        }
+    }
+
+    private void tick() {
+        new Input(null) {
+            @Override
+            void apply() {
+                long now = clock.now();
+                if (isStopRequested) {
+                    core.stop(grace);
+                }
+                if (pendingNetwork != null) {
+                    core.networkChanged(pendingNetwork);
+                    pendingNetwork = null;
+                }
+                for (Link link : new ArrayList<>(links.values())) {
+                    if (link.dialDeadline <= now) {
+                        dropLink(link, new Loss("timed out connecting to " + link.server));
+                    }
+                }
+                handlers.abortOverdue(now);
+                core.tick();
+            }
+        }.process();
+    }
+
+    private long nextTimer() {
+        long earliest = Math.min(core.wakeAt(), handlers.wakeAt());
+        for (Link link : links.values()) {
+            earliest = Math.min(earliest, link.dialDeadline);
+        }
+        return earliest;
+    }
+
+    /** Returns true if the old node has confirmed a move, but the new one has not yet. */
+    private boolean isMoving() {
+        return state.kind() == DeviceState.Kind.ATTACHED && !core.isAttached() && !isStopRequested;
+    }
+
+    private void dropLink(Link link, Loss loss) {
+        links.remove(link.id);
+        link.close();
+        core.lost(link.id, loss);
+    }
+
+    private void updateWakeLock() {
+        boolean isBusy = !isDone && core.hasCalls();
+        for (Link link : links.values()) {
+            isBusy |= link.isWritingResults;
+        }
+        setWakeLock(isBusy);
+    }
+
+    private void setWakeLock(boolean isNeeded) {
+        if (isNeeded == holdsWakeLock) {
+            return;
+        }
+        holdsWakeLock = isNeeded;
+        try {
+            if (isNeeded) {
+                platform.acquireWakeLock();
+            } else {
+                platform.releaseWakeLock();
+            }
+        } catch (RuntimeException e) {
+            Log.warn("cannot change the wake lock", e);
+        }
+    }
+
+    private void report(DeviceState.Kind kind, CloseCode code, String node, String description) {
+        state = new DeviceState(kind, code, node, Arguments.printable(description));
+        stateChanged.signalAll();
+        notifier.publish(state);
+    }
+
+    private void abandonAll() {
+        for (Link link : links.values()) {
+            link.close();
+        }
+        links.clear();
+        handlers.abandonAll();
+        setWakeLock(false);
+    }
+
+    private static String retrying(long nanos) {
+        return String.format(Locale.ROOT, "; retrying in %.1f s", (double) nanos / Limits.SECOND);
+    }
+
+    /** One step of the state machine. */
+    private abstract class Input {
+        /** The link that the input concerns, or null. The inputs of a closed link are ignored. */
+        private final Link source;
+
+        Input(Link source) {
+            this.source = source;
+        }
+
+        abstract void apply();
+
+        final void process() {
+            lock.lock();
+            try {
+                if (!isDone && failure == null && (source == null || links.get(source.id) == source)) {
+                    core.begin(clock.now(), random.nextDouble());
+                    apply();
+                    settle();
+                }
+            } catch (Throwable e) {
+                failure = e;
+                timerChanged.signal();
+            } finally {
+                lock.unlock();
+            }
+        }
+
+        private void settle() {
+            core.settle();
+            if (!isMoving()) {
+                events.release(links.get(core.eventConnection()));
+            }
+            updateWakeLock();
+            if (nextTimer() < timerAt) {
+                timerChanged.signal();
+            }
+        }
+    }
+
+    /** Performs the effects of the state machine, with the lock held. */
+    private final class Performer implements Effects {
+        @Override
+        public void dial(int connection, String server) {
+            Connector connector = new Connector(Address.parse(server), tls, connection - 1);
+            Link link = new Link(Worker.this, connection, server, connector);
+            links.put(connection, link);
+            link.start(heartbeat);
+        }
+
+        @Override
+        public void configure(int connection, int chunkBytes, boolean usesCredit) {
+            queueOf(connection).configure(chunkBytes, usesCredit);
+        }
+
+        @Override
+        public void addCredit(int connection, long tag, int bytes) {
+            queueOf(connection).addCredit(Core.SLOT, tag, bytes);
+        }
+
+        @Override
+        public void setWindow(int connection, int bytes) {
+            queueOf(connection).setWindow(bytes);
+        }
+
+        @Override
+        public void discard(int connection) {
+            queueOf(connection).discard(Core.SLOT);
+        }
+
+        @Override
+        public void send(int connection, int slot, ToNode frame) {
+            if (frame instanceof ToNode.Pong) {
+                queueOf(connection).pushFirst(slot, frame);
+            } else {
+                queueOf(connection).push(slot, frame);
+            }
+        }
+
+        @Override
+        public void sendResult(int connection, long call, ToNode.Result result) {
+            queueOf(connection).pushResult(Core.SLOT, call, result);
+        }
+
+        @Override
+        public void renew(int connection) {
+            links.get(connection).renew();
+        }
+
+        @Override
+        public void end(int connection) {
+            links.get(connection).end();
+        }
+
+        @Override
+        public void drop(int connection) {
+            links.remove(connection).close();
+        }
+
+        @Override
+        public void start(long call, FromNode.Call request, long deadline) {
+            setWakeLock(true);
+            handlers.start(call, request, deadline, core.maxPayload());
+        }
+
+        @Override
+        public void abort(long call) {
+            handlers.abort(call);
+        }
+
+        @Override
+        public void reportConnecting(String server) {
+            report(DeviceState.Kind.CONNECTING, null, null, "connecting to " + server);
+        }
+
+        @Override
+        public void reportAttached(String node, FromNode.Attached attached) {
+            credentials.attached(attached);
+            report(DeviceState.Kind.ATTACHED, null, node, "attached to node " + node + ", epoch " + attached.epoch);
+        }
+
+        @Override
+        public void reportWaiting(String reason, long retryIn) {
+            report(DeviceState.Kind.WAITING, null, null, "not connected: " + reason + retrying(retryIn));
+        }
+
+        @Override
+        public void reportRefused(CloseCode code, String message, long retryIn) {
+            if (code == CloseCode.UNAUTHENTICATED) {
+                credentials.rejected();
+            }
+            report(DeviceState.Kind.REFUSED, code, null, "refused: " + code + ": " + message + retrying(retryIn));
+        }
+
+        @Override
+        public void reportStopped(CloseCode code, String message) {
+            String description = code == null ? "stopped" : "stopped: " + code + ": " + message;
+            report(DeviceState.Kind.STOPPED, code, null, description);
+        }
+
+        @Override
+        public void done() {
+            abandonAll();
+            handlers.shutDown();
+            credentials.shutDown();
+            isDone = true;
+            timerChanged.signal();
+        }
+
+        /** Returns a queue for modification. Its writer wakes when the lock is released. */
+        private SendQueue queueOf(int connection) {
+            Link link = links.get(connection);
+            link.wake();
+            return link.queue;
+        }
+    }
+}

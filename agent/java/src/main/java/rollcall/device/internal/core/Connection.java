@@ -1,0 +1,122 @@
+package rollcall.device.internal.core;
+
+import java.util.LinkedHashMap;
+import java.util.Map;
+import rollcall.device.internal.wire.FromNode;
+import rollcall.device.internal.wire.Profile;
+
+/** The state of one connection: its phase, the node's settings, and the device's session on it. */
+final class Connection {
+    enum Phase {
+        DIALLING("the node is still unresponsive after a heartbeat timeout"),
+        /** {@code Hello} was sent. */
+        GREETING("timed out waiting for the node's Welcome frame"),
+        /** {@code Welcome} was received, so the device can attach. */
+        OPEN(null),
+        /** The node is about to close the connection. Calls continue, but the device does not attach again. */
+        LEAVING(null),
+        /** The device has moved. The connection only delivers its remaining results. */
+        RETIRING("the device has moved"),
+        /** The last frames are being flushed. */
+        ENDING("timed out closing the connection");
+
+        private final String timeoutReason;
+
+        Phase(String timeoutReason) {
+            this.timeoutReason = timeoutReason;
+        }
+    }
+
+    enum Slot {
+        FREE,
+        ATTACHING,
+        ATTACHED,
+        /** A newer session has superseded this one, and the slot cannot be reused. */
+        SUPERSEDED
+    }
+
+    final int id;
+    final String server;
+    /** The calls whose results are due on this connection, by tag. */
+    final Map<Long, Execution> calls = new LinkedHashMap<>();
+    Phase phase = Phase.DIALLING;
+    long phaseDeadline = Limits.NEVER;
+    long lastReceived;
+
+    String node = "";
+    long heartbeat = Limits.HEARTBEAT_INTERVAL;
+    int maxPayload = Limits.PAYLOAD_BYTES;
+    boolean usesCredit;
+    boolean acceptsEvents;
+
+    Slot slot = Slot.FREE;
+    /** When the slot became {@code ATTACHING} or {@code ATTACHED}. */
+    long slotSince;
+    /** True if the node accepts the results of calls from earlier connections. */
+    boolean acceptsReplays;
+    /** The profile that was last sent, or null if the node may have lost it. */
+    Profile profile;
+    /** The number of the {@code Update} that the node has not confirmed yet, or 0. */
+    long pendingUpdate;
+
+    Connection(int id, String server) {
+        this.id = id;
+        this.server = server;
+    }
+
+    void enter(Phase next, long deadline) {
+        phase = next;
+        phaseDeadline = deadline;
+    }
+
+    void welcome(FromNode.Welcome welcome) {
+        enter(Phase.OPEN, Limits.NEVER);
+        node = welcome.node;
+        heartbeat = welcome.heartbeatInterval > 0 ? welcome.heartbeatInterval : heartbeat;
+        maxPayload = welcome.maxPayloadBytes > 0 ? welcome.maxPayloadBytes : maxPayload;
+        usesCredit = welcome.credit;
+        acceptsEvents = welcome.events;
+    }
+
+    boolean isAttached() {
+        return slot == Slot.ATTACHED;
+    }
+
+    boolean isInUse() {
+        return slot == Slot.ATTACHED || slot == Slot.ATTACHING;
+    }
+
+    boolean isOpenOrLeaving() {
+        return phase == Phase.OPEN || phase == Phase.LEAVING;
+    }
+
+    /** Returns true if the session has lasted long enough to reset the backoff. */
+    boolean isStable(long now) {
+        return isAttached() && now >= slotSince + Limits.STABLE_SESSION;
+    }
+
+    /** Returns the time at which the connection is dropped unless something arrives. */
+    long deadline() {
+        return Math.min(phaseDeadline, Math.min(heartbeatDeadline(), attachDeadline()));
+    }
+
+    boolean timesOutBySilence() {
+        return deadline() == heartbeatDeadline();
+    }
+
+    String timeoutReason() {
+        if (timesOutBySilence()) {
+            return "heartbeat timeout: no frame received for two heartbeat intervals";
+        }
+        return deadline() == attachDeadline() ? "the node did not answer Attach" : phase.timeoutReason;
+    }
+
+    private long heartbeatDeadline() {
+        boolean expectsPings = isOpenOrLeaving() || phase == Phase.RETIRING;
+        return expectsPings ? lastReceived + heartbeat * Limits.SILENT_INTERVALS : Limits.NEVER;
+    }
+
+    private long attachDeadline() {
+        return isOpenOrLeaving() && slot == Slot.ATTACHING ? slotSince + Limits.ATTACH_TIMEOUT : Limits.NEVER;
+    }
+}

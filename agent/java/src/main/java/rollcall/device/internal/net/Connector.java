@@ -1,0 +1,149 @@
+package rollcall.device.internal.net;
+
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.InetSocketAddress;
+import java.net.Proxy;
+import java.net.ProxySelector;
+import java.net.Socket;
+import java.net.SocketAddress;
+import java.net.URI;
+import java.util.List;
+import java.util.concurrent.Callable;
+import javax.net.ssl.SSLSocket;
+import javax.net.ssl.SSLSocketFactory;
+
+/** Opens sockets to one node, one at a time, in a way that another thread can abort. */
+public final class Connector {
+    private static final int CONNECT_TIMEOUT_MILLIS = 5_000;
+    /** Leaves time for further addresses if the first one is unreachable, as IPv6 often is. */
+    private static final int FALLBACK_TIMEOUT_MILLIS = 2_000;
+
+    public final Address address;
+    private final Callable<SSLSocketFactory> tls;
+    private final int attempt;
+    private Socket tcp;
+    private boolean isAborted;
+
+    /** {@code attempt} rotates the addresses of the host, so that unreachable ones cannot hide the others. */
+    public Connector(Address address, Callable<SSLSocketFactory> tls, int attempt) {
+        this.address = address;
+        this.tls = tls;
+        this.attempt = attempt;
+    }
+
+    /** Connects, through the system's proxy if there is one, and performs the TLS handshake. */
+    public Socket open() throws IOException {
+        SSLSocketFactory factory;
+        try {
+            factory = address.usesTls ? tls.call() : null;
+        } catch (Exception e) {
+            throw new IOException("cannot load the TLS settings: " + e.getMessage(), e);
+        }
+        Socket socket = connect();
+        boolean isReady = false;
+        try {
+            socket.setTcpNoDelay(true);
+            if (factory != null) {
+                socket = factory.createSocket(socket, address.tlsName(), address.port, true);
+                Tls.handshake((SSLSocket) socket, address);
+            }
+            isReady = true;
+            return socket;
+        } finally {
+            if (!isReady) {
+                release(socket);
+            }
+        }
+    }
+
+    /** Closes a socket that {@link #open} returned, without waiting for the peer. */
+    public void release(Socket socket) {
+        closeTcp();
+        close(socket);
+    }
+
+    /**
+     * Makes all current and later I/O fail. This closes the TCP socket, because closing a TLS socket
+     * writes to the network, and blocks while another thread is stuck in a write.
+     */
+    public synchronized void abort() {
+        isAborted = true;
+        closeTcp();
+    }
+
+    private Socket connect() throws IOException {
+        Proxy proxy = selectProxy();
+        if (proxy.type() == Proxy.Type.DIRECT) {
+            return connectDirectly(address.host, address.port);
+        }
+        if (proxy.type() == Proxy.Type.SOCKS) {
+            return connectTo(new Socket(proxy), InetSocketAddress.createUnresolved(address.host, address.port),
+                    CONNECT_TIMEOUT_MILLIS);
+        }
+        InetSocketAddress proxyAddress = (InetSocketAddress) proxy.address();
+        try {
+            Socket socket = connectDirectly(proxyAddress.getHostString(), proxyAddress.getPort());
+            Http.tunnel(socket, address);
+            return socket;
+        } catch (IOException e) {
+            closeTcp();
+            throw new IOException("the proxy " + proxyAddress.getHostString() + " failed: " + e.getMessage(), e);
+        }
+    }
+
+    private Proxy selectProxy() {
+        ProxySelector selector = ProxySelector.getDefault();
+        URI uri = URI.create((address.usesTls ? "https://" : "http://") + address.authority());
+        if (selector == null || uri.getHost() == null) {
+            return Proxy.NO_PROXY;
+        }
+        List<Proxy> proxies = selector.select(uri);
+        return proxies.isEmpty() ? Proxy.NO_PROXY : proxies.get(0);
+    }
+
+    private Socket connectDirectly(String host, int port) throws IOException {
+        InetAddress[] candidates = InetAddress.getAllByName(host);
+        int timeout = candidates.length == 1 ? CONNECT_TIMEOUT_MILLIS : FALLBACK_TIMEOUT_MILLIS;
+        IOException failure = null;
+        for (int i = 0; i < candidates.length; i++) {
+            InetAddress candidate = candidates[(attempt % candidates.length + i) % candidates.length];
+            try {
+                return connectTo(new Socket(Proxy.NO_PROXY), new InetSocketAddress(candidate, port), timeout);
+            } catch (IOException e) {
+                failure = e;
+            }
+        }
+        throw failure;
+    }
+
+    private Socket connectTo(Socket socket, SocketAddress target, int timeoutMillis) throws IOException {
+        synchronized (this) {
+            tcp = socket;
+            if (isAborted) {
+                closeTcp();
+            }
+        }
+        try {
+            socket.connect(target, timeoutMillis);
+            return socket;
+        } catch (IOException e) {
+            close(socket);
+            throw e;
+        }
+    }
+
+    private synchronized void closeTcp() {
+        if (tcp != null) {
+            close(tcp);
+        }
+    }
+
+    private static void close(Socket socket) {
+        try {
+            socket.close();
+        } catch (IOException | RuntimeException ignored) {
+            // The socket is unusable either way.
+        }
+    }
+}

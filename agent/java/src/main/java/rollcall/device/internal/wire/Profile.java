@@ -1,0 +1,39 @@
+package rollcall.device.internal.wire;
+
+import java.util.Collection;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+
+/** A device's description of itself. Immutable, provided that its collections are not modified. */
+public final class Profile {
+    public final List<String> groups;
+    public final Map<String, String> labels;
+    public final Set<String> actions;
+    public final int capacity;
+
+    public Profile(List<String> groups, Map<String, String> labels, Collection<String> actions, int capacity) {
+        this.groups = groups;
+        this.labels = labels;
+        this.actions = new LinkedHashSet<>(actions);
+        this.capacity = capacity;
+    }
+
+    public Profile withActions(Collection<String> replacement) {
+        return new Profile(groups, labels, replacement, capacity);
+    }
+
+    void write(ProtoWriter out, int field) {
+        int start = out.begin(field);
+        for (String group : groups) {
+            out.string(1, group);
+        }
+        out.map(2, labels);
+        for (String action : actions) {
+            out.string(3, action);
+        }
+        out.number(4, capacity);
+        out.end(start);
+    }
+}

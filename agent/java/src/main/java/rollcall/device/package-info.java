@@ -1,0 +1,2 @@
+/** Runs a Rollcall device on Android or the JVM. Start with {@link rollcall.device.Device}. */
+package rollcall.device;

@@ -1,0 +1,70 @@
+package rollcall.device;
+
+import java.io.File;
+import java.util.Arrays;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.atomic.AtomicInteger;
+import rollcall.device.internal.util.TextFiles;
+
+/**
+ * The device that the integration tests in {@code cluster-tests} run against real nodes. It prints
+ * its states, and stops gracefully on SIGTERM.
+ *
+ * <p>Usage: {@code ClusterDevice ID GROUP URL[,URL...] [SETTING=VALUE...]}
+ */
+public final class ClusterDevice {
+    private static final AtomicInteger COUNT = new AtomicInteger();
+    private static final Semaphore RELEASES = new Semaphore(0);
+
+    private static volatile Device device;
+
+    private ClusterDevice() {
+    }
+
+    public static void main(String[] arguments) throws Exception {
+        Device.Builder builder = Device.builder(arguments[0]).group(arguments[1]).listener(System.out::println)
+                .action("echo", call -> Reply.bytes(call.payload(), call.contentType())
+                        .withMetadata("trace", String.valueOf(call.metadata("trace"))))
+                .action("fail", call -> {
+                    throw new AssertionError("broken");
+                })
+                .action("zeros", call -> Reply.bytes(new byte[Integer.parseInt(call.text())]))
+                .action("count", call -> Reply.text("" + COUNT.incrementAndGet()))
+                .action("emit", call -> Reply.text("" + device.emitJson("door", call.text())))
+                .action("hold", ClusterDevice::hold)
+                .action("release", call -> {
+                    RELEASES.release();
+                    return Reply.empty();
+                })
+                .action("learn", call -> {
+                    device.addAction(call.text(), learned -> Reply.text(learned.action()));
+                    return Reply.empty();
+                });
+        for (String setting : Arrays.copyOfRange(arguments, 3, arguments.length)) {
+            String value = setting.split("=", 2)[1];
+            switch (setting.split("=", 2)[0]) {
+                case "ca": builder.ca(new File(value)); break;
+                case "token": builder.token(value); break;
+                case "key": builder.keyFile(new File(value)); break;
+                case "enrol": builder.enrolmentToken(TextFiles.read(new File(value))); break;
+                case "cert": builder.clientCertificate(new File(value + ".pem"), new File(value + "-key.pem")); break;
+                default: throw new IllegalArgumentException(setting);
+            }
+        }
+        device = builder.connect(arguments[2].split(","));
+        Runtime.getRuntime().addShutdownHook(new Thread(device::close));
+    }
+
+    /** Runs until the action {@code release} is called, and replies with the number of its execution. */
+    private static Reply hold(Call call) throws InterruptedException {
+        int execution = COUNT.incrementAndGet();
+        System.out.println("holding " + call.text());
+        try {
+            RELEASES.acquire();
+        } catch (InterruptedException e) {
+            System.out.println("interrupted " + call.text());
+            throw e;
+        }
+        return Reply.text("" + execution);
+    }
+}
