@@ -1,5 +1,6 @@
-//! Tests the JavaScript and Python packages against real nodes, both as devices and as callers.
+//! Tests the Java library and the JavaScript and Python packages against real nodes.
 
+mod java;
 mod javascript;
 mod python;
 
