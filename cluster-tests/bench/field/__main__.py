@@ -10,7 +10,7 @@ import os
 import sys
 from pathlib import Path
 
-from benchmarks import dark, idle, idle_cpu, network, nginx, packages, round_trips
+from benchmarks import dark, idle, idle_cpu, java, network, nginx, packages, round_trips
 from harness import isolation, tools
 from harness.errors import BenchmarkError, first_cause
 from harness.options import positive_int
@@ -18,6 +18,7 @@ from harness.processes import Lab
 
 BENCHMARKS = {
     "packages": packages,
+    "java": java,
     "round-trips": round_trips,
     "nginx": nginx,
     "idle": idle,

@@ -76,13 +76,18 @@ async def start_device(
         command += [f"ws{secure}://{address}", name, capacity, heartbeat_seconds or 0]
         env = {"SSL_CERT_FILE": str(node.ca), "NODE_EXTRA_CA_CERTS": str(node.ca)} if node.ca else {}
     device = Device(name, lab.start(name, link.far_command(command) if link else command, env=env))
+    await wait_for_echo(lab, node, device)
+    return device
+
+
+async def wait_for_echo(lab: Lab, node: Node, device: Device) -> None:
+    """Waits until a device replies to a call."""
     client = node.client()
 
     async def replies() -> bool:
         return (await client.request("POST", device.path("echo"), b"ready")).body == b"ready"
 
-    await lab.until(f"{name} to attach", replies)
-    return device
+    await lab.until(f"{device.name} to attach", replies)
 
 
 async def finish_slow_start() -> None:

@@ -17,7 +17,14 @@ VENV_PYTHON = CACHE / "venv/bin/python"
 NATS_PYTHON = "nats-py==2.17.0"
 NATS_JAVASCRIPT = "nats@2.29.3"
 
-_DEBIAN_PACKAGES = {"ip": "iproute2", "node": "nodejs", "nsenter": "util-linux", "unshare": "util-linux"}
+_DEBIAN_PACKAGES = {
+    "ip": "iproute2",
+    "java": "default-jdk-headless",
+    "javac": "default-jdk-headless",
+    "node": "nodejs",
+    "nsenter": "util-linux",
+    "unshare": "util-linux",
+}
 
 
 def find(name: str) -> str:
