@@ -246,7 +246,7 @@ impl JavaDevice {
     async fn stop(mut self) -> anyhow::Result<()> {
         self.process.signal(Signal::TERM)?;
         self.process.wait(STOP_TIMEOUT).await?;
-        self.printed("\nstopped\n").await
+        self.printed("final state: stopped\n").await
     }
 }
 

@@ -52,7 +52,10 @@ public final class ClusterDevice {
             }
         }
         device = builder.connect(arguments[2].split(","));
-        Runtime.getRuntime().addShutdownHook(new Thread(device::close));
+        Runtime.getRuntime().addShutdownHook(new Thread(() -> {
+            device.close();
+            System.out.println("final state: " + device.state());
+        }));
     }
 
     /** Runs until the action {@code release} is called, and replies with the number of its execution. */

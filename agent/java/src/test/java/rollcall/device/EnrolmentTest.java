@@ -41,6 +41,9 @@ public class EnrolmentTest extends DeviceFixture {
                 "5\r\n{\"mes\r\n10\r\nsage\":\"a \\\"b\\\"\"}\r\n0\r\n\r\n");
         assertContains("enrolment failed: a \"b\"", awaitState(DeviceState.Kind.WAITING));
         device.close();
+        // Discard any connection that the first device opened to retry.
+        node.close();
+        node = new MockNode();
 
         device = builder.connect(node.url());
         MockNode.Peer repeated = node.accept().readRequest();
