@@ -54,17 +54,19 @@ public class HandlerTest extends DeviceFixture {
     }
 
     @Test
-    public void interruptFlagDoesNotReachTheNextCall() throws Exception {
-        builder.capacity(1).action("interrupt", call -> {
-            boolean wasInterrupted = Thread.currentThread().isInterrupted();
+    public void interruptFlagDoesNotOutliveTheCall() throws Exception {
+        BlockingQueue<Boolean> flags = new LinkedBlockingQueue<>();
+        builder.executor(task -> {
+            task.run();
+            flags.add(Thread.currentThread().isInterrupted());
+        }).action("interrupt", call -> {
             Thread.currentThread().interrupt();
-            return Reply.text("" + wasInterrupted);
+            return Reply.text("done");
         });
         MockNode.Peer peer = attach();
-        for (int tag = 1; tag <= 3; tag++) {
-            peer.call(tag, "interrupt");
-            assertEquals("false", peer.expect(MockNode.RESULT).text(4));
-        }
+        peer.call(1, "interrupt");
+        assertEquals("done", peer.expect(MockNode.RESULT).text(4));
+        assertFalse(flags.take());
     }
 
     @Test
