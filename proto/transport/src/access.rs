@@ -14,7 +14,8 @@ use tonic::{
 use tower::Service;
 
 use crate::{
-    ClientFiles, Connector, DeviceKey, IdentityFiles, Network, SendTracker, TlsError, Trust, token::Token,
+    ClientFiles, Connector, DeviceKey, HttpProxies, IdentityFiles, Network, SendTracker, TlsError, Trust,
+    token::Token,
 };
 
 /// The paths of a client's credential files. Each file is reloaded when it changes.
@@ -74,6 +75,12 @@ impl Access {
     #[must_use]
     pub fn with_network(self, network: Network) -> Self {
         Self { connector: self.connector.over(network), ..self }
+    }
+
+    /// Connects through HTTP proxies. By default, all connections are direct.
+    #[must_use]
+    pub fn with_proxies(self, proxies: HttpProxies) -> Self {
+        Self { connector: self.connector.through(proxies), ..self }
     }
 
     /// Returns a connector that uses these certificates.

@@ -26,8 +26,8 @@ use tokio_rustls::TlsConnector;
 use tower::Service;
 
 use crate::{
-    ClientConnection, ClientFiles, ClientTls, Connection, Network, Protocols, Reloaded, TlsError,
-    addresses::Addresses, limits, unsent::limit_unsent,
+    ClientConnection, ClientFiles, ClientTls, Connection, HttpProxies, HttpProxy, Network, Protocols,
+    Reloaded, TlsError, addresses::Addresses, http_proxy::host_and_port, limits, unsent::limit_unsent,
 };
 
 /// A connector for `http://` (plaintext) and `https://` (TLS) URLs.
@@ -47,6 +47,7 @@ pub struct Connector {
     keepalive: Duration,
     /// The simulated network, if any.
     network: Option<Network>,
+    proxies: Option<Arc<HttpProxies>>,
 }
 
 /// The TLS configuration for outgoing connections.
@@ -69,6 +70,7 @@ impl Connector {
             unsent_bytes: None,
             keepalive: limits::TCP_KEEPALIVE,
             network: None,
+            proxies: None,
         }
     }
 
@@ -125,6 +127,12 @@ impl Connector {
     #[must_use]
     pub(crate) fn over(self, network: Network) -> Self {
         Self { network: Some(network), ..self }
+    }
+
+    /// Tunnels connections through `proxies`.
+    #[must_use]
+    pub(crate) fn through(self, proxies: HttpProxies) -> Self {
+        Self { proxies: Some(Arc::new(proxies)), ..self }
     }
 
     /// Adds the default scheme to `address` if it has none.
@@ -212,8 +220,12 @@ impl Connector {
             return Err(io::Error::other("TLS is required: the address must use https://"));
         }
         let loss = self.network.as_ref().map(Network::loss).transpose()?;
-        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
+        if let Some(proxies) = &self.proxies
+            && let Some(proxy) = proxies.select(uri).map_err(io::Error::other)?
+        {
+            return Ok(self.open_through(proxy, uri).await?.until(loss));
+        }
+        let (host, port) = host_and_port(uri);
         let mut problem = None;
         let opening = async {
             let addresses = Addresses::resolve(host, port).await?;
@@ -224,6 +236,12 @@ impl Connector {
             Ok(Err(unresolved)) => Err(unresolved),
             Ok(Ok(None)) | Err(_) => Err(problem.unwrap_or_else(|| no_answer(self.timeout))),
         }
+    }
+
+    async fn open_through(&self, proxy: &HttpProxy, uri: &Uri) -> io::Result<ClientConnection> {
+        let (host, port) = host_and_port(uri);
+        let opening = async { self.open_on(uri, host, proxy.tunnel(host, port).await?).await };
+        timeout(self.timeout, opening).await.unwrap_or_else(|_elapsed| Err(no_answer(self.timeout)))
     }
 
     /// Returns the first connection that completes its handshake. If none does, returns `None` and
