@@ -1,5 +1,7 @@
 //! The command-line interface of `rollcall-agent`.
 
+mod config_file;
+mod device_id;
 mod device_key;
 mod first_process;
 mod lines;
@@ -20,13 +22,14 @@ use std::{
 use anyhow::Context;
 use clap::{ArgAction, Args, Command, CommandFactory, Parser, ValueEnum};
 use rollcall_proto::device::CloseCode;
-use rollcall_transport::{Access, AccessFiles, IdentityFiles, TlsError};
+use rollcall_transport::{Access, AccessFiles, HttpProxies, IdentityFiles, InvalidProxy, TlsError};
 use tokio::runtime::{self, Handle, Runtime};
 
 pub use self::first_process::{is_first_process, run_as_child};
 use self::lines::Lines;
 use crate::{
     agent::{Agent, AgentHandle},
+    core::url,
     enrolment::{Enrolment, enrol_again},
     handlers::{self, Chosen},
     limits,
@@ -46,10 +49,14 @@ Handlers:
   block             For testing: block the thread shared by all handlers for the number of
                     milliseconds given in the payload.
 
+Proxies:
+  The agent tunnels through the HTTP proxy in https_proxy (for https:// servers), http_proxy (for
+  http:// servers) or all_proxy, unless the server is on loopback or listed in no_proxy.
+
 Exit codes:
   0  stopped by SIGTERM, SIGINT or Ctrl-C
   1  internal error
-  2  invalid command line, environment or device configuration
+  2  invalid command line, environment, configuration file or device configuration
   3  permanently refused: the node rejected the device as malformed (INVALID)
   4  permanently refused: no common protocol version (VERSION); upgrade the agent or the cluster
   5  permanently refused: the device key was revoked
@@ -63,11 +70,16 @@ RUST_LOG, if set, overrides --log-level.";
 #[derive(Args)]
 #[command(version, after_help = EXIT_CODES)]
 pub struct Options {
+    /// TOML file with options, named like the flags: `device_id = "board-1"`. Flags and environment
+    /// variables override it. Relative paths in it start at its directory.
+    #[arg(long, env = "ROLLCALL_AGENT_CONFIG", value_name = "PATH")]
+    config: Option<PathBuf>,
     /// Comma-separated URLs of the nodes' device listeners, tried in random order.
     #[arg(long, env = "ROLLCALL_AGENT_SERVER", value_name = "URL", value_delimiter = ',', required = true)]
     server: Vec<String>,
-    /// Device id, unique in its namespace (1 to 128 bytes).
-    #[arg(long, env = "ROLLCALL_AGENT_DEVICE_ID", value_name = "ID")]
+    /// Device id, unique in its namespace (1 to 128 bytes). May contain the placeholders {serial}
+    /// (of the board), {machine_id} and {hostname}.
+    #[arg(long, env = "ROLLCALL_AGENT_DEVICE_ID", value_name = "ID", value_parser = device_id::expand)]
     device_id: String,
     /// Group to join (repeatable, 1 to 16). In the environment variable, separate groups with
     /// commas or newlines.
@@ -191,6 +203,18 @@ impl Options {
         Access::load(AccessFiles { ca: self.ca.clone(), identity, token: self.token_file.clone() })
     }
 
+    /// Reads the proxy variables, and checks those that apply to the configured servers.
+    fn proxies(&self) -> Result<HttpProxies, InvalidProxy> {
+        let proxies = HttpProxies::from_env();
+        // Invalid servers are reported when the agent starts.
+        for server in self.server.iter().filter_map(|server| url(server)?.parse::<http::Uri>().ok()) {
+            if let Some(proxy) = proxies.select(&server)? {
+                tracing::info!(%server, %proxy, "connecting through an HTTP proxy");
+            }
+        }
+        Ok(proxies)
+    }
+
     /// Returns the enrolment settings if `--key-dir` is set.
     fn enrolment(&self) -> Option<Enrolment> {
         Some(Enrolment {
@@ -269,8 +293,15 @@ pub async fn run(options: Options, signal: impl Future<Output = &'static str>) -
 
 async fn run_until(options: Options, signal: impl Future<Output = &'static str>) -> anyhow::Result<ExitCode> {
     let grace = Duration::from_secs(options.grace_s);
+    let proxies = match options.proxies() {
+        Ok(proxies) => proxies,
+        Err(error) => {
+            tracing::error!(%error, "invalid proxy configuration");
+            return Ok(ExitCode::from(2));
+        }
+    };
     let plain = match options.access() {
-        Ok(access) => access,
+        Ok(access) => access.with_proxies(proxies),
         Err(error) => {
             tracing::error!(%error, "failed to load the certificates or the token");
             return Ok(ExitCode::from(2));

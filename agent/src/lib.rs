@@ -75,7 +75,7 @@ pub use enrolment::{EnrolError, Enrolment, enrol};
 pub use event::{EmitError, Emitter, Event};
 pub use handler::Handler;
 pub use rollcall_proto::device::CloseCode;
-pub use rollcall_transport::{Access, AccessFiles, DeviceKey, IdentityFiles, TlsError};
+pub use rollcall_transport::{Access, AccessFiles, DeviceKey, HttpProxies, IdentityFiles, TlsError};
 pub use site::{Site, SiteBuilder, SiteHandle};
 pub use state::{AgentState, StopReason};
 pub use stats::ConnectionStats;

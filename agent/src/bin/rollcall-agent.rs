@@ -22,7 +22,10 @@ fn main() -> anyhow::Result<ExitCode> {
 #[tokio::main(flavor = "current_thread")]
 async fn attach() -> anyhow::Result<ExitCode> {
     let options = Options::parse();
-    options.log().context("failed to set up logging")?;
+    if let Err(error) = options.log() {
+        eprintln!("error: invalid log level: {error}");
+        return Ok(ExitCode::from(2));
+    }
     let mut terminate = signal(SignalKind::terminate()).context("failed to install the SIGTERM handler")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("failed to install the SIGINT handler")?;
     let stop = async move {

@@ -1,15 +1,23 @@
-//! Reads options from environment variables more leniently than clap does.
+//! Merges flags, environment variables and the configuration file, in that order of precedence.
 //!
-//! Surrounding whitespace is trimmed, an empty variable counts as unset, and list entries are
-//! separated by commas or newlines. Values given as flags are not altered.
+//! Variables are read more leniently than clap does: surrounding whitespace is trimmed, an empty
+//! variable counts as unset, and list entries are separated by commas or newlines. Values given as
+//! flags are not altered.
 
-use std::ffi::{OsStr, OsString};
+use std::{
+    ffi::{OsStr, OsString},
+    os::unix::ffi::OsStrExt,
+    path::PathBuf,
+};
 
 use clap::{
     Arg, ArgAction, Command, CommandFactory, Error, FromArgMatches, builder::Resettable, error::ErrorKind,
 };
 
-/// Parses the command line `given`, using environment variables for the flags that it omits.
+use super::config_file::{self, CONFIG};
+
+/// Parses the command line `given`, using environment variables and then the configuration file for
+/// the flags that it omits.
 ///
 /// # Errors
 /// Fails if an option is missing or invalid, or if help was requested.
@@ -24,12 +32,35 @@ pub(super) fn parse<O: CommandFactory + FromArgMatches>(
     given.splice(program..program, from_env);
     // Stop clap from reading the raw variables itself.
     let plain = O::command().mut_args(|arg| arg.env(Resettable::Reset));
-    let mut matches = plain.try_get_matches_from(given).map_err(|error| match error.kind() {
+    let config = config_path(&plain, &given);
+    if let Some(path) = &config {
+        let is_overridden = |arg: &Arg| is_given(arg, &given);
+        let from_file = config_file::flags(&O::command(), path, is_overridden)
+            .map_err(|error| Error::raw(ErrorKind::InvalidValue, format!("{error}\n")))?;
+        given.splice(program..program, from_file);
+    }
+    let mut matches = plain.try_get_matches_from(given).map_err(|error| match (error.kind(), &config) {
         // Render help from the original command, which lists the variables.
-        ErrorKind::DisplayHelp => O::command().try_get_matches_from(original).err().unwrap_or(error),
+        (ErrorKind::DisplayHelp, _) => O::command().try_get_matches_from(original).err().unwrap_or(error),
+        (kind @ (ErrorKind::MissingRequiredArgument | ErrorKind::ArgumentConflict), Some(path)) => {
+            let message = error.to_string();
+            let problem = message.trim_start_matches("error: ").split("\n\n").next().unwrap_or_default();
+            Error::raw(kind, format!("{problem}\n\nOptions were also read from {}.\n", path.display()))
+        }
         _ => error,
     })?;
     O::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut O::command()))
+}
+
+/// Returns the value of `--config`. Returns `None` if `given` has an error that the file cannot fix
+/// or requests help, so that this is reported even if the file is invalid.
+fn config_path(command: &Command, given: &[OsString]) -> Option<PathBuf> {
+    let error = command.clone().try_get_matches_from(given).err();
+    if error.is_some_and(|error| error.kind() != ErrorKind::MissingRequiredArgument) {
+        return None;
+    }
+    let matches = command.clone().ignore_errors(true).try_get_matches_from(given).ok()?;
+    matches.try_get_one::<PathBuf>(CONFIG).ok()?.cloned()
 }
 
 /// Converts environment variables to flags, skipping the flags present in `given`.
@@ -42,7 +73,7 @@ fn flags(
     for arg in command.get_arguments() {
         let (Some(name), Some(long)) = (arg.get_env(), arg.get_long()) else { continue };
         let flag = format!("--{long}");
-        if given.iter().any(|word| is_flag(word, &flag)) {
+        if is_given(arg, given) {
             continue;
         }
         let Some(value) = variable(name) else { continue };
@@ -60,9 +91,10 @@ fn flags(
     flags
 }
 
-fn is_flag(word: &OsStr, flag: &str) -> bool {
-    let rest = word.to_str().and_then(|word| word.strip_prefix(flag));
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('='))
+fn is_given(arg: &Arg, given: &[OsString]) -> bool {
+    let flag = format!("--{}", arg.get_long().unwrap_or_default());
+    let mut rests = given.iter().filter_map(|word| word.as_bytes().strip_prefix(flag.as_bytes()));
+    rests.any(|rest| matches!(rest, [] | [b'=', ..]))
 }
 
 /// Returns whether `character` separates list entries of `arg`. Commas do not separate actions,

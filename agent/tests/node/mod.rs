@@ -63,7 +63,7 @@ impl DeviceService for Service {
     }
 
     async fn enrol(&self, _: Request<wire::EnrolRequest>) -> Result<Response<wire::EnrolResponse>, Status> {
-        Err(Status::unimplemented("the mock node does not support enrolment"))
+        Ok(Response::new(wire::EnrolResponse::default()))
     }
 }
 
