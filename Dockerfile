@@ -10,9 +10,13 @@ ARG BASE_IMAGE=gcr.io/distroless/cc-debian12:nonroot
 FROM ${BUILD_IMAGE} AS build
 WORKDIR /src
 COPY . .
+# On arm64, build jemalloc for 64 KiB pages, because it aborts on a kernel with larger pages than
+# it was built for.
+ARG TARGETARCH
 # Strip the debug info, which is most of the size, but keep the symbol names for backtraces.
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
-    cargo build --profile dist --locked --package rollcall-node --package rollcall-agent --features rollcall-node/jemalloc \
+    if [ "${TARGETARCH}" = arm64 ]; then export JEMALLOC_SYS_WITH_LG_PAGE=16; fi \
+    && cargo build --profile dist --locked --package rollcall-node --package rollcall-agent --features rollcall-node/jemalloc \
     && mkdir -p /out/bin /out/data \
     && cp target/dist/rollcall target/dist/rollcall-agent /out/bin/ \
     && strip --strip-debug /out/bin/rollcall /out/bin/rollcall-agent
