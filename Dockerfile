@@ -12,10 +12,9 @@ WORKDIR /src
 COPY . .
 # On arm64, build jemalloc for 64 KiB pages, because it aborts on a kernel with larger pages than
 # it was built for.
-ARG TARGETARCH
 # Strip the debug info, which is most of the size, but keep the symbol names for backtraces.
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
-    if [ "${TARGETARCH}" = arm64 ]; then export JEMALLOC_SYS_WITH_LG_PAGE=16; fi \
+    if [ "$(uname -m)" = aarch64 ]; then export JEMALLOC_SYS_WITH_LG_PAGE=16; fi \
     && cargo build --profile dist --locked --package rollcall-node --package rollcall-agent --features rollcall-node/jemalloc \
     && mkdir -p /out/bin /out/data \
     && cp target/dist/rollcall target/dist/rollcall-agent /out/bin/ \
