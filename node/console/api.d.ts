@@ -61,6 +61,7 @@ interface DeviceStatus extends Partly {
     waiting?: number;
     capacity?: number;
     heartbeat_interval?: string;
+    transport?: string;
   };
   last_end?: SessionEnd;
   failed_calls?: FailedCall[];

@@ -63,8 +63,11 @@ pub use placement::balance::Balance;
 pub use router::Router;
 pub use sessions::{
     connection::{
-        device_connection::DeviceConnection, incoming::IncomingFrame, outgoing::OutgoingFrames,
-        outgoing_frame::OutgoingFrame, transport::DeviceTransport,
+        device_connection::DeviceConnection,
+        incoming::IncomingFrame,
+        outgoing::OutgoingFrames,
+        outgoing_frame::OutgoingFrame,
+        transport::{DeviceTransport, TransportEnd, TransportKind},
     },
     device::Start,
     moving::DeviceMoves,

@@ -204,9 +204,9 @@ impl<R: Registrar> Router<R> {
     pub fn connect(&self, remote_addr: String) -> (DeviceConnection, OutgoingFrames) {
         let heartbeat = self.inner.sessions.table.context.config.heartbeat_interval;
         let transport = DeviceTransport {
+            kind: crate::TransportKind::Grpc,
             heartbeat,
             relaxed_heartbeat: Some(crate::limits::RELAXED_HEARTBEAT),
-            answers_pings: true,
             socket: Default::default(),
         };
         self.connect_over(&remote_addr, transport)

@@ -15,7 +15,7 @@
 //! | modules | purpose |
 //! |---|---|
 //! | `lifecycle` | starts, wires and stops a node |
-//! | `api` | front ends: gRPC, HTTP, WebSocket, Sekiro, console |
+//! | `api` | front ends: gRPC, HTTP, WebSocket, MQTT, Sekiro, console |
 //! | `health`, `namespace_usage` | readiness, drain control, diagnostics, usage reports |
 //! | `webhook`, `device_commands` | deliver events and stored commands |
 //! | `events`, `devices` | the event hub; device connections of any transport |
@@ -58,5 +58,7 @@ pub mod security;
 pub mod telemetry;
 pub mod webhook;
 
+#[doc(hidden)]
+pub use api::mqtt::fuzz as mqtt_fuzz;
 #[doc(hidden)]
 pub use api::sekiro::fuzz as sekiro_fuzz;

@@ -429,6 +429,39 @@ pub const WEBSOCKET_WRITE_BYTES: usize = 16 * 1024;
 /// The default heartbeat interval over WebSocket. Browsers delay timers and messages, and each ping
 /// wakes a phone, but some proxies close connections after 30 s of inactivity.
 pub const WEBSOCKET_HEARTBEAT: Duration = Duration::from_secs(20);
+/// The maximum size of an MQTT packet, not counting the payload of a PUBLISH. It bounds the memory
+/// of an unauthenticated connection, and leaves room for a large JWT in CONNECT.
+pub const MQTT_HEAD_BYTES: usize = 16 * 1024;
+/// The maximum number of subscriptions of an MQTT device. Each call is matched against all of them.
+pub const MQTT_SUBSCRIPTIONS: usize = 32;
+/// The maximum length of a topic filter, which is enough for `call/+/` and any action.
+pub const MQTT_FILTER_BYTES: usize = 256;
+/// How long after CONNACK calls wait for a matching subscription: a few round trips on a poor
+/// mobile network.
+pub const MQTT_SUBSCRIBE_WAIT: Duration = Duration::from_secs(5);
+/// How long a cancelled call occupies an MQTT device that does not reply. MQTT cannot cancel a call,
+/// so the handler is probably still running.
+pub const MQTT_CANCELLED_CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long an idle MQTT client may stay silent once the node needs proof that it is alive. It is
+/// then disconnected, so that it provides the proof by reconnecting. Longer than the router's own
+/// liveness checks.
+pub const MQTT_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The minimum time by which an MQTT client may exceed its keep-alive interval. Client libraries
+/// check their timers about once a second.
+pub const MQTT_KEEP_ALIVE_SLACK: Duration = Duration::from_secs(2);
+/// How long an attach that the node's rate limit refuses is retried before CONNACK reports it.
+/// Clients wait at least ten seconds for CONNACK, part of which they may have spent in the accept
+/// queue.
+pub const MQTT_ATTACH_RETRIES: Duration = Duration::from_secs(5);
+/// The delay before a refusal that a retry cannot fix. It paces firmware that reconnects in a loop.
+pub const MQTT_REFUSAL_DELAY: Duration = Duration::from_millis(500);
+/// How long an MQTT client may take to read the last packets of its connection.
+pub const MQTT_CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The size of one read from an MQTT connection, and of the calls that are coalesced into one write.
+/// Reading pauses while a client leaves this many bytes of acknowledgements unread.
+pub const MQTT_BATCH_BYTES: usize = 16 * 1024;
+/// The rate limit for each kind of log line about MQTT clients, which often reconnect in a loop.
+pub const MQTT_LOG_LINES_PER_SECOND: u32 = 10;
 /// The maximum buffered size of a Sekiro device's multi-part reply, equal to the limit for a
 /// single-part reply.
 pub const SEKIRO_PARTS_BYTES: usize = 16 * 1024 * 1024;

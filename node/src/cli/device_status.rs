@@ -65,6 +65,7 @@ fn as_json(status: &GetDeviceStatusResponse) -> Value {
             "state": state(session),
             "connect_time": time(session.connect_time),
             "heard_time": time(session.heard_time),
+            "transport": session.transport,
             "running": session.running,
             "waiting": session.waiting,
             "capacity": session.capacity,
@@ -144,6 +145,7 @@ fn in_words(status: &GetDeviceStatusResponse) -> String {
             ("last seen", ago(session.heard_time)),
             ("calls", format!("{} of {}, {} waiting", session.running, session.capacity, session.waiting)),
         ]);
+        facts.extend((!session.transport.is_empty()).then(|| ("transport", session.transport.clone())));
         facts.extend(
             heartbeat(session)
                 .map(|interval| ("heartbeat", humantime::format_duration(interval).to_string())),

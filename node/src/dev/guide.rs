@@ -54,6 +54,7 @@ pub(super) fn text(layout: &Layout, children: &Children, terminal: &Terminal) ->
         ),
     ];
     let mut text = format!("\n{} {url}/console/\n", terminal.bold("Open the console:"));
+    text += &format!("{} 127.0.0.1:{}\n", terminal.bold("Connect MQTT devices to:"), first.mqtt);
     text += &format!("\n{}\n", terminal.bold("Try these in another terminal"));
     for (what, command) in steps {
         text += &format!("  {}\n    {command}\n", terminal.dim(&format!("# {what}")));

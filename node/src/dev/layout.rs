@@ -21,15 +21,18 @@ pub(super) struct NodePorts {
     pub(super) device: u16,
     pub(super) peer: u16,
     pub(super) http: u16,
+    pub(super) mqtt: u16,
 }
 
 /// The first node uses the default ports. Each further node's ports are `STEP` higher.
 const DEFAULT_BASE: u16 = 7_400;
 const STEP: u16 = 10;
+/// The port that MQTT clients use by default.
+const STANDARD_MQTT_PORT: u16 = 1_883;
 
 impl Layout {
     /// The highest base port for which all ports fit in a `u16`.
-    pub(super) const LAST_BASE: i64 = (u16::MAX - 2 * STEP - 3) as i64;
+    pub(super) const LAST_BASE: i64 = (u16::MAX - 2 * STEP - 4) as i64;
 
     /// Uses the ports starting at `base`, failing if any is in use.
     pub(super) fn on_ports_from(base: u16) -> anyhow::Result<Self> {
@@ -45,7 +48,7 @@ impl Layout {
     /// Uses the default ports, falling back to free ones if any is in use.
     pub(super) fn on_usual_ports(args: &DevArgs, terminal: &Terminal) -> anyhow::Result<Self> {
         let usual = Self::from(DEFAULT_BASE);
-        let Some(taken) = usual.taken() else { return Ok(usual) };
+        let Some(taken) = usual.taken() else { return Ok(usual.with_mqtt_on(STANDARD_MQTT_PORT)) };
         // The cluster stores its nodes' addresses, so they must not change while the data directory
         // is kept.
         ensure!(
@@ -57,6 +60,15 @@ impl Layout {
         terminal
             .say(format!("port {taken} is in use (by another `rollcall dev`?): using free ports instead"));
         Self::on_free_ports()
+    }
+
+    /// Moves the first node's MQTT listener to `port`, unless another server, such as a local
+    /// broker, is using it.
+    fn with_mqtt_on(mut self, port: u16) -> Self {
+        if let Some(first) = self.nodes.first_mut().filter(|_| is_free(port)) {
+            first.mqtt = port;
+        }
+        self
     }
 
     /// Picks random ports that are currently free. They are not reserved.
@@ -80,6 +92,7 @@ impl Layout {
                 device: first + 1,
                 peer: first + 2,
                 http: first + 3,
+                mqtt: first + 4,
             }
         };
         Self { nodes: (0..3).map(ports_of).collect() }
@@ -87,8 +100,9 @@ impl Layout {
 
     /// Returns the first port that is already in use.
     fn taken(&self) -> Option<u16> {
-        let ports = self.nodes.iter().flat_map(|node| [node.api, node.device, node.peer, node.http]);
-        ports.into_iter().find(|port| TcpListener::bind(("127.0.0.1", *port)).is_err())
+        let ports =
+            self.nodes.iter().flat_map(|node| [node.api, node.device, node.peer, node.http, node.mqtt]);
+        ports.into_iter().find(|port| !is_free(*port))
     }
 
     /// Returns the value of `--join`, which is the same for every node.
@@ -109,6 +123,7 @@ impl Layout {
             ("--device-addr", listen(node.device)),
             ("--peer-addr", listen(node.peer)),
             ("--http-addr", listen(node.http)),
+            ("--mqtt-addr", listen(node.mqtt)),
             ("--advertise-device-addr", listen(node.device)),
             ("--access", home.join(access_rules::FILE).display().to_string()),
             ("--drain-grace", limits::DRAIN_GRACE.to_owned()),
@@ -117,6 +132,10 @@ impl Layout {
         let flags = flags.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]);
         ["serve".to_owned(), "--insecure".to_owned()].into_iter().chain(flags).collect()
     }
+}
+
+fn is_free(port: u16) -> bool {
+    TcpListener::bind(("127.0.0.1", port)).is_ok()
 }
 
 impl NodePorts {
@@ -149,6 +168,15 @@ mod tests {
         let ports: std::collections::BTreeSet<_> =
             layout.nodes.iter().flat_map(|node| [node.api, node.device, node.peer, node.http]).collect();
         assert_eq!(ports.len(), 12);
+    }
+
+    #[test]
+    fn standard_mqtt_port_is_used_only_if_free() {
+        let broker = TcpListener::bind(("127.0.0.1", 0)).unwrap();
+        let port = broker.local_addr().unwrap().port();
+        assert_eq!(Layout::from(DEFAULT_BASE).with_mqtt_on(port).nodes[0].mqtt, 7404);
+        // Port 0 can always be bound.
+        assert_eq!(Layout::from(DEFAULT_BASE).with_mqtt_on(0).nodes[0].mqtt, 0);
     }
 
     #[test]

@@ -45,7 +45,7 @@ pub struct DevArgs {
     /// temporary directory]
     #[arg(long, value_name = "PATH")]
     pub data_dir: Option<PathBuf>,
-    /// Base port: n1 uses PORT to PORT+3, n2 starts at PORT+10 and n3 at PORT+20 [default: 7400, or
+    /// Base port: n1 uses PORT to PORT+4, n2 starts at PORT+10 and n3 at PORT+20 [default: 7400, or
     /// free ports if those are in use]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=Layout::LAST_BASE))]
     pub port: Option<u16>,

@@ -31,7 +31,7 @@ use tokio_rustls::TlsAcceptor;
 use tonic::transport::server::TcpIncoming;
 
 use crate::{
-    AddressLimiter, Connection, ServerTls, TrustedProxies,
+    AddressLimiter, Alpn, Connection, ServerTls, TrustedProxies,
     address_limiter::{AddressRefusal, ConnectionPermit, network},
     critical_task,
     fair_queue::FairQueue,
@@ -105,6 +105,8 @@ impl Stream for Incoming {
 pub struct ListenerOptions {
     /// The TLS configuration, or `None` for plaintext.
     pub tls: Option<Arc<ServerTls>>,
+    /// The application protocols to offer in the TLS handshake.
+    pub alpn: Alpn,
     /// Also accepts plaintext connections if `tls` is set.
     pub takes_plain_text: bool,
     /// The per-address limits, if any.
@@ -134,6 +136,7 @@ impl Default for ListenerOptions {
     fn default() -> Self {
         Self {
             tls: None,
+            alpn: Alpn::Http,
             takes_plain_text: false,
             address_limiter: None,
             proxies: None,
@@ -375,7 +378,7 @@ impl ListenerOptions {
         if self.takes_plain_text && !self.begins_with_tls(&stream).await {
             return Some(Connection::plain(stream));
         }
-        let acceptor = TlsAcceptor::from(Arc::clone(&tls.current().config));
+        let acceptor = TlsAcceptor::from(tls.current().config(self.alpn));
         let (result, connection) = match timeout(self.handshake_timeout, acceptor.accept(stream)).await {
             Ok(Ok(stream)) => ("done", Some(Connection::tls(stream))),
             Ok(Err(error)) => {

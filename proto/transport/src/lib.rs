@@ -75,6 +75,6 @@ pub use proxy_protocol::TrustedProxies;
 pub use refusals::next_refusal;
 pub use reloading::{ReloadSource, Reloaded, Reloading};
 pub use send_tracker::SendTracker;
-pub use server::{Clients, Protocols, ServerFiles, ServerTls};
+pub use server::{Alpn, Clients, Protocols, ServerFiles, ServerTls};
 pub use text::{as_utf8, read_file, read_text, read_text_up_to, token_in};
 pub use unauthenticated_limiter::UnauthenticatedRequest;

@@ -23,7 +23,7 @@ declare_metrics! {
         listener in ["services"], end in ["closed", "cut"];
 }
 
-const LISTENERS: [&str; 4] = ["services", "devices", "peers", "pages"];
+const LISTENERS: [&str; 5] = ["services", "devices", "mqtt", "peers", "pages"];
 const REJECTIONS: [&str; 6] =
     ["too many", "too fast", "too many handshakes", "proxy header", "too many wait", "open files"];
 

@@ -41,6 +41,15 @@ pub enum Protocols {
     Web,
 }
 
+/// The application protocols that a listener offers. The handshake fails if a client uses ALPN and
+/// has none of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Alpn {
+    /// The HTTP versions in [`ServerFiles::protocols`].
+    Http,
+    Mqtt,
+}
+
 /// The TLS files and options of a listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerFiles {
@@ -56,7 +65,9 @@ pub type ServerTls = Reloading<ServerFiles>;
 /// The parsed [`ServerFiles`].
 #[derive(Debug)]
 pub struct ServerSide {
-    pub(crate) config: Arc<ServerConfig>,
+    config: Arc<ServerConfig>,
+    /// Like `config`, but for [`Alpn::Mqtt`].
+    mqtt_config: Arc<ServerConfig>,
     /// The server certificate.
     pub certificate: PeerCertificate,
     /// The client certificate verifier, or `None` if no certificate is requested.
@@ -68,6 +79,13 @@ pub struct ServerSide {
 }
 
 impl ServerSide {
+    pub(crate) fn config(&self, alpn: Alpn) -> Arc<ServerConfig> {
+        Arc::clone(match alpn {
+            Alpn::Http => &self.config,
+            Alpn::Mqtt => &self.mqtt_config,
+        })
+    }
+
     /// Returns when handshakes will start to fail unless a file is replaced: the expiry of the
     /// server certificate or of the last client CA, whichever comes first.
     pub fn expires(&self) -> SystemTime {
@@ -114,6 +132,8 @@ impl ReloadSource for ServerFiles {
             .with_client_cert_verifier(clients.clone().unwrap_or_else(|| Arc::new(NoClientAuth)))
             .with_single_cert(chain, key)
             .map_err(|error| unusable(path, error))?;
+        config.alpn_protocols = vec![b"mqtt".to_vec()];
+        let mqtt_config = Arc::new(config.clone());
         config.alpn_protocols = match self.protocols {
             Protocols::Grpc => vec![b"h2".to_vec()],
             Protocols::Web => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
@@ -122,7 +142,14 @@ impl ReloadSource for ServerFiles {
         let read = certificates(path, ca).unwrap_or_default();
         let ends = read.iter().filter_map(PeerCertificate::read).map(|authority| authority.not_after);
         let authorities_end = ends.max();
-        Ok(ServerSide { config: Arc::new(config), certificate, clients, authorities, authorities_end })
+        Ok(ServerSide {
+            config: Arc::new(config),
+            mqtt_config,
+            certificate,
+            clients,
+            authorities,
+            authorities_end,
+        })
     }
 
     fn unreadable(path: PathBuf, cause: io::Error) -> TlsError {

@@ -63,6 +63,8 @@ pub enum EndReason {
     Deleted,
     /// The holder shut down.
     NodeStopped,
+    /// The node disconnected a device that cannot move by itself, so that it reconnects elsewhere.
+    SentAway,
     /// The agent violated the device protocol.
     ProtocolError,
     /// The agent did not read its frames fast enough.
@@ -88,7 +90,7 @@ impl EndReason {
     /// Converts the reason to its protobuf representation.
     pub fn to_proto(self) -> api::DisconnectReason {
         match self {
-            Self::Closed => api::DisconnectReason::Closed,
+            Self::Closed | Self::SentAway => api::DisconnectReason::Closed,
             Self::Left => api::DisconnectReason::Left,
             Self::ConnectionLost => api::DisconnectReason::ConnectionLost,
             Self::Silent => api::DisconnectReason::Silent,

@@ -39,7 +39,7 @@ use self::{
     outgoing_frame::OutgoingFrame,
     slot::{DeliveryOptions, PayloadKey},
     state::{Location, State, Supersession, Sweep, WriteStep},
-    transport::DeviceTransport,
+    transport::{DeviceTransport, TransportEnd},
 };
 use super::{
     device::{Start, calls::Tag},
@@ -343,6 +343,11 @@ impl Connection {
     /// See [`State::closed_by_agent`].
     pub(crate) fn closed_by_agent(self: &Arc<Self>) {
         self.step(|state, _, effects| state.closed_by_agent(effects));
+    }
+
+    /// See [`State::closed_by_transport`].
+    pub(crate) fn closed_by_transport(self: &Arc<Self>, end: TransportEnd) {
+        self.step(|state, _, effects| state.closed_by_transport(end, effects));
     }
 
     /// Detaches the sessions and unregisters the connection after its transport has closed.

@@ -5,11 +5,14 @@ use std::time::Duration;
 use compact_str::CompactString;
 use rollcall_registry::model::ids::Epoch;
 
+use super::connection::transport::TransportKind;
+
 /// A snapshot of a local session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionReport {
     pub epoch: Epoch,
     pub remote_addr: CompactString,
+    pub transport: TransportKind,
     pub state: SessionState,
     /// Time since the session was attached to its current connection.
     pub connected_for: Duration,

@@ -175,6 +175,7 @@ function details({ device, session }, statistics, callsHref) {
     Actions: device.session?.actions?.map((action) => tag(action, callHref(device, action))),
     Node: node && html`<a href=${link(['nodes', node])}>${node}</a>`,
     Address: session?.remote_addr && html`<code>${session.remote_addr}</code>`,
+    Transport: session?.transport,
     Connected: moment(session?.connect_time),
     'Last seen': moment(session?.heard_time ?? device.last_seen_time),
     Heartbeat: session?.heartbeat_interval && `every ${span(seconds(session.heartbeat_interval))}`,

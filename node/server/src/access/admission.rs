@@ -5,7 +5,7 @@
 use std::{fmt::Debug, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::{FutureExt, future::BoxFuture};
-use http::{HeaderValue, Request, Uri, header::AUTHORIZATION};
+use http::{HeaderValue, Request, Uri, Version, header::AUTHORIZATION};
 use rollcall_transport::{ConnectionBudget, IdentityLimiter, Peer, UnauthenticatedRequest};
 use thiserror::Error;
 
@@ -190,6 +190,31 @@ impl Admission {
                 Some(keys) => Decision::Pending(self.admit_after(keys, head)),
                 None => Decision::Denied(self.unauthenticated(head, "", CredentialError::Key)),
             },
+        }
+    }
+
+    /// Checks a device whose protocol has no HTTP headers, as if it opened an `Attach` stream with
+    /// the bearer token `token`. Browsers cannot open such connections, so there is no origin to
+    /// check.
+    ///
+    /// # Errors
+    /// Returns the reason for denying the connection.
+    pub async fn admit_device(&self, peer: &Peer, token: Option<&[u8]>) -> Result<Admitted, AccessDenied> {
+        let mut request = Request::new(());
+        *request.version_mut() = Version::HTTP_2;
+        request.extensions_mut().insert(peer.clone());
+        if let Some(token) = token {
+            // A token that is not a valid header value is reported as malformed.
+            let value = HeaderValue::from_bytes(&[b"Bearer ", token.trim_ascii()].concat());
+            let mut value = value.unwrap_or(HeaderValue::from_static("Bearer"));
+            value.set_sensitive(true);
+            request.headers_mut().insert(AUTHORIZATION, value);
+        }
+        match self.decide_as(&request, "/rollcall.device.v1.DeviceService/Attach") {
+            Decision::Admitted(admitted) => Ok(admitted),
+            Decision::Pending(decided) => decided.await,
+            Decision::Denied(denied) => Err(denied),
+            Decision::Anonymous(_) => Err(AccessDenied::Unauthenticated),
         }
     }
 

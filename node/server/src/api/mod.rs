@@ -5,6 +5,7 @@
 //! | `grpc` | gRPC, and its translations: Connect, and `InvokeStream` over WebSocket |
 //! | `http` | calls as plain HTTP requests |
 //! | `websocket` | the device protocol over WebSocket |
+//! | `mqtt` | devices that are MQTT clients |
 //! | `sekiro` | the protocols of Sekiro's callers and devices |
 //! | `console` | the web console |
 //! | `openapi` | the OpenAPI description of the HTTP API |
@@ -20,6 +21,7 @@ pub mod error;
 pub mod grpc;
 mod header_text;
 pub mod http;
+pub mod mqtt;
 pub mod openapi;
 mod port;
 pub(crate) mod probes;

@@ -21,6 +21,11 @@ settings! {
         "Listen address for /livez, /readyz and /metrics",
         "Reachable by the kubelet and Prometheus";
 
+    Usual MQTT_ADDR = "mqtt_addr", "IP:PORT", Text(""),
+        "Listen address for devices that use MQTT 3.1.1 or 5, such as 0.0.0.0:8883. It has the TLS \
+         configuration, access rules and limits of the device listener. Empty disables the listener",
+        "Only needed for MQTT devices";
+
     Advanced SEKIRO_ADDR = "sekiro_addr", "IP:PORT", Text(""),
         "Listen address for devices and callers that use the Sekiro protocols, such as 0.0.0.0:5612. Empty \
          disables the listener",
@@ -54,6 +59,8 @@ pub struct Listeners {
     pub peer: SocketAddr,
     /// Serves health probes and metrics.
     pub http: SocketAddr,
+    /// `None` disables the MQTT listener.
+    pub mqtt: Option<SocketAddr>,
     /// `None` disables the Sekiro listener.
     pub sekiro: Option<SocketAddr>,
 }
@@ -75,6 +82,7 @@ impl Listeners {
             device: layers.parsed(&table::DEVICE_ADDR, value::socket)?,
             peer: layers.parsed(&table::PEER_ADDR, value::socket)?,
             http: layers.parsed(&table::HTTP_ADDR, value::socket)?,
+            mqtt: layers.parsed(&table::MQTT_ADDR, optional_socket)?,
             sekiro: layers.parsed(&table::SEKIRO_ADDR, optional_socket)?,
         };
         let mut all = vec![
@@ -83,6 +91,7 @@ impl Listeners {
             (&table::PEER_ADDR, listeners.peer),
             (&table::HTTP_ADDR, listeners.http),
         ];
+        all.extend(listeners.mqtt.map(|address| (&table::MQTT_ADDR, address)));
         all.extend(listeners.sekiro.map(|address| (&table::SEKIRO_ADDR, address)));
         for (at, (left, address)) in all.iter().enumerate() {
             let same = all[..at].iter().find(|(_, other)| other == address && address.port() != 0);

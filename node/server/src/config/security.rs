@@ -95,6 +95,10 @@ settings! {
          header is refused from any other address. Empty means no proxies",
         "Accepting the header from anyone would let clients spoof their address";
 
+    Advanced MQTT_TRUSTED_PROXIES = "mqtt_trusted_proxies", "NETWORK,...", Text(""),
+        "Like `device_trusted_proxies`, but for the MQTT listener",
+        "The MQTT listener may be behind another load balancer than the device listener";
+
     Advanced API_TRUSTED_PROXIES = "api_trusted_proxies", "NETWORK,...", Text(""),
         "Like `device_trusted_proxies`, but for the API listener",
         "Callers usually connect directly";
@@ -127,6 +131,7 @@ pub struct SecuritySettings {
 pub struct Proxies {
     pub api: Vec<IpNet>,
     pub device: Vec<IpNet>,
+    pub mqtt: Vec<IpNet>,
 }
 
 /// The files for mutual TLS between nodes.
@@ -192,6 +197,7 @@ impl SecuritySettings {
             proxies: Proxies {
                 api: layers.parsed(&table::API_TRUSTED_PROXIES, networks)?,
                 device: layers.parsed(&table::DEVICE_TRUSTED_PROXIES, networks)?,
+                mqtt: layers.parsed(&table::MQTT_TRUSTED_PROXIES, networks)?,
             },
         })
     }

@@ -3,7 +3,7 @@
 //!
 //! A transport calls [`DeviceBridge::connect`] for each connection, passes the frames that it reads
 //! to [`DeviceReader::read`], and writes the frames from [`DeviceFrames`]. The transports are
-//! `api::grpc::device`, `api::websocket` and `api::sekiro`.
+//! `api::grpc::device`, `api::websocket`, `api::sekiro` and `api::mqtt`.
 
 mod decode;
 mod frames;
@@ -12,7 +12,7 @@ mod reader;
 use std::time::Duration;
 
 use rollcall_registry::Registry;
-use rollcall_router::{DeviceTransport, Router};
+use rollcall_router::{DeviceTransport, Router, TransportKind};
 use rollcall_transport::Peer;
 use tokio_util::sync::CancellationToken;
 
@@ -30,15 +30,14 @@ pub struct DeviceBridge {
     heartbeat: Duration,
     /// The ping interval once the node has many connections, if it differs.
     relaxed_heartbeat: Option<Duration>,
-    /// Whether devices respond to a ping immediately.
-    answers_pings: bool,
+    kind: TransportKind,
 }
 
 impl DeviceBridge {
-    /// Creates a bridge whose connections carry at most `devices` devices and are pinged every
+    /// Creates a bridge whose gRPC connections carry at most `devices` devices and are pinged every
     /// `heartbeat`.
     pub fn new(router: Router<Registry>, devices: u32, heartbeat: Duration) -> Self {
-        Self { router, devices, heartbeat, relaxed_heartbeat: None, answers_pings: true }
+        Self { router, devices, heartbeat, relaxed_heartbeat: None, kind: TransportKind::Grpc }
     }
 
     /// Sets the ping interval for connections that open once the node has many.
@@ -47,11 +46,10 @@ impl DeviceBridge {
         Self { relaxed_heartbeat, ..self }
     }
 
-    /// Disables the `silent_after` check for the bridge's devices, because they may not respond to
-    /// a ping while they are running a call.
+    /// Sets the protocol of the bridge's connections.
     #[must_use]
-    pub fn with_slow_pings(self) -> Self {
-        Self { answers_pings: false, ..self }
+    pub fn with_transport(self, kind: TransportKind) -> Self {
+        Self { kind, ..self }
     }
 
     /// Registers a connection that authenticated with `credential` (`None` if access control is
@@ -68,9 +66,9 @@ impl DeviceBridge {
         let remote_addr = address.map(|address| address.to_string()).unwrap_or_default();
         let socket = peer.map(|peer| peer.budget.clone()).unwrap_or_default();
         let transport = DeviceTransport {
+            kind: self.kind,
             heartbeat: self.heartbeat,
             relaxed_heartbeat: self.relaxed_heartbeat,
-            answers_pings: self.answers_pings,
             socket,
         };
         let (connection, frames) = self.router.connect_over(&remote_addr, transport);

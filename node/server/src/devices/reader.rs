@@ -10,7 +10,7 @@ use std::{
 
 use futures::{FutureExt, Stream, StreamExt, future::OptionFuture};
 use rollcall_proto::device::AttachResponse;
-use rollcall_router::{DeviceConnection, IncomingFrame};
+use rollcall_router::{DeviceConnection, IncomingFrame, TransportEnd};
 use tokio::{
     sync::mpsc,
     time::{Sleep, sleep},
@@ -98,6 +98,34 @@ impl DeviceReader {
         gone: CancellationToken,
     ) -> Self {
         Self { connection, access, gone }
+    }
+
+    /// Passes on `frames` without waiting. This is the alternative to [`Self::read`] for a transport
+    /// that acts as its device's agent, and so needs no second task. It requests no new tokens.
+    ///
+    /// If the router has closed the connection, it ignores the frames, and [`DeviceFrames`] reports
+    /// the reason.
+    ///
+    /// [`DeviceFrames`]: super::DeviceFrames
+    pub fn receive(&mut self, frames: impl ExactSizeIterator<Item = IncomingFrame>) {
+        let mut permitted = Vec::with_capacity(frames.len());
+        for frame in frames {
+            match &mut self.access {
+                None => permitted.push(frame),
+                Some(access) => {
+                    if access.filter(frame, &mut permitted).is_break() {
+                        return self.connection.closed_by_agent();
+                    }
+                }
+            }
+        }
+        // The frames are processed on the first poll.
+        let _ = self.connection.received(&mut permitted).now_or_never();
+    }
+
+    /// Ends the connection's sessions immediately, and records `end` as the reason.
+    pub fn close(mut self, end: TransportEnd) {
+        self.connection.closed_by_transport(end);
     }
 
     /// Reads frames until the device or the transport ends the stream. An error item means that the

@@ -136,6 +136,7 @@ fn addresses(settings: &Settings) -> Vec<String> {
         ("http_addr", listen.http),
     ];
     let all = all.into_iter().chain(listen.sekiro.map(|address| ("sekiro_addr", address)));
+    let all = all.chain(listen.mqtt.map(|address| ("mqtt_addr", address)));
     // Bind port 0, because a running node may be using the configured port.
     let problem = |ip: IpAddr| TcpListener::bind((ip, 0)).err();
     all.filter_map(|(key, address)| Some(format!("{key} = `{address}`: {}", problem(address.ip())?)))

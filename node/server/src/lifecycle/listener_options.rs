@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rollcall_router::limits::UNSENT_BYTES;
-use rollcall_transport::{AddressLimiter, ListenerOptions, ServerTls, TrustedProxies};
+use rollcall_transport::{AddressLimiter, Alpn, ListenerOptions, ServerTls, TrustedProxies};
 
 use super::files::FileShares;
 use crate::{config::Settings, security::Certificates};
@@ -24,11 +24,12 @@ pub(super) fn for_peers(settings: &Settings, certificates: &Certificates) -> Lis
 pub(super) struct Services {
     pub(super) callers: ListenerOptions,
     pub(super) devices: ListenerOptions,
+    pub(super) mqtt: ListenerOptions,
     pub(super) sekiro: ListenerOptions,
 }
 
-/// Builds the options of the API, device and Sekiro listeners, which share their per-address
-/// limits.
+/// Builds the options of the API, device, MQTT and Sekiro listeners, which share their
+/// per-address limits.
 pub(super) fn for_callers_and_devices(settings: &Settings, certificates: &Certificates) -> Services {
     let (security, connections) = (&settings.security, settings.connections);
     let (limiter, files) = (AddressLimiter::new(security.addresses), FileShares::of_process());
@@ -41,14 +42,18 @@ pub(super) fn for_callers_and_devices(settings: &Settings, certificates: &Certif
         files: files.services,
         ..behind(&security.proxies.api)
     };
-    let devices = ListenerOptions {
+    let for_devices = |proxies| ListenerOptions {
         connections_per_second: Some(settings.connect_rate),
         first_request_timeout: Some(connections.attach_timeout),
         files: files.devices,
         unsent_bytes: Some(UNSENT_BYTES),
         keepalive: settings.device_keepalive(),
-        ..behind(&security.proxies.device)
+        ..behind(proxies)
     };
+    let devices = for_devices(&security.proxies.device);
+    // Plaintext clients are let through only so that the front end can refuse them with a CONNACK.
+    let mqtt =
+        ListenerOptions { alpn: Alpn::Mqtt, takes_plain_text: true, ..for_devices(&security.proxies.mqtt) };
     let sekiro = ListenerOptions {
         takes_plain_text: settings.sekiro.plain_text,
         bytes: Some(connections.bytes as u64),
@@ -57,7 +62,7 @@ pub(super) fn for_callers_and_devices(settings: &Settings, certificates: &Certif
         files: files.devices,
         ..behind(&settings.sekiro.proxies)
     };
-    Services { callers, devices, sekiro }
+    Services { callers, devices, mqtt, sekiro }
 }
 
 fn common(settings: &Settings, tls: Option<&Arc<ServerTls>>, limiter: AddressLimiter) -> ListenerOptions {

@@ -73,6 +73,8 @@ pub struct Bound {
     pub peer: Port,
     /// Serves health probes and metrics.
     pub http: Port,
+    /// `None` if the MQTT listener is disabled.
+    pub mqtt: Option<Port>,
     /// `None` if the Sekiro listener is disabled.
     pub sekiro: Option<Port>,
     /// The local socket for `rollcall prestop`.
@@ -89,6 +91,8 @@ impl Bound {
         let device = Port::bind(listen.device, "devices", &table::DEVICE_ADDR)?;
         let peer = Port::bind(listen.peer, "peers", &table::PEER_ADDR)?;
         let http = Port::bind(listen.http, "health and metrics", &table::HTTP_ADDR)?;
+        let bind_mqtt = |address| Port::bind(address, "MQTT devices", &table::MQTT_ADDR);
+        let mqtt = listen.mqtt.map(bind_mqtt).transpose()?;
         let bind_sekiro = |address| Port::bind(address, "Sekiro clients", &table::SEKIRO_ADDR);
         let sekiro = listen.sekiro.map(bind_sekiro).transpose()?;
         let prestop = prestop_socket::open(http.address).map_err(|cause| ListenError {
@@ -97,7 +101,7 @@ impl Bound {
             setting: &table::HTTP_ADDR,
             cause,
         })?;
-        Ok(Self { api, device, peer, http, sekiro, prestop })
+        Ok(Self { api, device, peer, http, mqtt, sekiro, prestop })
     }
 
     /// Returns the addresses to advertise, with port 0 replaced by the bound port.

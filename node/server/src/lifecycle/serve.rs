@@ -34,6 +34,7 @@ use crate::{
     api::{
         grpc::{AccessLayer, ClusterApi, DrainSignals, LocalDiagnosis, OtherNodes},
         http::DeniedCallRecorder,
+        mqtt::{self, Mqtt},
         probes::ProbeState,
         sekiro::{self, Sekiro},
     },
@@ -132,6 +133,7 @@ fn router_config(settings: &Settings, certificates: &Certificates, events: &Even
 struct ServicePorts {
     api: Port,
     device: Port,
+    mqtt: Option<Port>,
     sekiro: Option<Port>,
 }
 
@@ -222,9 +224,10 @@ impl Node {
             webhooks: FailingWebhooks::default(),
             scans: Arc::new(Semaphore::new(DIAGNOSIS_SCANS)),
         };
-        let Bound { api, device, peer, http, sekiro, prestop } = bound;
+        let Bound { api, device, peer, http, mqtt, sekiro, prestop } = bound;
         tracing::info!(
             api = %api.address, device = %device.address, peer = %peer.address, http = %http.address,
+            mqtt = mqtt.as_ref().map(|port| tracing::field::display(port.address)),
             sekiro = sekiro.as_ref().map(|port| tracing::field::display(port.address)),
             name = settings.name, "ports are bound"
         );
@@ -294,7 +297,7 @@ impl Node {
             delivery: Vec::new(),
             certificates,
             access,
-            ports: Some(ServicePorts { api, device, sekiro }),
+            ports: Some(ServicePorts { api, device, mqtt, sekiro }),
             progress,
             readiness,
             drain_control,
@@ -362,13 +365,16 @@ impl Node {
 
     async fn join_and_serve(&mut self) -> Result<std::convert::Infallible, ServeError> {
         self.cluster.join().await.map_err(|error| ServeError::Join(error.to_string()))?;
-        if let Some(ServicePorts { api, device, sekiro }) = self.ports.take() {
+        if let Some(ServicePorts { api, device, mqtt, sekiro }) = self.ports.take() {
             let options = listener_options::for_callers_and_devices(&self.settings, &self.certificates);
             let api = incoming(api.listen()?, "services", options.callers)?;
             let device = incoming(device.listen()?, "devices", options.devices)?;
             let listen =
                 |port: Port| Ok::<_, ServeError>(incoming(port.listen()?, "sekiro", options.sekiro)?);
             let sekiro = sekiro.map(listen).transpose()?;
+            let requires_tls = options.mqtt.tls.is_some();
+            let listen = |port: Port| Ok::<_, ServeError>(incoming(port.listen()?, "mqtt", options.mqtt)?);
+            let mqtt = mqtt.map(listen).transpose()?;
             let owners = IdentityLimiter::new(self.settings.connections.of_identity);
             let requests = RequestRateLimiter::new(self.settings.rates.caller_per_second);
             let recorder = CallRecorder::new(self.diagnosis.calls.clone(), self.cluster.view().clone());
@@ -403,6 +409,16 @@ impl Node {
                     stop: self.close_devices.clone(),
                 };
                 self.servers.push(tokio::spawn(critical_task(sekiro::serve(sekiro, services))));
+            }
+            if let Some(mqtt) = mqtt {
+                let services = Mqtt {
+                    router: self.router.clone(),
+                    admission: access.admission().clone(),
+                    settings: Arc::clone(&self.settings),
+                    requires_tls,
+                };
+                let serving = mqtt::serve(mqtt, services, self.close_devices.clone());
+                self.servers.push(tokio::spawn(critical_task(serving)));
             }
             self.servers.push(serve_devices(
                 device,

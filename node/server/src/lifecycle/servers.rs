@@ -16,7 +16,7 @@ use rollcall_proto::{
 };
 use rollcall_registry::{Registrar, Registry};
 use rollcall_router::{
-    Router,
+    Router, TransportKind,
     limits::{LINK_FRAME_BYTES, UNSENT_BYTES},
 };
 use rollcall_transport::{Incoming, critical_task};
@@ -209,8 +209,8 @@ pub(super) fn serve_devices(
     let (limits, message_bytes) =
         (&settings.connections, settings.calls.max_payload_bytes + MESSAGE_OVERHEAD_BYTES);
     let bridge = |heartbeat| DeviceBridge::new(router.clone(), limits.devices, heartbeat);
-    let (devices, admission) = (bridge(settings.websocket_heartbeat), access.admission().clone());
-    let request_timeout = limits.request_timeout;
+    let devices = bridge(settings.websocket_heartbeat).with_transport(TransportKind::WebSocket);
+    let (admission, request_timeout) = (access.admission().clone(), limits.request_timeout);
     let enrol = EnrolRoute { cluster: cluster.clone(), admission: admission.clone(), request_timeout };
     let routes = WebSocketDevices { devices, admission, message_bytes }.routes().merge(enrol.routes());
     let devices = bridge(settings.heartbeat_interval).with_relaxed_heartbeat(settings.relaxed_heartbeat);

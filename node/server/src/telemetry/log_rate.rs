@@ -11,7 +11,7 @@ use crate::{
 
 /// Limits the rate of a log, and counts the suppressed lines.
 #[derive(Debug)]
-pub(super) struct LogRate {
+pub(crate) struct LogRate {
     per_second: u32,
     began: Instant,
     rate: Rate,
@@ -20,13 +20,13 @@ pub(super) struct LogRate {
 
 impl LogRate {
     /// Allows `per_second` lines per second. 0 suppresses all lines.
-    pub(super) fn new(per_second: u32) -> Self {
+    pub(crate) fn new(per_second: u32) -> Self {
         Self { per_second, began: Instant::now(), rate: Rate::default(), suppressed: AtomicU64::new(0) }
     }
 
     /// Returns `None` if the next line must be suppressed, or else the number of lines suppressed
     /// since the previous one.
-    pub(super) fn next(&self) -> Option<u64> {
+    pub(crate) fn next(&self) -> Option<u64> {
         self.next_at(nanoseconds(self.began.elapsed()))
     }
 

@@ -65,6 +65,15 @@ declare_metrics! {
     Counter CERTIFICATE_RELOADS = "rollcall_certificate_reloads_total",
         listener in TLS_LISTENERS, result in RESULTS;
 
+    /// MQTT clients that are connected as devices
+    Gauge MQTT_CONNECTIONS = "rollcall_mqtt_connections";
+    /// MQTT connections that were refused before their device attached
+    Counter MQTT_REFUSED = "rollcall_mqtt_refused_total", why in MQTT_REFUSALS;
+    /// Connections of MQTT devices that ended
+    Counter MQTT_DISCONNECTS = "rollcall_mqtt_disconnects_total", why in MQTT_ENDS;
+    /// Replies without a call, invalid events and refused subscriptions of MQTT devices
+    Counter MQTT_IGNORED = "rollcall_mqtt_ignored_total", what in ["reply", "event", "subscription"];
+
     /// Device events delivered to subscribers on this node
     Counter EVENTS_SENT = "rollcall_events_sent_total";
     /// Device events dropped on this node because a queue was full
@@ -152,6 +161,30 @@ const RESULTS: [&str; 2] = ["done", "failed"];
 const TLS_LISTENERS: [&str; 3] = ["services", "pages", "peers"];
 const HTTP_STATUSES: [&str; 12] =
     ["200", "400", "401", "403", "404", "408", "409", "413", "424", "429", "500", "503"];
+const MQTT_REFUSALS: [&str; 11] = [
+    "protocol error",
+    "version",
+    "plaintext",
+    "client id",
+    "user name",
+    "will",
+    "credentials",
+    "not authorized",
+    "duplicate id",
+    "overloaded",
+    "unavailable",
+];
+const MQTT_ENDS: [&str; 9] = [
+    "left",
+    "lost",
+    "silent",
+    "protocol error",
+    "taken over",
+    "operator",
+    "not authorized",
+    "sent away",
+    "unavailable",
+];
 const REFUSALS: [&str; 16] = [
     "malformed",
     "no credentials",
@@ -175,6 +208,7 @@ const REFUSALS: [&str; 16] = [
 pub fn describe(node: &str, max_timeout: Duration) {
     CATALOG.iter().for_each(Metric::register);
     gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION"), "node" => node.to_owned()).set(1.0);
+    gauge!(MQTT_CONNECTIONS).increment(0.0);
     gauge!(MAX_TIMEOUT).set(max_timeout.as_secs_f64());
     counter!(POLICY_RULES, "group" => "_other", "rule" => "_other", "kind" => "").absolute(0);
 }

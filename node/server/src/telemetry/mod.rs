@@ -21,5 +21,6 @@ pub use cluster_gauges::{ClusterGauges, RegistryFigures};
 pub(crate) use ended_call::ANYONE;
 pub use ended_call::{Caller, EndedCall};
 pub use grpc_metrics::{GrpcMetricsLayer, Meter, MethodMetrics};
+pub(crate) use log_rate::LogRate;
 pub use process::{show as show_process, show_start as show_process_start};
 pub use recorder::{RecorderError, install as install_metrics, keep_up as keep_up_metrics};

@@ -2,7 +2,7 @@
 
 use std::{ops::ControlFlow, sync::Arc};
 
-use super::{Connection, incoming::IncomingFrame};
+use super::{Connection, incoming::IncomingFrame, transport::TransportEnd};
 
 /// The handle through which a transport passes received frames to the router.
 ///
@@ -27,6 +27,11 @@ impl DeviceConnection {
     /// `Detach` frame for each.
     pub fn closed_by_agent(&mut self) {
         self.connection.closed_by_agent();
+    }
+
+    /// Ends all sessions of the connection immediately, and records `end` as the reason.
+    pub fn closed_by_transport(&mut self, end: TransportEnd) {
+        self.connection.closed_by_transport(end);
     }
 
     /// Resolves when the node has closed the connection. The transport should then proceed as after

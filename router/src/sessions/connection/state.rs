@@ -34,7 +34,7 @@ use super::{
     liveness::Liveness,
     result_window::ResultWindow,
     slot::{DeliveryOptions, OpenSlot, Outbox, PayloadKey, frame},
-    transport::DeviceTransport,
+    transport::{DeviceTransport, TransportKind},
 };
 use crate::{
     context::RouterContext,
@@ -81,8 +81,7 @@ pub(crate) struct State {
     context: Arc<RouterContext>,
     /// Interval between pings.
     heartbeat: Duration,
-    /// See [`DeviceTransport::answers_pings`].
-    answers_pings: bool,
+    transport: TransportKind,
     socket: ConnectionBudget,
     phase: Phase,
     slots: SeededMap<u32, Slot>,
@@ -129,7 +128,7 @@ impl State {
         Self {
             context,
             heartbeat: transport.heartbeat,
-            answers_pings: transport.answers_pings,
+            transport: transport.kind,
             socket: transport.socket,
             phase: Phase::AwaitingHello,
             slots: SeededMap::default(),

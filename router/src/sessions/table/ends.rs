@@ -73,7 +73,11 @@ impl<R: Registrar> SessionTable<R> {
 fn or_credential_ended(session: &SessionStatus, reason: EndReason) -> EndReason {
     let is_consequence = matches!(
         reason,
-        EndReason::Left | EndReason::ConnectionLost | EndReason::Superseded | EndReason::Reconnected
+        EndReason::Left
+            | EndReason::SentAway
+            | EndReason::ConnectionLost
+            | EndReason::Superseded
+            | EndReason::Reconnected
     );
     session.credential_end().filter(|_| is_consequence).map_or(reason, EndReason::CredentialEnded)
 }
@@ -89,6 +93,7 @@ fn reason(session: &SessionStatus, code: CloseCode) -> EndReason {
         },
         CloseCode::Heartbeat => EndReason::Silent,
         CloseCode::TooSlow => EndReason::TooSlow,
+        CloseCode::GoingAway if session.has_left() => EndReason::SentAway,
         CloseCode::GoingAway => EndReason::NodeStopped,
         CloseCode::Superseded => EndReason::Superseded,
         CloseCode::Disconnected => EndReason::Operator,

@@ -38,7 +38,7 @@ use axum::{
 };
 use futures::StreamExt;
 use rollcall_registry::{Registry, RegistryView};
-use rollcall_router::Router;
+use rollcall_router::{Router, TransportKind};
 use rollcall_transport::{Connection, Incoming};
 use tokio::{
     io::AsyncWriteExt,
@@ -111,7 +111,8 @@ pub(crate) async fn serve(incoming: Incoming, sekiro: Sekiro) {
     // Sekiro clients close a connection after a minute of silence.
     let heartbeat = settings.websocket_heartbeat.min(SEKIRO_HEARTBEAT);
     let devices = Devices {
-        bridge: DeviceBridge::new(router.clone(), limits.devices, heartbeat).with_slow_pings(),
+        bridge: DeviceBridge::new(router.clone(), limits.devices, heartbeat)
+            .with_transport(TransportKind::Sekiro),
         admission: admission.clone(),
         view: view.clone(),
         capacity: settings.sekiro.capacity.clone(),

@@ -44,8 +44,12 @@ struct MovedSession {
 }
 
 impl State {
-    /// Frees `slot` and detaches its session, which the agent may resume later.
+    /// Frees `slot` and detaches its session, which the agent may resume later. Ends the session if
+    /// its transport cannot resume it.
     pub(crate) fn leave(&mut self, slot: u32, code: CloseCode, now: Instant, effects: &mut Effects) {
+        if !self.transport.has_resume_window() {
+            return self.close_slot(slot, EndCause::Lost, code, effects);
+        }
         let Some(Slot::Open(mut open)) = self.slots.remove(&slot) else { return };
         let until = now + self.context.config.resume_window_at(self.heartbeat);
         open.suspend(until, &mut self.outbox, effects, &mut self.receiving);

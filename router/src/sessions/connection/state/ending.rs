@@ -10,7 +10,7 @@ use super::{Phase, Slot, State, Supersession, frame};
 use crate::{
     limits,
     sessions::{
-        connection::{effects::Effects, host::Request},
+        connection::{effects::Effects, host::Request, transport::TransportEnd},
         failures::EndCause,
         live_device::LiveSession,
     },
@@ -87,6 +87,24 @@ impl State {
         self.open_devices().for_each(|open| open.live.status.leave());
         self.outbox.clear_calls();
         self.close_slots(EndCause::Lost, CloseCode::Unspecified, effects);
+    }
+
+    /// Ends all sessions because the transport is closing the connection.
+    pub(crate) fn closed_by_transport(&mut self, end: TransportEnd, effects: &mut Effects) {
+        let code = match end {
+            TransportEnd::Left => return self.closed_by_agent(effects),
+            TransportEnd::Lost => CloseCode::Unspecified,
+            TransportEnd::Silent => CloseCode::Heartbeat,
+            TransportEnd::ProtocolError => CloseCode::ProtocolError,
+            TransportEnd::SentAway => CloseCode::GoingAway,
+        };
+        if end == TransportEnd::SentAway && !self.context.is_draining() {
+            // Distinguishes a move from a shutdown in the device log.
+            self.open_devices().for_each(|open| open.live.status.leave());
+        }
+        self.phase = Phase::Ending;
+        self.outbox.clear_calls();
+        self.close_slots(EndCause::Lost, code, effects);
     }
 
     /// Detaches all sessions because the transport failed.

@@ -27,6 +27,7 @@ impl State {
         Some(SessionReport {
             epoch: live.epoch,
             remote_addr: open.live.connection.remote_addr.clone(),
+            transport: self.transport,
             state,
             connected_for: now.saturating_duration_since(open.live.since),
             silent_for: self.silence(now),

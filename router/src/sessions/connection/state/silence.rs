@@ -11,7 +11,7 @@ use crate::{
 impl State {
     /// Starts waiting for a sign of life, because a call was written or a result is incomplete.
     pub(super) fn expect_response(&mut self, now: Instant, effects: &mut Effects) {
-        if !self.answers_pings || self.context.config.silent_after.is_none() {
+        if !self.transport.answers_pings() || self.context.config.silent_after.is_none() {
             return;
         }
         self.liveness.expect_response(now, || self.socket.reads());

@@ -14,8 +14,10 @@ impl State {
         if self.is_ending() {
             return;
         }
+        let has_heartbeats = self.transport.has_heartbeats();
+        let may_time_out = has_heartbeats && sweep == Sweep::Strict;
         // On a slow link, pings wait behind large payloads.
-        if sweep == Sweep::Strict && self.silence(now) >= interval * 2 && !self.liveness.is_delivering(now) {
+        if may_time_out && self.silence(now) >= interval * 2 && !self.liveness.is_delivering(now) {
             return self.close_with(
                 CloseCode::Heartbeat,
                 "heartbeat timeout: no frame received for two heartbeat intervals".to_owned(),
@@ -25,12 +27,12 @@ impl State {
         }
         let stuck =
             self.stuck_since.is_some_and(|since| now.saturating_duration_since(since) >= interval * 2);
-        let stuck = stuck && sweep == Sweep::Strict;
+        let stuck = stuck && may_time_out;
         if stuck || self.outbox.queued_control() > limits::OUTBOX_CONTROL_FRAMES {
             let message = "the agent is not reading from its connection fast enough".to_owned();
             return self.close_with(CloseCode::TooSlow, message, now, effects);
         }
-        if now.saturating_duration_since(self.last_ping) >= interval {
+        if has_heartbeats && now.saturating_duration_since(self.last_ping) >= interval {
             self.probe(now);
         }
         self.tick_closed_slots(now, effects);
@@ -63,7 +65,7 @@ impl State {
     pub(crate) fn ping_at_shortest_interval(&mut self, now: Instant) {
         // Do not pile up pings for an agent that is not reading.
         let is_due = now.saturating_duration_since(self.last_ping) >= self.context.config.heartbeat_interval;
-        if is_due && self.outbox.queued_control() == 0 {
+        if is_due && self.transport.has_heartbeats() && self.outbox.queued_control() == 0 {
             self.probe(now);
         }
     }

@@ -224,6 +224,7 @@ impl Problems {
                 EndReason::Closed
                 | EndReason::Forbidden
                 | EndReason::Left
+                | EndReason::SentAway
                 | EndReason::Reconnected
                 | EndReason::Superseded
                 | EndReason::Operator

@@ -205,7 +205,8 @@ pub(super) fn session_status(session: SessionReport, node: &str, clock: SystemTi
         running: session.running,
         waiting: session.waiting,
         capacity: session.capacity,
-        heartbeat_interval: session.heartbeat.try_into().ok(),
+        heartbeat_interval: session.heartbeat.try_into().ok().filter(|_| !session.heartbeat.is_zero()),
+        transport: session.transport.name().to_owned(),
     }
 }
 
@@ -257,6 +258,7 @@ fn describe_reason(reason: EndReason) -> &'static str {
         EndReason::CredentialEnded(CredentialEnd::PermissionsChanged) => "the device's permissions changed",
         EndReason::Deleted => "an administrator deleted the device's record",
         EndReason::NodeStopped => "the node that held the session shut down",
+        EndReason::SentAway => "the node disconnected the device to move it to another node",
         EndReason::ProtocolError => "the agent violated the protocol",
         EndReason::TooSlow => "the agent did not read its connection fast enough",
     }

@@ -1,0 +1,273 @@
+//! The I/O loop of an MQTT device's connection. It drives a [`Session`] with the client's bytes, the
+//! router's frames and a timer.
+//!
+//! Most devices are idle, so a connection is one task without channels, and holds buffers only
+//! while data is in transit.
+
+use std::{
+    future::poll_fn,
+    io,
+    mem::{self, MaybeUninit},
+    ops::ControlFlow,
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use metrics::gauge;
+use rollcall_router::{IncomingFrame, TransportEnd};
+use rollcall_transport::Connection;
+use tokio::{
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf},
+    time::{Instant, Sleep, sleep, sleep_until, timeout},
+};
+
+use super::{
+    end::{DisconnectCause, End},
+    log::Client,
+    session::{Effects, Session},
+};
+use crate::{
+    devices::{DeviceFrames, DeviceReader},
+    limits::{MQTT_BATCH_BYTES, MQTT_CLOSE_TIMEOUT, MQTT_REFUSAL_DELAY},
+    telemetry::metric_names::MQTT_CONNECTIONS,
+};
+
+/// An authenticated connection.
+pub(super) struct Device {
+    socket: Connection,
+    session: Session,
+    reader: DeviceReader,
+    frames: DeviceFrames,
+    client: Client,
+    effects: Effects,
+    /// The number of bytes of `effects.output` that have been written.
+    written: usize,
+    /// The number of bytes of `effects.output` that respond to the client's packets.
+    acknowledgement_bytes: usize,
+    /// Whether the last write had to wait for the client.
+    is_blocked: bool,
+    timer: Option<Pin<Box<Sleep>>>,
+    /// Set once the device has attached.
+    counted: Option<CountedConnection>,
+}
+
+/// Counts a connection in [`MQTT_CONNECTIONS`] until it is dropped.
+struct CountedConnection(());
+
+impl CountedConnection {
+    fn new() -> Self {
+        gauge!(MQTT_CONNECTIONS).increment(1.0);
+        Self(())
+    }
+}
+
+impl Drop for CountedConnection {
+    fn drop(&mut self) {
+        gauge!(MQTT_CONNECTIONS).decrement(1.0);
+    }
+}
+
+impl Device {
+    pub(super) fn new(
+        socket: Connection,
+        mut session: Session,
+        (reader, frames): (DeviceReader, DeviceFrames),
+        client: Client,
+    ) -> Self {
+        let mut effects = Effects::default();
+        session.begin(&mut effects);
+        Self {
+            socket,
+            session,
+            reader,
+            frames,
+            client,
+            effects,
+            written: 0,
+            acknowledgement_bytes: 0,
+            is_blocked: false,
+            timer: None,
+            counted: None,
+        }
+    }
+
+    /// Serves the connection until it ends.
+    pub(super) async fn run(mut self: Box<Self>) {
+        let end = poll_fn(|cx| self.poll(cx)).await;
+        // Boxed, so that the state for closing does not enlarge the task.
+        Box::pin(self.finish(end)).await;
+    }
+
+    async fn finish(self: Box<Self>, end: End) {
+        let Self { socket, reader, frames, client, effects, written, counted, .. } = *self;
+        reader.close(match &end {
+            End::Refused(_) => TransportEnd::Left,
+            End::Disconnected(cause, _) => cause.transport_end(),
+        });
+        drop((frames, counted));
+        client.ended(&end);
+        close(socket, &effects.output[written..], &end).await;
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
+        // The loop is fair to other tasks, because socket operations use up the task's budget.
+        loop {
+            let now = Instant::now();
+            let has_read = self.read(now, cx);
+            self.apply_effects();
+            let has_frames = self.take_frames(now, cx);
+            let has_ticked = self.tick(now, cx);
+            self.apply_effects();
+            if let Some(end) = self.effects.end.take() {
+                return Poll::Ready(end);
+            }
+            let has_written = self.write(now, cx);
+            if !(has_read || has_frames || has_ticked || has_written) {
+                return Poll::Pending;
+            }
+        }
+    }
+
+    /// Passes the session's frames to the router, and logs the packets that it ignored.
+    fn apply_effects(&mut self) {
+        if !self.effects.frames.is_empty() {
+            self.reader.receive(mem::take(&mut self.effects.frames).into_iter().map(IncomingFrame::from));
+        }
+        for (what, reason) in mem::take(&mut self.effects.ignored) {
+            self.client.ignored(what, &reason);
+        }
+        if self.counted.is_none() && self.session.is_attached() {
+            self.counted = Some(CountedConnection::new());
+        }
+    }
+
+    /// Reads once. Returns whether that made progress, as do the following methods.
+    ///
+    /// Reading continues while a call is being written, because a blocking client may have to finish
+    /// sending a reply before it reads again.
+    fn read(&mut self, now: Instant, cx: &mut Context<'_>) -> bool {
+        if !self.session.is_attached() || self.acknowledgement_bytes >= MQTT_BATCH_BYTES {
+            return false;
+        }
+        let output_before = self.effects.output.len();
+        let read =
+            poll_read(&mut self.socket, cx, |bytes| self.session.receive(bytes, now, &mut self.effects));
+        self.acknowledgement_bytes += self.effects.output.len() - output_before;
+        if let Poll::Ready(Err(error)) = &read {
+            self.session.disconnect(DisconnectCause::Lost, error.to_string(), &mut self.effects);
+        }
+        read.is_ready()
+    }
+
+    /// Takes a batch of frames, unless the client is not keeping up. Calls then stay in the router,
+    /// where they can still expire without having been executed.
+    fn take_frames(&mut self, now: Instant, cx: &mut Context<'_>) -> bool {
+        let Self { session, effects, .. } = self;
+        if self.is_blocked || effects.end.is_some() {
+            return false;
+        }
+        let polled = self.frames.poll_frames(cx, |frame| {
+            session.frame(frame.into_message(), now, effects);
+            let is_full = effects.output.len() >= MQTT_BATCH_BYTES;
+            if is_full || effects.end.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+        match polled {
+            Poll::Pending => return false,
+            Poll::Ready(Some(Ok(()))) => {}
+            Poll::Ready(Some(Err(denied))) => {
+                session.disconnect(DisconnectCause::NotAuthorized, denied.to_string(), effects)
+            }
+            Poll::Ready(None) => session.frames_ended(effects),
+        }
+        true
+    }
+
+    /// Runs the session's timers if they are due. Every packet postpones the session's deadline, so
+    /// the timer is left to fire early rather than reset each time.
+    fn tick(&mut self, now: Instant, cx: &mut Context<'_>) -> bool {
+        let Some(deadline) = self.session.deadline(now) else { return false };
+        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline)));
+        if deadline < timer.deadline() {
+            timer.as_mut().reset(deadline);
+        }
+        if timer.as_mut().poll(cx).is_pending() {
+            return false;
+        }
+        self.timer = None;
+        self.session.tick(Instant::now(), &mut self.effects);
+        true
+    }
+
+    fn write(&mut self, now: Instant, cx: &mut Context<'_>) -> bool {
+        if self.effects.output.is_empty() {
+            return false;
+        }
+        // After an error, the output is discarded. Reading reports the loss of the connection, but
+        // only after the client's last packets, which may include a reply or DISCONNECT.
+        self.is_blocked = self.poll_write(now, cx).is_pending();
+        if !self.is_blocked {
+            self.effects.output = Vec::new();
+            self.written = 0;
+            self.acknowledgement_bytes = 0;
+        }
+        !self.is_blocked
+    }
+
+    fn poll_write(&mut self, now: Instant, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while self.written < self.effects.output.len() {
+            match ready!(Pin::new(&mut self.socket).poll_write(cx, &self.effects.output[self.written..])) {
+                Ok(0) => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                Ok(bytes) => self.written += bytes,
+                Err(error) => return Poll::Ready(Err(self.write_failed(error))),
+            }
+            if self.is_blocked {
+                self.session.output_progressed(now);
+            }
+        }
+        Pin::new(&mut self.socket).poll_flush(cx).map_err(|error| self.write_failed(error))
+    }
+
+    /// Ends the connection if the client has stopped reading, which only a write can detect.
+    fn write_failed(&mut self, error: io::Error) -> io::Error {
+        if error.kind() == io::ErrorKind::TimedOut {
+            let message = "the client has stopped reading".to_owned();
+            self.session.disconnect(DisconnectCause::Lost, message, &mut self.effects);
+        }
+        error
+    }
+}
+
+/// Reads once into a buffer on the stack, and passes the bytes to `consume`. The end of the stream is
+/// an error, because a client that leaves sends DISCONNECT first.
+pub(super) fn poll_read(
+    socket: &mut Connection,
+    cx: &mut Context<'_>,
+    consume: impl FnOnce(&[u8]),
+) -> Poll<io::Result<()>> {
+    let mut bytes = [MaybeUninit::uninit(); MQTT_BATCH_BYTES];
+    let mut buffer = ReadBuf::uninit(&mut bytes);
+    ready!(Pin::new(socket).poll_read(cx, &mut buffer))?;
+    if buffer.filled().is_empty() {
+        return Poll::Ready(Err(io::Error::new(
+            io::ErrorKind::UnexpectedEof,
+            "the client closed the connection",
+        )));
+    }
+    consume(buffer.filled());
+    Poll::Ready(Ok(()))
+}
+
+/// Writes the last bytes of a connection and closes it.
+pub(super) async fn close(mut socket: Connection, output: &[u8], end: &End) {
+    match end {
+        End::Disconnected(DisconnectCause::Lost, _) => return,
+        End::Refused(refusal) if !refusal.cause.is_temporary() => sleep(MQTT_REFUSAL_DELAY).await,
+        End::Refused(_) | End::Disconnected(..) => {}
+    }
+    // Ignore errors: the client may already be gone.
+    let _ = timeout(MQTT_CLOSE_TIMEOUT, async {
+        socket.write_all(output).await?;
+        socket.shutdown().await
+    })
+    .await;
+}

@@ -1,0 +1,230 @@
+//! Encodes the packets that a client receives, in its protocol version and within its size limit.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use mqtt_proto::{Pid, QosPid, TopicName, VarBytes, v3, v5};
+use rollcall_proto::{device::Call, duration};
+
+use super::{
+    end::{DisconnectCause, Refusal},
+    packet::Version,
+    topics::{CallId, Route, SubscribeError, is_mqtt_string},
+};
+
+/// The size of the largest packet that MQTT can express.
+const MAX_PACKET_BYTES: u32 = 268_435_455 + 5;
+/// Reason strings are truncated to this length, because they may quote a client's input.
+const REASON_CHARS: usize = 256;
+
+/// Appends the packets for one client to an output buffer.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Encoder {
+    version: Version,
+    max_packet_bytes: u32,
+}
+
+/// What CONNACK reports to an MQTT 5 client.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Acceptance {
+    /// The keep-alive interval, if it differs from the requested one.
+    pub(super) keep_alive: Option<Duration>,
+    /// Whether the client asked for a session that outlives the connection.
+    pub(super) denies_stored_session: bool,
+}
+
+/// Whether a PUBLISH was accepted. Only MQTT 5 can report that it was not.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum PublishResult {
+    Accepted,
+    InvalidTopic,
+    TooLarge,
+}
+
+impl Encoder {
+    /// Creates an encoder for a client that accepts packets of up to `max_packet_bytes`.
+    pub(super) fn new(version: Version, max_packet_bytes: Option<u32>) -> Self {
+        Self { version, max_packet_bytes: max_packet_bytes.unwrap_or(u32::MAX).min(MAX_PACKET_BYTES) }
+    }
+
+    pub(super) fn version(self) -> Version {
+        self.version
+    }
+
+    pub(super) fn max_packet_bytes(self) -> usize {
+        self.max_packet_bytes as usize
+    }
+
+    /// Writes a successful CONNACK. No session is ever present, so the client must subscribe.
+    pub(super) fn accept(self, acceptance: Acceptance, output: &mut Vec<u8>) {
+        let properties = v5::ConnackProperties {
+            session_expiry_interval: acceptance.denies_stored_session.then_some(0),
+            server_keep_alive: acceptance.keep_alive.and_then(|interval| interval.as_secs().try_into().ok()),
+            shared_subscription_available: Some(false),
+            ..v5::ConnackProperties::default()
+        };
+        self.write(
+            v3::Connack::new(false, v3::ConnectReturnCode::Accepted).into(),
+            v5::Connack { session_present: false, reason_code: v5::ConnectReasonCode::Success, properties }
+                .into(),
+            output,
+        );
+    }
+
+    /// Writes the CONNACK for `refusal`, if the protocol version has one.
+    pub(super) fn refuse(self, refusal: &Refusal, output: &mut Vec<u8>) {
+        match (self.version, refusal.cause.code_v3()) {
+            (Version::V3, None) => {}
+            (Version::V3, Some(code)) => {
+                append(v3::Packet::from(v3::Connack::new(false, code)).encode(), output)
+            }
+            (Version::V5, _) => self.write_with_reason(&refusal.message, output, |reason_string| {
+                let properties = v5::ConnackProperties { reason_string, ..v5::ConnackProperties::default() };
+                v5::Connack { session_present: false, reason_code: refusal.cause.code_v5(), properties }
+                    .into()
+            }),
+        }
+    }
+
+    /// Writes DISCONNECT, which a server sends only in MQTT 5.
+    pub(super) fn disconnect(self, cause: DisconnectCause, message: &str, output: &mut Vec<u8>) {
+        let (Version::V5, Some(reason_code)) = (self.version, cause.code_v5()) else { return };
+        self.write_with_reason(message, output, |reason_string| {
+            let properties =
+                v5::DisconnectProperties { reason_string, ..v5::DisconnectProperties::default() };
+            v5::Disconnect { reason_code, properties }.into()
+        });
+    }
+
+    /// Writes a call with QoS 0, so that it is never delivered again.
+    ///
+    /// # Errors
+    /// Writes nothing and returns the size of the packet if the client does not accept it.
+    pub(super) fn call(
+        self,
+        id: CallId,
+        route: Route,
+        call: &Call,
+        payload: Bytes,
+        output: &mut Vec<u8>,
+    ) -> Result<(), usize> {
+        let payload_bytes = payload.len();
+        let packet = match self.version {
+            Version::V3 => v3::Packet::from(v3::Publish::new(QosPid::Level0, route.topic, payload)).encode(),
+            Version::V5 => {
+                let properties =
+                    v5::PublishProperties { subscription_id: route.subscription_id, ..properties(id, call) };
+                let publish = v5::Publish::new(QosPid::Level0, route.topic, payload);
+                v5::Packet::from(v5::Publish { properties, ..publish }).encode()
+            }
+        };
+        match packet.as_ref().map(|packet| packet.as_ref().len()) {
+            Ok(bytes) if bytes > self.max_packet_bytes() => return Err(bytes),
+            Ok(_) => append(packet, output),
+            Err(_) => return Err(payload_bytes),
+        }
+        Ok(())
+    }
+
+    /// Writes PUBACK or PUBREC, as the QoS of a PUBLISH requires.
+    pub(super) fn acknowledge(self, qos: QosPid, result: PublishResult, output: &mut Vec<u8>) {
+        use v5::{PubackReasonCode as Ack, PubrecReasonCode as Rec};
+        let (ack, rec) = match result {
+            PublishResult::Accepted => (Ack::Success, Rec::Success),
+            PublishResult::InvalidTopic => (Ack::TopicNameInvalid, Rec::TopicNameInvalid),
+            PublishResult::TooLarge => (Ack::QuotaExceeded, Rec::QuotaExceeded),
+        };
+        match qos {
+            QosPid::Level0 => {}
+            QosPid::Level1(id) => self.write(v3::Packet::Puback(id), v5::Puback::new(id, ack).into(), output),
+            QosPid::Level2(id) => self.write(v3::Packet::Pubrec(id), v5::Pubrec::new(id, rec).into(), output),
+        }
+    }
+
+    /// Writes PUBCOMP.
+    pub(super) fn complete(self, id: Pid, output: &mut Vec<u8>) {
+        self.write(v3::Packet::Pubcomp(id), v5::Pubcomp::new_success(id).into(), output);
+    }
+
+    /// Writes SUBACK. Every subscription is granted QoS 0.
+    pub(super) fn subscribed(self, id: Pid, results: &[Result<(), SubscribeError>], output: &mut Vec<u8>) {
+        let code_v3 = |result: &Result<_, _>| match result {
+            Ok(()) => v3::SubscribeReturnCode::MaxLevel0,
+            Err(_) => v3::SubscribeReturnCode::Failure,
+        };
+        let code_v5 = |result: &Result<_, _>| match result {
+            Ok(()) => v5::SubscribeReasonCode::GrantedQoS0,
+            Err(SubscribeError::Shared) => v5::SubscribeReasonCode::SharedSubscriptionNotSupported,
+            Err(SubscribeError::TooMany) => v5::SubscribeReasonCode::QuotaExceeded,
+            Err(SubscribeError::TooLong | SubscribeError::MatchesNoCall) => {
+                v5::SubscribeReasonCode::TopicFilterInvalid
+            }
+        };
+        self.write(
+            v3::Suback::new(id, results.iter().map(code_v3).collect()).into(),
+            v5::Suback::new(id, results.iter().map(code_v5).collect()).into(),
+            output,
+        );
+    }
+
+    /// Writes UNSUBACK. `existed` has an entry for each filter.
+    pub(super) fn unsubscribed(self, id: Pid, existed: impl Iterator<Item = bool>, output: &mut Vec<u8>) {
+        use v5::UnsubscribeReasonCode::{NoSubscriptionExisted, Success};
+        let codes = existed.map(|existed| if existed { Success } else { NoSubscriptionExisted }).collect();
+        self.write(v3::Packet::Unsuback(id), v5::Unsuback::new(id, codes).into(), output);
+    }
+
+    /// Writes PINGRESP.
+    pub(super) fn pong(self, output: &mut Vec<u8>) {
+        self.write(v3::Packet::Pingresp, v5::Packet::Pingresp, output);
+    }
+
+    fn write(self, v3: v3::Packet, v5: v5::Packet, output: &mut Vec<u8>) {
+        append(if self.version == Version::V3 { v3.encode() } else { v5.encode() }, output);
+    }
+
+    /// Writes an MQTT 5 packet, with `reason` as its reason string unless it then exceeds the limit.
+    fn write_with_reason(
+        self,
+        reason: &str,
+        output: &mut Vec<u8>,
+        packet: impl Fn(Option<Arc<str>>) -> v5::Packet,
+    ) {
+        let reason: String = reason.chars().take(REASON_CHARS).collect();
+        let explained = packet(is_mqtt_string(&reason).then(|| reason.into()));
+        let fits = explained.encode_len().is_ok_and(|bytes| bytes <= self.max_packet_bytes());
+        append(if fits { explained.encode() } else { packet(None).encode() }, output);
+    }
+}
+
+/// Returns the request properties of a call. Strings that MQTT does not allow are omitted, because
+/// a client may disconnect when it receives one.
+fn properties(id: CallId, call: &Call) -> v5::PublishProperties {
+    let remaining = call.remaining.and_then(duration::from_proto);
+    let seconds = |time: Duration| u32::try_from(time.as_millis().div_ceil(1_000)).unwrap_or(u32::MAX).max(1);
+    let metadata = call.metadata.iter().filter(|(name, value)| is_mqtt_string(name) && is_mqtt_string(value));
+    let content_type =
+        Some(call.content_type.as_str()).filter(|text| !text.is_empty() && is_mqtt_string(text));
+    v5::PublishProperties {
+        message_expiry_interval: remaining.map(seconds),
+        response_topic: TopicName::try_from(id.reply_topic().as_str()).ok(),
+        correlation_data: Some(id.to_string().into()),
+        user_properties: metadata
+            .map(|(name, value)| v5::UserProperty {
+                name: name.as_str().into(),
+                value: value.as_str().into(),
+            })
+            .collect(),
+        content_type: content_type.map(Arc::from),
+        ..v5::PublishProperties::default()
+    }
+}
+
+/// Appends an encoded packet. Encoding fails only above 256 MiB, which only a call can reach.
+fn append(packet: Result<VarBytes, mqtt_proto::Error>, output: &mut Vec<u8>) {
+    match packet {
+        Ok(VarBytes::Dynamic(bytes)) if output.is_empty() => *output = bytes,
+        Ok(bytes) => output.extend_from_slice(bytes.as_ref()),
+        Err(_) => {}
+    }
+}

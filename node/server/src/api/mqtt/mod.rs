@@ -1,0 +1,171 @@
+//! The MQTT listener (`mqtt_addr`), on which any MQTT 3.1.1 or 5 client is a device. See
+//! `docs/devices/mqtt.md`.
+//!
+//! This is not a broker. A connection is one device, it receives only its own calls, and nothing
+//! outlives it. The listener acts as the device's agent towards [`crate::devices`]:
+//!
+//! | MQTT | device protocol |
+//! |---|---|
+//! | CONNECT, CONNACK | `Attach`, and `Attached` or `AttachRefused` |
+//! | PUBLISH to `call/ID/ACTION` | `Call` |
+//! | PUBLISH to `reply/ID`, `error/ID` or `busy/ID` | `Result` or `Refused` |
+//! | any other PUBLISH, and the will | `Event` |
+//! | DISCONNECT from the server | `GoAway`, `Closed` or `Superseded` |
+//!
+//! This module authenticates a connection. `session` is the sans-I/O state machine that serves it
+//! from then on, and `connection` is its I/O loop. `decode` and `encode` hide the differences
+//! between the protocol versions.
+
+mod connection;
+mod decode;
+mod encode;
+mod end;
+pub mod fuzz;
+mod log;
+mod packet;
+mod registration;
+mod session;
+mod topics;
+
+use std::{convert::Infallible, future::poll_fn, sync::Arc, time::Duration};
+
+use rollcall_registry::Registry;
+use rollcall_router::Router;
+use rollcall_transport::{Connection, Incoming, Peer};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, timeout},
+};
+use tokio_util::sync::CancellationToken;
+
+use self::{
+    connection::{Device, close, poll_read},
+    decode::Decoder,
+    encode::Encoder,
+    end::{End, Refusal, RefusalCause},
+    log::Client,
+    packet::{Connect, Version},
+    registration::Registration,
+    session::{Options, Session},
+};
+use crate::{
+    access::{Admission, SessionCredential},
+    config::Settings,
+    devices::DeviceBridge,
+    limits::LAST_OPENED,
+};
+
+/// The dependencies of the listener.
+pub(crate) struct Mqtt {
+    pub(crate) router: Router<Registry>,
+    pub(crate) admission: Admission,
+    pub(crate) settings: Arc<Settings>,
+    /// Whether plaintext connections must be refused.
+    pub(crate) requires_tls: bool,
+}
+
+/// Serves the listener until `stop` is cancelled, and then until all of its connections have ended.
+pub(crate) async fn serve(mut incoming: Incoming, mqtt: Mqtt, stop: CancellationToken) {
+    let mqtt = Arc::new(mqtt);
+    // Every connection holds a clone of the sender, so the channel closes with the last of them.
+    let (open, mut closed) = mpsc::channel(1);
+    stop.run_until_cancelled(accept(&mut incoming, &mqtt, &open)).await;
+    incoming.close();
+    // Clients that are still in their TLS handshake get a CONNACK rather than a reset.
+    let _ = timeout(LAST_OPENED, accept(&mut incoming, &mqtt, &open)).await;
+    drop((incoming, open));
+    closed.recv().await;
+}
+
+async fn accept(incoming: &mut Incoming, mqtt: &Arc<Mqtt>, open: &mpsc::Sender<Infallible>) {
+    while let Some(socket) = incoming.next_connection().await {
+        tokio::spawn(Arc::clone(mqtt).handshake(socket.holding(open.clone())));
+    }
+}
+
+impl Mqtt {
+    /// Reads and checks CONNECT, and either refuses the client or starts its session.
+    async fn handshake(self: Arc<Self>, mut socket: Connection) {
+        let mut client = Client::at(socket.peer().address);
+        let mut decoder = Decoder::default();
+        let Some(connect) = read_connect(&mut socket, &mut decoder).await else { return };
+        let connect = match connect {
+            Ok(connect) => connect,
+            Err(refusal) => {
+                let encoder = decoder.version().map(|version| Encoder::new(version, None));
+                return refuse(socket, &client, encoder, refusal).await;
+            }
+        };
+        client.set_id(&connect.client_id);
+        let (registration, credential) = match self.admit(socket.peer(), &connect).await {
+            Ok(admitted) => admitted,
+            Err(refusal) => {
+                let encoder = Encoder::new(connect.version, connect.max_packet_bytes);
+                return refuse(socket, &client, Some(encoder), refusal).await;
+            }
+        };
+        let keep_alive = self.keep_alive(&connect);
+        let bridge = DeviceBridge::new(self.router.clone(), 1, keep_alive);
+        let node =
+            bridge.with_transport(connect.version.transport()).connect(Some(socket.peer()), credential);
+        let options = Options {
+            keep_alive,
+            max_payload_bytes: self.settings.calls.max_payload_bytes,
+            instance: rand::random::<u64>().max(1),
+        };
+        let session = Session::new(connect, registration, decoder, options, Instant::now());
+        // Spawn a new task, so that the handshake's state does not stay allocated for the life of
+        // the connection.
+        tokio::spawn(Box::new(Device::new(socket, session, node, client)).run());
+    }
+
+    async fn admit(
+        &self,
+        peer: &Peer,
+        connect: &Connect,
+    ) -> Result<(Registration, Option<SessionCredential>), Refusal> {
+        if self.requires_tls && !peer.is_encrypted {
+            return Err(RefusalCause::Plaintext.because("this listener requires TLS"));
+        }
+        let registration = Registration::of(connect)?;
+        let token = connect.password.as_deref().filter(|password| !password.is_empty());
+        let admitted = self.admission.admit_device(peer, token).await?;
+        Ok((registration, admitted.credential))
+    }
+
+    /// Returns the keep-alive interval that applies to a client, or zero if none does. Only MQTT 5
+    /// lets a server change the interval. Older clients keep theirs, because common libraries
+    /// disable it by default.
+    fn keep_alive(&self, connect: &Connect) -> Duration {
+        let longest = Duration::from_secs(self.settings.max_heartbeat.as_secs().clamp(1, u16::MAX.into()));
+        match connect.version {
+            Version::V3 => connect.keep_alive,
+            Version::V5 if connect.keep_alive.is_zero() => longest,
+            Version::V5 => connect.keep_alive.min(longest),
+        }
+    }
+}
+
+/// Reads the first packet. Returns `None` if the connection closes or times out first.
+async fn read_connect(socket: &mut Connection, decoder: &mut Decoder) -> Option<Result<Connect, Refusal>> {
+    loop {
+        if let Err(error) = poll_fn(|cx| poll_read(socket, cx, |bytes| decoder.extend(bytes))).await {
+            tracing::debug!(%error, "failed to read the CONNECT packet of an MQTT client");
+            return None;
+        }
+        if let Some(connect) = decoder.connect().transpose() {
+            return Some(connect);
+        }
+    }
+}
+
+/// Reports `refusal` and closes the connection. `encoder` is `None` if the client does not use MQTT.
+async fn refuse(socket: Connection, client: &Client, encoder: Option<Encoder>, refusal: Refusal) {
+    let mut output = Vec::new();
+    if let Some(encoder) = encoder {
+        encoder.refuse(&refusal, &mut output);
+    }
+    let end = End::Refused(refusal);
+    client.ended(&end);
+    close(socket, &output, &end).await;
+}

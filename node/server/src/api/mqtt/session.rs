@@ -1,0 +1,440 @@
+//! A sans-I/O state machine that acts as the agent of one MQTT device.
+//!
+//! Its inputs are the client's bytes, the router's frames and timer expiries, each with the current
+//! time. Its outputs are collected in [`Effects`]. This module handles the life of the connection,
+//! `calls` delivers calls, and `publishes` turns the client's messages into results and events.
+//!
+//! # Liveness
+//! A server cannot ping an MQTT client. The session enforces the client's keep-alive interval
+//! itself, which also lets it publish the will before the router ends the session. The router sends
+//! a `Ping` only when it needs proof that the device is alive, such as after the node has regained
+//! its lease, and sends the device no calls until then. Any packet is such proof. An idle client
+//! might not send one for minutes, so it is disconnected instead, and reconnects.
+
+mod calls;
+mod publishes;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::BTreeSet, time::Duration};
+
+use mqtt_proto::{Pid, TopicFilter, v5::VarByteInt};
+use rollcall_proto::{
+    device::{
+        Attach, AttachRefused, AttachRequest, AttachResponse, CloseCode, Event, GoAway, Hello, Pong,
+        attach_request::Frame, attach_response::Frame as NodeFrame,
+    },
+    duration,
+};
+use rollcall_session::limits::{EVENT_BYTES, RETIRE_GRACE};
+use tokio::time::Instant;
+
+use self::calls::{Calls, HEALTH_ACTION};
+use super::{
+    decode::Decoder,
+    encode::{Acceptance, Encoder},
+    end::{DisconnectCause, End, Refusal, RefusalCause},
+    packet::{Connect, Packet},
+    registration::Registration,
+    topics::Subscriptions,
+};
+use crate::{
+    access::AccessDenied,
+    limits::{MQTT_ATTACH_RETRIES, MQTT_KEEP_ALIVE_SLACK, MQTT_PROBE_TIMEOUT, MQTT_SUBSCRIBE_WAIT},
+};
+
+/// The slot of the device on its connection.
+const SLOT: u32 = 1;
+
+/// The parameters of a session that do not come from CONNECT.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Options {
+    /// The keep-alive interval to enforce, or zero for none.
+    pub(super) keep_alive: Duration,
+    pub(super) max_payload_bytes: usize,
+    /// A random, non-zero number. Each connection is a new agent instance, and resumes nothing.
+    pub(super) instance: u64,
+}
+
+/// The outputs of a [`Session`].
+#[derive(Debug, Default)]
+pub(super) struct Effects {
+    /// Frames to pass to the router.
+    pub(super) frames: Vec<AttachRequest>,
+    /// Bytes to send to the client.
+    pub(super) output: Vec<u8>,
+    /// Packets that had no effect, with the reasons to log.
+    pub(super) ignored: Vec<(Ignored, String)>,
+    /// Set when the connection must be closed, after the other effects.
+    pub(super) end: Option<End>,
+}
+
+/// The kinds of packet that can be ignored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ignored {
+    Reply,
+    Event,
+    Subscription,
+}
+
+impl Ignored {
+    /// Returns the value of the `what` metric label.
+    pub(super) fn label(self) -> &'static str {
+        match self {
+            Self::Reply => "reply",
+            Self::Event => "event",
+            Self::Subscription => "subscription",
+        }
+    }
+}
+
+impl Effects {
+    fn send(&mut self, frame: Frame) {
+        let slot = if matches!(frame, Frame::Hello(_) | Frame::Pong(_)) { 0 } else { SLOT };
+        self.frames.push(AttachRequest { slot, frame: Some(frame) });
+    }
+}
+
+enum Phase {
+    /// CONNACK has not been sent. Packets that the client has sent ahead stay in the decoder.
+    Attaching(Box<Attaching>),
+    Attached,
+    Ended,
+}
+
+struct Attaching {
+    attach: Attach,
+    acceptance: Acceptance,
+    /// When to repeat an attach that the node's rate limit refused.
+    retry_at: Option<Instant>,
+}
+
+/// A `GoAway` that is being carried out.
+struct Departure {
+    /// When the device stops receiving calls. It is disconnected once its calls have ended.
+    at: Instant,
+    cause: DisconnectCause,
+    message: String,
+}
+
+/// The state of one MQTT device's connection.
+pub(super) struct Session {
+    phase: Phase,
+    decoder: Decoder,
+    encoder: Encoder,
+    options: Options,
+    /// The time of CONNECT while attaching, and of CONNACK afterwards.
+    since: Instant,
+    last_heard: Instant,
+    /// When the router asked for a sign of life, if none has arrived since.
+    probed_at: Option<Instant>,
+    departure: Option<Box<Departure>>,
+    will: Option<Box<Event>>,
+    subscriptions: Subscriptions,
+    /// Whether the device lists the health action explicitly.
+    has_health_action: bool,
+    /// The number of calls that were given an ID.
+    numbered_calls: u64,
+    /// `None` while there are no calls, to keep idle connections small.
+    calls: Option<Box<Calls>>,
+    /// The identifiers of QoS 2 messages that await their PUBREL.
+    unreleased: BTreeSet<u16>,
+}
+
+impl Session {
+    /// Creates the session of an authenticated client. `decoder` has decoded `connect`.
+    pub(super) fn new(
+        connect: Connect,
+        registration: Registration,
+        decoder: Decoder,
+        options: Options,
+        now: Instant,
+    ) -> Self {
+        let Registration { namespace, profile, max_packet_bytes } = registration;
+        let max_packet_bytes = max_packet_bytes.into_iter().chain(connect.max_packet_bytes).min();
+        let has_health_action = profile.actions.iter().any(|action| action == HEALTH_ACTION);
+        let attach = Attach {
+            namespace,
+            device_id: connect.client_id.to_string(),
+            instance: options.instance,
+            profile: Some(profile),
+            ..Attach::default()
+        };
+        let acceptance = Acceptance {
+            keep_alive: Some(options.keep_alive).filter(|interval| *interval != connect.keep_alive),
+            denies_stored_session: connect.wants_stored_session,
+        };
+        Self {
+            phase: Phase::Attaching(Box::new(Attaching { attach, acceptance, retry_at: None })),
+            decoder,
+            encoder: Encoder::new(connect.version, max_packet_bytes),
+            options,
+            since: now,
+            last_heard: now,
+            probed_at: None,
+            departure: None,
+            will: connect.will.map(Box::new),
+            subscriptions: Subscriptions::default(),
+            has_health_action,
+            numbered_calls: 0,
+            calls: None,
+            unreleased: BTreeSet::new(),
+        }
+    }
+
+    /// Sends the initial `Hello` and `Attach` frames.
+    pub(super) fn begin(&mut self, effects: &mut Effects) {
+        let hello = Hello { protocol_min: 1, protocol_max: 1, agent: "mqtt".to_owned(), ..Hello::default() };
+        effects.send(Frame::Hello(hello));
+        self.attach(effects);
+    }
+
+    /// Returns whether the device is attached. The client's bytes must be read only while it is.
+    pub(super) fn is_attached(&self) -> bool {
+        matches!(self.phase, Phase::Attached)
+    }
+
+    /// Handles bytes from the client. Part of a packet also counts as a sign of life.
+    pub(super) fn receive(&mut self, bytes: &[u8], now: Instant, effects: &mut Effects) {
+        self.decoder.extend(bytes);
+        self.last_heard = now;
+        let frames_before = effects.frames.len();
+        while self.is_attached() {
+            // Only a reply may be larger than an event.
+            let reply_bytes = if self.calls.is_some() { self.options.max_payload_bytes } else { 0 };
+            match self.decoder.next(reply_bytes.max(EVENT_BYTES)) {
+                Ok(Some(packet)) => self.packet(packet, now, effects),
+                Ok(None) => break,
+                Err(error) => self.disconnect((&error).into(), error.to_string(), effects),
+            }
+        }
+        if self.probed_at.take().is_some() || effects.frames.len() == frames_before {
+            effects.send(Frame::Pong(Pong { number: 0 }));
+        }
+        self.depart_if_due(now, effects);
+    }
+
+    /// Records that the client has read bytes for which the connection was waiting. A client that is
+    /// downloading a large call may be unable to send anything.
+    pub(super) fn output_progressed(&mut self, now: Instant) {
+        self.last_heard = now;
+    }
+
+    fn packet(&mut self, packet: Packet, now: Instant, effects: &mut Effects) {
+        match packet {
+            Packet::Publish(publish) => self.published(publish, effects),
+            Packet::Release(id) => self.released(id, effects),
+            Packet::Subscribe(id, filters, subscription_id) => {
+                self.subscribe(id, &filters, subscription_id, effects);
+                self.deliver_waiting(now, effects);
+            }
+            Packet::Unsubscribe(id, filters) => {
+                let existed = filters.iter().map(|filter| self.subscriptions.remove(filter));
+                self.encoder.unsubscribed(id, existed, &mut effects.output);
+            }
+            Packet::Ping => self.encoder.pong(&mut effects.output),
+            Packet::Disconnect | Packet::DisconnectWithWill => {
+                self.will.take_if(|_| packet == Packet::Disconnect);
+                self.disconnect(DisconnectCause::Left, "the client sent DISCONNECT".to_owned(), effects);
+            }
+        }
+    }
+
+    fn subscribe(
+        &mut self,
+        id: Pid,
+        filters: &[TopicFilter],
+        subscription_id: Option<VarByteInt>,
+        effects: &mut Effects,
+    ) {
+        let version = self.encoder.version();
+        let results: Vec<_> =
+            filters.iter().map(|filter| self.subscriptions.add(version, filter, subscription_id)).collect();
+        if let Some((filter, error)) =
+            filters.iter().zip(&results).find_map(|(filter, result)| Some((filter, result.err()?)))
+        {
+            effects
+                .ignored
+                .push((Ignored::Subscription, format!("refused the subscription `{filter}`: {error}")));
+        }
+        self.encoder.subscribed(id, &results, &mut effects.output);
+    }
+
+    /// Handles a frame from the router.
+    pub(super) fn frame(&mut self, response: AttachResponse, now: Instant, effects: &mut Effects) {
+        let Some(frame) = response.frame.filter(|_| !matches!(self.phase, Phase::Ended)) else { return };
+        match frame {
+            NodeFrame::Call(call) => self.called(call, now, effects),
+            NodeFrame::Chunk(chunk) => self.continued(chunk, now, effects),
+            NodeFrame::Cancel(cancel) => self.cancelled(cancel.tag, now, effects),
+            NodeFrame::Ping(_) => self.probed_at = self.probed_at.or(Some(now)),
+            NodeFrame::Attached(_) => self.attached(now, effects),
+            NodeFrame::AttachRefused(refused) => self.attach_refused(refused, now, effects),
+            NodeFrame::Closed(closed) => self.disconnect(closed.code().into(), closed.message, effects),
+            NodeFrame::Superseded(_) => {
+                let message = "another connection with the same client ID took over".to_owned();
+                self.disconnect(DisconnectCause::TakenOver, message, effects);
+            }
+            NodeFrame::GoAway(go_away) => self.sent_away(go_away, now, effects),
+            // Results are never chunked, tokens cannot be renewed, and the profile never changes.
+            NodeFrame::Welcome(_)
+            | NodeFrame::Credit(_)
+            | NodeFrame::Window(_)
+            | NodeFrame::Reauth(_)
+            | NodeFrame::Updated(_) => {}
+        }
+        self.depart_if_due(now, effects);
+    }
+
+    /// Handles the end of the router's frames.
+    pub(super) fn frames_ended(&mut self, effects: &mut Effects) {
+        match self.departure.take() {
+            Some(departure) => self.disconnect(departure.cause, departure.message, effects),
+            None => self.disconnect(
+                DisconnectCause::Unavailable,
+                "the node closed the connection".to_owned(),
+                effects,
+            ),
+        }
+    }
+
+    /// Returns when [`Self::tick`] must be called next. The time may be in the past.
+    pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
+        match &self.phase {
+            Phase::Attaching(attaching) => attaching.retry_at,
+            Phase::Ended => None,
+            Phase::Attached => {
+                let departure = self.departure.as_ref().map(|departure| {
+                    match departure.at > now || !self.has_awaited_calls() {
+                        true => departure.at,
+                        false => departure.at + RETIRE_GRACE,
+                    }
+                });
+                [self.keep_alive_deadline(), self.probe_deadline(), self.calls_deadline(), departure]
+                    .into_iter()
+                    .flatten()
+                    .min()
+            }
+        }
+    }
+
+    /// Runs the timers.
+    pub(super) fn tick(&mut self, now: Instant, effects: &mut Effects) {
+        if let Phase::Attaching(attaching) = &mut self.phase {
+            if attaching.retry_at.take_if(|at| *at <= now).is_some() {
+                self.attach(effects);
+            }
+            return;
+        }
+        self.expire_calls(now, effects);
+        self.depart_if_due(now, effects);
+        if let Some(deadline) = self.keep_alive_deadline().filter(|deadline| *deadline <= now) {
+            if now - deadline > MQTT_KEEP_ALIVE_SLACK {
+                // The process was paused, and may not have read the client's packets yet.
+                self.last_heard += now - deadline + MQTT_KEEP_ALIVE_SLACK;
+                return;
+            }
+            let seconds = self.options.keep_alive.as_secs();
+            let message = format!("the client exceeded its keep-alive interval of {seconds} s");
+            self.disconnect(DisconnectCause::Silent, message, effects);
+        } else if self.probe_deadline().is_some_and(|deadline| deadline <= now) {
+            let message = "the node must confirm that this idle device is still alive: reconnect";
+            self.disconnect(DisconnectCause::Silent, message.to_owned(), effects);
+        }
+    }
+
+    /// Ends the connection, unless it has already ended.
+    pub(super) fn disconnect(&mut self, cause: DisconnectCause, message: String, effects: &mut Effects) {
+        match self.phase {
+            Phase::Ended => return,
+            Phase::Attaching(_) if cause == DisconnectCause::NotAuthorized => {
+                return self.refuse(RefusalCause::NotAuthorized.because(message), effects);
+            }
+            Phase::Attaching(_) => return self.refuse(RefusalCause::Unavailable.because(message), effects),
+            Phase::Attached => self.phase = Phase::Ended,
+        }
+        self.refuse_undelivered(effects);
+        if let Some(will) = self.will.take().filter(|_| cause.publishes_will()) {
+            effects.send(Frame::Event(*will));
+        }
+        self.encoder.disconnect(cause, &message, &mut effects.output);
+        effects.end = Some(End::Disconnected(cause, message));
+    }
+
+    fn attach(&mut self, effects: &mut Effects) {
+        if let Phase::Attaching(attaching) = &mut self.phase {
+            attaching.attach.attach_number += 1;
+            effects.send(Frame::Attach(attaching.attach.clone()));
+        }
+    }
+
+    /// Handles `Attached`. The router repeats it if the session gets a new epoch.
+    fn attached(&mut self, now: Instant, effects: &mut Effects) {
+        let Phase::Attaching(attaching) = &self.phase else { return };
+        self.encoder.accept(attaching.acceptance, &mut effects.output);
+        self.phase = Phase::Attached;
+        self.since = now;
+        self.receive(&[], now, effects);
+    }
+
+    fn attach_refused(&mut self, refused: AttachRefused, now: Instant, effects: &mut Effects) {
+        // A retry on this connection is cheaper than a reconnect, and sooner than most clients'.
+        let delay = refused.retry_after.and_then(duration::from_proto);
+        let retry_at = delay.map(|delay| now + delay).filter(|at| *at <= self.since + MQTT_ATTACH_RETRIES);
+        match &mut self.phase {
+            Phase::Attaching(attaching) if refused.code() == CloseCode::Overloaded && retry_at.is_some() => {
+                attaching.retry_at = retry_at;
+            }
+            _ => self.refuse(refused.into(), effects),
+        }
+    }
+
+    fn refuse(&mut self, refusal: Refusal, effects: &mut Effects) {
+        self.phase = Phase::Ended;
+        self.encoder.refuse(&refusal, &mut effects.output);
+        effects.end = Some(End::Refused(refusal));
+    }
+
+    fn sent_away(&mut self, go_away: GoAway, now: Instant, effects: &mut Effects) {
+        if go_away.code() != CloseCode::GoingAway {
+            return self.disconnect(go_away.code().into(), go_away.message, effects);
+        }
+        let at = now + go_away.reconnect_after.and_then(duration::from_proto).unwrap_or_default();
+        // Access control uses the same code, because an agent reconnects in both cases.
+        let has_credential_ended = go_away.message == AccessDenied::DeviceCredentialEnded.to_string();
+        let cause =
+            if has_credential_ended { DisconnectCause::NotAuthorized } else { DisconnectCause::SentAway };
+        if self.departure.as_ref().is_none_or(|departure| at < departure.at) {
+            self.departure = Some(Box::new(Departure { at, cause, message: go_away.message }));
+        }
+    }
+
+    fn is_departing(&self, now: Instant) -> bool {
+        self.departure.as_ref().is_some_and(|departure| departure.at <= now)
+    }
+
+    /// Disconnects a departing device once no caller is waiting for it.
+    fn depart_if_due(&mut self, now: Instant, effects: &mut Effects) {
+        let grace = if self.has_awaited_calls() { RETIRE_GRACE } else { Duration::ZERO };
+        if let Some(departure) = self.departure.take_if(|departure| departure.at + grace <= now) {
+            self.disconnect(departure.cause, departure.message, effects);
+        }
+    }
+
+    /// Returns when the client will have been silent for one and a half keep-alive intervals.
+    fn keep_alive_deadline(&self) -> Option<Instant> {
+        let interval = self.options.keep_alive;
+        (!interval.is_zero()).then(|| self.last_heard + interval + MQTT_KEEP_ALIVE_SLACK.max(interval / 2))
+    }
+
+    /// Returns when to give up waiting for a sign of life. A device that is running a call gets more
+    /// time, because its reply would be lost.
+    fn probe_deadline(&self) -> Option<Instant> {
+        self.probed_at.filter(|_| !self.has_awaited_calls()).map(|at| at + MQTT_PROBE_TIMEOUT)
+    }
+
+    /// Returns the time until which calls wait for a matching subscription.
+    fn subscribe_deadline(&self) -> Instant {
+        self.since + MQTT_SUBSCRIBE_WAIT
+    }
+}

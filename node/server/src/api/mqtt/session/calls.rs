@@ -1,0 +1,237 @@
+//! Delivers the router's calls to the device, and tracks them until they end.
+//!
+//! A call is *undelivered* while its payload is arriving in chunks or it waits for a subscription,
+//! and is then certainly not executed. It is *running* once it has been published. The router keeps
+//! the number of both within the device's capacity.
+
+use std::collections::{BTreeSet, HashMap};
+
+use bytes::Bytes;
+use rollcall_proto::device::{Call, Cancelled, Chunk, Refused, RefusedReason, attach_request::Frame};
+use rollcall_session::{Assembled, Assembly};
+use tokio::time::Instant;
+
+use super::{Effects, Session};
+use crate::{
+    api::mqtt::topics::{CallId, fits_in_topic},
+    limits::MQTT_CANCELLED_CALL_TIMEOUT,
+};
+
+/// The action with which the router checks that a device's handlers are running.
+pub(super) const HEALTH_ACTION: &str = "rollcall.health";
+
+/// The calls of one device.
+#[derive(Default)]
+pub(super) struct Calls {
+    /// Calls whose payloads are arriving in chunks, by tag.
+    arriving: HashMap<u64, (Box<Call>, Assembly)>,
+    /// Complete calls that wait for a subscription, in order of arrival.
+    waiting: Vec<(CallId, Box<Call>)>,
+    running: HashMap<CallId, RunningCall>,
+    /// The IDs of `running`, by tag.
+    ids: HashMap<u64, CallId>,
+    /// The cancelled calls among `running`, by the time at which they stop occupying the device.
+    cancelled: BTreeSet<(Instant, CallId)>,
+}
+
+/// A call that the device has received.
+pub(super) struct RunningCall {
+    pub(super) tag: u64,
+    /// The call's time in [`Calls::cancelled`], if no caller is waiting for it.
+    pub(super) abandoned_at: Option<Instant>,
+}
+
+impl Calls {
+    fn is_empty(&self) -> bool {
+        self.arriving.is_empty() && self.waiting.is_empty() && self.running.is_empty()
+    }
+
+    fn remove_running(&mut self, id: CallId) -> Option<RunningCall> {
+        let call = self.running.remove(&id)?;
+        self.ids.remove(&call.tag);
+        if let Some(at) = call.abandoned_at {
+            self.cancelled.remove(&(at, id));
+        }
+        Some(call)
+    }
+}
+
+impl Effects {
+    /// Reports that a call was not executed.
+    pub(super) fn refuse(&mut self, tag: u64, reason: RefusedReason, message: impl Into<String>) {
+        self.send(Frame::Refused(Refused { tag, reason: reason.into(), message: message.into() }));
+    }
+
+    /// Reports that a cancelled call does not occupy the device any more.
+    pub(super) fn confirm_cancel(&mut self, tag: u64, executed: bool) {
+        self.send(Frame::Cancelled(Cancelled { tag, executed, token: Bytes::new() }));
+    }
+}
+
+/// Returns whether `call` is the router's health probe. Callers' calls always have a token.
+fn is_health_probe(call: &Call) -> bool {
+    call.action == HEALTH_ACTION && call.token.is_empty()
+}
+
+impl Session {
+    /// Handles a `Call` frame. The rest of a large payload follows in chunks.
+    pub(super) fn called(&mut self, mut call: Box<Call>, now: Instant, effects: &mut Effects) {
+        if self.is_departing(now) {
+            return effects.refuse(call.tag, RefusedReason::Stopping, "the device is moving to another node");
+        }
+        // Most firmware ignores unknown actions, and would be ejected for ignoring the probe.
+        if is_health_probe(&call) && !self.has_health_action {
+            return effects.refuse(call.tag, RefusedReason::ActionUnknown, "");
+        }
+        if !fits_in_topic(&call.action) {
+            let message = "the action contains a character that is not allowed in an MQTT topic";
+            return effects.refuse(call.tag, RefusedReason::ActionUnknown, message);
+        }
+        if call.payload_bytes > self.encoder.max_packet_bytes() as u64 {
+            return self.refuse_too_large(call.tag, call.payload_bytes, effects);
+        }
+        if call.payload_bytes > call.payload.len() as u64 {
+            let assembly = Assembly::new(std::mem::take(&mut call.payload), call.payload_bytes);
+            self.calls.get_or_insert_default().arriving.insert(call.tag, (call, assembly));
+        } else {
+            let id = self.id_of(&call);
+            self.deliver(id, call, now, effects);
+        }
+    }
+
+    /// Handles a payload chunk of a large call.
+    pub(super) fn continued(&mut self, chunk: Chunk, now: Instant, effects: &mut Effects) {
+        let Some(calls) = &mut self.calls else { return };
+        let Some((_, assembly)) = calls.arriving.get_mut(&chunk.tag) else { return };
+        // The chunks come from this process, so they add up.
+        if assembly.push(chunk.data, chunk.last) == Assembled::Whole
+            && let Some((mut call, assembly)) = calls.arriving.remove(&chunk.tag)
+        {
+            call.payload = assembly.into_payload().into_bytes();
+            let id = self.id_of(&call);
+            self.deliver(id, call, now, effects);
+            self.release_if_idle();
+        }
+    }
+
+    fn id_of(&mut self, call: &Call) -> CallId {
+        if call.idempotent {
+            return CallId::of_idempotent(&call.request_id, &call.action, &call.payload);
+        }
+        // Probes are never cancelled. They share one ID, so that unanswered ones do not accumulate.
+        if is_health_probe(call) {
+            return CallId::new(self.options.instance);
+        }
+        self.numbered_calls += 1;
+        CallId::new(self.options.instance.wrapping_add(self.numbered_calls))
+    }
+
+    /// Publishes a complete call, lets it wait for a subscription, or refuses it.
+    fn deliver(&mut self, id: CallId, mut call: Box<Call>, now: Instant, effects: &mut Effects) {
+        let Some(route) = self.subscriptions.route(self.encoder.version(), id, &call.action) else {
+            if now < self.subscribe_deadline() {
+                return self.calls.get_or_insert_default().waiting.push((id, call));
+            }
+            let message =
+                format!("the MQTT device has no subscription that matches `call/ID/{}`", call.action);
+            return effects.refuse(call.tag, RefusedReason::ActionUnknown, message);
+        };
+        let earlier = self.calls.as_mut().and_then(|calls| calls.remove_running(id));
+        if let Some(earlier) = earlier.filter(|_| !is_health_probe(&call)) {
+            // The device is still running an earlier attempt of this idempotent call. Its result
+            // goes to this attempt.
+            effects.confirm_cancel(earlier.tag, true);
+        } else {
+            let payload = std::mem::take(&mut call.payload);
+            if let Err(bytes) = self.encoder.call(id, route, &call, payload, &mut effects.output) {
+                return self.refuse_too_large(call.tag, bytes as u64, effects);
+            }
+        }
+        let calls = self.calls.get_or_insert_default();
+        calls.running.insert(id, RunningCall { tag: call.tag, abandoned_at: None });
+        calls.ids.insert(call.tag, id);
+    }
+
+    fn refuse_too_large(&self, tag: u64, bytes: u64, effects: &mut Effects) {
+        let limit = self.encoder.max_packet_bytes();
+        let message = format!(
+            "the call needs an MQTT packet of at least {bytes} bytes, but the device accepts {limit}"
+        );
+        effects.refuse(tag, RefusedReason::TooLarge, message);
+    }
+
+    /// Tries again to deliver the calls that wait for a subscription.
+    pub(super) fn deliver_waiting(&mut self, now: Instant, effects: &mut Effects) {
+        let Some(calls) = &mut self.calls else { return };
+        for (id, call) in std::mem::take(&mut calls.waiting) {
+            self.deliver(id, call, now, effects);
+        }
+        self.release_if_idle();
+    }
+
+    /// Handles a `Cancel` frame. MQTT cannot cancel a call, so a running one keeps occupying the
+    /// device.
+    pub(super) fn cancelled(&mut self, tag: u64, now: Instant, effects: &mut Effects) {
+        let Some(calls) = &mut self.calls else { return };
+        if let Some(id) = calls.ids.get(&tag) {
+            if let Some(call) = calls.running.get_mut(id) {
+                let at = *call.abandoned_at.get_or_insert(now + MQTT_CANCELLED_CALL_TIMEOUT);
+                calls.cancelled.insert((at, *id));
+            }
+            return;
+        }
+        let waiting = calls.waiting.iter().position(|(_, call)| call.tag == tag);
+        if waiting.map(|at| calls.waiting.remove(at)).is_some() || calls.arriving.remove(&tag).is_some() {
+            effects.confirm_cancel(tag, false);
+            self.release_if_idle();
+        }
+    }
+
+    /// Removes and returns the running call `id`.
+    pub(super) fn finish(&mut self, id: CallId) -> Option<RunningCall> {
+        let call = self.calls.as_mut()?.remove_running(id);
+        self.release_if_idle();
+        call
+    }
+
+    /// Returns whether the device is running a call that has not been cancelled.
+    pub(super) fn has_awaited_calls(&self) -> bool {
+        self.calls.as_ref().is_some_and(|calls| calls.running.len() > calls.cancelled.len())
+    }
+
+    /// Returns when [`Self::expire_calls`] must be called next.
+    pub(super) fn calls_deadline(&self) -> Option<Instant> {
+        let calls = self.calls.as_ref()?;
+        let waiting = (!calls.waiting.is_empty()).then(|| self.subscribe_deadline());
+        waiting.into_iter().chain(calls.cancelled.first().map(|(at, _)| *at)).min()
+    }
+
+    /// Ends the calls that have waited too long for a subscription, or for a reply after their
+    /// cancellation.
+    pub(super) fn expire_calls(&mut self, now: Instant, effects: &mut Effects) {
+        self.deliver_waiting(now, effects);
+        while let Some(&(at, id)) = self.calls.as_ref().and_then(|calls| calls.cancelled.first())
+            && at <= now
+            && let Some(call) = self.finish(id)
+        {
+            effects.confirm_cancel(call.tag, true);
+        }
+    }
+
+    /// Refuses the undelivered calls of a connection that is ending, so that they can be retried. The
+    /// router fails the running ones with an unknown outcome.
+    pub(super) fn refuse_undelivered(&mut self, effects: &mut Effects) {
+        let Some(calls) = self.calls.take() else { return };
+        for tag in calls.waiting.iter().map(|(_, call)| call.tag).chain(calls.arriving.into_keys()) {
+            effects.refuse(
+                tag,
+                RefusedReason::Stopping,
+                "the device disconnected before it received the call",
+            );
+        }
+    }
+
+    fn release_if_idle(&mut self) {
+        self.calls.take_if(|calls| calls.is_empty());
+    }
+}

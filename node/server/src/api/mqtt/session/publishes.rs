@@ -1,0 +1,105 @@
+//! Turns the client's PUBLISH packets into the results of calls, and into events.
+//!
+//! An acknowledgement means only that the node has read the packet. Nothing is stored.
+
+use mqtt_proto::{Pid, QosPid};
+use rollcall_proto::{
+    device::{self, Event, HandlerError, RefusedReason, attach_request::Frame},
+    text::shortened,
+};
+use rollcall_session::{
+    InvalidEvent, RESERVED_TOPICS, check_event,
+    limits::{ERROR_MESSAGE_BYTES, EVENT_BYTES, EVENT_TYPE_BYTES, NAME_BYTES},
+};
+
+use super::{Effects, Ignored, Session};
+use crate::api::mqtt::{
+    encode::PublishResult,
+    packet::Publish,
+    topics::{CallId, ResultKind, result_of},
+};
+
+impl Session {
+    /// Handles and acknowledges a PUBLISH.
+    pub(super) fn published(&mut self, publish: Publish, effects: &mut Effects) {
+        let qos = publish.qos;
+        let is_duplicate = matches!(qos, QosPid::Level2(id) if self.unreleased.contains(&id.value()));
+        let result = match result_of(&publish.topic) {
+            _ if is_duplicate => PublishResult::Accepted,
+            Some((kind, id)) => {
+                self.result(kind, id, publish, effects);
+                PublishResult::Accepted
+            }
+            None => event(publish, effects),
+        };
+        if let (QosPid::Level2(id), PublishResult::Accepted) = (qos, result) {
+            self.unreleased.insert(id.value());
+        }
+        self.encoder.acknowledge(qos, result, &mut effects.output);
+    }
+
+    /// Handles PUBREL. An unknown identifier is from an earlier connection, and is completed too.
+    pub(super) fn released(&mut self, id: Pid, effects: &mut Effects) {
+        self.unreleased.remove(&id.value());
+        self.encoder.complete(id, &mut effects.output);
+    }
+
+    fn result(&mut self, kind: ResultKind, id: Option<CallId>, publish: Publish, effects: &mut Effects) {
+        let Some(call) = id.and_then(|id| self.finish(id)) else {
+            let reason =
+                format!("`{}` does not name a call that is running on this connection", publish.topic);
+            return effects.ignored.push((Ignored::Reply, reason));
+        };
+        let tag = call.tag;
+        let text = || {
+            shortened(
+                String::from_utf8_lossy(publish.payload.as_deref().unwrap_or_default()).into_owned(),
+                ERROR_MESSAGE_BYTES,
+            )
+        };
+        let result = match kind {
+            _ if call.abandoned_at.is_some() => return effects.confirm_cancel(tag, kind != ResultKind::Busy),
+            ResultKind::Busy => return effects.refuse(tag, RefusedReason::Busy, text()),
+            ResultKind::Error => {
+                let message = Some(text()).filter(|text| !text.is_empty());
+                let message = message.unwrap_or_else(|| "the device reported an error".to_owned());
+                device::Result { tag, error: Some(HandlerError { message }), ..device::Result::default() }
+            }
+            // If the payload was discarded, the router fails the call because of `payload_bytes`.
+            ResultKind::Reply => device::Result {
+                tag,
+                payload: publish.payload.unwrap_or_default().into(),
+                payload_bytes: publish.payload_bytes as u64,
+                content_type: publish.content_type,
+                metadata: publish.user_properties,
+                ..device::Result::default()
+            },
+        };
+        effects.send(Frame::Result(Box::new(result)));
+    }
+}
+
+fn event(publish: Publish, effects: &mut Effects) -> PublishResult {
+    let Publish { topic, payload, payload_bytes, content_type, .. } = publish;
+    let (result, reason) = match check_event(&topic, payload_bytes, &content_type) {
+        Ok(()) => {
+            let payload = payload.unwrap_or_default().into();
+            effects.send(Frame::Event(Event { name: topic.to_string(), payload, content_type }));
+            return PublishResult::Accepted;
+        }
+        Err(InvalidEvent::Topic) => (
+            PublishResult::InvalidTopic,
+            format!(
+                "an event's topic must have 1 to {NAME_BYTES} bytes and not start with `{RESERVED_TOPICS}`"
+            ),
+        ),
+        Err(InvalidEvent::TooLarge) => (
+            PublishResult::TooLarge,
+            format!(
+                "an event's payload is limited to {EVENT_BYTES} bytes and its content type to {EVENT_TYPE_BYTES}"
+            ),
+        ),
+    };
+    effects.ignored.push((Ignored::Event, format!("{reason}: dropped {payload_bytes} bytes for `{topic}`")));
+    result
+}

@@ -1,0 +1,535 @@
+//! Scripts for [`Session`]. The client's packets are written out byte by byte, so that they do not
+//! depend on the codec under test.
+
+use bytes::Bytes;
+use mqtt_proto::v5;
+use rollcall_proto::device::{Attached, Call, Cancel, Chunk, Closed, Ping, Superseded};
+
+use super::*;
+use crate::limits::{MQTT_CANCELLED_CALL_TIMEOUT, MQTT_HEAD_BYTES, MQTT_SUBSCRIPTIONS};
+
+const MAX_PAYLOAD_BYTES: usize = 100_000;
+const PINGREQ: &[u8] = &[0xc0, 0];
+const DISCONNECT: &[u8] = &[0xe0, 0];
+const NOTHING: [&str; 0] = [];
+
+fn string(text: &str) -> Vec<u8> {
+    [&(text.len() as u16).to_be_bytes(), text.as_bytes()].concat()
+}
+
+fn packet(first_byte: u8, parts: &[&[u8]]) -> Vec<u8> {
+    let body = parts.concat();
+    let mut packet = vec![first_byte];
+    // A protobuf varint has the same format as MQTT's variable byte integer.
+    prost::encoding::encode_varint(body.len() as u64, &mut packet);
+    [packet, body].concat()
+}
+
+/// Builds a CONNECT with a keep-alive interval of 60 s and the will `gone`.
+fn connect(level: u8, user_name: &str, properties: &[u8]) -> Vec<u8> {
+    let properties = if level == 5 { [&[properties.len() as u8], properties].concat() } else { Vec::new() };
+    let will = [&if level == 5 { vec![0] } else { Vec::new() }[..], &string("gone"), &string("")].concat();
+    packet(
+        0x10,
+        &[&string("MQTT"), &[level, 0x86, 0, 60], &properties, &string("board"), &will, &string(user_name)],
+    )
+}
+
+fn call(tag: u64, action: &str, payload: &[u8]) -> Box<Call> {
+    Box::new(Call {
+        tag,
+        token: Bytes::from_static(b"token"),
+        action: action.to_owned(),
+        payload: Bytes::copy_from_slice(payload),
+        payload_bytes: payload.len() as u64,
+        ..Call::default()
+    })
+}
+
+fn seconds(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+struct Script {
+    session: Session,
+    effects: Effects,
+    now: Instant,
+    /// The empty properties of a packet: one byte in MQTT 5, and none before.
+    no_properties: &'static [u8],
+}
+
+impl Script {
+    fn connecting(bytes: &[u8], instance: u64) -> Self {
+        let mut decoder = Decoder::default();
+        decoder.extend(bytes);
+        let connect = decoder.connect().ok().flatten().unwrap();
+        let is_v5 = connect.version == crate::api::mqtt::packet::Version::V5;
+        let registration = Registration::of(&connect).unwrap();
+        let options =
+            Options { keep_alive: connect.keep_alive, max_payload_bytes: MAX_PAYLOAD_BYTES, instance };
+        let now = Instant::now();
+        let session = Session::new(connect, registration, decoder, options, now);
+        Self { session, effects: Effects::default(), now, no_properties: if is_v5 { &[0] } else { &[] } }
+    }
+
+    fn attached(connect: &[u8]) -> Self {
+        let mut script = Self::connecting(connect, 1);
+        script.frame(NodeFrame::Attached(Attached::default()));
+        script.effects = Effects::default();
+        script
+    }
+
+    /// Returns an MQTT 3.1.1 device that has subscribed to all calls.
+    fn subscribed(user_name: &str) -> Self {
+        let mut script = Self::attached(&connect(4, user_name, &[]));
+        script.subscribe("call/#");
+        script.effects = Effects::default();
+        script
+    }
+
+    fn frame(&mut self, frame: NodeFrame) {
+        self.session.frame(AttachResponse { slot: SLOT, frame: Some(frame) }, self.now, &mut self.effects);
+    }
+
+    fn send(&mut self, bytes: &[u8]) {
+        self.session.receive(bytes, self.now, &mut self.effects);
+    }
+
+    /// Subscribes with QoS 1.
+    fn subscribe(&mut self, filter: &str) {
+        self.send(&packet(0x82, &[&[0, 9], self.no_properties, &string(filter), &[1]]));
+    }
+
+    fn publish(&mut self, topic: &str, payload: &[u8]) {
+        self.send(&packet(0x30, &[&string(topic), self.no_properties, payload]));
+    }
+
+    /// Passes a call to an MQTT 3.1.1 device, and returns the ID that the device receives.
+    fn deliver(&mut self, call: Box<Call>) -> String {
+        self.frame(NodeFrame::Call(call));
+        let output = self.output();
+        assert_eq!((output[0], &output[4..9]), (0x30, &b"call/"[..]), "{output:?}");
+        String::from_utf8(output[9..21].to_vec()).unwrap()
+    }
+
+    fn cancel(&mut self, tag: u64) {
+        self.frame(NodeFrame::Cancel(Cancel { tag, ..Cancel::default() }));
+    }
+
+    /// Advances the time, and runs each timer when it is due.
+    fn wait(&mut self, time: Duration) {
+        let end = self.now + time;
+        while let Some(deadline) = self.session.deadline(self.now).filter(|deadline| *deadline <= end) {
+            self.now = self.now.max(deadline);
+            self.session.tick(self.now, &mut self.effects);
+            assert!(self.session.deadline(self.now).is_none_or(|next| next > self.now), "timer would spin");
+        }
+        self.now = end;
+    }
+
+    fn output(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.effects.output)
+    }
+
+    fn output_v5(&mut self) -> v5::Packet {
+        v5::Packet::decode(&self.output()).unwrap().unwrap()
+    }
+
+    /// Takes the frames for the router, except for pongs, and describes them.
+    fn frames(&mut self) -> Vec<String> {
+        let describe = |request: AttachRequest| {
+            Some(match request.frame? {
+                Frame::Result(result) => match result.error {
+                    Some(error) => format!("{} failed: {}", result.tag, error.message),
+                    None => format!(
+                        "{} replied {} of {} bytes",
+                        result.tag,
+                        result.payload.len(),
+                        result.payload_bytes
+                    ),
+                },
+                Frame::Refused(refused) => format!("{} refused: {:?}", refused.tag, refused.reason()),
+                Frame::Cancelled(cancelled) => {
+                    format!("{} cancelled, executed: {}", cancelled.tag, cancelled.executed)
+                }
+                Frame::Event(event) => format!("event {}", event.name),
+                Frame::Attach(attach) => format!("attach {}", attach.attach_number),
+                _ => return None,
+            })
+        };
+        self.effects.frames.drain(..).filter_map(describe).collect()
+    }
+
+    fn cause(&self) -> Option<DisconnectCause> {
+        match self.effects.end.as_ref()? {
+            End::Disconnected(cause, _) => Some(*cause),
+            End::Refused(refusal) => panic!("{refusal:?}"),
+        }
+    }
+}
+
+#[test]
+fn packets_sent_ahead_of_connack_take_effect_only_after_the_attach() {
+    let bytes = [connect(4, "boards", &[]), packet(0x30, &[&string("door")]), DISCONNECT.to_vec()].concat();
+    let mut accepted = Script::connecting(&bytes, 1);
+    accepted.frame(NodeFrame::Attached(Attached::default()));
+    assert_eq!(accepted.output(), [0x20, 2, 0, 0]);
+    assert_eq!(accepted.frames(), ["event door"]);
+    assert_eq!(accepted.cause(), Some(DisconnectCause::Left));
+
+    let mut refused = Script::connecting(&bytes, 1);
+    let forbidden = AttachRefused { code: CloseCode::Forbidden.into(), ..AttachRefused::default() };
+    refused.frame(NodeFrame::AttachRefused(forbidden));
+    assert_eq!(refused.output(), [0x20, 2, 0, 5]);
+    assert_eq!(refused.frames(), NOTHING, "neither the event nor the will may be published");
+}
+
+#[test]
+fn new_epoch_sends_no_second_connack() {
+    let mut script = Script::subscribed("boards");
+    script.frame(NodeFrame::Attached(Attached { epoch: 9, ..Attached::default() }));
+    assert!(script.output().is_empty());
+}
+
+#[test]
+fn overloaded_attach_is_retried_for_a_limited_time() {
+    let mut script = Script::connecting(&connect(4, "boards", &[]), 1);
+    let retry_after = seconds(3).try_into().ok();
+    let overloaded =
+        AttachRefused { code: CloseCode::Overloaded.into(), retry_after, ..AttachRefused::default() };
+    script.session.begin(&mut script.effects);
+    script.frame(NodeFrame::AttachRefused(overloaded.clone()));
+    script.wait(seconds(3));
+    assert_eq!(script.frames(), ["attach 1", "attach 2"]);
+    script.frame(NodeFrame::AttachRefused(overloaded));
+    assert_eq!(script.output(), [0x20, 2, 0, 3]);
+}
+
+#[test]
+fn each_call_ends_with_its_first_result() {
+    let mut script = Script::subscribed("boards?capacity=3");
+    let ids = [1, 2, 3].map(|tag| script.deliver(call(tag, "upper", b"hi")));
+    script.publish(&format!("busy/{}", ids[2]), b"");
+    script.publish(&format!("error/{}", ids[1]), b"no paper");
+    script.publish(&format!("reply/{}", ids[0]), b"HI");
+    assert_eq!(script.frames(), ["3 refused: Busy", "2 failed: no paper", "1 replied 2 of 2 bytes"]);
+    script.publish(&format!("reply/{}", ids[1]), b"again");
+    assert_eq!(script.frames(), NOTHING);
+    assert!(matches!(script.effects.ignored[..], [(Ignored::Reply, _)]));
+    assert!(script.session.calls.is_none(), "an idle session should hold no call table");
+}
+
+#[test]
+fn reply_from_an_earlier_connection_matches_no_call() {
+    let old_id = Script::subscribed("boards").deliver(call(1, "upper", b""));
+    let mut script = Script::connecting(&connect(4, "boards", &[]), 0x1234_5678_9abc);
+    script.frame(NodeFrame::Attached(Attached::default()));
+    script.subscribe("#");
+    script.output();
+    script.deliver(call(1, "upper", b""));
+    script.publish(&format!("reply/{old_id}"), b"stale");
+    assert_eq!(script.frames(), NOTHING);
+}
+
+#[test]
+fn idempotent_call_keeps_its_id_and_is_not_repeated_while_it_runs() {
+    let attempt = |tag, payload| {
+        Box::new(Call { idempotent: true, request_id: "r".into(), ..*call(tag, "a", payload) })
+    };
+    let mut script = Script::subscribed("boards?capacity=4");
+    let id = script.deliver(attempt(1, b"x"));
+    assert_eq!(Script::subscribed("boards").deliver(attempt(7, b"x")), id);
+    assert_ne!(script.deliver(attempt(2, b"y")), id);
+    script.cancel(1);
+    script.frame(NodeFrame::Call(attempt(3, b"x")));
+    assert!(script.output().is_empty());
+    script.wait(MQTT_CANCELLED_CALL_TIMEOUT);
+    script.publish(&format!("reply/{id}"), b"");
+    assert_eq!(script.frames(), ["1 cancelled, executed: true", "3 replied 0 of 0 bytes"]);
+}
+
+#[test]
+fn calls_wait_briefly_for_a_subscription() {
+    let mut script = Script::attached(&connect(4, "boards?capacity=3", &[]));
+    for (tag, action) in [(1, "led"), (2, "fan"), (3, "led")] {
+        script.frame(NodeFrame::Call(call(tag, action, b"")));
+    }
+    script.cancel(3);
+    script.subscribe("call/+/led");
+    let suback_with_qos_0 = [0x90, 3, 0, 9, 0];
+    assert_eq!(
+        script.output(),
+        [&suback_with_qos_0[..], &packet(0x30, &[&string("call/000000000002/led")])].concat()
+    );
+    script.wait(MQTT_SUBSCRIBE_WAIT);
+    script.send(&packet(0xa2, &[&[0, 1], &string("call/+/led")]));
+    script.frame(NodeFrame::Call(call(4, "led", b"")));
+    assert_eq!(
+        script.frames(),
+        ["3 cancelled, executed: false", "2 refused: ActionUnknown", "4 refused: ActionUnknown"]
+    );
+}
+
+#[test]
+fn undelivered_calls_are_refused_when_the_client_leaves() {
+    let mut script = Script::attached(&connect(4, "boards", &[]));
+    script.frame(NodeFrame::Call(call(1, "led", b"")));
+    script.send(DISCONNECT);
+    assert_eq!(script.frames(), ["1 refused: Stopping"]);
+}
+
+#[test]
+fn subscriptions_are_bounded() {
+    let mut script = Script::attached(&connect(4, "boards", &[]));
+    (0..MQTT_SUBSCRIPTIONS).for_each(|number| script.subscribe(&format!("call/+/{number}")));
+    script.output();
+    script.subscribe("call/+/0");
+    script.subscribe("call/+/more");
+    assert_eq!(script.output(), [0x90, 3, 0, 9, 0, 0x90, 3, 0, 9, 0x80]);
+}
+
+#[test]
+fn cancelled_call_occupies_the_device_until_its_reply_or_a_timeout() {
+    let mut script = Script::subscribed("boards?capacity=2");
+    let id = script.deliver(call(1, "a", b""));
+    script.deliver(call(2, "a", b""));
+    script.cancel(1);
+    script.cancel(2);
+    script.wait(MQTT_CANCELLED_CALL_TIMEOUT - seconds(1));
+    assert_eq!(script.frames(), NOTHING);
+    script.publish(&format!("reply/{id}"), b"late");
+    script.wait(seconds(1));
+    assert_eq!(script.frames(), ["1 cancelled, executed: true", "2 cancelled, executed: true"]);
+}
+
+#[test]
+fn call_that_the_client_cannot_receive_is_not_executed() {
+    let mut script = Script::subscribed("boards?max_packet=256&capacity=9");
+    // The packet has 3 bytes of fixed header, and 21 for the topic and its length.
+    script.frame(NodeFrame::Call(call(1, "a", &[0; 232])));
+    assert_eq!(script.output().len(), 256);
+    for (tag, action, bytes) in [(2, "a", 233), (3, "a", 999), (4, "a#", 0), (5, "a\n", 0)] {
+        script.frame(NodeFrame::Call(call(tag, action, &vec![0; bytes])));
+    }
+    assert!(script.output().is_empty());
+    let expected = [
+        "2 refused: TooLarge",
+        "3 refused: TooLarge",
+        "4 refused: ActionUnknown",
+        "5 refused: ActionUnknown",
+    ];
+    assert_eq!(script.frames(), expected);
+}
+
+#[test]
+fn chunked_call_is_published_whole() {
+    let mut script = Script::subscribed("boards");
+    script.frame(NodeFrame::Call(Box::new(Call { payload_bytes: 4, ..*call(1, "a", b"ab") })));
+    assert!(script.output().is_empty());
+    script.frame(NodeFrame::Chunk(Chunk { tag: 1, data: "cd".into(), last: true }));
+    assert_eq!(script.output(), packet(0x30, &[&string("call/000000000002/a"), b"abcd"]));
+}
+
+#[test]
+fn oversized_payload_is_skipped_without_closing_the_connection() {
+    let mut script = Script::subscribed("boards");
+    let id = script.deliver(call(1, "a", b""));
+    let reply = packet(0x30, &[&string(&format!("reply/{id}")), &vec![0; MAX_PAYLOAD_BYTES + 1]]);
+    reply.chunks(1_000).for_each(|bytes| script.send(bytes));
+    script.publish("large", &vec![0; EVENT_BYTES + 1]);
+    script.publish("rollcall.connected", b"");
+    script.publish("largest", &vec![0; EVENT_BYTES]);
+    assert_eq!(script.frames(), ["1 replied 0 of 100001 bytes", "event largest"]);
+    assert!(matches!(script.effects.ignored[..], [(Ignored::Event, _), (Ignored::Event, _)]));
+}
+
+#[test]
+fn qos_is_acknowledged_and_retain_is_ignored() {
+    let mut script = Script::subscribed("boards");
+    script.send(&packet(0x33, &[&string("one"), &[0, 1]]));
+    let qos_2 = packet(0x34, &[&string("two"), &[0, 2]]);
+    script.send(&[&qos_2[..], &qos_2, &[0x62, 2, 0, 2]].concat());
+    assert_eq!(script.output(), [0x40, 2, 0, 1, 0x50, 2, 0, 2, 0x50, 2, 0, 2, 0x70, 2, 0, 2]);
+    assert_eq!(script.frames(), ["event one", "event two"]);
+    script.send(&qos_2);
+    assert_eq!(script.frames(), ["event two"], "a released identifier may be used again");
+}
+
+#[test]
+fn mqtt_5_call_has_request_properties_and_reply_has_metadata() {
+    let mut script = Script::attached(&connect(5, "boards", &[]));
+    script.subscribe("upper");
+    script.output();
+    script.frame(NodeFrame::Call(Box::new(Call {
+        remaining: Duration::from_millis(2_500).try_into().ok(),
+        content_type: "text/plain".into(),
+        metadata: [("lang".into(), "en".into()), ("illegal".into(), "\0".into())].into(),
+        ..*call(1, "upper", b"hi")
+    })));
+    let v5::Packet::Publish(publish) = script.output_v5() else { panic!("expected PUBLISH") };
+    let expected = v5::PublishProperties {
+        message_expiry_interval: Some(3),
+        response_topic: "reply/000000000002".try_into().ok(),
+        correlation_data: Some("000000000002".into()),
+        user_properties: vec![v5::UserProperty { name: "lang".into(), value: "en".into() }],
+        content_type: Some("text/plain".into()),
+        ..v5::PublishProperties::default()
+    };
+    assert_eq!((&*publish.topic_name, publish.properties), ("upper", expected));
+
+    let user_property = |name| [&[0x26][..], &string(name), &string("gzip")].concat();
+    let properties =
+        [vec![3], string("a/b"), user_property("k"), user_property("rollcall-content-encoding")].concat();
+    script.effects.frames.clear();
+    script
+        .send(&packet(0x30, &[&string("reply/000000000002"), &[properties.len() as u8], &properties, b"HI"]));
+    let Some(Frame::Result(result)) = script.effects.frames.remove(0).frame else {
+        panic!("expected a result")
+    };
+    assert_eq!((result.content_type.as_str(), &result.payload[..]), ("a/b", &b"HI"[..]));
+    assert_eq!(result.metadata, [("k".into(), "gzip".into())].into());
+}
+
+#[test]
+fn reason_string_is_omitted_if_it_exceeds_the_clients_maximum_packet_size() {
+    for (max_bytes, has_reason) in [(200, true), (20, false)] {
+        let mut script = Script::attached(&connect(5, "boards", &[0x27, 0, 0, 0, max_bytes]));
+        script.frame(NodeFrame::Superseded(Superseded::default()));
+        let v5::Packet::Disconnect(disconnect) = script.output_v5() else { panic!("expected DISCONNECT") };
+        assert_eq!(disconnect.reason_code, v5::DisconnectReasonCode::SessionTakenOver);
+        assert_eq!(disconnect.properties.reason_string.is_some(), has_reason);
+    }
+}
+
+#[test]
+fn will_is_published_only_if_the_device_fails() {
+    let closed = Closed { code: CloseCode::Disconnected.into(), ..Closed::default() };
+    let ends: [(&dyn Fn(&mut Script), DisconnectCause, bool); 7] = [
+        (&|script| script.send(DISCONNECT), DisconnectCause::Left, false),
+        (&|script| script.send(&[0xe0, 1, 4]), DisconnectCause::Left, true),
+        (&|script| script.wait(seconds(90)), DisconnectCause::Silent, true),
+        (&|script| script.send(&[0, 0]), DisconnectCause::Malformed, true),
+        (&|script| script.send(&connect(5, "boards", &[])), DisconnectCause::ProtocolError, true),
+        (
+            &|script| script.frame(NodeFrame::Superseded(Superseded::default())),
+            DisconnectCause::TakenOver,
+            false,
+        ),
+        (&|script| script.frame(NodeFrame::Closed(closed.clone())), DisconnectCause::Operator, false),
+    ];
+    for (end, cause, has_will) in ends {
+        let mut script = Script::attached(&connect(5, "boards", &[]));
+        end(&mut script);
+        assert_eq!((script.cause(), script.frames() == ["event gone"]), (Some(cause), has_will));
+    }
+}
+
+#[test]
+fn any_bytes_restart_the_keep_alive_timeout() {
+    let mut script = Script::subscribed("boards");
+    for bytes in [PINGREQ, &PINGREQ[..1], &PINGREQ[1..]] {
+        script.wait(seconds(89));
+        script.send(bytes);
+    }
+    assert_eq!(script.output(), [0xd0, 0, 0xd0, 0]);
+    script.wait(seconds(89));
+    assert_eq!(script.cause(), None);
+    script.wait(seconds(1));
+    assert_eq!(script.cause(), Some(DisconnectCause::Silent));
+}
+
+#[test]
+fn paused_node_reads_before_it_enforces_the_keep_alive_interval() {
+    let mut script = Script::subscribed("boards");
+    script.now += seconds(600);
+    script.wait(seconds(1));
+    assert_eq!(script.cause(), None);
+    script.wait(MQTT_KEEP_ALIVE_SLACK);
+    assert_eq!(script.cause(), Some(DisconnectCause::Silent));
+}
+
+#[test]
+fn liveness_probe_is_answered_by_a_packet_or_by_a_reconnect() {
+    let mut script = Script::subscribed("boards");
+    let id = script.deliver(call(1, "slow", b""));
+    script.frame(NodeFrame::Ping(Ping { number: 1 }));
+    script.wait(MQTT_PROBE_TIMEOUT * 2);
+    assert_eq!((script.cause(), script.effects.frames.len()), (None, 0));
+    script.publish(&format!("reply/{id}"), b"");
+    assert!(matches!(script.effects.frames.last().unwrap().frame, Some(Frame::Pong(_))));
+    script.wait(MQTT_PROBE_TIMEOUT * 2);
+    assert_eq!(script.cause(), None);
+    script.frame(NodeFrame::Ping(Ping { number: 2 }));
+    script.wait(MQTT_PROBE_TIMEOUT);
+    assert_eq!(script.cause(), Some(DisconnectCause::Silent));
+}
+
+#[test]
+fn health_probe_reaches_only_devices_that_list_the_action() {
+    let probe = |tag| Box::new(Call { token: Bytes::new(), ..*call(tag, HEALTH_ACTION, b"") });
+    let mut script = Script::subscribed("boards");
+    script.frame(NodeFrame::Call(probe(1)));
+    assert_eq!(script.frames(), ["1 refused: ActionUnknown"]);
+
+    let mut script = Script::subscribed("boards?actions=*,rollcall.health");
+    let id = script.deliver(probe(1));
+    assert_eq!(script.deliver(probe(2)), id);
+    script.publish(&format!("reply/{id}"), b"");
+    assert_eq!(script.frames(), ["2 replied 0 of 0 bytes"]);
+}
+
+#[test]
+fn device_that_is_sent_away_finishes_its_calls_first() {
+    for replies in [true, false] {
+        let mut script = Script::subscribed("boards?capacity=2");
+        let reconnect_after = seconds(2).try_into().ok();
+        script.frame(NodeFrame::GoAway(GoAway {
+            code: CloseCode::GoingAway.into(),
+            reconnect_after,
+            ..GoAway::default()
+        }));
+        let id = script.deliver(call(1, "slow", b""));
+        script.wait(seconds(3));
+        script.frame(NodeFrame::Call(call(2, "slow", b"")));
+        assert_eq!(script.frames(), ["2 refused: Stopping"]);
+        assert_eq!(script.cause(), None);
+        match replies {
+            true => script.publish(&format!("reply/{id}"), b""),
+            false => script.wait(RETIRE_GRACE),
+        }
+        assert_eq!(
+            (script.cause(), script.frames().len()),
+            (Some(DisconnectCause::SentAway), replies.into())
+        );
+    }
+}
+
+#[test]
+fn invalid_first_packet_is_refused_before_more_is_read() {
+    let announced_megabytes = [&[0x10, 0xff, 0xff, 0xff, 0x7f][..], &string("MQTT"), &[4]].concat();
+    for (bytes, cause) in [
+        (&b"GET / HTTP/1.1"[..], RefusalCause::Malformed),
+        (&[0x16], RefusalCause::Malformed),
+        (&[0x10, 0xff, 0xff, 0xff, 0xff], RefusalCause::Malformed),
+        (&announced_megabytes, RefusalCause::TooLarge),
+        (&connect(6, "boards", &[]), RefusalCause::Version),
+        (&connect(5, "boards", &[0x15, 0, 1, b'x']), RefusalCause::AuthenticationMethod),
+    ] {
+        let mut decoder = Decoder::default();
+        decoder.extend(bytes);
+        assert_eq!(decoder.connect().err().map(|refusal| refusal.cause), Some(cause), "{bytes:?}");
+    }
+}
+
+#[test]
+fn announced_lengths_allocate_nothing() {
+    let mut script = Script::subscribed("boards");
+    script.deliver(call(1, "a", b""));
+    let start_of_reply = &packet(0x30, &[&string("reply/000000000002"), &vec![0; MAX_PAYLOAD_BYTES]])[..100];
+    let allocated = allocation_counter::measure(|| script.send(start_of_reply)).bytes_max;
+    assert!(allocated < 2_000, "{allocated} bytes");
+
+    let mut script = Script::subscribed("boards");
+    script.send(&packet(0x82, &[&[0; MQTT_HEAD_BYTES + 1]])[..4]);
+    assert_eq!(script.cause(), Some(DisconnectCause::TooLarge));
+}
