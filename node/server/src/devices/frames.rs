@@ -59,8 +59,8 @@ impl DeviceFrames {
         self.frames.expects_more_calls()
     }
 
-    /// Polls for the next frame from access control.
-    fn poll_access(&mut self, cx: &mut Context<'_>) -> Poll<Result<Box<AttachResponse>, AccessDenied>> {
+    /// Polls only for the next frame from access control.
+    pub fn poll_access(&mut self, cx: &mut Context<'_>) -> Poll<Result<Box<AttachResponse>, AccessDenied>> {
         if let Some(Poll::Ready(Some(answer))) = self.answers.as_mut().map(|answers| answers.poll_recv(cx)) {
             return Poll::Ready(Ok(answer));
         }

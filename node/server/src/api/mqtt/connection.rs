@@ -159,18 +159,24 @@ impl Device {
         read.is_ready()
     }
 
-    /// Takes a batch of frames, unless the client is not keeping up. Calls then stay in the router,
-    /// where they can still expire without having been executed.
+    /// Takes a batch of frames. If the client is not keeping up, calls stay in the router, where they
+    /// can still expire without having been executed, but its credential is still enforced.
     fn take_frames(&mut self, now: Instant, cx: &mut Context<'_>) -> bool {
         let Self { session, effects, .. } = self;
-        if self.is_blocked || effects.end.is_some() {
+        if effects.end.is_some() {
             return false;
         }
-        let polled = self.frames.poll_frames(cx, |frame| {
-            session.frame(frame.into_message(), now, effects);
-            let is_full = effects.output.len() >= MQTT_BATCH_BYTES;
-            if is_full || effects.end.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        });
+        let polled = if self.is_blocked {
+            self.frames
+                .poll_access(cx)
+                .map(|frame| Some(frame.map(|frame| session.frame(*frame, now, effects))))
+        } else {
+            self.frames.poll_frames(cx, |frame| {
+                session.frame(frame.into_message(), now, effects);
+                let is_done = effects.output.len() >= MQTT_BATCH_BYTES || effects.end.is_some();
+                if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            })
+        };
         match polled {
             Poll::Pending => return false,
             Poll::Ready(Some(Ok(()))) => {}

@@ -14,6 +14,8 @@ use super::{
 
 /// The size of the largest packet that MQTT can express.
 const MAX_PACKET_BYTES: u32 = 268_435_455 + 5;
+/// The return code of a refused subscription in MQTT 3.1.1.
+const SUBACK_FAILURE: u8 = 0x80;
 /// Reason strings are truncated to this length, because they may quote a client's input.
 const REASON_CHARS: usize = 256;
 
@@ -148,10 +150,6 @@ impl Encoder {
 
     /// Writes SUBACK. Every subscription is granted QoS 0.
     pub(super) fn subscribed(self, id: Pid, results: &[Result<(), SubscribeError>], output: &mut Vec<u8>) {
-        let code_v3 = |result: &Result<_, _>| match result {
-            Ok(()) => v3::SubscribeReturnCode::MaxLevel0,
-            Err(_) => v3::SubscribeReturnCode::Failure,
-        };
         let code_v5 = |result: &Result<_, _>| match result {
             Ok(()) => v5::SubscribeReasonCode::GrantedQoS0,
             Err(SubscribeError::Shared) => v5::SubscribeReasonCode::SharedSubscriptionNotSupported,
@@ -161,10 +159,15 @@ impl Encoder {
             }
         };
         self.write(
-            v3::Suback::new(id, results.iter().map(code_v3).collect()).into(),
+            v3::Suback::new(id, vec![v3::SubscribeReturnCode::MaxLevel0; results.len()]).into(),
             v5::Suback::new(id, results.iter().map(code_v5).collect()).into(),
             output,
         );
+        // mqtt-proto 0.4 encodes `SubscribeReturnCode::Failure` as 3, so set the failures here.
+        if self.version == Version::V3 {
+            let codes = output.iter_mut().rev().zip(results.iter().rev());
+            codes.filter(|(_, result)| result.is_err()).for_each(|(code, _)| *code = SUBACK_FAILURE);
+        }
     }
 
     /// Writes UNSUBACK. `existed` has an entry for each filter.

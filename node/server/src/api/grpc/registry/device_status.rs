@@ -248,7 +248,7 @@ fn describe_reason(reason: EndReason) -> &'static str {
         EndReason::Closed => "the node closed the session; the reason is no longer available",
         EndReason::Left => "the agent closed the session",
         EndReason::ConnectionLost => "the connection was lost",
-        EndReason::Silent => "the device sent nothing for two heartbeat intervals",
+        EndReason::Silent => "the device sent nothing within its heartbeat timeout",
         EndReason::Superseded => "a newer session of the device took over",
         EndReason::Reconnected => "the device resumed its session on a new connection",
         EndReason::Operator => "an operator disconnected the device",

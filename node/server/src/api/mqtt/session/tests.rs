@@ -404,7 +404,8 @@ fn reason_string_is_omitted_if_it_exceeds_the_clients_maximum_packet_size() {
 #[test]
 fn will_is_published_only_if_the_device_fails() {
     let closed = Closed { code: CloseCode::Disconnected.into(), ..Closed::default() };
-    let ends: [(&dyn Fn(&mut Script), DisconnectCause, bool); 7] = [
+    type Step<'a> = &'a dyn Fn(&mut Script);
+    let ends: [(Step<'_>, DisconnectCause, bool); 7] = [
         (&|script| script.send(DISCONNECT), DisconnectCause::Left, false),
         (&|script| script.send(&[0xe0, 1, 4]), DisconnectCause::Left, true),
         (&|script| script.wait(seconds(90)), DisconnectCause::Silent, true),
