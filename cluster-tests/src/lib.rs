@@ -49,6 +49,7 @@ pub use cluster::node::{Addresses, Node};
 pub use cluster::plan::ClusterPlan;
 pub use cluster::shared::{SharedCluster, SharedClusterGuard};
 pub use devices::agents::{AgentProcess, DeviceBuilder, TestDevice};
+pub use devices::mqtt::{MqttCall, MqttConnect, MqttDevice};
 pub use devices::naive::NaiveDevice;
 pub use faults::damage::Damage;
 pub use faults::disk::SmallDisk;

@@ -44,6 +44,7 @@ mod scenario_28_packets_lost;
 mod scenario_29_commands_outlive_their_holder;
 mod scenario_30_subscribers_node_killed;
 mod scenario_31_zone_lost;
+mod scenario_32_mqtt_holder_killed;
 mod schedule;
 
 pub use outcome::{Count, RunReport, Sample, Validity};
@@ -84,6 +85,7 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario_29_commands_outlive_their_holder::SCENARIO,
     scenario_30_subscribers_node_killed::SCENARIO,
     scenario_31_zone_lost::SCENARIO,
+    scenario_32_mqtt_holder_killed::SCENARIO,
 ];
 
 /// Looks up a scenario by number.

@@ -34,6 +34,8 @@ pub enum Environment {
     /// Four nodes on 127.0.0.1 in three zones. The first zone has two nodes, and initially two of
     /// the three voters.
     Zones,
+    /// As [`Environment::Loopback`], with an MQTT listener on each node.
+    Mqtt,
     /// Like [`Environment::Faults`], with one node on a small tmpfs. NOT RUN if that cannot be
     /// mounted.
     SmallDisk,
@@ -66,6 +68,7 @@ impl Environment {
         match self {
             Self::Loopback | Self::PatientDevices | Self::VersionBefore => plan,
             Self::Zones => plan.zones(&["a", "a", "b", "c"]),
+            Self::Mqtt => plan.flag("mqtt-addr", "127.0.0.1:0"),
             Self::Admitting => plan.flag("connect-rate", "100"),
             Self::Faults | Self::SmallDisk => plan.with_faults(),
             Self::OwnNetwork => plan.own_network(),

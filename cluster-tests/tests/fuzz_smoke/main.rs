@@ -6,6 +6,7 @@
 mod contracts;
 mod corpus;
 mod credentials;
+mod mqtt_seeds;
 mod mutate;
 mod readers;
 mod seeds;
@@ -55,7 +56,7 @@ const EXCLUDED_METHODS: [&str; 4] = [
 /// A decoder's name (also the name of its fuzz target), its function and its seeds.
 type Reader = (&'static str, fn(&[u8]) -> bool, Seeds);
 
-fn all_readers() -> anyhow::Result<[Reader; 18]> {
+fn all_readers() -> anyhow::Result<[Reader; 19]> {
     let contracts = Contracts::read()?;
     let also_requests = |package, seeds| with_requests(&contracts, package, numbered(seeds));
     Ok([
@@ -78,6 +79,7 @@ fn all_readers() -> anyhow::Result<[Reader; 18]> {
         ("authorization", readers::authorization, numbered(credentials::authorizations()?)),
         ("certificate", readers::certificate, numbered(credentials::certificates()?)),
         ("proxy_header", readers::proxy_header, numbered(seeds::proxy_headers())),
+        ("mqtt_client", readers::mqtt_client, numbered(mqtt_seeds::clients())),
         ("sekiro_request", readers::sekiro_request, numbered(sekiro_seeds::requests())),
         ("sekiro_packets", readers::sekiro_packets, numbered(sekiro_seeds::packets())),
         ("sekiro_page", readers::sekiro_page, numbered(sekiro_seeds::pages())),

@@ -27,7 +27,7 @@ use rollcall_registry::{
 use rollcall_server::{
     access,
     config::{Environment, Layers, Settings},
-    sekiro_fuzz,
+    mqtt_fuzz, sekiro_fuzz,
 };
 use rollcall_transport::{PeerCertificate, proxy_protocol};
 use rustls_pki_types::CertificateDer;
@@ -140,6 +140,11 @@ pub(crate) fn certificate(bytes: &[u8]) -> bool {
 /// Parses a PROXY protocol header.
 pub(crate) fn proxy_header(mut bytes: &[u8]) -> bool {
     block_on(proxy_protocol::origin(&mut bytes)).is_ok()
+}
+
+/// Runs the bytes of an MQTT client, from CONNECT on, through a session with calls in flight.
+pub(crate) fn mqtt_client(bytes: &[u8]) -> bool {
+    mqtt_fuzz::client(bytes)
 }
 
 /// Parses a Sekiro caller's request: content type, query and body, separated by line feeds.

@@ -9,6 +9,7 @@ mod devices;
 mod diagnosis;
 mod events;
 mod libraries;
+mod mqtt;
 mod nodes;
 mod operating;
 mod security;

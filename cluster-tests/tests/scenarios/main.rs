@@ -250,3 +250,8 @@ async fn event_subscribers_miss_no_events_when_other_nodes_fail() -> anyhow::Res
 async fn zone_loss_keeps_quorum_and_devices_reconnect_elsewhere() -> anyhow::Result<()> {
     once(31).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mqtt_devices_reconnect_after_holder_crash_and_stale_replies_reach_nobody() -> anyhow::Result<()> {
+    once(32).await
+}

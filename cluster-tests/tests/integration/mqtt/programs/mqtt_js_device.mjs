@@ -1,0 +1,28 @@
+// A device on MQTT.js. usage: mqtt_js_device.mjs PORT NAME PROTOCOL_LEVEL NODE_MODULES
+import { createRequire } from 'node:module';
+import process from 'node:process';
+
+const [port, name, level, packages] = process.argv.slice(2);
+const mqtt = createRequire(`${packages}/`)('mqtt');
+
+const client = mqtt.connect(`mqtt://127.0.0.1:${port}`, {
+  clientId: name,
+  username: name,
+  protocolVersion: Number(level),
+  will: { topic: 'gone', payload: 'bye' },
+});
+// MQTT.js repeats its subscriptions after a reconnect.
+client.subscribe('call/#', { qos: 1 });
+
+client.on('message', (topic, payload, { properties }) => {
+  const [, id, action] = topic.split('/');
+  if (action === 'emit') {
+    for (const qos of [0, 1, 2]) client.publish('door', String(qos), { qos, retain: true });
+  }
+  if (action === 'error' || action === 'busy') {
+    client.publish(`${action}/${id}`, payload);
+    return;
+  }
+  const { responseTopic = `reply/${id}`, ...echoed } = properties ?? {};
+  client.publish(responseTopic, String(payload).toUpperCase(), { properties: echoed });
+});
