@@ -10,7 +10,7 @@ import os
 import sys
 from pathlib import Path
 
-from benchmarks import dark, idle, idle_cpu, java, network, nginx, packages, round_trips
+from benchmarks import dark, idle, idle_cpu, java, mqtt, network, nginx, packages, round_trips
 from harness import isolation, tools
 from harness.errors import BenchmarkError, first_cause
 from harness.options import positive_int
@@ -25,6 +25,7 @@ BENCHMARKS = {
     "idle-cpu": idle_cpu,
     "dark": dark,
     "network": network,
+    "mqtt": mqtt,
 }
 
 

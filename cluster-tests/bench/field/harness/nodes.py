@@ -2,6 +2,7 @@
 
 import asyncio
 import ssl
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -26,6 +27,11 @@ class Node:
     def device_port(self) -> int:
         """The port of the device listener, which is also reachable over emulated links."""
         return self.api_port + 1
+
+    @property
+    def mqtt_port(self) -> int:
+        """The port of the MQTT listener, if it is enabled."""
+        return self.api_port + 4
 
     def client(self) -> HttpClient:
         """Returns a new client of the API listener."""
@@ -55,11 +61,19 @@ class Node:
         return ssl.create_default_context(cafile=self.ca) if self.ca else None
 
 
-async def start_cluster(lab: Lab, size: int, *, tls: bool = False, first_port: int = 7400) -> list[Node]:
+async def start_cluster(
+    lab: Lab,
+    size: int,
+    *,
+    tls: bool = False,
+    first_port: int = 7400,
+    mqtt: bool = False,
+    more_flags: Sequence[str] = (),
+) -> list[Node]:
     """Starts a cluster, and waits until all of its nodes are ready."""
     rollcall = tools.binary("rollcall")
     ports = [first_port + 10 * index for index in range(size)]
-    flags: list[object] = ["--insecure", "--bootstrap-expect", size]
+    flags: list[object] = ["--insecure", "--bootstrap-expect", size, *more_flags]
     flags += ["--join", ",".join(f"{LOOPBACK}:{port + 2}" for port in ports)]
     ca = None
     if tls:
@@ -74,6 +88,7 @@ async def start_cluster(lab: Lab, size: int, *, tls: bool = False, first_port: i
         command = [rollcall, "serve", *flags, "--name", name, "--data-dir", lab.scratch / name]
         command += ["--api-addr", f"{LOOPBACK}:{port}", "--device-addr", f"0.0.0.0:{port + 1}"]
         command += ["--peer-addr", f"{LOOPBACK}:{port + 2}", "--http-addr", f"{LOOPBACK}:{port + 3}"]
+        command += ["--mqtt-addr", f"{LOOPBACK}:{port + 4}"] if mqtt else []
         nodes.append(Node(lab.start(name, command), port, ca))
     await asyncio.gather(*(lab.until(f"{node.process.name} to be ready", node.is_ready) for node in nodes))
     return nodes

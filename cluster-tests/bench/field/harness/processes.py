@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import resource
 import shutil
 import subprocess
 import sys
@@ -27,6 +28,10 @@ class Process:
         # This is the clock ID that clock_getcpuclockid(3) returns on Linux. Unlike the times in
         # /proc, it is not rounded to 10 ms.
         return time.clock_gettime(~self.popen.pid << 3 | 2)
+
+    def resident_bytes(self) -> int:
+        """Returns the size of the resident set."""
+        return int(Path(f"/proc/{self.popen.pid}/statm").read_text().split()[1]) * resource.getpagesize()
 
     def check(self) -> None:
         """Fails if the process has exited."""
