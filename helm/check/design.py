@@ -73,8 +73,9 @@ def network(objects, policy_values):
         "device": ("deviceFrom", helpers, []),
         "http": ("metricsFrom", [], []),
     }
-    if any(one["metadata"]["name"].endswith("-sekiro") for one in of_kind(objects, "Service")):
-        allowed["sekiro"] = ("sekiroFrom", [], [])
+    for listener in ("mqtt", "sekiro"):
+        if any(one["metadata"]["name"].endswith(f"-{listener}") for one in of_kind(objects, "Service")):
+            allowed[listener] = (f"{listener}From", [], [])
     for policy in of_kind(objects, "NetworkPolicy"):
         if "Ingress" not in policy["spec"]["policyTypes"]:
             continue

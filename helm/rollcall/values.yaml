@@ -272,6 +272,24 @@ device:
       hostnames: []
     serviceAnnotations: {}
 
+## @section MQTT devices
+## The MQTT listener lets [MQTT clients be devices](docs/devices/mqtt.md). It uses the same certificate as the device port, which must include the name that the clients connect to.
+## @param mqtt.enabled Enable the MQTT listener (the `mqtt_addr` setting), and create a Service for it.
+## @param mqtt.service.type Service type: `ClusterIP`, `NodePort` or `LoadBalancer`.
+## @param mqtt.service.port Service port. 0 means 8883 with TLS, and 1883 without.
+## @param mqtt.service.annotations [object] Service annotations.
+## @param mqtt.service.externalTrafficPolicy External traffic policy: `Cluster`, or `Local` to preserve the devices' IP addresses. Not allowed with type `ClusterIP`.
+## @param mqtt.trustedProxies [array] Like `device.trustedProxies`, for the MQTT port.
+##
+mqtt:
+  enabled: false
+  service:
+    type: ClusterIP
+    port: 0
+    annotations: {}
+    externalTrafficPolicy: ""
+  trustedProxies: []
+
 ## @section Sekiro compatibility
 ## The Sekiro listener lets existing devices and callers [migrate from Sekiro](docs/operating/sekiro.md) without changes to their scripts.
 ## @param sekiro.enabled Enable the Sekiro listener (the `sekiro_addr` setting), and create a Service for it.
@@ -415,6 +433,7 @@ readinessProbe:
 ## @param networkPolicy.peersFrom [array] Sources that match the nodes in `extraJoin`. Required if there are any.
 ## @param networkPolicy.apiFrom [array] Sources that may connect to the API port. If empty, all are allowed.
 ## @param networkPolicy.deviceFrom [array] Sources that may connect to the device port. If empty, all are allowed.
+## @param networkPolicy.mqttFrom [array] Sources that may connect to the MQTT port. If empty, all are allowed.
 ## @param networkPolicy.sekiroFrom [array] Sources that may connect to the Sekiro port. If empty, all are allowed.
 ## @param networkPolicy.metricsFrom [array] Sources that may connect to the health and metrics port. If empty, all are allowed.
 ## @param networkPolicy.egress.enabled Limit the egress of nodes and Jobs to the nodes and DNS. Required in a namespace that denies egress by default.
@@ -430,6 +449,7 @@ networkPolicy:
   peersFrom: []
   apiFrom: []
   deviceFrom: []
+  mqttFrom: []
   sekiroFrom: []
   metricsFrom: []
   egress:

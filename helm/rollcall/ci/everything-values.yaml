@@ -67,6 +67,10 @@ device:
   ingress: {enabled: true, hosts: [devices.example.com]}
   grpcRoute: {enabled: true, parentRefs: [{name: edge}], hostnames: [devices.example.com]}
   websocket: {ingress: {enabled: true, hosts: [devices.example.com]}, httpRoute: {enabled: true, parentRefs: [{name: web}]}}
+mqtt:
+  enabled: true
+  service: {type: LoadBalancer, port: 443, externalTrafficPolicy: Local, annotations: {example.com/internal: "true"}}
+  trustedProxies: [10.255.0.0/24]
 sekiro:
   enabled: true
   plainText: true
@@ -106,6 +110,7 @@ networkPolicy:
   enabled: true
   apiFrom: [{namespaceSelector: {matchLabels: {calls: devices}}}]
   deviceFrom: [{ipBlock: {cidr: 0.0.0.0/0}}]
+  mqttFrom: [{ipBlock: {cidr: 10.2.0.0/16}}]
   sekiroFrom: [{ipBlock: {cidr: 10.1.0.0/16}}]
   egress: {enabled: true, rules: [{to: [{ipBlock: {cidr: 10.9.0.0/16}}], ports: [{port: 4317}]}]}
   metricsFrom: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]

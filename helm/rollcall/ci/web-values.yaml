@@ -1,5 +1,6 @@
 # Browsers as callers and devices, through an Ingress and a Gateway, with plaintext nodes.
 insecure: true
+mqtt: {enabled: true}
 sekiro: {enabled: true}
 api:
   ingress: {enabled: true, hosts: [api.example.com], annotations: {nginx.ingress.kubernetes.io/proxy-read-timeout: "7200"}}

@@ -17,6 +17,10 @@ device_trusted_proxies = {{ toJson . }}
 {{- with .Values.api.trustedProxies }}
 api_trusted_proxies = {{ toJson . }}
 {{- end }}
+{{- if (.Values.mqtt).enabled }}
+mqtt_addr = "{{ .Values.listenAddress }}:7404"
+mqtt_trusted_proxies = {{ toJson .Values.mqtt.trustedProxies }}
+{{- end }}
 {{- with .Values.sekiro }}
 {{- if .enabled }}
 sekiro_addr = "{{ $.Values.listenAddress }}:5612"

@@ -46,6 +46,9 @@ containers:
       - {name: device, containerPort: 7401, protocol: TCP}
       - {name: peer, containerPort: 7402, protocol: TCP}
       - {name: http, containerPort: 7403, protocol: TCP}
+      {{- if ($values.mqtt).enabled }}
+      - {name: mqtt, containerPort: 7404, protocol: TCP}
+      {{- end }}
       {{- if ($values.sekiro).enabled }}
       - {name: sekiro, containerPort: 5612, protocol: TCP}
       {{- end }}

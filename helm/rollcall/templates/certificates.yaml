@@ -3,7 +3,7 @@
 {{- $manager := .Values.tls.certManager }}
 {{- $inside := printf "%s.svc.%s" .Release.Namespace .Values.clusterDomain }}
 {{- $names := list }}
-{{- range concat (list "api" "api-headless" "device") (empty (include "rollcall.hasWebsocket" .) | ternary list (list "websocket")) }}
+{{- range concat (list "api" "api-headless" "device") (empty (include "rollcall.hasWebsocket" .) | ternary list (list "websocket")) (empty (.Values.mqtt).enabled | ternary list (list "mqtt")) }}
 {{- $names = concat $names (list (printf "%s-%s.%s" $name . $inside) (printf "%s-%s.%s.svc" $name . $.Release.Namespace)) }}
 {{- end }}
 {{- $names = append $names (printf "*.%s" (include "rollcall.domain" .)) }}

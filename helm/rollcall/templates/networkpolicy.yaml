@@ -30,6 +30,9 @@ spec:
         - {port: api, protocol: TCP}
         - {port: device, protocol: TCP}
     {{- $ways := dict "api" $policy.apiFrom "device" $policy.deviceFrom "http" $policy.metricsFrom }}
+    {{- if (.Values.mqtt).enabled }}
+    {{- $_ := set $ways "mqtt" $policy.mqttFrom }}
+    {{- end }}
     {{- if (.Values.sekiro).enabled }}
     {{- $_ := set $ways "sekiro" $policy.sekiroFrom }}
     {{- end }}
