@@ -4,8 +4,8 @@ The same MQTT 5 responder, a C program on libmosquitto, echoes calls through one
 through one broker. The callers are `rollcall bench` on a gRPC stream, and another C program.
 
 Idle devices then connect to one node of three, or to one broker of three. That server is killed,
-and they reconnect to the other two. Memory is the growth of its resident set, without the kernel's
-socket buffers.
+and they reconnect to the other two. Memory is the growth of its anonymous resident memory,
+without the kernel's socket buffers. No connection uses TLS.
 """
 
 import argparse
@@ -121,12 +121,13 @@ async def compare_fleets(lab: Lab, options: argparse.Namespace) -> None:
 
 async def measure_fleet(lab: Lab, count: int, servers: list[Process], ports: list[int]) -> tuple[float, float]:
     """Returns the first server's kilobytes per device, and the seconds to replace it. Stops all servers."""
-    before = servers[0].resident_bytes()
+    before = servers[0].anonymous_bytes()
     async with Fleet(count, ports) as fleet:
         await lab.until(f"{count} devices to connect", fleet.is_connected, seconds=180)
         await asyncio.sleep(SETTLE_SECONDS)
-        # At least one page, so that a ratio exists for very small fleets.
-        kilobytes = max(servers[0].resident_bytes() - before, 4096) / count / 1000
+        kilobytes = (servers[0].anonymous_bytes() - before) / count / 1000
+        if kilobytes <= 0:
+            raise BenchmarkError(f"the memory of {servers[0].name} did not grow: use more devices")
         if not await fleet.is_connected():
             raise BenchmarkError("devices disconnected while they were idle")
         killed_at = time.monotonic()

@@ -29,9 +29,10 @@ class Process:
         # /proc, it is not rounded to 10 ms.
         return time.clock_gettime(~self.popen.pid << 3 | 2)
 
-    def resident_bytes(self) -> int:
-        """Returns the size of the resident set."""
-        return int(Path(f"/proc/{self.popen.pid}/statm").read_text().split()[1]) * resource.getpagesize()
+    def anonymous_bytes(self) -> int:
+        """Returns the resident memory without mapped files, whose pages the kernel may drop at any time."""
+        _, resident, shared, *_ = Path(f"/proc/{self.popen.pid}/statm").read_text().split()
+        return (int(resident) - int(shared)) * resource.getpagesize()
 
     def check(self) -> None:
         """Fails if the process has exited."""
