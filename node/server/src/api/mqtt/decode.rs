@@ -300,6 +300,7 @@ fn packet_v3(packet: v3::Packet, payload_bytes: usize) -> Result<Packet, DecodeE
         v3::Packet::Publish(publish) => Packet::Publish(Publish {
             topic: publish.topic_name,
             qos: publish.qos_pid,
+            is_resent: publish.dup,
             content_type: String::new(),
             user_properties: HashMap::new(),
             payload: Some(Vec::new()),
@@ -321,13 +322,14 @@ fn packet_v5(packet: v5::Packet, payload_bytes: usize) -> Result<Packet, DecodeE
         v5::Packet::Publish(publish) if publish.properties.topic_alias.is_some() => {
             return Err(DecodeError::Unexpected("topic aliases are not supported".to_owned()));
         }
-        v5::Packet::Publish(v5::Publish { topic_name, qos_pid, properties, .. }) => {
+        v5::Packet::Publish(v5::Publish { topic_name, qos_pid, dup, properties, .. }) => {
             let user_properties = properties.user_properties.iter();
             let user_properties = user_properties.filter(|entry| !entry.name.starts_with(RESERVED_METADATA));
             let to_entry = |entry: &v5::UserProperty| (entry.name.to_string(), entry.value.to_string());
             Packet::Publish(Publish {
                 topic: topic_name,
                 qos: qos_pid,
+                is_resent: dup,
                 content_type: properties.content_type.as_deref().unwrap_or_default().to_owned(),
                 user_properties: user_properties.take(METADATA_ENTRIES).map(to_entry).collect(),
                 payload: Some(Vec::new()),

@@ -60,6 +60,8 @@ pub(super) enum Packet {
 pub(super) struct Publish {
     pub(super) topic: mqtt_proto::TopicName,
     pub(super) qos: QosPid,
+    /// The DUP flag: the client has sent this message before, perhaps on an earlier connection.
+    pub(super) is_resent: bool,
     pub(super) content_type: String,
     pub(super) user_properties: HashMap<String, String>,
     /// `None` if the payload exceeded the limit and was discarded.

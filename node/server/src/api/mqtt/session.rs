@@ -338,6 +338,8 @@ impl Session {
             let message = format!("the client exceeded its keep-alive interval of {seconds} s");
             self.disconnect(DisconnectCause::Silent, message, effects);
         } else if self.probe_deadline().is_some_and(|deadline| deadline <= now) {
+            // The device is probably working, and its will could follow its next connection's events.
+            self.will = None;
             let message = "the node must confirm that this idle device is still alive: reconnect";
             self.disconnect(DisconnectCause::Silent, message.to_owned(), effects);
         }

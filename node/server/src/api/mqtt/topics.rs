@@ -147,11 +147,15 @@ impl Subscriptions {
     /// The topic is `call/ID/ACTION`. An MQTT 5 client also finds the ID in the response topic, so it
     /// may subscribe to the bare action instead, like any other responder.
     pub(super) fn route(&self, version: Version, id: CallId, action: &str) -> Option<Route> {
-        let route = |topic: &str| {
-            let (_, subscription_id) = self.0.iter().find(|(filter, _)| matches(filter, topic))?;
+        let route = |topic: &str, is_bare: bool| {
+            // A filter for calls never gets a bare action. Otherwise, a caller could name the action
+            // `call/ID/reboot` to choose the ID, and to evade the rules for `reboot`.
+            let mut filters = self.0.iter().filter(|(filter, _)| !(is_bare && may_match_calls(filter)));
+            let (_, subscription_id) = filters.find(|(filter, _)| matches(filter, topic))?;
             Some(Route { topic: TopicName::try_from(topic).ok()?, subscription_id: *subscription_id })
         };
-        route(&format!("call/{id}/{action}")).or_else(|| (version == Version::V5).then(|| route(action))?)
+        route(&format!("call/{id}/{action}"), false)
+            .or_else(|| (version == Version::V5).then(|| route(action, true))?)
     }
 }
 
@@ -165,6 +169,9 @@ fn may_match_calls(filter: &str) -> bool {
 }
 
 fn matches(filter: &str, topic: &str) -> bool {
+    if topic.starts_with('$') && filter.starts_with(['+', '#']) {
+        return false;
+    }
     let mut levels = topic.split('/');
     for pattern in filter.split('/') {
         match (pattern, levels.next()) {
@@ -208,6 +215,11 @@ mod tests {
             assert_eq!(topic(Version::V3, filter, "led/on"), Err(SubscribeError::MatchesNoCall), "{filter}");
         }
         assert_eq!(topic(Version::V5, "led/+", "led/on"), Ok(Some("led/on".into())));
+        for (filter, action) in
+            [("call/+/reboot", "call/000000000002/reboot"), ("+/+/reboot", "a/b/reboot"), ("+/x", "$SYS/x")]
+        {
+            assert_eq!(topic(Version::V5, filter, action), Ok(None), "{filter}");
+        }
         assert_eq!(topic(Version::V5, "$share/g/call/#", "led/on"), Err(SubscribeError::Shared));
     }
 }

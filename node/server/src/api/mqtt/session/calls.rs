@@ -39,6 +39,9 @@ pub(super) struct RunningCall {
     pub(super) tag: u64,
     /// The call's time in [`Calls::cancelled`], if no caller is waiting for it.
     pub(super) abandoned_at: Option<Instant>,
+    /// The `abandoned_at` of an earlier attempt that this call has joined. Keeping it ensures that a
+    /// call which the device has missed is eventually published again, however often it is retried.
+    inherited_expiry: Option<Instant>,
 }
 
 impl Calls {
@@ -118,12 +121,17 @@ impl Session {
         if call.idempotent {
             return CallId::of_idempotent(&call.request_id, &call.action, &call.payload);
         }
-        // Probes are never cancelled. They share one ID, so that unanswered ones do not accumulate.
         if is_health_probe(call) {
-            return CallId::new(self.options.instance);
+            return self.probe_id();
         }
         self.numbered_calls += 1;
         CallId::new(self.options.instance.wrapping_add(self.numbered_calls))
+    }
+
+    /// Health probes are never cancelled. They share one ID, so that unanswered ones do not
+    /// accumulate.
+    fn probe_id(&self) -> CallId {
+        CallId::new(self.options.instance)
     }
 
     /// Publishes a complete call, lets it wait for a subscription, or refuses it.
@@ -137,6 +145,8 @@ impl Session {
             return effects.refuse(call.tag, RefusedReason::ActionUnknown, message);
         };
         let earlier = self.calls.as_mut().and_then(|calls| calls.remove_running(id));
+        let inherited_expiry =
+            earlier.as_ref().and_then(|earlier| earlier.abandoned_at.or(earlier.inherited_expiry));
         if let Some(earlier) = earlier.filter(|_| !is_health_probe(&call)) {
             // The device is still running an earlier attempt of this idempotent call. Its result
             // goes to this attempt.
@@ -148,7 +158,7 @@ impl Session {
             }
         }
         let calls = self.calls.get_or_insert_default();
-        calls.running.insert(id, RunningCall { tag: call.tag, abandoned_at: None });
+        calls.running.insert(id, RunningCall { tag: call.tag, abandoned_at: None, inherited_expiry });
         calls.ids.insert(call.tag, id);
     }
 
@@ -175,7 +185,8 @@ impl Session {
         let Some(calls) = &mut self.calls else { return };
         if let Some(id) = calls.ids.get(&tag) {
             if let Some(call) = calls.running.get_mut(id) {
-                let at = *call.abandoned_at.get_or_insert(now + MQTT_CANCELLED_CALL_TIMEOUT);
+                let expiry = call.inherited_expiry.unwrap_or(now + MQTT_CANCELLED_CALL_TIMEOUT);
+                let at = *call.abandoned_at.get_or_insert(expiry);
                 calls.cancelled.insert((at, *id));
             }
             return;
@@ -194,9 +205,12 @@ impl Session {
         call
     }
 
-    /// Returns whether the device is running a call that has not been cancelled.
+    /// Returns whether the device is running a call that a caller is waiting for.
     pub(super) fn has_awaited_calls(&self) -> bool {
-        self.calls.as_ref().is_some_and(|calls| calls.running.len() > calls.cancelled.len())
+        self.calls.as_ref().is_some_and(|calls| {
+            let probes = usize::from(calls.running.contains_key(&self.probe_id()));
+            calls.running.len() > calls.cancelled.len() + probes
+        })
     }
 
     /// Returns when [`Self::expire_calls`] must be called next.

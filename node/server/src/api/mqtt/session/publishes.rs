@@ -45,7 +45,11 @@ impl Session {
     }
 
     fn result(&mut self, kind: ResultKind, id: Option<CallId>, publish: Publish, effects: &mut Effects) {
-        let Some(call) = id.and_then(|id| self.finish(id)) else {
+        // Attempts of an idempotent call share an ID. A repeated `busy` refers to an earlier attempt,
+        // and so does a message whose payload was discarded because no call was running.
+        let is_stale = (kind == ResultKind::Busy && publish.is_resent)
+            || (publish.payload.is_none() && publish.payload_bytes <= self.options.max_payload_bytes);
+        let Some(call) = id.filter(|_| !is_stale).and_then(|id| self.finish(id)) else {
             let reason =
                 format!("`{}` does not name a call that is running on this connection", publish.topic);
             return effects.ignored.push((Ignored::Reply, reason));

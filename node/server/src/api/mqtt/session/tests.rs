@@ -248,6 +248,37 @@ fn idempotent_call_keeps_its_id_and_is_not_repeated_while_it_runs() {
     assert_eq!(script.frames(), ["1 cancelled, executed: true", "3 replied 0 of 0 bytes"]);
 }
 
+fn idempotent(tag: u64) -> Box<Call> {
+    Box::new(Call { idempotent: true, request_id: "r".into(), ..*call(tag, "a", b"") })
+}
+
+#[test]
+fn missed_idempotent_call_is_published_again_despite_frequent_retries() {
+    let mut script = Script::subscribed("boards?capacity=4");
+    let id = script.deliver(idempotent(1));
+    script.cancel(1);
+    script.wait(MQTT_CANCELLED_CALL_TIMEOUT / 2);
+    script.frame(NodeFrame::Call(idempotent(2)));
+    script.cancel(2);
+    script.wait(MQTT_CANCELLED_CALL_TIMEOUT / 2);
+    assert_eq!(script.deliver(idempotent(3)), id);
+}
+
+#[test]
+fn stale_results_do_not_end_a_later_attempt() {
+    let id = Script::subscribed("boards").deliver(idempotent(1));
+    let mut script = Script::subscribed("boards");
+    let large = packet(0x30, &[&string(&format!("reply/{id}")), &[0; MAX_PAYLOAD_BYTES]]);
+    script.send(&large[..100]);
+    script.deliver(idempotent(2));
+    script.send(&large[100..]);
+    let resent_with_qos_1 = 0x3a;
+    script.send(&packet(resent_with_qos_1, &[&string(&format!("busy/{id}")), &[0, 1]]));
+    assert_eq!(script.frames(), NOTHING);
+    script.publish(&format!("reply/{id}"), b"ok");
+    assert_eq!(script.frames(), ["2 replied 2 of 2 bytes"]);
+}
+
 #[test]
 fn calls_wait_briefly_for_a_subscription() {
     let mut script = Script::attached(&connect(4, "boards?capacity=3", &[]));
@@ -463,6 +494,7 @@ fn liveness_probe_is_answered_by_a_packet_or_by_a_reconnect() {
     script.frame(NodeFrame::Ping(Ping { number: 2 }));
     script.wait(MQTT_PROBE_TIMEOUT);
     assert_eq!(script.cause(), Some(DisconnectCause::Silent));
+    assert!(!script.frames().contains(&"event gone".to_owned()), "the will should not be published");
 }
 
 #[test]
@@ -475,6 +507,7 @@ fn health_probe_reaches_only_devices_that_list_the_action() {
     let mut script = Script::subscribed("boards?actions=*,rollcall.health");
     let id = script.deliver(probe(1));
     assert_eq!(script.deliver(probe(2)), id);
+    assert!(!script.session.has_awaited_calls());
     script.publish(&format!("reply/{id}"), b"");
     assert_eq!(script.frames(), ["2 replied 0 of 0 bytes"]);
 }
