@@ -19,7 +19,7 @@ use rollcall_proto::{
     device::{self as wire, RefusedReason, attach_request::Frame},
     duration::from_proto,
 };
-use rollcall_session::{Flow, ReceiveCredit};
+use rollcall_session::{Flow, ReceiveCredit, limits::CHUNK_BYTES};
 
 use self::{
     idempotent::{CallRef, Execution, Executions, IdempotentCall},
@@ -292,17 +292,22 @@ impl Calls {
 
     /// Releases a call's permit once the transport has taken its result.
     pub(crate) fn written(&mut self, id: CallId, now: Duration) {
-        if let Some((device, result)) = self.end_reply(id) {
+        if let Some((device, result)) = self.end_reply(id, now) {
             self.replay_buffer.sent(device, result, now + self.awaited_for);
         }
     }
 
     /// Removes a call in the `Replying` stage and returns its device and result.
-    fn end_reply(&mut self, id: CallId) -> Option<(usize, CallResult)> {
+    fn end_reply(&mut self, id: CallId, now: Duration) -> Option<(usize, CallResult)> {
         if !matches!(self.table.get(&id)?.stage, Stage::Replying(_)) {
             return None;
         }
         let Entry { device, asked, stage: Stage::Replying(body), .. } = self.remove(id)? else { return None };
+        // A large result may have been uploading for longer than its token is remembered. If the
+        // replay buffer then evicted it, the node would conclude that the call never started.
+        if body.len() > CHUNK_BYTES {
+            self.ended_calls.add(device, asked.token.clone(), now + self.awaited_for);
+        }
         Some((device, asked.result(body)))
     }
 
@@ -324,7 +329,7 @@ impl Calls {
                     }
                 }
                 Stage::Replying(_) => {
-                    if let Some((device, result)) = self.end_reply(id) {
+                    if let Some((device, result)) = self.end_reply(id, now) {
                         self.replay_buffer.unsent(device, result, now);
                     }
                 }

@@ -56,7 +56,7 @@ impl Core {
             }
         }
         let mut connection = Connection::new(server.clone(), self.sessions.len(), at.now);
-        let until = self.servers.doubts(&server).then(|| at.now + limits::SUSPECT_DIAL_TIMEOUT);
+        let until = self.servers.take_doubt(&server).then(|| at.now + limits::SUSPECT_DIAL_TIMEOUT);
         connection.phase = Phase::Dialling { until };
         self.connections.insert(id, connection);
         if self.primary.is_none() {

@@ -78,11 +78,11 @@ fn input(line: &str) -> Input {
             node: word().expect("missing node name").into(),
             cluster_id: "k".into(),
             heartbeat_interval: wait(Some("5")),
-            max_payload_bytes: 100,
             chunk_bytes: 10,
             max_slots: 3,
             credit: word() == Some("credit"),
             events: word() == Some("events"),
+            max_payload_bytes: word().map_or(100, |bytes| number(Some(bytes))),
             ..wire::Welcome::default()
         }),
         "attached" => {
@@ -311,4 +311,39 @@ fn golden_scripts_produce_expected_effects() {
         scripts += 1;
     }
     assert!(scripts > 0);
+}
+
+#[test]
+fn evicted_result_is_listed_once_however_long_it_was_uploading() {
+    for (lost_at, pings) in [
+        (3, String::new()),
+        (
+            100,
+            (2..100)
+                .map(|at| {
+                    format!(
+                        "{at} ping 1 0 {at}
+"
+                    )
+                })
+                .collect(),
+        ),
+    ] {
+        let too_large_to_replay = crate::limits::REPLAY_BYTES + 1;
+        let effects = play(&format!(
+            "0 tick
+0.1 connected 1
+0.2 welcome 1 0 n1
+0.3 attached 1 1 100
+1 call 1 1 1 100 work 300
+\
+             1.5 done 1 {too_large_to_replay}
+{pings}{lost_at} lost 1
+{lost_at}.2 tick
+\
+             {lost_at}.3 connected 2
+{lost_at}.4 welcome 2 0 n1"
+        ));
+        assert!(effects.contains("running [] finished [] gone [t1] all"), "{effects}");
+    }
 }

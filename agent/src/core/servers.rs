@@ -63,10 +63,10 @@ impl Servers {
         self.silent = Some(server.to_owned());
     }
 
-    /// Returns whether `server` should get a short dial timeout: it may be down, and there are
-    /// alternatives.
-    pub(crate) fn doubts(&self, server: &str) -> bool {
-        self.len() > 1 && self.silent.as_deref() == Some(server)
+    /// Returns whether this dial of `server` should get a short timeout: it may be down, and there
+    /// are alternatives. Later dials get the usual timeout, because the link may merely be slow.
+    pub(crate) fn take_doubt(&mut self, server: &str) -> bool {
+        self.silent.take_if(|silent| silent == server).is_some() && self.len() > 1
     }
 
     /// Moves `server`, which is not accepting connections, to the end of the next round.
@@ -176,17 +176,19 @@ mod tests {
     }
 
     #[test]
-    fn silent_server_is_suspect_until_any_server_succeeds() {
+    fn silent_server_is_suspect_once_unless_any_server_succeeds() {
         let mut servers = three();
         servers.good("http://b:1");
         servers.fell_silent("http://b:1");
         assert_eq!(take(&mut servers, 1), "b");
-        assert!(servers.doubts("http://b:1") && !servers.doubts("http://a:1"));
+        assert!(!servers.take_doubt("http://a:1") && servers.take_doubt("http://b:1"));
+        assert!(!servers.take_doubt("http://b:1"));
+        servers.fell_silent("http://b:1");
         servers.good("http://a:1");
-        assert!(!servers.doubts("http://b:1"));
+        assert!(!servers.take_doubt("http://b:1"));
         let mut alone = Servers::new(vec!["http://a:1".to_owned()]);
         alone.fell_silent("http://a:1");
-        assert!(!alone.doubts("http://a:1"));
+        assert!(!alone.take_doubt("http://a:1"));
     }
 
     #[test]

@@ -50,9 +50,9 @@ impl Calls {
         self.expire(now);
         attach.running = self.running(device);
         attach.finished = self.replay_buffer.tokens(device).map(Bytes::from).collect();
-        let named: HashSet<&[u8]> =
+        let mut named: HashSet<&[u8]> =
             attach.running.iter().chain(&attach.finished).map(|token| &token[..]).collect();
-        let gone = self.ended_calls.tokens(device).filter(|token| !named.contains(&token[..]));
+        let gone = self.ended_calls.tokens(device).filter(|token| named.insert(&token[..]));
         attach.gone = gone.map(Bytes::from).collect();
         attach.lists_all = self.ended_calls.is_complete(now);
     }
