@@ -129,8 +129,9 @@ async fn refusals_are_explained_without_credentials() {
 #[tokio::test]
 async fn invalid_proxy_url_exits_with_2() {
     let node = Node::start("n1").await;
-    let message = configuration_error(&mut device(&remote_url(&node), "me:secret@127.0.0.1:1")).await;
-    assert!(message.contains("http_proxy has no scheme") && !message.contains("secret"), "{message}");
+    let message =
+        configuration_error(&mut device(&remote_url(&node), "socks5://me:secret@127.0.0.1:1")).await;
+    assert!(message.contains("http_proxy names a SOCKS proxy") && !message.contains("secret"), "{message}");
 }
 
 #[tokio::test]

@@ -61,9 +61,14 @@ impl HttpProxies {
                 variable(name).filter(|value| !value.trim().is_empty()).map(|value| (*name, value))
             })
         };
+        // `all_proxy` usually names a SOCKS proxy for other programs.
+        let all = first(&["all_proxy", "ALL_PROXY"]).and_then(|(variable, url)| {
+            let parsed = HttpProxy::parse(variable, url.trim());
+            parsed.inspect_err(|error| tracing::warn!("ignoring {variable}, which {}", error.problem)).ok()
+        });
         let proxy = |names: &[&'static str]| {
-            let (variable, url) = first(names).or_else(|| first(&["all_proxy", "ALL_PROXY"]))?;
-            Some(HttpProxy::parse(variable, url.trim()))
+            let specific = first(names).map(|(variable, url)| HttpProxy::parse(variable, url.trim()));
+            specific.or_else(|| all.clone().map(Ok))
         };
         let (_, no_proxy) = first(&["no_proxy", "NO_PROXY"]).unwrap_or_default();
         Self {
@@ -94,7 +99,7 @@ impl HttpProxies {
 impl HttpProxy {
     fn parse(variable: &'static str, url: &str) -> Result<Self, InvalidProxy> {
         let invalid = |problem| InvalidProxy { variable, problem };
-        let (scheme, rest) = url.split_once("://").ok_or(invalid("has no scheme"))?;
+        let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
         match scheme.to_ascii_lowercase().as_str() {
             "http" => {}
             "https" => return Err(invalid("names an https:// proxy, but TLS to a proxy is not supported")),

@@ -31,6 +31,8 @@ fn variables_have_the_precedence_of_curl() {
     }
     assert_eq!(route(&[all[0], all[4]], "http://node:7401"), "direct");
     assert_eq!(route(&[("http_proxy", "http://f:6"), all[2]], "http://node:7401"), "f:6 (http_proxy)");
+    assert_eq!(route(&[("https_proxy", "me:secret@g:7")], "https://node:7401"), "g:7 (https_proxy)");
+    assert_eq!(route(&[("all_proxy", "socks5://p:1")], "https://node:7401"), "direct");
     assert_eq!(route(&[("https_proxy", " "), all[1]], "https://node:7401"), "b:2 (HTTPS_PROXY)");
 }
 
@@ -39,7 +41,7 @@ fn loopback_servers_ignore_even_an_invalid_proxy() {
     for host in
         ["localhost", "LOCALHOST.", "n1.localhost", "127.3.2.1", "[::1]", "[::ffff:127.0.0.1]", "0.0.0.0"]
     {
-        assert_eq!(route(&[("all_proxy", "socks5://p:1")], &format!("http://{host}:7401")), "direct");
+        assert_eq!(route(&[("http_proxy", "socks5://p:1")], &format!("http://{host}:7401")), "direct");
     }
 }
 
@@ -83,7 +85,6 @@ fn credentials_are_decoded_and_never_formatted() {
 #[test]
 fn invalid_url_is_explained_without_its_value() {
     for (url, problem) in [
-        ("me:secret@p:1", "has no scheme"),
         ("https://me:secret@p:1", "TLS to a proxy"),
         ("socks5h://me:secret@p:1", "SOCKS"),
         ("me:secret://x@p:1", "unknown scheme"),
