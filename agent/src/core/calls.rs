@@ -32,6 +32,7 @@ use super::{
     incoming_call::IncomingCall,
     input::{CallId, ConnectionId, HandlerOutcome},
     replay_buffer::ReplayBuffer,
+    token::Token,
 };
 
 /// Identifies a call on a connection, and thereby where to send its result.
@@ -103,6 +104,9 @@ pub(crate) struct Calls {
     checked: HashSet<usize>,
     pub(crate) replay_buffer: ReplayBuffer,
     ended_calls: EndedCalls,
+    /// The device and token of each large result that was replayed since the last connection loss.
+    /// Its upload may outlast its entries in the replay buffer and in `ended_calls`.
+    large_replays: Vec<(usize, Token)>,
     results: ResultEncoder,
     /// How long a caller may still be waiting for a result that was sent on a dead connection.
     awaited_for: Duration,
@@ -314,6 +318,9 @@ impl Calls {
     /// Handles the loss of a connection, or of one slot on it. Handlers keep running, queued
     /// results move to the replay buffer, and calls with incomplete payloads are dropped.
     pub(crate) fn connection_lost(&mut self, connection: ConnectionId, slot: Option<u32>, now: Duration) {
+        for (device, token) in self.large_replays.drain(..) {
+            self.ended_calls.add(device, token, now + self.awaited_for);
+        }
         let gone =
             |route: &Route| route.connection == connection && slot.is_none_or(|slot| slot == route.slot);
         let ids: Vec<CallId> = self.tags.iter().filter(|(route, _)| gone(route)).map(|(_, id)| *id).collect();

@@ -313,37 +313,34 @@ fn golden_scripts_produce_expected_effects() {
     assert!(scripts > 0);
 }
 
+/// Returns script lines that keep `connection` alive during the given seconds.
+fn pings(connection: u64, seconds: std::ops::Range<u64>) -> String {
+    seconds.map(|at| format!("{at} ping {connection} 0 {at}\n")).collect()
+}
+
+/// Returns script lines that lose the connection before `next`, and open `next`.
+fn reconnect(at: u64, next: u64) -> String {
+    let lost = next - 1;
+    format!("{at} lost {lost}\n{at}.2 tick\n{at}.3 connected {next}\n{at}.4 welcome {next} 0 n1\n")
+}
+
+/// Returns script lines that start to upload a result of the given size.
+fn upload(bytes: u64) -> String {
+    let attach = format!("0 tick\n0.1 connected 1\n0.2 welcome 1 0 n1 - - {bytes}\n0.3 attached 1 1 100\n");
+    format!("{attach}1 call 1 1 1 100 work 300\n1.5 done 1 {bytes}\n")
+}
+
 #[test]
-fn evicted_result_is_listed_once_however_long_it_was_uploading() {
-    for (lost_at, pings) in [
-        (3, String::new()),
-        (
-            100,
-            (2..100)
-                .map(|at| {
-                    format!(
-                        "{at} ping 1 0 {at}
-"
-                    )
-                })
-                .collect(),
-        ),
+fn executed_call_is_listed_once_however_long_its_result_was_uploading() {
+    let too_large_to_replay = upload(crate::limits::REPLAY_BYTES + 1);
+    let replayed = [upload(100_000), reconnect(2, 2), "2.5 attached 2 1 100 replay\n".to_owned()].concat();
+    for script in [
+        [too_large_to_replay.clone(), reconnect(3, 2)].concat(),
+        [too_large_to_replay, pings(1, 2..100), reconnect(100, 2)].concat(),
+        [replayed, pings(2, 3..100), reconnect(100, 3)].concat(),
     ] {
-        let too_large_to_replay = crate::limits::REPLAY_BYTES + 1;
-        let effects = play(&format!(
-            "0 tick
-0.1 connected 1
-0.2 welcome 1 0 n1
-0.3 attached 1 1 100
-1 call 1 1 1 100 work 300
-\
-             1.5 done 1 {too_large_to_replay}
-{pings}{lost_at} lost 1
-{lost_at}.2 tick
-\
-             {lost_at}.3 connected 2
-{lost_at}.4 welcome 2 0 n1"
-        ));
-        assert!(effects.contains("running [] finished [] gone [t1] all"), "{effects}");
+        let effects = play(&script);
+        let attach = effects.lines().rfind(|line| line.contains(" attach d1 ")).unwrap();
+        assert!(attach.ends_with("running [] finished [] gone [t1] all"), "{effects}");
     }
 }

@@ -5,7 +5,7 @@ use std::{collections::HashSet, time::Duration};
 
 use bytes::Bytes;
 use rollcall_proto::device as wire;
-use rollcall_session::ReceiveCredit;
+use rollcall_session::{ReceiveCredit, limits::CHUNK_BYTES};
 
 use super::{CallRef, Calls, ConnectionId, Effect, Entry, Stage, idempotent::Executions, stopped};
 use crate::{
@@ -27,6 +27,7 @@ impl Default for Calls {
             checked: Default::default(),
             replay_buffer: ReplayBuffer::default(),
             ended_calls: EndedCalls::default(),
+            large_replays: Vec::new(),
             results: ResultEncoder::default(),
             awaited_for: Duration::ZERO,
             executions: Executions::default(),
@@ -59,7 +60,10 @@ impl Calls {
 
     /// Returns the buffered results to resend after `device` has attached.
     pub(crate) fn replay(&mut self, device: usize, now: Duration) -> Vec<CallResult> {
-        self.replay_buffer.replay(device, now + self.awaited_for)
+        let results = self.replay_buffer.replay(device, now + self.awaited_for);
+        let large = results.iter().filter(|result| result.body.len() > CHUNK_BYTES);
+        self.large_replays.extend(large.map(|result| (device, result.token.clone())));
+        results
     }
 
     /// Cancels a call that arrived on an earlier connection.
