@@ -73,6 +73,10 @@ export const KEPT_RESULTS = 4_096;
 export const KEPT_BYTES = 16 * 1024 * 1024;
 /** Minimum retention time of a buffered result. */
 export const KEPT_FOR = 60_000;
+/** A result of this size may be in transit for longer than the record of its call lasts. */
+export const LARGE_RESULT_BYTES = 64 * 1024;
+/** How many large results are tracked per connection. Covers a full replay and the socket's send buffer. */
+export const LARGE_RESULTS = 1_024;
 
 /** Default heartbeat interval, unless `Welcome` specifies one. */
 export const HEARTBEAT_INTERVAL = 20_000;

@@ -4,6 +4,7 @@ import test from 'node:test';
 
 import { Device } from 'rollcall-gateway';
 
+import { Calls } from '../src/device/calls.js';
 import { usualCauses } from '../src/device/causes.js';
 import { Servers } from '../src/device/servers.js';
 import * as RefusedReason from '../src/wire/refused_reason.js';
@@ -436,6 +437,23 @@ test('the constructor rejects invalid addresses and options', () => {
   for (const [url, invalid] of bad) assert.throws(() => new Device(url, { ...options, ...invalid }), TypeError, `${url}`);
 });
 
+test('a call is listed once after each interrupted upload of its large reply', (t) => {
+  let time = 0;
+  t.mock.method(performance, 'now', () => time);
+  const connect = () => ({ calls: new Map(), maxPayload: 2 ** 20, reply() {}, release() {}, signalLiveness() {}, flush() {} });
+  const calls = new Calls({ handler: () => () => new Uint8Array(100_000) }, 1, () => undefined, {});
+  const listed = () => [calls.lists().finished, calls.lists().gone].map(tokens);
+  const [first, second] = [connect(), connect()];
+  calls.take(first, { tag: 1, token: Buffer.from('t1'), epoch: 1n, action: 'a', payload: new Uint8Array(), payloadBytes: 0, contentType: '', metadata: {} }, 1n);
+  time += 600_000;
+  calls.lost(first);
+  assert.deepEqual(listed(), [['t1'], []]);
+  calls.replay(second);
+  time += 600_000;
+  calls.lost(second);
+  assert.deepEqual(listed(), [[], ['t1']]);
+});
+
 test('dials preferred nodes, then the node of the last successful attach, then the rest', () => {
   const servers = new Servers(['wss://a:1', 'https://b:1/', 'wss://c:1/rollcall'], true);
   const next = (times) => Array.from({ length: times }, () => servers.next(0).slice(6));
@@ -445,6 +463,7 @@ test('dials preferred nodes, then the node of the last successful attach, then t
   assert.deepEqual(next(4), ['x:9/v1/attach', 'c:1/rollcall/v1/attach', 'b:1/v1/attach', 'a:1/v1/attach']);
   servers.heartbeatTimedOut('wss://b:1/v1/attach');
   assert.ok(servers.timeout('wss://b:1/v1/attach') < servers.timeout('wss://a:1/v1/attach'));
+  assert.equal(servers.timeout('wss://b:1/v1/attach'), servers.timeout('wss://a:1/v1/attach'), 'only the first dial should be short');
   servers.avoid('wss://b:1/v1/attach');
   assert.deepEqual(next(3).at(-1), 'b:1/v1/attach');
   servers.learn(['a:1', 'd:1']);

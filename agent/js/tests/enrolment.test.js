@@ -168,17 +168,21 @@ describe('enrolment', { concurrency: true }, () => {
     assert.equal(node.requests.length, 1);
   });
 
-  test('a rejected key is enrolled again, and is still tried if that is refused', async (t) => {
-    const { node, device, connection, key } = await enrolled(t);
+  test('a rejected key is replaced with one new key, and is still tried until that is accepted', async (t) => {
+    const { node, keyDir, device, connection, key } = await enrolled(t);
     node.respond = () => REFUSED;
     connection.cut();
     await reject(await node.accept());
     const second = await node.accept();
     verified(second, key);
-    assert.deepEqual(node.requests[1], node.requests[0]);
+    const newKey = node.requests[1].public_key;
+    assert.notEqual(newKey, key);
     await reject(second);
     await until(() => device.state.why?.includes('used up'));
     assert.match(device.state.why, /^the cluster rejects the device's key/);
+    node.respond = () => ACCEPTED;
+    assert.equal(verified(await node.accept(), newKey).claims.session, undefined);
+    assert.equal(stored(keyDir).key.publicKey, newKey);
   });
 
   test('a revoked key stops a running device, and only a new key can replace it', async (t) => {

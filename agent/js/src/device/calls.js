@@ -17,7 +17,8 @@
 /** @import { Execution } from './idempotency.js' */
 import {
   BATCH_DELAY, COMMAND_RESULT_BYTES, COMMANDS_KNOWN_FOR, DEADLINE_SLACK, DURATION_MAX, HEARTBEAT_INTERVAL, IDEMPOTENT_BYTES,
-  IDEMPOTENT_CALLS, IDEMPOTENT_FOR, JOINED_CALLS, KEPT_FOR, NOTICED_INTERVALS, PAYLOAD_BYTES, RECEIVE_CREDIT_BYTES, RESUME_WINDOW,
+  IDEMPOTENT_CALLS, IDEMPOTENT_FOR, JOINED_CALLS, KEPT_FOR, LARGE_RESULT_BYTES, LARGE_RESULTS, NOTICED_INTERVALS, PAYLOAD_BYTES,
+  RECEIVE_CREDIT_BYTES, RESUME_WINDOW,
 } from '../limits.js';
 import { isPromise } from '../promise.js';
 import { millis } from '../wire/duration.js';
@@ -72,6 +73,11 @@ export class Calls {
   /** Running calls whose connection was lost, by token. @type {Map<string, PendingCall>} */
   #orphans = new Map();
   #ended = new EndedCalls();
+  /**
+   * The tokens of each connection's latest large results, which may still be in transit.
+   * @type {WeakMap<Connection, Uint8Array[]>}
+   */
+  #largeResults = new WeakMap();
   /** @type {IdempotencyTable<PendingCall, Answer>} */
   #executions = new IdempotencyTable({
     bytes: IDEMPOTENT_BYTES, names: IDEMPOTENT_CALLS, age: IDEMPOTENT_FOR, waiters: JOINED_CALLS,
@@ -190,6 +196,8 @@ export class Calls {
       }
     }
     connection.calls.clear();
+    // The records of these calls may have expired while their results were in transit.
+    for (const token of this.#largeResults.get(connection)?.splice(0) ?? []) this.#ended.add(token, now(), this.awaitedFor);
   }
 
   /** Returns the lists of running and finished calls for an `Attach`. */
@@ -200,7 +208,7 @@ export class Calls {
 
   /** Replays the buffered results on a new connection. @param {Connection} connection */
   replay(connection) {
-    for (const result of this.#ended.results(now() + this.awaitedFor)) connection.reply(result);
+    for (const result of this.#ended.results(now() + this.awaitedFor)) this.#reply(connection, result);
   }
 
   /**
@@ -370,9 +378,24 @@ export class Calls {
     pending.result = result;
     // The result of an idempotent call is also cached, and shared with its duplicates.
     const isUnshared = !!pending.run && pending.run.key === undefined;
-    if (connection) return connection.reply(result, () => this.#sent(pending, isUnshared));
-    this.#replayConnection()?.reply(result);
+    if (connection) return this.#reply(connection, result, () => this.#sent(pending, isUnshared));
+    const current = this.#replayConnection();
+    if (current) this.#reply(current, result);
     this.#sent(pending);
+  }
+
+  /**
+   * @param {Connection} connection
+   * @param {import('./result_queue.js').WholeResult} result
+   * @param {() => void} [done]
+   */
+  #reply(connection, result, done) {
+    if (result.token && result.payload.length >= LARGE_RESULT_BYTES) {
+      const tokens = this.#largeResults.get(connection) ?? [];
+      this.#largeResults.set(connection, tokens);
+      if (tokens.push(result.token) > LARGE_RESULTS) tokens.shift();
+    }
+    connection.reply(result, done);
   }
 
   /**

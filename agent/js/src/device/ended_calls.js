@@ -44,12 +44,11 @@ export class EndedCalls {
   /** Returns the lists of finished calls for an `Attach`. @param {number} now */
   lists(now) {
     this.#expire(now);
-    const calls = this.#calls.items();
-    return {
-      finished: calls.filter((call) => call.result).map((call) => call.token),
-      gone: calls.filter((call) => !call.result).map((call) => call.token),
-      listsAll: this.#incompleteUntil <= now,
-    };
+    const finished = this.#kept.items().map((call) => call.token);
+    // A call with a large result may have been recorded more than once.
+    const gone = new Map(this.#calls.items().map(({ token }) => [token.join(), token]));
+    for (const token of finished) gone.delete(token.join());
+    return { finished, gone: [...gone.values()], listsAll: this.#incompleteUntil <= now };
   }
 
   /**

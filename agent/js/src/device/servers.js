@@ -59,11 +59,15 @@ export class Servers {
   }
 
   /**
-   * Returns the dial timeout, which is short if `url` may be down and there are alternatives.
+   * Returns the timeout for the next dial, which is short if `url` may be down and there are
+   * alternatives. It is short only once per heartbeat timeout, because `url` may be the only
+   * reachable server, over a slow network.
    * @param {string} url
    */
   timeout(url) {
-    return url === this.#silent && this.size > 1 ? SUSPECT_DIAL_TIMEOUT : DIAL_TIMEOUT;
+    if (url !== this.#silent) return DIAL_TIMEOUT;
+    this.#silent = '';
+    return this.size > 1 ? SUSPECT_DIAL_TIMEOUT : DIAL_TIMEOUT;
   }
 
   /**

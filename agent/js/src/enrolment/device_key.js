@@ -5,9 +5,10 @@
 // connection, and so shares the device's server selection and backoff.
 //
 // If a node rejects the key, the next connection first tries these remedies in order: a newer key
-// in the store, a corrected clock, and enrolling the same key again, which repairs a restore from a
-// backup. A revoked key is never enrolled again. It stops a running device; a device that is
-// starting may replace it with a new key, if it has a token that the cluster accepts for that.
+// in the store, a corrected clock, and enrolling a new key, which repairs a restore from a backup.
+// The rejected key is never enrolled again, because it may have been revoked. A key that a node
+// reports as revoked stops a running device; a device that is starting may replace it, if it has a
+// token that the cluster accepts for that.
 /** @import { Fault } from '../device/connection.js' */
 /** @import { KeyPair } from './keys.js' */
 /** @import { KeyRecord, RecordStore } from './record.js' */
@@ -36,7 +37,7 @@ export class DeviceKey {
   #record;
   /** How the cluster responded to the key. @type {'accepted' | 'rejected' | 'revoked'} */
   #verdict = 'accepted';
-  /** Why the latest attempt to enrol a rejected key failed. */
+  /** Why the latest attempt to replace a rejected key failed. */
   #repairFailure = '';
   #hasAttached = false;
   #hasReadToken = false;
@@ -65,7 +66,7 @@ export class DeviceKey {
     const key = this.#record?.key;
     if (!key) await this.#enrolNewKey(url);
     else if (this.#verdict !== 'accepted' && !(await this.#adoptNewerKey(key))) {
-      await (this.#verdict === 'revoked' ? this.#replace(url) : this.#repair(url, key));
+      await (this.#verdict === 'revoked' ? this.#replace(url) : this.#repair(url));
     }
     this.#verdict = 'accepted';
     return this.#sign();
@@ -139,17 +140,16 @@ export class DeviceKey {
   }
 
   /**
-   * Tries to make the cluster accept `key` again. The device connects even if this fails, because
+   * Tries to replace a rejected key. If this fails, the device connects with the old key, because
    * the rejection may have come from a node that had not applied the enrolment yet.
    * @param {string} url
-   * @param {KeyPair} key
    */
-  async #repair(url, key) {
+  async #repair(url) {
     const previousOffset = this.#route.clockOffset;
     await this.#route.readClock(url);
     if (Math.abs(this.#route.clockOffset - previousOffset) > CLOCK_SKEW || !this.#options.readToken) return;
     try {
-      await this.#enrol(url, await this.#readToken(), key);
+      await this.#enrolNewKey(url);
       this.#repairFailure = '';
     } catch (error) {
       this.#repairFailure = error instanceof EnrolError ? error.message : describe(error);
@@ -178,19 +178,10 @@ export class DeviceKey {
     }
     const key = record?.newKey;
     if (!key) throw this.#storeError(new Error('load() does not return what was saved'));
-    await this.#enrol(url, token, key);
+    await this.#route.enrol(url, { token, namespace: this.#namespace, device_id: this.#id, public_key: key.publicKey });
     const enrolled = { device: this.#device, key };
     await this.#update((stored) => (isEnrolled(stored) ? undefined : enrolled));
     this.#record = enrolled;
-  }
-
-  /**
-   * @param {string} url
-   * @param {string} token
-   * @param {KeyPair} key
-   */
-  #enrol(url, token, { publicKey }) {
-    return this.#route.enrol(url, { token, namespace: this.#namespace, device_id: this.#id, public_key: publicKey });
   }
 
   async #readToken() {
