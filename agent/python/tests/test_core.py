@@ -7,6 +7,7 @@ import pytest
 from scripts import ROOT
 
 from rollcall_gateway._core import events as ev
+from rollcall_gateway._core import limits
 from rollcall_gateway._core.connections import Session
 from rollcall_gateway._core.core import Core
 from rollcall_gateway._session import messages as wire
@@ -215,6 +216,43 @@ def test_result_is_retained_while_caller_may_wait() -> None:
     core.handle(ev.Tick(), now, 0.5)
     again = attach(2)
     assert (again.finished, again.gone, again.lists_all) == ([b"t1"], [], True)
+
+
+def run_script(*lines: str) -> tuple[Core, list[str]]:
+    """Runs script lines on a device that has one running call, and returns the effects of the last line."""
+    core = Core(7, ["ws://a:1", "ws://b:1"], Session("default", "d1", wire.Profile(actions=["work"], capacity=2)))
+    for line in ("0 tick", "0 connected 1", "0 welcome 1 0 n1", "0 attached 1 1 100", "0 call 1 1 1 100 work", *lines):
+        now, command, *words = line.split()
+        effects = list(core.handle(event(command, words), float(now), 0.5))
+    return core, [text for effect in effects for text in format_effect(effect)]
+
+
+def test_only_first_dial_after_heartbeat_timeout_is_short() -> None:
+    core, effects = run_script("10 tick", "11 tick")
+    assert (effects[-1], core.wake_at()) == ("dial 2 ws://a:1", 12)
+    core, effects = run_script("10 tick", "11 tick", "12 tick", "13 tick", "13 lost 3", "15 tick")
+    assert (effects[-1], core.wake_at()) == ("dial 4 ws://a:1", None)
+
+
+@pytest.mark.parametrize("written", [[], ["100 written 1"]])
+def test_call_is_listed_after_slow_upload_of_reply_that_is_not_kept(written: list[str], monkeypatch) -> None:
+    for name in ("SENT_BYTES", "REPLAY_BYTES"):
+        monkeypatch.setattr(limits, name, 10)
+    upload = ["0 done 1 50", "100 ping 1 0 1", *written, "100 lost 1"]
+    _, effects = run_script(*upload, "101 tick", "101 connected 2", "101 welcome 2 0 n1")
+    assert effects[-1].endswith("running [] finished [] gone [t1] all")
+
+
+def test_call_is_listed_after_interrupted_replay(monkeypatch) -> None:
+    monkeypatch.setattr(limits, "LARGE_RESULT_BYTES", 10)
+    resume = ["0 done 1 50", "0 lost 1", "1 tick", "1 connected 2", "1 welcome 2 0 n1", "1 attached 2 1 100 resumed"]
+    _, effects = run_script(*resume, "100 ping 2 0 1", "100 lost 2", "101 tick", "101 connected 3", "101 welcome 3 0 n")
+    assert effects[-1].endswith("running [] finished [] gone [t1] all")
+
+
+def test_payload_limit_outlives_connection() -> None:
+    core, _ = run_script("1 lost 1")
+    assert core.max_payload == 100
 
 
 def test_golden_scripts_are_found() -> None:

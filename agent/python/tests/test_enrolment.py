@@ -235,15 +235,21 @@ def test_clock_is_corrected_by_enrolment_repeated_reauth_and_handshake(tmp_path)
     run(scenario)
 
 
-def test_rejected_key_is_enrolled_again_and_still_tried_if_that_is_refused(tmp_path, caplog) -> None:
+def test_rejected_key_is_replaced_with_one_new_key_and_still_tried_until_that_is_accepted(tmp_path, caplog) -> None:
     async def scenario(node) -> None:
         async with serving(node.url, token=TOKEN, key_dir=tmp_path):
             peer = await attach(node, tmp_path)
             node.respond = lambda _: REFUSED
             peer.socket.transport.abort()
             await reject(await node.peer())
-            verified(await node.peer(), node.requests[0]["public_key"])
-        assert node.requests == [node.requests[0]] * 2
+            peer = await node.peer()
+            key, new_key = (request["public_key"] for request in node.requests)
+            verified(peer, key)
+            assert new_key != key
+            node.respond = lambda _: ACCEPTED
+            await reject(peer)
+            assert "session" not in verified(await node.peer(), new_key)
+        assert stored(tmp_path).key.public == new_key
 
     run(scenario)
     assert "lost in a restore: 'enrolment refused: the token is used up'" in caplog.text

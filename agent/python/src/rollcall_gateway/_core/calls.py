@@ -12,6 +12,7 @@ can determine which calls never started.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterator
 
 from .._session.idempotency import Answer, Bounds, Execution, IdempotencyTable, Refusal, call_digest
@@ -48,6 +49,8 @@ class Calls:
         self._routes: dict[Route, int] = {}
         self._replay_buffer = ReplayBuffer()
         self._ended = EndedCalls()
+        #: The tokens of each connection's latest large results, which may still be in transit.
+        self._large_results: dict[int, deque[bytes]] = {}
         bounds = Bounds(limits.IDEMPOTENT_BYTES, limits.IDEMPOTENT_CALLS, IDEMPOTENT_RETENTION, JOINED_CALLS + 1)
         self._executions: IdempotencyTable[Caller, Result] = IdempotencyTable(bounds)
         #: Device commands are tracked separately and for longer, because the cluster redelivers
@@ -200,12 +203,12 @@ class Calls:
         first, *others = entry.execution.waiters
         entry.execution.waiters = [first]
         for waiter in (*others, first):
-            self._ended.add(waiter.token, now + self._caller_wait)
             if result is None:
+                self._ended.add(waiter.token, now + self._caller_wait)
                 yield from cancelled(waiter, home)
             elif waiter is first and first.route:
                 entry.stage, entry.result = Stage.REPLYING, first.answer(result)
-                yield SendResult(first.route.connection, call_id, entry.result)
+                yield self._send(first.route.connection, call_id, entry.result)
             else:
                 yield from self._deliver(waiter, result, home, now)
             if waiter is not first and waiter.route:
@@ -217,11 +220,16 @@ class Calls:
         """Releases a call's capacity after its result was handed to the transport."""
         entry = self._table.get(call_id)
         if entry and entry.result:
+            # Until now the call was listed as running, however long its upload took.
+            self._ended.add(entry.result.token, now + self._caller_wait)
             self._replay_buffer.keep_sent(entry.result, now + self._caller_wait)
             self._remove(call_id)
 
     def connection_lost(self, connection: int, now: float) -> None:
         """Handles the loss of a connection or its session. Handlers keep running, and unsent results are kept."""
+        # The records of these calls may have expired while their results were in transit.
+        for token in self._large_results.pop(connection, ()):
+            self._ended.add(token, now + self._caller_wait)
         for route, call_id in list(self._routes.items()):
             if route.connection != connection:
                 continue
@@ -229,6 +237,7 @@ class Calls:
             if entry.stage is Stage.RECEIVING:
                 self._remove(call_id)
             elif entry.result:
+                self._ended.add(entry.result.token, now + self._caller_wait)
                 self._replay_buffer.keep_unsent(entry.result, now + self._unsent_retention)
                 self._remove(call_id)
             else:
@@ -252,9 +261,10 @@ class Calls:
         attach.gone = self._ended.tokens(beside=(*attach.running, *attach.finished))
         attach.lists_all = self._ended.is_complete(now)
 
-    def replay(self, now: float) -> list[Result]:
-        """Returns the buffered results to send after an attach."""
-        return self._replay_buffer.replay(now + self._caller_wait)
+    def replay(self, connection: int, now: float) -> Iterator[Effect]:
+        """Sends the buffered results after an attach."""
+        for result in self._replay_buffer.replay(now + self._caller_wait):
+            yield self._send(connection, None, result)
 
     def give_credit(self) -> Iterator[Effect]:
         """Sends newly granted credit for incoming payloads."""
@@ -291,7 +301,7 @@ class Calls:
             self._routes[route] = next(call_id for call_id, entry in self._table.items() if entry.execution is known)
             yield from started(route, call)
         elif isinstance(known, Answer):
-            yield SendResult(route.connection, None, caller.answer(known.answer))
+            yield self._send(route.connection, None, caller.answer(known.answer))
         elif known is Refusal.CONFLICT:
             message = "the request id was already used with a different action or payload"
             yield refused(route, RefusedReason.REQUEST_ID_CONFLICT, message)
@@ -312,13 +322,19 @@ class Calls:
 
     def _deliver(self, waiter: Caller, result: Result, home: int | None, now: float) -> Iterator[Effect]:
         """Sends or, without a connection, buffers a result whose call no longer counts against the capacity."""
+        self._ended.add(waiter.token, now + self._caller_wait)
         answer = waiter.answer(result)
         connection = waiter.route.connection if waiter.route else home
         if connection is None:
             self._replay_buffer.keep_unsent(answer, now + self._unsent_retention)
             return
-        yield SendResult(connection, None, answer)
+        yield self._send(connection, None, answer)
         self._replay_buffer.keep_sent(answer, now + self._caller_wait)
+
+    def _send(self, connection: int, call_id: int | None, result: Result) -> Effect:
+        if len(result.payload) >= limits.LARGE_RESULT_BYTES:
+            self._large_results.setdefault(connection, deque(maxlen=limits.LARGE_RESULTS)).append(result.token)
+        return SendResult(connection, call_id, result)
 
     def _find(self, caller: Route | bytes) -> tuple[int, Entry, Caller] | None:
         if isinstance(caller, Route):

@@ -145,7 +145,7 @@ class Connections:
         if not self.is_attached():
             yield Report(Connecting(server))
         connection = Connection(server, last_received=now)
-        if self._servers.is_suspect(server):
+        if self._servers.take_suspicion(server):
             connection.until = now + limits.SUSPECT_DIAL_TIMEOUT
         self._open[self._last_connection] = connection
         if self._primary is None:

@@ -56,7 +56,6 @@ from .events import (
     Renew,
     Report,
     Send,
-    SendResult,
     SetActions,
     SetWindow,
     Stop,
@@ -88,6 +87,8 @@ class Core(Connections):
     def __init__(self, instance: int, servers: list[str], session: Session) -> None:
         super().__init__(servers, session)
         self.plain = PlainCalls(self.calls)
+        #: The size limit for replies, from the latest `Welcome`.
+        self.max_payload = PAYLOAD_BYTES
         self._instance = instance
         self._attach_number = 0
         self._update_number = 0
@@ -104,12 +105,6 @@ class Core(Connections):
             if connection.phase is Phase.OPEN and connection.is_attached:
                 self.plain.open(connection_id, connection, self.session.profile, self.session.newest)
         return effects
-
-    @property
-    def max_payload(self) -> int:
-        """The size limit for replies."""
-        primary = self._open.get(self._primary or 0)
-        return primary.max_payload if primary else PAYLOAD_BYTES
 
     def wake_at(self) -> float | None:
         """Returns the time at which the driver must send a `Tick`, or None if no timer is pending."""
@@ -267,6 +262,7 @@ class Core(Connections):
         if connection.phase not in (Phase.DIALLING, Phase.GREETING):
             return
         connection.welcome(welcome)
+        self.max_payload = connection.max_payload
         self._refusals = 0
         window = RESUME_WINDOW if welcome.resume_window is None else welcome.resume_window
         self.calls.remember_for(connection.heartbeat, window)
@@ -290,8 +286,7 @@ class Core(Connections):
         self._servers.good(connection.server)
         connection.takes_replays = attached.resumed or attached.replay
         if connection.takes_replays:
-            for result in self.calls.replay(now):
-                yield SendResult(connection_id, None, result)
+            yield from self.calls.replay(connection_id, now)
 
     def _refused(
         self, connection_id: int, connection: Connection, refusal: _Refusal, now: float, random: float

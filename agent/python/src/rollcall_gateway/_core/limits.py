@@ -83,6 +83,10 @@ SENT_BYTES = 16 * 1024 * 1024
 DETECTION_INTERVALS = 3
 #: Maximum number of finished calls whose tokens are remembered while a caller may still be waiting.
 ENDED_CALLS = 65_536
+#: A result of this size may be in transit for longer than the record of its call lasts.
+LARGE_RESULT_BYTES = 64 * 1024
+#: How many large results are tracked per connection. Covers a full replay and the socket's send buffer.
+LARGE_RESULTS = 1_024
 
 #: Maximum number of finished idempotent calls that are remembered. The oldest is evicted first.
 IDEMPOTENT_CALLS = 4_096

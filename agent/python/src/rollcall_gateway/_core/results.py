@@ -107,6 +107,6 @@ class EndedCalls:
         return self._incomplete_until <= now
 
     def tokens(self, beside: Iterable[bytes]) -> list[bytes]:
-        """Returns the recorded tokens, except those in `beside`."""
+        """Returns the recorded tokens, without duplicates and except those in `beside`."""
         named = set(beside)
-        return [token for token, _ in self._calls if token not in named]
+        return list(dict.fromkeys(token for token, _ in self._calls if token not in named))

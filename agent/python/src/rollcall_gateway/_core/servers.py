@@ -59,9 +59,15 @@ class Servers:
         """Records a heartbeat timeout. `server` keeps its position, because only the network path may have failed."""
         self._silent = server
 
-    def is_suspect(self, server: str) -> bool:
-        """Returns True if `server` may be down and there are alternatives, so it should get a short dial timeout."""
-        return len(self) > 1 and self._silent == server
+    def take_suspicion(self, server: str) -> bool:
+        """Returns True if `server` may be down and there are alternatives, so it should get a short dial timeout.
+
+        Does so only once per heartbeat timeout, because the server may be the only reachable one, over a slow network.
+        """
+        if self._silent != server:
+            return False
+        self._silent = None
+        return len(self) > 1
 
     def avoid(self, server: str) -> None:
         """Moves a server that is not accepting connections to the end of the next round."""

@@ -5,9 +5,10 @@ an interrupted enrolment is repeated with the same key. Enrolment is a step of o
 and so shares the device's server selection and backoff.
 
 Each handshake corrects the clock. If a node rejects the key for another reason, the next connection
-uses a newer key from the store, or enrols the same key again, which repairs a restore from a backup.
-A revoked key is never enrolled again. It stops a running device; a device that is starting may
-replace it with a new key, if it has a token that the cluster accepts for that.
+uses a newer key from the store, or enrols a new key, which repairs a restore from a backup. The
+rejected key is never enrolled again, because it may have been revoked. A key that a node reports as
+revoked stops a running device; a device that is starting may replace it, if it has a token that the
+cluster accepts for that.
 """
 
 from __future__ import annotations
@@ -77,11 +78,10 @@ class DeviceKey:
         """
         if self._record.key is None:
             self._record = await self._update(lambda _: None)
-        key = self._record.key
-        if key is None:
+        if self._record.key is None:
             await self._enrol_new_key(server)
         elif self._verdict in (_Verdict.REJECTED, _Verdict.REVOKED) and not await self._adopt_newer_key():
-            await (self._replace(server) if self._verdict is _Verdict.REVOKED else self._repair(server, key))
+            await (self._replace(server) if self._verdict is _Verdict.REVOKED else self._repair(server))
         self._verdict = _Verdict.ACCEPTED
         return self._sign()
 
@@ -149,14 +149,14 @@ class DeviceKey:
                 return True
         return False
 
-    async def _repair(self, server: str, key: Key) -> None:
-        """Tries to make the cluster accept `key` again.
+    async def _repair(self, server: str) -> None:
+        """Tries to replace a rejected key.
 
-        The device connects even if this fails, because the rejection may have come from a node that
-        had not applied the enrolment yet.
+        If this fails, the device connects with the old key, because the rejection may have come from
+        a node that had not applied the enrolment yet.
         """
         try:
-            await self._enrol(server, await self._read_token(), key)
+            await self._enrol_new_key(server)
         except NoCredentials as failure:
             log.warning(
                 "the cluster rejects the key of %s, which may have been revoked or lost in a restore: %r",
@@ -188,14 +188,11 @@ class DeviceKey:
             return
         if record.new_key is None:
             raise self._store_failure("load() does not return what was saved")
-        await self._enrol(server, token, record.new_key)
+        await self._route.enrol(server, {"token": token, **self._identity, "public_key": record.new_key.public})
         enrolled = Record(self._device, record.new_key)
         await self._update(lambda stored: None if stored.has_key_other_than(previous) else enrolled)
         self._record = enrolled
         log.info("%s has enrolled a new key, which is kept in %s", self._device, self._store_name)
-
-    async def _enrol(self, server: str, token: str, key: Key) -> None:
-        await self._route.enrol(server, {"token": token, **self._identity, "public_key": key.public})
 
     async def _read_token(self) -> str:
         try:
