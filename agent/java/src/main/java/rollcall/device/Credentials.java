@@ -76,6 +76,10 @@ final class Credentials {
         }
     }
 
+    DialException revoked() {
+        return enrolment != null ? enrolment.keyRevoked() : Enrolment.revoked("");
+    }
+
     void attached(FromNode.Attached attached) {
         if (enrolment == null) {
             return;

@@ -20,6 +20,15 @@ public interface DeviceKeyStore {
     /** Generates an ECDSA key on the curve P-256, and stores it durably before returning it. */
     KeyPair generateKey() throws IOException, GeneralSecurityException;
 
+    /**
+     * Returns the key that is to replace a rejected one. Unless it is stored already, generates and
+     * stores it like {@link #generateKey}. The current key remains in use.
+     */
+    KeyPair prepareReplacement() throws IOException, GeneralSecurityException;
+
+    /** Atomically and durably makes the replacement the current key, and discards the previous key. */
+    void commitReplacement() throws IOException, GeneralSecurityException;
+
     /** Returns the string that was last passed to {@link #saveState}, or null if there is none. */
     String loadState() throws IOException;
 

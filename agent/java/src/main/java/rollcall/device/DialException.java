@@ -8,7 +8,7 @@ import rollcall.device.internal.wire.CloseCode;
 final class DialException extends IOException {
     private static final long serialVersionUID = 1L;
 
-    private final CloseCode code;
+    final CloseCode code;
     private final boolean isFinal;
 
     DialException(CloseCode code, String message) {

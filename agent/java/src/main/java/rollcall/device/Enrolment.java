@@ -19,14 +19,18 @@ import rollcall.device.internal.wire.FromNode;
  * Registers a device's key with the cluster, and signs tokens with it.
  *
  * <p>The key is stored before the request is sent, and marked as enrolled after the response. A
- * crash or a lost response is therefore repaired by repeating the request with the same key. The
- * request is also repeated if the cluster rejects the key, which repairs a restore from a backup.
+ * crash or a lost response is therefore repaired by repeating the request with the same key.
+ *
+ * <p>If the cluster rejects the key, the device enrols a new one, which repairs a restore from a
+ * backup. The rejected key is never enrolled again, because it may have been revoked. A key that a
+ * node reports as revoked stops a running device, but a device that is starting may replace it.
  *
  * <p>The stored state names the enrolled public key and one session. The session proves that the
  * cluster once accepted the key, so that a node can distinguish a revoked key from an unknown one.
  */
 final class Enrolment {
     private static final long TOKEN_LIFE_SECONDS = 600;
+    private static final String REVOKED = "the device's key was revoked";
 
     private final DeviceKeyStore store;
     /** Null if the device can only use a key that is already enrolled. */
@@ -42,6 +46,7 @@ final class Enrolment {
     private Map<String, String> state = Collections.emptyMap();
 
     private volatile boolean wasRejected;
+    private volatile boolean wasRevoked;
     private volatile FromNode.Attached lastSession;
     /** A node's Unix time in milliseconds at zero on {@link #clock}, or null before the first response. */
     private volatile Long nodeTimeOrigin;
@@ -61,10 +66,8 @@ final class Enrolment {
             if (key == null) {
                 load();
             }
-            if (connector != null && enrolmentToken != null && state.isEmpty()) {
-                enrol(connector);
-            } else if (connector != null && enrolmentToken != null && wasRejected) {
-                enrolAgain(connector);
+            if (connector != null && enrolmentToken != null) {
+                enrolIfNeeded(connector);
             }
             return key.sign("device:" + namespace + "/" + deviceId, claims());
         } finally {
@@ -82,6 +85,13 @@ final class Enrolment {
 
     void keyRejected() {
         wasRejected = true;
+    }
+
+    /** Returns the failure of the connection on which a node reported the key as revoked. */
+    DialException keyRevoked() {
+        wasRevoked = true;
+        boolean mayReplace = enrolmentToken != null && lastSession == null;
+        return mayReplace ? new DialException(CloseCode.UNSPECIFIED, REVOKED) : revoked("");
     }
 
     void attached(FromNode.Attached session) {
@@ -118,9 +128,20 @@ final class Enrolment {
         key = loaded;
     }
 
-    private void enrol(Connector connector) throws Exception {
-        String request = Json.object("token", Arguments.token(enrolmentToken.get()), "namespace", namespace,
-                "device_id", deviceId, "public_key", key.publicKey);
+    private void enrolIfNeeded(Connector connector) throws Exception {
+        if (wasRevoked) {
+            replaceRevokedKey(connector);
+        } else if (state.isEmpty()) {
+            register(connector, Arguments.token(enrolmentToken.get()), key);
+            markEnrolled();
+        } else if (wasRejected) {
+            replaceRejectedKey(connector);
+        }
+    }
+
+    private void register(Connector connector, String token, DeviceKey candidate) throws Exception {
+        String request = Json.object("token", token, "namespace", namespace,
+                "device_id", deviceId, "public_key", candidate.publicKey);
         Http.Response response = Http.post(connector, "/v1/enrol", request);
         setClock(response);
         Map<String, String> body = Json.strings(response.body);
@@ -141,19 +162,43 @@ final class Enrolment {
             default:
                 throw new DialException(CloseCode.UNSPECIFIED, "enrolment failed: " + message);
         }
-        // The cluster may have been restored, so the stored session is replaced after the attach.
-        saveState("key", key.publicKey);
+    }
+
+    private void markEnrolled() throws IOException {
         wasRejected = false;
+        wasRevoked = false;
+        saveState("key", key.publicKey);
+    }
+
+    private void replaceKey(Connector connector, String token) throws Exception {
+        DeviceKey replacement = new DeviceKey(store.prepareReplacement());
+        register(connector, token, replacement);
+        store.commitReplacement();
+        key = replacement;
+        state = Collections.emptyMap();
+        markEnrolled();
+    }
+
+    private void replaceRevokedKey(Connector connector) throws Exception {
+        String token = enrolmentToken.get();
+        if (token == null || token.trim().isEmpty()) {
+            throw revoked("");
+        }
+        try {
+            replaceKey(connector, Arguments.token(token));
+        } catch (DialException e) {
+            throw e.code == CloseCode.UNSPECIFIED ? e : revoked(" (" + e.getMessage() + ")");
+        }
     }
 
     /** The key may have been rejected for another reason, such as a wrong clock, so a failure is not fatal. */
-    private void enrolAgain(Connector connector) throws InterruptedException {
+    private void replaceRejectedKey(Connector connector) throws InterruptedException {
         try {
-            enrol(connector);
+            replaceKey(connector, Arguments.token(enrolmentToken.get()));
         } catch (InterruptedException e) {
             throw e;
         } catch (Exception e) {
-            Log.warn(deviceId + ": failed to enrol the rejected device key again: " + e.getMessage(), null);
+            Log.warn(deviceId + ": failed to replace the rejected device key: " + e.getMessage(), null);
         }
     }
 
@@ -173,5 +218,10 @@ final class Enrolment {
             claims += ",\"session\":{\"epoch\":" + epoch + ",\"resume_token\":\"" + resumeToken + "\"}";
         }
         return claims + "}";
+    }
+
+    static DialException revoked(String detail) {
+        return DialException.permanent(CloseCode.UNAUTHENTICATED,
+                REVOKED + "; start the device with a new enrolment token for its exact ID" + detail);
     }
 }

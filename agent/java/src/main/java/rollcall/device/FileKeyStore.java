@@ -14,10 +14,11 @@ import rollcall.device.internal.util.TextFiles;
 
 /**
  * Keeps a device key in a PEM file that only its owner can read. The state of the enrolment is
- * stored next to it, with the suffix {@code .state}.
+ * stored next to it, with the suffix {@code .state}, and a replacement key with the suffix {@code .new}.
  */
 public final class FileKeyStore implements DeviceKeyStore {
     private final File keyFile;
+    private final File replacementFile;
     private final File stateFile;
 
     /** Uses {@code keyFile}, which is created with its directories when the device enrols. */
@@ -26,33 +27,28 @@ public final class FileKeyStore implements DeviceKeyStore {
             throw new IllegalArgumentException("keyFile must name a file, but " + keyFile + " is a directory");
         }
         this.keyFile = keyFile;
+        this.replacementFile = new File(keyFile.getPath() + ".new");
         this.stateFile = new File(keyFile.getPath() + ".state");
     }
 
     @Override
     public KeyPair loadKey() throws IOException {
-        if (!keyFile.exists()) {
-            return null;
-        }
-        String pem = TextFiles.read(keyFile);
-        try {
-            KeyFactory factory = KeyFactory.getInstance("EC");
-            return new KeyPair(factory.generatePublic(new X509EncodedKeySpec(Pem.decode("PUBLIC KEY", pem).get(0))),
-                    factory.generatePrivate(new PKCS8EncodedKeySpec(Pem.decode("PRIVATE KEY", pem).get(0))));
-        } catch (IOException | GeneralSecurityException e) {
-            throw new IOException(keyFile + " does not contain a P-256 key pair: " + e.getMessage(), e);
-        }
+        return keyFile.exists() ? read(keyFile) : null;
     }
 
     @Override
     public KeyPair generateKey() throws IOException, GeneralSecurityException {
-        KeyPairGenerator generator = KeyPairGenerator.getInstance("EC");
-        generator.initialize(new ECGenParameterSpec("secp256r1"));
-        KeyPair pair = generator.generateKeyPair();
-        // Java has no API to derive the public key from the private one, so store both.
-        TextFiles.writePrivately(keyFile, Pem.encode("PRIVATE KEY", pair.getPrivate().getEncoded())
-                + Pem.encode("PUBLIC KEY", pair.getPublic().getEncoded()));
-        return pair;
+        return generate(keyFile);
+    }
+
+    @Override
+    public KeyPair prepareReplacement() throws IOException, GeneralSecurityException {
+        return replacementFile.exists() ? read(replacementFile) : generate(replacementFile);
+    }
+
+    @Override
+    public void commitReplacement() throws IOException {
+        TextFiles.rename(replacementFile, keyFile);
     }
 
     @Override
@@ -68,6 +64,28 @@ public final class FileKeyStore implements DeviceKeyStore {
     /** Deletes the key, so that the next device that uses this store enrols a new one. */
     public void delete() throws IOException {
         TextFiles.delete(keyFile);
+        TextFiles.delete(replacementFile);
         TextFiles.delete(stateFile);
+    }
+
+    private static KeyPair read(File file) throws IOException {
+        String pem = TextFiles.read(file);
+        try {
+            KeyFactory factory = KeyFactory.getInstance("EC");
+            return new KeyPair(factory.generatePublic(new X509EncodedKeySpec(Pem.decode("PUBLIC KEY", pem).get(0))),
+                    factory.generatePrivate(new PKCS8EncodedKeySpec(Pem.decode("PRIVATE KEY", pem).get(0))));
+        } catch (IOException | GeneralSecurityException e) {
+            throw new IOException(file + " does not contain a P-256 key pair: " + e.getMessage(), e);
+        }
+    }
+
+    private static KeyPair generate(File file) throws IOException, GeneralSecurityException {
+        KeyPairGenerator generator = KeyPairGenerator.getInstance("EC");
+        generator.initialize(new ECGenParameterSpec("secp256r1"));
+        KeyPair pair = generator.generateKeyPair();
+        // Java has no API to derive the public key from the private one, so store both.
+        TextFiles.writePrivately(file, Pem.encode("PRIVATE KEY", pair.getPrivate().getEncoded())
+                + Pem.encode("PUBLIC KEY", pair.getPublic().getEncoded()));
+        return pair;
     }
 }

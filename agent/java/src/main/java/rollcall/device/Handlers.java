@@ -1,8 +1,10 @@
 package rollcall.device;
 
+import java.util.ArrayDeque;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.Map;
+import java.util.Queue;
 import java.util.TreeSet;
 import java.util.concurrent.Executor;
 import rollcall.device.internal.core.Core;
@@ -44,6 +46,10 @@ final class Handlers {
     private final ThreadPool pool;
     private final Map<Long, Run> running = new HashMap<>();
     private final TreeSet<Run> byDeadline = new TreeSet<>();
+    /** The IDs of calls that were aborted before their handlers started, until they are finished. */
+    private final Queue<Long> unstarted = new ArrayDeque<>();
+    /** The number of aborted handlers in {@link #running}. */
+    private int aborted;
 
     Handlers(Worker worker, Device.Builder settings, Threads threads, Clock clock) {
         this.worker = worker;
@@ -58,26 +64,44 @@ final class Handlers {
     /** Starts a handler. Throws {@code OutOfMemoryError} if the pool has no thread and cannot start one. */
     void start(long id, FromNode.Call request, long deadline, int maxPayload) {
         Handler handler = Core.HEALTH_ACTION.equals(request.action) ? HEALTH : actions.get(request.action);
-        final Run run = new Run(id, handler != null ? handler : actions.get(Core.ANY_ACTION),
+        Run run = new Run(id, handler != null ? handler : actions.get(Core.ANY_ACTION),
                 new Call(request, deadline, clock), deadline, compresses && request.acceptGzip ? maxPayload : 0);
         running.put(id, run);
         if (deadline != Limits.NEVER) {
             byDeadline.add(run);
         }
-        pool.submit(executor == null ? run : new Runnable() {
-            @Override
-            public void run() {
-                run.passToExecutor();
-            }
-        });
+        pool.submit(run.task);
     }
 
     void abort(long id) {
         Run run = running.get(id);
-        if (run != null) {
-            byDeadline.remove(run);
-            run.abort();
+        if (run == null || run.call.isCancelled()) {
+            return;
         }
+        byDeadline.remove(run);
+        if (run.abort()) {
+            running.remove(id);
+            unstarted.add(id);
+        } else {
+            aborted++;
+        }
+    }
+
+    /**
+     * Finishes the calls that were aborted before their handlers started, because an executor may
+     * have dropped them. Returns false if there were none.
+     */
+    boolean finishUnstarted(Core core) {
+        boolean hasAny = !unstarted.isEmpty();
+        while (!unstarted.isEmpty()) {
+            core.finished(unstarted.remove(), null);
+        }
+        return hasAny;
+    }
+
+    /** Returns the number of handlers that were aborted, but have not returned. */
+    int abortedCount() {
+        return aborted;
     }
 
     /** Forgets a handler that has ended. Returns false if it was abandoned, and its ID may have been reused. */
@@ -88,6 +112,7 @@ final class Handlers {
         }
         running.remove(id);
         byDeadline.remove(run);
+        aborted -= call.isCancelled() ? 1 : 0;
         return true;
     }
 
@@ -98,7 +123,7 @@ final class Handlers {
 
     void abortOverdue(long now) {
         while (wakeAt() <= now) {
-            byDeadline.pollFirst().abort();
+            abort(byDeadline.pollFirst().id);
         }
     }
 
@@ -109,17 +134,55 @@ final class Handlers {
         }
         running.clear();
         byDeadline.clear();
+        unstarted.clear();
+        aborted = 0;
     }
 
     void shutDown() {
         pool.shutDown();
     }
 
+    /** A queued {@link Run}. It is emptied on abort, so that a stalled executor retains no payloads. */
+    private final class Task implements Runnable {
+        volatile Run run;
+
+        @Override
+        public void run() {
+            if (executor == null) {
+                execute();
+                return;
+            }
+            try {
+                executor.execute(new Runnable() {
+                    @Override
+                    public void run() {
+                        execute();
+                    }
+                });
+            } catch (Throwable e) {
+                Run rejected = run;
+                if (rejected != null) {
+                    rejected.reject(e);
+                }
+            }
+        }
+
+        private void execute() {
+            Run due = run;
+            if (due != null && executor == null) {
+                due.run();
+            } else if (due != null) {
+                threads.runAsOwn(due);
+            }
+        }
+    }
+
     /** One execution of a handler. */
     private final class Run implements Runnable, Comparable<Run> {
+        final Task task = new Task();
         final Call call;
         final long deadline;
-        private final long id;
+        final long id;
         private final Handler handler;
         /** The largest reply to compress. The node's limit applies before compression. */
         private final int compressUpTo;
@@ -133,20 +196,12 @@ final class Handlers {
             this.call = call;
             this.deadline = deadline;
             this.compressUpTo = compressUpTo;
+            task.run = this;
         }
 
-        void passToExecutor() {
-            try {
-                executor.execute(new Runnable() {
-                    @Override
-                    public void run() {
-                        threads.runAsOwn(Run.this);
-                    }
-                });
-            } catch (Throwable e) {
-                if (claim(null)) {
-                    worker.finished(id, call, failure("the executor rejected the call: ", e));
-                }
+        void reject(Throwable cause) {
+            if (claim(null)) {
+                worker.finished(id, call, failure("the executor rejected the call: ", cause));
             }
         }
 
@@ -164,13 +219,20 @@ final class Handlers {
             worker.finished(id, call, outcome);
         }
 
-        synchronized void abort() {
+        /** Returns true if the handler has not started, in which case it never will. */
+        synchronized boolean abort() {
             if (!call.isCancelled()) {
                 call.cancel();
                 if (thread != null) {
                     thread.interrupt();
                 }
             }
+            if (!claim(null)) {
+                return false;
+            }
+            task.run = null;
+            pool.remove(task);
+            return true;
         }
 
         @Override

@@ -168,8 +168,7 @@ final class Link {
     private void checkHandshake(Http.Response response) throws DialException {
         worker.credentials.handshakeAnswered(response);
         if (response.header("rollcall-key-revoked").equals("true")) {
-            throw DialException.permanent(CloseCode.UNAUTHENTICATED,
-                    "the device's key was revoked; delete it, and enrol with a token that names this device");
+            throw worker.credentials.revoked();
         }
         String message = server + " responded with HTTP " + response.status;
         switch (response.status) {

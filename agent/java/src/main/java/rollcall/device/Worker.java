@@ -382,7 +382,8 @@ final class Worker {
     }
 
     private void updateWakeLock() {
-        boolean isBusy = !isDone && core.hasCalls();
+        // An aborted handler may be stuck in I/O indefinitely, and nobody waits for its result.
+        boolean isBusy = !isDone && core.callCount() > handlers.abortedCount();
         for (Link link : links.values()) {
             isBusy |= link.isWritingResults;
         }
@@ -452,7 +453,9 @@ final class Worker {
         }
 
         private void settle() {
-            core.settle();
+            do {
+                core.settle();
+            } while (handlers.finishUnstarted(core));
             if (!isMoving()) {
                 events.release(links.get(core.eventConnection()));
             }

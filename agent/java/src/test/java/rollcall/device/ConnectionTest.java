@@ -154,6 +154,24 @@ public class ConnectionTest extends DeviceFixture {
     }
 
     @Test
+    public void cancelledHandlerHoldsNoWakeLock() throws Exception {
+        builder.platform(platform).action("hang", call -> {
+            gate.acquireUninterruptibly();
+            return Reply.empty();
+        });
+        MockNode.Peer peer = attach();
+        peer.call(1, "hang");
+        until(gate::hasQueuedThreads);
+        peer.send(8, out -> out.number(1, 1));
+        until(() -> platform.wakeLocks.get() == 0);
+        gate.release();
+        peer.expect(MockNode.CANCELLED);
+        peer.call(2, "hang");
+        peer.sync();
+        assertEquals(1, platform.wakeLocks.get());
+    }
+
+    @Test
     public void callSurvivesNetworkChangeUnderWakeLock() throws Exception {
         useMockNodeAsProxy();
         device = builder.platform(platform).action("wait", call -> {

@@ -3,6 +3,7 @@ package rollcall.device;
 import static org.junit.Assert.assertArrayEquals;
 import static org.junit.Assert.assertEquals;
 import static org.junit.Assert.assertFalse;
+import static org.junit.Assert.assertNotEquals;
 import static org.junit.Assert.assertTrue;
 
 import java.io.File;
@@ -22,6 +23,7 @@ import rollcall.device.internal.wire.CloseCode;
 /** Tests enrolment and device keys. */
 public class EnrolmentTest extends DeviceFixture {
     private static final String ENROLLED = "{\"groups\": [\"g\", {\"cluster_id\": 1}], \"cluster_id\": \"k\"}";
+    private static final String REVOKED = "rollcall-key-revoked: true\r\n";
 
     private File keyFile;
 
@@ -66,13 +68,13 @@ public class EnrolmentTest extends DeviceFixture {
         device.awaitStopped();
 
         device = builder.enrolmentToken(() -> null).connect(node.url());
-        MockNode.Peer peer = node.accept().upgrade("rollcall-key-revoked: true\r\n");
+        MockNode.Peer peer = node.accept().upgrade(REVOKED);
         assertContains("\"session\":{\"epoch\":1,\"resume_token\":\"cmVzdW1l\"}", claims(peer));
         assertContains("revoked", device.awaitStopped());
     }
 
     @Test
-    public void rejectedKeyIsEnrolledAgainAndClockIsCorrected() throws Exception {
+    public void rejectedKeyIsKeptIfEnrolmentFailsAndClockIsCorrected() throws Exception {
         enrol().socket.close();
         byte[] key = Files.readAllBytes(keyFile.toPath());
         node.accept().upgrade("Date: Sun, 09 Sep 2001 01:46:40 GMT\r\n").goAway(CloseCode.UNAUTHENTICATED);
@@ -82,6 +84,43 @@ public class EnrolmentTest extends DeviceFixture {
         long expiry = Long.parseLong(claims(node.accept().welcome()).replaceAll(".*\"exp\":([0-9]+).*", "$1"));
         assertTrue("exp is " + expiry, expiry >= 1_000_000_600 && expiry < 1_000_000_700);
         assertArrayEquals(key, Files.readAllBytes(keyFile.toPath()));
+    }
+
+    @Test
+    public void rejectedKeyIsReplacedWithOneNewKey() throws Exception {
+        enrol().socket.close();
+        String old = storedKey();
+        node.accept().upgrade("").goAway(CloseCode.UNAUTHENTICATED);
+        MockNode.Peer failed = node.accept().readRequest();
+        String replacement = Json.strings(failed.body).get("public_key");
+        assertNotEquals(old, replacement);
+        failed.respond(503, "", "");
+        node.accept().upgrade("").goAway(CloseCode.UNAUTHENTICATED);
+        MockNode.Peer repeated = node.accept().readRequest();
+        assertEquals(failed.body, repeated.body);
+        assertEquals(old, storedKey());
+        repeated.respond(200, "", ENROLLED);
+        assertFalse(claims(node.accept().welcome()).contains("session"));
+        assertEquals(replacement, storedKey());
+    }
+
+    @Test
+    public void revokedKeyStopsTheDeviceAndIsReplacedAfterRestart() throws Exception {
+        enrol().socket.close();
+        String old = storedKey();
+        node.accept().upgrade(REVOKED);
+        assertContains("key was revoked", device.awaitStopped());
+
+        device = builder.connect(node.url());
+        node.accept().upgrade(REVOKED);
+        node.accept().readRequest().respond(401, "", "{\"message\":\"used up\"}");
+        assertContains("used up", device.awaitStopped());
+
+        device = builder.connect(node.url());
+        node.accept().upgrade(REVOKED);
+        node.accept().readRequest().respond(200, "", ENROLLED);
+        node.accept().welcome();
+        assertNotEquals(old, storedKey());
     }
 
     @Test
@@ -123,6 +162,10 @@ public class EnrolmentTest extends DeviceFixture {
         device = builder.enrolmentToken("secret").connect(node.url());
         node.accept().readRequest().respond(200, "", ENROLLED);
         return node.accept().welcome().confirm();
+    }
+
+    private String storedKey() throws Exception {
+        return new DeviceKey(new FileKeyStore(keyFile).loadKey()).publicKey;
     }
 
     private String state() {

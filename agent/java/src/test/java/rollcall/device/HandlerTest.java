@@ -133,6 +133,20 @@ public class HandlerTest extends DeviceFixture {
     }
 
     @Test
+    public void callThatExecutorDropsEndsWhenAborted() throws Exception {
+        BlockingQueue<Runnable> dropped = new LinkedBlockingQueue<>();
+        builder.capacity(1).executor(dropped::add);
+        MockNode.Peer peer = attach();
+        peer.call(1, "echo");
+        Runnable late = dropped.take();
+        peer.send(8, out -> out.number(1, 1));
+        assertEquals(1, peer.expect(MockNode.CANCELLED).number(1));
+        late.run();
+        peer.call(2, "echo", out -> out.duration(6, 1_000_000));
+        assertEquals(2, peer.expect(MockNode.CANCELLED).number(1));
+    }
+
+    @Test
     public void listenerMayThrowOrBlock() throws Exception {
         builder.listener(state -> {
             if (state.kind() == DeviceState.Kind.CONNECTING) {

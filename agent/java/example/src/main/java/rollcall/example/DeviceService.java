@@ -18,6 +18,7 @@ import rollcall.device.Device;
 import rollcall.device.DeviceState;
 import rollcall.device.Reply;
 import rollcall.device.StateListener;
+import rollcall.device.TokenSupplier;
 import rollcall.device.android.AndroidKeyStore;
 import rollcall.device.android.AndroidPlatform;
 
@@ -66,13 +67,19 @@ public final class DeviceService extends Service {
         return null;
     }
 
-    private Device connect(SharedPreferences settings) {
+    private Device connect(final SharedPreferences settings) {
         final BatteryManager battery = (BatteryManager) getSystemService(BATTERY_SERVICE);
         return Device.builder(settings.getString(DEVICE_ID, ""))
                 .group("phones")
                 .platform(new AndroidPlatform(this))
                 .keyStore(new AndroidKeyStore(this, "device"))
-                .enrolmentToken(settings.getString(ENROLMENT_TOKEN, ""))
+                .enrolmentToken(new TokenSupplier() {
+                    @Override
+                    public String get() {
+                        // Only called if the device has to enrol, so the token may be empty afterwards.
+                        return settings.getString(ENROLMENT_TOKEN, "");
+                    }
+                })
                 .heartbeat(3, TimeUnit.MINUTES)
                 .action("battery", new rollcall.device.Handler() {
                     @Override

@@ -21,12 +21,16 @@ import rollcall.device.internal.util.TextFiles;
  *
  * <p>Android deletes the key when the app is uninstalled or its data is cleared, and does not back
  * it up. The state of the enrolment is therefore kept in a file that is not backed up either.
+ *
+ * <p>The keystore cannot rename a key. Replacement keys get the aliases {@code ALIAS#1},
+ * {@code ALIAS#2} and so on, and a second file holds the number of the current one.
  */
 public final class AndroidKeyStore implements DeviceKeyStore {
     private static final String PROVIDER = "AndroidKeyStore";
 
     private final String alias;
     private final File stateFile;
+    private final File generationFile;
 
     /**
      * Uses the key with the given alias, which must be different for each device of an app.
@@ -39,33 +43,37 @@ public final class AndroidKeyStore implements DeviceKeyStore {
         }
         this.alias = alias;
         this.stateFile = new File(context.getNoBackupFilesDir(), "rollcall-" + alias + ".state");
+        this.generationFile = new File(context.getNoBackupFilesDir(), "rollcall-" + alias + ".generation");
     }
 
     @Override
     public KeyPair loadKey() throws IOException, GeneralSecurityException {
-        KeyStore store = open();
-        Key key = store.getKey(alias, null);
-        if (key == null && !stateFile.exists()) {
-            return null;
-        }
-        Certificate certificate = store.getCertificate(alias);
+        KeyPair pair = load(generation());
         // Some versions of Android return null when the keystore service fails. Generating a key
         // would then overwrite the enrolled one.
-        if (!(key instanceof PrivateKey) || certificate == null) {
-            throw new IOException("the Android keystore did not return the device key \"" + alias
-                    + "\"; if the key is lost, call AndroidKeyStore.delete() and enrol again");
+        if (pair == null && stateFile.exists()) {
+            throw unavailable();
         }
-        return new KeyPair(certificate.getPublicKey(), (PrivateKey) key);
+        return pair;
     }
 
     @Override
-    public KeyPair generateKey() throws GeneralSecurityException {
-        KeyPairGenerator generator = KeyPairGenerator.getInstance(KeyProperties.KEY_ALGORITHM_EC, PROVIDER);
-        generator.initialize(new KeyGenParameterSpec.Builder(alias, KeyProperties.PURPOSE_SIGN)
-                .setAlgorithmParameterSpec(new ECGenParameterSpec("secp256r1"))
-                .setDigests(KeyProperties.DIGEST_SHA256)
-                .build());
-        return generator.generateKeyPair();
+    public KeyPair generateKey() throws IOException, GeneralSecurityException {
+        return generate(generation());
+    }
+
+    @Override
+    public KeyPair prepareReplacement() throws IOException, GeneralSecurityException {
+        int next = generation() + 1;
+        KeyPair pair = load(next);
+        return pair != null ? pair : generate(next);
+    }
+
+    @Override
+    public void commitReplacement() throws IOException, GeneralSecurityException {
+        int previous = generation();
+        TextFiles.writePrivately(generationFile, Integer.toString(previous + 1));
+        open().deleteEntry(aliasOf(previous));
     }
 
     @Override
@@ -80,8 +88,45 @@ public final class AndroidKeyStore implements DeviceKeyStore {
 
     /** Deletes the key, so that the next device that uses this store enrols a new one. */
     public void delete() throws IOException, GeneralSecurityException {
-        open().deleteEntry(alias);
+        int current = generation();
+        open().deleteEntry(aliasOf(current));
+        open().deleteEntry(aliasOf(current + 1));
         TextFiles.delete(stateFile);
+    }
+
+    private int generation() throws IOException {
+        return generationFile.exists() ? Integer.parseInt(TextFiles.read(generationFile)) : 0;
+    }
+
+    private String aliasOf(int generation) {
+        return generation == 0 ? alias : alias + "#" + generation;
+    }
+
+    private KeyPair load(int generation) throws IOException, GeneralSecurityException {
+        KeyStore store = open();
+        Key key = store.getKey(aliasOf(generation), null);
+        if (key == null) {
+            return null;
+        }
+        Certificate certificate = store.getCertificate(aliasOf(generation));
+        if (!(key instanceof PrivateKey) || certificate == null) {
+            throw unavailable();
+        }
+        return new KeyPair(certificate.getPublicKey(), (PrivateKey) key);
+    }
+
+    private KeyPair generate(int generation) throws GeneralSecurityException {
+        KeyPairGenerator generator = KeyPairGenerator.getInstance(KeyProperties.KEY_ALGORITHM_EC, PROVIDER);
+        generator.initialize(new KeyGenParameterSpec.Builder(aliasOf(generation), KeyProperties.PURPOSE_SIGN)
+                .setAlgorithmParameterSpec(new ECGenParameterSpec("secp256r1"))
+                .setDigests(KeyProperties.DIGEST_SHA256)
+                .build());
+        return generator.generateKeyPair();
+    }
+
+    private IOException unavailable() {
+        return new IOException("the Android keystore did not return the device key \"" + alias
+                + "\"; if the key is lost, call AndroidKeyStore.delete() and enrol again");
     }
 
     private static KeyStore open() throws IOException, GeneralSecurityException {

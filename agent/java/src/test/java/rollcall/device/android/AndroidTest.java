@@ -100,6 +100,25 @@ public class AndroidTest {
         }
     }
 
+    @Test
+    public void keyStoreKeepsBothKeysUntilTheReplacementIsCommitted() throws Exception {
+        Security.addProvider(new FakeKeyStoreProvider());
+        try {
+            AndroidKeyStore store = new AndroidKeyStore(context, "device");
+            KeyPair old = store.generateKey();
+            KeyPair replacement = store.prepareReplacement();
+            assertEquals(replacement.getPublic(), store.prepareReplacement().getPublic());
+            assertEquals(old.getPublic(), store.loadKey().getPublic());
+            store.commitReplacement();
+            assertEquals(replacement.getPublic(), new AndroidKeyStore(context, "device").loadKey().getPublic());
+            store.prepareReplacement();
+            store.delete();
+            assertEquals(Collections.emptyMap(), FakeKeyStoreProvider.KEYS);
+        } finally {
+            Security.removeProvider("AndroidKeyStore");
+        }
+    }
+
     /** The connectivity service of Android 6. */
     public static class Connectivity extends ConnectivityManager {
         Network active;

@@ -49,8 +49,8 @@ final class Calls {
         this.session = session;
     }
 
-    boolean isEmpty() {
-        return table.isEmpty();
+    int size() {
+        return table.size();
     }
 
     /** Refuses a call, deduplicates it, starts its handler or waits for its chunks. */
@@ -187,16 +187,17 @@ final class Calls {
             deliver(first, outcome, current, now);
             return;
         }
-        finishedCalls.recordEnded(first.token, now);
         execution.stage = Execution.Stage.REPLYING;
         execution.result = first.result(outcome);
-        effects.sendResult(first.connection.id, id, execution.result);
+        first.connection.sendResult(effects, id, execution.result);
     }
 
     /** Releases a call's capacity after its result was handed to the transport. */
     void written(long id, long now) {
         Execution execution = table.get(id);
         if (execution != null && execution.stage == Execution.Stage.REPLYING) {
+            // Until now the call was listed as running, however long its upload took.
+            finishedCalls.recordEnded(execution.result.token, now);
             finishedCalls.keepSent(execution.result, now);
             remove(execution);
         }
@@ -206,6 +207,7 @@ final class Calls {
     void connectionLost(Connection connection, long now) {
         for (Execution execution : new LinkedHashSet<>(connection.calls.values())) {
             if (execution.stage == Execution.Stage.REPLYING) {
+                finishedCalls.recordEnded(execution.result.token, now);
                 finishedCalls.keepUnsent(execution.result, now);
                 remove(execution);
             } else if (execution.stage == Execution.Stage.RECEIVING) {
@@ -218,6 +220,10 @@ final class Calls {
             }
         }
         connection.calls.clear();
+        // The records of these calls may have expired while their results were in transit.
+        while (!connection.largeResults.isEmpty()) {
+            finishedCalls.recordEnded(connection.largeResults.remove(), now);
+        }
     }
 
     void abortAll() {
@@ -288,7 +294,7 @@ final class Calls {
             refuse(caller, RefusedReason.REQUEST_ID_CONFLICT,
                     "the request ID was already used with a different action or payload");
         } else if (known.result() != null) {
-            effects.sendResult(caller.connection.id, SendQueue.NO_CALL, caller.result(known.result()));
+            caller.connection.sendResult(effects, SendQueue.NO_CALL, caller.result(known.result()));
         } else if (known.execution() == null) {
             refuse(caller, RefusedReason.REPLY_LOST, "the call already ran, and its result has been evicted");
         } else if (known.execution().callers.size() >= Limits.CALLERS_PER_EXECUTION) {
@@ -328,7 +334,7 @@ final class Calls {
         if (connection == null) {
             finishedCalls.keepUnsent(result, now);
         } else {
-            effects.sendResult(connection.id, SendQueue.NO_CALL, result);
+            connection.sendResult(effects, SendQueue.NO_CALL, result);
             finishedCalls.keepSent(result, now);
         }
     }

@@ -1,9 +1,12 @@
 package rollcall.device.internal.core;
 
+import java.util.ArrayDeque;
 import java.util.LinkedHashMap;
 import java.util.Map;
+import java.util.Queue;
 import rollcall.device.internal.wire.FromNode;
 import rollcall.device.internal.wire.Profile;
+import rollcall.device.internal.wire.ToNode;
 
 /** The state of one connection: its phase, the node's settings, and the device's session on it. */
 final class Connection {
@@ -39,9 +42,14 @@ final class Connection {
     final String server;
     /** The calls whose results are due on this connection, by tag. */
     final Map<Long, Execution> calls = new LinkedHashMap<>();
+    /** The tokens of the latest large results, which may still be in transit. */
+    final Queue<byte[]> largeResults = new ArrayDeque<>();
     Phase phase = Phase.DIALLING;
     long phaseDeadline = Limits.NEVER;
     long lastReceived;
+    /** While {@code ENDING}, the time until which results may still drain from the socket's send buffer. */
+    long flushDeadline = Long.MIN_VALUE;
+    private long resultBytes;
 
     String node = "";
     long heartbeat = Limits.HEARTBEAT_INTERVAL;
@@ -78,6 +86,17 @@ final class Connection {
         acceptsEvents = welcome.events;
     }
 
+    void sendResult(Effects effects, long call, ToNode.Result result) {
+        resultBytes += result.outcome.size();
+        if (result.outcome.payload.length >= Limits.LARGE_RESULT_BYTES) {
+            largeResults.add(result.token);
+            if (largeResults.size() > Limits.LARGE_RESULTS) {
+                largeResults.remove();
+            }
+        }
+        effects.sendResult(id, call, result);
+    }
+
     boolean isAttached() {
         return slot == Slot.ATTACHED;
     }
@@ -97,6 +116,11 @@ final class Connection {
 
     /** Returns the time at which the connection is dropped unless something arrives. */
     long deadline() {
+        if (phase == Phase.ENDING && resultBytes >= Limits.SLOW_FLUSH_BYTES) {
+            // Java cannot tell how much the kernel has yet to send. The node closes the connection
+            // once it has read everything, so wait for that as long as it keeps sending pings.
+            return Math.max(phaseDeadline, Math.min(flushDeadline, lastReceived + heartbeat * Limits.SILENT_INTERVALS));
+        }
         return Math.min(phaseDeadline, Math.min(heartbeatDeadline(), attachDeadline()));
     }
 

@@ -98,7 +98,7 @@ final class Connections {
         if (attached() == null) {
             effects.reportConnecting(connection.server);
         }
-        if (servers.isSuspect(connection.server)) {
+        if (servers.takeSuspicion(connection.server)) {
             connection.phaseDeadline = now + Limits.SUSPECT_DIAL_TIMEOUT;
         }
         all.add(connection);
@@ -149,6 +149,8 @@ final class Connections {
 
     /** Closes a connection after flushing its queued frames. */
     void end(Connection connection, long now) {
+        connection.flushDeadline =
+                connection.phase == Connection.Phase.RETIRING ? connection.phaseDeadline : now + Limits.RETIRE_TIMEOUT;
         connection.enter(Connection.Phase.ENDING, now + Limits.CLOSE_TIMEOUT);
         clearRole(connection);
         effects.end(connection.id);
@@ -240,8 +242,8 @@ final class Connections {
         }
     }
 
-    /** Ends the session and closes all connections. */
-    void detach(long now) {
+    /** Ends the session and closes all connections. Results have until {@code graceEnd} to reach the node. */
+    void detach(long now, long graceEnd) {
         for (Connection connection : all) {
             if (connection.phase == Connection.Phase.DIALLING) {
                 effects.drop(connection.id);
@@ -253,6 +255,7 @@ final class Connections {
                 }
                 end(connection, now);
             }
+            connection.flushDeadline = graceEnd;
         }
     }
 

@@ -36,6 +36,8 @@ public final class Core {
     private Stage stage = Stage.RUNNING;
     /** The end of the grace period for running handlers. */
     private long stopAt;
+    /** The payload limit in the latest {@code Welcome}. */
+    private int maxPayload = Limits.PAYLOAD_BYTES;
     private long updateNumber;
     private long now;
     private double random;
@@ -109,11 +111,14 @@ public final class Core {
     /** Input: a frame has arrived. */
     public void received(int id, FromNode frame) {
         Connection connection = connections.get(id);
-        // A closing connection cannot carry responses, so ignore its frames.
-        if (connection == null || connection.phase == Connection.Phase.ENDING) {
+        if (connection == null) {
             return;
         }
         connection.lastReceived = now;
+        // A closing connection cannot carry responses, so ignore its frames.
+        if (connection.phase == Connection.Phase.ENDING) {
+            return;
+        }
         if (frame instanceof FromNode.Ping) {
             effects.send(id, 0, new ToNode.Pong(((FromNode.Ping) frame).number));
         } else if (frame instanceof FromNode.Welcome) {
@@ -143,10 +148,10 @@ public final class Core {
                 stop(0);
             }
         }
-        if (stage == Stage.AWAITING_HANDLERS && (calls.isEmpty() || now >= stopAt)) {
+        if (stage == Stage.AWAITING_HANDLERS && (calls.size() == 0 || now >= stopAt)) {
             stage = Stage.DETACHING;
             calls.abortAll();
-            connections.detach(now);
+            connections.detach(now, stopAt);
         }
         if (stage == Stage.DETACHING && connections.all.isEmpty()) {
             stage = Stage.DONE;
@@ -170,11 +175,11 @@ public final class Core {
 
     /** Returns the size limit for replies. */
     public int maxPayload() {
-        return connections.primary == null ? Limits.PAYLOAD_BYTES : connections.primary.maxPayload;
+        return maxPayload;
     }
 
-    public boolean hasCalls() {
-        return !calls.isEmpty();
+    public int callCount() {
+        return calls.size();
     }
 
     public boolean isAttached() {
@@ -249,6 +254,7 @@ public final class Core {
             return;
         }
         connection.welcome(welcome);
+        maxPayload = connection.maxPayload;
         connections.refusals = 0;
         connections.servers.learn(welcome.deviceAddrs);
         long resumeWindow = welcome.resumeWindow == FromNode.UNSET ? Limits.RESUME_WINDOW : welcome.resumeWindow;
@@ -278,7 +284,7 @@ public final class Core {
         connections.servers.markGood(connection.server);
         if (connection.acceptsReplays) {
             for (ToNode.Result result : calls.finishedCalls.replay(now)) {
-                effects.sendResult(connection.id, SendQueue.NO_CALL, result);
+                connection.sendResult(effects, SendQueue.NO_CALL, result);
             }
         }
     }

@@ -61,7 +61,7 @@ final class FinishedCalls {
             listed.add(ByteBuffer.wrap(item.token));
         }
         for (Item item : ended.items) {
-            if (!listed.contains(ByteBuffer.wrap(item.token))) {
+            if (listed.add(ByteBuffer.wrap(item.token))) {
                 attach.gone.add(item.token);
             }
         }

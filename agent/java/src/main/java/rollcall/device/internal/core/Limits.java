@@ -27,6 +27,8 @@ public final class Limits {
     /** The node itself waits up to 10 s for the commit. */
     static final long ATTACH_TIMEOUT = 15 * SECOND;
     static final long CLOSE_TIMEOUT = 2 * SECOND;
+    /** On a slow network, the kernel may need longer than {@link #CLOSE_TIMEOUT} to send this much. */
+    static final int SLOW_FLUSH_BYTES = 16 * 1024;
     /** How long an old connection may deliver results after the device has moved to a new one. */
     static final long RETIRE_TIMEOUT = 60 * SECOND;
     /** A session that lasts this long resets the backoff. */
@@ -46,6 +48,10 @@ public final class Limits {
     static final int SENT_BYTES = 16 * MIB;
     /** How many tokens of finished calls are remembered while their callers may be waiting. */
     static final int ENDED_CALLS = 65_536;
+    /** A result of this size may be in transit for longer than the record of its call lasts. */
+    static final int LARGE_RESULT_BYTES = 64 * 1024;
+    /** How many large results a connection tracks. Covers a full replay and the socket's send buffer. */
+    static final int LARGE_RESULTS = 1_024;
 
     /** How many calls may wait for one execution of an idempotent call, including the first. */
     static final int CALLERS_PER_EXECUTION = 65;

@@ -49,9 +49,16 @@ final class Servers {
         silent = server;
     }
 
-    /** Returns true if the server may be down and there are alternatives. */
-    boolean isSuspect(String server) {
-        return size() > 1 && server.equals(silent);
+    /**
+     * Returns true if the server may be down and there are alternatives. Does so only once per
+     * heartbeat timeout, because the server may be the only reachable one, over a slow network.
+     */
+    boolean takeSuspicion(String server) {
+        if (!server.equals(silent)) {
+            return false;
+        }
+        silent = null;
+        return size() > 1;
     }
 
     /** Moves a server to the end of the next round. */

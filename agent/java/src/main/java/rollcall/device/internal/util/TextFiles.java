@@ -56,15 +56,22 @@ public final class TextFiles {
                 out.write(text.getBytes(StandardCharsets.UTF_8));
                 out.getFD().sync();
             }
-            // Windows does not rename over an existing file.
-            if (!temporary.renameTo(file) && !(isWindows() && file.delete() && temporary.renameTo(file))) {
-                throw new IOException("cannot replace " + file);
-            }
+            rename(temporary, file);
         } finally {
             temporary.delete();
             directory.delete();
         }
-        syncDirectory(file.getParentFile());
+    }
+
+    /** Replaces {@code target} atomically and durably with {@code source}. */
+    public static void rename(File source, File target) throws IOException {
+        // Windows does not rename over an existing file.
+        boolean isRenamed = source.renameTo(target)
+                || isWindows() && source.exists() && target.delete() && source.renameTo(target);
+        if (!isRenamed) {
+            throw new IOException("cannot replace " + target);
+        }
+        syncDirectory(target.getAbsoluteFile().getParentFile());
     }
 
     public static void delete(File file) throws IOException {

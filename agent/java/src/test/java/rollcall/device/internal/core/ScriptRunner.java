@@ -76,7 +76,7 @@ final class ScriptRunner implements Effects {
                 FromNode.Welcome welcome = new FromNode.Welcome();
                 welcome.node = words.remove();
                 welcome.heartbeatInterval = 5 * Limits.SECOND;
-                welcome.maxPayloadBytes = 100;
+                welcome.maxPayloadBytes = is("large") ? 64 * Limits.MIB : 100;
                 welcome.chunkBytes = 10;
                 welcome.credit = is("credit");
                 return welcome;
