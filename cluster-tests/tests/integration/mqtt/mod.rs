@@ -2,7 +2,7 @@
 
 mod admission;
 mod calls;
-mod sessions;
+mod connections;
 mod stock_clients;
 
 use anyhow::ensure;
