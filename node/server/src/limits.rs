@@ -442,6 +442,10 @@ pub const MQTT_SUBSCRIBE_WAIT: Duration = Duration::from_secs(5);
 /// How long a cancelled call occupies an MQTT device that does not reply. MQTT cannot cancel a call,
 /// so the handler is probably still running.
 pub const MQTT_CANCELLED_CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How many idempotent calls an MQTT connection remembers.
+pub const MQTT_RECENT_RESULTS: usize = 32;
+/// The total size of their retained results, enough for the largest result of a device command.
+pub const MQTT_RECENT_RESULT_BYTES: usize = 96 * 1024;
 /// How long an idle MQTT client may stay silent once the node needs proof that it is alive. It is
 /// then disconnected, so that it provides the proof by reconnecting. Longer than the router's own
 /// liveness checks.

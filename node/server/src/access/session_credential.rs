@@ -147,6 +147,8 @@ impl SessionCredential {
             Ok(now) if now == current.identity => Ok(()),
             Ok(_) => Err(CredentialEnd::PermissionsChanged),
             Err(CredentialError::Expired) => Err(CredentialEnd::Expired),
+            // An expired JWT is merely invalid to the verifier.
+            Err(_) if current.identity.left() == Some(Duration::ZERO) => Err(CredentialEnd::Expired),
             Err(_) => Err(CredentialEnd::Revoked),
         }
     }

@@ -165,19 +165,20 @@ pub(super) enum DisconnectCause {
 }
 
 impl DisconnectCause {
-    /// Returns the reason code for an MQTT 5 client, or `None` if the client has already left.
+    /// Returns the reason code for an MQTT 5 client, or `None` to close without a DISCONNECT.
+    ///
+    /// libmosquitto stops reconnecting after any DISCONNECT, so none is sent to a client that should
+    /// simply reconnect.
     pub(super) fn code_v5(self) -> Option<DisconnectReasonCode> {
         Some(match self {
-            Self::Left | Self::Lost => return None,
-            Self::Silent => DisconnectReasonCode::KeepAliveTimeout,
+            Self::Left | Self::Lost | Self::Silent | Self::Operator | Self::SentAway | Self::Unavailable => {
+                return None;
+            }
             Self::Malformed => DisconnectReasonCode::MalformedPacket,
             Self::TooLarge => DisconnectReasonCode::PacketTooLarge,
             Self::ProtocolError => DisconnectReasonCode::ProtocolError,
             Self::TakenOver => DisconnectReasonCode::SessionTakenOver,
-            Self::Operator => DisconnectReasonCode::AdministrativeAction,
             Self::NotAuthorized => DisconnectReasonCode::NotAuthorized,
-            Self::SentAway => DisconnectReasonCode::ServerShuttingDown,
-            Self::Unavailable => DisconnectReasonCode::ServerBusy,
         })
     }
 

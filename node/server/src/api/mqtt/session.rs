@@ -13,6 +13,7 @@
 
 mod calls;
 mod publishes;
+mod recent_results;
 #[cfg(test)]
 mod tests;
 
@@ -29,7 +30,10 @@ use rollcall_proto::{
 use rollcall_session::limits::{EVENT_BYTES, RETIRE_GRACE};
 use tokio::time::Instant;
 
-use self::calls::{Calls, HEALTH_ACTION};
+use self::{
+    calls::{Calls, HEALTH_ACTION},
+    recent_results::RecentResults,
+};
 use super::{
     decode::Decoder,
     encode::{Acceptance, Encoder},
@@ -137,6 +141,7 @@ pub(super) struct Session {
     numbered_calls: u64,
     /// `None` while there are no calls, to keep idle connections small.
     calls: Option<Box<Calls>>,
+    recent_results: RecentResults,
     /// The identifiers of QoS 2 messages that await their PUBREL.
     unreleased: BTreeSet<u16>,
 }
@@ -178,6 +183,7 @@ impl Session {
             has_health_action,
             numbered_calls: 0,
             calls: None,
+            recent_results: RecentResults::default(),
             unreleased: BTreeSet::new(),
         }
     }
@@ -222,7 +228,7 @@ impl Session {
 
     fn packet(&mut self, packet: Packet, now: Instant, effects: &mut Effects) {
         match packet {
-            Packet::Publish(publish) => self.published(publish, effects),
+            Packet::Publish(publish) => self.published(publish, now, effects),
             Packet::Release(id) => self.released(id, effects),
             Packet::Subscribe(id, filters, subscription_id) => {
                 self.subscribe(id, &filters, subscription_id, effects);
@@ -310,10 +316,16 @@ impl Session {
                         false => departure.at + RETIRE_GRACE,
                     }
                 });
-                [self.keep_alive_deadline(), self.probe_deadline(), self.calls_deadline(), departure]
-                    .into_iter()
-                    .flatten()
-                    .min()
+                [
+                    self.keep_alive_deadline(),
+                    self.probe_deadline(),
+                    self.calls_deadline(),
+                    self.recent_results.deadline(),
+                    departure,
+                ]
+                .into_iter()
+                .flatten()
+                .min()
             }
         }
     }
@@ -327,6 +339,7 @@ impl Session {
             return;
         }
         self.expire_calls(now, effects);
+        self.recent_results.expire(now);
         self.depart_if_due(now, effects);
         if let Some(deadline) = self.keep_alive_deadline().filter(|deadline| *deadline <= now) {
             if now - deadline > MQTT_KEEP_ALIVE_SLACK {

@@ -136,6 +136,10 @@ impl Subscriptions {
         Ok(())
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Removes a subscription. Returns whether it existed.
     pub(super) fn remove(&mut self, filter: &TopicFilter) -> bool {
         let at = self.0.iter().position(|(known, _)| known == filter);

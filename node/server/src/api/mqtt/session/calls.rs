@@ -7,11 +7,11 @@
 use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
-use rollcall_proto::device::{Call, Cancelled, Chunk, Refused, RefusedReason, attach_request::Frame};
+use rollcall_proto::device::{self, Call, Cancelled, Chunk, Refused, RefusedReason, attach_request::Frame};
 use rollcall_session::{Assembled, Assembly};
 use tokio::time::Instant;
 
-use super::{Effects, Session};
+use super::{Effects, Session, recent_results::Known};
 use crate::{
     api::mqtt::topics::{CallId, fits_in_topic},
     limits::MQTT_CANCELLED_CALL_TIMEOUT,
@@ -60,6 +60,10 @@ impl Calls {
 }
 
 impl Effects {
+    pub(super) fn result(&mut self, tag: u64, result: device::Result) {
+        self.send(Frame::Result(Box::new(device::Result { tag, ..result })));
+    }
+
     /// Reports that a call was not executed.
     pub(super) fn refuse(&mut self, tag: u64, reason: RefusedReason, message: impl Into<String>) {
         self.send(Frame::Refused(Refused { tag, reason: reason.into(), message: message.into() }));
@@ -136,9 +140,19 @@ impl Session {
 
     /// Publishes a complete call, lets it wait for a subscription, or refuses it.
     fn deliver(&mut self, id: CallId, mut call: Box<Call>, now: Instant, effects: &mut Effects) {
+        match self.recent_results.get(id) {
+            Some(Known::Result(result)) => return effects.result(call.tag, (**result).clone()),
+            Some(Known::Lost) => return effects.refuse(call.tag, RefusedReason::ReplyLost, ""),
+            Some(Known::Pending) | None => {}
+        }
         let Some(route) = self.subscriptions.route(self.encoder.version(), id, &call.action) else {
             if now < self.subscribe_deadline() {
                 return self.calls.get_or_insert_default().waiting.push((id, call));
+            }
+            // This refusal lets the router try another device, and keeps a device command queued.
+            if self.subscriptions.is_empty() {
+                let message = "the MQTT device is connected, but has not subscribed to `call/#`";
+                return effects.refuse(call.tag, RefusedReason::Stopping, message);
             }
             let message =
                 format!("the MQTT device has no subscription that matches `call/ID/{}`", call.action);
@@ -156,6 +170,9 @@ impl Session {
             if let Err(bytes) = self.encoder.call(id, route, &call, payload, &mut effects.output) {
                 return self.refuse_too_large(call.tag, bytes as u64, effects);
             }
+        }
+        if call.idempotent {
+            self.recent_results.expect(id);
         }
         let calls = self.calls.get_or_insert_default();
         calls.running.insert(id, RunningCall { tag: call.tag, abandoned_at: None, inherited_expiry });

@@ -11,6 +11,7 @@ use rollcall_session::{
     InvalidEvent, RESERVED_TOPICS, check_event,
     limits::{ERROR_MESSAGE_BYTES, EVENT_BYTES, EVENT_TYPE_BYTES, NAME_BYTES},
 };
+use tokio::time::Instant;
 
 use super::{Effects, Ignored, Session};
 use crate::api::mqtt::{
@@ -21,13 +22,13 @@ use crate::api::mqtt::{
 
 impl Session {
     /// Handles and acknowledges a PUBLISH.
-    pub(super) fn published(&mut self, publish: Publish, effects: &mut Effects) {
+    pub(super) fn published(&mut self, publish: Publish, now: Instant, effects: &mut Effects) {
         let qos = publish.qos;
         let is_duplicate = matches!(qos, QosPid::Level2(id) if self.unreleased.contains(&id.value()));
         let result = match result_of(&publish.topic) {
             _ if is_duplicate => PublishResult::Accepted,
             Some((kind, id)) => {
-                self.result(kind, id, publish, effects);
+                self.result(kind, id, publish, now, effects);
                 PublishResult::Accepted
             }
             None => event(publish, effects),
@@ -44,42 +45,65 @@ impl Session {
         self.encoder.complete(id, &mut effects.output);
     }
 
-    fn result(&mut self, kind: ResultKind, id: Option<CallId>, publish: Publish, effects: &mut Effects) {
+    fn result(
+        &mut self,
+        kind: ResultKind,
+        id: Option<CallId>,
+        publish: Publish,
+        now: Instant,
+        effects: &mut Effects,
+    ) {
         // Attempts of an idempotent call share an ID. A repeated `busy` refers to an earlier attempt,
         // and so does a message whose payload was discarded because no call was running.
         let is_stale = (kind == ResultKind::Busy && publish.is_resent)
             || (publish.payload.is_none() && publish.payload_bytes <= self.options.max_payload_bytes);
-        let Some(call) = id.filter(|_| !is_stale).and_then(|id| self.finish(id)) else {
-            let reason =
-                format!("`{}` does not name a call that is running on this connection", publish.topic);
-            return effects.ignored.push((Ignored::Reply, reason));
+        let topic = publish.topic.clone();
+        let ignore = |effects: &mut Effects| {
+            let reason = format!("`{topic}` does not name a call that is running on this connection");
+            effects.ignored.push((Ignored::Reply, reason));
         };
-        let tag = call.tag;
-        let text = || {
-            shortened(
-                String::from_utf8_lossy(publish.payload.as_deref().unwrap_or_default()).into_owned(),
-                ERROR_MESSAGE_BYTES,
-            )
-        };
-        let result = match kind {
-            _ if call.abandoned_at.is_some() => return effects.confirm_cancel(tag, kind != ResultKind::Busy),
-            ResultKind::Busy => return effects.refuse(tag, RefusedReason::Busy, text()),
-            ResultKind::Error => {
-                let message = Some(text()).filter(|text| !text.is_empty());
-                let message = message.unwrap_or_else(|| "the device reported an error".to_owned());
-                device::Result { tag, error: Some(HandlerError { message }), ..device::Result::default() }
+        let Some(id) = id.filter(|_| !is_stale) else { return ignore(effects) };
+        let result = to_result(kind, publish);
+        let is_retained = match &result {
+            Ok(result) => self.recent_results.store(id, result, now),
+            Err(_) => {
+                self.recent_results.forget(id);
+                false
             }
-            // If the payload was discarded, the router fails the call because of `payload_bytes`.
-            ResultKind::Reply => device::Result {
-                tag,
-                payload: publish.payload.unwrap_or_default().into(),
-                payload_bytes: publish.payload_bytes as u64,
-                content_type: publish.content_type,
-                metadata: publish.user_properties,
-                ..device::Result::default()
-            },
         };
-        effects.send(Frame::Result(Box::new(result)));
+        match (self.finish(id), result) {
+            (None, _) if is_retained => {}
+            (None, _) => ignore(effects),
+            (Some(call), result) if call.abandoned_at.is_some() => {
+                effects.confirm_cancel(call.tag, result.is_ok())
+            }
+            (Some(call), Ok(result)) => effects.result(call.tag, result),
+            (Some(call), Err(message)) => effects.refuse(call.tag, RefusedReason::Busy, message),
+        }
+    }
+}
+
+/// Converts a device's message to a result without a tag, or to the text of a `busy` refusal.
+fn to_result(kind: ResultKind, publish: Publish) -> Result<device::Result, String> {
+    let text = || {
+        let payload = publish.payload.as_deref().unwrap_or_default();
+        shortened(String::from_utf8_lossy(payload).into_owned(), ERROR_MESSAGE_BYTES)
+    };
+    match kind {
+        ResultKind::Busy => Err(text()),
+        ResultKind::Error => {
+            let message = Some(text()).filter(|text| !text.is_empty());
+            let message = message.unwrap_or_else(|| "the device reported an error".to_owned());
+            Ok(device::Result { error: Some(HandlerError { message }), ..device::Result::default() })
+        }
+        // If the payload was discarded, the router fails the call because of `payload_bytes`.
+        ResultKind::Reply => Ok(device::Result {
+            payload: publish.payload.unwrap_or_default().into(),
+            payload_bytes: publish.payload_bytes as u64,
+            content_type: publish.content_type,
+            metadata: publish.user_properties,
+            ..device::Result::default()
+        }),
     }
 }
 

@@ -265,6 +265,47 @@ fn missed_idempotent_call_is_published_again_despite_frequent_retries() {
 }
 
 #[test]
+fn result_of_an_idempotent_call_answers_its_retries_even_if_it_was_late() {
+    for delay in [seconds(1), MQTT_CANCELLED_CALL_TIMEOUT] {
+        let mut script = Script::subscribed("boards");
+        let id = script.deliver(idempotent(1));
+        script.cancel(1);
+        script.wait(delay);
+        script.publish(&format!("reply/{id}"), b"ok");
+        script.frame(NodeFrame::Call(idempotent(2)));
+        assert_eq!(script.frames(), ["1 cancelled, executed: true", "2 replied 2 of 2 bytes"]);
+        assert!(script.output().is_empty() && script.effects.ignored.is_empty());
+        for _ in 0..2 {
+            script.wait(rollcall_session::limits::IDEMPOTENT_FOR / 2);
+            script.send(PINGREQ);
+        }
+        script.output();
+        assert_eq!(script.deliver(idempotent(3)), id);
+    }
+}
+
+#[test]
+fn retry_runs_after_busy_but_not_after_a_result_that_was_too_large_to_retain() {
+    let mut script = Script::subscribed("boards");
+    let id = script.deliver(idempotent(1));
+    script.publish(&format!("busy/{id}"), b"");
+    script.deliver(idempotent(2));
+    script.publish(&format!("reply/{id}"), &[0; MAX_PAYLOAD_BYTES]);
+    script.frame(NodeFrame::Call(idempotent(3)));
+    assert_eq!(
+        script.frames(),
+        ["1 refused: Busy", "2 replied 100000 of 100000 bytes", "3 refused: ReplyLost"]
+    );
+}
+
+#[test]
+fn client_that_should_reconnect_gets_no_disconnect_packet() {
+    let mut script = Script::attached(&connect(5, "boards", &[]));
+    script.frame(NodeFrame::GoAway(GoAway { code: CloseCode::GoingAway.into(), ..GoAway::default() }));
+    assert_eq!((script.cause(), script.output()), (Some(DisconnectCause::SentAway), Vec::new()));
+}
+
+#[test]
 fn stale_results_do_not_end_a_later_attempt() {
     let id = Script::subscribed("boards").deliver(idempotent(1));
     let mut script = Script::subscribed("boards");
@@ -297,7 +338,7 @@ fn calls_wait_briefly_for_a_subscription() {
     script.frame(NodeFrame::Call(call(4, "led", b"")));
     assert_eq!(
         script.frames(),
-        ["3 cancelled, executed: false", "2 refused: ActionUnknown", "4 refused: ActionUnknown"]
+        ["3 cancelled, executed: false", "2 refused: ActionUnknown", "4 refused: Stopping"]
     );
 }
 
