@@ -106,6 +106,21 @@ async fn device_enrols_attaches_and_reconnects_through_proxy() {
 }
 
 #[tokio::test]
+async fn slow_proxy_gets_more_time_than_a_server() {
+    let Some(proxy) = Tinyproxy::start("").await else { return };
+    let mut node = Node::start("n1").await;
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let _child = device(&remote_url(&node), &url).spawn().unwrap();
+    let (mut agent, _) = listener.accept().await.unwrap();
+    tokio::time::sleep(rollcall_agent::limits::DIAL_TIMEOUT.mul_f64(1.1)).await;
+    let mut upstream = tokio::net::TcpStream::connect(proxy.address).await.unwrap();
+    tokio::spawn(async move { tokio::io::copy_bidirectional(&mut agent, &mut upstream).await });
+    let (_connection, attach) = node.attach(1).await;
+    assert_eq!(attach.device_id, "pi-1");
+}
+
+#[tokio::test]
 async fn refusals_are_explained_without_credentials() {
     let Some(proxy) = Tinyproxy::start("BasicAuth me other\nConnectPort 443").await else { return };
     let node = Node::start("n1").await;

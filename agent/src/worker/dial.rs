@@ -74,9 +74,11 @@ pub(super) async fn run(
     outbox: Arc<Outbox>,
     dialled: mpsc::UnboundedSender<Dialled>,
 ) {
-    let opened = tokio::time::timeout(limits::DIAL_TIMEOUT, open(&server, &access, heartbeat, outbox)).await;
+    let tunnel = server.parse().map_or(Duration::ZERO, |uri| access.connector().tunnel_timeout(&uri));
+    let timeout = limits::DIAL_TIMEOUT + tunnel;
+    let opened = tokio::time::timeout(timeout, open(&server, &access, heartbeat, outbox)).await;
     let opened = opened.unwrap_or_else(|_elapsed| {
-        Err(Fault::transient(format!("{server} did not respond within {:?}", limits::DIAL_TIMEOUT)))
+        Err(Fault::transient(format!("{server} did not respond within {timeout:?}")))
     });
     // The receiver is only dropped when the agent has stopped.
     let _ = dialled.send(Dialled(connection, opened));

@@ -238,9 +238,17 @@ impl Connector {
         }
     }
 
+    /// Returns the time that [`Self::open`] may spend on a proxy's tunnel to `uri`, in addition to
+    /// the connect timeout.
+    pub fn tunnel_timeout(&self, uri: &Uri) -> Duration {
+        let is_proxied =
+            self.proxies.as_ref().is_some_and(|proxies| matches!(proxies.select(uri), Ok(Some(_))));
+        if is_proxied { limits::TUNNEL_TIMEOUT } else { Duration::ZERO }
+    }
+
     async fn open_through(&self, proxy: &HttpProxy, uri: &Uri) -> io::Result<ClientConnection> {
         let (host, port) = host_and_port(uri);
-        let opening = async { self.open_on(uri, host, proxy.tunnel(host, port).await?).await };
+        let opening = self.open_on(uri, host, proxy.tunnel(host, port).await?);
         timeout(self.timeout, opening).await.unwrap_or_else(|_elapsed| Err(no_answer(self.timeout)))
     }
 

@@ -24,9 +24,9 @@ pub const CLOCK_OFF: Duration = Duration::from_secs(30);
 /// The default connect timeout. It must exceed [`QUEUE_WAIT`], for which a node may queue a
 /// connection.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout for opening a tunnel through an HTTP proxy. It is shorter than [`CONNECT_TIMEOUT`],
-/// so that the error names the proxy rather than the server.
-pub const TUNNEL_TIMEOUT: Duration = Duration::from_secs(4);
+/// The timeout for opening a tunnel through an HTTP proxy, in addition to the connect timeout. It
+/// allows for a proxy whose first DNS server does not answer.
+pub const TUNNEL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of the head of a proxy's response to `CONNECT`.
 pub const TUNNEL_RESPONSE_BYTES: usize = 16 * 1024;
 /// The delay before the next address of a host is tried in parallel, as recommended by RFC 8305.
