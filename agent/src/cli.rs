@@ -93,7 +93,7 @@ pub struct Options {
     #[arg(long, env = "ROLLCALL_AGENT_LABEL", value_name = "KEY=VALUE", value_parser = pair)]
     label: Vec<(String, String)>,
     /// Maximum number of concurrent calls (1 to 65,536).
-    #[arg(long, env = "ROLLCALL_AGENT_CAPACITY", value_name = "CALLS", default_value_t = 1)]
+    #[arg(long, env = "ROLLCALL_AGENT_CAPACITY", value_name = "CALLS", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(limits::CAPACITY)))]
     capacity: u32,
     /// Action and its handler (repeatable). In the environment variable, put one action on each
     /// line.

@@ -3,16 +3,21 @@
 //!
 //! The new key is saved under a temporary name and renamed once the cluster has accepted it. An
 //! interrupted enrolment is therefore retried with the same key.
+//!
+//! The key directory belongs to the first device id that enrols with it. Other ids get a
+//! subdirectory each, so that a start under another id, such as of an SD card in another board,
+//! cannot destroy the first id's key.
 
 use std::{
     fs::{self, DirBuilder, File},
-    io::ErrorKind,
+    io::{ErrorKind, Write},
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
 use rollcall_proto::device::{EnrolRequest, device_service_client::DeviceServiceClient};
 use rollcall_transport::{Access, DeviceKey, TlsError, read_text, token_in};
+use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 use tonic::{Code, Status, transport::Endpoint};
 
@@ -27,6 +32,8 @@ use crate::{
 const KEY: &str = "device-key.pem";
 /// The file name of a key whose enrolment is not confirmed yet.
 const NEW_KEY: &str = "device-key.new.pem";
+/// The name of the file that names the device to which the directory belongs.
+const OWNER: &str = "device-key.owner";
 
 /// The settings for [`enrol`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,6 +85,7 @@ pub enum EnrolError {
 /// If the future is dropped, the device may or may not be enrolled. Calling this function again
 /// with the same token completes the enrolment.
 pub async fn enrol(servers: &[String], access: Access, enrolment: &Enrolment) -> Result<Access, EnrolError> {
+    let enrolment = &enrolment.resolved();
     if !enrolment.folder.join(KEY).exists() {
         enrol_again(servers, &access, enrolment).await?;
     }
@@ -96,26 +104,61 @@ pub(crate) async fn enrol_again(
     access: &Access,
     enrolment: &Enrolment,
 ) -> Result<(), EnrolError> {
+    let enrolment = enrolment.resolved();
     let (key, token) = enrolment.prepare()?;
-    let request = EnrolRequest {
-        token,
-        namespace: enrolment.namespace.clone(),
-        device_id: enrolment.device_id.clone(),
-        public_key: key.public().into(),
-    };
-    redeem(servers, access, request).await?;
+    redeem(servers, access, enrolment.request(token, &key)).await?;
     enrolment.keep()?;
     tracing::info!(device = enrolment.device_id, "enrolled a new device key");
     Ok(())
 }
 
+/// Enrols again after the cluster has rejected the key without reporting it as revoked.
+///
+/// If the key has had a session, the cluster has lost it in a restore. It is enrolled unchanged, so
+/// that it stays valid if a newer backup is restored later. Any other key is replaced, because the
+/// cluster could not have reported its revocation.
+///
+/// # Errors
+/// See [`enrol_again`].
+pub(crate) async fn repair(
+    servers: &[String],
+    access: &Access,
+    enrolment: &Enrolment,
+) -> Result<(), EnrolError> {
+    let resolved = enrolment.resolved();
+    match resolved.load(KEY).ok().filter(DeviceKey::has_attached) {
+        Some(key) => redeem(servers, access, resolved.request(resolved.read_token()?, &key)).await,
+        None => enrol_again(servers, access, enrolment).await,
+    }
+}
+
 impl Enrolment {
+    fn name(&self) -> String {
+        let namespace = if self.namespace.is_empty() { "default" } else { &self.namespace };
+        format!("{namespace}/{}", self.device_id)
+    }
+
+    /// Returns these settings with the directory that holds this device's key.
+    fn resolved(&self) -> Self {
+        let owner = fs::read_to_string(self.folder.join(OWNER)).unwrap_or_default();
+        if owner.is_empty() || owner == self.name() {
+            return self.clone();
+        }
+        let mut subdirectory = format!("id-{:x}", Sha256::digest(self.name()));
+        subdirectory.truncate(19);
+        Self { folder: self.folder.join(subdirectory), ..self.clone() }
+    }
+
+    fn request(&self, token: String, key: &DeviceKey) -> EnrolRequest {
+        let (namespace, device_id) = (self.namespace.clone(), self.device_id.clone());
+        EnrolRequest { token, namespace, device_id, public_key: key.public().into() }
+    }
+
     fn load(&self, name: &str) -> Result<DeviceKey, TlsError> {
         DeviceKey::load(&self.folder.join(name), &self.namespace, &self.device_id)
     }
 
-    /// Reads the token, and loads or generates the key to enrol.
-    fn prepare(&self) -> Result<(DeviceKey, String), EnrolError> {
+    fn read_token(&self) -> Result<String, EnrolError> {
         let path = self.token.as_ref().ok_or_else(|| EnrolError::NoToken(self.folder.clone()))?;
         let text = read_text(path).map_err(|cause| unreadable(path, cause))?;
         let malformed = |problem: &str| TlsError::Malformed {
@@ -123,7 +166,12 @@ impl Enrolment {
             wanted: "token",
             problem: problem.to_owned(),
         };
-        let token = token_in(text.as_bytes()).map_err(malformed)?;
+        Ok(token_in(text.as_bytes()).map_err(malformed)?.to_owned())
+    }
+
+    /// Reads the token, and loads or generates the key to enrol.
+    fn prepare(&self) -> Result<(DeviceKey, String), EnrolError> {
+        let token = self.read_token()?;
         let key = match self.load(NEW_KEY) {
             Ok(key) => key,
             Err(TlsError::Unreadable { cause, .. }) if cause.kind() == ErrorKind::NotFound => {
@@ -133,7 +181,7 @@ impl Enrolment {
             // A power cut or a full disk left part of a key, which was never sent to the cluster.
             Err(_) => self.generate()?,
         };
-        Ok((key, token.to_owned()))
+        Ok((key, token))
     }
 
     /// Generates the new key and stores it durably, because a device that loses a key which the
@@ -155,7 +203,9 @@ impl Enrolment {
 
     /// Atomically and durably replaces the device key with the new one.
     fn keep(&self) -> Result<(), EnrolError> {
-        let kept = fs::rename(self.folder.join(NEW_KEY), self.folder.join(KEY))
+        let kept = File::create(self.folder.join(OWNER))
+            .and_then(|mut file| file.write_all(self.name().as_bytes()).and_then(|()| file.sync_all()))
+            .and_then(|()| fs::rename(self.folder.join(NEW_KEY), self.folder.join(KEY)))
             .and_then(|()| File::open(&self.folder)?.sync_all());
         kept.map_err(|cause| unwritable(&self.folder, &cause))
     }
@@ -238,6 +288,22 @@ mod tests {
             fs::write(&path, &fs::read(&path).unwrap()[..length]).unwrap();
             assert_ne!(public_key(), first);
         }
+    }
+
+    #[test]
+    fn each_id_keeps_its_own_key() {
+        let directory = tempfile::tempdir().unwrap();
+        let first = enrolment(directory.path());
+        let second = Enrolment { device_id: "pi-2".to_owned(), ..first.clone() };
+        let keys = [&first, &second].map(|enrolment| {
+            let resolved = enrolment.resolved();
+            let (key, _) = resolved.prepare().unwrap();
+            resolved.keep().unwrap();
+            key.public()
+        });
+        assert_ne!(keys[0], keys[1]);
+        assert_eq!([&first, &second].map(|it| it.resolved().load(KEY).unwrap().public()), keys);
+        assert_eq!(first.resolved().folder, first.folder);
     }
 
     #[test]

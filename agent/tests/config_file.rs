@@ -109,6 +109,8 @@ async fn invalid_file_is_explained_and_exits_with_2() {
         ("capacity = -1", "`capacity`: invalid value \"-1\""),
         ("capacity = [1, 2]", "found array"),
         ("log_format = 'xml'", "expected text or json"),
+        ("capacity = 0", "`capacity`: invalid value"),
+        ("key_dir = '~/key'", "is not expanded"),
         ("ca = ''", "`ca`: the value is empty"),
         ("device_id = 'pi-{serail}'", "has a placeholder other than"),
         ("[action]\nrun = 'exec:/no/such'", "\"/no/such\" cannot be found"),

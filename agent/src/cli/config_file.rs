@@ -55,6 +55,9 @@ pub(super) fn flags(
             check(arg, &value).map_err(invalid_value)?;
             let mut flag = OsString::from(format!("--{}=", arg.get_long().unwrap_or_default()));
             match value_name(arg) {
+                "PATH" if value == "~" || value.starts_with("~/") => {
+                    return Err(invalid_value("`~` is not expanded; write the full path".to_owned()));
+                }
                 "PATH" => flag.push(directory.join(value)),
                 _ => flag.push(value),
             }

@@ -42,7 +42,7 @@ pub(super) async fn enrol(
     pending().await
 }
 
-/// Enrols a new key whenever the cluster rejects the current one and an enrolment token is
+/// Enrols again whenever the cluster rejects the current key and an enrolment token is
 /// configured. This recovers from a cluster restored from a backup that predates the key.
 pub(super) async fn re_enrol_on_refusal(
     servers: &[String],
@@ -54,7 +54,7 @@ pub(super) async fn re_enrol_on_refusal(
         |state: &AgentState| matches!(state, AgentState::Refused { code: CloseCode::Unauthenticated, .. });
     while enrolment.token.is_some() && state.wait_for(is_refused).await.is_ok() {
         tokio::select! {
-            enrolled = enrolment::enrol_again(servers, access, enrolment) => if let Err(error) = enrolled {
+            enrolled = enrolment::repair(servers, access, enrolment) => if let Err(error) = enrolled {
                 tracing::warn!(
                     device = enrolment.device_id,
                     %error,

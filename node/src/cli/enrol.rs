@@ -1,17 +1,17 @@
 //! `rollcall enrol`: issues the tokens with which devices enrol their keys, and lists and revokes
 //! tokens and keys.
 
-use std::{path::PathBuf, time::Duration};
+use std::{convert::Infallible, path::PathBuf, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::{Args, Subcommand};
 use rollcall_proto::api::{Enrolment, InviteDeviceRequest, ListEnrolmentsRequest, RevokeEnrolmentRequest};
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 
 use super::{
     CliError, Exit,
     devices::Common,
-    format,
     output::{self, Format},
     pages,
     token::write_secret,
@@ -54,7 +54,7 @@ pub struct Token {
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     uses: u32,
     /// How long the token is valid (1s to 365days)
-    #[arg(long, value_name = "DURATION", value_parser = format::duration, default_value = "1day")]
+    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration, default_value = "1day")]
     ttl: Duration,
     /// Write the token to this new file, readable only by its owner [default: print the token]
     #[arg(long, value_name = "PATH")]
@@ -76,8 +76,8 @@ pub struct List {
 pub struct Revoke {
     /// Id of the device whose key to revoke
     device: Option<String>,
-    /// Name of the token to revoke, as shown by `rollcall enrol list`
-    #[arg(long = "token-name", alias = "token", value_name = "NAME")]
+    /// Name of the token to revoke, as shown by `rollcall enrol list`, or the token itself
+    #[arg(long = "token-name", alias = "token", value_name = "NAME", value_parser = token_name)]
     token: Option<String>,
     #[command(flatten)]
     common: Common,
@@ -97,6 +97,13 @@ impl Token {
     async fn run(self) -> Result<(), CliError> {
         let ttl = prost_types::Duration::try_from(self.ttl)
             .map_err(|error| CliError::Usage(format!("--ttl: {error}")))?;
+        if ["{serial}", "{machine_id}", "{hostname}"]
+            .iter()
+            .any(|placeholder| self.device.contains(placeholder))
+        {
+            let advice = "only the agent expands placeholders: use a prefix such as 'pi-*' as the device id";
+            return Err(CliError::Usage(advice.to_owned()));
+        }
         let request = InviteDeviceRequest {
             namespace: self.common.namespace.clone(),
             device_id: self.device,
@@ -212,6 +219,14 @@ impl Revoke {
         }
         Ok(())
     }
+}
+
+/// Converts a secret token to its name, so that it is neither sent nor printed.
+fn token_name(text: &str) -> Result<String, Infallible> {
+    if !text.starts_with("rollcall_enrol_") {
+        return Ok(text.to_owned());
+    }
+    Ok(Sha256::digest(text.trim())[..8].iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
 /// Returns `None` for an enrolled device. Older nodes report no count for their single-use tokens.

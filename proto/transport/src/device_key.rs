@@ -111,6 +111,11 @@ impl DeviceKey {
         written.map_err(|cause| unreadable(path, cause))
     }
 
+    /// Returns whether the device has had a session with this key.
+    pub fn has_attached(&self) -> bool {
+        self.current.load().last_session.claim().is_some()
+    }
+
     /// Returns the 32-byte public key.
     pub fn public(&self) -> Vec<u8> {
         self.current.load().public()

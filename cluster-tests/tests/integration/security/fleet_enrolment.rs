@@ -118,7 +118,7 @@ async fn concurrent_devices_get_exactly_the_allowed_uses() -> anyhow::Result<()>
 async fn reusable_token_cannot_replace_or_restore_a_key() -> anyhow::Result<()> {
     let cluster = start(ClusterPlan::of(1)).await?;
     let (node, urls) = (&cluster.nodes[0], cluster.device_urls());
-    let (token, name) = issue(&cluster, "pi-*", "50").await?;
+    let (token, _) = issue(&cluster, "pi-*", "50").await?;
     let (key, other_key) = (P256Key::new()?, P256Key::new()?);
     expect(enrol(&cluster, 0, &token, "phone-1", key.public()).await?, 401, "another device id")?;
     expect(enrol(&cluster, 0, &token, "pi-1", key.public()).await?, 200, "sign")?;
@@ -135,7 +135,7 @@ async fn reusable_token_cannot_replace_or_restore_a_key() -> anyhow::Result<()> 
     expect(enrol(&cluster, 0, &later, "pi-2", other_key.public()).await?, 200, "sign")?;
 
     // Revoking the token stops new devices only.
-    node.cli(&["enrol", "revoke", "--token-name", &name, "--output", "json"]).await?.json()?;
+    node.cli(&["enrol", "revoke", "--token-name", &token, "--output", "json"]).await?.json()?;
     expect(enrol(&cluster, 0, &token, "pi-3", &[3; 32]).await?, 401, "revoked")?;
     let device =
         DeviceBuilder::new("pi-1", "sign").access(key.access(&cluster, "pi-1")?).attach(&urls).await?;
@@ -147,13 +147,19 @@ async fn reusable_token_cannot_replace_or_restore_a_key() -> anyhow::Result<()> 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_requests_name_the_cause_and_pages_can_read_it() -> anyhow::Result<()> {
     let cluster = start(ClusterPlan::of(1)).await?;
-    for (device, uses, cause) in
-        [("pi-1", "2", "must end with `*`"), ("pi-*", "0", "--uses"), ("pi-*", "1000001", "at most 1000000")]
-    {
+    for (device, uses, cause) in [
+        ("pi-1", "2", "must end with `*`"),
+        ("pi-*", "0", "--uses"),
+        ("pi-{serial}", "1", "placeholders"),
+        ("pi-*", "1000001", "at most 1000000"),
+    ] {
         let output =
             cluster.nodes[0].cli(&["enrol", "token", device, "--group", "sign", "--uses", uses]).await?;
         ensure!(output.code != Some(0) && output.stderr.contains(cause), "{output:?}");
     }
+    let output =
+        cluster.nodes[0].cli(&["enrol", "token", "pi-1", "--group", "sign", "--ttl", "2years"]).await?;
+    ensure!(output.code != Some(0) && output.stderr.contains("365 days"), "{output:?}");
     let (token, _) = issue(&cluster, "pi-*", "2").await?;
     expect(enrol(&cluster, 0, &token, "pi-1", &[2; 33]).await?, 400, "public_key")?;
     for (body, cause) in
