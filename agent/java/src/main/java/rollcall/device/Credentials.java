@@ -70,10 +70,9 @@ final class Credentials {
         }
     }
 
-    void rejected() {
-        if (enrolment != null) {
-            enrolment.keyRejected();
-        }
+    /** Records that a node has rejected the token with {@code message}, and returns the message to report. */
+    String rejected(String message) {
+        return enrolment != null ? enrolment.keyRejected(message) : message;
     }
 
     DialException revoked() {

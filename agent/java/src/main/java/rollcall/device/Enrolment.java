@@ -25,11 +25,13 @@ import rollcall.device.internal.wire.FromNode;
  * backup. The rejected key is never enrolled again, because it may have been revoked. A key that a
  * node reports as revoked stops a running device, but a device that is starting may replace it.
  *
- * <p>The stored state names the enrolled public key and one session. The session proves that the
- * cluster once accepted the key, so that a node can distinguish a revoked key from an unknown one.
+ * <p>The stored state names the enrolled public key, its device and one session. The session proves
+ * that the cluster once accepted the key, so that a node can distinguish a revoked key from an unknown one.
  */
 final class Enrolment {
     private static final long TOKEN_LIFE_SECONDS = 600;
+    /** The clock error that nodes tolerate in a token. */
+    private static final long CLOCK_SKEW_MILLIS = 30_000;
     private static final String REVOKED = "the device's key was revoked";
 
     private final DeviceKeyStore store;
@@ -37,6 +39,8 @@ final class Enrolment {
     private final TokenSupplier enrolmentToken;
     private final String namespace;
     private final String deviceId;
+    /** {@code NAMESPACE/ID}. */
+    private final String device;
     private final Clock clock;
 
     /** Guards the store and the next two fields. */
@@ -50,12 +54,17 @@ final class Enrolment {
     private volatile FromNode.Attached lastSession;
     /** A node's Unix time in milliseconds at zero on {@link #clock}, or null before the first response. */
     private volatile Long nodeTimeOrigin;
+    /** The time origin that the latest token was based on. */
+    private volatile long tokenTimeOrigin;
+    /** Why the latest attempt to replace a rejected key failed, or null. */
+    private volatile String repairFailure;
 
     Enrolment(Device.Builder settings, Clock clock) {
         this.store = settings.keyStore;
         this.enrolmentToken = settings.enrolmentToken;
         this.namespace = settings.namespace;
         this.deviceId = settings.deviceId;
+        this.device = namespace + "/" + deviceId;
         this.clock = clock;
     }
 
@@ -69,7 +78,7 @@ final class Enrolment {
             if (connector != null && enrolmentToken != null) {
                 enrolIfNeeded(connector);
             }
-            return key.sign("device:" + namespace + "/" + deviceId, claims());
+            return key.sign("device:" + device, claims());
         } finally {
             lock.unlock();
         }
@@ -83,8 +92,13 @@ final class Enrolment {
         }
     }
 
-    void keyRejected() {
-        wasRejected = true;
+    /** Records a node's rejection, and returns its {@code message} with the reason for a failed repair. */
+    String keyRejected(String message) {
+        // If the corrected clock explains the rejection, a repair would waste an enrolment token.
+        Long origin = nodeTimeOrigin;
+        wasRejected = origin == null || Math.abs(origin - tokenTimeOrigin) <= CLOCK_SKEW_MILLIS;
+        String failure = repairFailure;
+        return failure == null ? message : message + " (failed to replace the device key: " + failure + ")";
     }
 
     /** Returns the failure of the connection on which a node reported the key as revoked. */
@@ -96,6 +110,7 @@ final class Enrolment {
 
     void attached(FromNode.Attached session) {
         wasRejected = false;
+        repairFailure = null;
         lastSession = session;
     }
 
@@ -105,7 +120,8 @@ final class Enrolment {
         try {
             FromNode.Attached session = lastSession;
             if (!session.clusterId.equals(state.get("cluster_id"))) {
-                saveState("key", key.publicKey, "cluster_id", session.clusterId, "epoch", Long.toString(session.epoch),
+                saveState("device", device, "key", key.publicKey, "cluster_id", session.clusterId,
+                        "epoch", Long.toString(session.epoch),
                         "resume_token", Base64Codec.encodeUrl(session.resumeToken));
             }
         } finally {
@@ -119,20 +135,43 @@ final class Enrolment {
             throw DialException.permanent(CloseCode.UNAUTHENTICATED,
                     "the key store has no device key, and no enrolment token is set");
         }
+        if (pair == null && store.loadState() != null) {
+            // The state describes a deleted key, whose owner has no claim to the next one.
+            store.saveState("{}");
+        }
+        Map<String, String> stored = loadOwnState();
         DeviceKey loaded = new DeviceKey(pair != null ? pair : store.generateKey());
-        String text = store.loadState();
-        Map<String, String> stored = Json.strings(text == null ? "" : text);
         if (loaded.publicKey.equals(stored.get("key"))) {
             state = stored;
         }
         key = loaded;
     }
 
+    /** Refuses another device's store: the cluster would reject its key, and the repair would destroy it. */
+    private Map<String, String> loadOwnState() throws IOException {
+        String text = store.loadState();
+        Map<String, String> stored = Json.strings(text == null ? "" : text);
+        String owner = stored.get("device");
+        if (owner != null && !owner.equals(device)) {
+            throw DialException.permanent(CloseCode.INVALID, "the key store holds the key of device \"" + owner
+                    + "\", not \"" + device + "\"; correct the ID, or give each device its own key store");
+        }
+        return stored;
+    }
+
+    private String readEnrolmentToken() throws Exception {
+        String token = enrolmentToken.get();
+        if (token == null || token.trim().isEmpty()) {
+            throw new DialException(CloseCode.UNSPECIFIED, "cannot enrol: the supplier returned no enrolment token");
+        }
+        return Arguments.token(token);
+    }
+
     private void enrolIfNeeded(Connector connector) throws Exception {
         if (wasRevoked) {
             replaceRevokedKey(connector);
         } else if (state.isEmpty()) {
-            register(connector, Arguments.token(enrolmentToken.get()), key);
+            register(connector, readEnrolmentToken(), key);
             markEnrolled();
         } else if (wasRejected) {
             replaceRejectedKey(connector);
@@ -146,31 +185,34 @@ final class Enrolment {
         setClock(response);
         Map<String, String> body = Json.strings(response.body);
         String message = body.containsKey("message") ? body.get("message") : "HTTP " + response.status;
-        switch (response.status) {
-            case 400:
-                throw new DialException(CloseCode.INVALID, "invalid enrolment request: " + message);
-            case 401:
-                throw new DialException(CloseCode.UNAUTHENTICATED, "enrolment refused: " + message);
-            case 200:
-            case 404:
-            case 415:
-                if (response.status != 200 || !body.containsKey("cluster_id")) {
-                    throw new DialException(CloseCode.UNSPECIFIED, "the node does not support enrolment over HTTP;"
-                            + " upgrade it, or check that this is its device port");
-                }
-                break;
-            default:
-                throw new DialException(CloseCode.UNSPECIFIED, "enrolment failed: " + message);
+        int status = response.status;
+        if (status == 200 && body.containsKey("cluster_id")) {
+            return;
         }
+        if (status == 200 || status == 404 || status == 415) {
+            throw new DialException(CloseCode.UNSPECIFIED, "the node does not support enrolment over HTTP;"
+                    + " upgrade it, or check that this is its device port");
+        }
+        // A response without a node's error code comes from a proxy, so it is no verdict on the request.
+        if (status == 400 && "invalid_argument".equals(body.get("code"))) {
+            throw new DialException(CloseCode.INVALID, "invalid enrolment request: " + message);
+        }
+        if (status == 401 && "unauthenticated".equals(body.get("code"))) {
+            throw new DialException(CloseCode.UNAUTHENTICATED, "enrolment refused: " + message);
+        }
+        throw new DialException(CloseCode.UNSPECIFIED, "enrolment failed: " + message);
     }
 
     private void markEnrolled() throws IOException {
         wasRejected = false;
         wasRevoked = false;
-        saveState("key", key.publicKey);
+        repairFailure = null;
+        saveState("device", device, "key", key.publicKey);
     }
 
     private void replaceKey(Connector connector, String token) throws Exception {
+        // Another process may have claimed the store since it was loaded.
+        loadOwnState();
         DeviceKey replacement = new DeviceKey(store.prepareReplacement());
         register(connector, token, replacement);
         store.commitReplacement();
@@ -191,14 +233,16 @@ final class Enrolment {
         }
     }
 
-    /** The key may have been rejected for another reason, such as a wrong clock, so a failure is not fatal. */
+    /** A failure is not fatal, because the rejecting node may not have applied the enrolment yet. */
     private void replaceRejectedKey(Connector connector) throws InterruptedException {
         try {
-            replaceKey(connector, Arguments.token(enrolmentToken.get()));
+            replaceKey(connector, readEnrolmentToken());
         } catch (InterruptedException e) {
             throw e;
         } catch (Exception e) {
-            Log.warn(deviceId + ": failed to replace the rejected device key: " + e.getMessage(), null);
+            String failure = e instanceof DialException ? e.getMessage() : Log.describe(e);
+            repairFailure = failure;
+            Log.warn(deviceId + ": failed to replace the rejected device key: " + failure, null);
         }
     }
 
@@ -210,7 +254,9 @@ final class Enrolment {
 
     private String claims() {
         Long origin = nodeTimeOrigin;
-        long millis = origin == null ? System.currentTimeMillis() : origin + TimeUnit.NANOSECONDS.toMillis(clock.now());
+        long elapsed = TimeUnit.NANOSECONDS.toMillis(clock.now());
+        long millis = origin == null ? System.currentTimeMillis() : origin + elapsed;
+        tokenTimeOrigin = millis - elapsed;
         String claims = "{\"aud\":\"rollcall\",\"exp\":" + (millis / 1000 + TOKEN_LIFE_SECONDS);
         String epoch = state.get("epoch");
         String resumeToken = state.get("resume_token");

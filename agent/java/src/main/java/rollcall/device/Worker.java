@@ -554,10 +554,8 @@ final class Worker {
 
         @Override
         public void reportRefused(CloseCode code, String message, long retryIn) {
-            if (code == CloseCode.UNAUTHENTICATED) {
-                credentials.rejected();
-            }
-            report(DeviceState.Kind.REFUSED, code, null, "refused: " + code + ": " + message + retrying(retryIn));
+            String reason = code == CloseCode.UNAUTHENTICATED ? credentials.rejected(message) : message;
+            report(DeviceState.Kind.REFUSED, code, null, "refused: " + code + ": " + reason + retrying(retryIn));
         }
 
         @Override

@@ -23,6 +23,7 @@ import rollcall.device.internal.wire.CloseCode;
 /** Tests enrolment and device keys. */
 public class EnrolmentTest extends DeviceFixture {
     private static final String ENROLLED = "{\"groups\": [\"g\", {\"cluster_id\": 1}], \"cluster_id\": \"k\"}";
+    private static final String USED_UP = "{\"code\":\"unauthenticated\",\"message\":\"used up\"}";
     private static final String REVOKED = "rollcall-key-revoked: true\r\n";
 
     private File keyFile;
@@ -74,16 +75,60 @@ public class EnrolmentTest extends DeviceFixture {
     }
 
     @Test
-    public void rejectedKeyIsKeptIfEnrolmentFailsAndClockIsCorrected() throws Exception {
+    public void wrongClockIsCorrectedWithoutEnrolling() throws Exception {
         enrol().socket.close();
-        byte[] key = Files.readAllBytes(keyFile.toPath());
         node.accept().upgrade("Date: Sun, 09 Sep 2001 01:46:40 GMT\r\n").goAway(CloseCode.UNAUTHENTICATED);
         MockNode.Peer again = node.accept().readRequest();
-        assertEquals("POST /v1/enrol HTTP/1.1", again.requestLine);
-        again.respond(401, "", "{\"message\":\"expired\"}");
-        long expiry = Long.parseLong(claims(node.accept().welcome()).replaceAll(".*\"exp\":([0-9]+).*", "$1"));
+        assertEquals("GET /v1/attach HTTP/1.1", again.requestLine);
+        long expiry = Long.parseLong(claims(again).replaceAll(".*\"exp\":([0-9]+).*", "$1"));
         assertTrue("exp is " + expiry, expiry >= 1_000_000_600 && expiry < 1_000_000_700);
-        assertArrayEquals(key, Files.readAllBytes(keyFile.toPath()));
+    }
+
+    @Test
+    public void refusedRepairKeepsTheKeyAndIsReported() throws Exception {
+        enrol().socket.close();
+        String old = storedKey();
+        node.accept().upgrade("").goAway(CloseCode.UNAUTHENTICATED);
+        awaitState(DeviceState.Kind.REFUSED);
+        node.accept().readRequest().respond(401, "", USED_UP);
+        node.accept().upgrade("").goAway(CloseCode.UNAUTHENTICATED);
+        assertContains("enrolment refused: used up", awaitState(DeviceState.Kind.REFUSED));
+        assertEquals(old, storedKey());
+    }
+
+    @Test
+    public void keyOfAnotherDeviceIsRefusedUntilItIsDeleted() throws Exception {
+        MockNode.Peer first = enrol();
+        until(() -> state().contains("resume_token"));
+        device.stop();
+        first.socket.close();
+        device.awaitStopped();
+        String old = storedKey();
+
+        device = builder.namespace("other").connect(node.url());
+        until(() -> device.state().kind() == DeviceState.Kind.STOPPED);
+        assertContains("holds the key of device \"default/d1\"", device.state());
+        assertEquals(old, storedKey());
+
+        Files.delete(keyFile.toPath());
+        device = builder.connect(node.url());
+        assertEquals("other", Json.strings(node.accept().readRequest().body).get("namespace"));
+        assertFalse(state().contains("default/d1"));
+    }
+
+    @Test
+    public void errorsOfProxyAreRetried() throws Exception {
+        device = builder.enrolmentToken("secret").connect(node.url());
+        node.accept().readRequest().respond(400, "", "<html>proxy</html>");
+        assertContains("enrolment failed: HTTP 400", firstFailure());
+        node.accept().readRequest().respond(401, "", "{\"message\":\"Unauthorized\"}");
+        assertContains("enrolment failed: Unauthorized", firstFailure());
+    }
+
+    @Test
+    public void supplierWithoutTokenIsReported() throws Exception {
+        device = builder.enrolmentToken(() -> null).connect(node.url());
+        assertContains("no enrolment token", firstFailure());
     }
 
     @Test
@@ -113,7 +158,7 @@ public class EnrolmentTest extends DeviceFixture {
 
         device = builder.connect(node.url());
         node.accept().upgrade(REVOKED);
-        node.accept().readRequest().respond(401, "", "{\"message\":\"used up\"}");
+        node.accept().readRequest().respond(401, "", USED_UP);
         assertContains("used up", device.awaitStopped());
 
         device = builder.connect(node.url());
@@ -128,9 +173,9 @@ public class EnrolmentTest extends DeviceFixture {
         device = builder.enrolmentToken("secret").connect(node.url());
         node.accept().readRequest().respond(200, "Content-Length: 0\r\n", "");
         assertContains("does not support enrolment", awaitState(DeviceState.Kind.WAITING));
-        node.accept().readRequest().respond(401, "", "{\"message\":\"used up\"}");
+        node.accept().readRequest().respond(401, "", USED_UP);
         assertContains("UNAUTHENTICATED: enrolment refused: used up", awaitState(DeviceState.Kind.REFUSED));
-        node.accept().readRequest().respond(400, "", "{\"message\":\"bad\\nname\"}");
+        node.accept().readRequest().respond(400, "", "{\"code\":\"invalid_argument\",\"message\":\"bad\\nname\"}");
         assertContains("INVALID: invalid enrolment request: bad name", device.awaitStopped());
     }
 
@@ -162,6 +207,11 @@ public class EnrolmentTest extends DeviceFixture {
         device = builder.enrolmentToken("secret").connect(node.url());
         node.accept().readRequest().respond(200, "", ENROLLED);
         return node.accept().welcome().confirm();
+    }
+
+    private DeviceState firstFailure() throws InterruptedException {
+        DeviceState state = states.take();
+        return state.kind() == DeviceState.Kind.CONNECTING ? firstFailure() : state;
     }
 
     private String storedKey() throws Exception {

@@ -6,8 +6,8 @@ import java.util.Map;
 
 /** A handler's reply or error: the part of a {@code Result} that duplicates of a call share. */
 public final class Outcome {
-    /** Nodes keep only this much of an error message. */
-    private static final int ERROR_BYTES = 4 * 1024;
+    /** Nodes drop the start of a message that overflows their gRPC trailers. This much always fits. */
+    private static final int ERROR_BYTES = 1024;
     /** An upper bound for the protobuf framing of one metadata entry. */
     private static final int ENTRY_OVERHEAD_BYTES = 12;
     private static final long MAX_HEADER_BYTES = 1024 * 1024;

@@ -101,7 +101,7 @@ public class WireTest {
     @Test
     public void longErrorIsCutAtCharacterBoundary() {
         String euros = String.join("", Collections.nCopies(5_000, "\u20ac"));
-        assertEquals(euros.substring(0, 4096 / 3), Outcome.error(euros).error);
+        assertEquals(euros.substring(0, 1024 / 3), Outcome.error(euros).error);
     }
 
     @Test
