@@ -122,6 +122,19 @@ def test_key_is_stored_before_it_is_sent_and_is_resent_after_failures(tmp_path, 
     assert TOKEN not in caplog.text
 
 
+def test_json_error_of_proxy_is_retried(tmp_path, caplog) -> None:
+    failures = [(400, {"message": "bad route"}), (401, {"message": "Unauthorized"})]
+
+    async def scenario(node) -> None:
+        node.respond = lambda _: failures.pop(0) if failures else ACCEPTED
+        async with serving(node.url, token=TOKEN, key_dir=tmp_path):
+            await node.peer()
+
+    run(scenario)
+    assert "HTTP 400: 'bad route'" in caplog.text
+    assert "HTTP 401: 'Unauthorized'" in caplog.text
+
+
 def test_refused_token_file_is_read_again(tmp_path) -> None:
     file = tmp_path / "token"
     file.write_text("old")
@@ -163,7 +176,7 @@ def test_problem_that_retry_cannot_fix_raises(tmp_path, files, message) -> None:
         (tmp_path / name).write_text(content)
 
     async def scenario(node) -> None:
-        node.respond = lambda _: (400, {"message": "too long"})
+        node.respond = lambda _: (400, {"code": "invalid_argument", "message": "too long"})
         async with serving(node.url, token_file=tmp_path / "token", key_dir=tmp_path) as task:
             with pytest.raises(DeviceRefused, match=f"^INVALID: .*{message}") as caught:
                 await task

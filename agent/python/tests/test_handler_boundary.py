@@ -18,6 +18,7 @@ from hypothesis import strategies as st
 
 from rollcall_gateway import Device, Reply
 from rollcall_gateway._session import messages as wire
+from rollcall_gateway._worker.outcomes import failure_of
 
 JSON = "application/json"
 SEEDED = settings(max_examples=40, derandomize=True, database=None, deadline=None)
@@ -335,3 +336,7 @@ def test_system_exit_in_subtask_fails_only_its_call(run_in_task) -> None:
         await run_in_task(work())
 
     assert ["SystemExit: 2" in result.error.message for result in results_of(lambda: handler())] == [True, True]
+
+
+def test_long_error_keeps_its_type_and_start() -> None:
+    assert failure_of("a", OSError("camera: " + "€" * 3_000)).message == "OSError: camera: " + "€" * 335

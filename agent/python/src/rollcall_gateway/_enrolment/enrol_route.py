@@ -95,12 +95,12 @@ class EnrolRoute:
                 "check that this is the device port, and upgrade the node"
             )
         message = fields.get("message")
-        # A response without a message comes from a proxy, so it is no verdict on the token.
         if not isinstance(message, str):
             raise NoCredentials(f"failed to enrol: {server} responded with HTTP {status}")
-        if status == 400:
+        # A response without a node's error code comes from a proxy, so it is no verdict on the request.
+        if status == 400 and fields.get("code") == "invalid_argument":
             raise NoCredentials(f"invalid enrolment request: {message}", CloseCode.INVALID)
-        if status == 401:
+        if status == 401 and fields.get("code") == "unauthenticated":
             raise NoCredentials(f"enrolment refused: {message}", CloseCode.UNAUTHENTICATED)
         raise NoCredentials(f"failed to enrol: {server} responded with HTTP {status}: {message!r}")
 

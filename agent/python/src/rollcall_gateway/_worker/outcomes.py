@@ -10,6 +10,9 @@ from .._core.events import Failed, Reply
 from .._exceptions import describe, log_exception
 from .._values import BINARY, encode_text, encode_value, is_json
 
+#: Nodes drop the start of a message that overflows their gRPC trailers. This much always fits.
+_DESCRIPTION_BYTES = 1024
+
 
 def reply_of(value: Any) -> Reply:
     """Converts a handler's result to a `Reply` of plain `bytes` and `str` that the handler cannot mutate.
@@ -43,4 +46,6 @@ def compressed(reply: Reply) -> Reply:
 def failure_of(action: str, error: BaseException, context: str = "") -> Failed:
     """Logs an exception and describes it for the caller. `context` is set if the handler did not raise it."""
     log_exception(f"the handler of {action!r} failed" + (f": {context}" if context else ""), error)
-    return Failed(describe(error) + (f" ({context})" if context else ""))
+    # Keep the start, which names the exception.
+    description = describe(error).encode()[:_DESCRIPTION_BYTES].decode(errors="ignore")
+    return Failed(description + (f" ({context})" if context else ""))
