@@ -40,8 +40,8 @@ export const ACTIONS = 256;
 /** Default limit on a device's concurrent calls. */
 export const CAPACITY = 16;
 /**
- * Maximum length of a handler's error message in characters. Longer messages are truncated at the
- * start. At up to four bytes per character, this fits the 4 KiB limit of nodes.
+ * Maximum length of a handler's error message in UTF-8 bytes. Nodes drop the start of a message
+ * that overflows their gRPC trailers, and this much always fits.
  */
 export const ERROR_MESSAGE = 1_024;
 /**
@@ -126,6 +126,8 @@ export const WELCOME_TIMEOUT = 10_000;
 export const ATTACH_TIMEOUT = 15_000;
 /** Timeout for closing a connection. */
 export const CLOSE_TIMEOUT = 2_000;
+/** On a slow network, the kernel may need longer than `CLOSE_TIMEOUT` to send this many bytes. */
+export const SLOW_FLUSH_BYTES = 16 * 1024;
 /** How long an old connection may deliver results after the device has moved to a new one. */
 export const RETIRE_GRACE = 60_000;
 /** A session that lasts this long resets the backoff. */

@@ -17,6 +17,8 @@ export interface Socket extends InstanceType<WebSocketConstructor> {
   ondrain?: (() => void) | null;
   /** Writes the messages that were sent in this tick immediately. */
   flush?(): void;
+  /** Replaces the timeout of the closing handshake, after `close()`. */
+  destroyAfter?(ms: number): void;
   /** Sets whether the open socket prevents the process from exiting. */
   keepProcessAlive?(isKept: boolean): void;
 }

@@ -46,10 +46,10 @@ describe('enrolment', { concurrency: true }, () => {
 
   test('the key is stored before it is sent, and is resent after failures and a restart', async (t) => {
     const keyDir = scratch(t);
-    const responses = [undefined, [404, 'not found'], [401, '<html>'], [412, { message: 'needs feature level 8' }]];
+    const responses = [undefined, [404, 'not found'], [401, '<html>'], [400, { message: 'proxy' }], [412, { message: 'needs feature level 8' }]];
     const storedKeys = [];
     const node = await enrolNode(t, () => (storedKeys.push(stored(keyDir).newKey.publicKey), responses.length ? responses.shift() : ACCEPTED));
-    for (const why of [/cannot enrol at http:/, /does not offer enrolment \(HTTP 404\)/, /HTTP 401$/, /HTTP 412: needs feature level 8/]) {
+    for (const why of [/cannot enrol at http:/, /does not offer enrolment \(HTTP 404\)/, /HTTP 401$/, /HTTP 400: proxy/, /HTTP 412: needs feature level 8/]) {
       const device = start(t, node, { token, keyDir });
       assert.match((await device.reaches('waiting')).why, why);
       await device.close();
@@ -90,7 +90,7 @@ describe('enrolment', { concurrency: true }, () => {
   });
 
   test('problems that a retry cannot fix stop the device, without revealing secrets', async (t) => {
-    const node = await enrolNode(t, () => [400, { message: 'device_id is too long' }]);
+    const node = await enrolNode(t, () => [400, { code: 'invalid_argument', message: 'device_id is too long' }]);
     const file = (name, content) => {
       const directory = scratch(t);
       writeFileSync(join(directory, name), content);

@@ -88,7 +88,7 @@ test('a thrown value is described to the caller and passed to onError', async (t
     [{ code: 7, message: 'out of paper', request: { password: 'secret' } }, 'out of paper (code 7)'],
     [Object.assign(Object.create(null), { status: 503n }), '{"status":"503"}'],
     [new Error('cut \ud83d'), 'Error: cut \\ud83d'],
-    [`${'😀'.repeat(2_000)}!`, `${'😀'.repeat(1_023)}!`],
+    [new RangeError(`a${'😀'.repeat(2_000)}`), `RangeError: a${'😀'.repeat(252)}`],
     [undefined, 'undefined'],
   ]) {
     thrown = value;

@@ -47,6 +47,8 @@ class MockConnection {
   closed = new Inbox();
   /** The number of unprompted `Pong` frames, which `next` and `any` skip. */
   unsolicitedPongs = 0;
+  /** False simulates a close frame that is still behind other data on a slow network. */
+  answersClose = true;
 
   constructor(socket, headers) {
     this.#socket = socket;
@@ -119,6 +121,7 @@ class MockConnection {
       this.#bytes = bytes.subarray(end);
       if ((bytes[0] & 15) === 8) {
         this.closed.push(length ? payload.readUInt16BE() : 1_005);
+        if (!this.answersClose) return;
         this.#write(8, payload);
         this.#socket.end();
       } else {

@@ -8,7 +8,7 @@ import { describe } from '../errors.js';
 import {
   ALIVE_INTERVAL, ATTACH_TIMEOUT, CHUNK_BYTES, CLOSE_TIMEOUT, DURATION_MAX, EVENT_AHEAD_BYTES, HEARTBEAT_INTERVAL, MESSAGE_BYTES,
   PAYLOAD_BYTES, FAST_HANDLER, QUEUED_FRAMES, RESUME_WINDOW, RETIRE_GRACE, SEND_AGAIN, SEND_AHEAD_BYTES, SILENT_INTERVALS,
-  WELCOME_TIMEOUT, WINDOW_BYTES,
+  SLOW_FLUSH_BYTES, WELCOME_TIMEOUT, WINDOW_BYTES,
 } from '../limits.js';
 import { subprotocols } from '../token.js';
 import { VERSION } from '../version.js';
@@ -71,6 +71,10 @@ export class Connection {
   #isLivenessSent = false;
   #isHeartbeatOverdue = false;
   #isClosed = false;
+  /** The payload bytes of all results so far. */
+  #resultBytes = 0;
+  /** The time until which results may drain from the send buffer after `end()`. */
+  #flushUntil = Infinity;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #timer;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
@@ -197,6 +201,7 @@ export class Connection {
    * @param {() => void} [done] a callback that runs once the last chunk is passed to the socket
    */
   reply(result, done) {
+    this.#resultBytes += result.payload.length;
     this.queue.pushResult(result, done);
     this.#pump();
   }
@@ -262,14 +267,25 @@ export class Connection {
     if (this.isSuperseded && !this.calls.size) this.end();
   }
 
-  /** Flushes the queued frames, detaches if attached, and closes the socket. */
-  end() {
+  /**
+   * Flushes the queued frames, detaches if attached, and closes the socket.
+   * @param {number} [flushUntil] the `performance.now()` until which results may take to reach the node
+   */
+  end(flushUntil = Infinity) {
     if (!this.#socket) return this.drop({ message: 'the device is stopping' });
     if (this.#isClosed) return;
     if (this.attachedAt && !this.isSuperseded) this.queue.push({ slot: SLOT, detach: { reason: 'the device is stopping' } });
     this.#pump(Infinity);
-    this.expect(CLOSE_TIMEOUT, 'timed out closing the connection');
-    this.#useSocket(() => this.#socket?.close(1_000));
+    // The kernel does not report how much it has yet to send. The node closes the connection once it
+    // has read everything, so wait for that if the results were large.
+    const now = performance.now();
+    this.#flushUntil = Math.min(this.#flushUntil, flushUntil, now + RETIRE_GRACE);
+    const timeout = Math.max(CLOSE_TIMEOUT, this.#resultBytes < SLOW_FLUSH_BYTES ? 0 : this.#flushUntil - now);
+    this.expect(timeout, 'timed out closing the connection');
+    this.#useSocket(() => {
+      this.#socket?.close(1_000);
+      this.#socket?.destroyAfter?.(timeout);
+    });
   }
 
   /** Closes the connection immediately, leaving the session resumable. @param {Fault} fault */

@@ -152,9 +152,10 @@ export class Device {
   /** @param {number} grace */
   async #close(grace) {
     clearTimeout(this.#retry);
+    const graceEnd = performance.now() + grace;
     await this.#calls.stop(grace);
-    for (const connection of this.#older) connection.end();
-    this.#current?.end();
+    for (const connection of this.#older) connection.end(graceEnd);
+    this.#current?.end(graceEnd);
     if (!this.#current && !this.#older.size) this.#stop();
     await this.#states.reaches('stopped');
   }

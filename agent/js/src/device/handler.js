@@ -137,12 +137,12 @@ export class Invocation {
 }
 
 /**
- * Builds a failed result. A long description is truncated at the start, as on nodes, and never
- * inside a surrogate pair.
+ * Builds a failed result. The start of a long description is kept, because it names the error.
  * @param {string} prefix
  * @param {string} description
  */
 function failure(prefix, description) {
-  const characters = [...escapeSurrogates(description.slice(-2 * ERROR_MESSAGE))];
-  return { payload: new Uint8Array(), error: { message: prefix + characters.slice(prefix.length - ERROR_MESSAGE).join('') } };
+  const message = prefix + escapeSurrogates(description.slice(0, 2 * ERROR_MESSAGE));
+  const { read } = new TextEncoder().encodeInto(message, new Uint8Array(ERROR_MESSAGE));
+  return { payload: new Uint8Array(), error: { message: message.slice(0, read) } };
 }

@@ -60,15 +60,15 @@ export class EnrolRoute {
    */
   async enrol(attachUrl, request) {
     const { url, status, text } = await this.#send(attachUrl, JSON.stringify(request));
-    const { cluster_id: clusterId, message } = parseObject(text);
+    const { cluster_id: clusterId, code, message } = parseObject(text);
     if (status === 200 && typeof clusterId === 'string') return;
     if ([200, 404, 415].includes(status)) {
       throw new EnrolError(`${url} does not offer enrolment (HTTP ${status}); check that this is the device port, and upgrade the node`);
     }
-    // A response without a message comes from a proxy, so it is no verdict on the token.
     if (typeof message !== 'string') throw new EnrolError(`${url} responded with HTTP ${status}`);
-    if (status === 400) throw new EnrolError(`invalid enrolment request: ${message}`, INVALID);
-    if (status === 401) throw new EnrolError(`enrolment refused: ${message}`, UNAUTHENTICATED);
+    // A response without a node's error code comes from a proxy, so it is no verdict on the request.
+    if (status === 400 && code === 'invalid_argument') throw new EnrolError(`invalid enrolment request: ${message}`, INVALID);
+    if (status === 401 && code === 'unauthenticated') throw new EnrolError(`enrolment refused: ${message}`, UNAUTHENTICATED);
     throw new EnrolError(`${url} responded with HTTP ${status}: ${message}`);
   }
 

@@ -41,6 +41,8 @@ export class NodeWebSocket {
   #socket;
   #frames = new FrameWriter();
   #isFlushDue = false;
+  /** @type {NodeJS.Timeout | undefined} */
+  #closeTimer;
   /** The code and reason of the peer's close frame, or `LOST` if there was none. @type {Closed} */
   #closed = { code: LOST, reason: '' };
 
@@ -103,7 +105,13 @@ export class NodeWebSocket {
     this.readyState = 2;
     this.#push(Opcode.CLOSE, code ? Uint8Array.of(code >> 8, code & 255) : new Uint8Array());
     this.flush();
-    setTimeout(() => this.#socket?.destroy(), CLOSE_TIMEOUT).unref();
+    this.destroyAfter(CLOSE_TIMEOUT);
+  }
+
+  /** @param {number} ms */
+  destroyAfter(ms) {
+    clearTimeout(this.#closeTimer);
+    if (this.readyState === 2) this.#closeTimer = setTimeout(() => this.#socket?.destroy(), ms).unref();
   }
 
   /**
