@@ -149,7 +149,7 @@ impl Session {
             if now < self.subscribe_deadline() {
                 return self.calls.get_or_insert_default().waiting.push((id, call));
             }
-            // This refusal lets the router try another device, and keeps a device command queued.
+            // Callers retry after this refusal, and a device command stays queued.
             if self.subscriptions.is_empty() {
                 let message = "the MQTT device is connected, but has not subscribed to `call/#`";
                 return effects.refuse(call.tag, RefusedReason::Stopping, message);
