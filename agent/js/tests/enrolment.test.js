@@ -168,11 +168,35 @@ describe('enrolment', { concurrency: true }, () => {
     assert.equal(node.requests.length, 1);
   });
 
-  test('a rejected key is replaced with one new key, and is still tried until that is accepted', async (t) => {
-    const { node, keyDir, device, connection, key } = await enrolled(t);
-    node.respond = () => REFUSED;
+  test('a rejected key with a session is enrolled again', async (t) => {
+    const { node, keyDir, connection, key } = await enrolled(t);
+    const before = stored(keyDir);
     connection.cut();
     await reject(await node.accept());
+    assert.ok(verified(await node.accept(), key).claims.session);
+    assert.deepEqual(node.requests.map((request) => request.public_key), [key, key]);
+    assert.deepEqual(stored(keyDir), before);
+  });
+
+  test('a revoked key is not enrolled again after a restart and a restore', async (t) => {
+    const { node, keyDir, device, connection, key } = await enrolled(t);
+    connection.cut();
+    await reject(await node.accept(), "the device's key was revoked");
+    await device.reaches('stopped');
+    await until(() => stored(keyDir).isRevoked);
+    start(t, node, { token, keyDir });
+    await reject(await node.accept());
+    verified(await node.accept(), node.requests[1].public_key);
+    assert.notEqual(node.requests[1].public_key, key);
+  });
+
+  test('a rejected key without a session is tried until one new key is accepted', async (t) => {
+    const [node, keyDir] = [await enrolNode(t), scratch(t)];
+    const device = start(t, node, { token, keyDir });
+    const first = await node.accept();
+    const key = node.requests[0].public_key;
+    node.respond = () => REFUSED;
+    await reject(first);
     const second = await node.accept();
     verified(second, key);
     const newKey = node.requests[1].public_key;

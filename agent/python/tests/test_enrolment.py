@@ -248,10 +248,26 @@ def test_clock_is_corrected_by_enrolment_repeated_reauth_and_handshake(tmp_path)
     run(scenario)
 
 
-def test_rejected_key_is_replaced_with_one_new_key_and_still_tried_until_that_is_accepted(tmp_path, caplog) -> None:
+def test_rejected_key_with_session_is_enrolled_again(tmp_path) -> None:
     async def scenario(node) -> None:
         async with serving(node.url, token=TOKEN, key_dir=tmp_path):
             peer = await attach(node, tmp_path)
+            before = stored(tmp_path).encode()
+            peer.socket.transport.abort()
+            await reject(await node.peer())
+            peer = await node.peer()
+        first, second = node.requests
+        assert first == second
+        assert "session" in verified(peer, first["public_key"])
+        assert stored(tmp_path).encode() == before
+
+    run(scenario)
+
+
+def test_rejected_key_without_session_is_tried_until_one_new_key_is_accepted(tmp_path, caplog) -> None:
+    async def scenario(node) -> None:
+        async with serving(node.url, token=TOKEN, key_dir=tmp_path):
+            peer = await node.peer()
             node.respond = lambda _: REFUSED
             peer.socket.transport.abort()
             await reject(await node.peer())
@@ -266,6 +282,25 @@ def test_rejected_key_is_replaced_with_one_new_key_and_still_tried_until_that_is
 
     run(scenario)
     assert "lost in a restore: 'enrolment refused: the token is used up'" in caplog.text
+
+
+def test_revoked_key_is_not_enrolled_again_after_restart_and_restore(tmp_path) -> None:
+    async def scenario(node) -> None:
+        async with serving(node.url, token=TOKEN, key_dir=tmp_path) as task:
+            peer = await attach(node, tmp_path)
+            node.is_key_revoked = True
+            peer.socket.transport.abort()
+            with pytest.raises(DeviceRefused):
+                await task
+        await node.peer()
+        node.is_key_revoked = False
+        async with serving(node.url, token=TOKEN, key_dir=tmp_path):
+            await reject(await node.peer())
+            await node.peer()
+        key, new_key = (request["public_key"] for request in node.requests)
+        assert new_key != key
+
+    run(scenario)
 
 
 def test_revoked_key_stops_device_and_only_new_key_replaces_it(tmp_path) -> None:

@@ -5,10 +5,13 @@
 // connection, and so shares the device's server selection and backoff.
 //
 // If a node rejects the key, the next connection first tries these remedies in order: a newer key
-// in the store, a corrected clock, and enrolling a new key, which repairs a restore from a backup.
-// The rejected key is never enrolled again, because it may have been revoked. A key that a node
-// reports as revoked stops a running device; a device that is starting may replace it, if it has a
-// token that the cluster accepts for that.
+// in the store, a corrected clock, and enrolling again, which repairs a restore from a backup. A
+// key with a stored session is enrolled unchanged, so that it still matches every other backup. A
+// key without one is replaced, because a node cannot report that such a key was revoked.
+//
+// A key that a node reports as revoked is marked in the store, and is never enrolled again. It
+// stops a running device; a device that is starting may replace it, if it has a token that the
+// cluster accepts for that.
 /** @import { Fault } from '../device/connection.js' */
 /** @import { KeyPair } from './keys.js' */
 /** @import { KeyRecord, RecordStore } from './record.js' */
@@ -37,8 +40,10 @@ export class DeviceKey {
   #record;
   /** How the cluster responded to the key. @type {'accepted' | 'rejected' | 'revoked'} */
   #verdict = 'accepted';
-  /** Why the latest attempt to replace a rejected key failed. */
+  /** Why the latest attempt to repair a rejected key failed. */
   #repairFailure = '';
+  /** Settles when a revocation is stored. A concurrent write could overwrite a new key. @type {Promise<unknown> | undefined} */
+  #marking;
   #hasAttached = false;
   #hasReadToken = false;
   #renewedAt = -Infinity;
@@ -62,6 +67,7 @@ export class DeviceKey {
    * @param {string} url
    */
   async token(url) {
+    await this.#marking;
     if (!this.#record?.key) this.#record = await this.#update(() => undefined);
     const key = this.#record?.key;
     if (!key) await this.#enrolNewKey(url);
@@ -111,6 +117,7 @@ export class DeviceKey {
   rejected(fault, hasRevokedHeader) {
     if (hasRevokedHeader || fault.message.includes(REVOKED)) {
       this.#verdict = 'revoked';
+      this.#markRevoked();
       return this.#hasAttached ? revoked() : { message: REVOKED };
     }
     this.#verdict = 'rejected';
@@ -121,6 +128,14 @@ export class DeviceKey {
   /** Aborts the requests in flight. */
   stop() {
     this.#stopped.abort();
+  }
+
+  #markRevoked() {
+    const record = this.#record;
+    if (!record?.key || record.isRevoked) return;
+    this.#record = { ...record, isRevoked: true };
+    this.#marking = this.#update((stored) => (stored && stored.key?.publicKey === record.key?.publicKey ? { ...stored, isRevoked: true } : undefined))
+      .catch((error) => logError("failed to mark the device's key as revoked", error));
   }
 
   #sign() {
@@ -140,16 +155,19 @@ export class DeviceKey {
   }
 
   /**
-   * Tries to replace a rejected key. If this fails, the device connects with the old key, because
-   * the rejection may have come from a node that had not applied the enrolment yet.
+   * Tries to enrol a rejected key again, or to replace it if it may have been revoked. If this
+   * fails, the device connects with the old key, because the rejection may have come from a node
+   * that had not applied the enrolment yet.
    * @param {string} url
    */
   async #repair(url) {
     const previousOffset = this.#route.clockOffset;
     await this.#route.readClock(url);
     if (Math.abs(this.#route.clockOffset - previousOffset) > CLOCK_SKEW || !this.#options.readToken) return;
+    const { key, session, isRevoked } = /** @type {KeyRecord & { key: KeyPair }} */ (this.#record);
     try {
-      await this.#enrolNewKey(url);
+      if (session && !isRevoked) await this.#enrol(url, await this.#readToken(), key);
+      else await this.#enrolNewKey(url);
       this.#repairFailure = '';
     } catch (error) {
       this.#repairFailure = error instanceof EnrolError ? error.message : describe(error);
@@ -178,10 +196,19 @@ export class DeviceKey {
     }
     const key = record?.newKey;
     if (!key) throw this.#storeError(new Error('load() does not return what was saved'));
-    await this.#route.enrol(url, { token, namespace: this.#namespace, device_id: this.#id, public_key: key.publicKey });
+    await this.#enrol(url, token, key);
     const enrolled = { device: this.#device, key };
     await this.#update((stored) => (isEnrolled(stored) ? undefined : enrolled));
     this.#record = enrolled;
+  }
+
+  /**
+   * @param {string} url
+   * @param {string} token
+   * @param {KeyPair} key
+   */
+  #enrol(url, token, key) {
+    return this.#route.enrol(url, { token, namespace: this.#namespace, device_id: this.#id, public_key: key.publicKey });
   }
 
   async #readToken() {

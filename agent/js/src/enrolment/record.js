@@ -8,6 +8,7 @@ import { signingKey } from './keys.js';
  * @property {KeyPair} [key] the key that the cluster has accepted
  * @property {KeyPair} [newKey] a key whose enrolment is not confirmed yet
  * @property {LastSession} [session] a session that was opened with `key`
+ * @property {boolean} [isRevoked] whether a node has reported `key` as revoked
  */
 
 /**

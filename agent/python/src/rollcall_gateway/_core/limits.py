@@ -17,6 +17,9 @@ CLOCK_SKEW = 30.0
 RENEWAL_REPEAT = 60.0
 #: Timeout for opening a connection.
 DIAL_TIMEOUT = 5.0
+#: Extends `DIAL_TIMEOUT` and `ENROL_TIMEOUT` for a proxy, which may wait for a DNS timeout before
+#: it responds to `CONNECT`.
+PROXY_TIMEOUT = 10.0
 #: Replaces `DIAL_TIMEOUT` for a server that missed its heartbeats, if there are other servers. Its
 #: host may be down, and the device must reach another node within the resume window.
 SUSPECT_DIAL_TIMEOUT = 1.0

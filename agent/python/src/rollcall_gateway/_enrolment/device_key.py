@@ -5,10 +5,13 @@ an interrupted enrolment is repeated with the same key. Enrolment is a step of o
 and so shares the device's server selection and backoff.
 
 Each handshake corrects the clock. If a node rejects the key for another reason, the next connection
-uses a newer key from the store, or enrols a new key, which repairs a restore from a backup. The
-rejected key is never enrolled again, because it may have been revoked. A key that a node reports as
-revoked stops a running device; a device that is starting may replace it, if it has a token that the
-cluster accepts for that.
+uses a newer key from the store, or enrols again, which repairs a restore from a backup. A key with a
+stored session is enrolled unchanged, so that it still matches every other backup. A key without one
+is replaced, because a node cannot report that such a key was revoked.
+
+A key that a node reports as revoked is marked in the store, and is never enrolled again. It stops a
+running device; a device that is starting may replace it, if it has a token that the cluster accepts
+for that.
 """
 
 from __future__ import annotations
@@ -107,9 +110,19 @@ class DeviceKey:
         if self._verdict is _Verdict.PENDING:
             self._verdict = _Verdict.REJECTED
 
-    def revoked(self) -> NoCredentials:
+    async def revoked(self) -> NoCredentials:
         """Records that the key was revoked, and returns the failure to act on."""
         self._verdict = _Verdict.REVOKED
+        self._record = record = self._record._replace(is_revoked=True)
+
+        def mark(stored: Record) -> Record | None:
+            is_same_key = stored.key is not None and not stored.has_key_other_than(record.key)
+            return stored._replace(is_revoked=True) if is_same_key and not stored.is_revoked else None
+
+        try:
+            await self._update(mark)
+        except NoCredentials as failure:
+            log.warning("failed to mark the key of %s as revoked: %s", self._device, failure.message)
         return _revoked() if self._has_attached else NoCredentials(KEY_REVOKED)
 
     def attached(self, cluster_id: str, epoch: int, resume_token: bytes) -> None:
@@ -150,13 +163,18 @@ class DeviceKey:
         return False
 
     async def _repair(self, server: str) -> None:
-        """Tries to replace a rejected key.
+        """Tries to enrol a rejected key again, or to replace it if it may have been revoked.
 
         If this fails, the device connects with the old key, because the rejection may have come from
         a node that had not applied the enrolment yet.
         """
+        record = self._record
         try:
-            await self._enrol_new_key(server)
+            if record.key and record.session and not record.is_revoked:
+                await self._enrol(server, await self._read_token(), record.key)
+                log.info("%s has enrolled its key again", self._device)
+            else:
+                await self._enrol_new_key(server)
         except NoCredentials as failure:
             log.warning(
                 "the cluster rejects the key of %s, which may have been revoked or lost in a restore: %r",
@@ -188,11 +206,14 @@ class DeviceKey:
             return
         if record.new_key is None:
             raise self._store_failure("load() does not return what was saved")
-        await self._route.enrol(server, {"token": token, **self._identity, "public_key": record.new_key.public})
+        await self._enrol(server, token, record.new_key)
         enrolled = Record(self._device, record.new_key)
         await self._update(lambda stored: None if stored.has_key_other_than(previous) else enrolled)
         self._record = enrolled
         log.info("%s has enrolled a new key, which is kept in %s", self._device, self._store_name)
+
+    async def _enrol(self, server: str, token: str, key: Key) -> None:
+        await self._route.enrol(server, {"token": token, **self._identity, "public_key": key.public})
 
     async def _read_token(self) -> str:
         try:

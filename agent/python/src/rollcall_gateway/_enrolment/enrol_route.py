@@ -18,7 +18,7 @@ from .._core import limits
 from .._credentials import Tls
 from .._session.messages import CloseCode
 from .._version import __version__
-from .._worker.connect import NoCredentials, open_connection, redacted
+from .._worker.connect import NoCredentials, open_connection, redacted, uses_proxy
 
 _PATH = "/v1/enrol"
 
@@ -106,7 +106,8 @@ class EnrolRoute:
 
     async def _send(self, server: str, body: bytes) -> Response:
         try:
-            response = await asyncio.wait_for(self._exchange(server, body), limits.ENROL_TIMEOUT)
+            timeout = limits.ENROL_TIMEOUT + (limits.PROXY_TIMEOUT if uses_proxy(server) else 0)
+            response = await asyncio.wait_for(self._exchange(server, body), timeout)
         except Exception as error:
             raise NoCredentials(f"failed to enrol at {server}: {redacted(error)}") from error
         self.set_clock(response.headers.get("date", ""))

@@ -64,6 +64,8 @@ class Record(NamedTuple):
     new_key: Key | None = None
     #: A session that was opened with `key`.
     session: LastSession | None = None
+    #: True if a node has reported `key` as revoked.
+    is_revoked: bool = False
 
     def has_key_other_than(self, key: Key | None) -> bool:
         """Returns True if the record has an enrolled key that differs from `key`."""
@@ -76,6 +78,7 @@ class Record(NamedTuple):
             "key": self.key and self.key.private,
             "new_key": self.new_key and self.new_key.private,
             "session": self.session and self.session._asdict(),
+            "is_revoked": self.is_revoked,
         }
         return json.dumps({name: value for name, value in fields.items() if value}, indent=2) + "\n"
 
@@ -92,7 +95,7 @@ class Record(NamedTuple):
             fields = json.loads(text)
             key, new_key = (Key(fields[name]) if fields.get(name) else None for name in ("key", "new_key"))
             session = LastSession(**fields["session"]) if "session" in fields else None
-            record = cls(fields["device"], key, new_key, session)
+            record = cls(fields["device"], key, new_key, session, bool(fields.get("is_revoked")))
         except (ValueError, TypeError, KeyError, AttributeError):
             record = None
         if record is None or not (record.key or record.new_key):

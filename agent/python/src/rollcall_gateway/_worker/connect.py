@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from functools import partial
+from ipaddress import ip_address, ip_network
 from typing import Any
+from urllib.parse import urlsplit
+from urllib.request import getproxies, proxy_bypass
 
 from websockets.asyncio.client import ClientConnection, connect
 from websockets.exceptions import InvalidProxy
@@ -38,24 +42,48 @@ def redacted(error: BaseException) -> str:
     return _USER_INFO.sub("***@", reason(error))
 
 
+def uses_proxy(server: str) -> bool:
+    """Returns True if connections to `server` go through a proxy from the environment."""
+    url = urlsplit(_websocket_url(server, "/"))
+    host, is_secure, proxies = url.hostname or "", url.scheme == "wss", getproxies()
+    # These are the settings from which `websockets` selects the proxy.
+    schemes = ("wss", "socks", "https") if is_secure else ("ws", "socks", "https", "http")
+    if _LOCAL.match(url.geturl()) or not any(scheme in proxies for scheme in schemes):
+        return False
+    port = url.port or (443 if is_secure else 80)
+    return not (proxy_bypass(f"{host}:{port}") or _is_in_networks(host, proxies.get("no", "")))
+
+
+def _is_in_networks(host: str, no_proxy: str) -> bool:
+    """Matches an IP address against the CIDR entries of `no_proxy`, which `urllib` ignores."""
+    for entry in no_proxy.split(","):
+        with suppress(ValueError):
+            if ip_address(host) in ip_network(entry.strip(), strict=False):
+                return True
+    return False
+
+
+def _websocket_url(server: str, path: str) -> str:
+    scheme, _, rest = server.partition("://")
+    return f"{scheme.replace('http', 'ws')}://{rest}{path}"
+
+
 async def open_connection(server: str, path: str, tls: Tls, **options: Any) -> ClientConnection:
     """Connects to `path` on `server`. The `options` are passed to `websockets`."""
-    scheme, _, rest = server.partition("://")
-    url = f"{scheme.replace('http', 'ws')}://{rest}{path}"
+    url, is_proxied = _websocket_url(server, path), uses_proxy(server)
     dial = partial(
         connect,
         url,
         user_agent_header=f"rollcall-python/{__version__}",
         ssl=tls.context() if url.startswith("wss:") else None,
-        open_timeout=limits.DIAL_TIMEOUT,
+        open_timeout=limits.DIAL_TIMEOUT + (limits.PROXY_TIMEOUT if is_proxied else 0),
         # The protocol has its own heartbeats and compression.
         ping_interval=None,
         compression=None,
         **options,
     )
     try:
-        # Use the proxy from the environment, except for loopback addresses.
-        return await dial(proxy=None if _LOCAL.match(url) else True)
+        return await dial(proxy=True if is_proxied else None)
     except InvalidProxy as error:
         if "://" in error.proxy:
             raise

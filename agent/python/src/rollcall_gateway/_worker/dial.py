@@ -69,7 +69,7 @@ class Dialler:
         """Connects to `server`. The caller must take over the transport before it yields to the event loop."""
         try:
             connection = cast(_Handshake, await self._connect(server))
-            self._check_response(connection)
+            await self._check_response(connection)
         except NoCredentials as failure:
             return NotOpened(failure.message, failure.code, failure.is_final)
         except InvalidStatus as error:
@@ -82,7 +82,7 @@ class Dialler:
         _limit_unsent(connection.transport)
         return Opened(connection.transport, connection.received)
 
-    def _check_response(self, connection: ClientConnection) -> None:
+    async def _check_response(self, connection: ClientConnection) -> None:
         # `Headers.get` raises if a proxy has repeated the header.
         items = connection.response.headers.raw_items() if connection.response else ()
         headers = {name.lower(): value for name, value in items}
@@ -91,7 +91,7 @@ class Dialler:
         if headers.get("rollcall-key-revoked") == "true":
             connection.transport.abort()
             if self._key:
-                raise self._key.revoked()
+                raise await self._key.revoked()
             raise NoCredentials(KEY_REVOKED, CloseCode.UNAUTHENTICATED, is_final=True)
 
     async def _connect(self, server: str) -> ClientConnection:

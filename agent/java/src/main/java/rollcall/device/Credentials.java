@@ -19,6 +19,8 @@ import rollcall.device.internal.wire.FromNode;
  */
 final class Credentials {
     private static final int TIMEOUT_SECONDS = 60;
+    /** Short, because the wait counts towards {@link Link#DIAL_TIMEOUT}. */
+    private static final int REVOCATION_TIMEOUT_SECONDS = 3;
     private static final int MAX_THREADS = 4;
 
     /** Null unless the device has a key store. */
@@ -75,8 +77,28 @@ final class Credentials {
         return enrolment != null ? enrolment.keyRejected(message) : message;
     }
 
-    DialException revoked() {
-        return enrolment != null ? enrolment.keyRevoked() : Enrolment.revoked("");
+    /** Records a revocation, and waits until it is stored, because the returned failure may stop the device. */
+    DialException revoked() throws InterruptedException {
+        if (enrolment == null) {
+            return Enrolment.revoked("");
+        }
+        DialException failure = enrolment.keyRevoked();
+        FutureTask<Void> task = new FutureTask<>(new Callable<Void>() {
+            @Override
+            public Void call() throws Exception {
+                enrolment.saveRevocation();
+                return null;
+            }
+        });
+        pool.submit(task);
+        try {
+            task.get(REVOCATION_TIMEOUT_SECONDS, TimeUnit.SECONDS);
+        } catch (ExecutionException | TimeoutException e) {
+            Log.warn("cannot mark the device key as revoked", e);
+        } finally {
+            pool.remove(task);
+        }
+        return failure;
     }
 
     void attached(FromNode.Attached attached) {

@@ -3,8 +3,10 @@ package rollcall.device;
 import java.io.IOException;
 import java.security.GeneralSecurityException;
 import java.security.KeyPair;
+import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Date;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.ReentrantLock;
@@ -21,9 +23,12 @@ import rollcall.device.internal.wire.FromNode;
  * <p>The key is stored before the request is sent, and marked as enrolled after the response. A
  * crash or a lost response is therefore repaired by repeating the request with the same key.
  *
- * <p>If the cluster rejects the key, the device enrols a new one, which repairs a restore from a
- * backup. The rejected key is never enrolled again, because it may have been revoked. A key that a
- * node reports as revoked stops a running device, but a device that is starting may replace it.
+ * <p>If the cluster rejects the key, the device enrols again, which repairs a restore from a backup.
+ * A key with a stored session is enrolled unchanged, so that it still matches every other backup. A
+ * key without one is replaced, because a node cannot report that such a key was revoked.
+ *
+ * <p>A key that a node reports as revoked is marked in the store, and is never enrolled again. It
+ * stops a running device, but a device that is starting may replace it.
  *
  * <p>The stored state names the enrolled public key, its device and one session. The session proves
  * that the cluster once accepted the key, so that a node can distinguish a revoked key from an unknown one.
@@ -56,7 +61,7 @@ final class Enrolment {
     private volatile Long nodeTimeOrigin;
     /** The time origin that the latest token was based on. */
     private volatile long tokenTimeOrigin;
-    /** Why the latest attempt to replace a rejected key failed, or null. */
+    /** Why the latest attempt to repair a rejected key failed, or null. */
     private volatile String repairFailure;
 
     Enrolment(Device.Builder settings, Clock clock) {
@@ -98,7 +103,7 @@ final class Enrolment {
         Long origin = nodeTimeOrigin;
         wasRejected = origin == null || Math.abs(origin - tokenTimeOrigin) <= CLOCK_SKEW_MILLIS;
         String failure = repairFailure;
-        return failure == null ? message : message + " (failed to replace the device key: " + failure + ")";
+        return failure == null ? message : message + " (failed to enrol again: " + failure + ")";
     }
 
     /** Returns the failure of the connection on which a node reported the key as revoked. */
@@ -123,6 +128,24 @@ final class Enrolment {
                 saveState("device", device, "key", key.publicKey, "cluster_id", session.clusterId,
                         "epoch", Long.toString(session.epoch),
                         "resume_token", Base64Codec.encodeUrl(session.resumeToken));
+            }
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    /** Marks the key as revoked in the store, because a restored cluster does not report that again. */
+    void saveRevocation() throws IOException {
+        lock.lock();
+        try {
+            if (wasRevoked && !state.isEmpty() && !state.containsKey("revoked")
+                    && key.publicKey.equals(loadOwnState().get("key"))) {
+                List<String> members = new ArrayList<>();
+                for (Map.Entry<String, String> member : state.entrySet()) {
+                    Collections.addAll(members, member.getKey(), member.getValue());
+                }
+                Collections.addAll(members, "revoked", "true");
+                saveState(members.toArray(new String[0]));
             }
         } finally {
             lock.unlock();
@@ -174,7 +197,7 @@ final class Enrolment {
             register(connector, readEnrolmentToken(), key);
             markEnrolled();
         } else if (wasRejected) {
-            replaceRejectedKey(connector);
+            repairRejectedKey(connector);
         }
     }
 
@@ -234,15 +257,21 @@ final class Enrolment {
     }
 
     /** A failure is not fatal, because the rejecting node may not have applied the enrolment yet. */
-    private void replaceRejectedKey(Connector connector) throws InterruptedException {
+    private void repairRejectedKey(Connector connector) throws InterruptedException {
         try {
-            replaceKey(connector, readEnrolmentToken());
+            if (hasSession() && !state.containsKey("revoked")) {
+                register(connector, readEnrolmentToken(), key);
+                wasRejected = false;
+                repairFailure = null;
+            } else {
+                replaceKey(connector, readEnrolmentToken());
+            }
         } catch (InterruptedException e) {
             throw e;
         } catch (Exception e) {
             String failure = e instanceof DialException ? e.getMessage() : Log.describe(e);
             repairFailure = failure;
-            Log.warn(deviceId + ": failed to replace the rejected device key: " + failure, null);
+            Log.warn(deviceId + ": the device key was rejected, and enrolling again failed: " + failure, null);
         }
     }
 
@@ -258,12 +287,17 @@ final class Enrolment {
         long millis = origin == null ? System.currentTimeMillis() : origin + elapsed;
         tokenTimeOrigin = millis - elapsed;
         String claims = "{\"aud\":\"rollcall\",\"exp\":" + (millis / 1000 + TOKEN_LIFE_SECONDS);
-        String epoch = state.get("epoch");
-        String resumeToken = state.get("resume_token");
-        if (epoch != null && epoch.matches("[0-9]+") && resumeToken != null && resumeToken.matches("[\\w-]*")) {
-            claims += ",\"session\":{\"epoch\":" + epoch + ",\"resume_token\":\"" + resumeToken + "\"}";
+        if (hasSession()) {
+            claims += ",\"session\":{\"epoch\":" + state.get("epoch")
+                    + ",\"resume_token\":\"" + state.get("resume_token") + "\"}";
         }
         return claims + "}";
+    }
+
+    private boolean hasSession() {
+        String epoch = state.get("epoch");
+        String resumeToken = state.get("resume_token");
+        return epoch != null && epoch.matches("[0-9]+") && resumeToken != null && resumeToken.matches("[\\w-]*");
     }
 
     static DialException revoked(String detail) {

@@ -30,6 +30,8 @@ import rollcall.device.internal.wire.ToNode;
 final class Link {
     /** Covers DNS, TCP, TLS and the WebSocket handshake, but not obtaining the token. */
     static final long DIAL_TIMEOUT = 10 * Limits.SECOND;
+    /** A proxy may wait for a DNS timeout before it responds. */
+    private static final long PROXIED_DIAL_TIMEOUT = DIAL_TIMEOUT + 10 * Limits.SECOND;
 
     /** Bytes of call chunks that a node may send without waiting for credit. */
     private static final int WINDOW_BYTES = 4 * Limits.MIB;
@@ -145,7 +147,11 @@ final class Link {
         String context = "failed to connect to ";
         try {
             String token = worker.credentials.token(connector);
-            worker.dialling(this);
+            // Selecting a proxy can block, so it needs a deadline too.
+            worker.dialling(this, DIAL_TIMEOUT);
+            if (connector.usesProxy()) {
+                worker.dialling(this, PROXIED_DIAL_TIMEOUT);
+            }
             socket = connector.open();
             checkHandshake(WebSocket.handshake(socket, connector.address, Device.AGENT, token));
             context = "lost the connection to ";
@@ -165,7 +171,7 @@ final class Link {
         }
     }
 
-    private void checkHandshake(Http.Response response) throws DialException {
+    private void checkHandshake(Http.Response response) throws DialException, InterruptedException {
         worker.credentials.handshakeAnswered(response);
         if (response.header("rollcall-key-revoked").equals("true")) {
             throw worker.credentials.revoked();

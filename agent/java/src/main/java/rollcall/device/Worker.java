@@ -179,11 +179,11 @@ final class Worker {
 
     // Called by links and handlers.
 
-    void dialling(final Link link) {
+    void dialling(final Link link, final long timeout) {
         new Input(link) {
             @Override
             void apply() {
-                link.dialDeadline = clock.now() + Link.DIAL_TIMEOUT;
+                link.dialDeadline = clock.now() + timeout;
             }
         }.process();
     }

@@ -137,6 +137,17 @@ public class ConnectionTest extends DeviceFixture {
     }
 
     @Test
+    public void dialThroughProxyHasExtraTime() throws Exception {
+        useMockNodeAsProxy();
+        device = builder.platform(platform).connect("ws://node.invalid:7401");
+        MockNode.Peer slow = node.accept().readRequest();
+        platform.slept.addAndGet(Link.DIAL_TIMEOUT);
+        device.addAction("wakes the timer", call -> null);
+        slow.write("HTTP/1.0 200 Connection established\r\n\r\n");
+        assertEchoes(slow.welcome().confirm());
+    }
+
+    @Test
     public void clockThatJumpsDuringSleepEndsStaleDialsAndConnections() throws Exception {
         useMockNodeAsProxy();
         device = builder.platform(platform).connect("ws://node.invalid:7401");

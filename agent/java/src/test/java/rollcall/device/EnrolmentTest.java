@@ -132,8 +132,38 @@ public class EnrolmentTest extends DeviceFixture {
     }
 
     @Test
-    public void rejectedKeyIsReplacedWithOneNewKey() throws Exception {
-        enrol().socket.close();
+    public void rejectedKeyWithSessionIsEnrolledAgain() throws Exception {
+        MockNode.Peer first = enrol();
+        until(() -> state().contains("resume_token"));
+        first.socket.close();
+        String old = storedKey();
+        node.accept().upgrade("").goAway(CloseCode.UNAUTHENTICATED);
+        MockNode.Peer repair = node.accept().readRequest();
+        assertEquals(old, Json.strings(repair.body).get("public_key"));
+        repair.respond(200, "", ENROLLED);
+        assertContains("session", claims(node.accept().welcome()));
+        assertEquals(old, storedKey());
+    }
+
+    @Test
+    public void revokedKeyIsNotEnrolledAgainAfterRestartAndRestore() throws Exception {
+        MockNode.Peer first = enrol();
+        until(() -> state().contains("resume_token"));
+        first.socket.close();
+        node.accept().upgrade(REVOKED);
+        device.awaitStopped();
+
+        device = builder.connect(node.url());
+        node.accept().upgrade("").goAway(CloseCode.UNAUTHENTICATED);
+        MockNode.Peer repair = node.accept().readRequest();
+        assertEquals("POST /v1/enrol HTTP/1.1", repair.requestLine);
+        assertNotEquals(storedKey(), Json.strings(repair.body).get("public_key"));
+    }
+
+    @Test
+    public void rejectedKeyWithoutSessionIsReplacedWithOneNewKey() throws Exception {
+        device = builder.enrolmentToken("secret").connect(node.url());
+        node.accept().readRequest().respond(200, "", ENROLLED);
         String old = storedKey();
         node.accept().upgrade("").goAway(CloseCode.UNAUTHENTICATED);
         MockNode.Peer failed = node.accept().readRequest();

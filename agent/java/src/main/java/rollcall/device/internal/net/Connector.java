@@ -16,6 +16,8 @@ import javax.net.ssl.SSLSocketFactory;
 /** Opens sockets to one node, one at a time, in a way that another thread can abort. */
 public final class Connector {
     private static final int CONNECT_TIMEOUT_MILLIS = 5_000;
+    /** Includes the time that the proxy takes to reach the node. */
+    private static final int SOCKS_TIMEOUT_MILLIS = CONNECT_TIMEOUT_MILLIS + 10_000;
     /** Leaves time for further addresses if the first one is unreachable, as IPv6 often is. */
     private static final int FALLBACK_TIMEOUT_MILLIS = 2_000;
 
@@ -57,6 +59,11 @@ public final class Connector {
         }
     }
 
+    /** Returns true if the system has a proxy for this node. */
+    public boolean usesProxy() {
+        return selectProxy().type() != Proxy.Type.DIRECT;
+    }
+
     /** Closes a socket that {@link #open} returned, without waiting for the peer. */
     public void release(Socket socket) {
         closeTcp();
@@ -79,7 +86,7 @@ public final class Connector {
         }
         if (proxy.type() == Proxy.Type.SOCKS) {
             return connectTo(new Socket(proxy), InetSocketAddress.createUnresolved(address.host, address.port),
-                    CONNECT_TIMEOUT_MILLIS);
+                    SOCKS_TIMEOUT_MILLIS);
         }
         InetSocketAddress proxyAddress = (InetSocketAddress) proxy.address();
         try {
