@@ -207,7 +207,8 @@ impl Session {
         let frames_before = effects.frames.len();
         while self.is_attached() {
             // Only a reply may be larger than an event.
-            let reply_bytes = if self.calls.is_some() { self.options.max_payload_bytes } else { 0 };
+            let expects_reply = self.calls.is_some() || self.recent_results.has_pending();
+            let reply_bytes = if expects_reply { self.options.max_payload_bytes } else { 0 };
             match self.decoder.next(reply_bytes.max(EVENT_BYTES)) {
                 Ok(Some(packet)) => self.packet(packet, now, effects),
                 Ok(None) => break,

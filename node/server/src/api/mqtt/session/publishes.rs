@@ -64,13 +64,7 @@ impl Session {
         };
         let Some(id) = id.filter(|_| !is_stale) else { return ignore(effects) };
         let result = to_result(kind, publish);
-        let is_retained = match &result {
-            Ok(result) => self.recent_results.store(id, result, now),
-            Err(_) => {
-                self.recent_results.forget(id);
-                false
-            }
-        };
+        let is_retained = result.as_ref().is_ok_and(|result| self.recent_results.store(id, result, now));
         match (self.finish(id), result) {
             (None, _) if is_retained => {}
             (None, _) => ignore(effects),

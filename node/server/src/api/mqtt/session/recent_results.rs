@@ -39,27 +39,29 @@ impl RecentResults {
         self.0.iter().find(|entry| entry.id == id).map(|entry| &entry.known)
     }
 
-    /// Records that the call `id` was published.
-    pub(super) fn expect(&mut self, id: CallId) {
-        self.forget(id);
-        if self.0.len() >= MQTT_RECENT_RESULTS {
-            self.0.pop_front();
-        }
-        self.0.push_back(Entry { id, known: Known::Pending, until: None });
+    pub(super) fn has_pending(&self) -> bool {
+        self.0.iter().any(|entry| entry.until.is_none())
     }
 
-    pub(super) fn forget(&mut self, id: CallId) {
+    /// Records that the call `id` was published. If the list is full, a finished call is evicted
+    /// rather than a slow one.
+    pub(super) fn expect(&mut self, id: CallId) {
         self.0.retain(|entry| entry.id != id);
+        if self.0.len() >= MQTT_RECENT_RESULTS {
+            self.0.remove(self.0.iter().position(|entry| entry.until.is_some()).unwrap_or(0));
+        }
+        self.0.push_back(Entry { id, known: Known::Pending, until: None });
     }
 
     /// Retains `result` if the call `id` is pending, and returns whether it was. Older results make
     /// room for it.
     pub(super) fn store(&mut self, id: CallId, result: &device::Result, now: Instant) -> bool {
-        let Some(entry) = self.0.iter_mut().find(|entry| entry.id == id && entry.until.is_none()) else {
+        let Some(at) = self.0.iter().position(|entry| entry.id == id && entry.until.is_none()) else {
             return false;
         };
-        entry.known = Known::Result(Box::new(result.clone()));
-        entry.until = Some(now + IDEMPOTENT_FOR);
+        self.0.remove(at);
+        let known = Known::Result(Box::new(result.clone()));
+        self.0.push_back(Entry { id, known, until: Some(now + IDEMPOTENT_FOR) });
         let mut room = MQTT_RECENT_RESULT_BYTES;
         for entry in self.0.iter_mut().rev() {
             if let Known::Result(result) = &entry.known {

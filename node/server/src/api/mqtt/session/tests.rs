@@ -285,6 +285,23 @@ fn result_of_an_idempotent_call_answers_its_retries_even_if_it_was_late() {
 }
 
 #[test]
+fn slow_call_keeps_its_result_despite_busy_and_other_calls() {
+    let mut script = Script::subscribed("boards?capacity=2");
+    let id = script.deliver(idempotent(1));
+    script.cancel(1);
+    script.wait(MQTT_CANCELLED_CALL_TIMEOUT);
+    script.deliver(idempotent(2));
+    script.publish(&format!("busy/{id}"), b"");
+    for tag in 3..50 {
+        let other = script.deliver(Box::new(Call { request_id: format!("r{tag}"), ..*idempotent(tag) }));
+        script.publish(&format!("reply/{other}"), &[0; 3_000]);
+    }
+    script.publish(&format!("reply/{id}"), &[0; 70_000]);
+    script.frame(NodeFrame::Call(idempotent(50)));
+    assert_eq!(script.frames().last().unwrap(), "50 replied 70000 of 70000 bytes");
+}
+
+#[test]
 fn retry_runs_after_busy_but_not_after_a_result_that_was_too_large_to_retain() {
     let mut script = Script::subscribed("boards");
     let id = script.deliver(idempotent(1));
