@@ -126,7 +126,7 @@ pub(crate) async fn repair(
     enrolment: &Enrolment,
 ) -> Result<(), EnrolError> {
     let resolved = enrolment.resolved();
-    match resolved.load(KEY).ok().filter(DeviceKey::has_attached) {
+    match resolved.load(KEY).ok().filter(|key| key.has_attached() && resolved.owner() == resolved.name()) {
         Some(key) => redeem(servers, access, resolved.request(resolved.read_token()?, &key)).await,
         None => enrol_again(servers, access, enrolment).await,
     }
@@ -138,9 +138,15 @@ impl Enrolment {
         format!("{namespace}/{}", self.device_id)
     }
 
+    /// Returns the name of the device that owns the directory. It is empty if no device has enrolled,
+    /// or if the key was enrolled by version 0.1.0.
+    fn owner(&self) -> String {
+        fs::read_to_string(self.folder.join(OWNER)).unwrap_or_default()
+    }
+
     /// Returns these settings with the directory that holds this device's key.
     fn resolved(&self) -> Self {
-        let owner = fs::read_to_string(self.folder.join(OWNER)).unwrap_or_default();
+        let owner = self.owner();
         if owner.is_empty() || owner == self.name() {
             return self.clone();
         }
@@ -203,8 +209,12 @@ impl Enrolment {
 
     /// Atomically and durably replaces the device key with the new one.
     fn keep(&self) -> Result<(), EnrolError> {
-        let kept = File::create(self.folder.join(OWNER))
-            .and_then(|mut file| file.write_all(self.name().as_bytes()).and_then(|()| file.sync_all()))
+        let claim = || {
+            let mut file = File::create(self.folder.join(OWNER))?;
+            file.write_all(self.name().as_bytes())?;
+            file.sync_all()
+        };
+        let kept = if self.owner().is_empty() { claim() } else { Ok(()) }
             .and_then(|()| fs::rename(self.folder.join(NEW_KEY), self.folder.join(KEY)))
             .and_then(|()| File::open(&self.folder)?.sync_all());
         kept.map_err(|cause| unwritable(&self.folder, &cause))

@@ -104,7 +104,7 @@ pub(crate) struct Calls {
     checked: HashSet<usize>,
     pub(crate) replay_buffer: ReplayBuffer,
     ended_calls: EndedCalls,
-    /// The device and token of each large result that was replayed since the last connection loss.
+    /// The device and token of each large result that was replayed since that device's last attach.
     /// Its upload may outlast its entries in the replay buffer and in `ended_calls`.
     large_replays: Vec<(usize, Token)>,
     results: ResultEncoder,
@@ -318,8 +318,8 @@ impl Calls {
     /// Handles the loss of a connection, or of one slot on it. Handlers keep running, queued
     /// results move to the replay buffer, and calls with incomplete payloads are dropped.
     pub(crate) fn connection_lost(&mut self, connection: ConnectionId, slot: Option<u32>, now: Duration) {
-        for (device, token) in self.large_replays.drain(..) {
-            self.ended_calls.add(device, token, now + self.awaited_for);
+        for (device, token) in &self.large_replays {
+            self.ended_calls.add(*device, token.clone(), now + self.awaited_for);
         }
         let gone =
             |route: &Route| route.connection == connection && slot.is_none_or(|slot| slot == route.slot);

@@ -49,6 +49,7 @@ impl Calls {
     /// Fills in the `running`, `finished` and `gone` call lists of `attach` for `device`.
     pub(crate) fn list(&mut self, device: usize, now: Duration, attach: &mut wire::Attach) {
         self.expire(now);
+        self.large_replays.retain(|(owner, _)| *owner != device);
         attach.running = self.running(device);
         attach.finished = self.replay_buffer.tokens(device).map(Bytes::from).collect();
         let mut named: HashSet<&[u8]> =
