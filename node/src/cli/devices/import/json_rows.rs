@@ -23,7 +23,9 @@ pub(super) fn parse(text: &str, ignored: &[String]) -> Result<Rows, String> {
             device => devices.push(device),
         }
     }
-    check_ignored(ignored, |name| devices.iter().any(|device| device.get(name).is_some()))?;
+    check_ignored(ignored, |name| {
+        devices.is_empty() || devices.iter().any(|device| device.get(name).is_some())
+    })?;
     let parse =
         |(number, device)| row(number, device, ignored).map_err(|message| RowError { number, message });
     Ok((1..).zip(devices).map(parse).collect())
