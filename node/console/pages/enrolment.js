@@ -106,7 +106,7 @@ export function enrolmentPage(signal) {
             && html`<button class="small" onClick=${() => revoke(one)}>Revoke</button>`,
         },
       ])}
-      ${pager({ shown: enrolments.length, next })}`;
+      ${pager(list, { shown: enrolments.length, next })}`;
 
   return () => html`
     ${pageHeader({

@@ -73,12 +73,15 @@ export function table(rows, keyOf, optionalColumns, defaultSort = '') {
     </div>`;
 }
 
-/** @param {{ shown: number, next?: string, total?: number }} page `next` is the response's `next_page_token` */
-export function pager({ shown, next, total }) {
+/**
+ * @param {{ isOutdated: boolean }} list the request; while it is outdated, `next` belongs to other filters
+ * @param {{ shown: number, next?: string, total?: number }} page `next` is the response's `next_page_token`
+ */
+export function pager(list, { shown, next, total }) {
   const token = param('page');
   const offset = Number(param('offset')) || 0;
   if (total === undefined && !token && !next) return null;
-  const nextHref = next && withParams({ page: next, offset: String(offset + shown) });
+  const nextHref = next && !list.isOutdated ? withParams({ page: next, offset: String(offset + shown) }) : '';
   const remember = () => {
     if (previousTokens.size >= MAX_PREVIOUS_TOKENS) previousTokens.clear();
     previousTokens.set(next ?? '', withParams({ page: token, offset: token && String(offset) }));

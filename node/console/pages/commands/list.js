@@ -61,7 +61,7 @@ export function commandsPage(signal) {
     );
     const state = chosenState();
     const total = counts.value && (state ? Number(counts.value[state] ?? 0) : totals(counts.value).all);
-    return html`${commandTable(rows)}${pager({ shown: rows.length, next, total })}`;
+    return html`${commandTable(rows)}${pager(list, { shown: rows.length, next, total })}`;
   };
 
   return () => {

@@ -86,7 +86,7 @@ export function devicesPage(signal) {
     if (searchError()) return empty('search', 'This search is not valid', capitalize(searchError()));
     if (!isAllowed()) return groupChooser('read', (group) => groupDevicesHref(group));
     if (unknownState()) return empty('search', `${unknownState()} is not a health state`, showAll());
-    return loaded(list, (value) => rows(value, selection));
+    return loaded(list, (value) => rows(value, selection, list));
   };
   return () => html`
     ${pageHeader({
@@ -133,8 +133,8 @@ function healthFilter(list = {}) {
 const firstTags = (tags) =>
   [tags.slice(0, SHOWN_TAGS), tags.length > SHOWN_TAGS && html`<span class="soft">+${tags.length - SHOWN_TAGS}</span>`];
 
-/** @param {DeviceList} list @param {Selection} selection */
-function rows({ devices = [], total_size: total, next_page_token: next }, selection) {
+/** @param {DeviceList} list @param {Selection} selection @param {Polled<DeviceList>} request */
+function rows({ devices = [], total_size: total, next_page_token: next }, selection, request) {
   if (!devices.length) {
     if (param('page')) {
       return empty('search', 'No more devices', html`<a href=${withParams({})}>Go to the first page</a>`);
@@ -190,7 +190,7 @@ function rows({ devices = [], total_size: total, next_page_token: next }, select
         cell: (device) => moment(device.last_seen_time ?? device.disconnect_time),
       },
     ], 'id')}
-    ${pager({ shown: devices.length, next, total: total ? Number(total) : undefined })}`;
+    ${pager(request, { shown: devices.length, next, total: total ? Number(total) : undefined })}`;
 }
 
 export const attachHint = () =>

@@ -98,7 +98,7 @@ export function groupsPage(signal) {
             policyOf.has(name) && html`<a href=${policyHref(name)}>${describe(policyOf.get(name))}</a>`,
         },
       ])}
-      ${pager({ shown: shown.length, next })}`;
+      ${pager(groups, { shown: shown.length, next })}`;
   }
 
   return () => html`

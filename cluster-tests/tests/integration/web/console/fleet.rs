@@ -109,10 +109,16 @@ async fn bulk_actions_and_rollouts_cover_all_pages() -> anyhow::Result<()> {
     tab.wait_for_text("1–50 of 53").await?;
     tab.click("Next").await?;
     tab.wait_for_rows(&["spare-59", "spare-60", "spare-61"]).await?;
+    // While a slow response is pending, "Next" must not use the page token of the previous order.
+    tab.click("First").await?;
+    tab.wait_for_text("1–50 of 53").await?;
+    let delayed = "(...request) => new Promise((go) => setTimeout(go, 500)).then(() => direct(...request))";
+    tab.wait_for(&format!("(window.direct ??= fetch.bind(window), window.fetch = {delayed}, true)")).await?;
     tab.click_in("th a", "Health").await?;
     tab.click_in("th a", "Health").await?;
     tab.click("Next").await?;
     tab.wait_for_rows(&["spare-11", "spare-10", "kiosk-1"]).await?;
+    tab.wait_for("(window.fetch = direct, true)").await?;
 
     // A rollout shows its progress, and can be cancelled.
     tab.go("#/commands").await?;
