@@ -53,8 +53,9 @@ struct Records {
 }
 
 impl Records {
-    /// Ignores the policy's etag, which the first release does not return.
+    /// Ignores the policy's etag and the device's health, which the first release does not return.
     fn new(device: Device, policy: GroupPolicy) -> Self {
+        let device = Device { health: Default::default(), ..device };
         Self { device, policy: GroupPolicy { etag: String::new(), ..policy } }
     }
 
