@@ -34,6 +34,7 @@ const KINDS = {
   DEVICES_EJECTED: { label: 'Ejected', tone: 'bad', href: devicesIn('ejected') },
   DEVICES_SILENT: { label: 'Silent', tone: 'bad', href: devicesIn('silent') },
   DEVICES_LOCKED_OUT: { label: 'Locked out', tone: 'bad', href: devicesIn('detached,offline', '-seen') },
+  DEVICES_CONTESTED: { label: 'Duplicate ID', tone: 'warn', href: devicesIn() },
   BREAKER_OPEN: {
     label: 'Breaker open',
     tone: 'bad',

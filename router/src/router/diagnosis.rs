@@ -44,6 +44,11 @@ impl<R: Registrar> Router<R> {
         self.inner.sessions.attaches.takeovers(device)
     }
 
+    /// Returns the devices on this node that different agent processes keep taking over.
+    pub fn contested_devices(&self) -> Vec<DeviceKey> {
+        self.inner.sessions.attaches.contested()
+    }
+
     /// Returns the current state of the local session with `epoch`.
     pub fn session_by_epoch(&self, epoch: Epoch) -> Option<SessionReport> {
         let live = self.inner.sessions.table.get(epoch)?;

@@ -39,6 +39,7 @@ fn finding(problem: Problem) -> Option<Finding> {
         ProblemKind::DevicesEjected
         | ProblemKind::DevicesSilent
         | ProblemKind::DevicesLockedOut
+        | ProblemKind::DevicesContested
         | ProblemKind::DevicesLost => "devices",
         ProblemKind::BreakerOpen | ProblemKind::CallsFailing => "calls",
         ProblemKind::WebhookFailing => "webhook",

@@ -61,6 +61,14 @@ impl<R: Registrar> Attaches<R> {
         self.duplicate_ids.with(|duplicate_ids, now| duplicate_ids.takeovers(device, now))
     }
 
+    /// Returns the devices that different agent processes keep taking over, and that this node holds.
+    pub(crate) fn contested(&self) -> Vec<DeviceKey> {
+        let mut devices = self.duplicate_ids.with(|duplicate_ids, now| duplicate_ids.contested(now));
+        devices
+            .retain(|device| self.session_of(device).is_some_and(|it| it.node == self.table.registry.node()));
+        devices
+    }
+
     /// Refuses an attach that would take over a frequently contested device from a process that is
     /// still alive.
     ///

@@ -103,6 +103,14 @@ impl DuplicateIds {
         history.map_or(0, |history| history.takeovers)
     }
 
+    /// Returns the devices that have had more than `limits::TAKEOVERS_FREE` recent takeovers.
+    pub(crate) fn contested(&self, now: Instant) -> Vec<DeviceKey> {
+        let is_contested =
+            |history: &TakeoverHistory| history.takeovers > limits::TAKEOVERS_FREE && !history.is_over(now);
+        let contested = self.histories.iter().filter(|(_, history)| is_contested(history));
+        contested.map(|(device, _)| device.clone()).collect()
+    }
+
     /// Records a takeover by a process at the address `from`. Returns a [`Flap`] if there have been
     /// more than `limits::TAKEOVERS_FREE`.
     pub(crate) fn taken_over(&mut self, device: &DeviceKey, from: &str, now: Instant) -> Option<Flap> {

@@ -44,6 +44,14 @@ pub(super) fn describe(problem: &Problem) -> (String, String) {
             format!("{} lost the connection in the last {lost_minutes} minutes and {has} not returned.", devices()),
             format!("Check the device's power and network. See {}.", device_status()),
         ),
+        ProblemKind::DevicesContested => (
+            format!("{} {is} repeatedly taken over by different agent processes.", devices()),
+            format!(
+                "Give each device its own ID and key, as after cloning an image, or fix an agent that keeps \
+                 crashing. See {}.",
+                device_status()
+            ),
+        ),
         ProblemKind::BreakerOpen => (
             format!("The circuit breaker `{}` of {group} is open on {nodes}.", problem.rule),
             format!("Unless the policy forces it open, it closes when the devices recover. See {}.", top(problem)),

@@ -209,6 +209,9 @@ impl Problems {
                 SessionState::Ready | SessionState::Detached => {}
             }
         }
+        for device in local.router.contested_devices() {
+            self.add_device(local, ProblemKind::DevicesContested, &device);
+        }
         for (device, reason) in local.router.departed_devices(LOST_DEVICE_WINDOW) {
             match reason {
                 EndReason::CredentialEnded(_) => {
