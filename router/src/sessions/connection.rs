@@ -195,6 +195,14 @@ impl Connection {
         self.state.lock().open_devices().for_each(|open| open.live.status.set_credential_end(Some(end)));
     }
 
+    /// See [`DeviceConnection::set_standby`](device_connection::DeviceConnection::set_standby).
+    pub(crate) fn set_standby(&self, standby: bool) {
+        for open in self.state.lock().open_devices() {
+            open.live.status.set_standby(standby);
+            open.publish();
+        }
+    }
+
     /// Cancels a call. The caller gets a failure immediately, and the device gets a `Cancel` frame
     /// if the call was already sent.
     pub(crate) fn cancel(self: &Arc<Self>, live: &LiveSession, tag: Tag, why: CancelReason) {

@@ -18,6 +18,7 @@ pub(crate) struct SessionStatus {
     out: AtomicBool,
     suspect: AtomicBool,
     silent: AtomicBool,
+    standby: AtomicBool,
     left: AtomicBool,
     /// An index into [`CredentialEnd::ALL`], or `u8::MAX` while the credential is valid.
     credential_end: AtomicU8,
@@ -34,6 +35,7 @@ impl Default for SessionStatus {
             out: false.into(),
             suspect: false.into(),
             silent: false.into(),
+            standby: false.into(),
             left: false.into(),
             credential_end: u8::MAX.into(),
             lost_by: 0.into(),
@@ -79,6 +81,15 @@ impl SessionStatus {
         self.silent.load(Ordering::Relaxed)
     }
 
+    /// Sets whether group calls go to this device only if no other device is available.
+    pub(crate) fn set_standby(&self, standby: bool) {
+        self.standby.store(standby, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_standby(&self) -> bool {
+        self.standby.load(Ordering::Relaxed)
+    }
+
     /// Records that the agent ended the session deliberately.
     pub(crate) fn leave(&self) {
         self.left.store(true, Ordering::Relaxed);
@@ -111,7 +122,7 @@ impl SessionStatus {
     /// Returns the current load of a device with the given `capacity`.
     pub(crate) fn load(&self, capacity: u32) -> Load {
         Load {
-            calls: self.calls.load(Ordering::Relaxed),
+            calls: if self.is_standby() { u32::MAX } else { self.calls.load(Ordering::Relaxed) },
             capacity: capacity.min(self.limit.load(Ordering::Relaxed)).max(1),
             percent: self.percent.load(Ordering::Relaxed),
             intake: if self.out.load(Ordering::Relaxed) || self.is_suspect() || self.is_silent() {

@@ -123,6 +123,11 @@ impl DeviceReader {
         let _ = self.connection.received(&mut permitted).now_or_never();
     }
 
+    /// See [`DeviceConnection::set_standby`].
+    pub fn set_standby(&mut self, standby: bool) {
+        self.connection.set_standby(standby);
+    }
+
     /// Ends the connection's sessions immediately, and records `end` as the reason.
     pub fn close(mut self, end: TransportEnd) {
         self.connection.closed_by_transport(end);

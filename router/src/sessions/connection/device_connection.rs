@@ -29,6 +29,12 @@ impl DeviceConnection {
         self.connection.closed_by_agent();
     }
 
+    /// Sets whether the attached devices are on standby. Such a device counts as full, so it receives
+    /// a group call only if no other device is available. Calls that name it are not affected.
+    pub fn set_standby(&mut self, standby: bool) {
+        self.connection.set_standby(standby);
+    }
+
     /// Ends all sessions of the connection immediately, and records `end` as the reason.
     pub fn closed_by_transport(&mut self, end: TransportEnd) {
         self.connection.closed_by_transport(end);

@@ -369,15 +369,18 @@ impl OpenSlot {
     /// Publishes the session's call count for readers that do not hold the connection's lock.
     pub(crate) fn publish(&self) {
         let queued = u32::try_from(self.device.queued()).unwrap_or(u32::MAX);
-        self.show_calls(self.device.occupied().saturating_add(queued));
+        let calls = self.device.occupied().saturating_add(queued);
+        // Other nodes must not mistake the capacity of a device on standby for spare capacity.
+        let unusable = if self.live.status.is_standby() { self.live.profile.capacity.max(1) } else { 0 };
+        self.show_calls(calls, unusable);
     }
 
-    fn show_calls(&self, calls: u32) {
+    fn show_calls(&self, calls: u32, unusable_capacity: u32) {
         let before = self.live.status.swap_calls(calls);
         // Adding the wrapped difference also handles a decrease.
         let more = u64::from(calls).wrapping_sub(u64::from(before));
         self.context.device_calls.fetch_add(more, Ordering::Relaxed);
-        self.live.count(calls);
+        self.live.count(calls.saturating_add(unusable_capacity));
     }
 }
 
@@ -385,7 +388,7 @@ impl Drop for OpenSlot {
     /// Removes the session from the call counters and the ejection gauge, however it ended. This
     /// includes the capacity reserved for calls of previous sessions.
     fn drop(&mut self) {
-        self.show_calls(0);
+        self.show_calls(0, 0);
         self.forget_health();
     }
 }

@@ -46,6 +46,8 @@ pub(super) struct Device {
     acknowledgement_bytes: usize,
     /// Whether the last write had to wait for the client.
     is_blocked: bool,
+    /// Whether the router has been told to prefer other devices for group calls.
+    is_standby: bool,
     timer: Option<Pin<Box<Sleep>>>,
     /// Set once the device has attached.
     counted: Option<CountedConnection>,
@@ -86,6 +88,7 @@ impl Device {
             written: 0,
             acknowledgement_bytes: 0,
             is_blocked: false,
+            is_standby: false,
             timer: None,
             counted: None,
         }
@@ -135,6 +138,10 @@ impl Device {
         }
         for (what, reason) in mem::take(&mut self.effects.ignored) {
             self.client.ignored(what, &reason);
+        }
+        if self.is_standby != self.session.is_unsubscribed() {
+            self.is_standby = !self.is_standby;
+            self.reader.set_standby(self.is_standby);
         }
         if self.counted.is_none() && self.session.is_attached() {
             self.counted = Some(CountedConnection::new());

@@ -200,6 +200,11 @@ impl Session {
         matches!(self.phase, Phase::Attached)
     }
 
+    /// Returns whether the device is attached, but has no subscription on which to receive calls.
+    pub(super) fn is_unsubscribed(&self) -> bool {
+        self.is_attached() && self.subscriptions.is_empty()
+    }
+
     /// Handles bytes from the client. Part of a packet also counts as a sign of life.
     pub(super) fn receive(&mut self, bytes: &[u8], now: Instant, effects: &mut Effects) {
         self.decoder.extend(bytes);
