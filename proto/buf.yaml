@@ -5,6 +5,10 @@ lint:
   use:
     - STANDARD
     - COMMENTS
+  # `StreamReply` takes an `InvokeRequest`, because it makes the same call as `Invoke`.
+  ignore_only:
+    RPC_REQUEST_RESPONSE_UNIQUE: [rollcall/v1/invoke.proto]
+    RPC_REQUEST_STANDARD_NAME: [rollcall/v1/invoke.proto]
 breaking:
   use:
     - FILE

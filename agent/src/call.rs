@@ -6,7 +6,10 @@ use bytes::Bytes;
 use rollcall_proto::device as wire;
 use tokio::time::Instant;
 
-use crate::event::{EmitError, Emitter, Event};
+use crate::{
+    event::{EmitError, Emitter, Event},
+    streaming::StreamLink,
+};
 
 /// A call, as passed to a handler.
 #[derive(Debug, Clone)]
@@ -32,9 +35,14 @@ pub struct Call {
     pub epoch: u64,
     /// Whether the caller may retry the call with the same `request_id`.
     pub idempotent: bool,
-    /// The time at which the caller stops waiting. The handler's future is then dropped.
+    /// The time at which the caller stops waiting. The handler's future is then dropped, unless it
+    /// has begun to [stream](Self::stream) its reply.
     pub deadline: Option<Instant>,
     pub(crate) emitter: Emitter,
+    /// Present if the handler may open a stream.
+    pub(crate) link: Option<Arc<StreamLink>>,
+    /// The node's size limit for the reply.
+    pub(crate) max_payload: u64,
 }
 
 impl Call {

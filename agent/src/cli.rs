@@ -46,6 +46,7 @@ Handlers:
                     running after it exits.
   http://HOST/PATH  POST the payload to the URL and reply with the response body. A status other
                     than 2xx is a device error.
+  tcp:HOST:PORT     Connect each tunnel that `rollcall forward` opens to this address.
   block             For testing: block the thread shared by all handlers for the number of
                     milliseconds given in the payload.
 

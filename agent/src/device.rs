@@ -135,6 +135,11 @@ impl Device {
         }
     }
 
+    /// Returns the actions whose handlers are tunnels.
+    pub(crate) fn tunnels(&self) -> Vec<String> {
+        self.actions.iter().filter(|(_, handler)| handler.is_tunnel()).map(|(name, _)| name.clone()).collect()
+    }
+
     /// Checks the limits that a node enforces on attach.
     pub(crate) fn check(&self) -> Result<(), InvalidDevice> {
         name("namespace", &self.namespace)?;

@@ -48,6 +48,11 @@ pub(crate) trait DynHandler: Send + Sync {
     /// Returns the handler's future. No handler code runs until it is polled. The reply may be
     /// compressed if it is at most `compress_up_to` bytes long.
     fn start(self: Arc<Self>, call: Call, compress_up_to: u64) -> HandlerFuture;
+
+    /// Returns whether the handler serves tunnels, and nothing else.
+    fn is_tunnel(&self) -> bool {
+        false
+    }
 }
 
 impl<H: Handler> DynHandler for H {

@@ -66,6 +66,7 @@ mod report;
 mod site;
 mod state;
 mod stats;
+mod streaming;
 mod worker;
 
 pub use agent::{Agent, AgentBuilder, AgentHandle};

@@ -101,6 +101,13 @@ pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a handler may overrun its deadline. The node, which has the more accurate deadline,
 /// normally cancels the call first.
 pub const DEADLINE_SLACK: Duration = Duration::from_millis(500);
+/// The minimum interval between two scans of all streams for expired timers.
+pub const STREAM_SWEEP: Duration = Duration::from_millis(100);
+/// The size of the buffer into which a streaming handler reads from a socket or pipe.
+pub const STREAM_READ_BYTES: usize = 512 * 1024;
+/// How long a streamed `exec:` call waits for output before it opens the stream without any. A
+/// process that fails sooner than this, and silently, fails the call itself.
+pub const SILENT_PROCESS: Duration = Duration::from_secs(1);
 /// The default grace period for running handlers on shutdown.
 pub const STOP_GRACE: Duration = Duration::from_secs(10);
 /// The maximum number of addresses learned from nodes, in addition to the configured ones.

@@ -169,8 +169,9 @@ impl SiteBuilder {
         }
         match checked {
             Ok(servers) => {
-                let session = |device: &Device| {
-                    Session::new(device.namespace.to_string(), device.id.to_string(), device.profile())
+                let session = |device: &Device| Session {
+                    tunnels: device.tunnels(),
+                    ..Session::new(device.namespace.to_string(), device.id.to_string(), device.profile())
                 };
                 let sessions = self.devices.iter().map(session).collect();
                 let core = Core::new(rand::random_range(1..=u64::MAX), servers, sessions);

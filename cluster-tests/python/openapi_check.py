@@ -48,6 +48,7 @@ EXAMPLES = [
 # its end. `DrainNode` is checked last, because it takes the node out of service.
 STREAMS = {
     "Broadcast": CALL,
+    "StreamReply": CALL,
     "WatchDevices": {},
     "WatchCommands": {},
     "SubscribeEvents": {"group": "sign"},

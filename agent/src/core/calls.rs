@@ -11,6 +11,7 @@
 mod idempotent;
 mod receiving;
 mod reconnect;
+mod streams;
 
 use std::{collections::HashSet, time::Duration};
 
@@ -19,11 +20,16 @@ use rollcall_proto::{
     device::{self as wire, RefusedReason, attach_request::Frame},
     duration::from_proto,
 };
-use rollcall_session::{Flow, ReceiveCredit, limits::CHUNK_BYTES};
+use rollcall_session::{
+    Flow, ReceiveCredit,
+    limits::{CHUNK_BYTES, STREAM_REQUESTS},
+    stream::{self, StreamKind},
+};
 
 use self::{
     idempotent::{CallRef, Execution, Executions, IdempotentCall},
     receiving::PartialCall,
+    streams::Streams,
 };
 use super::{
     call_result::{CallResult, ResultBody, ResultEncoder},
@@ -59,6 +65,10 @@ pub(crate) struct Admission<'a> {
     pub(crate) max_payload: u64,
     pub(crate) flow: Flow,
     pub(crate) stopping: Option<&'static str>,
+    /// The device's actions that are tunnels.
+    pub(crate) tunnels: &'a [String],
+    /// Whether the node supports streams.
+    pub(crate) takes_streams: bool,
 }
 
 #[derive(Debug)]
@@ -66,6 +76,8 @@ enum Stage {
     /// The payload is incomplete.
     Receiving(Box<PartialCall>),
     Running,
+    /// A stream request is waiting for its reply.
+    Held,
     /// The handler has been aborted, but has not finished yet.
     Stopping,
     /// The result is queued in the outbox.
@@ -79,6 +91,9 @@ enum Permit {
     Ordinary,
     /// The permit reserved for health checks.
     Reserved,
+    /// A permit for a stream request. Its caller repeats it after a reconnect, so neither the request
+    /// nor its result is retained.
+    StreamRequest,
 }
 
 #[derive(Debug)]
@@ -102,6 +117,9 @@ pub(crate) struct Calls {
     busy: Vec<u32>,
     /// Devices with a health check in flight.
     checked: HashSet<usize>,
+    /// The number of stream requests in flight, by device.
+    stream_requests: HashMap<usize, u32>,
+    streams: Streams,
     pub(crate) replay_buffer: ReplayBuffer,
     ended_calls: EndedCalls,
     /// The device and token of each large result that was replayed since that device's last attach.
@@ -117,9 +135,9 @@ pub(crate) struct Calls {
 }
 
 impl Calls {
-    /// Returns the number of in-flight calls.
+    /// Returns the number of in-flight calls and streams.
     pub(crate) fn len(&self) -> usize {
-        self.table.len()
+        self.table.len() + self.streams.len()
     }
 
     /// Returns whether any call has yet to send its result on `connection`.
@@ -132,7 +150,7 @@ impl Calls {
     pub(crate) fn call(
         &mut self,
         route: Route,
-        call: Box<IncomingCall>,
+        mut call: Box<IncomingCall>,
         by: &Admission<'_>,
         now: Duration,
         out: &mut Vec<Effect>,
@@ -141,6 +159,11 @@ impl Calls {
             return;
         }
         let whole = call.payload_bytes <= call.payload.len() as u64;
+        call.max_payload = by.max_payload;
+        if !call.metadata.is_empty() && call.action != stream::ACTION {
+            let opening = call.metadata.remove(stream::KEY).filter(|_| by.takes_streams && !call.idempotent);
+            call.opening = opening.and_then(|text| text.parse().ok()).map(Box::new);
+        }
         if let Err((reason, message)) = Self::admit(&call, by) {
             return out.push(refused(route, reason, message));
         }
@@ -183,6 +206,15 @@ impl Calls {
             let free = self.checked.insert(by.device);
             return if free { Ok(Permit::Reserved) } else { Err("a health call is already running".into()) };
         }
+        if call.action == stream::ACTION {
+            let requests = self.stream_requests.entry(by.device).or_default();
+            // Each of two nodes can send its limit while the device moves.
+            if *requests >= 2 * STREAM_REQUESTS * by.profile.capacity.max(1) {
+                return Err("too many stream requests are in flight".into());
+            }
+            *requests += 1;
+            return Ok(Permit::StreamRequest);
+        }
         if self.busy.len() <= by.device {
             self.busy.resize(by.device + 1, 0);
         }
@@ -196,7 +228,8 @@ impl Calls {
 
     fn admit(call: &IncomingCall, by: &Admission<'_>) -> Result<(), (RefusedReason, String)> {
         let refuse = |reason, message: String| Err((reason, message));
-        if let Some(why) = by.stopping {
+        let is_stream_request = call.action == stream::ACTION;
+        if let Some(why) = by.stopping.filter(|_| !is_stream_request) {
             return refuse(RefusedReason::Stopping, why.to_owned());
         }
         if call.epoch < by.newest {
@@ -204,11 +237,15 @@ impl Calls {
             return refuse(RefusedReason::StaleEpoch, message);
         }
         let offers = |action: &str| by.profile.actions.iter().any(|known| known == action);
-        if call.action != HEALTH_ACTION && !offers(&call.action) && !offers(ANY_ACTION) {
+        let is_built_in = is_stream_request || call.action == HEALTH_ACTION;
+        if !is_built_in && !offers(&call.action) && !offers(ANY_ACTION) {
             return refuse(
                 RefusedReason::ActionUnknown,
                 format!("the device has no handler for action {:?}", call.action),
             );
+        }
+        if !is_built_in && (call.opening.is_some() || !by.tunnels.is_empty()) {
+            check_tunnel(call, if offers(&call.action) { &call.action } else { ANY_ACTION }, by)?;
         }
         if call.remaining.is_some_and(|remaining| remaining.is_zero()) {
             return refuse(RefusedReason::Expired, "the deadline passed before the handler started".into());
@@ -225,10 +262,11 @@ impl Calls {
 
     /// Cancels the call on `route`.
     pub(crate) fn cancel(&mut self, route: Route, now: Duration, out: &mut Vec<Effect>) {
+        self.cancel_opened_stream(route, out);
         let Some(&id) = self.tags.get(&route) else { return };
         let Some(entry) = self.table.get_mut(&id) else { return };
         match entry.stage {
-            Stage::Receiving(_) => {
+            Stage::Receiving(_) | Stage::Held => {
                 self.remove(id);
                 out.push(cancelled(route, Started::No));
             }
@@ -306,7 +344,12 @@ impl Calls {
         if !matches!(self.table.get(&id)?.stage, Stage::Replying(_)) {
             return None;
         }
-        let Entry { device, asked, stage: Stage::Replying(body), .. } = self.remove(id)? else { return None };
+        let Entry { device, asked, permit, stage: Stage::Replying(body), .. } = self.remove(id)? else {
+            return None;
+        };
+        if permit == Permit::StreamRequest {
+            return None;
+        }
         // A large result may have been uploading for longer than its token is remembered. If the
         // replay buffer then evicted it, the node would conclude that the call never started.
         if body.len() > CHUNK_BYTES {
@@ -327,7 +370,7 @@ impl Calls {
         for id in ids {
             let Some(entry) = self.table.get_mut(&id) else { continue };
             match entry.stage {
-                Stage::Receiving(_) => drop(self.remove(id)),
+                Stage::Receiving(_) | Stage::Held => drop(self.remove(id)),
                 Stage::Running | Stage::Stopping => {
                     for asked in std::iter::once(&mut entry.asked).chain(&mut entry.joined) {
                         if let Some(route) = asked.route.take_if(|route| gone(route)) {
@@ -344,8 +387,9 @@ impl Calls {
         }
     }
 
-    /// Aborts all running handlers.
+    /// Aborts all running handlers, and closes all streams.
     pub(crate) fn abort_all(&mut self, out: &mut Vec<Effect>) {
+        self.close_all_streams(out);
         for (id, entry) in &mut self.table {
             if matches!(entry.stage, Stage::Running) {
                 entry.stage = Stage::Stopping;
@@ -372,9 +416,30 @@ impl Calls {
         match entry.permit {
             Permit::Reserved => drop(self.checked.remove(&entry.device)),
             Permit::Ordinary => self.busy[entry.device] -= 1,
+            Permit::StreamRequest => *self.stream_requests.entry(entry.device).or_insert(1) -= 1,
         }
         Some(entry)
     }
+}
+
+/// Checks that `call` asks for a tunnel if and only if the action `handler` is one.
+fn check_tunnel(
+    call: &IncomingCall,
+    handler: &str,
+    by: &Admission<'_>,
+) -> Result<(), (RefusedReason, String)> {
+    let asks = call.opening.as_ref().is_some_and(|opening| opening.kind == StreamKind::Tunnel);
+    let (reason, problem) = match (by.tunnels.iter().any(|tunnel| tunnel == handler), asks) {
+        (true, true) if call.payload_bytes > 0 || !call.payload.is_empty() => {
+            (RefusedReason::TooLarge, "is a tunnel, whose opening call takes no payload")
+        }
+        (true, true) | (false, false) => return Ok(()),
+        (true, false) => {
+            (RefusedReason::ActionUnknown, "is a tunnel: use `rollcall forward`, with nodes that support it")
+        }
+        (false, true) => (RefusedReason::ActionUnknown, "is not a tunnel: its handler must be tcp:HOST:PORT"),
+    };
+    Err((reason, format!("action {:?} {problem}", call.action)))
 }
 
 /// Builds the `Cancelled` frame for a call whose handler was aborted. A call from an earlier

@@ -68,6 +68,8 @@ pub(crate) struct Connection {
     pub(crate) flow: Flow,
     /// Whether the node supports events.
     pub(crate) takes_events: bool,
+    /// Whether the node supports streams.
+    pub(crate) takes_streams: bool,
     /// Indexed by device.
     pub(crate) slots: Vec<Slot>,
     /// The maximum number of devices that the node accepts on this connection.
@@ -87,6 +89,7 @@ impl Connection {
             max_payload: limits::PAYLOAD_BYTES,
             flow: Flow::Free,
             takes_events: false,
+            takes_streams: false,
             slots: vec![Slot::Free; devices],
             max_slots: devices,
         }
@@ -109,6 +112,7 @@ impl Connection {
             self.flow = Flow::OnCredit;
         }
         self.takes_events = welcome.events;
+        self.takes_streams = welcome.streams;
         if welcome.max_slots > 0 {
             self.max_slots = welcome.max_slots as usize;
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use rollcall_proto::device::{self as wire, attach_request::Frame};
 
 use super::{
@@ -41,6 +42,10 @@ pub(crate) enum Effect {
     Start(CallId, usize, Box<IncomingCall>, Option<Duration>),
     /// Abort a handler. The worker still reports `Input::Finished`.
     Abort(CallId),
+    /// Let a streaming handler produce more output.
+    Resume(CallId),
+    /// Pass the next part of a tunnel's input to its handler. An empty part ends the input.
+    Input(CallId, Bytes),
     /// Publish the new state of the device with this index.
     State(usize, AgentState),
     /// Record a connectivity change in the log and statistics of the device with this index.

@@ -156,6 +156,8 @@ impl Core {
             max_payload,
             flow,
             stopping,
+            tunnels: &session.tunnels,
+            takes_streams: connection.takes_streams,
         };
         let route = Route { connection: id, slot, tag: call.tag };
         self.calls.call(route, call, &by, now, out);
@@ -216,6 +218,9 @@ impl Core {
         self.servers.good(&connection.server);
         self.sessions[device].attached(attached);
         out.push(Effect::State(device, state));
+        if self.calls.stream_count(device) > 0 {
+            self.report_streams(device, out);
+        }
         // Replay results of previous sessions only if the node will forward them.
         let results = match replays {
             Replays::Wanted => self.calls.replay(device, at.now),
@@ -229,6 +234,19 @@ impl Core {
         ));
         for result in results {
             out.push(Effect::Reply(id, slot_of(device), None, result));
+        }
+    }
+
+    /// Sends the number of `device`'s streams to each node that holds it.
+    pub(super) fn report_streams(&self, device: usize, out: &mut Vec<Effect>) {
+        let streams = wire::Streams { open: self.calls.stream_count(device) };
+        for (id, connection) in &self.connections {
+            if connection.takes_streams
+                && connection.holds(device)
+                && !matches!(connection.phase, Phase::Ending { .. })
+            {
+                out.push(Effect::send(*id, slot_of(device), attach_request::Frame::Streams(streams)));
+            }
         }
     }
 

@@ -255,6 +255,7 @@ fn effect(effect: Effect) -> String {
             format!("start {} on d{} bytes {} until {deadline:?}", call.0, device + 1, request.payload.len())
         }
         Effect::Abort(call) => format!("abort {}", call.0),
+        Effect::Resume(_) | Effect::Input(..) => unreachable!("the scripts open no streams"),
         Effect::State(device, state) => format!("state d{} {state:?}", device + 1),
         Effect::ConnectionEvent(device, note) => format!("note d{} {note:?}", device + 1),
         Effect::Done => "done".into(),

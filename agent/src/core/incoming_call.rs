@@ -8,6 +8,7 @@ use rollcall_proto::{
     field_numbers::device::{attach_response as response, call as field},
     fields::{Fields, Unusual, Value, text},
 };
+use rollcall_session::stream::Opening;
 
 use super::{calls::duration, token::Token};
 use crate::limits;
@@ -29,6 +30,10 @@ pub(crate) struct IncomingCall {
     pub(crate) group: String,
     pub(crate) report_start: bool,
     pub(crate) accept_gzip: bool,
+    /// The stream that the handler may open. Set on admission.
+    pub(crate) opening: Option<Box<Opening>>,
+    /// The node's size limit for the reply. Set on admission.
+    pub(crate) max_payload: u64,
 }
 
 impl IncomingCall {
@@ -119,6 +124,8 @@ impl From<wire::Call> for IncomingCall {
             group,
             report_start,
             accept_gzip,
+            opening: None,
+            max_payload: 0,
         }
     }
 }

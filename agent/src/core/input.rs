@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use rollcall_proto::device::{CloseCode, attach_response::Frame};
 
 use super::{
@@ -33,10 +34,23 @@ pub(crate) enum Input {
     Frame(ConnectionId, u32, Box<Frame>),
     /// A handler finished or was aborted.
     Finished(CallId, HandlerOutcome),
+    /// A handler that may stream has made progress.
+    Output(CallId, Output),
     /// The transport has taken the last part of a result.
     Written(CallId),
     /// Shut down, giving running handlers this grace period.
     Stop(Duration),
+}
+
+/// A report from a streaming handler.
+#[derive(Debug)]
+pub(crate) enum Output {
+    /// The next bytes. The handler now waits for `Effect::Resume`. Only the first content type counts.
+    Data { bytes: Bytes, content_type: String },
+    /// A tunnel's output is complete, although its input may continue.
+    End,
+    /// The handler has consumed the oldest part of a tunnel's input.
+    Consumed,
 }
 
 /// The cause of a connection failure.

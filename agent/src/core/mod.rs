@@ -50,7 +50,7 @@ pub(crate) use self::{
     calls::{ANY_ACTION, HEALTH_ACTION},
     effect::{ConnectionEvent, Effect},
     incoming_call::IncomingCall,
-    input::{CallId, ConnectionId, Fault, HandlerOutcome, Input},
+    input::{CallId, ConnectionId, Fault, HandlerOutcome, Input, Output},
     servers::{Servers, url},
     session::Session,
 };
@@ -134,16 +134,42 @@ impl Core {
     pub(crate) fn handle(&mut self, input: Input, at: StepContext, out: &mut Vec<Effect>) {
         self.take(input, at, out);
         self.calls.give_credit(out);
+        self.report_changed_streams(out);
+    }
+
+    fn report_changed_streams(&mut self, out: &mut Vec<Effect>) {
+        while let Some(device) = self.calls.changed_stream_count() {
+            self.report_streams(device, out);
+        }
     }
 
     fn take(&mut self, input: Input, at: StepContext, out: &mut Vec<Effect>) {
         match input {
-            Input::Tick => self.calls.expire(at.now),
+            Input::Tick => {
+                self.calls.expire(at.now);
+                self.calls.tick_streams(at.now, out);
+            }
             Input::Connected(connection) => self.connected(connection, at.now),
             Input::Lost(connection, fault) => self.lost(connection, &fault, at, out),
             Input::Call(connection, slot, call) => return self.call(connection, slot, call, at.now, out),
             Input::Frame(connection, slot, frame) => {
                 if !self.frame(connection, slot, *frame, at, out) {
+                    return;
+                }
+            }
+            Input::Output(call, output) => {
+                if let Some(reply) = self.calls.stream_output(call, output, at.now, out) {
+                    // Report the stream first, or the node would see free capacity after the reply.
+                    self.report_changed_streams(out);
+                    self.finished(call, HandlerOutcome::Reply(reply), at.now, out);
+                }
+                return;
+            }
+            Input::Finished(call, outcome) if self.calls.has_streams() => {
+                if let Some(outcome) = self.calls.stream_handler_ended(call, outcome, at.now, out) {
+                    self.finished(call, outcome, at.now, out);
+                }
+                if self.is_steady() {
                     return;
                 }
             }
@@ -177,7 +203,7 @@ impl Core {
         };
         let connections =
             self.connections.values().filter_map(|connection| connection.timeout().map(|(until, _)| until));
-        connections.chain(stop).min()
+        connections.chain(stop).chain(self.calls.streams_wake_at()).min()
     }
 
     /// Returns the time at which the next dial or attach is due.

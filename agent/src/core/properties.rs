@@ -205,6 +205,8 @@ impl World {
             | Effect::Credit(..)
             | Effect::Discard(..)
             | Effect::Reply(..)
+            | Effect::Resume(_)
+            | Effect::Input(..)
             | Effect::State(..)
             | Effect::ConnectionEvent(..) => {}
         }

@@ -11,6 +11,8 @@ pub(crate) struct Session {
     pub(crate) namespace: String,
     pub(crate) device_id: String,
     pub(crate) profile: wire::Profile,
+    /// The profile's actions that are tunnels.
+    pub(crate) tunnels: Vec<String>,
     /// The cluster that issued `newest`.
     pub(crate) cluster_id: String,
     /// The highest epoch held, or 0 if the device has never attached.
@@ -35,6 +37,7 @@ impl Session {
             namespace,
             device_id,
             profile,
+            tunnels: Vec::new(),
             cluster_id: String::new(),
             newest: 0,
             resume_token: Bytes::new(),

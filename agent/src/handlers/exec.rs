@@ -13,6 +13,7 @@ use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     process::{Child, ChildStdin, Command},
     sync::Semaphore,
+    time::{sleep, timeout},
 };
 
 use super::{
@@ -24,6 +25,7 @@ use crate::{
     call::{Call, HandlerError, Reply},
     handler::Handler,
     limits,
+    streaming::StreamLink,
 };
 
 /// Runs a program, without a shell, with the payload on standard input, and replies with its
@@ -36,7 +38,8 @@ use crate::{
 ///
 /// The call completes when the process exits; any background processes that it started keep
 /// running. If the call is cancelled or its deadline passes first, the whole process group is
-/// killed. A non-zero exit status or more than 16 MiB of output fails the call.
+/// killed. A non-zero exit status or more than 16 MiB of output fails the call. A caller that asks
+/// for a stream receives the output as it is written, without that limit.
 #[derive(Debug, Clone)]
 pub struct Exec {
     program: String,
@@ -119,7 +122,11 @@ impl Handler for Exec {
                 feed(stdin, &call.payload).await.map_err(|error| ("cannot write to standard input", error))
             };
             let read = async {
-                reply.read(&mut stdout).await.map_err(|error| ("cannot read standard output", error))
+                let read = match &call.link {
+                    Some(link) => stream(link, &mut stdout).await,
+                    None => reply.read(&mut stdout).await,
+                };
+                read.map_err(|error| ("cannot read standard output", error))
             };
             // Standard error only appears in error messages, so a read error can be ignored.
             let quoted = async {
@@ -142,13 +149,29 @@ impl Handler for Exec {
         if let Ok(End::Open) = answered {
             self.keep_open(stdout);
         }
+        let reply = Bytes::from(reply.into_bytes());
         if !status.success() {
+            if let Some(link) = call.link.as_ref().filter(|_| !reply.is_empty()) {
+                link.send(reply, "").await?;
+            }
             let tail = String::from_utf8_lossy(&tail.into_bytes()).into_owned();
             return Err(HandlerError::new(format!("{}: {status}: {}", self.program, tail.trim_end())));
         }
         answered.map_err(|error| failed("cannot read standard output", error))?;
-        Ok(Reply::from(reply.into_bytes()))
+        Ok(Reply::from(reply))
     }
+}
+
+/// Streams standard output. Opens the stream even if the process stays silent, as `tail -f` may, so
+/// that the call's deadline does not end it.
+async fn stream(link: &StreamLink, stdout: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
+    let mut first = Vec::with_capacity(limits::CHUNK_BYTES);
+    if let Ok(Ok(0)) = timeout(limits::SILENT_PROCESS, stdout.read_buf(&mut first)).await {
+        // The process has closed its output, and has probably exited. If so, its status ends the call.
+        sleep(limits::SILENT_PROCESS).await;
+    }
+    link.send(first.into(), "").await?;
+    link.send_all(stdout).await
 }
 
 /// A child process whose process group is killed on drop, unless the child has been reaped.

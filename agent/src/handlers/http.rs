@@ -4,6 +4,7 @@
 //! HTTP.
 
 use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
 use http::{
     HeaderValue, Request, Response, Uri,
     header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE},
@@ -32,7 +33,8 @@ const ERROR_BODY_BYTES: usize = 1_024;
 ///
 /// A status other than 2xx fails the call with the start of the body as the message. Redirects are
 /// not followed, and a body larger than 16 MiB is an error. The request is aborted if the call is
-/// cancelled or its deadline passes.
+/// cancelled or its deadline passes. A caller that asks for a stream receives the body as it arrives,
+/// without that limit.
 ///
 /// Connections are not reused: if a server closed an idle connection just as a request was sent, it
 /// would be unknown whether the call was executed.
@@ -56,21 +58,21 @@ impl Http {
         Ok(Self { uri, client: Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build_http() })
     }
 
-    fn request(&self, call: Call) -> Result<Request<Full<Bytes>>, http::Error> {
+    fn request(&self, call: &Call) -> Result<Request<Full<Bytes>>, http::Error> {
         let mut request = Request::post(self.uri.clone())
             .header(CONNECTION, HeaderValue::from_static("close"))
             // Set `Content-Length` even for an empty payload, because some small servers reject a
             // POST without it.
             .header(CONTENT_LENGTH, call.payload.len())
-            .header("x-request-id", call.request_id)
-            .header("x-rollcall-action", call.action)
+            .header("x-request-id", &call.request_id)
+            .header("x-rollcall-action", &call.action)
             .header("x-rollcall-device-id", &*call.device_id)
             .header("x-rollcall-namespace", &*call.namespace)
-            .header("x-rollcall-group", call.group);
+            .header("x-rollcall-group", &call.group);
         if !call.content_type.is_empty() {
-            request = request.header(CONTENT_TYPE, call.content_type);
+            request = request.header(CONTENT_TYPE, &call.content_type);
         }
-        let mut request = request.body(Full::new(call.payload))?;
+        let mut request = request.body(Full::new(call.payload.clone()))?;
         request.headers_mut().extend(metadata::headers(&call.metadata));
         Ok(request)
     }
@@ -79,8 +81,14 @@ impl Http {
 impl Handler for Http {
     async fn handle(&self, call: Call) -> Result<Reply, HandlerError> {
         let failed = |why: String| HandlerError::new(format!("{}: {why}", self.uri));
-        let request = self.request(call).map_err(|error| failed(error.to_string()))?;
+        let request = self.request(&call).map_err(|error| failed(error.to_string()))?;
         let response = self.client.request(request).await.map_err(|error| failed(describe(&error)))?;
+        if call.is_streamed() && response.status().is_success() {
+            let media_type = media_type(&response);
+            let body = response.into_body().into_data_stream().map_err(|error| failed(describe(&error)));
+            // Open the stream immediately, because the body may begin after the call's deadline.
+            return call.stream(&media_type, stream::iter([Ok(Bytes::new())]).chain(body)).await;
+        }
         let (head, body) = response.into_parts();
         let limited = Limited::new(body, limits::PAYLOAD_BYTES as usize);
         let body = limited.collect().await.map_err(|error| failed(error.to_string()))?.to_bytes();
@@ -92,7 +100,7 @@ impl Handler for Http {
     }
 }
 
-fn media_type(response: &Response<()>) -> String {
+fn media_type<B>(response: &Response<B>) -> String {
     let value = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
     value.unwrap_or_default().to_owned()
 }

@@ -1,5 +1,5 @@
 //! Built-in handlers: those that `rollcall-agent --action` offers (`echo`, `exec:COMMAND`,
-//! `http://…` and `block`), and the default health check.
+//! `http://…`, `tcp:HOST:PORT` and `block`), and the default health check.
 
 pub mod block;
 pub mod echo;
@@ -9,6 +9,7 @@ pub mod http;
 mod metadata;
 mod output;
 mod program;
+mod tcp;
 
 use std::sync::Arc;
 
@@ -34,7 +35,7 @@ impl Chosen {
 #[non_exhaustive]
 pub enum InvalidHandler {
     /// The specification matches no built-in handler.
-    #[error("unknown handler {0:?}: use echo, exec:COMMAND, http://HOST[:PORT]/PATH or block")]
+    #[error("unknown handler {0:?}: use echo, exec:COMMAND, http://HOST[:PORT]/PATH, tcp:HOST:PORT or block")]
     Unknown(String),
     /// The command cannot be split into words, or its program cannot be run.
     #[error("exec: {0}")]
@@ -42,6 +43,9 @@ pub enum InvalidHandler {
     /// The URL is not of the form `http://HOST[:PORT]/PATH`.
     #[error("{0:?} is not of the form http://HOST[:PORT]/PATH")]
     Url(String),
+    /// The tunnel's address is not of the form `tcp:HOST:PORT`.
+    #[error("{0:?} is not of the form tcp:HOST:PORT, such as tcp:127.0.0.1:22")]
+    Address(String),
 }
 
 /// Parses a handler specification, such as `echo` or `exec:COMMAND`.
@@ -63,6 +67,9 @@ pub fn parse(text: &str) -> Result<Chosen, InvalidHandler> {
     }
     if text.starts_with("http://") {
         return Ok(Chosen::non_blocking(Http::parse(text)?));
+    }
+    if let Some(address) = text.strip_prefix("tcp:") {
+        return Ok(Chosen { handler: Arc::new(tcp::Tcp::parse(address)?), blocks: false });
     }
     Err(InvalidHandler::Unknown(text.to_owned()))
 }

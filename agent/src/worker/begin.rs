@@ -18,10 +18,11 @@ use tokio::{
 
 use crate::{
     call::{Call, HandlerError, Reply},
-    core::{CallId, HandlerOutcome, IncomingCall},
+    core::{CallId, HandlerOutcome, IncomingCall, Input},
     event::Emitter,
     handler::{DynHandler, HandlerFuture},
     limits,
+    streaming::StreamLink,
 };
 
 /// An admitted call whose handler has not been started.
@@ -35,6 +36,7 @@ pub(super) struct ReadyCall {
     pub(super) deadline: Option<Instant>,
     /// The largest reply to compress, or 0 for none.
     pub(super) compress_up_to: u64,
+    pub(super) link: Option<Arc<StreamLink>>,
 }
 
 /// The result of polling a handler for the first time.
@@ -46,7 +48,7 @@ pub(super) enum FirstPoll {
 impl ReadyCall {
     /// Polls the handler for the first time.
     pub(super) fn begin(self) -> FirstPoll {
-        let deadline = self.deadline;
+        let deadline = self.enforced_deadline();
         // Drop the future inside `catch_unwind` too, because its destructor may panic.
         let begun = catch_unwind(AssertUnwindSafe(|| {
             let mut running = self.start();
@@ -60,13 +62,19 @@ impl ReadyCall {
 
     /// Prepares the handler for a task, without polling it.
     pub(super) fn defer(self) -> PendingHandler {
-        let deadline = self.deadline;
+        let deadline = self.enforced_deadline();
         PendingHandler::new(self.start(), deadline)
+    }
+
+    /// Returns the deadline at which the handler's task ends it. If the handler may open a stream,
+    /// the core enforces the deadline instead.
+    fn enforced_deadline(&self) -> Option<Instant> {
+        self.deadline.filter(|_| self.link.is_none())
     }
 
     /// Creates the handler's future. No handler code runs until it is polled.
     fn start(self) -> HandlerFuture {
-        let Self { handler, call, namespace, device_id, emitter, deadline, compress_up_to, .. } = self;
+        let Self { handler, call, namespace, device_id, emitter, deadline, compress_up_to, link, .. } = self;
         let call = Call {
             action: call.action,
             payload: call.payload,
@@ -80,6 +88,8 @@ impl ReadyCall {
             idempotent: call.idempotent,
             deadline,
             emitter,
+            link,
+            max_payload: call.max_payload,
         };
         handler.start(call, compress_up_to)
     }
@@ -121,22 +131,22 @@ impl PendingHandler {
     }
 }
 
-/// The timeout for a call without a deadline: longer than any caller waits, but too short to
-/// overflow an `Instant`.
-const NO_DEADLINE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+/// The timeout for a call without a deadline: longer than any caller waits or any stream lasts, but
+/// too short to overflow an `Instant`.
+const NO_DEADLINE: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
 
 /// Reports a handler's outcome on drop, so that it is reported even if the task is never polled.
 pub(super) struct OutcomeGuard {
     pub(super) call: CallId,
     pub(super) outcome: Option<HandlerOutcome>,
-    pub(super) reports: mpsc::UnboundedSender<(CallId, HandlerOutcome)>,
+    pub(super) reports: mpsc::UnboundedSender<Input>,
 }
 
 impl Drop for OutcomeGuard {
     fn drop(&mut self) {
         let outcome = self.outcome.take().unwrap_or(HandlerOutcome::Stopped);
         // The receiver is only dropped when the agent has stopped.
-        let _ = self.reports.send((self.call, outcome));
+        let _ = self.reports.send(Input::Finished(self.call, outcome));
     }
 }
 

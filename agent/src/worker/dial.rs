@@ -52,6 +52,7 @@ pub(super) fn hello(options: &ConnectionOptions) -> AttachRequest {
         protocol_max: limits::PROTOCOL_MAX,
         agent: options.agent.clone(),
         credit: true,
+        streams: true,
         window_bytes: limits::CALL_WINDOW_BYTES,
         heartbeat_interval: options.heartbeat.and_then(|interval| interval.try_into().ok()),
     };

@@ -7,6 +7,7 @@
 //! found one blocking its thread.
 
 use std::{
+    sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -17,8 +18,9 @@ use tokio::{runtime::Handle, sync::mpsc};
 
 use super::begin::{FirstPoll, OutcomeGuard, PendingHandler, ReadyCall};
 use crate::{
-    core::{CallId, HandlerOutcome},
+    core::{CallId, HandlerOutcome, Input},
     limits,
+    streaming::StreamLink,
 };
 
 /// The running handlers of a worker.
@@ -39,9 +41,11 @@ pub(super) struct HandlerTable {
     /// Calls that were cancelled while their first poll was blocking a task that the watchdog has
     /// since replaced.
     stop_requested: HashSet<CallId>,
-    reporter: mpsc::UnboundedSender<(CallId, HandlerOutcome)>,
-    /// Holds at most one outcome per call, so the devices' capacity bounds it.
-    reports: mpsc::UnboundedReceiver<(CallId, HandlerOutcome)>,
+    /// The links of the running handlers that may stream.
+    links: HashMap<CallId, Arc<StreamLink>>,
+    reporter: mpsc::UnboundedSender<Input>,
+    /// Holds one outcome per call and a few reports per stream, so the devices' capacity bounds it.
+    reports: mpsc::UnboundedReceiver<Input>,
 }
 
 impl HandlerTable {
@@ -57,6 +61,7 @@ impl HandlerTable {
             may_block: false,
             pending: HashMap::new(),
             stop_requested: HashSet::new(),
+            links: HashMap::new(),
             reporter,
             reports,
         }
@@ -79,7 +84,8 @@ impl HandlerTable {
 
     /// Offloads the handler of `call`, or returns the call if the worker is to poll it.
     pub(super) fn start(&mut self, call: ReadyCall) -> Option<ReadyCall> {
-        if !self.has_own_runtime && self.offloaded_next == 0 {
+        // A streaming handler reports through `reports`, and its outcome must not overtake its output.
+        if !self.has_own_runtime && self.offloaded_next == 0 && call.link.is_none() {
             return Some(call);
         }
         self.offloaded_next = self.offloaded_next.saturating_sub(1);
@@ -119,12 +125,29 @@ impl HandlerTable {
         }
     }
 
-    /// Polls for the next handler that has ended in a task.
-    pub(super) fn poll_ended(&mut self, cx: &mut Context<'_>) -> Poll<(CallId, HandlerOutcome)> {
+    /// Polls for the next report of a handler: the output of a stream, or its end in a task.
+    pub(super) fn poll_report(&mut self, cx: &mut Context<'_>) -> Poll<Input> {
         // Never `None`: `reporter` keeps the channel open.
-        let Some((call, outcome)) = ready!(self.reports.poll_recv(cx)) else { return Poll::Pending };
-        self.pending.remove(&call);
-        Poll::Ready((call, outcome))
+        let Some(report) = ready!(self.reports.poll_recv(cx)) else { return Poll::Pending };
+        if let Input::Finished(call, _) = report {
+            self.pending.remove(&call);
+            if let Some(link) = self.links.remove(&call) {
+                link.close();
+            }
+        }
+        Poll::Ready(report)
+    }
+
+    /// Creates the link for a handler that may stream.
+    pub(super) fn new_link(&mut self, call: CallId) -> Arc<StreamLink> {
+        let link = StreamLink::new(call, self.reporter.clone());
+        self.links.insert(call, Arc::clone(&link));
+        link
+    }
+
+    /// Returns the link of a streaming handler, unless it has ended.
+    pub(super) fn link(&self, call: CallId) -> Option<&StreamLink> {
+        self.links.get(&call).map(Arc::as_ref)
     }
 
     /// Asks a handler to stop. Its outcome is still reported.
@@ -156,7 +179,7 @@ impl Drop for HandlerTable {
 
 #[cfg(test)]
 mod tests {
-    use std::{future::poll_fn, sync::Arc, task::Waker};
+    use std::{future::poll_fn, task::Waker};
 
     use super::*;
     use crate::{
@@ -176,14 +199,16 @@ mod tests {
             emitter: Emitter::of_nobody(),
             deadline: None,
             compress_up_to: 0,
+            link: None,
         };
         assert!(table.start(call).is_none());
     }
 
     async fn ended(table: &mut HandlerTable) -> (u64, HandlerOutcome) {
         table.flush(&Context::from_waker(Waker::noop()));
-        let next = tokio::time::timeout(Duration::from_secs(60), poll_fn(|cx| table.poll_ended(cx)));
-        let (CallId(id), outcome) = next.await.expect("timed out waiting for a handler to end");
+        let next = tokio::time::timeout(Duration::from_secs(60), poll_fn(|cx| table.poll_report(cx)));
+        let report = next.await.expect("timed out waiting for a handler to end");
+        let Input::Finished(CallId(id), outcome) = report else { panic!("unexpected report {report:?}") };
         (id, outcome)
     }
 

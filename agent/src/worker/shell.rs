@@ -29,6 +29,7 @@ use crate::{
     report::{report, returned},
     state::AgentState,
     stats::ConnectionStats,
+    streaming::StreamLink,
 };
 
 /// A command from the `SiteHandle`.
@@ -106,8 +107,8 @@ pub(crate) struct Worker {
     pub(super) ready: Option<ReadyCall>,
 
     effects: Vec<Effect>,
-    /// A call whose result went directly into a send buffer, and is yet to be reported as written.
-    sent: Option<CallId>,
+    /// The calls whose results went directly into a send buffer, and are yet to be reported as written.
+    sent: Vec<CallId>,
     /// True until the first turn.
     pub(super) is_new: bool,
     pub(super) has_stopped: bool,
@@ -148,7 +149,7 @@ impl Worker {
             handlers: HandlerTable::new(runtime),
             ready: None,
             effects: Vec::new(),
-            sent: None,
+            sent: Vec::new(),
             is_new: true,
             has_stopped: false,
         }
@@ -174,7 +175,7 @@ impl Worker {
     pub(super) fn input(&mut self, input: Input) {
         self.step(input);
         // A result that bypassed the queue counts as written immediately.
-        if let Some(call) = self.sent.take() {
+        while let Some(call) = self.sent.pop() {
             self.step(Input::Written(call));
         }
     }
@@ -212,7 +213,7 @@ impl Worker {
             Effect::Send(connection, frame) => self.send(connection, *frame, None),
             Effect::Reply(connection, slot, call, result) => {
                 match self.outbox(connection).map(|outbox| outbox.push_result(slot, call, result)) {
-                    Some(Ok(sent)) => self.sent = sent.or(self.sent),
+                    Some(Ok(sent)) => self.sent.extend(sent),
                     Some(Err(Full)) => self.unread.push(connection),
                     None => {}
                 }
@@ -222,6 +223,12 @@ impl Worker {
             Effect::Drop(connection) => self.connections.retain(|open| open.id != connection),
             Effect::Start(id, device, call, deadline) => self.start(id, device, call, deadline),
             Effect::Abort(call) => self.handlers.stop(call),
+            Effect::Resume(call) => self.handlers.link(call).into_iter().for_each(StreamLink::resume),
+            Effect::Input(call, part) => {
+                if let Some(link) = self.handlers.link(call) {
+                    link.push_input(part);
+                }
+            }
             Effect::State(device, state) => self.publish_state(device, state),
             Effect::ConnectionEvent(device, event) => self.count(device, event),
             Effect::Done => self.has_stopped = true,
@@ -278,8 +285,11 @@ impl Worker {
             // Unreachable: the core only admits actions in the device's profile.
             None => return,
         };
-        let may_compress = call.accept_gzip && self.options.compression;
+        let link = call.opening.as_ref().map(|_| self.handlers.new_link(id));
+        // A reply that follows streamed output is appended to it, so it must not be compressed.
+        let may_compress = call.accept_gzip && self.options.compression && link.is_none();
         self.ready = self.handlers.start(ReadyCall {
+            link,
             compress_up_to: if may_compress { self.core.max_payload() } else { 0 },
             id,
             handler,
@@ -342,6 +352,8 @@ fn wakes_a_task(effect: &Effect) -> bool {
         | Effect::End(_)
         | Effect::Drop(_)
         | Effect::Abort(_)
+        | Effect::Resume(_)
+        | Effect::Input(..)
         | Effect::State(..)
         | Effect::ConnectionEvent(..) => true,
         Effect::ChunkBytes(..)

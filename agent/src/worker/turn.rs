@@ -41,8 +41,8 @@ impl Worker {
             self.input(Input::Tick);
         }
         self.count_written(cx);
-        while let Poll::Ready((call, outcome)) = self.handlers.poll_ended(cx) {
-            self.input(Input::Finished(call, outcome));
+        while let Poll::Ready(report) = self.handlers.poll_report(cx) {
+            self.input(report);
         }
         self.emit_waiting(cx);
         while self.is_owned

@@ -202,7 +202,9 @@ fn request_streams(
     let mut seeds = match method.path.as_str() {
         "/rollcall.device.v1.DeviceService/Attach" => seeds::device_frames(),
         "/rollcall.peer.v1.LinkService/Link" => seeds::link_packets(),
-        "/rollcall.v1.InvokeService/Invoke" | "/rollcall.v1.InvokeService/Broadcast" => seeds::api_requests(),
+        "/rollcall.v1.InvokeService/Invoke"
+        | "/rollcall.v1.InvokeService/StreamReply"
+        | "/rollcall.v1.InvokeService/Broadcast" => seeds::api_requests(),
         _ => Vec::new(),
     };
     seeds.extend(contracts.filled(&method.takes)?);

@@ -48,6 +48,7 @@ pub(crate) const SERVICES: &[MessageDecoder] = messages!("v1" api:
     TransferLeadershipResponse SaveSnapshotResponse DrainNodeResponse RebalanceNodeResponse
     ExamineNodeResponse SetLogFilterResponse GetAccessRulesResponse SetAccessRulesResponse InvokeResponse
     InvokeStreamResponse BroadcastResponse GetDeviceResponse ListDevicesResponse ListGroupsResponse
+    StreamReplyResponse
     WatchDevicesResponse DisconnectDeviceResponse ExplainRouteResponse CreateDeviceResponse
     UpdateDeviceResponse DeleteDeviceResponse GetRegistryPolicyResponse UpdateRegistryPolicyResponse
     GetGroupPolicyResponse ListGroupPoliciesResponse SetGroupPolicyResponse InviteDeviceResponse

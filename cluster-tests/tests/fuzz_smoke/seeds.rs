@@ -142,6 +142,7 @@ pub(crate) fn device_frames() -> Vec<Vec<u8>> {
         credit: true,
         window_bytes: 70_000,
         heartbeat_interval: Some(prost_types::Duration { seconds: 60, nanos: 0 }),
+        streams: true,
     };
     let attach = device::Attach {
         device_id: "stranger".into(),

@@ -13,6 +13,7 @@ use super::{
     CliError, client, format,
     output::{self, Format, Output},
     payload_args::PayloadArgs,
+    pipes,
 };
 
 /// Examples shown in `--help`.
@@ -22,6 +23,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     r#"rollcall invoke demo echo --json '{"text": "hello"}' -l kind=demo --idempotent"#,
     "echo hello | rollcall invoke demo echo - --affinity-key user-7",
     "echo hello > payload.txt && rollcall invoke demo echo @payload.txt --request-id r-1",
+    "rollcall invoke demo echo hello --stream",
 ];
 
 /// Arguments of `rollcall invoke`.
@@ -48,6 +50,10 @@ pub struct Invoke {
     /// Mark the call as safe to run more than once, so that it is retried if its outcome is unknown
     #[arg(long)]
     idempotent: bool,
+    /// Print the reply as the device produces it, without a size limit; the timeout applies until the
+    /// first output
+    #[arg(long, conflicts_with = "idempotent")]
+    stream: bool,
     /// Route calls with the same key to the same device while it has capacity
     #[arg(long, value_name = "KEY", default_value = "", hide_default_value = true)]
     affinity_key: String,
@@ -60,6 +66,9 @@ pub struct Invoke {
 impl Invoke {
     pub(super) async fn run(self) -> Result<(), CliError> {
         let (nodes, form) = (self.nodes.clone(), self.output.output);
+        if self.stream {
+            return Box::pin(self.print_stream()).await;
+        }
         let response = match self.call().await {
             Ok(response) => response,
             Err(failed) => {
@@ -80,6 +89,27 @@ impl Invoke {
             }
         }
         Ok(())
+    }
+
+    async fn print_stream(self) -> Result<(), CliError> {
+        if self.output.output == Format::Json {
+            return Err(CliError::Usage(
+                "--stream prints the reply's bytes, and cannot print JSON".to_owned(),
+            ));
+        }
+        let nodes = self.nodes.clone();
+        let client = nodes.client()?;
+        let mut stream = match client.stream_reply(self.request().await?).await {
+            Ok(stream) => stream,
+            Err(error) => return Err(nodes.explain(error).await),
+        };
+        let interrupted = pipes::interrupted(&pipes::STOP)?;
+        let printed = tokio::select! {
+            printed = output::while_read(pipes::print(&mut stream)) => printed,
+            error = interrupted => Err(error),
+        };
+        stream.close().await;
+        printed
     }
 
     async fn call(self) -> Result<InvokeResponse, Failed> {

@@ -37,6 +37,7 @@ mod events;
 mod examples;
 mod exit;
 mod format;
+mod forward;
 mod groups;
 mod health;
 mod invoke;
@@ -48,6 +49,7 @@ mod output;
 mod pages;
 mod payload_args;
 mod permissions;
+mod pipes;
 mod policy_check;
 mod prestop;
 mod progress;
@@ -84,6 +86,7 @@ pub static EXAMPLES: LazyLock<Vec<&str>> = LazyLock::new(|| {
         dev::EXAMPLES,
         invoke::EXAMPLES,
         broadcast::EXAMPLES,
+        forward::EXAMPLES,
         bench::EXAMPLES,
         calls::EXAMPLES,
         commands::EXAMPLES,
@@ -160,6 +163,11 @@ pub enum Command {
     Invoke(invoke::Invoke),
     /// Call every device in a group and print the replies as they arrive.
     Broadcast(broadcast::Broadcast),
+    /// Connect a local port, or stdin and stdout, to a TCP port of a device.
+    ///
+    /// The device's agent needs an action such as ssh=tcp:127.0.0.1:22. Each connection uses one unit
+    /// of the device's capacity, and survives the loss of nodes if --addr lists several.
+    Forward(forward::Forward),
     /// Run a load test against a cluster.
     ///
     /// With --rate, calls are sent on a fixed schedule without waiting for earlier replies, and
@@ -353,6 +361,7 @@ impl Cli {
             Command::Serve(command) => Box::pin(command.run()).await,
             Command::Invoke(command) => command.run().await,
             Command::Broadcast(command) => return command.run().await,
+            Command::Forward(command) => Box::pin(command.run()).await,
             Command::Bench(command) => return Box::pin(command.run()).await,
             Command::Calls(command) => command.run().await,
             Command::Commands(command) => command.run().await,

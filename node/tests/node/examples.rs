@@ -33,6 +33,7 @@ const NOT_RUN: &[(&str, &str)] = &[
     ("rollcall cluster recover", "needs a cluster that has lost its quorum"),
     ("rollcall bench demo echo --rate 3000 --join", "waits for other machines"),
     ("rollcall bench --replay", "needs recorded calls"),
+    ("rollcall forward", "needs an agent with a `tcp:` handler"),
     ("rollcall enrol revoke phone-1", "needs an agent that has enrolled"),
 ];
 

@@ -25,6 +25,7 @@ mod result_queue;
 mod retry_budget;
 #[cfg(test)]
 mod script;
+pub mod stream;
 
 pub use backoff::{Backoff, advised};
 pub use close::{CallsAfterClose, Reconnect};

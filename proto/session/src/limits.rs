@@ -59,6 +59,22 @@ pub const JOINED_CALLS: usize = 64;
 /// retries.
 pub const IDEMPOTENT_FOR: Duration = Duration::from_secs(120);
 
+/// The largest part of a stream. Each part costs a call, so larger parts save CPU time.
+pub const STREAM_PART_BYTES: usize = 512 * 1024;
+/// The unacknowledged output of a stream at which its handler is paused. With a round-trip time of
+/// 100 ms, it allows 40 MB/s.
+pub const STREAM_WINDOW_BYTES: usize = 4 * 1024 * 1024;
+/// How many parts beyond the acknowledged ones a caller may read or write.
+pub const STREAM_PARTS_AHEAD: u64 = 16;
+/// The number of stream requests in flight per unit of a device's capacity: reads, writes, and some
+/// that are being repeated.
+pub const STREAM_REQUESTS: u32 = 2 * STREAM_PARTS_AHEAD as u32;
+/// How long a device holds a read before it replies that there is no output yet. A node's drain
+/// waits for calls in flight, so this is short.
+pub const STREAM_WAIT: Duration = Duration::from_secs(5);
+/// How long either end of a stream waits for the other before it gives the stream up.
+pub const STREAM_IDLE: Duration = Duration::from_secs(60);
+
 /// The default interval between a node's `Ping` frames.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// The number of heartbeat intervals without data after which either side closes the connection.

@@ -86,6 +86,7 @@ fn up_frames() -> Vec<up::Frame> {
         }),
         Frame::Credentials(Credentials { token: "secret".into() }),
         Frame::Started(Started { tag: 5 }),
+        Frame::Streams(Streams { open: 2 }),
     ]
 }
 
@@ -104,8 +105,9 @@ fn down_frames() -> Vec<down::Frame> {
             device_addrs: vec!["n1:7401".into(), "n2:7401".into()],
             resume_window: duration(),
             credit: true,
-            // This field was added after the frame was recorded, so it must keep its default.
+            // These fields were added after the frame was recorded, so they must keep their defaults.
             events: false,
+            streams: false,
         }),
         Frame::Attached(Attached {
             cluster_id: "k".into(),
@@ -175,6 +177,7 @@ fn up_name(frame: &up::Frame) -> &'static str {
         up::Frame::Event(_) => "agent Event",
         up::Frame::Credentials(_) => "agent Credentials",
         up::Frame::Started(_) => "agent Started",
+        up::Frame::Streams(_) => "agent Streams",
     }
 }
 

@@ -24,8 +24,8 @@ use tonic::{Request, Status};
 use super::{
     BroadcastStream, CallError, CallStream, ClientBuilder, RetryBudget, RetryDecision, compression, judge,
     limits::{
-        ANSWER_TIMEOUT, BACKOFF_MAX, BACKOFF_MIN, BROADCAST_TIMEOUT, CONNECT_MIN, STREAM_CREDITS_MAX,
-        TIMEOUT_MAX, UNSENT_RETRIES,
+        ANSWER_TIMEOUT, BACKOFF_MAX, BACKOFF_MIN, BROADCAST_TIMEOUT, CONNECT_MIN, CONNECT_TIMEOUT,
+        STREAM_CREDITS_MAX, TIMEOUT_MAX, UNSENT_RETRIES,
     },
     node_stream::NodeStream,
     nodes::{Node, Nodes},
@@ -106,6 +106,24 @@ impl Client {
             return Box::pin(compression::decompress(reply, self.message_bytes)).await;
         }
         Ok(reply)
+    }
+
+    /// Makes one attempt of a call through the next node, outside the retry budget.
+    pub(super) async fn invoke_once(
+        &self,
+        mut request: InvokeRequest,
+        timeout: Duration,
+    ) -> Result<InvokeResponse, CallError> {
+        let (index, node) = self.nodes.next(None);
+        let (mut calls, sending) = (node.calls.clone(), SendTracker::default());
+        request.timeout = timeout.try_into().ok();
+        let attempt = pin!(calls.invoke(within(request, timeout, sending.clone())));
+        let result = answer(Instant::now() + timeout, CONNECT_TIMEOUT.min(timeout), &sending, attempt).await;
+        match &result {
+            Err(error) if error.unreachable => self.nodes.unreachable(index),
+            _ => self.nodes.reached(index),
+        }
+        result.map(tonic::Response::into_inner)
     }
 
     /// Opens a stream with up to `credits` concurrent calls, clamped to between 1 and 10,000.

@@ -76,4 +76,15 @@ pub const PACKET_FRAMES: usize = 128;
 /// it.
 pub const PACKET_BYTES: usize = 32 * 1024;
 
+/// The timeout of a streamed reply's reads and a tunnel's writes. It is long because parts that were
+/// sized for a fast network may have to cross a slow one. Keepalives detect lost nodes sooner.
+pub const PART_TIMEOUT: Duration = Duration::from_secs(60);
+/// The maximum number of reads, and of writes, that a stream has in flight.
+pub const PARTS_IN_FLIGHT: usize = 8;
+/// The interval between the requests that keep a stream open, and their timeout. Three in a row can
+/// fail before the device gives the stream up.
+pub const KEEP_INTERVAL: Duration = Duration::from_secs(12);
+/// How long a client tries to close a stream. After that, the device closes it when it expires.
+pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
 const _: () = assert!(STREAM_CREDITS <= STREAM_CREDITS_MAX);

@@ -34,8 +34,11 @@ impl FeatureLevel {
     pub const QUOTAS: Self = Self(7);
     /// Reusable enrolment tokens, and P-256 device keys.
     pub const FLEET_ENROLMENT: Self = Self(8);
+    /// Streamed replies and tunnels. They change no stored format, but a stream's requests can pass
+    /// through any node.
+    pub const STREAMS: Self = Self(9);
     /// The newest level that this version supports.
-    pub const NEWEST: Self = Self::FLEET_ENROLMENT;
+    pub const NEWEST: Self = Self::STREAMS;
 }
 
 impl fmt::Display for FeatureLevel {

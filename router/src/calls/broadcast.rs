@@ -42,7 +42,7 @@ use crate::{
     limits,
     model::{
         broadcast::{Broadcast, BroadcastEvent, DeviceGate, Summary},
-        call::{Call, Reply},
+        call::{Call, CallKind, Reply},
         outcome::{Failure, Outcome, Reason, Stage},
     },
 };
@@ -335,6 +335,7 @@ fn template(broadcast: Broadcast) -> Call {
         request_id: broadcast.request_id,
         idempotent: broadcast.idempotent,
         accept_gzip: false,
+        kind: CallKind::Plain,
         connect_wait: Duration::ZERO,
         min_index: LogIndex(0),
         arrived: broadcast.arrived,

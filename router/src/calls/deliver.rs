@@ -20,9 +20,9 @@ use crate::{
         pending,
     },
     model::{
-        call::{Call, Reply, Timings},
+        call::{Call, CallKind, Reply, Timings},
         call_token::CallToken,
-        delivery::{Delivery, DeliveryResult, IdempotencyKey, OnLoss, ReplyTo},
+        delivery::{Delivery, DeliveryResult, IdempotencyKey, OnLoss, Queueing, ReplyTo},
         outcome::{Failure, Outcome, Reason, Stage},
     },
     sessions::{connection::slot::DeliveryOptions, failures::CancelReason, ticket::Ticket},
@@ -126,11 +126,16 @@ impl<R: Registrar> Engine<R> {
         let name = call
             .idempotent
             .then(|| IdempotencyKey::new(&call.request_id, &call.action, std::iter::once(&call.payload[..])));
+        let (on_loss, queueing) = match call.kind {
+            CallKind::StreamRequest => (OnLoss::End, Queueing::StreamRequest),
+            _ if call.idempotent && target.session.is_none() => (OnLoss::End, target.queueing),
+            CallKind::Plain | CallKind::OpensTunnel => (OnLoss::Wait, target.queueing),
+        };
         let terms = DeliveryOptions {
             token: self.token(),
-            on_loss: if call.idempotent && target.session.is_none() { OnLoss::End } else { OnLoss::Wait },
+            on_loss,
             deadline: call.deadline,
-            queueing: target.queueing,
+            queueing,
             name: name.as_ref(),
             now: active.route.began,
         };
@@ -157,14 +162,15 @@ impl<R: Registrar> Engine<R> {
         let link = peer.link().ok_or_else(unreachable)?;
         let token = self.token();
         let device = active.device().filter(|_| target.session.is_some()).unwrap_or_default();
+        let is_repeatable = call.idempotent || call.kind == CallKind::StreamRequest;
         let sent = pending::SentCall {
             incarnation: token.incarnation,
             target: pending::CallTarget {
                 device: DeviceKey { namespace: call.namespace.clone(), device: device.into() },
                 session: target.session,
             },
-            // An idempotent call is retried immediately instead of waiting for a late result.
-            on_loss: if call.idempotent { OnLoss::End } else { OnLoss::Wait },
+            // A repeatable call is retried immediately instead of waiting for a late result.
+            on_loss: if is_repeatable { OnLoss::End } else { OnLoss::Wait },
             hint: target.session.is_none().then(|| peer.hints.sent(&call.namespace, &call.group)),
         };
         let routed = RoutedCall {
@@ -239,7 +245,7 @@ fn delivery(call: &Call, token: CallToken) -> Box<Delivery> {
     Box::new(Delivery {
         token,
         group: call.group.clone(),
-        action: call.action.clone(),
+        action: call.device_action().clone(),
         request_id: call.request_id.clone(),
         payload: call.payload.clone().into(),
         headers: call.headers.clone(),

@@ -14,7 +14,7 @@ use crate::{
     history::device_log::FailedCall,
     load::pressure::{Work, jittered},
     model::{
-        call::{Call, Reply},
+        call::{Call, CallKind, Reply},
         outcome::{Failure, Outcome, Reason, Stage},
     },
 };
@@ -53,7 +53,9 @@ impl<R: Registrar> Engine<R> {
         result: Result<Reply, Failure>,
         now: Instant,
     ) -> Result<Reply, Failure> {
-        let took = self.leave(active, now);
+        let Some(took) = self.leave(active, now) else {
+            return result.map_err(|failure| self.with_jitter(failure));
+        };
         match result {
             Ok(reply) => {
                 self.context.metrics.answered(active.route.path, took);
@@ -91,7 +93,7 @@ impl<R: Registrar> Engine<R> {
 
     /// Completes the accounting of a call that its caller abandoned.
     pub(super) fn cancelled(&self, active: &ActiveCall) {
-        let took = self.leave(active, Instant::now());
+        let Some(took) = self.leave(active, Instant::now()) else { return };
         let failure = Failure::new(
             Reason::Cancelled,
             Outcome::Unknown,
@@ -100,12 +102,16 @@ impl<R: Registrar> Engine<R> {
         self.failed(active, &failure, took);
     }
 
-    /// Removes the call from the in-flight count and returns its duration.
-    fn leave(&self, active: &ActiveCall, now: Instant) -> Duration {
-        let took = now.saturating_duration_since(active.call.arrived);
+    /// Removes the call from the in-flight count. Returns its duration, or `None` if it is not to be
+    /// counted as a call.
+    fn leave(&self, active: &ActiveCall, now: Instant) -> Option<Duration> {
         self.context.calls.leave(active.route.generation);
+        if active.call.kind == CallKind::StreamRequest {
+            return None;
+        }
+        let took = now.saturating_duration_since(active.call.arrived);
         self.context.load_monitor.call_ended(took);
-        took
+        Some(took)
     }
 
     /// Adds jitter to the failure's retry delay so that callers do not retry in lockstep, and fills

@@ -34,7 +34,7 @@ use crate::{
     limits,
     model::{
         broadcast::Broadcast,
-        call::{Call, Reply},
+        call::{Call, CallKind, Reply},
         delivery::{DeliveryResult, ReplyTo},
         outcome::{Failure, Outcome, Reason},
     },
@@ -68,13 +68,15 @@ pub struct CallMetadata {
     pub must_decompress: bool,
     /// Whether the result comes from a different group than `group`.
     pub is_redirected: bool,
+    pub kind: CallKind,
 }
 
 impl From<Call> for CallMetadata {
     fn from(call: Call) -> Self {
         let (payload_bytes, must_decompress) = (length(&call.payload), call.idempotent && !call.accept_gzip);
-        let Call { request_id, namespace, group, action, arrived, .. } = call;
+        let Call { request_id, namespace, group, action, arrived, kind, .. } = call;
         Self {
+            kind,
             request_id,
             namespace,
             group,
@@ -100,6 +102,7 @@ impl CallMetadata {
             payload_bytes: length(&call.payload),
             must_decompress: call.idempotent && !call.accept_gzip,
             is_redirected: false,
+            kind: call.kind,
         }
     }
 
@@ -115,6 +118,7 @@ impl CallMetadata {
             payload_bytes: length(&broadcast.payload),
             must_decompress: false,
             is_redirected: false,
+            kind: CallKind::Plain,
         }
     }
 }

@@ -111,11 +111,20 @@ impl PeerCall<'_> {
         let name =
             call.idempotent.then(|| IdempotencyKey::new(call.request_id, call.action, payload.parts()));
         let elsewhere = call.idempotent && call.epoch == 0;
+        let queueing = match call.may_queue {
+            _ if call.action == rollcall_session::stream::ACTION => Queueing::StreamRequest,
+            true => Queueing::Allowed,
+            false => Queueing::Forbidden,
+        };
         let terms = DeliveryOptions {
             token: wire::token_of(Some(call.token)),
-            on_loss: if elsewhere { OnLoss::End } else { OnLoss::Wait },
+            on_loss: if elsewhere || queueing == Queueing::StreamRequest {
+                OnLoss::End
+            } else {
+                OnLoss::Wait
+            },
             deadline: self.frame.since + wire::from_proto(Some(call.remaining)),
-            queueing: if call.may_queue { Queueing::Allowed } else { Queueing::Forbidden },
+            queueing,
             name: name.as_ref(),
             now,
         };

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use compact_str::CompactString;
 use rollcall_registry::model::ids::{Epoch, LogIndex};
+use rollcall_session::stream;
 use tokio::time::Instant;
 
 use super::{
@@ -37,6 +38,7 @@ pub struct Call {
     pub idempotent: bool,
     /// Whether the device may compress its reply.
     pub accept_gzip: bool,
+    pub kind: CallKind,
     /// How long to wait for a matching device to connect, bounded by `deadline`. Zero disables
     /// waiting.
     pub connect_wait: Duration,
@@ -50,6 +52,18 @@ pub struct Call {
     /// If set, tracks the call's progress on the device. Works only if the device is connected to
     /// this node.
     pub handler_start: Option<Arc<HandlerStart>>,
+}
+
+/// How a call relates to a [stream](rollcall_session::stream).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CallKind {
+    /// An ordinary call, which may open a streamed reply.
+    Plain,
+    /// A call that asks for a tunnel. It is routed like an ordinary call.
+    OpensTunnel,
+    /// A request about a stream that was opened with the call's action. It does not use the device's
+    /// capacity. It is not counted as a call, because it waits for output and is routinely repeated.
+    StreamRequest,
 }
 
 impl Call {
@@ -69,6 +83,7 @@ impl Call {
             request_id: request_id.into(),
             idempotent: false,
             accept_gzip: false,
+            kind: CallKind::Plain,
             connect_wait: Duration::ZERO,
             min_index: LogIndex(0),
             arrived,
@@ -85,6 +100,12 @@ impl Call {
         if let Some(attempts) = &self.failed_attempts {
             attempts.add(began, failure);
         }
+    }
+
+    /// Returns the action under which the device receives the call.
+    pub(crate) fn device_action(&self) -> &CompactString {
+        static STREAM_ACTION: CompactString = CompactString::const_new(stream::ACTION);
+        if self.kind == CallKind::StreamRequest { &STREAM_ACTION } else { &self.action }
     }
 
     /// Returns the required labels as string slices.

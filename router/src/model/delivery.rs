@@ -41,6 +41,9 @@ pub(crate) enum Queueing {
     /// The call is queued even if the queue is full, so that other callers cannot starve it. Used
     /// only for device commands, of which at most one waits per device.
     Reserved,
+    /// The call is a stream request, which is sent immediately. Its stream already holds capacity,
+    /// so the request could otherwise wait for itself.
+    StreamRequest,
 }
 
 /// What happens to a call in flight when the connection or link to its device is lost.

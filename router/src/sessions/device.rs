@@ -12,7 +12,7 @@
 //! - Each call's waiter is returned exactly once.
 //! - The outcome `NotExecuted` is reported only if the device never received the call.
 //!
-//! `detached` covers connection loss and resumption.
+//! `detached` covers connection loss and resumption, and `streams` the capacity that streams use.
 
 pub(crate) mod calls;
 mod detached;
@@ -21,6 +21,7 @@ mod golden;
 #[cfg(test)]
 mod properties;
 mod queue;
+mod streams;
 
 use std::time::Duration;
 
@@ -58,6 +59,10 @@ pub(crate) struct Device<W, C> {
     /// The part of `occupied` taken by running calls that are not in `calls`, mostly those of
     /// previous sessions.
     former: u32,
+    /// The part of `occupied` taken by open streams, as reported by the device.
+    streams: u32,
+    /// The number of stream requests in `calls`.
+    stream_requests: u32,
 }
 
 /// Whether a session accepts new calls.
@@ -151,6 +156,8 @@ impl<W, C> Device<W, C> {
             calls: CallTable::new(),
             carried: SeededMap::default(),
             former: 0,
+            streams: 0,
+            stream_requests: 0,
         }
     }
 
@@ -230,6 +237,9 @@ impl<W, C> Device<W, C> {
         queueing: Queueing,
         now: Instant,
     ) -> Result<AcceptedCall, (W, Refusal)> {
+        if queueing == Queueing::StreamRequest {
+            return self.admit_stream_request(waiter, content, named, now);
+        }
         match self.admission(queueing, now) {
             Err(refusal) => Err((waiter, refusal)),
             Ok(Start::Immediately) => {
@@ -334,7 +344,9 @@ impl<W, C> Device<W, C> {
         let entry = self.remove(tag)?;
         let Phase::Written { queued, write, since } = entry.phase else { return None };
         let device = now.saturating_duration_since(since);
-        self.pace = Some(self.pace.map_or(device, |pace| (pace * 7 + device) / 8));
+        if !entry.is_stream_request {
+            self.pace = Some(self.pace.map_or(device, |pace| (pace * 7 + device) / 8));
+        }
         entry.waiter.map(|waiter| (waiter, DeviceTimings { queue: queued, write, device }))
     }
 
@@ -407,6 +419,8 @@ impl<W, C> Device<W, C> {
         self.mode = SessionMode::Retiring;
         self.occupied = 0;
         self.former = 0;
+        self.streams = 0;
+        self.stream_requests = 0;
         self.carried.clear();
         self.queue.take_all();
         for entry in self.calls.drain() {
@@ -421,7 +435,8 @@ impl<W, C> Device<W, C> {
 
     fn remove(&mut self, tag: Tag) -> Option<Entry<W, C>> {
         let entry = self.calls.remove(tag)?;
-        self.occupied -= u32::from(entry.phase.occupies());
+        self.occupied -= u32::from(entry.occupies());
+        self.stream_requests -= u32::from(entry.is_stream_request);
         Some(entry)
     }
 }

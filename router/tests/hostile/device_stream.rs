@@ -71,6 +71,7 @@ fn hello(script: &mut Script<'_>) -> Up {
         credit,
         window_bytes,
         heartbeat_interval: None,
+        streams: credit,
     })
 }
 

@@ -10,7 +10,7 @@ use rollcall_session::{
     Begun, Bounds, Digest, Ending, ExecutionId, IdempotencyTable, Known, Refusal, call_digest,
 };
 
-use super::{Calls, Route, refused, stopped};
+use super::{Calls, Permit, Route, Stage, refused, stopped};
 use crate::{
     core::{
         call_result::{CallResult, ResultBody},
@@ -55,11 +55,19 @@ impl Calls {
         out: &mut Vec<Effect>,
     ) {
         let Some(entry) = self.table.get_mut(&id) else { return };
+        let device = entry.device;
+        if entry.permit == Permit::StreamRequest {
+            entry.stage = Stage::Held;
+            return self.stream_request(id, device, *call, deadline, now, out);
+        }
         entry.execution = idempotent.and_then(|call| call.begin(&mut self.executions, id, now));
         if let Some(route) = entry.asked.route {
             report_start(&call, route, out);
         }
-        out.push(Effect::Start(id, entry.device, call, deadline));
+        if let Some(opening) = &call.opening {
+            self.expect_stream(id, device, &call, **opening, deadline);
+        }
+        out.push(Effect::Start(id, device, call, deadline));
     }
 
     /// Returns whether there is a record of an earlier call with the same key.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use rollcall_proto::device as wire;
 use rollcall_session::{ReceiveCredit, limits::CHUNK_BYTES};
 
-use super::{CallRef, Calls, ConnectionId, Effect, Entry, Stage, idempotent::Executions, stopped};
+use super::{CallRef, Calls, ConnectionId, Effect, Entry, Permit, Stage, idempotent::Executions, stopped};
 use crate::{
     core::{
         call_result::{CallResult, ResultEncoder},
@@ -25,6 +25,8 @@ impl Default for Calls {
             tags: Default::default(),
             busy: Default::default(),
             checked: Default::default(),
+            stream_requests: Default::default(),
+            streams: Default::default(),
             replay_buffer: ReplayBuffer::default(),
             ended_calls: EndedCalls::default(),
             large_replays: Vec::new(),
@@ -102,7 +104,11 @@ impl Calls {
     /// Returns the tokens of a device's calls that are running, being aborted, or have a result
     /// queued on another connection.
     fn running(&self, device: usize) -> Vec<Bytes> {
-        let mine = |entry: &&Entry| entry.device == device && !matches!(entry.stage, Stage::Receiving(_));
+        let mine = |entry: &&Entry| {
+            entry.device == device
+                && entry.permit != Permit::StreamRequest
+                && !matches!(entry.stage, Stage::Receiving(_))
+        };
         let asked = |entry: &'_ Entry| -> Vec<Bytes> {
             let all = std::iter::once(&entry.asked).chain(&entry.joined);
             all.map(|asked| Bytes::from(&asked.token)).filter(|token| !token.is_empty()).collect()

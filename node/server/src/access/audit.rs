@@ -1,15 +1,16 @@
-//! The audit log: administrative actions and denied requests, logged with the target `audit`.
+//! The audit log: administrative actions, tunnels and denied requests, logged with the target `audit`.
 //!
 //! Entries never contain secrets. Denials are rate-limited, and the `left_out` field of the next
 //! entry gives the number that were suppressed.
 
 use std::{
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::{Arc, OnceLock},
 };
 
 use http::Extensions;
 use metrics::counter;
+use rollcall_router::CallMetadata;
 use rollcall_transport::next_refusal;
 use tracing::field::display;
 
@@ -40,6 +41,14 @@ pub(crate) fn refused(refused: &Refused<'_>) {
     let Refused { who, from, what, why } = refused;
     let from = from.map(display);
     tracing::warn!(target: "audit", who, from, what, why, left_out, "refused");
+}
+
+/// Logs that `call` has opened a tunnel to `device`.
+pub(crate) fn tunnel_opened(who: &str, from: Option<IpAddr>, call: &CallMetadata, device: &str) {
+    let [namespace, group, action, request_id] =
+        [&call.namespace, &call.group, &call.action, &call.request_id].map(|name| name.as_str());
+    let from = from.map(display);
+    tracing::info!(target: "audit", who, from, namespace, group, action, device, request_id, "tunnel opened");
 }
 
 /// Logs an administrative action by the local Unix user with ID `user`.

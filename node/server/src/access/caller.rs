@@ -18,13 +18,18 @@ pub struct StreamCaller {
 impl StreamCaller {
     /// Takes the caller from the extensions of the request that opened the stream.
     pub fn of(extensions: &Extensions) -> Self {
-        let credential = extensions.get::<SessionCredential>().map(|credential| {
+        Self::new(Identity::of(extensions), extensions.get())
+    }
+
+    /// Creates the caller of an admitted request.
+    pub fn new(identity: Arc<Identity>, credential: Option<&SessionCredential>) -> Self {
+        let credential = credential.map(|credential| {
             let mut versions = credential.versions();
             // The rules may have changed since the request was admitted.
             versions.mark_changed();
             (credential.clone(), versions)
         });
-        Self { identity: Identity::of(extensions), credential }
+        Self { identity, credential }
     }
 
     /// Returns the identity under the current rules. Costs one atomic load unless they changed.

@@ -28,6 +28,7 @@ pub(crate) mod probes;
 mod read_ahead;
 pub(crate) mod routes;
 pub mod sekiro;
+mod streamed_reply;
 pub mod websocket;
 mod websocket_upgrade;
 

@@ -9,6 +9,9 @@
 //! 4. `limiter` applies the node's per-caller and per-group limits.
 //! 5. `policy` applies the group's rules, which may refuse, steer, copy or reply to the call.
 //!
+//! A request about an open stream skips step 4, and all rules except `deny` and `allow`. See
+//! `streams`.
+//!
 //! When the call ends, its result is recorded in metrics, the access log and its trace. Wire
 //! formats and status codes belong to the front ends in `api`, and device selection and delivery
 //! belong to the router.
@@ -27,6 +30,7 @@ pub mod policy;
 mod recorder;
 mod request;
 mod service;
+mod streams;
 pub mod validate;
 
 pub use arrival::Arrival;

@@ -2,7 +2,7 @@
 
 use compact_str::CompactString;
 use rollcall_proto::control::has_control;
-use rollcall_router::CallMetadata;
+use rollcall_router::{CallKind, CallMetadata};
 use tokio::time::Instant;
 
 use super::{CallRequest, InvalidField, validate};
@@ -49,6 +49,7 @@ impl CallNames {
             payload_bytes: 0,
             must_decompress: false,
             is_redirected: false,
+            kind: CallKind::Plain,
         }
     }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use rollcall_registry::Registry;
-use rollcall_router::{Failure, Pipeline};
+use rollcall_router::{CallKind, Failure, Pipeline};
 use rollcall_transport::ConnectionBudget;
 use tokio::time::Instant;
 
@@ -142,7 +142,9 @@ impl CallPipeline {
                 }
                 ruled.name_group(&mut ended.call);
             }
-            self.in_flight.end_one();
+            if ended.call.kind != CallKind::StreamRequest {
+                self.in_flight.end_one();
+            }
             let trace = take(&mut self.traces, ended.tag);
             let sender = (caller, self.address);
             let result =

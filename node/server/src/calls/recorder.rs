@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use compact_str::CompactString;
 use rollcall_registry::RegistryView;
-use rollcall_router::{CallMetadata, Failure, Outcome, Reason, Reply};
+use rollcall_router::{CallKind, CallMetadata, Failure, Outcome, Reason, Reply};
 
 use super::CallNames;
 use crate::telemetry::{CallStats, Caller, EndedCall};
@@ -49,6 +49,9 @@ impl CallRecorder {
 
     /// Records a call whose caller stopped waiting for it.
     pub(super) fn abandoned(&self, call: &CallMetadata, caller: Caller<'_>, device_id: &str) {
+        if call.kind == CallKind::StreamRequest {
+            return;
+        }
         let message = "the caller cancelled the call or disconnected";
         let failure = Failure::new(Reason::Cancelled, Outcome::Unknown, message).on_device(device_id);
         self.record(call, caller, device_id, Err(&failure));

@@ -9,7 +9,8 @@ use std::{
 use compact_str::CompactString;
 use futures::{FutureExt, future::BoxFuture};
 use rollcall_registry::{Registry, RegistryView};
-use rollcall_router::{CallMetadata, Failure, Reason, Reply, Router};
+use rollcall_router::{CallKind, CallMetadata, Failure, Reason, Reply, Router};
+use rollcall_session::stream::{self, Operation};
 use rollcall_transport::ConnectionBudget;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -23,6 +24,7 @@ use super::{
     memory,
     policy::{CopiedCall, GroupRules, InFlightCall, Next, Policies, RuledCall},
     recorder::{BroadcastRecorder, CallRecorder, PendingCall},
+    streams::{self, Control, StreamMetrics},
     validate,
 };
 use crate::{
@@ -93,6 +95,7 @@ struct Inner {
     policies: Policies,
     limiter: CallLimiter,
     recorder: CallRecorder,
+    stream_metrics: StreamMetrics,
     traces: Traces,
     drained: CancellationToken,
     cluster_id: OnceLock<Arc<str>>,
@@ -109,6 +112,7 @@ impl CallService {
             policies,
             limiter: CallLimiter::new(rates),
             recorder,
+            stream_metrics: StreamMetrics::new(),
             traces,
             drained,
             cluster_id: OnceLock::new(),
@@ -243,6 +247,11 @@ impl CallService {
             .decompressing(decompress_up_to))
     }
 
+    /// Returns a token that is cancelled once the node has drained.
+    pub(crate) fn drained(&self) -> &CancellationToken {
+        &self.inner.drained
+    }
+
     pub(super) fn policies(&self) -> &Policies {
         &self.inner.policies
     }
@@ -301,6 +310,17 @@ impl CallService {
             self.refuse(context, &names, failure)
         })?;
         let rules = self.rules_of(&request.namespace, &request.group);
+        let mut opens = None;
+        if let Some(text) = request.headers.get(stream::KEY) {
+            match streams::control(text, &request, &self.inner.view) {
+                Ok(Some(Control::Open(kind))) => opens = Some(kind),
+                Ok(Some(Control::Request(operation))) => {
+                    return Ok(self.admit_stream_request(request, operation, rules.as_deref(), context)?);
+                }
+                Ok(None) => {}
+                Err(invalid) => return Err(self.refuse(context, &CallNames::of(&request), invalid).into()),
+            }
+        }
         let limits = self.limits_of(rules.as_deref());
         validate::check_call(&request, &limits)
             .map_err(|invalid| self.refuse(context, &CallNames::of(&request), invalid))?;
@@ -317,7 +337,7 @@ impl CallService {
                 self.inner.limiter.refund_group(&call.namespace, &call.group);
                 let mut result = Err(failure);
                 match begun.ended(&mut result, Instant::now()) {
-                    Next::Call(other) => call = *other,
+                    Next::Call(other) => (call, opens) = (*other, None),
                     Next::End => {
                         if result.as_ref().is_err_and(|failure| failure.reason == Reason::RateLimited) {
                             self.inner.limiter.refund_caller(in_flight);
@@ -330,9 +350,35 @@ impl CallService {
             begun.take_copies().into_iter().for_each(|copied| self.copy(copied, context));
             ruled = Some(Box::new(begun));
         }
+        // Only now, so that the calls that rules make to other groups get whole replies.
+        if let Some(kind) = opens {
+            streams::open(&mut call, kind);
+        }
         let trace = self.inner.traces.begin(context.method, &mut call.headers, call.arrived).map(Box::new);
         call.failed_attempts = trace.as_deref().map(CallTrace::failed_attempts);
         Ok(AdmittedCall { call, trace, ruled })
+    }
+
+    /// Admits a request about an open stream. It is not added to the caller's calls in flight.
+    fn admit_stream_request(
+        &self,
+        request: CallRequest,
+        operation: Operation,
+        rules: Option<&GroupRules>,
+        context: CallContext<'_>,
+    ) -> Result<AdmittedCall, CallError> {
+        validate::check_call(&request, &self.inner.limits)
+            .map_err(|invalid| self.refuse(context, &CallNames::of(&request), invalid))?;
+        let mut call = validate::to_call(request, context.arrival, &self.inner.limits);
+        // A caller whose stream a rule has ended may still stop its handler.
+        let rules = rules.filter(|_| operation != Operation::Close);
+        let refusal = authorize(context, &call.namespace, &call.group, &call.action).err();
+        if let Some(failure) = refusal.or_else(|| rules?.refuses_call(&call, context)) {
+            let device_id = call.device_id.as_deref().unwrap_or_default();
+            return Err(self.refused_for(&CallMetadata::of(&call), device_id, context, failure.into()));
+        }
+        streams::to_request(&mut call);
+        Ok(AdmittedCall { call, trace: None, ruled: None })
     }
 
     /// Sends a call produced by a `copy` rule in the background and discards its result.
@@ -375,13 +421,7 @@ impl CallService {
         action: &str,
         in_flight: &mut CallsInFlight,
     ) -> Result<(), Failure> {
-        let named = Some(group).filter(|group| !group.is_empty());
-        if !context.identity.may_invoke(namespace, named, action) {
-            let what = format!("invoke {action} of {group}");
-            let (who, from) = (&context.identity.name, context.address);
-            audit::refused(&Refused { who, from, what: &what, why: "not permitted" });
-            return Err(not_permitted());
-        }
+        authorize(context, namespace, group, action)?;
         self.inner.limiter.begin(context.identity, namespace, group, in_flight)
     }
 
@@ -410,8 +450,15 @@ impl CallService {
             self.inner.traces.end(trace, call, &result);
         }
         let caller = Caller::new(&identity.name, address);
-        let ended = EndedCall { reply_bytes, ..EndedCall::new(call, caller, result.as_ref()) };
-        self.inner.recorder.stats.ended(&ended, || self.inner.recorder.has_group(call));
+        if call.kind == CallKind::StreamRequest {
+            self.inner.stream_metrics.count(call, &result);
+        } else {
+            let ended = EndedCall { reply_bytes, ..EndedCall::new(call, caller, result.as_ref()) };
+            self.inner.recorder.stats.ended(&ended, || self.inner.recorder.has_group(call));
+        }
+        if let (CallKind::OpensTunnel, Ok(reply)) = (call.kind, &result) {
+            streams::audit_tunnel(call, reply, caller);
+        }
         let reply = result.map_err(|failure| visible_to(identity, failure))?;
         Ok(CallReply {
             reply,
@@ -462,6 +509,18 @@ impl CallService {
             None => Arc::default(),
         }
     }
+}
+
+/// Checks that the access rules allow the caller to invoke `action`, and audits a denial.
+fn authorize(context: CallContext<'_>, namespace: &str, group: &str, action: &str) -> Result<(), Failure> {
+    let named = Some(group).filter(|group| !group.is_empty());
+    if context.identity.may_invoke(namespace, named, action) {
+        return Ok(());
+    }
+    let what = format!("invoke {action} of {group}");
+    let (who, from) = (&context.identity.name, context.address);
+    audit::refused(&Refused { who, from, what: &what, why: "not permitted" });
+    Err(not_permitted())
 }
 
 /// Returns the failure for a denied call, which does not reveal whether the group, action or device

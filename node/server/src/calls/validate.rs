@@ -7,9 +7,10 @@ use rollcall_proto::control::{escape, has_control};
 pub use rollcall_registry::model::ids::namespace_or_default as namespace;
 use rollcall_registry::{RegistryView, model::ids::LogIndex};
 use rollcall_router::{
-    Broadcast, Call,
+    Broadcast, Call, CallKind,
     limits::{BROADCAST_IN_FLIGHT, BROADCAST_LONGEST, BROADCAST_RATE},
 };
+use rollcall_session::stream;
 
 use super::{Arrival, BroadcastRequest, CallRequest, Headers, InvalidField, error::PAYLOAD};
 use crate::{
@@ -60,6 +61,7 @@ pub(super) fn to_call(request: CallRequest, arrival: Arrival, limits: &CallLimit
         request_id: request_id(request.request_id),
         idempotent: request.idempotent,
         accept_gzip: request.accept_gzip,
+        kind: CallKind::Plain,
         connect_wait: request.connect_wait.unwrap_or_default().min(limits.max_timeout),
         min_index: LogIndex(request.min_index),
         arrived: arrival.at,
@@ -86,6 +88,7 @@ pub fn broadcast(
     plain("request_id", &request.request_id, || false)?;
     at_most(PAYLOAD, request.payload.len(), limits.max_payload_bytes)?;
     headers(&request.headers)?;
+    no_stream(&request.headers)?;
     labels(&request.labels)?;
     positive("timeout", request.timeout)?;
     positive("device_timeout", request.device_timeout)?;
@@ -199,6 +202,19 @@ pub fn headers(headers: &Headers) -> Result<(), InvalidField> {
         return Err(InvalidField::new("metadata", problem));
     }
     at_most("metadata", bytes, METADATA_BYTES)
+}
+
+/// Validates the metadata of a broadcast or device command.
+///
+/// # Errors
+/// Fails if it has a stream's control value.
+pub fn no_stream(headers: &Headers) -> Result<(), InvalidField> {
+    match headers.get(stream::KEY) {
+        Some(_) => {
+            Err(InvalidField::new("metadata", format!("`{}` is only valid in a single call", stream::KEY)))
+        }
+        None => Ok(()),
+    }
 }
 
 /// Validates the size of a field.

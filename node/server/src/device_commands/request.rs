@@ -64,6 +64,7 @@ impl CommandRequest {
         validate::plain("key", &self.key, || false)?;
         validate::at_most("payload", self.payload.len(), COMMAND_PAYLOAD_BYTES)?;
         validate::headers(&self.headers)?;
+        validate::no_stream(&self.headers)?;
         validate::labels(&self.labels)?;
         validate::positive("timeout", self.timeout)?;
         if self.timeout.is_some_and(|timeout| timeout > MAX_TIMEOUT) {

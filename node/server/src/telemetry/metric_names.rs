@@ -42,6 +42,11 @@ declare_metrics! {
     Histogram GROUP_CALL_SECONDS = "rollcall_group_call_seconds", group;
     /// Payload bytes of routed calls (request) and of their replies as the devices sent them (reply)
     Counter GROUP_PAYLOAD_BYTES = "rollcall_group_payload_bytes_total", group, direction;
+    /// Reads, writes and other requests of streams and tunnels that entered the cluster through this
+    /// node. Callers repeat failed ones
+    Counter STREAM_REQUESTS = "rollcall_stream_requests_total", result in ["ok", "failed"];
+    /// Payload bytes of those requests and their replies
+    Counter STREAM_BYTES = "rollcall_stream_bytes_total", direction in ["from_device", "to_device"];
     /// Calls and other requests refused by a caller or group limit, by setting
     Counter RATE_LIMITED = "rollcall_calls_rate_limited_total",
         limit in ["caller_rate", "caller_in_flight", "group_rate"];

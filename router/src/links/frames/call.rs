@@ -71,7 +71,7 @@ fn write_call(call_id: u64, routed: &RoutedCall<'_>, payload: FirstPart<'_>, int
     });
     put_bytes(field::NAMESPACE, call.namespace.as_bytes(), into);
     put_bytes(field::GROUP, call.group.as_bytes(), into);
-    put_bytes(field::ACTION, call.action.as_bytes(), into);
+    put_bytes(field::ACTION, call.device_action().as_bytes(), into);
     put_bytes(field::DEVICE_ID, device.as_bytes(), into);
     put_number(field::EPOCH, epoch.0, into);
     put_number(field::ROUTE_INDEX, index.0, into);

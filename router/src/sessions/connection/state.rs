@@ -40,7 +40,7 @@ use crate::{
     context::RouterContext,
     limits,
     model::{
-        delivery::{Delivery, ReplyTo},
+        delivery::{Delivery, Queueing, ReplyTo},
         outcome::{Failure, Reason},
     },
     sessions::{
@@ -110,6 +110,8 @@ pub(crate) struct State {
     last_heard: Instant,
     /// Whether the agent has been sent a `GoAway` asking it to move.
     sent_away: bool,
+    /// Whether the agent handles stream requests.
+    has_streams: bool,
     /// The time since which queued frames have been waiting without the transport taking any of
     /// them.
     stuck_since: Option<Instant>,
@@ -147,6 +149,7 @@ impl State {
             last_ping: now.checked_sub(quiet).unwrap_or(now),
             last_heard: now,
             sent_away: false,
+            has_streams: false,
             stuck_since: None,
             waker: None,
         }
@@ -255,6 +258,11 @@ impl State {
     ) -> Result<Tag, (ReplyTo, Failure)> {
         if let Err(failure) = self.check_connection(live, terms.now) {
             return Err((reply, failure));
+        }
+        // Another agent would pass the request to its wildcard handler, beyond its capacity.
+        if terms.queueing == Queueing::StreamRequest && !self.has_streams {
+            let failure = Failure::not_executed(Reason::ActionUnknown, "the device does not support streams");
+            return Err((reply, failure.on_device(live.key.device.clone())));
         }
         let Some((outbox, open)) = self.open_slot(live.slot, live.epoch) else {
             return Err((reply, session_gone(live)));

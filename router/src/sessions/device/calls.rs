@@ -41,6 +41,11 @@ impl<W, C> Entry<W, C> {
     pub(crate) fn tag(&self) -> Tag {
         self.tag
     }
+
+    /// Returns `true` if the call counts against the device's capacity.
+    pub(crate) fn occupies(&self) -> bool {
+        !self.is_stream_request && self.phase.occupies()
+    }
 }
 
 impl<C> Phase<C> {
@@ -58,6 +63,7 @@ pub(crate) struct Entry<W, C> {
     tag: Tag,
     pub(crate) token: CallToken,
     pub(crate) on_loss: OnLoss,
+    pub(crate) is_stream_request: bool,
     /// `None` in [`Phase::Cancelling`], when the caller has already received a failure.
     pub(crate) waiter: Option<W>,
     pub(crate) deadline: Instant,
@@ -95,7 +101,15 @@ impl<W, C> CallTable<W, C> {
         self.sequence = self.sequence.wrapping_add(1);
         let vacant = self.entries.vacant_entry();
         let tag = Tag::new(vacant.key(), self.sequence);
-        vacant.insert(Entry { tag, token, on_loss, waiter: Some(waiter), deadline, phase });
+        vacant.insert(Entry {
+            tag,
+            token,
+            on_loss,
+            is_stream_request: false,
+            waiter: Some(waiter),
+            deadline,
+            phase,
+        });
         self.earliest = Some(self.earliest.map_or(deadline, |earliest| earliest.min(deadline)));
         tag
     }

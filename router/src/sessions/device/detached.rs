@@ -42,6 +42,8 @@ impl<W, C> Device<W, C> {
 
     /// Accepts calls again after [`Self::suspend`].
     pub(crate) fn resume(&mut self) {
+        // The device reports its streams again, unless all of them have ended in the meantime.
+        self.set_streams(0);
         if self.mode == SessionMode::Detached {
             self.mode = SessionMode::Serving;
         }

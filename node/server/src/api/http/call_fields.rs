@@ -41,6 +41,10 @@ pub(super) fn read_query(query: &str, call: &mut CallRequest) -> Result<(), Inva
                     InvalidField::new("idempotent", format!("`{value}` is neither true nor false"))
                 })?;
             }
+            "stream" if value == "true" || value == "false" => {}
+            "stream" => {
+                return Err(InvalidField::new("stream", format!("`{value}` is neither true nor false")));
+            }
             "connect_wait" => call.connect_wait = Some(duration("connect_wait", &value)?),
             "timeout" => call.timeout = Some(duration("timeout", &value)?),
             "min_index" => {
@@ -68,6 +72,15 @@ pub(super) fn parameter<'a>(query: &'a str, name: &str) -> Option<Cow<'a, str>> 
     decode(query.split('&').find_map(|parameter| parameter.strip_prefix(name)?.strip_prefix('='))?).ok()
 }
 
+/// Returns whether `query` asks for a streamed reply.
+pub(super) fn is_streamed(query: Option<&str>) -> bool {
+    let mut parameters =
+        query.unwrap_or_default().split('&').filter_map(|parameter| parameter.split_once('='));
+    parameters.any(|(name, value)| {
+        decode(name).is_ok_and(|it| it == "stream") && decode(value).is_ok_and(|it| it == "true")
+    })
+}
+
 /// Returns `NAME` for `labels.NAME`, and for `labels[NAME]`, which OpenAPI clients send.
 fn label_name(parameter: &str) -> Option<&str> {
     parameter.strip_prefix("labels.").or_else(|| parameter.strip_prefix("labels[")?.strip_suffix(']'))
@@ -82,7 +95,7 @@ fn unknown(name: &str) -> InvalidField {
         "metadata" => "must be sent in the `rollcall-metadata` header or in `rollcall-meta-NAME` headers",
         _ => {
             "is unknown; valid parameters are namespace, device_id, labels.NAME, affinity_key, \
-             request_id, idempotent, connect_wait, timeout and min_index"
+             request_id, idempotent, connect_wait, timeout, min_index and stream"
         }
     };
     InvalidField::new("query", format!("`{name}` {problem}"))

@@ -1,14 +1,15 @@
 //! Calls over plain HTTP. The request body is the payload, and the response body is the reply.
 //!
 //! Small HTTP/1.1 calls arrive through [`call_connection`](super::call_connection). All others
-//! arrive through hyper on the API port. Both paths bypass the axum router.
+//! arrive through hyper on the API port, as do calls for a streamed reply. Both paths bypass the
+//! axum router.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use compact_str::CompactString;
-use http::{HeaderMap, HeaderValue, Method as HttpMethod, Request, StatusCode, Uri, header};
+use http::{HeaderMap, HeaderValue, Method as HttpMethod, Request, StatusCode, Uri, Version, header};
 use metrics::{Counter, counter};
 use percent_encoding::percent_decode_str;
 use rollcall_router::{Failure, Outcome, Reason};
@@ -16,17 +17,21 @@ use rollcall_transport::{Connection, ConnectionBudget, Peer};
 
 use super::{
     call_connection::{CallConnection, CallResult, Calls},
-    call_fields::{parameter, read_headers, read_query},
+    call_fields::{is_streamed, parameter, read_headers, read_query},
     metadata::MetadataForm,
     reply_headers::{self, HttpReply},
+    streamed_body,
 };
 use crate::{
-    access::{AccessDenied, Admission, Decision, Identity},
+    access::{AccessDenied, Admission, Admitted, Decision, Identity, StreamCaller},
     api::{
         browsers,
         error::{Refusal, json::Failure as FailureResponse, status},
+        streamed_reply,
     },
-    calls::{Arrival, CallContext, CallNames, CallRequest, CallService, InvalidField, compression},
+    calls::{
+        Arrival, CallContext, CallNames, CallReply, CallRequest, CallService, InvalidField, compression,
+    },
     config::Settings,
     gzip,
     limits::CONTENT_TYPE_BYTES,
@@ -46,6 +51,9 @@ pub(crate) const PATH: &str = "/v1/groups/{group}/actions/{action}";
 
 /// The gRPC method whose access rules apply to HTTP calls.
 const INVOKE: &str = "/rollcall.v1.InvokeService/Invoke";
+
+/// The gRPC method whose access rules apply to HTTP calls with `stream=true`.
+const STREAM_REPLY: &str = "/rollcall.v1.InvokeService/StreamReply";
 
 static POST: Method =
     Method { system: "http", name: "POST /v1/groups/{group}/actions/{action}", status: status::name_of_end };
@@ -93,10 +101,16 @@ impl CallRoute {
     /// Serves a call that arrived through hyper.
     pub(crate) async fn serve(&self, request: Request<Body>) -> Response {
         let page = browsers::allowed_page(self.admission.origins(), request.headers());
-        let mut response = match self.end(self.read_and_call(request).await) {
+        let mut streamed = None;
+        let mut response = match self.end(self.read_and_call(request, &mut streamed).await) {
             Ok(reply) => {
-                let headers = reply_headers::map(&reply);
-                let mut response = Response::new(Body::from(reply.call.reply.payload));
+                let mut headers = reply_headers::map(&reply);
+                if streamed.is_some() {
+                    // Tells nginx to pass on each piece immediately.
+                    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
+                }
+                let mut response =
+                    Response::new(streamed.unwrap_or_else(|| Body::from(reply.call.reply.payload)));
                 *response.headers_mut() = headers;
                 response
             }
@@ -106,11 +120,19 @@ impl CallRoute {
         response
     }
 
-    async fn read_and_call(&self, request: Request<Body>) -> Result<HttpReply, Refused> {
+    /// Reads and makes a call. If it asks for a streamed reply, sets `streamed` to the response body.
+    async fn read_and_call(
+        &self,
+        request: Request<Body>,
+        streamed: &mut Option<Body>,
+    ) -> Result<HttpReply, Refused> {
         let arrival = Arrival::now(None);
-        let caller = caller(self.admission.decide_as(&request, INVOKE)).await?;
+        let is_streamed = is_streamed(request.uri().query());
+        let method = if is_streamed { STREAM_REPLY } else { INVOKE };
+        let Admitted { identity, credential, .. } =
+            admitted(self.admission.decide_as(&request, method)).await?;
         let (head, body) = request.into_parts();
-        let context = context(&caller, head.extensions.get(), arrival);
+        let context = context(&identity, head.extensions.get(), arrival);
         let mut call = self.call_request(&head.uri, &head.headers, context)?;
         let body = RequestBody::new(body, self.request_timeout, context.connection.clone());
         call.payload = body.whole(self.max_payload_bytes).await.map_err(|error| {
@@ -118,12 +140,26 @@ impl CallRoute {
             let refusal = self.calls.refuse(context, &names(&head.uri), Failure::from(error)).into();
             Refused { refusal, status }
         })?;
-        pin!(self.invoke(call, &head.headers, context)).await
+        if !is_streamed {
+            return pin!(self.invoke(call, &head.headers, context)).await;
+        }
+        if head.version < Version::HTTP_11 {
+            let problem = "needs HTTP/1.1 or later, because HTTP/1.0 cannot show that a response was cut; \
+                           in nginx, set `proxy_http_version 1.1`";
+            return Err(self
+                .calls
+                .refuse(context, &names(&head.uri), InvalidField::new("stream", problem))
+                .into());
+        }
+        let caller = StreamCaller::new(Arc::clone(&identity), credential.as_ref());
+        let (reply, pieces) = Box::pin(streamed_reply::open(&self.calls, call, context, caller)).await?;
+        *streamed = Some(streamed_body::of(pieces, credential));
+        http_reply(reply, &head.headers, false)
     }
 
     async fn call(&self, head: &Request<()>, payload: Bytes) -> Result<HttpReply, Refused> {
         let arrival = Arrival::now(None);
-        let caller = caller(self.admission.decide_as(head, INVOKE)).await?;
+        let caller = admitted(self.admission.decide_as(head, INVOKE)).await?.identity;
         let context = context(&caller, head.extensions().get(), arrival);
         let mut call = self.call_request(head.uri(), head.headers(), context)?;
         call.payload = payload;
@@ -150,16 +186,7 @@ impl CallRoute {
         let accept_gzip = call.accept_gzip;
         let mut reply = pin!(self.calls.invoke(call, context)).await?;
         let is_gzip = accept_gzip && compression::take_marker(&mut reply.reply);
-        let metadata = MetadataForm::of_request(headers);
-        if !metadata.fits(&reply.reply.headers)
-            || reply.reply.headers.content_type().len() > CONTENT_TYPE_BYTES
-        {
-            let message =
-                "the device replied with more metadata than HTTP headers can carry: use gRPC for this call";
-            let failure = Failure::new(Reason::ReplyLost, Outcome::Executed, message);
-            return Err((&failure.on_device(reply.reply.device_id)).into());
-        }
-        Ok(HttpReply { call: reply, metadata, is_gzip })
+        http_reply(reply, headers, is_gzip)
     }
 
     /// Records a completed call in the metrics, and converts a failure to its HTTP response.
@@ -205,17 +232,29 @@ pub(crate) async fn only_post(method: HttpMethod) -> Response {
     response.map(Body::from)
 }
 
+/// Checks that the metadata of `reply` fits into the form that the request's `headers` select.
+fn http_reply(reply: CallReply, headers: &HeaderMap, is_gzip: bool) -> Result<HttpReply, Refused> {
+    let metadata = MetadataForm::of_request(headers);
+    if !metadata.fits(&reply.reply.headers) || reply.reply.headers.content_type().len() > CONTENT_TYPE_BYTES {
+        let message =
+            "the device replied with more metadata than HTTP headers can carry: use gRPC for this call";
+        let failure = Failure::new(Reason::ReplyLost, Outcome::Executed, message);
+        return Err((&failure.on_device(reply.reply.device_id)).into());
+    }
+    Ok(HttpReply { call: reply, metadata, is_gzip })
+}
+
 fn context<'a>(identity: &'a Identity, peer: Option<&'a Peer>, arrival: Arrival) -> CallContext<'a> {
     let connection = peer.map_or(&ConnectionBudget::UNCOUNTED, |peer| &peer.budget);
     let address = peer.and_then(|peer| peer.address);
     CallContext { identity, connection, address, arrival, method: &POST }
 }
 
-/// Resolves an admission decision to the caller's identity.
-async fn caller(decision: Decision) -> Result<Arc<Identity>, AccessDenied> {
+/// Waits for an admission decision.
+async fn admitted(decision: Decision) -> Result<Admitted, AccessDenied> {
     match decision {
-        Decision::Admitted(admitted) => Ok(admitted.identity),
-        Decision::Pending(decided) => decided.await.map(|admitted| admitted.identity),
+        Decision::Admitted(admitted) => Ok(admitted),
+        Decision::Pending(decided) => decided.await,
         Decision::Denied(denied) => Err(denied),
         // Calls always require an identity.
         Decision::Anonymous(_) => Err(AccessDenied::Unauthenticated),

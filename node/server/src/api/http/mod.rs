@@ -7,6 +7,7 @@ pub(crate) mod call_route;
 mod denied_calls;
 mod metadata;
 mod reply_headers;
+mod streamed_body;
 
 pub(crate) use call_route::CallRoute;
 pub(crate) use denied_calls::DeniedCallRecorder;

@@ -9,9 +9,9 @@ use rollcall_registry::model::{
     ids::GroupKey,
     policy::{GroupPolicies, GroupPolicy},
 };
-use rollcall_router::{Broadcast, Failure};
+use rollcall_router::{Broadcast, Call, Failure};
 
-use super::{access, chain::Chain, matcher::CallView};
+use super::{access, chain::Chain, matcher::CallView, ruled_call::view_of};
 use crate::{calls::CallContext, config::CallLimits};
 
 /// The effective policy of a group: its own policy merged with that of its namespace.
@@ -83,6 +83,12 @@ impl GroupRules {
             headers: &broadcast.headers,
             key: &broadcast.request_id,
         };
+        self.chain.as_ref()?.access.refuses(&view).map(access::refused)
+    }
+
+    /// Returns the failure for a stream request that the group's `deny` or `allow` rules refuse.
+    pub(in crate::calls) fn refuses_call(&self, call: &Call, context: CallContext<'_>) -> Option<Failure> {
+        let view = view_of(call, &context.identity.name, context.address.map(|address| address.ip()));
         self.chain.as_ref()?.access.refuses(&view).map(access::refused)
     }
 }

@@ -152,7 +152,6 @@ impl OpenSlot {
         }
     }
 
-    /// Returns `true` if the chunks of the result `tag` are being reassembled rather than
     /// Returns the memory claim of the result `tag`, if its chunks are arriving and being kept.
     pub(crate) fn result_memory(&mut self, tag: Tag) -> Option<&mut ResultMemory> {
         let partial = self.results.get_mut(&tag).filter(|partial| partial.assembly.is_some());
@@ -211,6 +210,13 @@ impl OpenSlot {
     pub(crate) fn started(&mut self, started: &device::Started, inbox: FrameContext<'_>) -> FrameStatus {
         let Some(waiter) = self.device.waiter(Tag(started.tag)) else { return FrameStatus::Late };
         inbox.effects.starts.extend(waiter.start().cloned());
+        FrameStatus::Expected
+    }
+
+    /// Handles a `Streams` frame, which reports the capacity that the device's streams use.
+    pub(crate) fn streams(&mut self, streams: device::Streams, inbox: FrameContext<'_>) -> FrameStatus {
+        self.device.set_streams(streams.open);
+        self.promote(inbox.now, inbox.outbox, inbox.effects);
         FrameStatus::Expected
     }
 

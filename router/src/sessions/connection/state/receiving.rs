@@ -119,6 +119,9 @@ impl State {
             (Phase::Talking, In::Started(started)) => {
                 self.hear(slot, now, effects, |slot, inbox| slot.started(&started, inbox));
             }
+            (Phase::Talking, In::Streams(streams)) => {
+                self.hear(slot, now, effects, |slot, inbox| slot.streams(streams, inbox));
+            }
             (Phase::Talking, In::Pong(pong)) => {
                 self.pong_received(pong.number, now);
                 self.open_devices().for_each(|open| open.live.status.trust());
@@ -148,6 +151,7 @@ impl State {
             return self.close_with(CloseCode::Version, message, now, effects);
         }
         self.phase = Phase::Talking;
+        self.has_streams = hello.streams;
         if hello.credit {
             self.receiving = ReceiveCredit::new(limits::RECEIVE_CREDIT_BYTES);
             self.outbox.set_flow(Flow::OnCredit);
@@ -163,6 +167,7 @@ impl State {
         let heartbeat = self.heartbeat;
         let welcome = Welcome {
             credit: hello.credit,
+            streams: hello.streams,
             heartbeat_interval: heartbeat.try_into().ok(),
             resume_window: config.resume_window_at(heartbeat).try_into().ok(),
             ..welcome

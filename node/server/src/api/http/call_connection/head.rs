@@ -10,7 +10,10 @@ use httparse::Status;
 use rollcall_transport::Peer;
 
 use crate::{
-    api::{content_type::is_grpc, http::call_route},
+    api::{
+        content_type::is_grpc,
+        http::{call_fields::is_streamed, call_route},
+    },
     limits::SMALL_CALL_BYTES,
 };
 
@@ -82,7 +85,7 @@ impl Head {
         let mut parsed = httparse::Request::new(&mut headers);
         let Status::Complete(length) = parsed.parse(received).ok()? else { return Some(Status::Partial) };
         let uri: Uri = parsed.path?.parse().ok()?;
-        if parsed.version != Some(1) || call_route::target(uri.path()).is_none() {
+        if parsed.version != Some(1) || call_route::target(uri.path()).is_none() || is_streamed(uri.query()) {
             return None;
         }
         self.text.clear();

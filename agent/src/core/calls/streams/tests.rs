@@ -1,0 +1,249 @@
+//! Tests streams through the whole core. `proto/session/scripts/stream.txt` covers the reads.
+
+use rollcall_proto::device::{self as wire, attach_request, attach_response::Frame};
+
+use super::*;
+use crate::core::{ConnectionId, Core, Fault, Input, Session, StepContext};
+
+const ID: &str = "0123456789abcdef0123456789abcdef";
+/// The first call of each test.
+const HANDLER: CallId = CallId(1);
+
+/// A device of capacity 1 with the action `log` and the tunnel `ssh`.
+struct Device {
+    core: Core,
+    now: Duration,
+    connection: u64,
+    tag: u64,
+}
+
+impl Device {
+    fn attached(node_has_streams: bool) -> Self {
+        let profile =
+            wire::Profile { actions: vec!["log".into(), "ssh".into()], capacity: 1, ..Default::default() };
+        let session =
+            Session { tunnels: vec!["ssh".into()], ..Session::new("default".into(), "d".into(), profile) };
+        let core = Core::new(7, vec!["http://a:1".into()], vec![session]);
+        let mut device = Self { core, now: Duration::ZERO, connection: 0, tag: 0 };
+        device.connect(node_has_streams);
+        device
+    }
+
+    /// Returns a device whose first call has opened a stream.
+    fn streaming(action: &str, kind: &str) -> Self {
+        let mut device = Self::attached(true);
+        device.call(action, &format!("{kind} {ID}"), "");
+        device.output("");
+        device
+    }
+
+    fn connect(&mut self, streams: bool) -> Vec<String> {
+        self.connection += 1;
+        self.pass(1);
+        self.input(Input::Connected(ConnectionId(self.connection)));
+        let heartbeat_interval = Duration::from_secs(600).try_into().ok();
+        let mut effects =
+            self.frame(Frame::Welcome(wire::Welcome { streams, heartbeat_interval, ..Default::default() }));
+        effects.extend(self.frame(Frame::Attached(wire::Attached {
+            epoch: 1,
+            replay: true,
+            ..Default::default()
+        })));
+        effects
+    }
+
+    fn input(&mut self, input: Input) -> Vec<String> {
+        let (mut effects, mut lines) = (Vec::new(), Vec::new());
+        self.core.handle(input, StepContext { now: self.now, random: 0.5 }, &mut effects);
+        for effect in effects {
+            lines.push(match effect {
+                Effect::Reply(_, _, call, result) => {
+                    call.into_iter().for_each(|call| drop(self.input(Input::Written(call))));
+                    let wire::Result { tag, metadata, payload, error, .. } = *result.into_message();
+                    let text =
+                        error.map(|error| error.message).or_else(|| metadata.get(stream::KEY).cloned());
+                    let payload = String::from_utf8_lossy(&payload[..payload.len().min(9)]);
+                    format!("{tag}: {} [{payload}]", text.unwrap_or_default().replace(ID, "ID"))
+                }
+                Effect::Send(_, frame) => match frame.frame.unwrap() {
+                    attach_request::Frame::Streams(streams) => format!("streams {}", streams.open),
+                    attach_request::Frame::Refused(refused) => format!("{:?}", refused.reason()),
+                    attach_request::Frame::Attach(it) => {
+                        format!("attach with {} calls", it.running.len() + it.finished.len() + it.gone.len())
+                    }
+                    attach_request::Frame::Cancelled(_) => "cancelled".to_owned(),
+                    attach_request::Frame::Detach(_) => "detach".to_owned(),
+                    _ => continue,
+                },
+                Effect::Start(_, _, call, _) => {
+                    format!("start {:?}", call.opening.map(|opening| opening.kind))
+                }
+                Effect::Abort(_) => "abort".to_owned(),
+                Effect::Resume(_) => "resume".to_owned(),
+                Effect::Input(_, bytes) => format!("input [{}]", String::from_utf8_lossy(&bytes)),
+                _ => continue,
+            });
+        }
+        lines
+    }
+
+    fn frame(&mut self, frame: Frame) -> Vec<String> {
+        self.input(Input::Frame(ConnectionId(self.connection), 1, Box::new(frame)))
+    }
+
+    fn send(&mut self, action: &str, metadata: &[(&str, &str)], payload: &'static str) -> Vec<String> {
+        self.tag += 1;
+        self.frame(Frame::Call(Box::new(wire::Call {
+            tag: self.tag,
+            token: self.tag.to_string().into(),
+            epoch: 1,
+            action: action.to_owned(),
+            remaining: Duration::from_secs(30).try_into().ok(),
+            metadata: metadata
+                .iter()
+                .map(|(key, value)| ((*key).to_owned(), value.replace("ID", ID)))
+                .collect(),
+            payload: payload.into(),
+            ..Default::default()
+        })))
+    }
+
+    fn call(&mut self, action: &str, control: &str, payload: &'static str) -> Vec<String> {
+        self.send(action, &[(stream::KEY, control)], payload)
+    }
+
+    fn request(&mut self, action: &str, control: &str, payload: &'static str) -> Vec<String> {
+        self.send(stream::ACTION, &[(stream::KEY, control), (stream::ACTION_KEY, action)], payload)
+    }
+
+    fn output(&mut self, bytes: impl Into<Bytes>) -> Vec<String> {
+        self.input(Input::Output(HANDLER, Output::Data { bytes: bytes.into(), content_type: String::new() }))
+    }
+
+    fn finish(&mut self, outcome: HandlerOutcome) -> Vec<String> {
+        self.input(Input::Finished(HANDLER, outcome))
+    }
+
+    /// Advances time, with ticks only when the core asks for them.
+    fn pass(&mut self, seconds: u64) -> Vec<String> {
+        let (until, mut effects) = (self.now + Duration::from_secs(seconds), Vec::new());
+        while let Some(at) = self.core.wake_at().filter(|at| *at <= until) {
+            self.now = self.now.max(at);
+            effects.extend(self.input(Input::Tick));
+        }
+        self.now = until;
+        effects
+    }
+}
+
+const NOTHING: [&str; 0] = [];
+
+#[test]
+fn stream_holds_capacity_until_it_is_closed() {
+    let mut device = Device::attached(true);
+    assert_eq!(device.call("log", "open ID", ""), ["start Some(Reply)"]);
+    assert_eq!(device.output("a"), ["resume", "streams 1", "1: more ID [a]"]);
+    assert_eq!(device.send("log", &[], ""), ["Busy"]);
+    assert_eq!(device.request("log", "read ID 0 0 9", ""), NOTHING);
+    assert_eq!(device.finish(HandlerOutcome::Reply("b".into())), ["3: last [b]"]);
+    assert_eq!(device.send("log", &[], ""), ["Busy"]);
+    assert_eq!(device.request("log", "close ID", ""), ["5: done []", "streams 0"]);
+    assert_eq!(device.request("log", "read ID 0 0 9", ""), ["6: gone []"]);
+    assert_eq!(device.send("log", &[], ""), ["start None"]);
+}
+
+#[test]
+fn handler_is_paused_until_output_is_acknowledged() {
+    let mut device = Device::streaming("log", "open");
+    assert_eq!(device.output(vec![b'x'; STREAM_WINDOW_BYTES]), NOTHING);
+    assert_eq!(device.request("log", "read ID 0 0 2", ""), ["2: data [xx]"]);
+    assert_eq!(device.request("log", "read ID 1 1 2", ""), ["resume", "3: data [xx]"]);
+}
+
+#[test]
+fn request_must_name_the_opening_action() {
+    let mut device = Device::streaming("log", "open");
+    assert_eq!(device.request("ssh", "close ID", ""), ["2: gone []"]);
+    assert_eq!(device.request("log", "write ID 0", "x"), ["3: the stream takes no input []"]);
+    assert_eq!(device.request("log", "read", ""), ["4: the stream request is malformed []"]);
+}
+
+#[test]
+fn stream_expires_without_requests_and_is_counted_until_handler_stops() {
+    let mut device = Device::streaming("log", "open");
+    device.pass(50);
+    device.request("log", "read ID 0 0 9", "");
+    assert_eq!(device.pass(59), ["2: wait []"]);
+    assert_eq!(device.pass(2), ["abort"]);
+    assert_eq!(device.send("log", &[], ""), ["Busy"]);
+    assert_eq!(device.finish(HandlerOutcome::Stopped), ["streams 0"]);
+}
+
+#[test]
+fn silent_handler_is_aborted_at_its_deadline() {
+    let mut device = Device::attached(true);
+    device.call("log", "open ID", "");
+    assert_eq!(device.pass(31), ["abort"]);
+    assert_eq!(device.output("late"), NOTHING);
+    assert_eq!(device.finish(HandlerOutcome::Stopped), ["cancelled"]);
+    assert_eq!(device.core.calls.len(), 0);
+}
+
+#[test]
+fn cancel_that_crosses_the_opening_reply_closes_the_stream() {
+    let mut device = Device::streaming("log", "open");
+    assert_eq!(device.frame(Frame::Cancel(wire::Cancel { tag: 1, ..Default::default() })), ["abort"]);
+}
+
+#[test]
+fn stream_survives_reconnect_but_its_requests_do_not() {
+    for (node_has_streams, report) in [(true, &["streams 1"][..]), (false, &[])] {
+        let mut device = Device::streaming("log", "open");
+        device.output("a");
+        assert_eq!(device.request("log", "read ID 0 0 9", ""), ["2: data [a]"]);
+        device.request("log", "read ID 1 0 9", "");
+        device.input(Input::Lost(ConnectionId(1), Fault::transient("lost")));
+        // Only the opening call is listed and replayed.
+        assert_eq!(
+            device.connect(node_has_streams),
+            [&["attach with 1 calls"], report, &["0: more ID []"]].concat()
+        );
+        assert_eq!(device.request("log", "read ID 0 0 9", ""), ["4: data [a]"]);
+    }
+}
+
+#[test]
+fn no_stream_opens_through_older_nodes() {
+    assert_eq!(Device::attached(false).call("log", "open ID", ""), ["start None"]);
+    assert_eq!(Device::attached(true).call("log", "open", ""), ["start None"]);
+}
+
+#[test]
+fn tunnels_and_other_actions_are_not_mixed_up() {
+    let mut device = Device::attached(true);
+    assert_eq!(device.call("log", "tunnel ID", ""), ["ActionUnknown"]);
+    assert_eq!(device.call("ssh", "open ID", ""), ["ActionUnknown"]);
+    assert_eq!(device.send("ssh", &[], ""), ["ActionUnknown"]);
+    assert_eq!(device.call("ssh", "tunnel ID", "early"), ["TooLarge"]);
+}
+
+#[test]
+fn tunnel_input_is_passed_on_once_and_in_order() {
+    let mut device = Device::streaming("ssh", "tunnel");
+    assert_eq!(device.request("ssh", "write ID 1", "b"), NOTHING);
+    assert_eq!(device.request("ssh", "write ID 0", "a"), ["input [a]", "input [b]"]);
+    assert_eq!(device.input(Input::Output(HANDLER, Output::Consumed)), ["3: done []"]);
+    assert_eq!(device.request("ssh", "write ID 0", "a"), ["4: done []"]);
+    assert_eq!(device.pass(6), ["2: wait []"]);
+    assert_eq!(device.request("ssh", "write ID 1", ""), NOTHING);
+    assert_eq!(device.request("ssh", "write ID 17", "z"), ["6: the write is out of order or too large []"]);
+    assert_eq!(device.finish(HandlerOutcome::Failed("reset".into())), ["5: reset []"]);
+}
+
+#[test]
+fn stopping_agent_serves_streams_until_its_grace_period_ends() {
+    let mut device = Device::streaming("log", "open");
+    assert_eq!(device.input(Input::Stop(Duration::from_secs(3))), NOTHING);
+    assert_eq!(device.request("log", "read ID 0 0 9", ""), NOTHING);
+    assert_eq!(device.pass(4), ["abort", "2: gone []", "detach"]);
+}

@@ -1,0 +1,121 @@
+//! The `tcp:HOST:PORT` handler, which connects each tunnel to one fixed address.
+
+use std::{io, sync::Arc};
+
+use bytes::Bytes;
+use tokio::{
+    io::AsyncWriteExt,
+    net::{TcpStream, tcp::WriteHalf},
+};
+
+use super::InvalidHandler;
+use crate::{
+    call::{Call, HandlerError, Reply},
+    core::Output,
+    handler::{DynHandler, HandlerFuture},
+    streaming::StreamLink,
+};
+
+/// Opens a TCP connection for each tunnel. Nothing in a call influences the address.
+#[derive(Debug)]
+pub(super) struct Tcp {
+    /// `HOST:PORT`. A name is resolved for each connection, and each of its addresses is tried.
+    address: String,
+}
+
+impl Tcp {
+    /// # Errors
+    /// Fails if `address` is not of the form `HOST:PORT`.
+    pub(super) fn parse(address: &str) -> Result<Self, InvalidHandler> {
+        let is_name = |host: &str| {
+            !host.is_empty()
+                && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
+        };
+        let is_valid = address.rsplit_once(':').is_some_and(|(host, port)| {
+            port.parse().is_ok_and(|port: u16| port > 0)
+                && (is_name(host) || address.parse::<std::net::SocketAddr>().is_ok())
+        });
+        if !is_valid {
+            return Err(InvalidHandler::Address(format!("tcp:{address}")));
+        }
+        Ok(Self { address: address.to_owned() })
+    }
+
+    async fn serve(&self, link: &StreamLink) -> Result<(), (&'static str, io::Error)> {
+        let mut socket =
+            TcpStream::connect(&self.address).await.map_err(|error| ("cannot connect", error))?;
+        // Until both directions are complete, closing the socket resets the connection. The server
+        // then cannot mistake a cut tunnel for the end of its input, even if the agent is killed.
+        let options = socket.set_nodelay(true).and_then(|()| socket.set_zero_linger());
+        options.map_err(|error| ("cannot configure the connection", error))?;
+        link.send(Bytes::new(), "").await.map_err(|error| ("cannot open the tunnel", error))?;
+        let (mut source, sink) = socket.split();
+        let output = async {
+            link.send_all(&mut source).await?;
+            link.report(Output::End);
+            Ok(())
+        };
+        // Keep reading after a failed write, because the server may have explained why it closed.
+        let input = async { Ok(write_input(link, sink).await) };
+        let ((), written) = tokio::try_join!(output, input).map_err(|error| ("cannot read", error))?;
+        written.map_err(|error| ("cannot write", error))?;
+        socket2::SockRef::from(&socket).set_linger(None).map_err(|error| ("cannot close", error))
+    }
+}
+
+async fn write_input(link: &StreamLink, mut sink: WriteHalf<'_>) -> io::Result<()> {
+    loop {
+        let part = link.next_input().await;
+        if part.is_empty() {
+            sink.shutdown().await?;
+            link.report(Output::Consumed);
+            return Ok(());
+        }
+        sink.write_all(&part).await?;
+        link.report(Output::Consumed);
+    }
+}
+
+impl DynHandler for Tcp {
+    fn start(self: Arc<Self>, call: Call, _compress_up_to: u64) -> HandlerFuture {
+        Box::pin(async move {
+            let link = call.link.ok_or_else(|| HandlerError::new("the call is not a tunnel"))?;
+            let served = self.serve(&link).await;
+            served.map_err(|(what, error)| {
+                HandlerError::new(format!("tcp:{}: {what}: {error}", self.address))
+            })?;
+            Ok(Reply::default())
+        })
+    }
+
+    fn is_tunnel(&self) -> bool {
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn address_needs_host_and_port() {
+        for good in ["127.0.0.1:22", "[::1]:22", "localhost:8080", "my-printer.local:631"] {
+            assert!(Tcp::parse(good).is_ok(), "{good}");
+        }
+        for bad in [
+            "",
+            "22",
+            ":22",
+            "host",
+            "host:",
+            "host:0",
+            "host:65536",
+            "//host:22",
+            "::1:22",
+            "a b:22",
+            "host:ssh",
+        ] {
+            assert!(Tcp::parse(bad).is_err(), "{bad}");
+        }
+    }
+}

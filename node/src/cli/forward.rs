@@ -1,0 +1,251 @@
+//! `rollcall forward`: connects a local port, or stdin and stdout, to a TCP port of a device.
+
+use std::{
+    fs::File,
+    io::{self, IsTerminal},
+    net::{Ipv4Addr, SocketAddr},
+    pin::pin,
+    time::Duration,
+};
+
+use bytes::BytesMut;
+use clap::Args;
+use rollcall_proto::{
+    api::InvokeRequest,
+    client::{Client, ReplyStream, TunnelWriter},
+};
+use socket2::SockRef;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpListener, TcpStream},
+    signal::unix::SignalKind,
+    task::JoinSet,
+    time::sleep,
+};
+use tokio_util::sync::CancellationToken;
+
+use super::{CliError, client, format, output, pipes};
+
+/// Examples shown in `--help`.
+pub(super) const EXAMPLES: &[&str] = &[
+    "rollcall forward boxes ssh --device box-1 --listen 2222",
+    "rollcall forward boxes ssh --device box-1 --stdio",
+];
+
+/// The maximum number of local connections. Further ones wait in the listener's backlog.
+const CONNECTIONS: usize = 512;
+/// The size of the buffer for reads from a local connection.
+const READ_BYTES: usize = 512 * 1024;
+/// The delay after a failed `accept`, which typically means that file descriptors have run out.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(200);
+
+/// Arguments of `rollcall forward`.
+#[derive(Debug, Args)]
+pub struct Forward {
+    /// Group of the device
+    group: String,
+    /// Action whose handler is tcp:HOST:PORT
+    action: String,
+    /// Device to connect to [default: any device in the group, for each connection]
+    #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
+    device: String,
+    /// Local port, or IP address and port, to listen on; a port alone means 127.0.0.1, and port 0
+    /// picks a free one
+    #[arg(long, value_name = "[IP:]PORT", default_value = "0", value_parser = listen_address)]
+    listen: SocketAddr,
+    /// Use stdin and stdout instead of listening, as for ProxyCommand in OpenSSH
+    #[arg(long, conflicts_with = "listen")]
+    stdio: bool,
+    /// Namespace to use [env: ROLLCALL_NAMESPACE]
+    #[arg(short, long, default_value = "default")]
+    namespace: String,
+    /// Only use devices with this label (repeatable)
+    #[arg(short = 'l', long = "label", value_name = "KEY=VALUE", value_parser = format::key_value)]
+    labels: Vec<(String, String)>,
+    /// Timeout for opening each tunnel, including any wait for capacity on the device
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = format::duration)]
+    timeout: Duration,
+    /// How long to wait for the device to connect; counts towards the timeout [default: do not wait]
+    #[arg(long, value_name = "DURATION", value_parser = format::duration)]
+    connect_wait: Option<Duration>,
+    #[command(flatten)]
+    nodes: client::Nodes,
+}
+
+fn listen_address(text: &str) -> Result<SocketAddr, String> {
+    let loopback = text
+        .strip_prefix("localhost:")
+        .unwrap_or(text)
+        .parse()
+        .map(|port| (Ipv4Addr::LOCALHOST, port).into());
+    loopback
+        .or_else(|_| text.parse())
+        .map_err(|_| "expected a port such as 2222, or an address such as 127.0.0.1:2222".into())
+}
+
+impl Forward {
+    pub(super) async fn run(self) -> Result<(), CliError> {
+        let client = self.nodes.client()?;
+        let request = InvokeRequest {
+            namespace: self.namespace,
+            group: self.group,
+            action: self.action,
+            device_id: self.device,
+            labels: self.labels.into_iter().collect(),
+            timeout: format::to_proto(Some(self.timeout)),
+            connect_wait: format::to_proto(self.connect_wait),
+            ..InvokeRequest::default()
+        };
+        if self.stdio {
+            return match client.tunnel(request).await {
+                Ok((reader, writer)) => forward_stdio(reader, writer).await,
+                Err(error) => Err(self.nodes.explain(error).await),
+            };
+        }
+        // Report a wrong address now, rather than at the first connection.
+        self.nodes.connect().await?;
+        listen(self.listen, client, request).await
+    }
+}
+
+async fn forward_stdio(mut reader: ReplyStream, mut writer: TunnelWriter) -> Result<(), CliError> {
+    // OpenSSH sends SIGHUP to its proxy command when it is done.
+    let (interrupted, hung_up) =
+        (pipes::interrupted(&pipes::STOP)?, pipes::interrupted(&[SignalKind::hangup()])?);
+    let input = async {
+        let mut stdin = pipes::stdin();
+        while let Some(piece) = stdin.recv().await {
+            writer.write(piece?).await?;
+        }
+        Ok(writer.finish().await?)
+    };
+    let output = async {
+        pipes::print(&mut reader).await?;
+        // Pass the end on, while the other direction may continue.
+        Ok(rustix::stdio::dup2_stdout(File::create("/dev/null")?).map_err(io::Error::from)?)
+    };
+    let result = tokio::select! {
+        result = both_directions(input, output, io::stdin().is_terminal()) => result,
+        error = interrupted => Err(error),
+        _ = hung_up => Ok(()),
+    };
+    reader.close().await;
+    result
+}
+
+/// Runs a tunnel's two directions until both have ended, or only the output if `is_interactive`.
+/// After a failure of the input, the remaining output is still delivered.
+async fn both_directions(
+    input: impl Future<Output = Result<(), CliError>>,
+    output: impl Future<Output = Result<(), CliError>>,
+    is_interactive: bool,
+) -> Result<(), CliError> {
+    let (mut input, mut output) = (pin!(input), pin!(output));
+    tokio::select! {
+        result = &mut output => if is_interactive || result.is_err() { result } else { input.await },
+        result = &mut input => match result {
+            // The local side has failed, so the device's side would not end.
+            Err(error @ CliError::Io(_)) => Err(error),
+            result => output.await.and(result),
+        },
+    }
+}
+
+/// Opens a tunnel for each local connection, until a signal arrives.
+async fn listen(address: SocketAddr, client: Client, request: InvokeRequest) -> Result<(), CliError> {
+    let mut interrupted = pin!(pipes::interrupted(&pipes::STOP)?);
+    let listener = TcpListener::bind(address)
+        .await
+        .map_err(|error| CliError::Io(format!("cannot listen on {address}: {error}")))?;
+    if !address.ip().to_canonical().is_loopback() {
+        output::tell(
+            "warning: everybody who can reach this address can use the tunnel, with your credentials",
+        );
+    }
+    output::say(&format!("Listening on {}", listener.local_addr()?))?;
+    let (mut connections, stop) = (JoinSet::new(), CancellationToken::new());
+    loop {
+        tokio::select! {
+            _ = &mut interrupted => break,
+            Some(_) = connections.join_next() => {}
+            accepted = listener.accept(), if connections.len() < CONNECTIONS => match accepted {
+                Ok((socket, peer)) => {
+                    let (client, request, stop) = (client.clone(), request.clone(), stop.clone());
+                    connections.spawn(async move {
+                        if let Err(error) = forward_socket(socket, &client, request, &stop).await {
+                            output::tell(&format!("connection from {peer}: {error}"));
+                        }
+                    });
+                }
+                Err(error) => {
+                    output::tell(&format!("cannot accept a connection: {error}"));
+                    sleep(ACCEPT_BACKOFF).await;
+                }
+            },
+        }
+    }
+    drop(listener);
+    stop.cancel();
+    connections.join_all().await;
+    Ok(())
+}
+
+async fn forward_socket(
+    mut socket: TcpStream,
+    client: &Client,
+    request: InvokeRequest,
+    stop: &CancellationToken,
+) -> Result<(), CliError> {
+    socket.set_nodelay(true)?;
+    // Until both directions are complete, closing the socket resets the connection. The client then
+    // cannot mistake a cut tunnel for the end of the data, even if this process is killed.
+    socket.set_zero_linger()?;
+    let Some(opened) = stop.run_until_cancelled(client.tunnel(request)).await else { return Ok(()) };
+    let (mut reader, mut writer) = opened?;
+    let (mut source, mut sink) = socket.split();
+    let input = async {
+        let mut buffer = BytesMut::new();
+        loop {
+            if buffer.capacity() < READ_BYTES / 8 {
+                buffer.reserve(READ_BYTES);
+            }
+            if source.read_buf(&mut buffer).await? == 0 {
+                return Ok(writer.finish().await?);
+            }
+            writer.write(buffer.split().freeze()).await?;
+        }
+    };
+    let output = async {
+        while let Some(piece) = reader.next_piece().await? {
+            sink.write_all(&piece).await?;
+        }
+        Ok(sink.shutdown().await?)
+    };
+    let result = stop.run_until_cancelled(both_directions(input, output, false)).await;
+    if let Some(Ok(())) = result {
+        SockRef::from(&socket).set_linger(None)?;
+    }
+    drop(socket);
+    reader.close().await;
+    result.unwrap_or(Ok(()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn port_alone_listens_on_loopback() {
+        for (text, expected) in [
+            ("2222", "127.0.0.1:2222"),
+            ("localhost:2222", "127.0.0.1:2222"),
+            ("[::1]:80", "[::1]:80"),
+            ("0.0.0.0:80", "0.0.0.0:80"),
+        ] {
+            assert_eq!(listen_address(text).unwrap().to_string(), expected);
+        }
+        for bad in [":2222", "70000", "box-1:22", "2222:localhost:22"] {
+            assert!(listen_address(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Decides how many bytes a stream has in flight, and in how many parts.
+//!
+//! The window starts small and doubles in each round trip, as in TCP's slow start, while parts are
+//! full and arrive quickly. It shrinks while they are slow, so that requests on a slow network do
+//! not time out behind each other.
+
+use std::time::Duration;
+
+use rollcall_session::limits::STREAM_WINDOW_BYTES;
+
+use crate::client::limits::PARTS_IN_FLIGHT;
+
+/// The initial window, which takes 16 s at 64 kbit/s.
+const START_BYTES: usize = 128 * 1024;
+const MIN_BYTES: usize = 16 * 1024;
+/// The window is divided into more parts only while they would be at least this large.
+const SMALL_PART_BYTES: usize = 32 * 1024;
+/// The window grows if a part takes less time than this.
+const FAST: Duration = Duration::from_secs(1);
+/// The window shrinks if a part takes more time than this.
+const SLOW: Duration = Duration::from_secs(4);
+
+#[derive(Debug)]
+pub(super) struct Pace {
+    window: usize,
+}
+
+impl Default for Pace {
+    fn default() -> Self {
+        Self { window: START_BYTES }
+    }
+}
+
+impl Pace {
+    pub(super) fn window(&self) -> usize {
+        self.window
+    }
+
+    /// Returns the number of reads to keep in flight. With two or more, one is waiting at the device
+    /// while the reply to another is in transit.
+    pub(super) fn parts(&self) -> usize {
+        (self.window / SMALL_PART_BYTES).clamp(2, PARTS_IN_FLIGHT)
+    }
+
+    pub(super) fn part_bytes(&self) -> usize {
+        self.window / self.parts()
+    }
+
+    /// Records that a part of `bytes`, for which `allowed` were available, took `elapsed`.
+    pub(super) fn completed(&mut self, bytes: usize, allowed: usize, elapsed: Duration) {
+        // A small part shows the speed of its source, not that of the network.
+        if bytes < allowed / 2 {
+            return;
+        }
+        if elapsed < FAST {
+            self.window = (self.window + bytes).min(STREAM_WINDOW_BYTES);
+        } else if elapsed > SLOW {
+            self.window = (self.window - self.window / 4).max(MIN_BYTES);
+        }
+    }
+
+    /// Records that the stream is idle. The network may have changed by the time it continues.
+    pub(super) fn idle(&mut self) {
+        self.window = self.window.min(START_BYTES);
+    }
+}

@@ -1,0 +1,160 @@
+//! Tests the reader against a simulated device and network, in virtual time.
+
+use parking_lot::Mutex;
+use rollcall_session::{
+    limits::{STREAM_IDLE, STREAM_WINDOW_BYTES},
+    stream::{Operation, ReadReply, StreamBuffer},
+};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::*;
+
+/// A device whose handler has already produced all its output.
+struct Device {
+    buffer: Mutex<StreamBuffer<()>>,
+    bytes_per_second: f64,
+    link_free_at: Mutex<Instant>,
+    /// Whether the reply to the request with this number is lost.
+    is_lost: fn(usize) -> bool,
+    requests: Mutex<Vec<(Instant, Operation)>>,
+}
+
+fn output(bytes: usize) -> Bytes {
+    (0..251_u8).collect::<Vec<_>>().repeat(bytes / 251).into()
+}
+
+fn device(
+    output: Bytes,
+    end: Result<(), String>,
+    bytes_per_second: f64,
+    is_lost: fn(usize) -> bool,
+) -> Arc<Device> {
+    let mut buffer = StreamBuffer::new(STREAM_WINDOW_BYTES);
+    buffer.push(output);
+    buffer.end(end);
+    let link_free_at = Mutex::new(Instant::now());
+    Arc::new(Device {
+        buffer: Mutex::new(buffer),
+        bytes_per_second,
+        link_free_at,
+        is_lost,
+        requests: Mutex::default(),
+    })
+}
+
+#[tonic::async_trait]
+impl StreamChannel for Device {
+    async fn send(&self, request: Request, _: Bytes, limit: Duration) -> Result<StreamResponse, CallError> {
+        let number = {
+            let mut requests = self.requests.lock();
+            requests.push((Instant::now(), request.operation));
+            requests.len()
+        };
+        // Requests overtake each other.
+        sleep(Duration::from_millis(50 + number as u64 * 7 % 11)).await;
+        let (status, payload) = match request.operation {
+            Operation::Read(read) => {
+                let mut buffer = self.buffer.lock();
+                let reply =
+                    buffer.read((), read, None, Duration::ZERO).or_else(|| buffer.next_reply(Duration::ZERO));
+                match reply.unwrap().1 {
+                    ReadReply::Data(bytes) => (Status::Data, bytes),
+                    ReadReply::Last(bytes) => (Status::Last, bytes),
+                    ReadReply::Failed(message) => return Err(requests::cut(Reason::DeviceError, message)),
+                    other => panic!("unexpected reply {other:?}"),
+                }
+            }
+            _ => (Status::Done, Bytes::new()),
+        };
+        let arrival = {
+            let mut free_at = self.link_free_at.lock();
+            *free_at = Instant::now().max(*free_at)
+                + Duration::from_secs_f64(payload.len() as f64 / self.bytes_per_second);
+            *free_at + Duration::from_millis(50)
+        };
+        timeout(limit, sleep_until(arrival)).await.map_err(|_| CallError::deadline(Outcome::Unknown))?;
+        if (self.is_lost)(number) {
+            return Err(CallError::local(
+                Code::Unavailable,
+                Reason::NotConnected,
+                Outcome::NotExecuted,
+                "lost",
+            ));
+        }
+        Ok(StreamResponse::new(Some(&status.to_string()), payload))
+    }
+}
+
+fn follow(device: &Arc<Device>) -> ReplyStream {
+    ReplyStream::follow(Arc::clone(device) as _, StreamId(1))
+}
+
+async fn read_all(mut stream: ReplyStream) -> (Vec<u8>, Result<(), CallError>) {
+    let mut bytes = Vec::new();
+    loop {
+        match stream.next_piece().await {
+            Ok(Some(piece)) => bytes.extend_from_slice(&piece),
+            end => {
+                assert_eq!(stream.next_piece().await, end, "the end should be reported again");
+                return (bytes, end.map(drop));
+            }
+        }
+    }
+}
+
+fn last_operation(device: &Device) -> Operation {
+    device.requests.lock().last().unwrap().1
+}
+
+#[tokio::test(start_paused = true)]
+async fn bytes_arrive_once_and_in_order_despite_lost_replies() {
+    let output = output(5_000_000);
+    let device = device(output.clone(), Ok(()), 1e9, |number| number % 3 == 0);
+    let (bytes, end) = read_all(follow(&device)).await;
+    assert!(bytes == output && end.is_ok(), "{} bytes, {end:?}", bytes.len());
+    assert_eq!(last_operation(&device), Operation::Close);
+}
+
+#[tokio::test(start_paused = true)]
+async fn handler_failure_follows_its_output() {
+    let output = output(300_000);
+    let (bytes, end) = read_all(follow(&device(output.clone(), Err("broken".into()), 1e9, |_| false))).await;
+    let error = end.unwrap_err();
+    assert_eq!((bytes.len(), error.reason, &*error.message), (output.len(), Reason::DeviceError, "broken"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn unreachable_device_cuts_stream_after_a_minute() {
+    let began = Instant::now();
+    let (bytes, end) = read_all(follow(&device(output(5_000_000), Ok(()), 1e9, |number| number > 6))).await;
+    let error = end.unwrap_err();
+    assert_eq!((error.reason, error.outcome), (Reason::DeviceLost, Outcome::Executed));
+    assert!(!bytes.is_empty() && (60..70).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn window_adapts_to_fast_and_slow_networks() {
+    // The size of the output, the link's rate, and the lowest acceptable throughput.
+    for (bytes, rate, floor) in [(60_000_000, 1e9, 20e6), (2_000_000, 8e3, 7.5e3)] {
+        let (began, device) = (Instant::now(), device(output(bytes), Ok(()), rate, |_| false));
+        assert_eq!(read_all(follow(&device)).await.1, Ok(()));
+        let throughput = bytes as f64 / began.elapsed().as_secs_f64();
+        assert!(throughput > floor, "{throughput} B/s on a link of {rate} B/s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stalled_reader_keeps_stream_open_without_reading_on() {
+    let device = device(output(20_000_000), Ok(()), 1e9, |_| false);
+    let stream = follow(&device);
+    sleep(Duration::from_secs(600)).await;
+    let requests = device.requests.lock().clone();
+    let reads = requests.iter().filter(|(_, operation)| matches!(operation, Operation::Read(_))).count();
+    let times: Vec<_> = requests.iter().map(|(at, _)| *at).chain([Instant::now()]).collect();
+    assert!(reads <= 10, "{reads} reads");
+    assert!(times.windows(2).all(|pair| pair[1] - pair[0] < STREAM_IDLE / 3));
+
+    drop(stream);
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(last_operation(&device), Operation::Close);
+}

@@ -1,0 +1,133 @@
+//! The sending direction of a tunnel.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use rollcall_session::stream::{Operation, Status};
+use tokio::sync::mpsc;
+
+use super::{
+    pace::Pace,
+    requests::{Completed, InFlight, Requests, unexpected_reply},
+};
+use crate::client::{
+    CallError,
+    limits::{PART_TIMEOUT, PARTS_IN_FLIGHT},
+};
+
+/// Sends bytes through a tunnel, created by [`Client::tunnel`](crate::client::Client::tunnel).
+///
+/// Call [`Self::finish`] after the last write. If the tunnel is closed without that, the device
+/// resets its TCP connection.
+#[derive(Debug)]
+pub struct TunnelWriter {
+    requests: Requests,
+    /// The largest part that the device accepts.
+    max_bytes: usize,
+    pace: Pace,
+    next_part: u64,
+    /// The unconfirmed writes in order, each with its size and the size that it could have had.
+    writes: VecDeque<(InFlight, usize, usize)>,
+    error: Option<CallError>,
+    _keeps_open: Option<mpsc::Sender<()>>,
+}
+
+impl TunnelWriter {
+    pub(super) fn new(requests: Requests, max_bytes: usize, close: Option<mpsc::Sender<()>>) -> Self {
+        Self {
+            requests,
+            max_bytes: max_bytes.max(1),
+            pace: Pace::default(),
+            next_part: 0,
+            writes: VecDeque::new(),
+            error: None,
+            _keeps_open: close,
+        }
+    }
+
+    /// Starts to send `bytes`, first waiting while too much is unconfirmed.
+    ///
+    /// # Errors
+    ///
+    /// Fails if an earlier write has failed. Further calls return the same error.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, a prefix of `bytes` may still be sent.
+    pub async fn write(&mut self, mut bytes: Bytes) -> Result<(), CallError> {
+        while !bytes.is_empty() {
+            self.make_room().await?;
+            let allowed = self.pace.part_bytes().min(self.max_bytes);
+            self.start(bytes.split_to(bytes.len().min(allowed)), allowed);
+        }
+        Ok(())
+    }
+
+    /// Ends the input, and waits until the device has written all of it. The tunnel's other
+    /// direction stays open.
+    ///
+    /// # Errors
+    ///
+    /// Fails if any bytes may not have been written.
+    pub async fn finish(mut self) -> Result<(), CallError> {
+        self.make_room().await?;
+        self.start(Bytes::new(), self.max_bytes);
+        while !self.writes.is_empty() {
+            self.confirm_oldest().await?;
+        }
+        Ok(())
+    }
+
+    async fn make_room(&mut self) -> Result<(), CallError> {
+        self.error.clone().map_or(Ok(()), Err)?;
+        while let Some((oldest, ..)) = self.writes.front() {
+            let bytes: usize = self.writes.iter().map(|(_, bytes, _)| bytes).sum();
+            if !oldest.is_finished() && self.writes.len() < PARTS_IN_FLIGHT && bytes < self.pace.window() {
+                break;
+            }
+            self.confirm_oldest().await?;
+        }
+        Ok(())
+    }
+
+    async fn confirm_oldest(&mut self) -> Result<(), CallError> {
+        let Some((oldest, bytes, allowed)) = self.writes.front_mut() else { return Ok(()) };
+        match oldest.result().await {
+            Ok(completed) => {
+                self.pace.completed(*bytes, *allowed, completed.elapsed);
+                self.writes.pop_front();
+                Ok(())
+            }
+            Err(error) => {
+                self.writes.clear();
+                Err(self.error.insert(error).clone())
+            }
+        }
+    }
+
+    fn start(&mut self, part: Bytes, allowed: usize) {
+        let bytes = part.len();
+        self.writes.push_back((
+            InFlight::spawn(write(self.requests.clone(), self.next_part, part)),
+            bytes,
+            allowed,
+        ));
+        self.next_part += 1;
+    }
+}
+
+/// Sends one part, and waits until the device has written it.
+async fn write(requests: Requests, number: u64, mut part: Bytes) -> Result<Completed, CallError> {
+    let mut waited = std::time::Duration::ZERO;
+    loop {
+        // After `wait`, the device has stored the part, so the repeats omit it.
+        let completed =
+            requests.send(Operation::Write(number), std::mem::take(&mut part), PART_TIMEOUT).await?;
+        waited += completed.elapsed;
+        match completed.status {
+            Status::Done => return Ok(Completed { elapsed: waited, ..completed }),
+            Status::Wait => {}
+            Status::More(..) | Status::Data | Status::Last | Status::Gone => return Err(unexpected_reply()),
+        }
+    }
+}
