@@ -20,18 +20,26 @@ public final class Connector {
     private static final int SOCKS_TIMEOUT_MILLIS = CONNECT_TIMEOUT_MILLIS + 10_000;
     /** Leaves time for further addresses if the first one is unreachable, as IPv6 often is. */
     private static final int FALLBACK_TIMEOUT_MILLIS = 2_000;
+    /** Limits each read of a proxy's response or a TLS handshake. A proxy may wait for a DNS timeout. */
+    private static final int HANDSHAKE_TIMEOUT_MILLIS = 20_000;
 
     public final Address address;
     private final Callable<SSLSocketFactory> tls;
     private final int attempt;
+    private final int handshakeTimeoutMillis;
     private Socket tcp;
     private boolean isAborted;
 
     /** {@code attempt} rotates the addresses of the host, so that unreachable ones cannot hide the others. */
     public Connector(Address address, Callable<SSLSocketFactory> tls, int attempt) {
+        this(address, tls, attempt, HANDSHAKE_TIMEOUT_MILLIS);
+    }
+
+    Connector(Address address, Callable<SSLSocketFactory> tls, int attempt, int handshakeTimeoutMillis) {
         this.address = address;
         this.tls = tls;
         this.attempt = attempt;
+        this.handshakeTimeoutMillis = handshakeTimeoutMillis;
     }
 
     /** Connects, through the system's proxy if there is one, and performs the TLS handshake. */
@@ -50,6 +58,7 @@ public final class Connector {
                 socket = factory.createSocket(socket, address.tlsName(), address.port, true);
                 Tls.handshake((SSLSocket) socket, address);
             }
+            socket.setSoTimeout(0);
             isReady = true;
             return socket;
         } finally {
@@ -133,6 +142,7 @@ public final class Connector {
         }
         try {
             socket.connect(target, timeoutMillis);
+            socket.setSoTimeout(handshakeTimeoutMillis);
             return socket;
         } catch (IOException e) {
             close(socket);
