@@ -57,7 +57,8 @@ final class Arguments {
     static void addAction(Map<String, Handler> actions, String name, Handler handler) {
         name("the name of an action", name);
         notNull("handler", handler);
-        require(!name.equals(Core.HEALTH_ACTION), "the action " + name + " is answered by the library");
+        require(!name.equals(Core.HEALTH_ACTION) && !name.equals(Core.STREAM_ACTION),
+                "the action " + name + " is answered by the library");
         require(!actions.containsKey(name), "the action \"" + name + "\" is already registered");
         require(actions.size() < MAX_ACTIONS,
                 "a device can have at most " + MAX_ACTIONS + " actions; use the wildcard action \"*\" for more");

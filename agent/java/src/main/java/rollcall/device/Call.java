@@ -1,5 +1,6 @@
 package rollcall.device;
 
+import java.io.OutputStream;
 import java.nio.charset.Charset;
 import java.nio.charset.StandardCharsets;
 import java.util.Collections;
@@ -15,14 +16,16 @@ public final class Call {
     private static final Pattern CHARSET = Pattern.compile(";\\s*charset=\"?([^\\s;\"]+)", Pattern.CASE_INSENSITIVE);
 
     private final FromNode.Call request;
-    private final long deadline;
     private final Clock clock;
+    private final StreamSource streams;
+    private volatile long deadline;
     private volatile boolean isCancelled;
 
-    Call(FromNode.Call request, long deadline, Clock clock) {
+    Call(FromNode.Call request, long deadline, Clock clock, StreamSource streams) {
         this.request = request;
         this.deadline = deadline;
         this.clock = clock;
+        this.streams = streams;
     }
 
     /** Returns the action that was called, which a handler for {@code *} needs. */
@@ -81,7 +84,26 @@ public final class Call {
         return null;
     }
 
-    /** Returns the time until the caller's deadline: 0 after it, and {@code Long.MAX_VALUE} without one. */
+    /**
+     * Returns an output whose bytes reach the caller as they are written. If the caller has not asked
+     * for a stream, they are collected into one reply instead.
+     *
+     * <p>The first write or flush begins the stream. The handler must then return null or
+     * {@link Reply#empty}, which completes the stream; closing the output does not. A write blocks
+     * while the caller is 4 MiB behind. It throws {@code IOException} if the call was cancelled, the
+     * output is closed, the handler has ended, or the collected reply would be too large.
+     *
+     * @param contentType the media type of the output in printable ASCII, or an empty string
+     * @throws IllegalStateException if this method was called before, or the handler has ended
+     */
+    public OutputStream stream(String contentType) {
+        return streams.createStream(Arguments.mediaType(contentType));
+    }
+
+    /**
+     * Returns the time until the caller's deadline: 0 after it, and {@code Long.MAX_VALUE} without
+     * one. A stream has no deadline once it has begun.
+     */
     public long remaining(TimeUnit unit) {
         if (deadline == Limits.NEVER) {
             return Long.MAX_VALUE;
@@ -89,12 +111,21 @@ public final class Call {
         return unit.convert(Math.max(0, deadline - clock.now()), TimeUnit.NANOSECONDS);
     }
 
-    /** Returns true once the call has been cancelled or has timed out. Its reply is then discarded. */
+    /** Returns true once the call was cancelled or timed out, or its stream was closed. Its reply is discarded. */
     public boolean isCancelled() {
         return isCancelled;
     }
 
     void cancel() {
         isCancelled = true;
+    }
+
+    void clearDeadline() {
+        deadline = Limits.NEVER;
+    }
+
+    /** Creates the output on demand, so that a plain call does not pay for it. */
+    interface StreamSource {
+        OutputStream createStream(String contentType);
     }
 }

@@ -193,7 +193,7 @@ public final class Device implements Closeable {
             return this;
         }
 
-        /** Sets the number of concurrent calls, and so the maximum number of handler threads. The default is 16. */
+        /** Sets the number of concurrent calls and streams, each of which can use a thread. The default is 16. */
         public Builder capacity(int calls) {
             Arguments.require(calls >= 1 && calls <= MAX_CAPACITY,
                     "capacity must be between 1 and " + MAX_CAPACITY + ", but is " + calls);

@@ -5,7 +5,7 @@ public interface Handler {
     /**
      * Handles one call. The thread is interrupted if the call is cancelled or times out.
      *
-     * @return the reply, which must not be null
+     * @return the reply, which may be null only if the handler has called {@link Call#stream}
      * @throws Exception fails the call with {@code DEVICE_ERROR}, as does any other {@code Throwable}.
      *     The caller receives the class name and message.
      */

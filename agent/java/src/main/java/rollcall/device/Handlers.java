@@ -1,5 +1,6 @@
 package rollcall.device;
 
+import java.io.OutputStream;
 import java.util.ArrayDeque;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
@@ -9,6 +10,7 @@ import java.util.TreeSet;
 import java.util.concurrent.Executor;
 import rollcall.device.internal.core.Core;
 import rollcall.device.internal.core.Limits;
+import rollcall.device.internal.session.OutputQueue;
 import rollcall.device.internal.wire.FromNode;
 import rollcall.device.internal.wire.Outcome;
 
@@ -22,6 +24,7 @@ import rollcall.device.internal.wire.Outcome;
 final class Handlers {
     /** How long a handler may run past its deadline. The node normally cancels the call first. */
     private static final long DEADLINE_SLACK = Limits.SECOND / 2;
+    private static final String CANCELLED = "the call was cancelled, or its stream was closed";
     private static final Outcome OUT_OF_MEMORY = Outcome.error(OutOfMemoryError.class.getName());
     private static final Handler HEALTH = new Handler() {
         @Override
@@ -44,6 +47,8 @@ final class Handlers {
      * {@link #executor}, one thread passes the calls on, because {@code execute} may block.
      */
     private final ThreadPool pool;
+    /** Runs health calls during streams, whose handlers may occupy all of {@link #pool} without hanging. */
+    private final ThreadPool healthPool;
     private final Map<Long, Run> running = new HashMap<>();
     private final TreeSet<Run> byDeadline = new TreeSet<>();
     /** The IDs of calls that were aborted before their handlers started, until they are finished. */
@@ -59,18 +64,33 @@ final class Handlers {
         this.compresses = settings.compresses;
         this.executor = settings.executor;
         this.pool = new ThreadPool(threads, "handler", executor == null ? settings.capacity : 1);
+        this.healthPool = executor == null ? new ThreadPool(threads, "health", 1) : pool;
     }
 
     /** Starts a handler. Throws {@code OutOfMemoryError} if the pool has no thread and cannot start one. */
-    void start(long id, FromNode.Call request, long deadline, int maxPayload) {
+    void start(long id, FromNode.Call request, long deadline, OutputQueue output, int maxPayload) {
         Handler handler = Core.HEALTH_ACTION.equals(request.action) ? HEALTH : actions.get(request.action);
         Run run = new Run(id, handler != null ? handler : actions.get(Core.ANY_ACTION),
-                new Call(request, deadline, clock), deadline, compresses && request.acceptGzip ? maxPayload : 0);
+                request, deadline, output, maxPayload);
         running.put(id, run);
         if (deadline != Limits.NEVER) {
             byDeadline.add(run);
         }
-        pool.submit(run.task);
+        (handler == HEALTH && isAnyStreaming() ? healthPool : pool).submit(run.task);
+    }
+
+    /** Lifts the deadline of a handler that has produced output. Returns false if it was aborted or has ended. */
+    boolean markStreaming(long id, Call call) {
+        Run run = running.get(id);
+        if (run == null || run.call != call || call.isCancelled()) {
+            return false;
+        }
+        if (!run.isStreaming) {
+            run.isStreaming = true;
+            byDeadline.remove(run);
+            call.clearDeadline();
+        }
+        return true;
     }
 
     void abort(long id) {
@@ -140,6 +160,16 @@ final class Handlers {
 
     void shutDown() {
         pool.shutDown();
+        healthPool.shutDown();
+    }
+
+    private boolean isAnyStreaming() {
+        for (Run run : running.values()) {
+            if (run.isStreaming && !run.call.isCancelled()) {
+                return true;
+            }
+        }
+        return false;
     }
 
     /** A queued {@link Run}. It is emptied on abort, so that a stalled executor retains no payloads. */
@@ -178,25 +208,54 @@ final class Handlers {
     }
 
     /** One execution of a handler. */
-    private final class Run implements Runnable, Comparable<Run> {
+    private final class Run implements Runnable, Comparable<Run>, Call.StreamSource {
         final Task task = new Task();
         final Call call;
         final long deadline;
         final long id;
+        boolean isStreaming;
         private final Handler handler;
+        /** Null unless the caller has asked for a stream. */
+        private final OutputQueue output;
+        private final int maxPayload;
         /** The largest reply to compress. The node's limit applies before compression. */
         private final int compressUpTo;
         /** Set while the handler runs. Guarded by this object. */
         private Thread thread;
         private boolean isClaimed;
+        /** Set once the handler has called {@link Call#stream}. */
+        private volatile ReplyStream stream;
 
-        Run(long id, Handler handler, Call call, long deadline, int compressUpTo) {
+        Run(long id, Handler handler, FromNode.Call request, long deadline, OutputQueue output, int maxPayload) {
             this.id = id;
             this.handler = handler;
-            this.call = call;
+            this.call = new Call(request, deadline, clock, this);
             this.deadline = deadline;
-            this.compressUpTo = compressUpTo;
+            this.output = output;
+            this.maxPayload = maxPayload;
+            this.compressUpTo = compresses && request.acceptGzip ? maxPayload : 0;
             task.run = this;
+        }
+
+        @Override
+        public synchronized OutputStream createStream(final String contentType) {
+            if (stream != null || thread == null) {
+                throw new IllegalStateException("Call.stream may be called only once, and only while the handler runs");
+            }
+            if (output == null) {
+                stream = ReplyStream.collected(contentType, maxPayload);
+            } else {
+                stream = ReplyStream.streamed(contentType, output, new Runnable() {
+                    @Override
+                    public void run() {
+                        worker.produced(id, call, contentType);
+                    }
+                });
+            }
+            if (call.isCancelled()) {
+                stream.stop(CANCELLED);
+            }
+            return stream;
         }
 
         void reject(Throwable cause) {
@@ -210,10 +269,7 @@ final class Handlers {
             if (!claim(Thread.currentThread())) {
                 return;
             }
-            Outcome outcome = call.isCancelled() ? null : invoke();
-            synchronized (this) {
-                thread = null;
-            }
+            Outcome outcome = invoke();
             // An interrupt was meant for this call, and must not reach the thread's next task.
             Thread.interrupted();
             worker.finished(id, call, outcome);
@@ -225,6 +281,9 @@ final class Handlers {
                 call.cancel();
                 if (thread != null) {
                     thread.interrupt();
+                }
+                if (stream != null) {
+                    stream.stop(CANCELLED);
                 }
             }
             if (!claim(null)) {
@@ -252,21 +311,38 @@ final class Handlers {
 
         private Outcome invoke() {
             try {
-                Reply reply = handler.handle(call);
-                if (reply == null) {
+                Reply reply = handle();
+                if (call.isCancelled()) {
+                    return null;
+                }
+                if (reply == null && stream == null) {
                     throw new NullPointerException("the handler returned null; return Reply.empty() instead");
                 }
-                Outcome outcome = Outcome.reply(reply.payload, reply.contentType, reply.metadata);
-                return reply.payload.length <= compressUpTo ? Compression.compress(outcome) : outcome;
+                Outcome outcome = stream == null ? reply.outcome() : stream.outcome(reply);
+                return outcome.payload.length <= compressUpTo ? Compression.compress(outcome) : outcome;
             } catch (Throwable e) {
                 return call.isCancelled() ? null : failure("", e);
+            }
+        }
+
+        private Reply handle() throws Exception {
+            try {
+                return call.isCancelled() ? null : handler.handle(call);
+            } finally {
+                synchronized (this) {
+                    thread = null;
+                }
+                if (stream != null) {
+                    stream.end();
+                }
             }
         }
 
         private Outcome failure(String context, Throwable error) {
             try {
                 Log.warn("the handler of \"" + call.action() + "\" failed", error);
-                return Outcome.error(context + Log.describe(error));
+                boolean isTooLarge = stream != null && stream.isTooLarge();
+                return isTooLarge ? stream.tooLarge() : Outcome.error(context + Log.describe(error));
             } catch (OutOfMemoryError e) {
                 return OUT_OF_MEMORY;
             }

@@ -3,6 +3,7 @@ package rollcall.device;
 import java.util.Collections;
 import java.util.LinkedHashMap;
 import java.util.Map;
+import rollcall.device.internal.wire.Outcome;
 
 /** A handler's reply: a payload, its media type and metadata. Immutable. */
 public final class Reply {
@@ -52,6 +53,14 @@ public final class Reply {
         Map<String, String> extended = new LinkedHashMap<>(metadata);
         extended.put(name, Arguments.notNull("value", value));
         return new Reply(payload, contentType, extended);
+    }
+
+    boolean isEmpty() {
+        return payload.length == 0 && contentType.isEmpty() && metadata.isEmpty();
+    }
+
+    Outcome outcome() {
+        return Outcome.reply(payload, contentType, metadata);
     }
 
     private static Reply of(byte[] payload, String contentType) {

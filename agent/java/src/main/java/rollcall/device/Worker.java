@@ -22,6 +22,7 @@ import rollcall.device.internal.core.Loss;
 import rollcall.device.internal.core.Session;
 import rollcall.device.internal.net.Address;
 import rollcall.device.internal.net.Connector;
+import rollcall.device.internal.session.OutputQueue;
 import rollcall.device.internal.session.SendQueue;
 import rollcall.device.internal.wire.CloseCode;
 import rollcall.device.internal.wire.FromNode;
@@ -219,6 +220,17 @@ final class Worker {
                 }
                 if (link.queue.size() > MAX_QUEUED_FRAMES) {
                     dropLink(link, new Loss("dropped the connection because " + link.server + " is not reading"));
+                }
+            }
+        }.process();
+    }
+
+    void produced(final long id, final Call call, final String contentType) {
+        new Input(null) {
+            @Override
+            void apply() {
+                if (handlers.markStreaming(id, call)) {
+                    core.produced(id, contentType);
                 }
             }
         }.process();
@@ -526,9 +538,9 @@ final class Worker {
         }
 
         @Override
-        public void start(long call, FromNode.Call request, long deadline) {
+        public void start(long call, FromNode.Call request, long deadline, OutputQueue output) {
             setWakeLock(true);
-            handlers.start(call, request, deadline, core.maxPayload());
+            handlers.start(call, request, deadline, output, core.maxPayload());
         }
 
         @Override

@@ -22,6 +22,7 @@ public class ArgumentsTest extends DeviceFixture {
         assertRejected("handler must not be null", () -> builder.action("a", null));
         assertRejected("already registered", () -> builder.action("echo", call -> null));
         assertRejected("answered by the library", () -> builder.action("rollcall.health", call -> null));
+        assertRejected("answered by the library", () -> builder.action("rollcall.stream", call -> null));
         assertRejected("between 1 and 65536", () -> builder.capacity(0));
         assertRejected("must be positive", () -> builder.heartbeat(0, TimeUnit.SECONDS));
         assertRejected("without \"Bearer\"", () -> builder.token("Bearer abc"));

@@ -1,6 +1,8 @@
 package rollcall.device;
 
 import java.io.File;
+import java.io.IOException;
+import java.io.OutputStream;
 import java.util.Arrays;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -29,6 +31,7 @@ public final class ClusterDevice {
                     throw new AssertionError("broken");
                 })
                 .action("zeros", call -> Reply.bytes(new byte[Integer.parseInt(call.text())]))
+                .action("pattern", ClusterDevice::pattern)
                 .action("count", call -> Reply.text("" + COUNT.incrementAndGet()))
                 .action("emit", call -> Reply.text("" + device.emitJson("door", call.text())))
                 .action("hold", ClusterDevice::hold)
@@ -56,6 +59,22 @@ public final class ClusterDevice {
             device.close();
             System.out.println("final state: " + device.state());
         }));
+    }
+
+    /** Streams as many bytes as the payload specifies, where byte {@code i} is {@code i % 251}. */
+    static Reply pattern(Call call) throws IOException {
+        long length = Long.parseLong(call.text().trim());
+        byte[] block = new byte[10_000];
+        try (OutputStream out = call.stream("application/octet-stream")) {
+            for (long start = 0; start < length; start += block.length) {
+                int count = (int) Math.min(block.length, length - start);
+                for (int i = 0; i < count; i++) {
+                    block[i] = (byte) ((start + i) % 251);
+                }
+                out.write(block, 0, count);
+            }
+        }
+        return null;
     }
 
     /** Runs until the action {@code release} is called, and replies with the number of its execution. */

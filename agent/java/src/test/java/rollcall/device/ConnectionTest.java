@@ -183,6 +183,19 @@ public class ConnectionTest extends DeviceFixture {
     }
 
     @Test
+    public void streamHoldsWakeLockUntilItExpires() throws Exception {
+        builder.platform(platform).action("pattern", ClusterDevice::pattern);
+        MockNode.Peer peer = attach();
+        StreamTest.open(peer, "1");
+        assertEquals("last", StreamTest.status(StreamTest.read(peer, 0)));
+        peer.sync();
+        assertEquals(1, platform.wakeLocks.get());
+        platform.slept.addAndGet(TimeUnit.SECONDS.toNanos(60));
+        device.addAction("wakes the timer", call -> null);
+        until(() -> platform.wakeLocks.get() == 0);
+    }
+
+    @Test
     public void callSurvivesNetworkChangeUnderWakeLock() throws Exception {
         useMockNodeAsProxy();
         device = builder.platform(platform).action("wait", call -> {
@@ -261,7 +274,7 @@ public class ConnectionTest extends DeviceFixture {
         });
     }
 
-    private static final class FakePlatform implements Platform {
+    static final class FakePlatform implements Platform {
         final AtomicLong slept = new AtomicLong(Long.MIN_VALUE);
         final AtomicInteger wakeLocks = new AtomicInteger();
         final AtomicBoolean isOutOfMemory = new AtomicBoolean();

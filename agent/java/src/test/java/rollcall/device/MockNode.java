@@ -40,6 +40,7 @@ final class MockNode implements Closeable {
     static final int PONG = 11;
     static final int EVENT = 12;
     static final int CREDENTIALS = 13;
+    static final int STREAMS = 15;
 
     static final int MAX_PAYLOAD = 60_000;
     private static final int TIMEOUT_MILLIS = 30_000;

@@ -10,11 +10,13 @@ import java.util.Map;
 import java.util.Set;
 import rollcall.device.internal.session.Assembly;
 import rollcall.device.internal.session.IdempotencyTable;
+import rollcall.device.internal.session.OutputQueue;
 import rollcall.device.internal.session.ReceiveCredit;
 import rollcall.device.internal.session.SendQueue;
 import rollcall.device.internal.wire.FromNode;
 import rollcall.device.internal.wire.Outcome;
 import rollcall.device.internal.wire.RefusedReason;
+import rollcall.device.internal.wire.StreamControl;
 import rollcall.device.internal.wire.ToNode;
 
 /**
@@ -26,11 +28,14 @@ import rollcall.device.internal.wire.ToNode;
  *
  * <p>Handlers keep running when their connection is lost. Their results are buffered, and replayed
  * by call token after the next attach.
+ *
+ * <p>A call whose handler begins a streamed reply ends early, and its handler moves to {@link Streams}.
  */
 final class Calls {
     private static final String EXPIRED = "the deadline passed before the handler started";
 
     final FinishedCalls finishedCalls = new FinishedCalls();
+    final Streams streams;
 
     private final Effects effects;
     private final Session session;
@@ -47,19 +52,25 @@ final class Calls {
     Calls(Effects effects, Session session) {
         this.effects = effects;
         this.session = session;
+        this.streams = new Streams(effects);
     }
 
+    /** Returns the number of calls and streams. */
     int size() {
-        return table.size();
+        return table.size() + streams.count();
     }
 
     /** Refuses a call, deduplicates it, starts its handler or waits for its chunks. */
     void call(Connection connection, FromNode.Call call, boolean isStopping, long now) {
-        if (connection.calls.containsKey(call.tag)) {
+        if (connection.calls.containsKey(call.tag) || connection.streamRequests.containsKey(call.tag)) {
             return;
         }
         Execution.Caller caller = new Execution.Caller(connection, call);
         if (refuseIfInvalid(caller, call, isStopping)) {
+            return;
+        }
+        if (isStreamRequest(call)) {
+            streams.request(caller, call, now);
             return;
         }
         boolean isWhole = call.payloadBytes <= call.payload.length;
@@ -68,7 +79,7 @@ final class Calls {
         if (answerIfDuplicate(caller, call, digest, now)) {
             return;
         }
-        int busy = isHealth(call) ? healthCalls : table.size() - healthCalls;
+        int busy = isHealth(call) ? healthCalls : size() - healthCalls;
         if (busy >= (isHealth(call) ? 1 : session.profile.capacity)) {
             refuse(caller, RefusedReason.BUSY, "the device is at capacity with " + busy + " calls in progress");
             return;
@@ -129,10 +140,7 @@ final class Calls {
         Collection<Execution> candidates = table.values();
         if (cancel.tag != 0) {
             Execution tagged = connection.calls.get(cancel.tag);
-            if (tagged == null) {
-                return;
-            }
-            candidates = Collections.singleton(tagged);
+            candidates = tagged == null ? Collections.<Execution>emptySet() : Collections.singleton(tagged);
         }
         for (Execution execution : candidates) {
             for (Execution.Caller caller : execution.callers) {
@@ -145,6 +153,7 @@ final class Calls {
                 }
             }
         }
+        streams.cancel(connection, cancel);
     }
 
     private void cancel(Execution execution, Execution.Caller caller, Connection current) {
@@ -161,6 +170,18 @@ final class Calls {
         }
     }
 
+    /** Handles output from a handler. The first output opens its stream, and ends its call. */
+    void produced(long id, String contentType, int maxPayload, Connection current, long now) {
+        Execution execution = table.get(id);
+        if (execution == null) {
+            streams.produced(id, now);
+        } else if (execution.stage == Execution.Stage.RUNNING) {
+            remove(execution);
+            Outcome opening = streams.open(execution.stream, contentType, maxPayload, now);
+            deliver(execution.callers.get(0), opening, current, now);
+        }
+    }
+
     /**
      * Delivers a handler's outcome, which is null if the handler was aborted. The results of calls
      * from earlier connections use {@code current}, or are buffered if that is null.
@@ -168,7 +189,11 @@ final class Calls {
     void finished(long id, Outcome outcome, Connection current, long now) {
         Execution execution = table.get(id);
         if (execution == null) {
+            streams.finished(id, outcome, now);
             return;
+        }
+        if (execution.stream != null) {
+            streams.discard(execution.stream);
         }
         FromNode.Call request = execution.request;
         if (outcome == null) {
@@ -195,7 +220,9 @@ final class Calls {
     /** Releases a call's capacity after its result was handed to the transport. */
     void written(long id, long now) {
         Execution execution = table.get(id);
-        if (execution != null && execution.stage == Execution.Stage.REPLYING) {
+        if (execution == null) {
+            streams.written(id);
+        } else if (execution.stage == Execution.Stage.REPLYING) {
             // Until now the call was listed as running, however long its upload took.
             finishedCalls.recordEnded(execution.result.token, now);
             finishedCalls.keepSent(execution.result, now);
@@ -220,6 +247,7 @@ final class Calls {
             }
         }
         connection.calls.clear();
+        streams.connectionLost(connection);
         // The records of these calls may have expired while their results were in transit.
         while (!connection.largeResults.isEmpty()) {
             finishedCalls.recordEnded(connection.largeResults.remove(), now);
@@ -232,6 +260,7 @@ final class Calls {
                 abort(execution);
             }
         }
+        streams.closeAll();
     }
 
     /** Fills in the lists of calls, from which the node determines which calls never started. */
@@ -266,13 +295,16 @@ final class Calls {
         Set<String> actions = session.profile.actions;
         int size = Math.max(call.payloadBytes, call.payload.length);
         int limit = caller.connection.maxPayload;
-        if (isStopping) {
+        boolean isBuiltIn = isHealth(call) || isStreamRequest(call);
+        if (isStopping && !isStreamRequest(call)) {
             refuse(caller, RefusedReason.STOPPING, "the device is stopping");
         } else if (call.epoch < session.newestEpoch) {
             refuse(caller, RefusedReason.STALE_EPOCH,
                     "stale epoch " + call.epoch + ": the device's newest epoch is " + session.newestEpoch);
-        } else if (!actions.contains(call.action) && !actions.contains(Core.ANY_ACTION) && !isHealth(call)) {
+        } else if (!actions.contains(call.action) && !actions.contains(Core.ANY_ACTION) && !isBuiltIn) {
             refuse(caller, RefusedReason.ACTION_UNKNOWN, "the device has no action \"" + call.action + "\"");
+        } else if (!isBuiltIn && StreamControl.isTunnel(call.metadata.get(StreamControl.KEY))) {
+            refuse(caller, RefusedReason.ACTION_UNKNOWN, "the action \"" + call.action + "\" is not a tunnel");
         } else if (call.remaining == 0) {
             refuse(caller, RefusedReason.EXPIRED, EXPIRED);
         } else if (size > limit) {
@@ -313,7 +345,9 @@ final class Calls {
             tableOf(call).begin(call.requestId, digest, execution);
         }
         sendStarted(execution.callers.get(0), call);
-        effects.start(execution.id, call, execution.deadline);
+        execution.stream = streams.prepare(execution);
+        OutputQueue output = execution.stream == null ? null : execution.stream.output;
+        effects.start(execution.id, call, execution.deadline, output);
     }
 
     private void abort(Execution execution) {
@@ -396,5 +430,9 @@ final class Calls {
 
     private static boolean isHealth(FromNode.Call call) {
         return Core.HEALTH_ACTION.equals(call.action);
+    }
+
+    private static boolean isStreamRequest(FromNode.Call call) {
+        return Core.STREAM_ACTION.equals(call.action);
     }
 }

@@ -42,6 +42,8 @@ final class Connection {
     final String server;
     /** The calls whose results are due on this connection, by tag. */
     final Map<Long, Execution> calls = new LinkedHashMap<>();
+    /** The stream requests whose results are due on this connection, by tag. */
+    final Map<Long, Streams.Request> streamRequests = new LinkedHashMap<>();
     /** The tokens of the latest large results, which may still be in transit. */
     final Queue<byte[]> largeResults = new ArrayDeque<>();
     Phase phase = Phase.DIALLING;
@@ -95,6 +97,16 @@ final class Connection {
             }
         }
         effects.sendResult(id, call, result);
+    }
+
+    /** Sends the result of a stream request, which is never listed in an {@code Attach}. */
+    void sendStreamResult(Effects effects, long request, ToNode.Result result) {
+        resultBytes += result.outcome.size();
+        effects.sendResult(id, request, result);
+    }
+
+    boolean hasResultsDue() {
+        return !calls.isEmpty() || !streamRequests.isEmpty();
     }
 
     boolean isAttached() {

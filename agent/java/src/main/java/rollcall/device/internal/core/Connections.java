@@ -131,7 +131,7 @@ final class Connections {
         for (Connection connection : all) {
             boolean mayEnd = connection.phase == Connection.Phase.RETIRING
                     || connection.phase == Connection.Phase.OPEN && !attachesSoon;
-            if (mayEnd && !connection.isInUse() && connection.calls.isEmpty()) {
+            if (mayEnd && !connection.isInUse() && !connection.hasResultsDue()) {
                 end(connection, now);
             }
         }
@@ -140,7 +140,7 @@ final class Connections {
     /** Arranges to replace a connection. If it is needed, it stays open until the replacement is ready. */
     void leave(Connection connection, long now) {
         boolean isReplaceable = connection == primary || connection.phase != Connection.Phase.OPEN;
-        if (!isReplaceable || !connection.isInUse() && connection.calls.isEmpty()) {
+        if (!isReplaceable || !connection.isInUse() && !connection.hasResultsDue()) {
             end(connection, now);
         } else if (connection.phase == Connection.Phase.OPEN) {
             connection.phase = Connection.Phase.LEAVING;

@@ -20,6 +20,7 @@ public final class Core {
     /** The device's slot on every connection. Slot 0 refers to the connection itself. */
     public static final int SLOT = 1;
     public static final String HEALTH_ACTION = "rollcall.health";
+    public static final String STREAM_ACTION = "rollcall.stream";
     public static final String ANY_ACTION = "*";
 
     private enum Stage {
@@ -58,6 +59,7 @@ public final class Core {
     /** Input: a timer has fired. */
     public void tick() {
         calls.expire(now);
+        calls.streams.expire(now);
     }
 
     /** Input: the connection is open, and {@code Hello} is being sent. */
@@ -82,11 +84,14 @@ public final class Core {
         connections.networkChanged(isAvailable, now, random);
     }
 
+    /** Input: a handler has written to its {@code OutputQueue}, which asked for a notification. */
+    public void produced(long call, String contentType) {
+        calls.produced(call, contentType, maxPayload(), replayConnection(), now);
+    }
+
     /** Input: a handler has ended. {@code outcome} is null if it was aborted. */
     public void finished(long call, Outcome outcome) {
-        Connection primary = connections.primary;
-        Connection current = primary != null && primary.isAttached() && primary.acceptsReplays ? primary : null;
-        calls.finished(call, outcome == null ? null : outcome.limitedTo(maxPayload()), current, now);
+        calls.finished(call, outcome == null ? null : outcome.limitedTo(maxPayload()), replayConnection(), now);
     }
 
     /** Input: the last part of a result was handed to the transport. */
@@ -164,6 +169,7 @@ public final class Core {
     /** Returns the time of the next {@link #tick}, or {@link Limits#NEVER}. */
     public long wakeAt() {
         long earliest = stage == Stage.AWAITING_HANDLERS ? stopAt : connections.nextDial();
+        earliest = Math.min(earliest, calls.streams.wakeAt());
         for (Connection connection : connections.all) {
             earliest = Math.min(earliest, connection.deadline());
         }
@@ -178,6 +184,7 @@ public final class Core {
         return maxPayload;
     }
 
+    /** Returns the number of calls and streams. */
     public int callCount() {
         return calls.size();
     }
@@ -190,6 +197,12 @@ public final class Core {
     public int eventConnection() {
         Connection connection = connections.attached();
         return connection != null && connection.acceptsEvents ? connection.id : 0;
+    }
+
+    /** Returns the connection for the results of calls from earlier connections, or null. */
+    private Connection replayConnection() {
+        Connection primary = connections.primary;
+        return primary != null && primary.isAttached() && primary.acceptsReplays ? primary : null;
     }
 
     private void receivedInSlot(Connection connection, FromNode frame) {
@@ -276,12 +289,14 @@ public final class Core {
                 connection.pendingUpdate = 0;
                 connection.profile = null;
             }
+            calls.streams.attached(connection);
             return;
         }
         connection.slot = Connection.Slot.ATTACHED;
         connection.slotSince = now;
         connection.acceptsReplays = attached.resumed || attached.replay;
         connections.servers.markGood(connection.server);
+        calls.streams.attached(connection);
         if (connection.acceptsReplays) {
             for (ToNode.Result result : calls.finishedCalls.replay(now)) {
                 connection.sendResult(effects, SendQueue.NO_CALL, result);

@@ -1,5 +1,6 @@
 package rollcall.device.internal.core;
 
+import rollcall.device.internal.session.OutputQueue;
 import rollcall.device.internal.wire.CloseCode;
 import rollcall.device.internal.wire.FromNode;
 import rollcall.device.internal.wire.ToNode;
@@ -33,8 +34,11 @@ public interface Effects {
     /** Aborts the connection, which leaves the session resumable. */
     void drop(int connection);
 
-    /** Starts a handler. {@code deadline} may be {@link Limits#NEVER}. */
-    void start(long call, FromNode.Call request, long deadline);
+    /**
+     * Starts a handler. {@code deadline} may be {@link Limits#NEVER}. {@code output} is null unless
+     * the reply may be streamed.
+     */
+    void start(long call, FromNode.Call request, long deadline, OutputQueue output);
 
     /** Stops a handler. {@link Core#finished} must still follow. */
     void abort(long call);

@@ -29,6 +29,8 @@ final class Execution {
     Assembly assembly;
     /** Set while {@code REPLYING}. */
     ToNode.Result result;
+    /** Set if the handler has started, and the caller has asked for a stream. */
+    Streams.Stream stream;
 
     Execution(long id, FromNode.Call request, long deadline, Caller first) {
         this.id = id;

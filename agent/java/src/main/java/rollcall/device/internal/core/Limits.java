@@ -62,6 +62,14 @@ public final class Limits {
     /** Matches the cluster's default TTL of a device command. */
     static final long COMMAND_RETENTION = 24 * 3_600 * SECOND;
 
+    /** The most output that the opening reply of a stream carries. */
+    static final int STREAM_OPENING_BYTES = 64 * 1024;
+    static final int STREAM_PART_BYTES = 512 * 1024;
+    /** The unacknowledged output of a stream at which its handler is paused. */
+    static final int STREAM_WINDOW_BYTES = 4 * MIB;
+    /** A stream is closed after this long without a request. */
+    static final long STREAM_IDLE = 60 * SECOND;
+
     private Limits() {
     }
 }

@@ -51,6 +51,11 @@ public final class Outcome {
         return error(new String(bytes, 0, end, StandardCharsets.UTF_8), 0);
     }
 
+    /** Creates an error that the node reports as {@code PAYLOAD_TOO_LARGE}, given a size above its limit. */
+    public static Outcome tooLarge(String message, int payloadBytes) {
+        return error(message, payloadBytes);
+    }
+
     private static Outcome error(String message, int payloadBytes) {
         return new Outcome(new byte[0], payloadBytes, "", Collections.<String, String>emptyMap(), message);
     }

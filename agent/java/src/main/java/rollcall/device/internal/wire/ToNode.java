@@ -51,6 +51,7 @@ public abstract class ToNode {
             if (heartbeatInterval > 0) {
                 out.duration(6, heartbeatInterval);
             }
+            out.flag(7, true); // streams
         }
     }
 
@@ -330,6 +331,21 @@ public abstract class ToNode {
         @Override
         void write(ProtoWriter out) {
             out.number(1, tag);
+        }
+    }
+
+    /** Reports how many streams use the device's capacity. */
+    public static final class Streams extends ToNode {
+        public final int open;
+
+        public Streams(int open) {
+            super(15);
+            this.open = open;
+        }
+
+        @Override
+        void write(ProtoWriter out) {
+            out.number(1, open);
         }
     }
 }

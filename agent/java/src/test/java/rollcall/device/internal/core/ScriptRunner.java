@@ -10,15 +10,21 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Queue;
 import java.util.stream.Collectors;
+import rollcall.device.internal.session.OutputQueue;
 import rollcall.device.internal.session.SendQueue;
 import rollcall.device.internal.wire.CloseCode;
 import rollcall.device.internal.wire.FromNode;
 import rollcall.device.internal.wire.Outcome;
 import rollcall.device.internal.wire.Profile;
+import rollcall.device.internal.wire.StreamControl;
 import rollcall.device.internal.wire.ToNode;
 
 /** Feeds script lines to the state machine, and prints its effects as the Rust agent's tests do. */
 final class ScriptRunner implements Effects {
+    static final String STREAM_ID = "0123456789abcdef0123456789abcdef";
+
+    /** The output queue of the latest call. */
+    OutputQueue queue;
     private final StringBuilder output = new StringBuilder();
     private Core core = create(2, Collections.singletonList("work"));
     /** The unread words of the current line. */
@@ -57,13 +63,14 @@ final class ScriptRunner implements Effects {
             case "done": core.finished(number(), Outcome.reply(payload(), "", Collections.emptyMap())); break;
             case "failed": core.finished(number(), Outcome.error("broken")); break;
             case "stopped": core.finished(number(), null); break;
+            case "produced": core.produced(number(), ""); break;
             case "written": core.written(number()); break;
             case "connected": core.connected(number()); break;
             case "lost": core.lost(number(), new Loss("gone", code(), is("final"))); break;
             default:
                 int connection = number();
                 int slot = number();
-                FromNode frame = command.matches("call|same|chunk|cancel.*|credit")
+                FromNode frame = command.matches("call|same|stream|chunk|cancel.*|credit")
                         ? callFrame(command) : sessionFrame(command);
                 frame.slot = slot;
                 core.received(connection, frame);
@@ -137,6 +144,19 @@ final class ScriptRunner implements Effects {
                 chunk.data = payload();
                 chunk.last = is("last");
                 return chunk;
+            case "stream":
+                // Not in the shared scripts: TAG EPOCH ACTION VERB [NUMBER...]
+                FromNode.Call request = new FromNode.Call();
+                request.tag = number();
+                request.token = bytes("t" + request.tag);
+                request.epoch = number();
+                String action = words.remove();
+                String verb = words.remove();
+                request.action = verb.equals("open") ? action : Core.STREAM_ACTION;
+                request.metadata.put(StreamControl.ACTION_KEY, action);
+                String control = verb + " " + STREAM_ID + " " + String.join(" ", words);
+                request.metadata.put(StreamControl.KEY, control.trim());
+                return request;
             default:
                 FromNode.Call call = new FromNode.Call();
                 call.tag = number();
@@ -217,6 +237,7 @@ final class ScriptRunner implements Effects {
         print("reply " + connection + "/1 tag " + result.tag + " token " + text(result.token) + " epoch " + result.epoch
                 + " bytes " + result.outcome.payload.length
                 + (result.outcome.error == null ? "" : " error \"" + result.outcome.error + "\"")
+                + (result.outcome.metadata.isEmpty() ? "" : " " + result.outcome.metadata.values())
                 + (call == SendQueue.NO_CALL ? " again" : ""));
     }
 
@@ -236,7 +257,8 @@ final class ScriptRunner implements Effects {
     }
 
     @Override
-    public void start(long call, FromNode.Call request, long deadline) {
+    public void start(long call, FromNode.Call request, long deadline, OutputQueue outputQueue) {
+        queue = outputQueue;
         print("start " + call + " on d1 bytes " + request.payload.length + " until " + option(deadline));
     }
 
@@ -295,6 +317,8 @@ final class ScriptRunner implements Effects {
             return "started tag " + ((ToNode.Started) frame).tag;
         } else if (frame instanceof ToNode.Credit) {
             return "credit tag " + ((ToNode.Credit) frame).tag + " bytes " + ((ToNode.Credit) frame).bytes;
+        } else if (frame instanceof ToNode.Streams) {
+            return "streams " + ((ToNode.Streams) frame).open;
         } else if (frame instanceof ToNode.Pong) {
             return "pong " + ((ToNode.Pong) frame).number;
         }

@@ -7,6 +7,7 @@ import static org.junit.Assert.assertThrows;
 import static org.junit.Assert.assertTrue;
 
 import java.io.IOException;
+import java.io.UncheckedIOException;
 import java.net.ProtocolException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
@@ -16,11 +17,14 @@ import java.util.Arrays;
 import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
+import java.util.concurrent.TimeUnit;
 import java.util.function.Function;
 import java.util.stream.Collectors;
 import org.junit.Test;
 import rollcall.device.internal.wire.Outcome;
+import rollcall.device.internal.wire.StreamControl;
 import rollcall.device.internal.wire.ToNode;
 
 /** Runs the scripts of {@code proto/session/scripts}. */
@@ -109,6 +113,11 @@ public class SessionScriptTest {
     }
 
     @Test
+    public void stream() throws IOException {
+        check("stream.txt", new StreamScript()::run);
+    }
+
+    @Test
     public void chunksMustMatchTheAnnouncedLength() throws IOException {
         Assembly assembly = new Assembly(new byte[] {1}, 3);
         assertNull(assembly.push(new byte[] {2}, false));
@@ -155,6 +164,74 @@ public class SessionScriptTest {
 
     private static int times(String[] words, int index) {
         return words.length > index ? number(words[index]) : 1;
+    }
+
+    private static final class StreamScript {
+        private OutputQueue output;
+        private StreamBuffer<String> buffer;
+        private long now;
+
+        String run(String[] words) {
+            List<String> effects = new ArrayList<>();
+            switch (words[0]) {
+                case "new":
+                    output = new OutputQueue(10);
+                    buffer = new StreamBuffer<>(output);
+                    now = 0;
+                    break;
+                case "push": push(words[1].getBytes(StandardCharsets.UTF_8)); break;
+                case "take": effects.add(text(buffer.takeOpening(number(words[1])))); break;
+                case "end": buffer.end(null); break;
+                case "fail": buffer.end(words[1]); break;
+                case "read": read(words, effects); break;
+                case "cancel": assertTrue(buffer.cancel(words[1])); break;
+                case "pass": now += TimeUnit.SECONDS.toNanos(number(words[1])); break;
+                case "room": effects.add(output.hasRoom() ? "room" : "full"); break;
+                default: throw new AssertionError(words[0]);
+            }
+            for (StreamBuffer.Reply<String> next = buffer.nextReply(now); next != null; next = buffer.nextReply(now)) {
+                effects.add(describe(next));
+            }
+            return String.join("\n", effects);
+        }
+
+        private void push(byte[] bytes) {
+            assertTrue("the write would block", output.hasRoom());
+            try {
+                output.write(bytes, 0, bytes.length);
+            } catch (IOException e) {
+                throw new UncheckedIOException(e);
+            }
+        }
+
+        private void read(String[] words, List<String> effects) {
+            StreamControl read = StreamControl.parse(
+                    String.join(" ", "read", "0123456789abcdef0123456789abcdef", words[2], words[3], words[4]));
+            if (read == null) {
+                effects.add(words[1] + " malformed");
+                return;
+            }
+            long remaining = TimeUnit.SECONDS.toNanos(number(words[5]));
+            StreamBuffer.Reply<String> immediate =
+                    buffer.read(words[1], read.part, read.received, (int) read.maxBytes, remaining, now);
+            if (immediate != null) {
+                effects.add(describe(immediate));
+            }
+        }
+
+        private String describe(StreamBuffer.Reply<String> reply) {
+            String status = reply.request + " " + reply.status.name().toLowerCase(Locale.ROOT).replace('_', '-');
+            switch (reply.status) {
+                case DATA: return status + " " + text(reply.payload);
+                case LAST: return status + " " + text(reply.payload);
+                case FAILED: return status + " " + buffer.failure();
+                default: return status;
+            }
+        }
+
+        private static String text(byte[] bytes) {
+            return "[" + new String(bytes, StandardCharsets.UTF_8) + "]";
+        }
     }
 
     /** Keeps the waiters of each execution, which in the library is the job of the call table. */
