@@ -170,6 +170,7 @@ final class MockNode implements Closeable {
                 out.duration(4, TimeUnit.MINUTES.toNanos(1));
                 out.number(5, MAX_PAYLOAD);
                 out.flag(11, true);
+                out.flag(12, true);
             });
             attach = expect(ATTACH);
             return this;

@@ -58,6 +58,8 @@ final class Connection {
     int maxPayload = Limits.PAYLOAD_BYTES;
     boolean usesCredit;
     boolean acceptsEvents;
+    /** Older nodes treat a {@code Streams} frame as a protocol error. */
+    boolean acceptsStreams;
 
     Slot slot = Slot.FREE;
     /** When the slot became {@code ATTACHING} or {@code ATTACHED}. */
@@ -86,6 +88,7 @@ final class Connection {
         maxPayload = welcome.maxPayloadBytes > 0 ? welcome.maxPayloadBytes : maxPayload;
         usesCredit = welcome.credit;
         acceptsEvents = welcome.events;
+        acceptsStreams = welcome.streams;
     }
 
     void sendResult(Effects effects, long call, ToNode.Result result) {

@@ -55,7 +55,8 @@ final class Streams {
     Stream prepare(Execution execution) {
         FromNode.Call call = execution.request;
         StreamControl control = StreamControl.parse(call.metadata.remove(StreamControl.KEY));
-        if (control == null || control.verb != StreamControl.Verb.OPEN
+        Connection connection = execution.callers.get(0).connection;
+        if (control == null || control.verb != StreamControl.Verb.OPEN || !connection.acceptsStreams
                 || call.idempotent || call.reportStart || byId.containsKey(control.id)) {
             return null;
         }
@@ -274,7 +275,7 @@ final class Streams {
     }
 
     private void reportCount(Connection connection) {
-        if (connection.isAttached() && connection.phase != Connection.Phase.ENDING) {
+        if (connection.acceptsStreams && connection.isAttached() && connection.phase != Connection.Phase.ENDING) {
             effects.send(connection.id, Core.SLOT, new ToNode.Streams(count()));
         }
     }

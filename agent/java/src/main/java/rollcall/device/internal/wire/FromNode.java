@@ -71,6 +71,7 @@ public abstract class FromNode {
         public long resumeWindow = UNSET;
         public boolean credit;
         public boolean events;
+        public boolean streams;
 
         @Override
         void read(ProtoReader in) throws ProtocolException {
@@ -83,6 +84,7 @@ public abstract class FromNode {
                 case 9: resumeWindow = in.duration(); break;
                 case 10: credit = in.flag(); break;
                 case 11: events = in.flag(); break;
+                case 12: streams = in.flag(); break;
                 default: break;
             }
         }

@@ -86,6 +86,7 @@ final class ScriptRunner implements Effects {
                 welcome.maxPayloadBytes = is("large") ? 64 * Limits.MIB : 100;
                 welcome.chunkBytes = 10;
                 welcome.credit = is("credit");
+                welcome.streams = !welcome.node.equals("old");
                 return welcome;
             case "attached":
                 FromNode.Attached attached = new FromNode.Attached();

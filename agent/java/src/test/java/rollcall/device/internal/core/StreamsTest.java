@@ -130,6 +130,15 @@ public class StreamsTest {
         assertNull(runner.queue);
     }
 
+    @Test
+    public void olderNodeGetsNoStreamsFrame() {
+        runner.run("1 produced 1", "1 network up", "1 connected 2", "1 welcome 2 0 old");
+        assertFalse(runner.run("1 attached 2 1 101").contains("streams"));
+        runner.run("devices 1 1", "0 tick", "0 connected 1", "0 welcome 1 0 old", "0 attached 1 1 100");
+        expect("0 stream 1 1 1 100 work open", "start 1");
+        assertNull(runner.queue);
+    }
+
     /** Runs a line, and checks that its output contains the given strings in order. */
     private String expect(String line, String... effects) {
         String output = runner.run(line);
