@@ -10,7 +10,7 @@ import os
 import sys
 from pathlib import Path
 
-from benchmarks import dark, idle, idle_cpu, java, mqtt, network, nginx, packages, round_trips
+from benchmarks import dark, idle, idle_cpu, java, mqtt, network, nginx, packages, round_trips, tunnel
 from harness import isolation, tools
 from harness.errors import BenchmarkError, first_cause
 from harness.options import positive_int
@@ -26,6 +26,7 @@ BENCHMARKS = {
     "dark": dark,
     "network": network,
     "mqtt": mqtt,
+    "tunnel": tunnel,
 }
 
 

@@ -10,6 +10,7 @@
 
 import asyncio
 import enum
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from harness import tools
@@ -54,10 +55,12 @@ async def start_device(
     port: int | None = None,
     capacity: int = 256,
     heartbeat_seconds: int | None = None,
+    agent_flags: Sequence[str] = (),
 ) -> Device:
     """Starts a device, and waits until it replies to a call.
 
     The device runs behind `link`, if given. `port` replaces the node's device port with that of a proxy.
+    `agent_flags` are passed to the Rust agent.
     """
     name = f"{library.name.lower()}-{label}"
     address = f"{NEAR_ADDRESS if link else LOOPBACK}:{port or node.device_port}"
@@ -71,6 +74,7 @@ async def start_device(
         command += ["--action", f"content=http://{LOOPBACK}:{HTTP_SERVER_PORT}/content"]
         command += ["--heartbeat", f"{heartbeat_seconds}s"] if heartbeat_seconds else []
         command += ["--ca", node.ca] if node.ca else []
+        command += agent_flags
     else:
         command = lab.python("device") if library is Library.PYTHON else lab.javascript("device")
         command += [f"ws{secure}://{address}", name, capacity, heartbeat_seconds or 0]

@@ -77,7 +77,7 @@ async def start_cluster(
     flags += ["--join", ",".join(f"{LOOPBACK}:{port + 2}" for port in ports)]
     ca = None
     if tls:
-        directory = lab.scratch / "tls"
+        directory = lab.scratch / f"tls-{first_port}"
         tools.run(rollcall, "tls", "init", directory, "--node", f"node={LOOPBACK},{NEAR_ADDRESS}")
         flags += ["--tls-cert", directory / "node.pem", "--tls-key", directory / "node-key.pem"]
         ca = directory / "ca.pem"

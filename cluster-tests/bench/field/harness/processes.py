@@ -15,6 +15,17 @@ from harness import tools
 from harness.errors import BenchmarkError
 
 
+def _cpu_seconds(pid: int) -> float:
+    # This is the clock ID that clock_getcpuclockid(3) returns on Linux. Unlike the times in /proc,
+    # it is not rounded to 10 ms.
+    return time.clock_gettime(~pid << 3 | 2)
+
+
+def _tree(pid: int) -> list[int]:
+    children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+    return [pid, *(descendant for child in children for descendant in _tree(int(child)))]
+
+
 @dataclass(frozen=True)
 class Process:
     """A running process, whose output goes to `log`."""
@@ -25,9 +36,16 @@ class Process:
 
     def cpu_seconds(self) -> float:
         """Returns the user and system time of all threads, including those that have exited."""
-        # This is the clock ID that clock_getcpuclockid(3) returns on Linux. Unlike the times in
-        # /proc, it is not rounded to 10 ms.
-        return time.clock_gettime(~self.popen.pid << 3 | 2)
+        return _cpu_seconds(self.popen.pid)
+
+    def tree_cpu_seconds(self) -> float:
+        """Returns the CPU time of a single-threaded process and its running descendants."""
+        return sum(map(_cpu_seconds, _tree(self.popen.pid)))
+
+    def status_bytes(self, field: str) -> int:
+        """Returns a size in /proc/PID/status, such as `VmRSS`."""
+        status = Path(f"/proc/{self.popen.pid}/status").read_text()
+        return int(status.partition(f"\n{field}:")[2].split()[0]) * 1024
 
     def anonymous_bytes(self) -> int:
         """Returns the resident memory without mapped files, whose pages the kernel may drop at any time."""

@@ -23,6 +23,10 @@ _DEBIAN_PACKAGES = {
     "javac": "default-jdk-headless",
     "node": "nodejs",
     "nsenter": "util-linux",
+    "setpriv": "util-linux",
+    "ssh": "openssh-client",
+    "ssh-keygen": "openssh-client",
+    "sshd": "openssh-server",
     "unshare": "util-linux",
 }
 
