@@ -161,7 +161,8 @@ impl Calls {
         let whole = call.payload_bytes <= call.payload.len() as u64;
         call.max_payload = by.max_payload;
         if !call.metadata.is_empty() && call.action != stream::ACTION {
-            let opening = call.metadata.remove(stream::KEY).filter(|_| by.takes_streams && !call.idempotent);
+            let may_stream = by.takes_streams && !call.idempotent && call.action != HEALTH_ACTION;
+            let opening = call.metadata.remove(stream::KEY).filter(|_| may_stream);
             call.opening = opening.and_then(|text| text.parse().ok()).map(Box::new);
         }
         if let Err((reason, message)) = Self::admit(&call, by) {
@@ -366,6 +367,7 @@ impl Calls {
         }
         let gone =
             |route: &Route| route.connection == connection && slot.is_none_or(|slot| slot == route.slot);
+        self.streams.forget_routes(gone);
         let ids: Vec<CallId> = self.tags.iter().filter(|(route, _)| gone(route)).map(|(_, id)| *id).collect();
         for id in ids {
             let Some(entry) = self.table.get_mut(&id) else { continue };

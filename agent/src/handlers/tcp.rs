@@ -1,6 +1,9 @@
 //! The `tcp:HOST:PORT` handler, which connects each tunnel to one fixed address.
 
-use std::{io, sync::Arc};
+use std::{
+    io,
+    sync::{Arc, OnceLock},
+};
 
 use bytes::Bytes;
 use tokio::{
@@ -50,13 +53,25 @@ impl Tcp {
         options.map_err(|error| ("cannot configure the connection", error))?;
         link.send(Bytes::new(), "").await.map_err(|error| ("cannot open the tunnel", error))?;
         let (mut source, sink) = socket.split();
+        // The kernel reports a reset only once. If a write gets the error, reads report a normal end.
+        let reset = OnceLock::<io::ErrorKind>::new();
         let output = async {
             link.send_all(&mut source).await?;
+            if let Some(kind) = reset.get() {
+                return Err(io::Error::from(*kind));
+            }
             link.report(Output::End);
             Ok(())
         };
         // Keep reading after a failed write, because the server may have explained why it closed.
-        let input = async { Ok(write_input(link, sink).await) };
+        let input = async {
+            let written = write_input(link, sink).await;
+            // A broken pipe means that the server had completed its output before the reset.
+            if let Some(error) = written.as_ref().err().filter(|it| it.kind() != io::ErrorKind::BrokenPipe) {
+                reset.get_or_init(|| error.kind());
+            }
+            Ok(written)
+        };
         let ((), written) = tokio::try_join!(output, input).map_err(|error| ("cannot read", error))?;
         written.map_err(|error| ("cannot write", error))?;
         socket2::SockRef::from(&socket).set_linger(None).map_err(|error| ("cannot close", error))

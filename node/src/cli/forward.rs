@@ -114,7 +114,7 @@ async fn forward_stdio(mut reader: ReplyStream, mut writer: TunnelWriter) -> Res
         (pipes::interrupted(&pipes::STOP)?, pipes::interrupted(&[SignalKind::hangup()])?);
     let input = async {
         let mut stdin = pipes::stdin();
-        while let Some(piece) = stdin.recv().await {
+        while let Some(piece) = unless_failed(&mut writer, stdin.recv()).await? {
             writer.write(piece?).await?;
         }
         Ok(writer.finish().await?)
@@ -131,6 +131,15 @@ async fn forward_stdio(mut reader: ReplyStream, mut writer: TunnelWriter) -> Res
     };
     reader.close().await;
     result
+}
+
+/// Waits for local `input`, unless the tunnel fails first.
+async fn unless_failed<T>(writer: &mut TunnelWriter, input: impl Future<Output = T>) -> Result<T, CliError> {
+    tokio::select! {
+        biased;
+        input = input => Ok(input),
+        error = writer.failed() => Err(error.into()),
+    }
 }
 
 /// Runs a tunnel's two directions until both have ended, or only the output if `is_interactive`.
@@ -209,7 +218,7 @@ async fn forward_socket(
             if buffer.capacity() < READ_BYTES / 8 {
                 buffer.reserve(READ_BYTES);
             }
-            if source.read_buf(&mut buffer).await? == 0 {
+            if unless_failed(&mut writer, source.read_buf(&mut buffer)).await?? == 0 {
                 return Ok(writer.finish().await?);
             }
             writer.write(buffer.split().freeze()).await?;

@@ -6,10 +6,13 @@ use bytes::Bytes;
 use rollcall_registry::{
     Registrar,
     faults::{self, Failpoint},
-    model::ids::{Epoch, LogIndex},
+    model::{
+        feature_level::FeatureLevel,
+        ids::{Epoch, LogIndex},
+    },
     view::Route,
 };
-use rollcall_session::Payload;
+use rollcall_session::{Payload, stream};
 use tokio::time::Instant;
 
 use super::{
@@ -112,10 +115,17 @@ impl PeerCall<'_> {
             call.idempotent.then(|| IdempotencyKey::new(call.request_id, call.action, payload.parts()));
         let elsewhere = call.idempotent && call.epoch == 0;
         let queueing = match call.may_queue {
-            _ if call.action == rollcall_session::stream::ACTION => Queueing::StreamRequest,
+            _ if call.action == stream::ACTION => Queueing::StreamRequest,
             true => Queueing::Allowed,
             false => Queueing::Forbidden,
         };
+        // An older origin would forward a caller's own stream request without checking it.
+        if queueing == Queueing::StreamRequest
+            && sessions.table.registry.view().feature_level() < FeatureLevel::STREAMS
+        {
+            let message = "the device's node is below the feature level of streams";
+            return Err((reply, Failure::not_executed(Reason::HolderUnreachable, message)));
+        }
         let terms = DeliveryOptions {
             token: wire::token_of(Some(call.token)),
             on_loss: if elsewhere || queueing == Queueing::StreamRequest {

@@ -78,6 +78,7 @@ impl Calls {
         now: Duration,
         out: &mut Vec<Effect>,
     ) {
+        self.cancel_opened_stream_by_token(device, token, out);
         let asks = |asked: &CallRef| asked.route.is_none() && asked.token[..] == token[..];
         let mine = |(_, entry): &(&CallId, &mut Entry)| {
             entry.device == device && (asks(&entry.asked) || entry.joined.iter().any(asks))

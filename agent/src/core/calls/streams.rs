@@ -23,7 +23,11 @@ use rollcall_session::{
 
 use self::input::TunnelInput;
 use super::{CallId, Calls, Effect, HandlerOutcome, IncomingCall, Route, Stage};
-use crate::{call::Reply, core::input::Output, limits};
+use crate::{
+    call::Reply,
+    core::{input::Output, token::Token},
+    limits,
+};
 
 /// The streams of all devices, by the call that opens them.
 #[derive(Debug, Default)]
@@ -46,6 +50,8 @@ struct Stream {
     device: usize,
     id: StreamId,
     action: String,
+    /// The token of the opening call.
+    token: Token,
     phase: Phase,
     handler: HandlerState,
     /// The largest part that the node accepts.
@@ -93,6 +99,11 @@ impl Stream {
 impl Streams {
     pub(super) fn len(&self) -> usize {
         self.records.len()
+    }
+
+    /// Forgets the routes that match `is_gone`, whose tags a new session may reuse.
+    pub(super) fn forget_routes(&mut self, is_gone: impl Fn(&Route) -> bool) {
+        self.routes.retain(|route, _| !is_gone(route));
     }
 
     fn wake_by(&mut self, at: Option<Duration>) {
@@ -147,6 +158,7 @@ impl Calls {
             device,
             id: opening.id,
             action: call.action.clone(),
+            token: call.token.clone(),
             phase: Phase::Requested { deadline },
             handler: HandlerState::Running,
             max_bytes: STREAM_PART_BYTES.min(usize::try_from(call.max_payload).unwrap_or(usize::MAX)),
@@ -339,6 +351,20 @@ impl Calls {
         }
     }
 
+    /// Like [`Self::cancel_opened_stream`], for a call from an earlier connection.
+    pub(super) fn cancel_opened_stream_by_token(
+        &mut self,
+        device: usize,
+        token: &[u8],
+        out: &mut Vec<Effect>,
+    ) {
+        let opened =
+            self.streams.records.iter().find(|(_, it)| it.device == device && it.token[..] == *token);
+        if let Some((&id, _)) = opened {
+            self.close_stream(id, out);
+        }
+    }
+
     pub(super) fn close_all_streams(&mut self, out: &mut Vec<Effect>) {
         let ids: Vec<CallId> = self.streams.records.keys().copied().collect();
         ids.into_iter().for_each(|id| self.close_stream(id, out));
@@ -349,7 +375,7 @@ impl Calls {
         let Phase::Open { route, .. } = stream.phase else { return };
         stream.phase = Phase::Closed;
         self.streams.open.remove(&(stream.device, stream.id));
-        if let Some(route) = route {
+        if let Some(route) = route.filter(|route| self.streams.routes.get(route) == Some(&id)) {
             self.streams.routes.remove(&route);
         }
         let mut held = std::mem::replace(&mut stream.output, StreamBuffer::new(0)).remove_reads(|_| true);

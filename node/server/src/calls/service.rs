@@ -312,7 +312,7 @@ impl CallService {
         let rules = self.rules_of(&request.namespace, &request.group);
         let mut opens = None;
         if let Some(text) = request.headers.get(stream::KEY) {
-            match streams::control(text, &request, &self.inner.view) {
+            match streams::control(text, &request, self.inner.view.feature_level()) {
                 Ok(Some(Control::Open(kind))) => opens = Some(kind),
                 Ok(Some(Control::Request(operation))) => {
                     return Ok(self.admit_stream_request(request, operation, rules.as_deref(), context)?);

@@ -2,11 +2,14 @@
 //! their requests, and audits tunnels. It keeps no state for them.
 
 use metrics::{Counter, counter};
-use rollcall_registry::{RegistryView, model::feature_level::FeatureLevel};
-use rollcall_router::{Call, CallKind, CallMetadata, Failure, Reply};
-use rollcall_session::stream::{self, Opening, Operation, Request, Status, StreamId, StreamKind};
+use rollcall_registry::model::feature_level::FeatureLevel;
+use rollcall_router::{Call, CallKind, CallMetadata, Failure, Reason, Reply};
+use rollcall_session::{
+    limits::STREAM_PART_BYTES,
+    stream::{self, Malformed, Opening, Operation, Request, Status, StreamId, StreamKind},
+};
 
-use super::{CallRequest, Headers, InvalidField};
+use super::{CallError, CallRequest, Headers, InvalidField, error::PAYLOAD, validate};
 use crate::{
     access::audit,
     telemetry::{
@@ -26,37 +29,44 @@ pub(super) enum Control {
 /// because some nodes of the cluster could not pass on a stream's requests.
 ///
 /// # Errors
-/// Fails if the value is malformed, or conflicts with the call's other fields.
+/// Fails if the value is malformed, or conflicts with the call's other fields or the feature level.
 pub(super) fn control(
     text: &str,
     request: &CallRequest,
-    view: &RegistryView,
-) -> Result<Option<Control>, InvalidField> {
+    level: FeatureLevel,
+) -> Result<Option<Control>, CallError> {
     if request.idempotent {
-        return Err(InvalidField::new("idempotent", "a stream cannot be idempotent"));
+        return Err(InvalidField::new("idempotent", "a stream cannot be idempotent").into());
     }
-    let level = view.feature_level();
-    let control = match (text.parse(), text.parse::<Request>()) {
-        (Ok(StreamKind::Reply), _) if level < FeatureLevel::STREAMS => return Ok(None),
-        (Ok(StreamKind::Tunnel), _) if level < FeatureLevel::STREAMS => {
+    match text.parse() {
+        Ok(kind) if level >= FeatureLevel::STREAMS => return Ok(Some(Control::Open(kind))),
+        Ok(StreamKind::Reply) => return Ok(None),
+        Ok(StreamKind::Tunnel) => {
+            let needed = FeatureLevel::STREAMS;
             let problem = format!(
-                "tunnels need feature level {}, but the cluster is at {level}: upgrade every node",
-                FeatureLevel::STREAMS
+                "tunnels need feature level {needed}, but the cluster is at {level}: upgrade every node"
             );
-            return Err(InvalidField::new("metadata", problem));
+            return Err(InvalidField::new("metadata", problem).into());
         }
-        (Ok(kind), _) => Control::Open(kind),
-        (_, Ok(_)) if request.device_id.is_empty() => {
-            return Err(InvalidField::new("device_id", "is required in a request about an open stream"));
-        }
-        (_, Ok(Request { operation, .. })) => Control::Request(operation),
-        (Err(_), Err(_)) => {
-            let problem =
-                format!("`{}` must be `open`, `tunnel` or a request about an open stream", stream::KEY);
-            return Err(InvalidField::new("metadata", problem));
-        }
+        Err(Malformed) => {}
+    }
+    let Ok(Request { operation, .. }) = text.parse() else {
+        let problem = format!("`{}` must be `open`, `tunnel` or a request about an open stream", stream::KEY);
+        return Err(InvalidField::new("metadata", problem).into());
     };
-    Ok(Some(control))
+    validate::required("device_id", &request.device_id)?;
+    let max_bytes = if matches!(operation, Operation::Write(_)) { STREAM_PART_BYTES } else { 0 };
+    validate::at_most(PAYLOAD, request.payload.len(), max_bytes)?;
+    // An older node lets callers choose a stream's ID, and does not audit tunnels. The failure is
+    // temporary, because this node may only be behind the one that opened the stream.
+    if level < FeatureLevel::STREAMS {
+        return Err(Failure::not_executed(
+            Reason::StaleRoute,
+            "this node is below the feature level of streams",
+        )
+        .into());
+    }
+    Ok(Some(Control::Request(operation)))
 }
 
 /// Allows the device to open a stream in reply to `call`.
@@ -110,5 +120,38 @@ impl StreamMetrics {
         self.succeeded.increment(1);
         self.from_devices.increment(reply.payload.len() as u64);
         self.to_devices.increment(call.payload_bytes.into());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ID: &str = "0123456789abcdef0123456789abcdef";
+
+    fn check(text: &str, payload_bytes: usize, level: FeatureLevel) -> Result<Option<Control>, Reason> {
+        let request = CallRequest {
+            device_id: "d".into(),
+            payload: vec![0; payload_bytes].into(),
+            ..Default::default()
+        };
+        control(&text.replace("ID", ID), &request, level).map_err(|error| Failure::from(error).reason)
+    }
+
+    #[test]
+    fn only_writes_have_a_payload_and_callers_cannot_choose_ids() {
+        let check = |text, payload_bytes| check(text, payload_bytes, FeatureLevel::STREAMS);
+        assert_eq!(check("write ID 3", STREAM_PART_BYTES), Ok(Some(Control::Request(Operation::Write(3)))));
+        assert_eq!(check("write ID 3", STREAM_PART_BYTES + 1), Err(Reason::PayloadTooLarge));
+        assert_eq!(check("keep ID", 1), Err(Reason::PayloadTooLarge));
+        assert_eq!(check("tunnel ID", 0), Err(Reason::InvalidArgument));
+    }
+
+    #[test]
+    fn nothing_streams_while_the_cluster_may_have_older_nodes() {
+        let check = |text| check(text, 0, FeatureLevel::FLEET_ENROLMENT);
+        assert_eq!(check("open"), Ok(None));
+        assert_eq!(check("tunnel"), Err(Reason::InvalidArgument));
+        assert_eq!(check("read ID 0 0 9"), Err(Reason::StaleRoute));
     }
 }

@@ -33,7 +33,7 @@ pub fn call(request: CallRequest, arrival: Arrival, limits: &CallLimits) -> Resu
 /// Returns the first invalid field of `request`.
 pub(super) fn check_call(request: &CallRequest, limits: &CallLimits) -> Result<(), InvalidField> {
     required("group", &request.group)?;
-    required("action", &request.action)?;
+    action(&request.action)?;
     name("namespace", &request.namespace)?;
     name("device_id", &request.device_id)?;
     name("request_id", &request.request_id)?;
@@ -82,7 +82,7 @@ pub fn broadcast(
     if request.group.is_empty() && request.labels.is_empty() {
         return Err(InvalidField::new("group", "is required unless `labels` is set"));
     }
-    required("action", &request.action)?;
+    action(&request.action)?;
     name("namespace", &request.namespace)?;
     name("request_id", &request.request_id)?;
     plain("request_id", &request.request_id, || false)?;
@@ -119,6 +119,17 @@ pub fn broadcast(
 pub fn device(namespace: &str, device_id: &str) -> Result<(), InvalidField> {
     name("namespace", namespace)?;
     required("device_id", device_id)
+}
+
+/// Validates the action of a call, broadcast or device command.
+///
+/// # Errors
+/// Fails if the name is empty, too long, or reserved.
+pub fn action(name: &str) -> Result<(), InvalidField> {
+    if name == stream::ACTION {
+        return Err(InvalidField::new("action", format!("`{name}` is reserved for the requests of streams")));
+    }
+    required("action", name)
 }
 
 /// Validates a required name.

@@ -57,7 +57,7 @@ impl CommandRequest {
     /// Returns the first invalid field.
     pub(crate) fn check(&self, now: UnixMillis) -> Result<DeviceCommandRequest, InvalidField> {
         validate::required("group", &self.group)?;
-        validate::required("action", &self.action)?;
+        validate::action(&self.action)?;
         validate::name("namespace", &self.namespace)?;
         validate::name("device_id", &self.device_id)?;
         validate::name("key", &self.key)?;

@@ -29,17 +29,19 @@ pub(super) fn spawn(requests: Requests, kind: StreamKind) -> (mpsc::Receiver<Ite
     let (close, mut closing) = mpsc::channel(1);
     tokio::spawn(async move {
         let reading = async {
-            let end = read(&requests, &items).await;
+            let end = tokio::select! {
+                end = read(&requests, &items) => end,
+                // After a failure, the next read reports the cause.
+                end = async { keep_open(&requests).await; pending().await } => end,
+            };
             if kind == StreamKind::Tunnel && end.is_ok() {
                 // The other direction stays open.
-                drop(items.send(Ok(None)).await);
-                pending::<()>().await;
+                drop(tokio::join!(items.send(Ok(None)), keep_open(&requests)));
             }
             end
         };
         let end = tokio::select! {
             end = reading => Some(end),
-            () = keep_open(&requests) => None,
             _ = closing.recv() => None,
         };
         // Close before reporting the end, so that the device has capacity for the caller's next call.
@@ -86,13 +88,12 @@ async fn read(requests: &Requests, items: &mpsc::Sender<Item>) -> Result<(), Cal
     }
 }
 
-/// Keeps the stream from expiring while its consumer is stalled. Never returns.
+/// Keeps the stream from expiring while its consumer is stalled. Returns if the stream was cut.
 async fn keep_open(requests: &Requests) {
     loop {
         sleep(KEEP_INTERVAL).await;
         if requests.send(Operation::Keep, Bytes::new(), KEEP_INTERVAL).await.is_err() {
-            // The next read or write reports the cause.
-            return pending().await;
+            return;
         }
     }
 }

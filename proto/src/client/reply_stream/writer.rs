@@ -8,11 +8,14 @@ use tokio::sync::mpsc;
 
 use super::{
     pace::Pace,
-    requests::{Completed, InFlight, Requests, unexpected_reply},
+    requests::{Completed, InFlight, Requests, cut, unexpected_reply},
 };
-use crate::client::{
-    CallError,
-    limits::{PART_TIMEOUT, PARTS_IN_FLIGHT},
+use crate::{
+    api::Reason,
+    client::{
+        CallError,
+        limits::{PART_TIMEOUT, PARTS_IN_FLIGHT},
+    },
 };
 
 /// Sends bytes through a tunnel, created by [`Client::tunnel`](crate::client::Client::tunnel).
@@ -29,7 +32,8 @@ pub struct TunnelWriter {
     /// The unconfirmed writes in order, each with its size and the size that it could have had.
     writes: VecDeque<(InFlight, usize, usize)>,
     error: Option<CallError>,
-    _keeps_open: Option<mpsc::Sender<()>>,
+    /// Keeps the stream open, and is closed when the stream's task ends.
+    task: Option<mpsc::Sender<()>>,
 }
 
 impl TunnelWriter {
@@ -41,7 +45,7 @@ impl TunnelWriter {
             next_part: 0,
             writes: VecDeque::new(),
             error: None,
-            _keeps_open: close,
+            task: close,
         }
     }
 
@@ -76,6 +80,19 @@ impl TunnelWriter {
             self.confirm_oldest().await?;
         }
         Ok(())
+    }
+
+    /// Waits until a write has failed or the tunnel was cut, for use while there is nothing to write.
+    ///
+    /// # Cancel safety
+    ///
+    /// Nothing is lost if the future is dropped.
+    pub async fn failed(&mut self) -> CallError {
+        while !self.writes.is_empty() && self.confirm_oldest().await.is_ok() {}
+        if let Some(task) = self.task.as_ref().filter(|_| self.error.is_none()) {
+            task.closed().await;
+        }
+        self.error.get_or_insert_with(|| cut(Reason::DeviceLost, "the tunnel was cut")).clone()
     }
 
     async fn make_room(&mut self) -> Result<(), CallError> {

@@ -191,8 +191,28 @@ fn silent_handler_is_aborted_at_its_deadline() {
 
 #[test]
 fn cancel_that_crosses_the_opening_reply_closes_the_stream() {
+    for cancel in [wire::Cancel { tag: 1, token: Bytes::new() }, wire::Cancel { tag: 0, token: "1".into() }] {
+        assert_eq!(Device::streaming("log", "open").frame(Frame::Cancel(cancel)), ["abort"]);
+    }
+}
+
+#[test]
+fn next_session_on_the_same_connection_may_reuse_the_opening_tag() {
     let mut device = Device::streaming("log", "open");
-    assert_eq!(device.frame(Frame::Cancel(wire::Cancel { tag: 1, ..Default::default() })), ["abort"]);
+    device.frame(Frame::Closed(wire::Closed {
+        code: wire::CloseCode::Disconnected.into(),
+        ..Default::default()
+    }));
+    device.pass(2);
+    device.frame(Frame::Attached(wire::Attached { epoch: 1, ..Default::default() }));
+    device.tag = 0;
+    assert_eq!(device.request("log", "read ID 0 0 9", ""), NOTHING);
+    assert_eq!(device.frame(Frame::Cancel(wire::Cancel { tag: 1, ..Default::default() })), ["cancelled"]);
+}
+
+#[test]
+fn health_check_cannot_stream() {
+    assert_eq!(Device::attached(true).call("rollcall.health", "open ID", ""), ["start None"]);
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Masks secrets in metadata before it is stored in a sample. The heuristics prefer masking a
 //! harmless value to leaking a secret.
 
+use rollcall_session::stream;
+
 use crate::calls::Headers;
 
 /// The placeholder for a masked value.
@@ -42,7 +44,10 @@ const VALUE_PREFIXES: [&str; 4] = ["bearer ", "basic ", "token ", "-----begin "]
 /// Returns a copy of `headers` with each secret replaced by [`MASK`].
 pub(super) fn masked(headers: &Headers) -> Headers {
     let metadata = headers.metadata().map(|(name, value)| {
-        let shown = if is_secret_name(name) || is_secret_value(value) { MASK } else { value };
+        // A stream's ID grants access to the stream.
+        let has_stream_id = name == stream::KEY && value.contains(' ');
+        let shown =
+            if has_stream_id || is_secret_name(name) || is_secret_value(value) { MASK } else { value };
         (name.to_owned(), shown.to_owned())
     });
     Headers::new(headers.content_type().to_owned(), metadata.collect())
@@ -93,6 +98,13 @@ mod tests {
     fn is_masked(name: &str, value: &str) -> bool {
         let headers = Headers::new(String::new(), [(name.to_owned(), value.to_owned())].into());
         masked(&headers).get(name) == Some(MASK)
+    }
+
+    #[test]
+    fn stream_id_is_masked() {
+        let reply =
+            Headers::new(String::new(), [(stream::KEY.to_owned(), "more 0123abcd".to_owned())].into());
+        assert_eq!(masked(&reply).get(stream::KEY), Some(MASK));
     }
 
     #[test]
