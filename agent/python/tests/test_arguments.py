@@ -80,10 +80,6 @@ def test_invalid_option_is_named_in_error(kind, options, message) -> None:
             function("g", "a", **options)
 
 
-def generator():
-    yield 1
-
-
 async def async_token():
     return "secret"
 
@@ -110,7 +106,6 @@ async def async_token():
         (lambda: Device("d", group=["g", ""]), "group must not be empty"),
         (lambda: Device("d", group="g", labels={"a": 1.5}), r"labels\['a'\] must be a string"),
         (lambda: Device("d", group="g").action(partial(print)), "has no name"),
-        (lambda: Device("d", group="g").action(generator), "is a generator"),
         (lambda: Device("d", group="g").action("a")(7), "must be callable"),
         (lambda: Device("d", group="g").action("é" * 65)(print), "at most 128 bytes"),
         (lambda: list(map(Device("d", group="g").action, map(named, range(257)))), "at most 256 actions"),

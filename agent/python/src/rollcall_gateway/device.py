@@ -109,13 +109,13 @@ class Device:
         The handler receives the caller's value and, if it has a second required parameter, the
         `Call`. Its return value is the reply: a JSON-serializable value, bytes or a `Reply`. An
         exception fails only that call. Coroutine functions run in the event loop, and plain
-        functions in threads.
+        functions in threads. A handler that is a generator, or returns one, streams its reply.
 
         The action `*` receives calls for all actions that have no handler. Actions may be added
         from any thread, even while the device is being served.
 
         Raises:
-            TypeError: The handler is a generator, has no name, or requires more than two arguments.
+            TypeError: The handler has no name, or requires more than two arguments.
             ValueError: The name is invalid or already registered, or the device has 256 actions.
         """
         if not callable(function_or_name):

@@ -13,7 +13,7 @@ can determine which calls never started.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from .._session.idempotency import Answer, Bounds, Execution, IdempotencyTable, Refusal, call_digest
 from .._session.limits import (
@@ -34,17 +34,20 @@ from .._session.messages import (
     Result,
 )
 from .._session.receive_credit import Assembly, ReceiveCredit
+from .._session.stream import STREAM_ACTION, STREAM_KEY, parse_control
 from . import limits
 from .admission import HEALTH_ACTION, SLOT, Admission, Route, refusal_of
 from .entry import Caller, Entry, Stage, cancelled, refused, started
 from .events import Abort, Effect, Failed, Reply, Send, SendResult, Start, result_of
 from .results import EndedCalls, ReplayBuffer
+from .streams import StreamTable
 
 
 class Calls:
     """The in-flight calls of a device, and the records of recently finished ones."""
 
-    def __init__(self) -> None:
+    def __init__(self, report_streams: Callable[[int], Iterable[Effect]]) -> None:
+        self.streams = StreamTable(report_streams)
         self._table: dict[int, Entry] = {}
         self._routes: dict[Route, int] = {}
         self._replay_buffer = ReplayBuffer()
@@ -65,8 +68,8 @@ class Calls:
         self.remember_for(HEARTBEAT_INTERVAL, RESUME_WINDOW)
 
     def __len__(self) -> int:
-        """Returns the number of in-flight calls."""
-        return len(self._table)
+        """Returns the number of in-flight calls and streams."""
+        return len(self._table) + self.streams.count
 
     def remember_for(self, heartbeat: float, window: float) -> None:
         """Derives the retention times of results from the node's heartbeat interval and resume window."""
@@ -77,11 +80,11 @@ class Calls:
 
     def owed_on(self, connection: int) -> bool:
         """Returns True if results are still due on `connection`."""
-        return any(route.connection == connection for route in self._routes)
+        return any(route.connection == connection for route in self._routes) or self.streams.owed_on(connection)
 
     def free_capacity(self, profile: Profile) -> int:
-        """Returns the capacity that the calls in this table leave unused."""
-        return max(profile.capacity, 1) - self._busy[False]
+        """Returns the capacity that the calls in this table and the streams leave unused."""
+        return max(profile.capacity, 1) - self._busy[False] - self.streams.count
 
     def reserve_id(self, connection: int, tag: int) -> int:
         """Returns an id for a call that `PlainCalls` tracks, or 0 if a call in this table has the same route."""
@@ -113,6 +116,13 @@ class Calls:
         if refusal:
             yield refused(route, *refusal)
             return
+        if call.action == STREAM_ACTION:
+            yield from self.streams.request(route, call, admission.max_payload, now)
+            return
+        opening = parse_control(call.metadata.pop(STREAM_KEY, ""))
+        if opening and opening.verb == "tunnel":
+            yield refused(route, RefusedReason.ACTION_UNKNOWN, f"the action {call.action!r} is not a tunnel")
+            return
         is_whole = call.payload_bytes <= len(call.payload)
         # Check duplicates before capacity: the original execution may hold the last free unit.
         known = self._repeated(route, call, now) if is_whole else None
@@ -120,13 +130,16 @@ class Calls:
             yield from known
             return
         is_health = call.action == HEALTH_ACTION
-        busy = self._busy[is_health]
+        busy = self._busy[True] if is_health else self._busy[False] + self.streams.count
         if busy >= (1 if is_health else max(admission.profile.capacity, 1)):
             yield refused(route, RefusedReason.BUSY, f"the device is at capacity with {busy} calls in progress")
             return
         self._last += 1
         deadline = None if call.remaining is None else now + call.remaining
         entry = Entry(call, Execution([Caller(route, call.token, call.epoch)]), deadline)
+        # The result of an idempotent call is shared with its duplicates, so it must be complete.
+        if opening and opening.verb == "open" and not call.idempotent:
+            entry.stream_id = opening.stream_id
         self._add(self._last, entry)
         if is_whole:
             yield from self._start(route, self._last, entry)
@@ -172,6 +185,7 @@ class Calls:
         """Handles a `Cancel` frame. `caller` is a route, or a token if the call arrived on an earlier connection."""
         found = self._find(caller)
         if found is None:
+            yield from self.streams.cancel(caller)
             return
         call_id, entry, waiter = found
         if entry.stage is Stage.RECEIVING:
@@ -190,12 +204,30 @@ class Calls:
             yield Abort(call_id)
         # In the other stages, the handler has already finished or is being stopped.
 
+    def produced(self, call_id: int, output: Reply, max_payload: int, home: int | None, now: float) -> Iterator[Effect]:
+        """Handles the output of a streaming handler. The first output ends the call and opens its stream."""
+        if self.streams.is_running(call_id):
+            yield from self.streams.push(call_id, output.payload, now)
+            return
+        entry = self._table.get(call_id)
+        if entry is None or entry.stream_id is None or entry.stage is not Stage.RUNNING:
+            return
+        (waiter,) = entry.execution.waiters
+        self._remove(call_id)
+        yield from self.streams.open(entry.stream_id, call_id, entry.request.action, waiter, now)
+        result = result_of(self.streams.opening_reply(call_id, output, max_payload), max_payload, ERROR_MESSAGE_BYTES)
+        yield from self._deliver(waiter, result, home, now)
+        if result.error:
+            yield from self.streams.close(entry.stream_id)
+
     def finished(
         self, call_id: int, outcome: Reply | Failed | None, max_payload: int, home: int | None, now: float
     ) -> Iterator[Effect]:
         """Delivers a handler's outcome. Results of calls from earlier connections use the connection `home`."""
         entry = self._table.get(call_id)
         if entry is None:
+            if self.streams.is_running(call_id):
+                yield from self.streams.finished(call_id, outcome, now)
             return
         result = result_of(outcome, max_payload, ERROR_MESSAGE_BYTES) if outcome else None
         answer = Answer(result, result.size) if result else None
@@ -227,6 +259,7 @@ class Calls:
 
     def connection_lost(self, connection: int, now: float) -> None:
         """Handles the loss of a connection or its session. Handlers keep running, and unsent results are kept."""
+        self.streams.connection_lost(connection)
         # The records of these calls may have expired while their results were in transit.
         for token in self._large_results.pop(connection, ()):
             self._ended.add(token, now + self._caller_wait)
@@ -246,7 +279,8 @@ class Calls:
                     waiter.route = None if waiter.route == route else waiter.route
 
     def abort_all(self) -> Iterator[Effect]:
-        """Aborts all running handlers."""
+        """Aborts all running handlers, and closes all streams."""
+        yield from self.streams.close_all()
         for call_id, entry in self._table.items():
             if entry.stage is Stage.RUNNING:
                 entry.stage = Stage.STOPPING
@@ -318,7 +352,7 @@ class Calls:
                 call.request_id, call_digest(call.action, call.payload), entry.execution
             )
         yield from started(route, call)
-        yield Start(call_id, call, entry.deadline)
+        yield Start(call_id, call, entry.deadline, entry.stream_id is not None)
 
     def _deliver(self, waiter: Caller, result: Result, home: int | None, now: float) -> Iterator[Effect]:
         """Sends or, without a connection, buffers a result whose call no longer counts against the capacity."""

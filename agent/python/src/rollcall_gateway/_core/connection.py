@@ -70,6 +70,8 @@ class Connection:
     on_credit: bool = False
     #: True if the node forwards events.
     takes_events: bool = False
+    #: True once a `Streams` frame was sent, which an older node treats as a protocol error.
+    has_reported_streams: bool = False
     slot: Slot = Slot.FREE
     #: When `slot` last changed.
     since: float = 0.0

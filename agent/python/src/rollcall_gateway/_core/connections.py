@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from .._session.backoff import EQUAL_JITTER, Backoff
 from .._session.close import RECONNECT, Reconnect
 from .._session.limits import RETIRE_GRACE
-from .._session.messages import Attach, Attached, CloseCode, Detach, Profile
+from .._session.messages import Attach, Attached, CloseCode, Detach, Profile, Streams
 from . import limits
 from .admission import SLOT
 from .calls import Calls
@@ -99,7 +99,7 @@ class Connections:
 
     def __init__(self, servers: list[str], session: Session) -> None:
         self.session = session
-        self.calls = Calls()
+        self.calls = Calls(self._report_streams)
         self._servers = Servers(servers)
         self._open: dict[int, Connection] = {}
         self._primary: int | None = None
@@ -122,6 +122,12 @@ class Connections:
         attached = (one for one, connection in self._open.items() if connection.has_device)
         newest = max(attached, default=0)
         return newest if newest and self._open[newest].takes_events else None
+
+    def _report_streams(self, count: int) -> Iterator[Effect]:
+        for connection_id, connection in self._open.items():
+            if connection.has_device:
+                connection.has_reported_streams = True
+                yield Send(connection_id, SLOT, Streams(count))
 
     def _other_connections(self, connection_id: int) -> list[Connection]:
         """Returns the other connections that are not closing."""

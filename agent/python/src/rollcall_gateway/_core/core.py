@@ -51,6 +51,7 @@ from .events import (
     Finished,
     Input,
     Lost,
+    Produced,
     Received,
     RefusedBy,
     Renew,
@@ -109,6 +110,8 @@ class Core(Connections):
     def wake_at(self) -> float | None:
         """Returns the time at which the driver must send a `Tick`, or None if no timer is pending."""
         times = [timeout[0] for connection in self._open.values() if (timeout := connection.timeout())]
+        if self.calls.streams.wake_at is not None:
+            times.append(self.calls.streams.wake_at)
         if self._stopping is _Stopping.HANDLERS:
             times.append(self._stop_at)
         if self._stopping is None:
@@ -120,6 +123,7 @@ class Core(Connections):
     def _take(self, event: Input, now: float, random: float) -> Iterator[Effect]:
         if isinstance(event, Tick):
             self.calls.expire(now)
+            yield from self.calls.streams.expire(now)
         elif isinstance(event, Connected):
             connection = self._open.get(event.connection)
             if connection and connection.phase is Phase.DIALLING:
@@ -129,10 +133,13 @@ class Core(Connections):
             yield from self._lost(event, now, random)
         elif isinstance(event, Received):
             yield from self._received(event, now, random)
-        elif isinstance(event, Finished):
+        elif isinstance(event, (Finished, Produced)):
             primary = self._open.get(self._primary or 0)
             home = self._primary if primary and primary.is_attached and primary.takes_replays else None
-            yield from self.calls.finished(event.call, event.outcome, self.max_payload, home, now)
+            if isinstance(event, Finished):
+                yield from self.calls.finished(event.call, event.outcome, self.max_payload, home, now)
+            else:
+                yield from self.calls.produced(event.call, event.output, self.max_payload, home, now)
         elif isinstance(event, Written):
             self.calls.written(event.call, now)
         elif isinstance(event, SetActions):
@@ -275,6 +282,10 @@ class Core(Connections):
         was_attached = connection.is_attached
         self.session.attached(attached)
         yield Report(AttachedTo(connection.node, attached.epoch))
+        if not was_attached:
+            self._take_slot(connection, Slot.ATTACHED, now)
+        if self.calls.streams.count:
+            yield from self._report_streams(self.calls.streams.count)
         if was_attached:
             # The node has re-registered. The session continues under a new epoch, and no result was
             # lost.
@@ -282,7 +293,6 @@ class Core(Connections):
                 # The node does not confirm an `Update` for the previous epoch, so resend it.
                 connection.profile = connection.pending_update = None
             return
-        self._take_slot(connection, Slot.ATTACHED, now)
         self._servers.good(connection.server)
         connection.takes_replays = attached.resumed or attached.replay
         if connection.takes_replays:
@@ -359,6 +369,10 @@ class Core(Connections):
         if connection.phase is Phase.RETIRING:
             return
         code = known(CloseCode, go_away.code)
+        if code is CloseCode.PROTOCOL_ERROR and connection.has_reported_streams:
+            # The node may predate streams. Give them up and reconnect, rather than stop permanently.
+            code = CloseCode.UNSPECIFIED
+            yield from self.calls.streams.close_all()
         # A repeated `GoAway` reschedules the reconnect.
         lasts = connection.phase in (Phase.OPEN, Phase.LEAVING)
         is_graceful = code is CloseCode.GOING_AWAY and lasts and self._primary == connection_id

@@ -52,6 +52,8 @@ class Entry:
     stage: Stage = Stage.RUNNING
     assembly: Assembly | None = None
     result: Result | None = None
+    #: The id for the call's stream, if the caller asked for one.
+    stream_id: str | None = None
 
     @property
     def is_health(self) -> bool:

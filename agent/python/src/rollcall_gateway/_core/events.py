@@ -45,7 +45,7 @@ class Reply:
 
     Attributes:
         payload: Bytes, a `str` (encoded in the charset of `content_type`, UTF-8 by default), a
-            JSON-serializable value, or `None` for an empty payload.
+            JSON-serializable value, `None` for an empty payload, or a generator whose pieces are streamed.
         content_type: The media type. Defaults to `text/plain; charset=utf-8` for a `str`,
             `application/json` for a JSON value, and none for bytes.
         metadata: String key-value pairs, which the caller receives as `Answer.metadata`.
@@ -60,6 +60,15 @@ class Failed(NamedTuple):
     """A handler failed. `message` is sent to the caller."""
 
     message: str
+    #: The size of a reply that exceeds the payload limit, which the node reports as `PAYLOAD_TOO_LARGE`.
+    payload_bytes: int = 0
+
+
+class Produced(NamedTuple):
+    """A handler that may stream has produced output. The first output, even if empty, opens the stream."""
+
+    call: int
+    output: Reply
 
 
 class Finished(NamedTuple):
@@ -87,7 +96,7 @@ class SetActions(NamedTuple):
     actions: list[str]
 
 
-Input = Tick | Connected | Lost | Received | Finished | Written | Stop | SetActions
+Input = Tick | Connected | Lost | Received | Produced | Finished | Written | Stop | SetActions
 
 # --- device states, for logging
 
@@ -208,6 +217,15 @@ class Start(NamedTuple):
     call: int
     request: Call
     deadline: float | None
+    #: True if the caller asked for a stream.
+    may_stream: bool = False
+
+
+class SetRoom(NamedTuple):
+    """Let a handler produce `room` more bytes before it is paused."""
+
+    call: int
+    room: int
 
 
 class Abort(NamedTuple):
@@ -228,7 +246,7 @@ class Done(NamedTuple):
 
 #: The effects on a connection's send queue.
 Write = Agree | AddCredit | SetWindow | Discard | Send | SendResult | End
-Effect = Write | Dial | Renew | Drop | Start | Abort | Report | Done
+Effect = Write | Dial | Renew | Drop | Start | SetRoom | Abort | Report | Done
 
 
 def result_of(outcome: Reply | Failed, max_payload: int, error_bytes: int) -> Result:
@@ -252,4 +270,4 @@ def result_of(outcome: Reply | Failed, max_payload: int, error_bytes: int) -> Re
         return Result(payload_bytes=size, error=HandlerError(message))
     # Keep the end of a long message, because programs print the cause last.
     message = outcome.message.encode()[-error_bytes:].decode(errors="ignore")
-    return Result(error=HandlerError(message))
+    return Result(payload_bytes=outcome.payload_bytes, error=HandlerError(message))

@@ -58,6 +58,10 @@ IDLE_THRESHOLD = 1.0
 #: Replies above this size are compressed in a thread, so that they do not block the event loop.
 #: Compressing this many bytes takes about a millisecond.
 INLINE_COMPRESSION_BYTES = 64 * 1024
+#: How long an async generator may produce pieces without awaiting before other tasks get a turn.
+GENERATOR_TURN = 0.001
+#: The minimum interval between two scans of all streams for expired reads.
+STREAM_TIMER_RESOLUTION = 0.1
 #: Maximum unsent bytes in the asyncio transport's buffer and, separately, in the kernel's socket
 #: buffer. It is small because a new frame, however urgent, has to wait behind these bytes.
 UNSENT_BYTES = 32 * 1024

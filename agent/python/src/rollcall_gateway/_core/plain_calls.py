@@ -1,8 +1,8 @@
 """A lightweight table for the most common kind of call.
 
-A call is *plain* if it arrives whole, is not idempotent, and is admitted while the device is attached on its only
-connection. Such a call needs no deduplication, no reassembly and no change to any connection, so the driver can start
-and finish it without the effects and bookkeeping of `Core.handle`.
+A call is *plain* if it arrives whole, is not idempotent, does not ask for a stream, and is admitted while the device is
+attached on its only connection. Such a call needs no deduplication, no reassembly and no change to any connection, so
+the driver can start and finish it without the effects and bookkeeping of `Core.handle`.
 
 Before `Core.handle` processes any other input, it moves the running plain calls into the full call table. Cancellation,
 reconnection and shutdown therefore never see a plain call.
@@ -14,8 +14,9 @@ from collections import deque
 
 from .._session.limits import CHUNK_BYTES
 from .._session.messages import Call, Profile, Result
+from .._session.stream import STREAM_KEY
 from . import limits
-from .admission import ANY_ACTION, HEALTH_ACTION, Route
+from .admission import ANY_ACTION, BUILT_IN_ACTIONS, Route
 from .calls import Calls
 from .connection import Connection
 
@@ -72,7 +73,8 @@ class PlainCalls:
             or call.epoch < self._newest
             or call.remaining == 0
             or not call.payload_bytes <= len(call.payload) <= self._connection.max_payload
-            or call.action == HEALTH_ACTION
+            or call.action in BUILT_IN_ACTIONS
+            or STREAM_KEY in call.metadata
             or not (call.action in self._actions or ANY_ACTION in self._actions)
             or call.tag in self._running
         ):

@@ -41,6 +41,19 @@ JOINED_CALLS = 64
 #: retries.
 IDEMPOTENT_RETENTION = 120.0
 
+#: Maximum size of the output in the reply that opens a stream.
+STREAM_OPENING_BYTES = 64 * 1024
+#: Maximum size of a part of a stream.
+STREAM_PART_BYTES = 512 * 1024
+#: The unacknowledged output of a stream at which its handler is paused.
+STREAM_WINDOW_BYTES = 4 * 1024 * 1024
+#: How many parts beyond the acknowledged ones a caller may read.
+STREAM_PARTS_AHEAD = 16
+#: How long a device holds a read before it replies that there is no output yet.
+STREAM_WAIT = 5.0
+#: How long either end of a stream waits for the other before it gives the stream up.
+STREAM_IDLE = 60.0
+
 #: Default interval between a node's pings, unless `Welcome` specifies one.
 HEARTBEAT_INTERVAL = 5.0
 #: Heartbeat intervals of silence after which either end drops the connection.

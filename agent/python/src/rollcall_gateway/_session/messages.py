@@ -79,6 +79,7 @@ class Hello:
     credit: bool = flag(4)
     window_bytes: int = uint(5)
     heartbeat_interval: float | None = seconds(6)
+    streams: bool = flag(7)
 
 
 @dataclass
@@ -335,6 +336,13 @@ class Started:
 
 
 @dataclass
+class Streams:
+    """Reports the number of open streams, each of which uses one unit of the device's capacity."""
+
+    open: int = uint(1)
+
+
+@dataclass
 class GoAway:
     """The node is about to close the connection."""
 
@@ -358,6 +366,7 @@ FromDevice = (
     | Event
     | Credentials
     | Started
+    | Streams
 )
 FromNode = (
     Welcome
@@ -391,6 +400,7 @@ FROM_DEVICE: tuple[type, ...] = (
     Event,
     Credentials,
     Started,
+    Streams,
 )
 #: The frame bodies that a node sends, in field number order starting at 2.
 FROM_NODE: tuple[type, ...] = (

@@ -18,6 +18,7 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, NamedTuple
 
 from .._awaitables import PLAIN_TYPES, discard, implementation, is_async, is_pending, resolve
@@ -30,6 +31,7 @@ from .._metadata import Metadata
 from .._session import messages as wire
 from .._values import decode_value
 from .outcomes import compressed, failure_of, reply_of
+from .output import Output, generated_reply
 from .subtasks import HANDLER, create_handler_task
 from .threads import Threads
 
@@ -65,11 +67,9 @@ class Action:
     def __init__(self, function: Callable[..., Any]) -> None:
         if not callable(function):
             raise TypeError(f"a handler must be callable, not {type(function).__name__}")
-        code = implementation(function)
-        if inspect.isgeneratorfunction(code) or inspect.isasyncgenfunction(code):
-            raise TypeError(f"{function!r} is a generator; a handler returns one value, and can use emit() for more")
-        self.function = function
-        self.is_async = is_async(function)
+        is_async_generator = inspect.isasyncgenfunction(implementation(function))
+        self.function = partial(_call_in_loop, function) if is_async_generator else function
+        self.is_async = is_async(self.function)
         #: The number of arguments to pass: 0, 1 (the value) or 2 (the value and the `Call`).
         self.arity = _arity(function)
         #: The time until which the handler is assumed to be slow; infinite until it has run once.
@@ -78,6 +78,10 @@ class Action:
             raise TypeError(
                 f"{function!r} takes {self.arity} arguments; a handler receives only the value and the Call"
             )
+
+
+async def _call_in_loop(function: Callable[..., Any], *arguments: Any) -> Any:
+    return function(*arguments)
 
 
 def _arity(function: Callable[..., Any]) -> int:
@@ -105,6 +109,8 @@ class Run:
     deadline: float | None
     #: The largest reply to compress, or 0 if the reply must not be compressed.
     compress_up_to: int
+    #: True if the caller asked for a stream.
+    may_stream: bool
     #: None unless the handler takes it as an argument.
     call: Call | None = None
     task: asyncio.Task[None] | None = None
@@ -115,10 +121,12 @@ class Run:
     is_finished: bool = False
     #: None if the handler is running or was aborted.
     outcome: Reply | Failed | None = None
+    #: None unless the handler has returned a generator.
+    output: Output | None = None
 
 
 class _Pending(NamedTuple):
-    """A handler returned an awaitable."""
+    """A plain function returned an awaitable or an async generator, which needs the event loop."""
 
     awaitable: object
 
@@ -126,11 +134,18 @@ class _Pending(NamedTuple):
 class Handlers:
     """Starts, tracks and aborts a device's handlers."""
 
-    def __init__(self, actions: dict[str, Action], capacity: int, report: Callable[[list[Run], float], None]) -> None:
+    def __init__(
+        self,
+        actions: dict[str, Action],
+        capacity: int,
+        report: Callable[[list[Run], float], None],
+        output_for: Callable[[Run, Reply], Output],
+    ) -> None:
         #: Shared with `Device`. Other threads may add actions.
         self._actions = actions
         #: Receives the finished handlers and the current time.
         self._report = report
+        self._output_for = output_for
         self._loop = asyncio.get_running_loop()
         #: One thread per unit of capacity, so an admitted call always has a thread.
         self._threads = Threads(capacity)
@@ -178,8 +193,16 @@ class Handlers:
         run.is_aborted = True
         if run.call:
             run.call.cancelled = True
+        if run.output:
+            run.output.stop()
         if not run.is_in_thread:
             run.task.cancel()
+
+    def set_room(self, call_id: int, room: int) -> None:
+        """Lets a streaming handler produce `room` more bytes."""
+        run = self._running.get(call_id)
+        if run and run.output:
+            run.output.set_room(room)
 
     def close(self) -> None:
         """Aborts all handlers without waiting for threads that are still running."""
@@ -220,6 +243,10 @@ class Handlers:
             self._finish(run, _CANCELLED)
 
     def _finish(self, run: Run, outcome: Reply | Failed) -> None:
+        if run.output:
+            run.output.flush()
+            # The output refers to `run`, so break the cycle to free its bytes immediately.
+            run.output = None
         del self._running[run.call_id]
         run.is_finished = True
         if not run.is_aborted:
@@ -257,7 +284,9 @@ class Handlers:
 
     async def _check_health(self) -> Reply:
         """Runs a health check. If any handler is a plain function, waits for a free thread to detect a hung pool."""
-        if not all(action.is_async for action in list(self._actions.values())):
+        # A stream may occupy its thread for any length of time, which does not indicate a hung pool.
+        is_streaming = any(run.output and run.may_stream and run.is_in_thread for run in self._running.values())
+        if not is_streaming and not all(action.is_async for action in list(self._actions.values())):
             await asyncio.wrap_future(self._threads.submit(lambda: None))
         return Reply(b"")
 
@@ -278,6 +307,8 @@ class Handlers:
             value = await action.function(*arguments)
             if type(value) not in PLAIN_TYPES:
                 value = await resolve(value)
+                if reply := generated_reply(value):
+                    return await self._generate(run, reply)
         except asyncio.CancelledError:
             raise
         except BaseException as error:  # noqa: BLE001 a handler can only fail its own call
@@ -300,6 +331,8 @@ class Handlers:
             value = action.function(*arguments)
             if is_pending(value):
                 return _Pending(value)
+            if type(value) not in PLAIN_TYPES and (reply := generated_reply(value)):
+                return _Pending(reply) if inspect.isasyncgen(reply.payload) else self._drain(run, reply)
         except BaseException as error:  # noqa: BLE001 a handler can only fail its own call
             return self._failed(run, error)
         return self._reply(run, value)
@@ -311,11 +344,41 @@ class Handlers:
                 raise asyncio.CancelledError
             HANDLER.set(run)
             value = await resolve(awaitable)
+            if reply := generated_reply(value):
+                return await self._generate(run, reply)
         except asyncio.CancelledError:
             raise
         except BaseException as error:  # noqa: BLE001 a handler can only fail its own call
             return self._failed(run, error)
         return self._reply(run, value)
+
+    async def _generate(self, run: Run, reply: Reply) -> Reply | Failed:
+        """Runs the generator in `reply`: an async one in this task, and a plain one in a thread."""
+        if run.is_aborted:
+            raise asyncio.CancelledError
+        if inspect.isasyncgen(reply.payload):
+            run.output = self._output_for(run, reply)
+            outcome = await run.output.drain_async(reply.payload)
+            self._end_forked_child(0)
+            return outcome
+        context = contextvars.copy_context()
+        run.is_in_thread = True
+        outcome = await asyncio.wrap_future(self._threads.submit(lambda: context.run(self._drain, run, reply)))
+        run.is_in_thread = False
+        return outcome
+
+    def _drain(self, run: Run, reply: Reply) -> Reply | Failed:
+        """Runs a plain generator, in its thread."""
+        run.output = output = self._output_for(run, reply)
+        # `abort` sets `is_aborted` before it reads `output`, so a concurrent abort is never missed.
+        if run.is_aborted:
+            return _CANCELLED
+        try:
+            outcome = output.drain(reply.payload)
+        except BaseException as error:  # noqa: BLE001 a handler can only fail its own call
+            return self._failed(run, error)
+        self._end_forked_child(0)
+        return outcome
 
     def _reply(self, run: Run, value: object) -> Reply | Failed:
         self._end_forked_child(0)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Callable
+from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -27,6 +28,7 @@ from .._core.events import (
     Finished,
     Input,
     Lost,
+    Produced,
     Received,
     RefusedBy,
     Renew,
@@ -34,6 +36,7 @@ from .._core.events import (
     Report,
     SendResult,
     SetActions,
+    SetRoom,
     SetWindow,
     Start,
     State,
@@ -55,6 +58,7 @@ from .._websocket.frames import BINARY
 from .dial import Dialler
 from .handlers import Action, Handlers, Run
 from .link import Link
+from .output import Output
 
 if TYPE_CHECKING:
     from .._enrolment.device_key import DeviceKey
@@ -88,11 +92,12 @@ class Worker:
             credit=True,
             window_bytes=WINDOW_BYTES,
             heartbeat_interval=options.heartbeat,
+            streams=True,
         )
         self._loop = asyncio.get_running_loop()
         self._process = os.getpid()
         self._actions = actions
-        self._handlers = Handlers(actions, core.session.profile.capacity, self._finished)
+        self._handlers = Handlers(actions, core.session.profile.capacity, self._finished, self._output_for)
         self._max_payload = core.max_payload
         self._links: dict[int, Link] = {}
         #: The link on which events are sent. Other threads read this attribute.
@@ -180,7 +185,7 @@ class Worker:
                 if body is None:
                     slot, body = decode_frame(FROM_NODE, message)
                 if type(body) is Call and slot == SLOT and (call_id := admit(link.id, body, now)):
-                    self._start(link, call_id, body, None if body.remaining is None else now + body.remaining, now)
+                    self._start(link, now, call_id, body, None if body.remaining is None else now + body.remaining)
                 elif body is not None:
                     self._step(Received(link.id, slot, body), link)
         except MalformedFrame as error:
@@ -190,14 +195,30 @@ class Worker:
         link.active_until = now + limits.IDLE_THRESHOLD
         self._handlers.schedule_turn()
 
-    def _start(self, link: Link, call_id: int, call: Call, deadline: float | None, now: float) -> None:
+    def _start(
+        self, link: Link, now: float, call_id: int, call: Call, deadline: float | None, may_stream: bool = False
+    ) -> None:
         action = self._handlers.action_of(call.action)
         if action and (now < action.slow_until or now > link.active_until):
             # The handler may block the event loop, and so delay the response to a ping from the
             # node.
             link.show_life()
         compress_up_to = self._max_payload if call.accept_gzip and self._compresses else 0
-        self._handlers.start(Run(call_id, call, action, now, deadline, compress_up_to))
+        self._handlers.start(Run(call_id, call, action, now, deadline, compress_up_to, may_stream))
+
+    def _output_for(self, run: Run, reply: Reply) -> Output:
+        """Creates the destination for a generator's pieces. Thread-safe."""
+        return Output(reply, self._loop, partial(self._produced, run) if run.may_stream else None, self._max_payload)
+
+    def _produced(self, run: Run, output: Reply) -> None:
+        """Sends a handler's output. From the first output on, the call's deadline does not apply."""
+        run.deadline = None
+        if run.timer:
+            run.timer.cancel()
+        self.handle(Produced(run.call_id, output))
+        # Write immediately, because the generator's next step may block the event loop.
+        for link in list(self._links.values()):
+            link.flush()
 
     def _finished(self, runs: list[Run], now: float) -> None:
         """Sends the results of the handlers that finished in one turn of the event loop."""
@@ -230,7 +251,7 @@ class Worker:
         now = self._loop.time()
         for effect in self._core.handle(event, now, RANDOM.random()):
             if source and isinstance(effect, Start):
-                self._start(source, *effect, now)
+                self._start(source, now, *effect)
             else:
                 self._perform(effect)
         self._max_payload = self._core.max_payload
@@ -251,6 +272,8 @@ class Worker:
             self._write(self._links[effect.connection], effect)
         elif isinstance(effect, Abort):
             self._handlers.abort(effect.call)
+        elif isinstance(effect, SetRoom):
+            self._handlers.set_room(effect.call, effect.room)
         elif isinstance(effect, Report):
             self._report(effect.state)
         elif isinstance(effect, Done):
