@@ -14,10 +14,12 @@ from ._caller.commands import CancelledCommands, Command, CommandCounts, SentCom
 from ._caller.events import DeviceEvent
 from ._version import __version__
 from .async_client import AsyncClient
+from .async_reply_stream import AsyncReplyStream
 from .async_stream import AsyncStream
 from .client import Client
 from .enrolment import Enrolment, KeyStore
 from .errors import CallError, Executed, NotExecuted, PerhapsExecuted
+from .reply_stream import ReplyStream
 from .stream import Stream
 
 if TYPE_CHECKING:
@@ -28,6 +30,7 @@ if TYPE_CHECKING:
 __all__ = [
     "Answer",
     "AsyncClient",
+    "AsyncReplyStream",
     "AsyncStream",
     "Call",
     "CallError",
@@ -44,6 +47,7 @@ __all__ = [
     "NotExecuted",
     "PerhapsExecuted",
     "Reply",
+    "ReplyStream",
     "SentCommands",
     "Stream",
     "__version__",

@@ -22,16 +22,18 @@ from ._caller.decompression import decompressed_async, is_compressed
 from ._caller.events import DeviceEvent
 from ._caller.http1 import BadResponse, Response, ResponseReader
 from ._caller.multiplexer import HandshakeDelay, Multiplexer
+from ._caller.reply_reader import ReplyReader
 from ._caller.request import Request
 from ._caller.streams import ItemSteps
 from ._credentials import AsyncTokenSource, File
 from ._exceptions import reason
+from .async_reply_stream import AsyncReplyStream, Keeper, close_streams
 from .async_stream import AsyncStream
 
 T = TypeVar("T")
 
 
-class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]]):
+class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent], AsyncReplyStream]):
     """An asyncio client that calls devices through one or more nodes.
 
     Cancelling a task that awaits `call` also cancels the call on the device. A client may be used
@@ -75,6 +77,7 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
         )
         multiplexer = partial(Multiplexer, tls=self._tls, accept_gzip=self._accepts_gzip)
         self._pools = Pools(lambda: Pool(connections, [multiplexer(*each) for each in multiplexed]))
+        self._keepers: set[Keeper] = set()
 
     @property
     def commands(
@@ -90,8 +93,14 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
         return Commands(self._attempts, self._send, self._stream, has_renewable_token=self._token.is_renewable)
 
     async def close(self) -> None:
-        """Closes the idle connections, and each WebSocket after its last call. Subscriptions are not affected."""
-        self._pools.close()
+        """Closes streamed replies, idle connections, and each WebSocket after its last call.
+
+        Subscriptions are not affected.
+        """
+        try:
+            await close_streams(self._keepers.copy())
+        finally:
+            self._pools.close()
 
     async def __aenter__(self) -> AsyncClient:
         return self
@@ -159,6 +168,27 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
                 result = await self._exchange_call(step, step.request.call)
             else:
                 result = await self._exchange(step)
+
+    def _stream_reply(self, reader: ReplyReader) -> AsyncReplyStream:
+        return AsyncReplyStream(reader, self._perform_by_http, self._keepers)
+
+    async def _perform_by_http(self, steps: Steps[T]) -> T:
+        """Performs the requests of a streamed reply by HTTP and without permits, so that they never delay calls."""
+        result: Result | None = None
+        while True:
+            try:
+                step = steps.send(result)
+            except StopIteration as done:
+                answer: T = done.value
+                return answer
+            if isinstance(step, Pause):
+                await asyncio.sleep(step.seconds)
+                result = None
+            else:
+                deadline = time.monotonic() + step.timeout
+                pool = await self._pools.current()
+                token = await self._get_token(step.timeout)
+                result = token if isinstance(token, Broken) else await self._by_http(step, pool, token, deadline)
 
     def _events(self, steps: ItemSteps[DeviceEvent]) -> AsyncStream[DeviceEvent]:
         return self._stream(steps)

@@ -14,23 +14,25 @@ from typing import TypeVar
 
 from ._awaitables import is_async
 from ._caller import limits
-from ._caller.attempts import DEADLINE, TOO_LATE, UNAUTHENTICATED, Broken, Exchange, Pause
+from ._caller.attempts import DEADLINE, TOO_LATE, UNAUTHENTICATED, Broken, Exchange, Pause, Steps
 from ._caller.call import Answer, CallRequest, Invocation
 from ._caller.caller import Caller, Node
 from ._caller.commands import CancelledCommands, Command, CommandCounts, Commands, SentCommands
 from ._caller.decompression import decompressed, is_compressed
 from ._caller.events import DeviceEvent
 from ._caller.http1 import BadResponse, Response, ResponseReader
+from ._caller.reply_reader import ReplyReader
 from ._caller.request import Request
 from ._caller.streams import ItemSteps
 from ._credentials import File, Tls, TokenSource
 from ._exceptions import reason
+from .reply_stream import ReplyStream, close_streams
 from .stream import Stream
 
 T = TypeVar("T")
 
 
-class Client(Caller[Answer, Stream[DeviceEvent]]):
+class Client(Caller[Answer, Stream[DeviceEvent], ReplyStream]):
     """A blocking client that calls devices through one or more nodes.
 
     Threads may share a client: each call uses its own connection, which is then pooled for reuse.
@@ -72,7 +74,8 @@ class Client(Caller[Answer, Stream[DeviceEvent]]):
         return Commands(self._attempts, self._send, self._stream, has_renewable_token=self._token.is_renewable)
 
     def close(self) -> None:
-        """Closes the idle pooled connections. Calls in progress and streams are not affected."""
+        """Closes streamed replies and idle connections. Calls in progress and subscriptions are not affected."""
+        close_streams(self)
         self._pool.close()
 
     def __enter__(self) -> Client:
@@ -88,7 +91,12 @@ class Client(Caller[Answer, Stream[DeviceEvent]]):
         return decompressed(answer) if self._accepts_gzip and is_compressed(answer) else answer
 
     def _send(self, request: Request[T]) -> T:
-        steps = self._attempts.run(request)
+        return self._perform(self._attempts.run(request))
+
+    def _stream_reply(self, reader: ReplyReader) -> ReplyStream:
+        return ReplyStream(reader, self._perform, self)
+
+    def _perform(self, steps: Steps[T]) -> T:
         result: Response | Broken | None = None
         while True:
             try:

@@ -1,6 +1,7 @@
 """Devices and callers on a real cluster of several nodes."""
 
 import asyncio
+import hashlib
 import os
 import re
 import threading
@@ -395,5 +396,98 @@ def test_documented_command_and_event_examples_run() -> None:
             emitting = asyncio.create_task(emits(board, "door", {"open": True}))
             assert await asyncio.to_thread(output_of, subscriber) == "door board-1 {'open': True}"
             emitting.cancel()
+
+    run(scenario)
+
+
+async def until_streams_work(device: Device, group: str) -> None:
+    """Waits until every node streams from `device`. Below feature level 9, the pieces are collected instead."""
+
+    @device.action
+    def probe():
+        yield b"probe"
+
+    for api in API:
+        async with AsyncClient(api) as client:
+            while True:
+                with suppress(NotExecuted):
+                    async with client.stream_reply(group, "probe", connect_wait=TIMEOUT, timeout=TIMEOUT) as reply:
+                        if reply._reader.stream_id:
+                            break
+                await asyncio.sleep(0.05)
+
+
+def test_stream_is_intact_after_device_and_caller_lose_their_connections() -> None:
+    async def scenario() -> None:
+        device, whole = Device("archive", group="archives", capacity=1), os.urandom(12_000_000)
+        device.action("dump")(lambda: (whole[at : at + 50_000] for at in range(0, len(whole), 50_000)))
+        async with Proxy(DEVICES[0]) as uplink, Proxy(API[-1]) as front, served((device, uplink.url)):
+            await until_streams_work(device, "archives")
+            digest, size, cuts = hashlib.sha256(), 0, [uplink, front]
+            async with AsyncClient(front.url) as client, client.stream_reply("archives", "dump") as reply:
+                async for data in reply:
+                    digest.update(data)
+                    size += len(data)
+                    if cuts and size > len(whole) / (len(cuts) + 1):
+                        asyncio.get_running_loop().call_later(0.001, cuts.pop().cut)
+            assert (digest.digest(), cuts) == (hashlib.sha256(whole).digest(), [])
+
+    run(scenario)
+
+
+def test_streams_end_fail_and_free_a_device_of_capacity_one() -> None:
+    device, closed = Device("single", group="singles", capacity=1), threading.Event()
+
+    @device.action
+    async def endless():
+        try:
+            while True:
+                yield bytes(1_000_000)
+        finally:
+            closed.set()
+
+    @device.action
+    def fail():
+        yield "first\n"
+        raise ValueError("no second line")
+
+    def call(client: Client) -> None:
+        with client.stream_reply("singles", "endless") as reply:
+            assert next(reply)
+        assert closed.wait(TIMEOUT)
+        with client.stream_reply("singles", "fail") as reply:
+            lines = reply.lines()
+            assert next(lines) == "first"
+            with pytest.raises(Executed, match=r"DEVICE_ERROR.*no second line"):
+                next(lines)
+        assert b"".join(client.stream_reply("singles", "probe")) == client.call("singles", "probe").value == b"probe"
+        with pytest.raises(Executed, match="PAYLOAD_TOO_LARGE"):
+            client.call("singles", "endless")
+
+    async def scenario() -> None:
+        async with served((device, DEVICES[0])):
+            await until_streams_work(device, "singles")
+            with Client(*API) as client:
+                await asyncio.to_thread(call, client)
+
+    run(scenario)
+
+
+def test_documented_stream_examples_run() -> None:
+    def example(page: str) -> str:
+        text = (Path(__file__).parents[4] / "docs" / page).read_text().partition("## Streamed replies")[2]
+        return re.search(r"^```python\n(.*?)^```", text, re.MULTILINE | re.DOTALL)[1]
+
+    async def scenario() -> None:
+        board = Device("board-2", group="boards")
+        exec(example("devices/python.md"), {"board": board})
+        async with served((board, DEVICES[0])):
+            await until_streams_work(board, "boards")
+            with Client(*API) as client, redirect_stdout(StringIO()) as output:
+                await asyncio.to_thread(exec, example("calling/python.md"), {"client": client})
+            assert output.getvalue() == "board-2 application/x-ndjson\n0\n50\n100\n"
+            async with AsyncClient(*API) as client, client.stream_reply("boards", "ticks") as reply:
+                assert reply.content_type == "text/event-stream"
+                assert [line async for line in reply.lines() if line] == ["data: 0", "data: 1", "data: 2"]
 
     run(scenario)

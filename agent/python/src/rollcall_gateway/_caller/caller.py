@@ -11,6 +11,7 @@ from urllib.parse import SplitResult, quote
 
 from .. import _arguments as arguments
 from .._credentials import AsyncTokenSource, File, Tls, Token
+from .._session.stream import STREAM_KEY
 from .._values import encode_value
 from .._version import __version__
 from . import limits
@@ -18,11 +19,13 @@ from .attempts import Nodes
 from .call import CallOptions, Invocation
 from .events import DeviceEvent, EventReader, subscription
 from .http1 import encode_request
+from .reply_reader import ReplyReader
 from .request import Request
 from .streams import ItemSteps, follow
 
 T = TypeVar("T")
 E = TypeVar("E")
+R = TypeVar("R")
 
 _NO_OPTIONS = (None,) * 8
 
@@ -53,7 +56,7 @@ def _timeout(timeout: object) -> float:
     return limits.TIMEOUT if timeout is None else arguments.seconds("timeout", timeout)
 
 
-class Caller(ABC, Generic[T, E]):
+class Caller(ABC, Generic[T, E, R]):
     """Validates arguments and builds requests. Subclasses perform the I/O, and document the constructor."""
 
     def __init__(
@@ -140,6 +143,54 @@ class Caller(ABC, Generic[T, E]):
             )
         return self._call(Invocation(group, action, body, kind, _timeout(timeout), options))
 
+    def stream_reply(
+        self,
+        group: str,
+        action: str,
+        value: Any = None,
+        *,
+        device: str | None = None,
+        timeout: float | None = None,
+        connect_wait: float | None = None,
+        labels: Mapping[str, str] | None = None,
+        affinity_key: str | None = None,
+        request_id: str | None = None,
+        min_index: int | None = None,
+        namespace: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        content_type: str | None = None,
+    ) -> R:
+        """Calls an action, and returns an iterator over the bytes of its reply as the handler produces them.
+
+        Use the result in a `with` block, or in `async with` for an `AsyncClient`. The arguments are
+        those of `call`, except that `timeout` limits only the wait for the first output, and that a
+        stream cannot be `idempotent`.
+
+        Raises:
+            CallError: The opening call failed, as for `call`. Iteration raises `Executed` if the stream is cut.
+            TypeError: An argument has the wrong type. Nothing was sent.
+            ValueError: An argument is invalid. Nothing was sent.
+        """
+        body, kind = encode_value(value)
+        group = arguments.name("group", group)
+        action = arguments.name("action", action)
+        if content_type is not None:
+            kind = arguments.media_type(content_type) or kind
+        options = CallOptions(
+            device=arguments.optional_name("device", device),
+            connect_wait=arguments.optional_seconds("connect_wait", connect_wait),
+            affinity_key=arguments.optional_text("affinity_key", affinity_key),
+            request_id=arguments.optional_text("request_id", request_id),
+            min_index=arguments.optional_integer("min_index", min_index),
+            namespace=arguments.optional_text("namespace", namespace),
+            labels=arguments.text_map("labels", labels),
+            metadata=arguments.text_map("metadata", metadata),
+        )
+        if any(name.lower() == STREAM_KEY for name in options.metadata or ()):
+            raise ValueError(f"the metadata name {STREAM_KEY!r} is reserved for the stream itself")
+        call = Invocation(group, action, body, kind, _timeout(timeout), options)
+        return self._stream_reply(ReplyReader(self._attempts, call))
+
     def events(
         self,
         *,
@@ -183,6 +234,9 @@ class Caller(ABC, Generic[T, E]):
 
     @abstractmethod
     def _call(self, call: Invocation) -> T: ...
+
+    @abstractmethod
+    def _stream_reply(self, reader: ReplyReader) -> R: ...
 
     @abstractmethod
     def _events(self, steps: ItemSteps[DeviceEvent]) -> E: ...

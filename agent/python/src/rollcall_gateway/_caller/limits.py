@@ -54,6 +54,18 @@ METADATA_LINE_BYTES = 4 * 1024
 #: attributed to the function rather than to the node.
 TOKEN_SHARE = 0.9
 
+#: The initial and the minimum size to request for a part of a streamed reply.
+REPLY_PART_BYTES = 64 * 1024
+REPLY_PART_BYTES_MIN = 4 * 1024
+#: Timeout for one attempt to read a part. The device holds a read for up to 5 s.
+REPLY_READ_TIMEOUT = 20.0
+#: The interval between `keep` requests while the program is not reading.
+REPLY_KEEP_INTERVAL = 15.0
+#: Timeout for one attempt to send `keep`.
+REPLY_KEEP_TIMEOUT = 10.0
+#: How long closing a streamed reply waits for the device's confirmation.
+REPLY_CLOSE_TIMEOUT = 2.0
+
 #: Maximum size of a decompressed reply: the largest payload that a node can be set to allow.
 DECOMPRESSED_BYTES = 256 * 1024 * 1024
 #: An `AsyncClient` decompresses a reply in a thread if its compressed or decompressed size exceeds
