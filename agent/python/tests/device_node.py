@@ -49,7 +49,7 @@ class Peer:
         """Completes the handshake and the attach, and returns the device's `Attach`."""
         self.hello = await self.expect(wire.Hello, protocol_min=1, credit=True)
         options = {"protocol": 1, "node": "n1", "cluster_id": "k", "heartbeat_interval": 10.0, "credit": True}
-        await self.send(wire.Welcome(**{**options, **settings}), slot=0)
+        await self.send(wire.Welcome(**{**options, "streams": True, **settings}), slot=0)
         attach = await self.expect(wire.Attach)
         await self.send(wire.Attached("k", epoch, b"resume", resumed))
         return attach

@@ -49,8 +49,8 @@ def returned_by_function(make):
 every_kind = pytest.mark.parametrize("kind", [in_thread, in_loop, returned_by_coroutine, returned_by_function])
 
 
-def device_with(handler, name="work") -> Device:
-    device = Device("board-1", group="boards", capacity=1)
+def device_with(handler, name="work", capacity=1) -> Device:
+    device = Device("board-1", group="boards", capacity=capacity)
     device.action(name)(handler)
     return device
 
@@ -377,17 +377,12 @@ def test_stopping_device_serves_streams_for_its_grace_period(grace) -> None:
         await peer.expect(wire.Detach)
 
 
-def test_device_survives_older_node_that_rejects_streams_frame() -> None:
-    endless = Endless(bytes(STREAM_WINDOW_BYTES))
-    device = device_with(in_loop(endless))
-    device.action("ping")(lambda: b"pong")
-
-    @attached(device)
+def test_older_node_gets_no_streams_frame() -> None:
+    @attached(device_with(lambda: (piece for piece in [b"a", b"b"]), capacity=2))
     async def _(peer: Peer) -> None:
         await open_stream(peer)
-        await peer.send(wire.GoAway(wire.CloseCode.PROTOCOL_ERROR, message="unknown frame type"), slot=0)
+        peer.socket.transport.abort()
         peer = await peer.node.peer()
-        await peer.welcome()
-        await peer.call(2, "ping")
-        assert (await result(peer, 2)).payload == b"pong"
-        assert (endless.is_closed, peer.frames) == (True, [])
+        await peer.welcome(streams=False)
+        await peer.call(2, "work", metadata={KEY: f"open {ID[::-1]}"})
+        assert ((await result(peer, 2)).payload, peer.frames) == (b"ab", [])

@@ -259,6 +259,7 @@ FRAMES = [
     wire.Event("door", b"open"),
     wire.Credentials("secret"),
     wire.Started(5),
+    wire.Streams(2),
     wire.Welcome(1, "n1", "k", 70_000.5, 1 << 34, 65_536, 1_024, ["n1:7401", "n2:7401"], 70_000.5, True),
     wire.Attached("k", 1 << 40, b"resume", True, True),
     wire.AttachRefused(wire.CloseCode.OVERLOADED, "full", 70_000.5, ["n2:7401"]),

@@ -34,6 +34,7 @@ class Admission(NamedTuple):
     max_payload: int
     on_credit: bool
     stopping: bool
+    takes_streams: bool
 
 
 def refusal_of(call: Call, state: Admission) -> tuple[RefusedReason, str] | None:

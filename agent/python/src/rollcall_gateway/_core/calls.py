@@ -138,7 +138,7 @@ class Calls:
         deadline = None if call.remaining is None else now + call.remaining
         entry = Entry(call, Execution([Caller(route, call.token, call.epoch)]), deadline)
         # The result of an idempotent call is shared with its duplicates, so it must be complete.
-        if opening and opening.verb == "open" and not call.idempotent:
+        if opening and opening.verb == "open" and admission.takes_streams and not call.idempotent:
             entry.stream_id = opening.stream_id
         self._add(self._last, entry)
         if is_whole:

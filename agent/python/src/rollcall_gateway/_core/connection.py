@@ -70,8 +70,8 @@ class Connection:
     on_credit: bool = False
     #: True if the node forwards events.
     takes_events: bool = False
-    #: True once a `Streams` frame was sent, which an older node treats as a protocol error.
-    has_reported_streams: bool = False
+    #: True if the node accepts `Streams` frames, which an older node treats as a protocol error.
+    takes_streams: bool = False
     slot: Slot = Slot.FREE
     #: When `slot` last changed.
     since: float = 0.0
@@ -91,6 +91,7 @@ class Connection:
         self.chunk_bytes = welcome.chunk_bytes or self.chunk_bytes
         self.on_credit = welcome.credit
         self.takes_events = welcome.events
+        self.takes_streams = welcome.streams
 
     @property
     def is_attached(self) -> bool:

@@ -125,8 +125,7 @@ class Connections:
 
     def _report_streams(self, count: int) -> Iterator[Effect]:
         for connection_id, connection in self._open.items():
-            if connection.has_device:
-                connection.has_reported_streams = True
+            if connection.has_device and connection.takes_streams:
                 yield Send(connection_id, SLOT, Streams(count))
 
     def _other_connections(self, connection_id: int) -> list[Connection]:

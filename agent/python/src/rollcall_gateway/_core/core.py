@@ -238,6 +238,7 @@ class Core(Connections):
                 connection.max_payload,
                 connection.on_credit,
                 self._is_stopping,
+                connection.takes_streams,
             )
             yield from self.calls.call(Route(connection_id, body.tag), body, admission, now)
         elif isinstance(body, Chunk):
@@ -369,10 +370,6 @@ class Core(Connections):
         if connection.phase is Phase.RETIRING:
             return
         code = known(CloseCode, go_away.code)
-        if code is CloseCode.PROTOCOL_ERROR and connection.has_reported_streams:
-            # The node may predate streams. Give them up and reconnect, rather than stop permanently.
-            code = CloseCode.UNSPECIFIED
-            yield from self.calls.streams.close_all()
         # A repeated `GoAway` reschedules the reconnect.
         lasts = connection.phase in (Phase.OPEN, Phase.LEAVING)
         is_graceful = code is CloseCode.GOING_AWAY and lasts and self._primary == connection_id

@@ -97,6 +97,7 @@ class Welcome:
     resume_window: float | None = seconds(9)
     credit: bool = flag(10)
     events: bool = flag(11)
+    streams: bool = flag(12)
 
 
 @dataclass
