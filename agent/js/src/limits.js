@@ -78,6 +78,29 @@ export const LARGE_RESULT_BYTES = 64 * 1024;
 /** How many large results are tracked per connection. Covers a full replay and the socket's send buffer. */
 export const LARGE_RESULTS = 1_024;
 
+/** Maximum size of a streamed reply's opening payload, and of the first part that a caller reads. */
+export const REPLY_FIRST_BYTES = 64 * 1024;
+/** Maximum size of a part of a streamed reply. */
+export const REPLY_PART_BYTES = 512 * 1024;
+/** The smallest part size that a caller asks for, however slow the network is. */
+export const REPLY_MIN_PART_BYTES = 4 * 1024;
+/** How long the transfer of one part should take. */
+export const REPLY_PART_TIME = 1_000;
+/** The unacknowledged output of a streamed reply at which its handler is paused. */
+export const REPLY_WINDOW_BYTES = 4 * 1024 * 1024;
+/** How many parts beyond the acknowledged ones a caller may read. */
+export const REPLY_PARTS_AHEAD = 16;
+/** How long a device holds a read before it replies that there is no output yet. */
+export const REPLY_HOLD = 5_000;
+/** How long either end of a streamed reply waits for the other before it gives up. */
+export const REPLY_IDLE = 60_000;
+/** Interval between the `keep` requests of a caller that is not reading. */
+export const REPLY_KEEP_INTERVAL = 15_000;
+/** Timeout for one `read` or `keep` request. */
+export const REPLY_REQUEST_TIMEOUT = 20_000;
+/** How long a streaming handler may produce pieces before the event loop gets to run. */
+export const PRODUCER_SLICE = 5;
+
 /** Default heartbeat interval, unless `Welcome` specifies one. */
 export const HEARTBEAT_INTERVAL = 20_000;
 /** Minimum value of the `heartbeat` option. A smaller value was probably meant in seconds. */

@@ -3,8 +3,8 @@ import { BytePool } from './bytes.js';
 import { describe } from './errors.js';
 import { MEDIA_TYPE_BYTES } from './limits.js';
 
-const BINARY = 'application/octet-stream';
-const JSON_TYPE = 'application/json';
+export const BINARY = 'application/octet-stream';
+export const JSON_TYPE = 'application/json';
 
 const pool = new BytePool();
 const encoder = new TextEncoder();

@@ -24,6 +24,25 @@ test('a browser device serves calls and reconnects', { skip }, async (t) => {
   assert.deepEqual((await (await node.accept()).attach()).finished.length, 2);
 });
 
+test('a browser device streams a ReadableStream, and cancels it when the stream is closed', { skip }, async (t) => {
+  const node = await MockNode.start(t);
+  const next = await open(t, `
+    delete ReadableStream.prototype[Symbol.asyncIterator];
+    const start = (controller) => ['a', 'b'].forEach((piece) => controller.enqueue(piece));
+    new Device('${node.url}', { id: 'tab-1', group: 'pages', actions: { tail: () => new ReadableStream({ start, cancel: () => report('cancelled') }) } });`);
+  const connection = await node.accept();
+  await connection.attach();
+  const id = '1'.repeat(32);
+  const request = (tag, control) => connection.call(tag, 'rollcall.stream', '', { metadata: { 'rollcall-stream': control, 'rollcall-stream-action': 'tail' } });
+  connection.call(1, 'tail', '', { metadata: { 'rollcall-stream': `open ${id}` } });
+  await connection.next('streams');
+  assert.equal(Buffer.from((await connection.next('result')).payload).toString(), 'a');
+  request(2, `read ${id} 0 0 9`);
+  assert.equal(Buffer.from((await connection.next('result')).payload).toString(), 'b');
+  request(3, `close ${id}`);
+  assert.equal(await next(), 'cancelled');
+});
+
 test('a connection blocked by Content-Security-Policy reports the likely causes', { skip }, async (t) => {
   const node = await MockNode.start(t);
   const script = `new Device('${node.url}', { id: 'tab-1', group: 'pages', actions: {}, onState: report });`;

@@ -11,6 +11,8 @@ import { FrameScheduler } from '../src/device/frame_scheduler.js';
 import { callDigest, IdempotencyTable } from '../src/device/idempotency.js';
 import { ReceiveCredit } from '../src/device/receive_credit.js';
 import { ResultQueue } from '../src/device/result_queue.js';
+import { OUT_OF_ORDER, StreamBuffer } from '../src/device/stream_buffer.js';
+import { parseRequest } from '../src/stream_control.js';
 import { decode, encode } from '../src/wire/codec.js';
 import { AttachRequest, AttachResponse } from '../src/wire/frames.js';
 import { runScript, project } from './scripts.js';
@@ -101,6 +103,38 @@ test('IdempotencyTable matches the golden script', () => {
   assert.deepEqual(missing, ['find'], 'only the node-side find command should be skipped');
 });
 
+test('StreamBuffer matches the golden script', () => {
+  let buffer;
+  let now;
+  const show = (bytes) => `[${Buffer.from(bytes)}]`;
+  const describe = ([name, reply]) => {
+    if (reply.error) return `${name} ${reply === OUT_OF_ORDER ? 'out-of-order' : `failed ${reply.error}`}`;
+    return `${name} ${reply.status}${reply.payload ? ` ${show(reply.payload)}` : ''}`;
+  };
+  const commands = {
+    new: () => void ([buffer, now] = [new StreamBuffer(10), 0]),
+    push: (text) => buffer.push(Buffer.from(text)),
+    take: (bytes) => show(buffer.take(Number(bytes))),
+    end: () => buffer.end(),
+    fail: (message) => buffer.end(message),
+    read: (name, part, received, bytes, seconds) => {
+      const request = parseRequest(`read ${'0'.repeat(32)} ${part} ${received} ${bytes}`);
+      if (!request) return `${name} malformed`;
+      const immediate = buffer.read(name, request.read, 1_000 * seconds, now);
+      return immediate && describe(immediate);
+    },
+    cancel: (name) => buffer.remove(name),
+    pass: (seconds) => void (now += 1_000 * seconds),
+    room: () => (buffer.hasRoom ? 'room' : 'full'),
+  };
+  const withReplies = (command) => (...words) => {
+    const effects = [command(...words)];
+    for (let next; (next = buffer.nextReply(now)); ) effects.push(describe(next));
+    return effects;
+  };
+  assert.deepEqual(runScript('stream.txt', Object.fromEntries(Object.entries(commands).map(([name, command]) => [name, withReplies(command)]))), []);
+});
+
 test('the call digest depends on both action and payload', () => {
   const bytes = (text) => new TextEncoder().encode(text);
   assert.equal(callDigest('a', bytes('xyz')), callDigest('a', bytes('xyz')));
@@ -150,7 +184,7 @@ test('frame encoding matches the released golden frames', () => {
   // As in proto/session/src/released_frames.rs.
   const frames = {
     agent: {
-      Hello: { protocolMin: 1, protocolMax: 2, agent: 'agent/0.1.0', credit: true, windowBytes: 0, heartbeatInterval: undefined },
+      Hello: { protocolMin: 1, protocolMax: 2, agent: 'agent/0.1.0', credit: true, windowBytes: 0, heartbeatInterval: undefined, streams: false },
       Attach: {
         namespace: 'blue', deviceId: 'phone-1', instance: 2n ** 64n - 1n, attachNumber: 3, profile, clusterId: 'k', newestEpoch: 1n << 40n,
         resumeToken: text('resume'), running: [text('runs'), text('runs too')], finished: [text('finished')], gone: [text('gone')], listsAll: true,

@@ -440,7 +440,7 @@ test('the constructor rejects invalid addresses and options', () => {
 test('a call is listed once after each interrupted upload of its large reply', (t) => {
   let time = 0;
   t.mock.method(performance, 'now', () => time);
-  const connect = () => ({ calls: new Map(), maxPayload: 2 ** 20, reply() {}, release() {}, signalLiveness() {}, flush() {} });
+  const connect = () => ({ calls: new Map(), streamRequests: new Map(), maxPayload: 2 ** 20, reply() {}, release() {}, signalLiveness() {}, flush() {} });
   const calls = new Calls({ handler: () => () => new Uint8Array(100_000) }, 1, () => undefined, {});
   const listed = () => [calls.lists().finished, calls.lists().gone].map(tokens);
   const [first, second] = [connect(), connect()];

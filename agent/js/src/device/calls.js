@@ -7,6 +7,9 @@
 // Handlers keep running when their connection is lost. Their results are buffered, and replayed by
 // call token after the next attach. `Attach` lists the running and finished calls, so that the node
 // can determine which calls never started.
+//
+// A call that opens a stream ends with its handler's first output. A placeholder without a
+// connection or token then holds its capacity, and delays `stop()`, until the stream has finished.
 /** @import { Action } from '../../index.js' */
 /** @import { Gzip } from '../platform.js' */
 /** @import { Call } from '../wire/frames.js' */
@@ -15,12 +18,16 @@
 /** @import { Answer, OnError } from './handler.js' */
 /** @import { HandlerScope } from './handler_scope.js' */
 /** @import { Execution } from './idempotency.js' */
+/** @import { Write } from './pieces.js' */
+/** @import { ReplyStream } from './reply_streams.js' */
 import {
   BATCH_DELAY, COMMAND_RESULT_BYTES, COMMANDS_KNOWN_FOR, DEADLINE_SLACK, DURATION_MAX, HEARTBEAT_INTERVAL, IDEMPOTENT_BYTES,
   IDEMPOTENT_CALLS, IDEMPOTENT_FOR, JOINED_CALLS, KEPT_FOR, LARGE_RESULT_BYTES, LARGE_RESULTS, NOTICED_INTERVALS, PAYLOAD_BYTES,
-  RECEIVE_CREDIT_BYTES, RESUME_WINDOW,
+  RECEIVE_CREDIT_BYTES, REPLY_FIRST_BYTES, RESUME_WINDOW,
 } from '../limits.js';
 import { isPromise } from '../promise.js';
+import { isTunnel, parseOpen, STREAM_ACTION, STREAM_KEY } from '../stream_control.js';
+import { EMPTY } from '../wire/codec.js';
 import { millis } from '../wire/duration.js';
 import * as RefusedReason from '../wire/refused_reason.js';
 import { Assembly } from './assembly.js';
@@ -33,12 +40,13 @@ import { SynchronousScope } from './handler_scope.js';
 import { callDigest, IdempotencyTable } from './idempotency.js';
 import { FastActions } from './fast_actions.js';
 import { ReceiveCredit } from './receive_credit.js';
+import { ReplyStreams } from './reply_streams.js';
 import { SLOT } from './result_queue.js';
 
 /** The action that nodes call to check that the device is responsive. */
 const HEALTH_ACTION = 'rollcall.health';
 
-/** @typedef {Execution<PendingCall, Answer> & { cancellation?: Cancellation }} Run */
+/** @typedef {Execution<PendingCall, Answer> & { cancellation?: Cancellation, stream?: ReplyStream }} Run */
 
 /**
  * An in-flight call.
@@ -104,9 +112,11 @@ export class Calls {
    * @param {number} capacity
    * @param {() => Connection | undefined} replayConnection a function that returns the connection
    *   for results of calls whose own connection was lost
-   * @param {{ scope?: HandlerScope, onError?: OnError, gzip?: Gzip }} options
+   * @param {{ scope?: HandlerScope, onError?: OnError, gzip?: Gzip, connections?: () => Connection[] }} options
+   *   `connections` returns the attached connections
    */
-  constructor(actions, capacity, replayConnection, { scope = new SynchronousScope(), onError, gzip }) {
+  constructor(actions, capacity, replayConnection, { scope = new SynchronousScope(), onError, gzip, connections = () => [] }) {
+    this.streams = new ReplyStreams(connections);
     this.#gzip = gzip;
     this.#scope = scope;
     this.#onError = onError;
@@ -132,6 +142,7 @@ export class Calls {
     if (refusal) return this.#refuse(pending, ...refusal);
     // Handlers share this event loop, so a handler that blocks it also fails the health check.
     if (call.action === HEALTH_ACTION) return connection.reply({ tag, token, epoch, payload: new Uint8Array() });
+    if (call.action === STREAM_ACTION) return this.streams.serve(connection, call, remaining);
     if (payloadBytes <= payload.length) return this.#start(pending, call, arrival);
     if (!this.#acquireCapacity(pending)) return;
     pending.arriving = { call, assembly: new Assembly(payload, payloadBytes) };
@@ -165,6 +176,7 @@ export class Calls {
    */
   cancel(connection, { tag, token }) {
     const pending = tag ? connection.calls.get(tag) : this.#orphans.get(String(token));
+    if (!pending || pending.result) this.streams.cancel(connection, { tag, token });
     // The handler has already finished or is being aborted.
     if (!pending || pending.result || (pending.run && !this.#running.has(pending.run)) || pending.run?.cancellation?.isAborted) return;
     if (pending.arriving) {
@@ -196,6 +208,7 @@ export class Calls {
       }
     }
     connection.calls.clear();
+    this.streams.lost(connection);
     // The records of these calls may have expired while their results were in transit.
     for (const token of this.#largeResults.get(connection)?.splice(0) ?? []) this.#ended.add(token, now(), this.awaitedFor);
   }
@@ -239,11 +252,15 @@ export class Calls {
    * @param {bigint} newestEpoch
    * @returns {[reason: number, message: string] | undefined}
    */
-  #refusal({ action, epoch, payload, payloadBytes }, remaining, maxPayload, newestEpoch) {
+  #refusal({ action, epoch, payload, payloadBytes, metadata }, remaining, maxPayload, newestEpoch) {
     const bytes = Math.max(payloadBytes, payload.length);
-    if (this.isStopping) return [RefusedReason.STOPPING, 'the device is stopping'];
+    const isStreamRequest = action === STREAM_ACTION;
+    if (this.isStopping && !isStreamRequest) return [RefusedReason.STOPPING, 'the device is stopping'];
     if (epoch < newestEpoch) return [RefusedReason.STALE_EPOCH, `stale epoch ${epoch}: the device's newest epoch is ${newestEpoch}`];
-    if (action !== HEALTH_ACTION && !this.#actions.handler(action)) return [RefusedReason.ACTION_UNKNOWN, `the device has no action ${JSON.stringify(action)}`];
+    if (action !== HEALTH_ACTION && !isStreamRequest && !this.#actions.handler(action)) return [RefusedReason.ACTION_UNKNOWN, `the device has no action ${JSON.stringify(action)}`];
+    if (isTunnel(metadata[STREAM_KEY])) return [RefusedReason.ACTION_UNKNOWN, `the action ${JSON.stringify(action)} is not a tunnel`];
+    // Only a refusal lets the device ignore the chunks of a large `write`.
+    if (isStreamRequest && bytes > payload.length) return [RefusedReason.TOO_LARGE, 'the device has no tunnels, so its stream requests take no payload'];
     if (remaining === 0) return [RefusedReason.EXPIRED, 'the deadline passed before the handler started'];
     if (bytes > maxPayload) return [RefusedReason.TOO_LARGE, `the payload of ${bytes} bytes exceeds the limit of ${maxPayload}`];
     return undefined;
@@ -298,18 +315,21 @@ export class Calls {
    * @param {PendingCall} pending
    * @param {number} startedAt
    */
-  #run(run, call, { connection, deadline }, startedAt) {
+  #run(run, call, pending, startedAt) {
+    const { connection, deadline } = pending;
     const { action } = call;
     const handler = /** @type {Action} */ (this.#actions.handler(action));
-    const invocation = new Invocation(call, (run.cancellation = new Cancellation()), connection?.maxPayload ?? PAYLOAD_BYTES, this.#onError);
+    const maxPayload = connection?.maxPayload ?? PAYLOAD_BYTES;
+    const write = call.metadata[STREAM_KEY] === undefined ? undefined : this.#streamWriter(run, call, pending, maxPayload);
+    const invocation = new Invocation(call, (run.cancellation = new Cancellation()), maxPayload, (step) => this.#scope.run(run, step), write, this.#onError);
     connection?.signalLiveness(this.#fastActions.has(action, startedAt), startedAt);
     if (call.reportStart) connection?.flush();
     this.#running.add(run);
-    const answer = invocation.run((value, context) => this.#scope.run(run, () => handler(value, context)));
+    const answer = invocation.run(handler);
     const yieldedAt = now();
     const blockedFor = yieldedAt - startedAt;
     if (isPromise(answer)) {
-      const timer = setTimeout(() => this.#stop(run), Math.min(Math.max(Math.ceil(deadline - yieldedAt) + DEADLINE_SLACK, 0), DURATION_MAX));
+      const timer = setTimeout(() => run.stream || this.#stop(run), Math.min(Math.max(Math.ceil(deadline - yieldedAt) + DEADLINE_SLACK, 0), DURATION_MAX));
       void answer.then((settled) => {
         clearTimeout(timer);
         const endedAt = now();
@@ -326,6 +346,36 @@ export class Calls {
   }
 
   /**
+   * Removes the control value from a call's metadata. If it allows a streamed reply, returns the
+   * function that receives the handler's pieces, and opens the stream with the first one.
+   * @param {Run} run
+   * @param {Call} call
+   * @param {PendingCall} pending
+   * @param {number} maxPayload
+   * @returns {Write | undefined}
+   */
+  #streamWriter(run, call, pending, maxPayload) {
+    const id = parseOpen(call.metadata[STREAM_KEY]);
+    delete call.metadata[STREAM_KEY];
+    // The result of an idempotent call or a command is cached, so it must be complete.
+    if (!id || call.idempotent || call.reportStart) return undefined;
+    return (bytes, contentType) => {
+      const cancellation = /** @type {Cancellation} */ (run.cancellation);
+      if (run.stream || cancellation.isAborted) return run.stream?.write(bytes);
+      /** @type {PendingCall} */
+      const placeholder = { tag: 0, token: EMPTY, epoch: pending.epoch, deadline: Infinity, holdsCapacity: true, run };
+      run.stream = this.streams.open(id, call.action, pending, cancellation, () => this.#release(placeholder));
+      pending.holdsCapacity = false;
+      this.#track(placeholder);
+      const payload = bytes.slice(0, Math.min(REPLY_FIRST_BYTES, maxPayload));
+      this.#end(run, call, { payload, payloadBytes: payload.length, contentType, metadata: { [STREAM_KEY]: `more ${id}` } });
+      pending.connection?.flush();
+      run.waiters.add(placeholder);
+      return run.stream.write(bytes.subarray(payload.length));
+    };
+  }
+
+  /**
    * Compresses a handler's reply if the caller accepts that, and ends the execution.
    * @param {Run} run
    * @param {Call} call
@@ -333,7 +383,10 @@ export class Calls {
    */
   #returned(run, call, answer) {
     this.#running.delete(run);
-    if (run.cancellation?.isAborted) this.#end(run, call, undefined);
+    if (run.stream) {
+      run.waiters.clear();
+      run.stream.end(answer.error?.message);
+    } else if (run.cancellation?.isAborted) this.#end(run, call, undefined);
     else if (!call.acceptGzip || !this.#gzip || !isCompressible(answer)) this.#end(run, call, answer);
     else void compress(answer, this.#gzip).then((compressed) => this.#end(run, call, compressed));
   }

@@ -6,6 +6,8 @@ export class Cancellation {
   isAborted = false;
   /** @type {AbortController | undefined} */
   #controller;
+  /** @type {(() => void)[] | undefined} */
+  #callbacks;
 
   get signal() {
     if (!this.#controller) {
@@ -19,6 +21,18 @@ export class Cancellation {
   abort() {
     this.isAborted = true;
     this.#controller?.abort();
+    for (const callback of this.#callbacks?.splice(0) ?? []) callback();
+  }
+
+  /** Aborts only the signal, for a handler that must stop although its call gets a result. */
+  interrupt() {
+    if (!this.signal.aborted) this.#controller?.abort();
+  }
+
+  /** Runs `callback` on `abort()`, or immediately after it. @param {() => void} callback */
+  onAbort(callback) {
+    if (this.isAborted) callback();
+    else (this.#callbacks ??= []).push(callback);
   }
 }
 

@@ -3,6 +3,7 @@
 /** @import { Socket } from '../platform.js' */
 /** @import { DownFrame, UpFrame } from '../wire/frames.js' */
 /** @import { PendingCall } from './calls.js' */
+/** @import { StreamRequest } from './reply_streams.js' */
 import { bytesOf } from '../bytes.js';
 import { describe } from '../errors.js';
 import {
@@ -42,6 +43,8 @@ export class Connection {
    * @type {Map<number, PendingCall>}
    */
   calls = new Map();
+  /** The in-flight requests about streamed replies, by tag. @type {Map<number, StreamRequest>} */
+  streamRequests = new Map();
   queue = new ResultQueue();
   node = '';
   maxPayload = PAYLOAD_BYTES;
@@ -115,7 +118,7 @@ export class Connection {
       isOpen = true;
       this.expect(WELCOME_TIMEOUT, "timed out waiting for the node's Welcome frame");
       const heartbeatInterval = heartbeat ? toDuration(heartbeat) : undefined;
-      this.send({ hello: { protocolMin: 1, protocolMax: 1, agent: `rollcall-js/${VERSION}`, credit: true, windowBytes: WINDOW_BYTES, heartbeatInterval } });
+      this.send({ hello: { protocolMin: 1, protocolMax: 1, agent: `rollcall-js/${VERSION}`, credit: true, windowBytes: WINDOW_BYTES, heartbeatInterval, streams: true } });
     };
     socket.ondrain = () => this.#pump();
     socket.onmessage = ({ data }) => this.#receive(data);
@@ -256,15 +259,15 @@ export class Connection {
     this.endIfIdle();
   }
 
-  /** Removes a finished call. @param {number} tag */
+  /** Removes a finished call or stream request. @param {number} tag */
   release(tag) {
-    this.calls.delete(tag);
+    if (!this.calls.delete(tag)) this.streamRequests.delete(tag);
     this.endIfIdle();
   }
 
   /** Closes a superseded connection once it has no in-flight calls. */
   endIfIdle() {
-    if (this.isSuperseded && !this.calls.size) this.end();
+    if (this.isSuperseded && !this.calls.size && !this.streamRequests.size) this.end();
   }
 
   /**

@@ -84,7 +84,8 @@ export class Device {
     // advertise.
     this.#servers = new Servers(urls, !globalThis.location);
     const replayConnection = () => (this.#current?.takesReplays ? this.#current : undefined);
-    this.#calls = new Calls(actions, capacity, replayConnection, { scope, onError, gzip: compression ? gzip : undefined });
+    const connections = () => [...this.#older, ...(this.#current ? [this.#current] : [])].filter((one) => one.attachedAt && !one.isSuperseded);
+    this.#calls = new Calls(actions, capacity, replayConnection, { scope, onError, gzip: compression ? gzip : undefined, connections });
     // Reconnect promptly when a frozen page resumes or the network changes.
     globalThis.document?.addEventListener('visibilitychange', this.#onVisibilityChange);
     globalThis.addEventListener?.('online', this.#onOnline);
@@ -228,6 +229,7 @@ export class Device {
       this.#session = { clusterId, newestEpoch: epoch, resumeToken };
     }
     this.#key?.attached(clusterId, epoch, resumeToken);
+    this.#calls.streams.attached(connection);
     // An attached device receives `Attached` again, with a new epoch, if its node re-registers.
     if (!connection.attachedAt) {
       connection.attached(resumed || replay);
@@ -417,6 +419,7 @@ export class Device {
     globalThis.document?.removeEventListener('visibilitychange', this.#onVisibilityChange);
     globalThis.removeEventListener?.('online', this.#onOnline);
     this.#actions.stop();
+    this.#calls.streams.closeAll();
     this.#key?.stop();
     for (const older of this.#older) older.end();
     this.#report(why ? { name: 'stopped', why, code } : { name: 'stopped' });

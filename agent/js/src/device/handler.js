@@ -4,12 +4,15 @@
 /** @import { Payload } from '../payload.js' */
 /** @import { Call, Result } from '../wire/frames.js' */
 /** @import { Cancellation } from './cancellation.js' */
+/** @import { Enter, Write } from './pieces.js' */
+import { ByteBuffer } from '../bytes.js';
 import { callGuarded, describe, logError } from '../errors.js';
 import { ERROR_MESSAGE } from '../limits.js';
 import { withLowerCaseAliases } from '../metadata.js';
 import { encodeValue, fromPayload } from '../payload.js';
 import { isPromise } from '../promise.js';
 import { escapeSurrogates } from '../text.js';
+import { isSource, produce } from './pieces.js';
 
 /**
  * A handler's result: a payload, or an error with an empty payload.
@@ -57,6 +60,8 @@ export class Invocation {
   #call;
   #cancellation;
   #maxPayload;
+  #enter;
+  #write;
   #onError;
   /** @type {CallContext} */
   #context;
@@ -65,9 +70,14 @@ export class Invocation {
    * @param {Call} call
    * @param {Cancellation} cancellation
    * @param {number} maxPayload
+   * @param {Enter} enter
+   * @param {Write | undefined} write receives the pieces of a streaming handler; without it, they
+   *   are collected into the result
    * @param {OnError} [onError]
    */
-  constructor(call, cancellation, maxPayload, onError = logFailure) {
+  constructor(call, cancellation, maxPayload, enter, write, onError = logFailure) {
+    this.#enter = enter;
+    this.#write = write;
     this.#call = call;
     this.#cancellation = cancellation;
     this.#maxPayload = maxPayload;
@@ -85,7 +95,7 @@ export class Invocation {
     try {
       const value = fromPayload(this.#call.payload, this.#call.contentType);
       stage = '';
-      const returned = handler(value, this.#context);
+      const returned = this.#enter(() => handler(value, this.#context));
       return isPromise(returned) ? this.#await(returned) : this.#encode(returned);
     } catch (error) {
       return this.#fail(stage, error);
@@ -104,11 +114,36 @@ export class Invocation {
   /** @param {unknown} value */
   #encode(value) {
     try {
+      if (isSource(value)) return this.#produce(value);
       const encoded = encodeValue(value);
       if (!isPromise(encoded)) return this.#reply(encoded);
       return encoded.then((read) => this.#reply(read), (error) => this.#fail(NOT_SENDABLE, error));
     } catch (error) {
       return this.#fail(NOT_SENDABLE, error);
+    }
+  }
+
+  /**
+   * Runs a streaming handler until it has stopped.
+   * @param {unknown} source
+   * @returns {Promise<Answer>}
+   */
+  async #produce(source) {
+    const collected = new ByteBuffer(this.#maxPayload);
+    let payloadBytes = 0;
+    let contentType = '';
+    /** @type {Write} */
+    const collect = (bytes, type) => {
+      contentType ||= type;
+      payloadBytes += bytes.length;
+      if (payloadBytes > this.#maxPayload) throw new RangeError(`the reply exceeds the node's limit of ${this.#maxPayload} bytes; call the action as a stream`);
+      collected.append(bytes);
+    };
+    try {
+      await produce(source, this.#write ?? collect, this.#cancellation, this.#enter);
+      return this.#reply({ payload: collected.view().slice(), contentType });
+    } catch (error) {
+      return payloadBytes > this.#maxPayload ? { ...failure('', describe(error)), payloadBytes } : this.#fail('', error);
     }
   }
 

@@ -18,6 +18,7 @@ export const AttachRequest = table({
     credit: [4, 'bool'],
     windowBytes: [5, 'uint'],
     heartbeatInterval: [6, Duration],
+    streams: [7, 'bool'],
   })],
   attach: [3, table({
     namespace: [1, 'text'],
@@ -53,6 +54,7 @@ export const AttachRequest = table({
   event: [12, table({ name: [1, 'text'], payload: [2, 'bytes'], contentType: [3, 'text'] })],
   credentials: [13, table({ token: [1, 'text'] })],
   started: [14, table({ tag: [1, 'uint'] })],
+  streams: [15, table({ open: [1, 'uint'] })],
 });
 
 /** A frame from a node to a device. */
