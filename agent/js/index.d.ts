@@ -41,8 +41,8 @@ export interface CallContext {
   /** The caller's metadata. Each item can also be read by its lower-case name. */
   readonly metadata: Texts;
   /**
-   * Aborted when the call is cancelled or times out. The call counts against the device's capacity
-   * until the handler returns.
+   * Aborted when the call is cancelled or times out, or when its streamed reply ends early. The call
+   * counts against the device's capacity until the handler returns.
    */
   readonly signal: AbortSignal;
 }
@@ -56,6 +56,10 @@ export interface CallContext {
  * @returns The reply, or a promise of it. Binary data is sent unchanged, a `Blob` with its media
  *   type, and anything else as JSON. A value that JSON cannot represent, such as a `Map` or `NaN`,
  *   fails the call.
+ *
+ *   A generator, an async iterable or a `ReadableStream` streams the reply. Its binary pieces are
+ *   sent unchanged, strings as UTF-8, and other values as one line of JSON each. The first piece
+ *   determines the media type; to name another one, begin with a `Blob` of that type.
  */
 export type Action = (value: any, call: CallContext) => unknown;
 
@@ -266,6 +270,30 @@ export interface Answer<Value = any> {
   readonly index: string;
 }
 
+/** Options of {@link Client.streamReply}. */
+export interface StreamOptions extends Omit<CallOptions, 'idempotent'> {
+  /** Timeout for the handler's first output, in milliseconds. Defaults to the client's. */
+  timeout?: number;
+  /** Closes the stream and stops its handler. Reading then throws with the reason `CANCELLED`. */
+  signal?: AbortSignal;
+}
+
+/**
+ * A reply that arrives while the handler produces it. Read it once, as bytes, lines or JSON values.
+ * The pieces of bytes need not match those that the handler produced.
+ *
+ * Leaving the loop closes the stream. If the stream is cut, the loop throws a {@link CallError}
+ * with the outcome `EXECUTED`.
+ */
+export interface StreamedReply extends Omit<Answer, 'value'>, AsyncIterable<Uint8Array> {
+  /** Yields lines of UTF-8 without their line endings. A line is limited to 32 MiB. */
+  lines(): AsyncIterableIterator<string>;
+  /** Yields the parsed JSON of each line that is not blank. */
+  jsonLines<Value = any>(): AsyncIterableIterator<Value>;
+  /** Closes the stream and stops its handler. Needed only for a reply that no loop reads. */
+  close(): Promise<void>;
+}
+
 /** Calls devices through one or more nodes, with failover and safe retries. */
 export class Client {
   /**
@@ -287,6 +315,13 @@ export class Client {
    *   type, and anything else as JSON.
    */
   call<Value = any>(group: string, action: string, value?: unknown, options?: CallOptions): Promise<Answer<Value>>;
+  /**
+   * Calls an action, and resolves when the handler has produced its first output. The stream
+   * survives reconnects and the loss of nodes. A handler that does not stream yields one piece.
+   *
+   * The arguments and rejections are those of {@link Client.call}.
+   */
+  streamReply(group: string, action: string, value?: unknown, options?: StreamOptions): Promise<StreamedReply>;
   /** The API for device commands. */
   readonly commands: Commands;
   /**
@@ -297,9 +332,9 @@ export class Client {
    */
   events(options?: EventOptions): Events;
   /**
-   * Closes the client's WebSockets, and resolves once their calls have ended. This is optional,
-   * because idle ones close by themselves and do not keep a process alive. Subscriptions are not
-   * affected, and a later call connects again.
+   * Closes the client's streamed replies and WebSockets, and resolves once their calls have ended.
+   * This is optional, because idle WebSockets close by themselves and do not keep a process alive.
+   * Subscriptions are not affected, and a later call connects again.
    */
   close(): Promise<void>;
 }

@@ -3,6 +3,7 @@
 // comma-separated addresses in ROLLCALL_API (http://…) and ROLLCALL_DEVICES (ws://…).
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
+import { createHash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
@@ -62,6 +63,23 @@ async function multiplexing(t, group) {
     await client.call(group, 'echo', undefined, { connectWait });
   } while (byHttp.mock.callCount());
   return { client, ...proxy };
+}
+
+/** Attaches a device, and waits until every node lets it stream, which takes feature level 9. */
+async function attachStreaming(t, urls, id, actions, options) {
+  // The reply of `probe` has two pieces if it is streamed, and one if it is collected.
+  const device = await attach(t, urls, { id, group: id, actions: { ...actions, *probe() { yield* 'ab'; } }, ...options });
+  for (const api of apis) {
+    const client = new Client(api);
+    while ((await collect(await client.streamReply(id, 'probe', undefined, { connectWait }))).length < 2) await sleep(50);
+  }
+  return device;
+}
+
+async function collect(iterable) {
+  const items = [];
+  for await (const item of iterable) items.push(item);
+  return items;
 }
 
 test('1,000 concurrent calls each receive their own reply', { skip }, async (t) => {
@@ -258,11 +276,83 @@ test('calls and commands preserve metadata names', { skip }, async (t) => {
   }
 });
 
+test('a streamed reply arrives intact while the connections of both ends are cut', { skip }, async (t) => {
+  const [uplink, downlink] = [await startProxy(t, ports[0]), await startProxy(t, apis.at(-1))];
+  const [sent, received] = [createHash('sha256'), createHash('sha256')];
+  function* file() {
+    for (let count = 0; count < 200; count += 1) {
+      const piece = randomBytes(100_000);
+      sent.update(piece);
+      yield piece;
+    }
+  }
+  await attachStreaming(t, uplink.url, 'js-file', { file }, { onState: () => {} });
+  const faults = [uplink.cut, downlink.cut, uplink.cut];
+  let bytes = 0;
+  for await (const piece of await new Client(downlink.url).streamReply('js-file', 'file')) {
+    received.update(piece);
+    bytes += piece.length;
+    // The timer lets the next read start first.
+    if (faults.length && bytes > (4 - faults.length) * 4_000_000) setTimeout(faults.shift(), 1);
+  }
+  assert.deepEqual([bytes, received.digest('hex'), faults], [20_000_000, sent.digest('hex'), []]);
+});
+
+test('a device of capacity 1 is free after its stream has ended, failed or been left', { skip }, async (t) => {
+  let stopped = 0;
+  const actions = {
+    plain: () => ({ isPlain: true }),
+    *count() {
+      yield* [{ n: 1 }, { n: 2 }];
+    },
+    *fail() {
+      yield 'whole\npartial';
+      throw new Error('out of paper');
+    },
+    async *follow(_, { signal }) {
+      try {
+        yield 'first\n';
+        await sleep(600_000, undefined, { signal });
+      } finally {
+        stopped += 1;
+      }
+    },
+  };
+  await attachStreaming(t, ports[0], 'js-one', actions, { capacity: 1, onError: () => {} });
+  for (const multiplex of [true, false]) {
+    const client = new Client(apis, { multiplex });
+    const open = (action) => client.streamReply('js-one', action);
+    const counted = await open('count');
+    assert.deepEqual([counted.deviceId, counted.contentType, counted.metadata], ['js-one', 'application/x-ndjson', {}]);
+    assert.deepEqual(await collect(counted.jsonLines()), [{ n: 1 }, { n: 2 }]);
+    const lines = (await open('fail')).lines();
+    assert.equal((await lines.next()).value, 'whole');
+    await assert.rejects(lines.next(), { reason: 'DEVICE_ERROR', outcome: 'EXECUTED', message: /out of paper/ });
+    for await (const line of (await open('follow')).lines()) if (line === 'first') break;
+    assert.deepEqual(await collect((await open('plain')).jsonLines()), [{ isPlain: true }]);
+    assert.equal(String(Buffer.from((await client.call('js-one', 'count')).value)), '{"n":1}\n{"n":2}\n');
+  }
+  assert.equal(stopped, 2);
+});
+
+test('an endless reply is too large for a plain call, and is cut when its device restarts', { skip }, async (t) => {
+  function* endless() {
+    for (const piece = new Uint8Array(100_000); ; ) yield piece;
+  }
+  const device = await attachStreaming(t, ports[0], 'js-endless', { endless });
+  const client = new Client(apis);
+  await assert.rejects(client.call('js-endless', 'endless'), { reason: 'PAYLOAD_TOO_LARGE', outcome: 'EXECUTED' });
+  const reply = await client.streamReply('js-endless', 'endless');
+  await device.close({ grace: 0 });
+  await attachStreaming(t, ports.at(-1), 'js-endless', { endless });
+  await assert.rejects(collect(reply), { reason: 'DEVICE_LOST', outcome: 'EXECUTED' });
+});
+
 test("the JavaScript examples in the documentation work", { skip }, async (t) => {
   const page = (section) => readFileSync(new URL(`../../../docs/${section}/javascript.md`, import.meta.url), 'utf8');
   // cluster_enrolment.test.js runs the examples that enrol.
   const manual = page('devices').replace(/^## Enrolment$.*?(?=^## )/ms, '') + page('calling');
-  const [device, caller, command, subscriber] = [...manual.matchAll(/^```js\n(.*?)^```/gms)].map(([, code]) =>
+  const [device, generator, caller, reader, command, subscriber] = [...manual.matchAll(/^```js\n(.*?)^```/gms)].map(([, code]) =>
     code.replaceAll('wss://rollcall.example.com:7401', ports[0]).replaceAll('https://rollcall.example.com:7400', apis.at(-1)),
   );
   assert.ok(
@@ -277,12 +367,15 @@ test("the JavaScript examples in the documentation work", { skip }, async (t) =>
   };
   const outputOf = async (code) => Buffer.concat(await run(code).stdout.toArray()).toString();
   run(device);
+  run(generator);
   // Wait until the device is reachable through every node, because the examples may use any of
   // them.
   for (const api of apis) {
     await new Client([api]).call('boards', 'add', { a: 0, b: 0 }, { connectWait });
+    await new Client([api]).call('printers', 'print', { pages: 0 }, { connectWait });
   }
   assert.equal(await outputOf(caller), '3 board-1\n');
+  assert.equal(await outputOf(reader), 'printer-1 1\nprinter-1 2\nprinter-1 3\n');
   assert.match(await outputOf(command), /SUCCEEDED 3\n$/);
   const board = await attach(t, ports[0], { id: 'board-2', group: 'boards', actions: {} });
   const emitting = setInterval(() => void board.emit('door', 'open'), 100);

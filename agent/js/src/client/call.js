@@ -66,12 +66,13 @@ function pathSegment(what, value) {
  * @param {Reply} reply
  * @param {Gunzip | undefined} gunzip
  * @param {number} maxBytes the limit on the decompressed size
+ * @param {boolean} [isRaw] the value is the payload's bytes, whatever its media type
  * @returns {Answer | Promise<Answer>}
  */
-export function answerOf(reply, gunzip, maxBytes) {
-  if (!gunzip || reply.metadata[CONTENT_ENCODING] !== 'gzip') return decodeReply(reply);
+export function answerOf(reply, gunzip, maxBytes, isRaw) {
+  if (!gunzip || reply.metadata[CONTENT_ENCODING] !== 'gzip') return decodeReply(reply, isRaw);
   delete reply.metadata[CONTENT_ENCODING];
-  return gunzip(reply.payload, maxBytes).then((payload) => decodeReply({ ...reply, payload }), (cause) => {
+  return gunzip(reply.payload, maxBytes).then((payload) => decodeReply({ ...reply, payload }, isRaw), (cause) => {
     const message = `failed to decompress the reply: ${describe(cause)}`;
     throw new CallError({ message, reason: 'REPLY_LOST', outcome: 'EXECUTED', deviceId: reply.deviceId, cause });
   });
@@ -79,11 +80,12 @@ export function answerOf(reply, gunzip, maxBytes) {
 
 /**
  * @param {Reply} reply
+ * @param {boolean} [isRaw]
  * @returns {Answer}
  */
-function decodeReply({ payload, contentType, metadata, deviceId, node, requestId, index }) {
+function decodeReply({ payload, contentType, metadata, deviceId, node, requestId, index }, isRaw) {
   try {
-    return { value: fromPayload(payload, contentType), contentType, metadata: withLowerCaseAliases(metadata), deviceId, node, requestId, index };
+    return { value: isRaw ? payload : fromPayload(payload, contentType), contentType, metadata: withLowerCaseAliases(metadata), deviceId, node, requestId, index };
   } catch (cause) {
     throw new CallError({ message: `failed to decode the reply: ${describe(cause)}`, outcome: 'EXECUTED', deviceId, payload, cause });
   }

@@ -129,6 +129,13 @@ export const fromWireFailure = ({ code, reason, outcome, message, deviceId, node
  */
 export const isShutdown = ({ reason, outcome }) => reason === 'SHUTTING_DOWN' && outcome === 'NOT_EXECUTED';
 
+/**
+ * Replaces the outcome of an error, which its message ends with.
+ * @param {CallError} error
+ * @param {Outcome} outcome
+ */
+export const withOutcome = (error, outcome) => Object.assign(error, { outcome, message: error.message.replace(/\(\w+\)$/, `(${outcome})`) });
+
 /** @param {Outcome} outcome */
 export const deadlineError = (outcome, where = '') => new CallError({ message: `the deadline passed${where}`, reason: 'DEADLINE', outcome });
 

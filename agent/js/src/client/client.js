@@ -1,12 +1,15 @@
 // The client for calls, device commands and events. index.d.ts documents its API.
-/** @import { Addresses, Answer, CallOptions, ClientOptions, EventOptions } from '../../index.js' */
+/** @import { Addresses, Answer, CallOptions, ClientOptions, EventOptions, StreamOptions } from '../../index.js' */
 /** @import { ClientPlatform } from '../platform.js' */
 import { flag, number, optional, optionsOf, signalOf, text } from '../arguments.js';
 import { isPromise } from '../promise.js';
+import { STREAM_KEY } from '../stream_control.js';
 import { callFields } from './call.js';
 import { Commands } from './commands.js';
 import { Events } from './events.js';
 import { Nodes } from './nodes.js';
+import { ReplyReader } from './reply_reader.js';
+import { StreamedReply } from './streamed_reply.js';
 import { webPlatform } from './web_platform.js';
 
 const CLIENT_OPTIONS = ['token', 'timeout', 'namespace', 'multiplex', 'compression', 'fetch'];
@@ -17,6 +20,8 @@ const CALL_OPTIONS = [
 export class Client {
   #nodes;
   #defaults;
+  /** The readers of streamed replies that are not closed yet. @type {Set<ReplyReader>} */
+  #readers = new Set();
 
   /**
    * @param {Addresses} urls
@@ -50,12 +55,31 @@ export class Client {
     }
   }
 
+  /**
+   * @param {string} group
+   * @param {string} action
+   * @param {unknown} [value]
+   * @param {StreamOptions} [options]
+   */
+  async streamReply(group, action, value, options) {
+    const given = optionsOf('streamReply()', options, CALL_OPTIONS);
+    const limits = { timeout: optional(number, 'timeout', given.timeout), signal: signalOf(given.signal) };
+    const fields = callFields(group, action, value, given, this.#defaults);
+    const call = isPromise(fields) ? await fields : fields;
+    if (call.idempotent) throw new TypeError('a streamed reply cannot be idempotent; remove the option, or use call()');
+    if (call.metadata?.[STREAM_KEY] !== undefined) throw new TypeError(`the metadata name ${STREAM_KEY} is reserved`);
+    const reader = new ReplyReader(this.#nodes, call, () => this.#readers.delete(reader));
+    this.#readers.add(reader);
+    return new StreamedReply(reader, await reader.open(limits));
+  }
+
   /** @param {EventOptions} [options] */
   events(options) {
     return new Events(this.#nodes, options, this.#defaults.namespace);
   }
 
-  close() {
+  async close() {
+    if (this.#readers.size) await Promise.all([...this.#readers].map((reader) => reader.cancel()));
     return this.#nodes.close();
   }
 }

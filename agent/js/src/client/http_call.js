@@ -44,7 +44,7 @@ export function httpCall(call, gunzip, compression) {
     body: call.payload.length < call.payload.buffer.byteLength ? call.payload.slice() : call.payload,
     limit: (ms) => query.set('timeout', `${wholeMillis(ms)}ms`),
     isIdempotent: call.idempotent,
-    read: async (response, url) => answerOf(await readReply(response, url), gunzip, REPLY_BYTES),
+    read: async (response, url) => answerOf(await readReply(response, url), gunzip, REPLY_BYTES, call.isRaw),
   };
 }
 

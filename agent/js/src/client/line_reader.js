@@ -3,16 +3,21 @@
 import { ByteBuffer } from '../bytes.js';
 
 const NEWLINE = 10;
-const decoder = new TextDecoder('utf-8', { fatal: true });
+const STRICT = new TextDecoder('utf-8', { fatal: true });
 
 export class LineReader {
   #maxBytes;
+  #decoder;
   #line;
   /** Received bytes that were not scanned yet. @type {Uint8Array} */
   #unread = new Uint8Array();
 
-  /** @param {number} maxBytes the maximum length of a line in bytes */
-  constructor(maxBytes) {
+  /**
+   * @param {number} maxBytes the maximum length of a line in bytes
+   * @param {TextDecoder} [decoder] replaces the decoder that rejects invalid UTF-8
+   */
+  constructor(maxBytes, decoder = STRICT) {
+    this.#decoder = decoder;
     this.#maxBytes = maxBytes;
     this.#line = new ByteBuffer(maxBytes);
   }
@@ -28,11 +33,11 @@ export class LineReader {
     const part = end < 0 ? this.#unread : this.#unread.subarray(0, end);
     if (this.#line.length + part.length > this.#maxBytes) throw new RangeError(`a line is longer than ${this.#maxBytes} bytes`);
     this.#unread = this.#unread.subarray(part.length + 1);
-    if (end >= 0 && !this.#line.length) return decoder.decode(part);
+    if (end >= 0 && !this.#line.length) return this.#decoder.decode(part);
     this.#line.append(part);
     if (end < 0) return undefined;
     const line = this.#line.view();
     this.#line = new ByteBuffer(this.#maxBytes);
-    return decoder.decode(line);
+    return this.#decoder.decode(line);
   }
 }

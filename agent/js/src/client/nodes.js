@@ -118,6 +118,21 @@ export class Nodes {
     return this.#send({ call, isIdempotent: call.idempotent, resends: 0, hasSkippedNode: false }, limits);
   }
 
+  /**
+   * Makes one attempt of a call, outside the retry budget. A failure is returned rather than thrown.
+   * @param {CallFields} call
+   * @param {number} deadline
+   * @param {AbortSignal} [signal]
+   * @returns {Promise<Answer | CallError>}
+   */
+  async callOnce(call, deadline, signal) {
+    const request = { call, isIdempotent: false, resends: 0, hasSkippedNode: false };
+    for (;;) {
+      const result = await this.#attempt(this.#next(), request, deadline, signal);
+      if (result !== AGAIN) return result;
+    }
+  }
+
   /** Resolves when all streams have finished their calls and closed. */
   async close() {
     await Promise.all(this.#nodes.map(({ streams }) => streams?.close()));
@@ -198,7 +213,7 @@ export class Nodes {
         const result = await streams.call(request.call, token, deadline, signal);
         if (typeof result !== 'string') {
           node.isDown = streams.isInterrupted;
-          const answer = result instanceof CallError ? result : answerOf(result, this.#gunzip, streams.replyBytes);
+          const answer = result instanceof CallError ? result : answerOf(result, this.#gunzip, streams.replyBytes, request.call.isRaw);
           return isPromise(answer) ? await answer : answer;
         }
         if (this.#shouldReroute(node, request, result)) return AGAIN;

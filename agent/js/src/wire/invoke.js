@@ -22,6 +22,7 @@ import { LENGTH, Reader, VARINT } from './reader.js';
  * @property {number | undefined} connectWait in whole milliseconds
  * @property {string | undefined} minIndex
  * @property {boolean} acceptGzip
+ * @property {boolean} [isRaw] the reply's payload is not decoded; this field is not sent
  */
 
 /**
