@@ -309,6 +309,11 @@ interface Responses {
 
   SubscribeEvents: { event?: DeviceEvent; lost?: string };
 
+  StreamReply: {
+    data?: string;
+    head?: { device_id?: string; node?: string; request_id?: string; content_type?: string };
+  };
+
   ApplyGroupPolicies: { changes?: PolicyChange[] };
   DeleteDevice: object;
   DisconnectDevice: object;

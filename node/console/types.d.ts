@@ -60,6 +60,7 @@ interface CallForm {
   timeout: string;
   payload: string;
   type: string;
+  isStreamed: boolean;
 }
 
 /** The type of a field in a policy file: a scalar's name, a list of one type, or a message. */

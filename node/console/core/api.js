@@ -12,6 +12,7 @@ export const SERVICES = {
   Command: ['CancelCommand', 'CancelCommands', 'CountCommands', 'GetCommand', 'ListCommands', 'SendCommand'],
   Diagnosis: ['GetCallStatistics', 'ListNamespaces', 'ListProblems'],
   Event: ['SubscribeEvents'],
+  Invoke: ['StreamReply'],
 };
 
 export const token = () => sessionStorage.getItem(TOKEN_KEY) ?? '';
@@ -94,11 +95,13 @@ export async function* stream(method, request, signal) {
   const reader = /** @type {ReadableStream} */ (response.body).pipeThrough(new TextDecoderStream()).getReader();
   let partial = '';
   for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
-    const lines = (partial + chunk.value).split('\n');
+    const lines = chunk.value.split('\n');
+    lines[0] = partial + lines[0];
     partial = lines.pop() ?? '';
     const messages = lines.map((line) => JSON.parse(line));
     yield messages.filter((message) => !message.error);
     const failure = messages.at(-1)?.error;
     if (failure) throw new ApiError(failure, response.status);
   }
+  if (partial) throw new ApiError({ message: 'the response is incomplete; check any proxy in front of the node' }, 0);
 }

@@ -10,34 +10,53 @@ import { routeSteps } from '../../ui/route.js';
 import { groupSuggestions } from '../../ui/suggestions.js';
 import { failureCard, readReply, replyCard } from './result.js';
 import { LANGUAGES, callPath } from './snippets.js';
+import { StreamedReply, streamCard } from './stream.js';
 
 const SHOWN_SUGGESTIONS = 8;
 
 // The form and the last result survive a visit to another page.
 /** @type {CallForm} */
-const form = { namespace: '', group: '', action: '', device: '', timeout: '', payload: '{}', type: 'JSON' };
+const form = {
+  namespace: '', group: '', action: '', device: '', timeout: '', payload: '{}', type: 'JSON', isStreamed: false,
+};
 let language = 'curl';
 /** @type {AbortController | undefined} */
 let running;
 /** @typedef {import('./result.js').Reply} Reply */
-/** @type {{ call: CallForm, ms: number, reply?: Reply, failure?: Failure, route?: Route } | undefined} */
+/**
+ * @type {{
+ *   call: CallForm, ms: number, reply?: Reply, streamed?: StreamedReply, failure?: Failure, route?: Route,
+ * } | undefined}
+ */
 let result;
 
-async function submit() {
+/** @param {AbortSignal} pageSignal */
+async function submit(pageSignal) {
   const call = { ...form };
   const startedAt = performance.now();
   const previous = result;
   running = new AbortController();
+  // A stream may never end, and would use the device's capacity unnoticed behind another page.
+  const signal = call.isStreamed ? AbortSignal.any([running.signal, pageSignal]) : running.signal;
   try {
-    const type = call.type === 'JSON' ? 'application/json' : 'text/plain';
-    const response = await post(callPath(call), { body: call.payload, type, signal: running.signal });
-    result = { call, ms: performance.now() - startedAt, reply: await readReply(response) };
+    if (call.isStreamed) {
+      const streamed = new StreamedReply();
+      result = { call, ms: 0, streamed };
+      await streamed.read(call, signal);
+      result = { call, ms: performance.now() - startedAt, streamed };
+    } else {
+      const type = call.type === 'JSON' ? 'application/json' : 'text/plain';
+      const response = await post(callPath(call), { body: call.payload, type, signal });
+      result = { call, ms: performance.now() - startedAt, reply: await readReply(response) };
+    }
   } catch (error) {
-    const message = running.signal.aborted ? 'You cancelled the call.' : /** @type {Error} */ (error).message;
+    const message = signal.aborted ? 'You cancelled the call.' : /** @type {Error} */ (error).message;
     result = {
       call,
       ms: performance.now() - startedAt,
-      failure: { message, ...(error instanceof ApiError && error.failure) },
+      failure: call.isStreamed && error instanceof ApiError && error.isUnsupported
+        ? { message: 'This node is too old to stream replies.', outcome: 'NOT_EXECUTED' }
+        : { message, ...(error instanceof ApiError && error.failure) },
     };
   }
   if (previous?.reply) URL.revokeObjectURL(previous.reply.url);
@@ -49,6 +68,13 @@ async function submit() {
   // The route only supplements the result, so a failure to explain it is not reported.
   if (may('read')) explained.route = await rpc('ExplainRoute', request).catch(() => undefined);
   redraw();
+}
+
+function resultCard() {
+  if (result?.reply) return replyCard(result.reply, result.ms);
+  if (result?.streamed?.head) return streamCard(result.streamed, result.ms, result.call.group);
+  if (result?.failure) return failureCard(result.failure, result.ms, result.call.group);
+  return card({}, empty('call', running ? 'Waiting for the reply…' : 'The reply appears here'));
 }
 
 function jsonError() {
@@ -103,7 +129,7 @@ export function callPage(signal) {
       <div class="grid two top">
         <div class="stack">
           ${card({ title: 'Request' }, html`
-            <form class="form" onSubmit=${submit}>
+            <form class="form" onSubmit=${() => submit(signal)}>
               <div class="fields">
                 <div>
                   ${field('Group', { ...bind(form, 'group'), required: true, suggestions: groups })}
@@ -128,9 +154,17 @@ export function callPage(signal) {
               ${field(
                 'Payload', { ...bind(form, 'payload'), rows: 7 }, invalid && html`<span class="bad">${invalid}</span>`,
               )}
+              <label class="check labelled">
+                <input type="checkbox" name="stream" checked=${form.isStreamed}
+                  onClick=${(/** @type {FieldEvent} */ event) => (form.isStreamed = event.currentTarget.checked)} />
+                Stream the reply
+              </label>
               <div class="actions apart">
                 ${choice(['JSON', 'Text'], form.type, (type) => (form.type = type))}
-                ${running && html`<button type="button" onClick=${() => running?.abort()}>Cancel</button>`}
+                ${running && html`
+                  <button type="button" onClick=${() => running?.abort()}>
+                    ${result?.streamed?.state === 'streaming' ? 'Stop' : 'Cancel'}
+                  </button>`}
                 <button class="primary" disabled=${Boolean(invalid || running)}>Call</button>
               </div>
             </form>`)}
@@ -139,10 +173,7 @@ export function callPage(signal) {
             html`<div class="payload">${copyable(LANGUAGES[language](form))}</div>`)}
         </div>
         <div class="stack" aria-live="polite" aria-busy=${Boolean(running)}>
-          ${!result && card({}, empty('call', running ? 'Waiting for the reply…' : 'The reply appears here'))}
-          ${result && (result.reply
-            ? replyCard(result.reply, result.ms)
-            : failureCard(result.failure ?? {}, result.ms, result.call.group))}
+          ${resultCard()}
           ${result?.route && card({ title: 'Route', note: 'checked after the call' }, routeSteps(result.route))}
         </div>
       </div>`;

@@ -6,11 +6,12 @@ import { address } from '../../core/router.js';
 const string = JSON.stringify;
 
 /** The URL of a call, relative to the API's root. @param {CallForm} call */
-export const callPath = ({ group, action, device, timeout, namespace }) =>
+export const callPath = ({ group, action, device, timeout, namespace, isStreamed }) =>
   address(['v1', 'groups', group, 'actions', action], {
     device_id: device,
     timeout: timeout && `${timeout}s`,
     namespace,
+    stream: isStreamed ? 'true' : '',
   });
 
 /** Converts JSON to a Python literal. */
@@ -21,12 +22,12 @@ const pythonLiteral = (json = '') =>
 /** @type {Record<string, (call: CallForm) => string>} */
 export const LANGUAGES = {
   curl: (call) => [
-    `curl ${shellWord(ROOT + callPath(call))}`,
+    `curl ${call.isStreamed ? '-N --fail-with-body ' : ''}${shellWord(ROOT + callPath(call))}`,
     token() && '-H "authorization: Bearer $(cat my.token)"',
     `${call.type === 'JSON' ? '--json' : "-H 'content-type: text/plain' --data-raw"} ${shellWord(call.payload)}`,
   ].filter(Boolean).join(' \\\n  '),
 
-  Python({ group, action, payload, type, device, timeout, namespace }) {
+  Python({ group, action, payload, type, device, timeout, namespace, isStreamed }) {
     const parameters = [
       string(group),
       string(action),
@@ -34,27 +35,32 @@ export const LANGUAGES = {
       device && `device=${string(device)}`,
       timeout && `timeout=${Number(timeout)}`,
       namespace && `namespace=${string(namespace)}`,
-    ];
+    ].filter(Boolean).join(', ');
+    const use = isStreamed
+      ? `with client.stream_reply(${parameters}) as reply:\n    for line in reply.lines():\n        print(line)`
+      : `reply = client.call(${parameters})\nprint(reply.value, reply.device_id)`;
     return `from rollcall_gateway import Client
 
 client = Client(${string(ROOT)}${token() && ', token_file="my.token"'})
-reply = client.call(${parameters.filter(Boolean).join(', ')})
-print(reply.value, reply.device_id)`;
+${use}`;
   },
 
-  JavaScript({ group, action, payload, type, device, timeout, namespace }) {
+  JavaScript({ group, action, payload, type, device, timeout, namespace, isStreamed }) {
     const options = (/** @type {string[]} */ ...all) =>
       (all.some(Boolean) ? `, { ${all.filter(Boolean).join(', ')} }` : '');
     const value = type === 'JSON' ? payload : `new Blob([${string(payload)}], { type: 'text/plain' })`;
     const callOptions = options(
       device && `device: ${string(device)}`, timeout && `timeout: ${Number(timeout) * 1_000}`,
     );
+    const [method, print] = isStreamed
+      ? ['streamReply', 'for await (const line of reply.lines()) console.log(line);']
+      : ['call', 'console.log(reply.value, reply.deviceId);'];
     return `import { Client } from 'rollcall-gateway';
 
 const client = new Client(${string(ROOT)}${options(
   token() && 'token', namespace && `namespace: ${string(namespace)}`,
 )});
-const reply = await client.call(${string(group)}, ${string(action)}, ${value}${callOptions});
-console.log(reply.value, reply.deviceId);`;
+const reply = await client.${method}(${string(group)}, ${string(action)}, ${value}${callOptions});
+${print}`;
   },
 };
