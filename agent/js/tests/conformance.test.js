@@ -208,7 +208,7 @@ test('frame encoding matches the released golden frames', () => {
     node: {
       Welcome: {
         protocol: 1, node: 'n1', clusterId: 'k', heartbeatInterval: duration, maxPayloadBytes: 2 ** 34, chunkBytes: 65_536, maxSlots: 1_024,
-        deviceAddrs: ['n1:7401', 'n2:7401'], resumeWindow: duration, credit: true, events: false,
+        deviceAddrs: ['n1:7401', 'n2:7401'], resumeWindow: duration, credit: true, events: false, streams: false,
       },
       Attached: { clusterId: 'k', epoch: 1n << 40n, resumeToken: text('resume'), resumed: true, replay: true },
       AttachRefused: { code: 7, message: 'full', retryAfter: duration, tryAddrs: ['n2:7401'] },

@@ -246,6 +246,17 @@ test('a stream survives a reconnect, and its requests are neither listed nor rep
   assert.deepEqual([await ask(second, `read ${ID} 0 0 9`), await ask(second, `read ${ID} 1 1 9`)], ['data a', 'data bc']);
 });
 
+test('an older node is sent no Streams frame, and gets collected replies', async (t) => {
+  const { connection, node } = await attachDevice(t, { actions: { *run() { yield* 'ab'; } } });
+  await open(connection);
+  connection.cut();
+  const older = await node.accept();
+  await older.attach({ welcome: { streams: false } });
+  older.call(2, 'run', '', { metadata: { [KEY]: `open ${'b'.repeat(32)}` } });
+  const { payload, metadata } = await older.next('result');
+  assert.deepEqual([text(payload), metadata, await ask(older, `close ${ID}`)], ['ab', {}, 'done']);
+});
+
 test('a stopping device serves its streams until they end or the grace period does', async (t) => {
   for (const grace of [600_000, 0]) {
     const { run, push, ended } = scripted();

@@ -79,7 +79,7 @@ class MockConnection {
   async attach({ welcome = {}, ...attached } = {}) {
     this.hello = await this.next('hello');
     const interval = { seconds: 20n, nanos: 0 };
-    this.send({ welcome: { protocol: 1, node: 'n1', clusterId: 'k', heartbeatInterval: interval, chunkBytes: 10, credit: true, ...welcome } });
+    this.send({ welcome: { protocol: 1, node: 'n1', clusterId: 'k', heartbeatInterval: interval, chunkBytes: 10, credit: true, streams: true, ...welcome } });
     const attach = await this.next('attach');
     this.send({ slot: 1, attached: { clusterId: 'k', epoch: 1n, resumeToken: Buffer.from('resume'), ...attached } });
     return attach;

@@ -357,6 +357,7 @@ export class Calls {
   #streamWriter(run, call, pending, maxPayload) {
     const id = parseOpen(call.metadata[STREAM_KEY]);
     delete call.metadata[STREAM_KEY];
+    if (!pending.connection?.takesStreams) return undefined;
     // The result of an idempotent call or a command is cached, so it must be complete.
     if (!id || call.idempotent || call.reportStart) return undefined;
     return (bytes, contentType) => {

@@ -50,6 +50,8 @@ export class Connection {
   maxPayload = PAYLOAD_BYTES;
   onCredit = false;
   takesEvents = false;
+  /** True if the node accepts `Streams` frames. An older node ends the session on receiving one. */
+  takesStreams = false;
   heartbeat = HEARTBEAT_INTERVAL;
   resumeWindow = RESUME_WINDOW;
   /** When the device attached, or 0 if it has not. */
@@ -227,6 +229,7 @@ export class Connection {
     this.node = welcome.node;
     this.onCredit = welcome.credit;
     this.takesEvents = welcome.events;
+    this.takesStreams = welcome.streams;
     this.maxPayload = welcome.maxPayloadBytes || this.maxPayload;
     this.heartbeat = millis(welcome.heartbeatInterval) || this.heartbeat;
     this.resumeWindow = millis(welcome.resumeWindow) ?? this.resumeWindow;

@@ -107,7 +107,7 @@ export class ReplyStreams {
 
   /** Reports the number of streams after an `Attached`. @param {Connection} connection */
   attached(connection) {
-    if (this.#streams.size) connection.send({ slot: SLOT, streams: { open: this.#streams.size } });
+    if (this.#streams.size) this.#reportCount([connection]);
   }
 
   /** Drops the requests of a lost connection. @param {Connection} connection */
@@ -120,8 +120,9 @@ export class ReplyStreams {
     for (const stream of this.#streams.values()) stream.close();
   }
 
-  #reportCount() {
-    for (const connection of this.#connections()) connection.send({ slot: SLOT, streams: { open: this.#streams.size } });
+  /** @param {Connection[]} [connections] */
+  #reportCount(connections = this.#connections()) {
+    for (const connection of connections) if (connection.takesStreams) connection.send({ slot: SLOT, streams: { open: this.#streams.size } });
   }
 }
 

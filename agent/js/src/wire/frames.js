@@ -72,6 +72,7 @@ export const AttachResponse = table({
     resumeWindow: [9, Duration],
     credit: [10, 'bool'],
     events: [11, 'bool'],
+    streams: [12, 'bool'],
   })],
   attached: [3, table({
     clusterId: [1, 'text'],
