@@ -6,7 +6,13 @@ const MAX_CHARACTERS = 100_000;
 const HEX_LINE_BYTES = 16;
 const PREVIEW_BYTES = 300;
 
-export const fromBase64 = (text = '') => Uint8Array.from(atob(text), (character) => character.charCodeAt(0));
+export function fromBase64(text = '') {
+  const binary = atob(text);
+  // `Uint8Array.from` is too slow for a streamed reply.
+  const data = new Uint8Array(binary.length);
+  for (let at = 0; at < data.length; at += 1) data[at] = binary.charCodeAt(at);
+  return data;
+}
 
 export const toBase64 = (text = '') =>
   btoa(Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join(''));

@@ -172,7 +172,7 @@ export function callPage(signal) {
             { title: 'As code', action: choice(Object.keys(LANGUAGES), language, (name) => (language = name)) },
             html`<div class="payload">${copyable(LANGUAGES[language](form))}</div>`)}
         </div>
-        <div class="stack" aria-live="polite" aria-busy=${Boolean(running)}>
+        <div class="stack" aria-live="polite" aria-busy=${Boolean(running) && result?.streamed?.state !== 'streaming'}>
           ${resultCard()}
           ${result?.route && card({ title: 'Route', note: 'checked after the call' }, routeSteps(result.route))}
         </div>

@@ -80,7 +80,7 @@ export function streamCard({ state, head = {}, text, isTruncated, size, failure 
       note: isTruncated && `the last ${count(MAX_CHARACTERS)} characters`,
       action: badge(TONES[state], capitalize(state)),
     },
-    html`<div class="payload"><pre class="tail"><span>${text}</span></pre></div>`,
+    html`<div class="payload"><pre class="tail" aria-live="off"><span>${text}</span></pre></div>`,
     state === 'cut' && callout('bad', 'The stream was cut, so the output is incomplete', capitalize(failure.message)),
     facts({
       Outcome: device && html`<code>EXECUTED</code>`,
