@@ -204,6 +204,7 @@ test('frame encoding matches the released golden frames', () => {
       Event: { name: 'door', payload: text('open'), contentType: '' },
       Credentials: { token: 'secret' },
       Started: { tag: 5 },
+      Streams: { open: 2 },
     },
     node: {
       Welcome: {

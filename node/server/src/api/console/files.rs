@@ -28,6 +28,7 @@ pub(super) const FILES: &[(&str, &[u8])] = embed![
     "pages/calls/samples.js",
     "pages/calls/snippets.js",
     "pages/calls/statistics.js",
+    "pages/calls/stream.js",
     "pages/commands/command.js",
     "pages/commands/list.js",
     "pages/commands/rollouts.js",
