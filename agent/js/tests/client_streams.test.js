@@ -49,7 +49,7 @@ test('reads are repeated after wait and after failures, and the stream is closed
   assert.equal(String(Buffer.concat(await collect(reply))), 'abc');
   assert.deepEqual(controls, ['open', 'read 0 0 65536', 'read 0 0 65536', 'read 0 0 65536', 'read 1 1 65536', 'close']);
   const { query, headers, bytes } = requests[1];
-  assert.deepEqual([{ ...query, timeout: '' }, headers['rollcall-meta-user'], bytes.length], [{ device_id: 'd1', request_id: 'r', min_index: '7', timeout: '' }, 'u', 0]);
+  assert.deepEqual([{ ...query, timeout: '' }, headers['rollcall-meta-user'], bytes.length], [{ device_id: 'd1', request_id: 'r', min_index: '7', affinity_key: 'k', timeout: '' }, 'u', 0]);
   assert.throws(() => reply.lines(), /only once/);
 });
 
@@ -73,6 +73,7 @@ test('a cut stream throws after its complete lines', async (t) => {
     const values = (await client.streamReply('g', 'a')).jsonLines();
     assert.equal((await values.next()).value, 1);
     await assert.rejects(values.next(), { name: 'CallError', reason, outcome: 'EXECUTED', message: /\(EXECUTED\)$/ });
+    await assert.rejects(values.next(), { reason });
     assert.equal(controls.includes('close'), step[0] !== 'gone');
   }
 });

@@ -7,6 +7,8 @@ import { setImmediate as settled, setTimeout as sleep } from 'node:timers/promis
 
 import fc from 'fast-check';
 
+import { Cancellation } from '../src/device/cancellation.js';
+import { produce } from '../src/device/pieces.js';
 import { StreamBuffer } from '../src/device/stream_buffer.js';
 import * as RefusedReason from '../src/wire/refused_reason.js';
 import { attachDevice, Inbox } from './mock_node.js';
@@ -226,6 +228,15 @@ test('closing a stream releases a source that is silent', async (t) => {
     assert.deepEqual(await connection.next('streams'), { open: 0 });
   }
   assert.deepEqual(released, ['node', 'web']);
+});
+
+test('a Node.js stream that fails after its call was cancelled raises no unhandled error', async () => {
+  const [source, cancellation] = [new PassThrough(), new Cancellation()];
+  cancellation.abort();
+  source.destroy(new Error('no such file'));
+  await produce(source, () => assert.fail('nothing should be written'), cancellation, (callback) => callback());
+  await settled();
+  assert.equal(source.errored.message, 'no such file');
 });
 
 test('a stream survives a reconnect, and its requests are neither listed nor replayed', async (t) => {

@@ -89,7 +89,7 @@ def test_reads_are_repeated_until_last_part(read) -> None:
     assert [unquote(request.headers[HEADER]) for request in node.requests] == ["open", *reads, f"close {ID}"]
     for request in node.requests[1:]:
         query = {name: value for name, (value,) in parse_qs(urlsplit(request.path).query).items() if name != "timeout"}
-        assert query == {"device_id": "d", "request_id": "r", "namespace": "n", "min_index": "7"}
+        assert query == {"device_id": "d", "request_id": "r", "namespace": "n", "min_index": "7", "affinity_key": "k"}
         assert (request.body, request.headers["rollcall-meta-m"]) == (b"", "1")
 
 

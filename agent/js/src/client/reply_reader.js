@@ -68,7 +68,7 @@ export class ReplyReader {
     const { deviceId, requestId, index } = head;
     // `minIndex` keeps a node that lags behind from refusing a request for a device or action that
     // the opening call has already found.
-    const routing = { deviceId, requestId, minIndex: index, labels: undefined, affinityKey: undefined, connectWait: undefined };
+    const routing = { deviceId, requestId, minIndex: index, labels: undefined, connectWait: undefined };
     this.#call = { ...this.#call, ...routing, payload: EMPTY, contentType: '', acceptGzip: false };
     this.isComplete = !this.#id;
     if (this.isComplete) void this.close();

@@ -34,7 +34,7 @@ export class StreamedReply {
 
   lines() {
     // A log with a few invalid bytes is still worth reading.
-    return this.#iterate((pieces) => linesOf(pieces, new TextDecoder()));
+    return this.#iterate((pieces) => linesOf(pieces, new TextDecoder('utf-8', { ignoreBOM: true })));
   }
 
   jsonLines() {
@@ -59,9 +59,12 @@ export class StreamedReply {
     const reader = this.#reader;
     const items = decode(piecesOf(this.#first, reader));
     this.#first = undefined;
+    /** Thrown again by later reads, which would otherwise report a normal end. @type {CallError | undefined} */
+    let failure;
     const iterator = {
       [Symbol.asyncIterator]: () => iterator,
       next: async () => {
+        if (failure) throw failure;
         try {
           // After a cancellation, do not deliver the rest of a part that has already arrived.
           if (reader.failure?.reason === 'CANCELLED') throw reader.failure;
@@ -69,9 +72,11 @@ export class StreamedReply {
           if (item.done) await reader.close();
           return item;
         } catch (cause) {
+          failure = cause instanceof CallError ? cause : new CallError({
+            message: `failed to decode the reply: ${describe(cause)}`, outcome: 'EXECUTED', deviceId: this.deviceId, cause,
+          });
           await reader.cancel();
-          if (cause instanceof CallError) throw cause;
-          throw new CallError({ message: `failed to decode the reply: ${describe(cause)}`, outcome: 'EXECUTED', deviceId: this.deviceId, cause });
+          throw failure;
         }
       },
       return: async () => {

@@ -43,6 +43,9 @@ function iterate(source) {
     return { next: () => reader.read(), stop: () => reader.cancel() };
   }
   const iterator = source[Symbol.asyncIterator]?.() ?? source;
+  // An unhandled error of a Node.js stream would end the process, and its iterator handles errors
+  // only from the first `next()` on, which a cancellation can prevent.
+  if (typeof source.pipe === 'function') source.on?.('error', () => {});
   const stop = () => {
     // The iterator of a Node.js stream does not return until the stream has produced more data.
     if (typeof source.pipe === 'function') source.destroy?.();

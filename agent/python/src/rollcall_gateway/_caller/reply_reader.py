@@ -51,8 +51,8 @@ class ReplyReader:
 
     @property
     def is_over(self) -> bool:
-        """True if the stream was cut or cancelled."""
-        return self._error is not None
+        """True if the stream was cut or cancelled, or its last part has arrived."""
+        return self._error is not None or self._is_complete
 
     def keep_delay(self) -> float:
         """Returns the seconds until `keep` is due."""
@@ -94,6 +94,8 @@ class ReplyReader:
             # A node whose registry lags might not know the action yet.
             min_index=answer.index or None,
             namespace=given.namespace,
+            # Rules can test these two.
+            affinity_key=given.affinity_key,
             metadata=given.metadata,
         )
         self._call = replace(self._call, payload=b"", options=options)

@@ -55,7 +55,12 @@ final class ReplyStream extends OutputStream {
             throw new IndexOutOfBoundsException(length + " bytes at " + offset + " in an array of " + bytes.length);
         }
         if (isClosed) {
-            throw new IOException("the stream is closed");
+            IOException closed = new IOException("the stream is closed");
+            // A PrintWriter swallows the exception, and the output would look complete without these bytes.
+            if (length > 0) {
+                failure = closed;
+            }
+            throw closed;
         }
         if (!hasBegun) {
             hasBegun = true;

@@ -164,6 +164,20 @@ public class StreamTest extends DeviceFixture {
     }
 
     @Test
+    public void swallowedWriteAfterCloseFailsTheCall() throws Exception {
+        builder.action("pattern", call -> {
+            OutputStream out = call.stream("");
+            out.write(1);
+            out.close();
+            new PrintStream(out).write(2);
+            return null;
+        });
+        MockNode.Peer peer = attach();
+        call(peer, "", "");
+        assertContains("is closed", peer.expect(MockNode.RESULT).message(8).text(1));
+    }
+
+    @Test
     public void deadlineEndsWithTheFirstOutput() throws Exception {
         BlockingQueue<Call> calls = new LinkedBlockingQueue<>();
         ConnectionTest.FakePlatform platform = new ConnectionTest.FakePlatform();
