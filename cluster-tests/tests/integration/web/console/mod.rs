@@ -1,5 +1,6 @@
 //! Tests the web console in a browser.
 
+mod call_form;
 mod diagnoses;
 mod fleet;
 mod pictures;
