@@ -6,6 +6,8 @@ use std::{
 };
 
 use bytes::Bytes;
+use rollcall_session::limits::TUNNEL_KEEPALIVE;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::AsyncWriteExt,
     net::{TcpStream, tcp::WriteHalf},
@@ -49,7 +51,9 @@ impl Tcp {
             TcpStream::connect(&self.address).await.map_err(|error| ("cannot connect", error))?;
         // Until both directions are complete, closing the socket resets the connection. The server
         // then cannot mistake a cut tunnel for the end of its input, even if the agent is killed.
-        let options = socket.set_nodelay(true).and_then(|()| socket.set_zero_linger());
+        let keepalive = TcpKeepalive::new().with_time(TUNNEL_KEEPALIVE).with_interval(TUNNEL_KEEPALIVE);
+        let options = socket.set_zero_linger().and_then(|()| socket.set_nodelay(true));
+        let options = options.and_then(|()| SockRef::from(&socket).set_tcp_keepalive(&keepalive));
         options.map_err(|error| ("cannot configure the connection", error))?;
         link.send(Bytes::new(), "").await.map_err(|error| ("cannot open the tunnel", error))?;
         let (mut source, sink) = socket.split();
@@ -74,7 +78,7 @@ impl Tcp {
         };
         let ((), written) = tokio::try_join!(output, input).map_err(|error| ("cannot read", error))?;
         written.map_err(|error| ("cannot write", error))?;
-        socket2::SockRef::from(&socket).set_linger(None).map_err(|error| ("cannot close", error))
+        SockRef::from(&socket).set_linger(None).map_err(|error| ("cannot close", error))
     }
 }
 

@@ -1,7 +1,6 @@
 //! `rollcall forward`: connects a local port, or stdin and stdout, to a TCP port of a device.
 
 use std::{
-    fs::File,
     io::{self, IsTerminal},
     net::{Ipv4Addr, SocketAddr},
     pin::pin,
@@ -12,11 +11,12 @@ use bytes::BytesMut;
 use clap::Args;
 use rollcall_proto::{
     api::InvokeRequest,
-    client::{Client, ReplyStream, TunnelWriter},
+    client::{CallError, Client, ReplyStream, TunnelWriter},
 };
-use socket2::SockRef;
+use rollcall_session::limits::TUNNEL_KEEPALIVE;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
+    io::{AsyncReadExt, AsyncWriteExt, Interest, Ready},
     net::{TcpListener, TcpStream},
     signal::unix::SignalKind,
     task::JoinSet,
@@ -24,7 +24,10 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{CliError, client, format, output, pipes};
+use super::{
+    CliError, client, format, output,
+    pipes::{self, Printed},
+};
 
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
@@ -109,9 +112,7 @@ impl Forward {
 }
 
 async fn forward_stdio(mut reader: ReplyStream, mut writer: TunnelWriter) -> Result<(), CliError> {
-    // OpenSSH sends SIGHUP to its proxy command when it is done.
-    let (interrupted, hung_up) =
-        (pipes::interrupted(&pipes::STOP)?, pipes::interrupted(&[SignalKind::hangup()])?);
+    let stop = pipes::stop_signal()?;
     let input = async {
         let mut stdin = pipes::stdin();
         while let Some(piece) = unless_failed(&mut writer, stdin.recv()).await? {
@@ -120,14 +121,17 @@ async fn forward_stdio(mut reader: ReplyStream, mut writer: TunnelWriter) -> Res
         Ok(writer.finish().await?)
     };
     let output = async {
-        pipes::print(&mut reader).await?;
-        // Pass the end on, while the other direction may continue.
-        Ok(rustix::stdio::dup2_stdout(File::create("/dev/null")?).map_err(io::Error::from)?)
+        // Nobody expects to have to end the input of a terminal.
+        if pipes::print(&mut reader).await? == Printed::UntilClosed || io::stdin().is_terminal() {
+            return Ok(AfterOutput::End);
+        }
+        pipes::close_stdout()?;
+        Ok(AfterOutput::AwaitInput)
     };
     let result = tokio::select! {
-        result = both_directions(input, output, io::stdin().is_terminal()) => result,
-        error = interrupted => Err(error),
-        _ = hung_up => Ok(()),
+        result = both_directions(input, output) => result,
+        // OpenSSH sends SIGHUP to its proxy command when it is done.
+        signal = stop => if signal == SignalKind::hangup() { Ok(()) } else { Err(pipes::interrupted()) },
     };
     reader.close().await;
     result
@@ -142,16 +146,37 @@ async fn unless_failed<T>(writer: &mut TunnelWriter, input: impl Future<Output =
     }
 }
 
-/// Runs a tunnel's two directions until both have ended, or only the output if `is_interactive`.
-/// After a failure of the input, the remaining output is still delivered.
+/// Waits for `remote`, unless `watched`, which is a socket's readiness for errors, reports one first.
+/// A direction that waits for the device would not notice that its local client is gone.
+async fn unless_reset<T>(
+    watched: impl Future<Output = io::Result<Ready>>,
+    remote: impl Future<Output = Result<T, CallError>>,
+) -> Result<T, CliError> {
+    tokio::select! {
+        biased;
+        result = remote => Ok(result?),
+        _ = watched => Err(io::Error::from(io::ErrorKind::ConnectionReset).into()),
+    }
+}
+
+/// What becomes of a tunnel after its output has ended.
+enum AfterOutput {
+    AwaitInput,
+    End,
+}
+
+/// Runs a tunnel's two directions. After a failure of the input, the remaining output is still
+/// delivered.
 async fn both_directions(
     input: impl Future<Output = Result<(), CliError>>,
-    output: impl Future<Output = Result<(), CliError>>,
-    is_interactive: bool,
+    output: impl Future<Output = Result<AfterOutput, CliError>>,
 ) -> Result<(), CliError> {
     let (mut input, mut output) = (pin!(input), pin!(output));
     tokio::select! {
-        result = &mut output => if is_interactive || result.is_err() { result } else { input.await },
+        result = &mut output => match result? {
+            AfterOutput::AwaitInput => input.await,
+            AfterOutput::End => Ok(()),
+        },
         result = &mut input => match result {
             // The local side has failed, so the device's side would not end.
             Err(error @ CliError::Io(_)) => Err(error),
@@ -162,7 +187,7 @@ async fn both_directions(
 
 /// Opens a tunnel for each local connection, until a signal arrives.
 async fn listen(address: SocketAddr, client: Client, request: InvokeRequest) -> Result<(), CliError> {
-    let mut interrupted = pin!(pipes::interrupted(&pipes::STOP)?);
+    let mut interrupted = pin!(pipes::stop_signal()?);
     let listener = TcpListener::bind(address)
         .await
         .map_err(|error| CliError::Io(format!("cannot listen on {address}: {error}")))?;
@@ -206,6 +231,8 @@ async fn forward_socket(
     stop: &CancellationToken,
 ) -> Result<(), CliError> {
     socket.set_nodelay(true)?;
+    let keepalive = TcpKeepalive::new().with_time(TUNNEL_KEEPALIVE).with_interval(TUNNEL_KEEPALIVE);
+    SockRef::from(&socket).set_tcp_keepalive(&keepalive)?;
     // Until both directions are complete, closing the socket resets the connection. The client then
     // cannot mistake a cut tunnel for the end of the data, even if this process is killed.
     socket.set_zero_linger()?;
@@ -219,18 +246,19 @@ async fn forward_socket(
                 buffer.reserve(READ_BYTES);
             }
             if unless_failed(&mut writer, source.read_buf(&mut buffer)).await?? == 0 {
-                return Ok(writer.finish().await?);
+                return unless_reset(source.ready(Interest::ERROR), writer.finish()).await;
             }
-            writer.write(buffer.split().freeze()).await?;
+            unless_reset(source.ready(Interest::ERROR), writer.write(buffer.split().freeze())).await?;
         }
     };
     let output = async {
-        while let Some(piece) = reader.next_piece().await? {
+        while let Some(piece) = unless_reset(sink.ready(Interest::ERROR), reader.next_piece()).await? {
             sink.write_all(&piece).await?;
         }
-        Ok(sink.shutdown().await?)
+        sink.shutdown().await?;
+        Ok(AfterOutput::AwaitInput)
     };
-    let result = stop.run_until_cancelled(both_directions(input, output, false)).await;
+    let result = stop.run_until_cancelled(both_directions(input, output)).await;
     if let Some(Ok(())) = result {
         SockRef::from(&socket).set_linger(None)?;
     }

@@ -103,10 +103,10 @@ impl Invoke {
             Ok(stream) => stream,
             Err(error) => return Err(nodes.explain(error).await),
         };
-        let interrupted = pipes::interrupted(&pipes::STOP)?;
+        let stop = pipes::stop_signal()?;
         let printed = tokio::select! {
-            printed = output::while_read(pipes::print(&mut stream)) => printed,
-            error = interrupted => Err(error),
+            printed = pipes::print(&mut stream) => printed.map(drop),
+            _ = stop => Err(pipes::interrupted()),
         };
         stream.close().await;
         printed

@@ -97,7 +97,7 @@ pub(super) async fn while_read(printing: impl Future<Output = Result<(), CliErro
 
 /// Resolves soon after the last reader of a pipe or socket closes it, even if nothing is being
 /// written. Never resolves for other kinds of file.
-async fn reader_gone(out: impl AsFd) {
+pub(super) async fn reader_gone(out: impl AsFd) {
     // The descriptor is only polled, never written to, so it need not be a pipe or non-blocking.
     let watched = out.as_fd().try_clone_to_owned().and_then(pipe::Sender::from_owned_fd_unchecked);
     let Ok(watched) = watched else { return future::pending().await };

@@ -4,8 +4,9 @@
 //! while a read or write is stuck.
 
 use std::{
-    fs::File,
+    fs::{self, File},
     io::{self, Read, Write},
+    net::Shutdown,
     os::fd::AsFd,
     task::Poll,
     thread,
@@ -13,12 +14,13 @@ use std::{
 
 use bytes::Bytes;
 use rollcall_proto::client::ReplyStream;
+use socket2::SockRef;
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::{mpsc, oneshot},
 };
 
-use super::{CliError, Exit};
+use super::{CliError, Exit, output};
 
 /// The size of one read from standard input.
 const READ_BYTES: usize = 256 * 1024;
@@ -43,11 +45,19 @@ pub(super) fn stdin() -> mpsc::Receiver<io::Result<Bytes>> {
     receiver
 }
 
-/// Copies `stream` to standard output, unbuffered. Losing the output's reader counts as success.
+/// How [`print`] ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Printed {
+    Everything,
+    /// Standard output has lost its reader, as after `| head -1`.
+    UntilClosed,
+}
+
+/// Copies `stream` to standard output, unbuffered.
 ///
 /// # Errors
 /// Fails if the stream fails, after writing the bytes before the failure, or if a write fails.
-pub(super) async fn print(stream: &mut ReplyStream) -> Result<(), CliError> {
+pub(super) async fn print(stream: &mut ReplyStream) -> Result<Printed, CliError> {
     let mut out = File::from(io::stdout().as_fd().try_clone_to_owned()?);
     let (pieces, mut receiver) = mpsc::channel::<Bytes>(1);
     let (done, written) = oneshot::channel();
@@ -59,38 +69,62 @@ pub(super) async fn print(stream: &mut ReplyStream) -> Result<(), CliError> {
     });
     let copying = async {
         while let Some(piece) = stream.next_piece().await? {
-            // If the thread has failed, `written` has the cause.
-            drop(pieces.send(piece).await);
+            if pieces.send(piece).await.is_err() {
+                return Ok(Printed::UntilClosed);
+            }
         }
-        Ok(())
+        Ok(Printed::Everything)
     };
-    let copied: Result<(), CliError> = tokio::select! {
+    let copied = tokio::select! {
+        biased;
         copied = copying => copied,
-        () = pieces.closed() => Ok(()),
+        () = pieces.closed() => Ok(Printed::UntilClosed),
+        () = output::reader_gone(io::stdout()) => Ok(Printed::UntilClosed),
     };
     drop(pieces);
-    let written = written.await.unwrap_or_else(|_| Err(io::Error::other("the writing thread has failed")));
-    super::output::until_read(written)
-        .map_err(|error| CliError::Io(format!("cannot write to stdout: {error}")))?;
-    copied
+    match written.await.unwrap_or_else(|_| Err(io::Error::other("the writing thread has failed"))) {
+        Ok(()) => copied,
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Printed::UntilClosed),
+        Err(error) => Err(CliError::Io(format!("cannot write to stdout: {error}"))),
+    }
 }
 
-/// Catches `kinds` from now on. The returned future resolves to the command's error when one arrives.
+/// Signals the end of the output to its reader, while the process continues.
+///
+/// # Errors
+/// Fails if `/dev/null` cannot take the place of standard output.
+pub(super) fn close_stdout() -> io::Result<()> {
+    // Closing has no effect on a socket that is also standard input. This fails for other files.
+    let _ = SockRef::from(&io::stdout()).shutdown(Shutdown::Write);
+    Ok(rustix::stdio::dup2_stdout(File::create("/dev/null")?)?)
+}
+
+/// Catches SIGINT, SIGTERM and SIGHUP from now on, so that streams can be closed before the process
+/// exits. The returned future resolves to the first one that arrives.
 ///
 /// # Errors
 /// Fails if a signal handler cannot be installed.
-pub(super) fn interrupted(kinds: &[SignalKind]) -> io::Result<impl Future<Output = CliError> + use<>> {
-    let mut signals = kinds.iter().map(|kind| signal(*kind)).collect::<io::Result<Vec<_>>>()?;
+pub(super) fn stop_signal() -> io::Result<impl Future<Output = SignalKind>> {
+    let hangup = (!ignores_hangup()).then(SignalKind::hangup);
+    let kinds = [SignalKind::interrupt(), SignalKind::terminate()].into_iter().chain(hangup);
+    let mut signals = kinds.map(|kind| Ok((kind, signal(kind)?))).collect::<io::Result<Vec<_>>>()?;
     Ok(std::future::poll_fn(move |cx| {
-        match signals.iter_mut().any(|signal| signal.poll_recv(cx).is_ready()) {
-            true => Poll::Ready(CliError::Local(
-                Exit::Interrupted,
-                "interrupted before the stream ended".to_owned(),
-            )),
-            false => Poll::Pending,
-        }
+        let arrived =
+            signals.iter_mut().find_map(|(kind, signal)| signal.poll_recv(cx).is_ready().then_some(*kind));
+        arrived.map_or(Poll::Pending, Poll::Ready)
     }))
 }
 
-/// The signals that ask any command to stop.
-pub(super) const STOP: [SignalKind; 2] = [SignalKind::interrupt(), SignalKind::terminate()];
+/// Returns whether the process was started to survive SIGHUP, as by `nohup`.
+fn ignores_hangup() -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask =
+        status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    // SIGHUP is signal 1, the lowest bit.
+    mask.is_some_and(|mask| mask & 1 == 1)
+}
+
+/// Returns the error of a command that a signal has ended.
+pub(super) fn interrupted() -> CliError {
+    CliError::Local(Exit::Interrupted, "interrupted before the stream ended".to_owned())
+}

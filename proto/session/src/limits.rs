@@ -72,6 +72,9 @@ pub const STREAM_REQUESTS: u32 = 2 * STREAM_PARTS_AHEAD as u32;
 /// How long a device holds a read before it replies that there is no output yet. A node's drain
 /// waits for calls in flight, so this is short.
 pub const STREAM_WAIT: Duration = Duration::from_secs(5);
+/// The idle time after which the TCP connections at both ends of a tunnel send keepalive probes, and
+/// the interval between probes. A vanished peer would otherwise hold the device's capacity forever.
+pub const TUNNEL_KEEPALIVE: Duration = Duration::from_secs(15);
 /// How long either end of a stream waits for the other before it gives the stream up.
 pub const STREAM_IDLE: Duration = Duration::from_secs(60);
 

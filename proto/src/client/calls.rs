@@ -28,7 +28,7 @@ use super::{
         STREAM_CREDITS_MAX, TIMEOUT_MAX, UNSENT_RETRIES,
     },
     node_stream::NodeStream,
-    nodes::{Node, Nodes},
+    nodes::{Node, NodeIndex, Nodes},
     retry::sum_up,
 };
 use crate::{
@@ -108,14 +108,19 @@ impl Client {
         Ok(reply)
     }
 
-    /// Makes one attempt of a call through the next node, outside the retry budget.
+    /// Returns the next node in turn, avoiding `former` and unreachable nodes.
+    pub(super) fn next_node(&self, former: Option<NodeIndex>) -> NodeIndex {
+        self.nodes.next(former).0
+    }
+
+    /// Makes one attempt of a call through the node `index`, outside the retry budget.
     pub(super) async fn invoke_once(
         &self,
+        index: NodeIndex,
         mut request: InvokeRequest,
         timeout: Duration,
     ) -> Result<InvokeResponse, CallError> {
-        let (index, node) = self.nodes.next(None);
-        let (mut calls, sending) = (node.calls.clone(), SendTracker::default());
+        let (mut calls, sending) = (self.nodes.get(index).calls.clone(), SendTracker::default());
         request.timeout = timeout.try_into().ok();
         let attempt = pin!(calls.invoke(within(request, timeout, sending.clone())));
         let result = answer(Instant::now() + timeout, CONNECT_TIMEOUT.min(timeout), &sending, attempt).await;

@@ -59,6 +59,10 @@ impl Nodes {
         u32::try_from(self.nodes.len()).unwrap_or(u32::MAX)
     }
 
+    pub(super) fn get(&self, index: NodeIndex) -> &Node {
+        &self.nodes[index.0]
+    }
+
     /// Picks the next node, preferring reachable nodes and then nodes other than `former`.
     pub(super) fn next(&self, former: Option<NodeIndex>) -> (NodeIndex, &Node) {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);

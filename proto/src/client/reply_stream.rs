@@ -20,6 +20,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use rollcall_session::stream::{self, Request, Status, StreamId, StreamKind};
 use tokio::sync::mpsc;
 use tokio_stream::Stream;
@@ -30,7 +31,7 @@ pub use self::{
     requests::{StreamChannel, StreamResponse},
     writer::TunnelWriter,
 };
-use super::{CallError, Client};
+use super::{CallError, Client, nodes::NodeIndex};
 use crate::api::{InvokeRequest, InvokeResponse, Outcome, Reason};
 
 /// A reply that arrives in pieces, created by [`Client::stream_reply`] or [`Client::tunnel`].
@@ -108,7 +109,8 @@ impl Client {
             return Ok((head, None));
         };
         (template.device_id, template.request_id) = (head.device_id.clone(), head.request_id.clone());
-        let channel = Arc::new(ThroughNodes { client: self.clone(), template });
+        let channel =
+            Arc::new(ThroughNodes { client: self.clone(), template, node: Mutex::new(self.next_node(None)) });
         Ok((head, Some((Requests::new(channel, id), max_bytes))))
     }
 }
@@ -117,6 +119,9 @@ impl Client {
 struct ThroughNodes {
     client: Client,
     template: InvokeRequest,
+    /// The node to use until a request fails. With all nodes in turn, any hung node would stall the
+    /// stream.
+    node: Mutex<NodeIndex>,
 }
 
 #[tonic::async_trait]
@@ -129,7 +134,13 @@ impl StreamChannel for ThroughNodes {
     ) -> Result<StreamResponse, CallError> {
         let mut call = InvokeRequest { payload, ..self.template.clone() };
         call.metadata.insert(stream::KEY.to_owned(), request.to_string());
-        let reply = self.client.invoke_once(call, timeout).await?;
+        let used = *self.node.lock();
+        let reply = self.client.invoke_once(used, call, timeout).await.inspect_err(|_| {
+            let mut node = self.node.lock();
+            if *node == used {
+                *node = self.client.next_node(Some(used));
+            }
+        })?;
         Ok(StreamResponse::new(reply.metadata.get(stream::KEY).map(String::as_str), reply.payload))
     }
 }

@@ -10,15 +10,15 @@ use rollcall_session::limits::STREAM_WINDOW_BYTES;
 
 use crate::client::limits::PARTS_IN_FLIGHT;
 
-/// The initial window, which takes 16 s at 64 kbit/s.
-const START_BYTES: usize = 128 * 1024;
-const MIN_BYTES: usize = 16 * 1024;
+/// The initial window. The device's other calls wait behind it, for 4 s at 64 kbit/s.
+const START_BYTES: usize = 32 * 1024;
+const MIN_BYTES: usize = 4 * 1024;
 /// The window is divided into more parts only while they would be at least this large.
-const SMALL_PART_BYTES: usize = 32 * 1024;
+const SMALL_PART_BYTES: usize = 8 * 1024;
 /// The window grows if a part takes less time than this.
 const FAST: Duration = Duration::from_secs(1);
 /// The window shrinks if a part takes more time than this.
-const SLOW: Duration = Duration::from_secs(4);
+const SLOW: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(super) struct Pace {
