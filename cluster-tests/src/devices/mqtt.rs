@@ -72,9 +72,15 @@ impl MqttDevice {
     pub async fn attach(address: SocketAddr, connect: MqttConnect<'_>) -> anyhow::Result<Self> {
         let (mut device, code) = Self::connect(address, &connect.bytes()).await?;
         ensure!(code == 0, "{connect:?} was refused with the code {code}");
-        device.send(&packet(SUBSCRIBE, &[vec![0, 1], string("call/#"), vec![0]].concat())).await?;
-        ensure!(device.expect(SUBACK).await? == [0, 1, 0], "the subscription was refused");
+        device.subscribe().await?;
         Ok(device)
+    }
+
+    /// Subscribes to all calls.
+    pub async fn subscribe(&mut self) -> anyhow::Result<()> {
+        self.send(&packet(SUBSCRIBE, &[vec![0, 1], string("call/#"), vec![0]].concat())).await?;
+        ensure!(self.expect(SUBACK).await? == [0, 1, 0], "the subscription was refused");
+        Ok(())
     }
 
     /// Opens a connection with `bytes`, and returns it with the code in CONNACK.

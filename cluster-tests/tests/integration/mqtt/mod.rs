@@ -4,6 +4,7 @@ mod admission;
 mod calls;
 mod connections;
 mod stock_clients;
+mod unsubscribed;
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{ClusterPlan, Node, SPREAD_TIMEOUT, SharedCluster, call, wait_until};

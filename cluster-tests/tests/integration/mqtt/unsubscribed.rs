@@ -1,0 +1,56 @@
+//! Tests that group calls avoid a device that is connected but has no subscription.
+
+use anyhow::{Context, ensure};
+use rollcall_cluster_tests::{Cluster, MqttConnect, MqttDevice, Node, SPREAD_TIMEOUT, wait_until};
+use tokio::task::JoinSet;
+
+use super::plan;
+
+/// Enough calls that a fair choice between two devices would pick each of them.
+const CALLS_PER_NODE: usize = 20;
+
+async fn echo_forever(mut device: MqttDevice) -> anyhow::Result<()> {
+    loop {
+        let call = device.called().await?;
+        device.echo(&call).await?;
+    }
+}
+
+/// Attaches a subscribed device of `group` to the first node, and an unsubscribed one to `holder`.
+async fn check(cluster: &Cluster, group: &str, holder: &Node) -> anyhow::Result<()> {
+    let user_name = format!("{group}?capacity=8");
+    let (early, late) = (format!("{group}-early"), format!("{group}-late"));
+    let address = cluster.nodes[0].mqtt_socket().await?;
+    let mut responders = JoinSet::new();
+    responders.spawn(echo_forever(MqttDevice::attach(address, MqttConnect::new(&early, &user_name)).await?));
+    let connect = MqttConnect::new(&late, &user_name).bytes();
+    let (mut unsubscribed, code) = MqttDevice::connect(holder.mqtt_socket().await?, &connect).await?;
+    assert_eq!(code, 0);
+    cluster.caught_up(SPREAD_TIMEOUT).await?;
+
+    for node in &cluster.nodes {
+        let api = node.api()?;
+        for number in 0..CALLS_PER_NODE {
+            let reply = api.echo(group, "").await.with_context(|| format!("call {number}"))?;
+            assert_eq!(reply.device_id, early);
+        }
+    }
+
+    unsubscribed.subscribe().await?;
+    responders.spawn(echo_forever(unsubscribed));
+    let api = holder.api()?;
+    wait_until("the second device gets a group call", SPREAD_TIMEOUT, async || {
+        let reply = api.echo(group, "").await?;
+        ensure!(reply.device_id == late, "{} replied", reply.device_id);
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn group_calls_avoid_a_device_until_it_subscribes() -> anyhow::Result<()> {
+    let cluster = plan(3).start().await?;
+    check(&cluster, "together", &cluster.nodes[0]).await?;
+    check(&cluster, "apart", &cluster.nodes[1]).await?;
+    cluster.finish().await
+}
