@@ -1,5 +1,6 @@
 //! Tests of the tools that tell an operator why a device does not answer.
 
+mod contested;
 mod device_health;
 mod fleet;
 mod route_explain;
