@@ -7,6 +7,7 @@ mod callers;
 mod links;
 mod operating;
 mod play;
+mod streams;
 mod tutorial;
 
 use std::{
@@ -184,7 +185,7 @@ fn documents(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
 #[test]
 fn every_shell_block_is_run_or_explicitly_skipped() -> anyhow::Result<()> {
     let for_clients = [&WITH_A_CLUSTER[..], &BY_TLS].concat();
-    let for_callers = [&for_clients[..], &callers::MARKERS].concat();
+    let for_callers = [&for_clients[..], &callers::MARKERS, &[streams::MARKER]].concat();
     let played: [(&str, &[&str]); 5] = [
         (README, &["node"]),
         (tutorial::PAGE, &[tutorial::MARKER]),

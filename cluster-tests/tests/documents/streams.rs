@@ -1,0 +1,29 @@
+//! Runs the examples in `docs/calling/streams.md`, where one block starts the device for another.
+
+use std::fs;
+
+use anyhow::{bail, ensure};
+use rollcall_cluster_tests::Cluster;
+
+use crate::{addresses_of, blocks::Block, play::run, to_run};
+
+pub(crate) const MARKER: &str = "streams";
+const PAGE: &str = "docs/calling/streams.md";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn documented_callers_read_a_stream() -> anyhow::Result<()> {
+    let [(device, _), (callers, _)] = &to_run(PAGE, &[MARKER])?[..] else {
+        bail!("{PAGE} should have one block for the device, and one for the callers");
+    };
+    let text = format!(
+        "{} 2>agent.log &\nrollcall invoke boxes count --connect-wait 20s >/dev/null\n{{\n{}}} >replies\n",
+        device.text.trim_end(),
+        callers.text
+    );
+    let cluster = Cluster::start(1).await?;
+    let folder = cluster.scratch().folder("reader")?;
+    run(&Block { text, ..callers.clone() }, MARKER, &addresses_of(&cluster), &folder).await?;
+    let replies = fs::read_to_string(folder.join("replies"))?;
+    ensure!(replies == "1\n2\n3\n".repeat(2), "the callers printed {replies:?}");
+    cluster.finish().await
+}
