@@ -42,6 +42,13 @@ impl Cli {
         Ok(Self { program: binaries().await?.rollcall.clone() })
     }
 
+    /// Returns a command without arguments, for tests that handle its input and output themselves.
+    pub fn command(&self) -> Command {
+        let mut command = Command::new(&self.program);
+        forget_settings(&mut command);
+        command
+    }
+
     /// Runs a command to completion.
     pub async fn run<S: AsRef<OsStr> + Debug>(&self, arguments: &[S]) -> anyhow::Result<CliOutput> {
         self.run_with_input(arguments, "").await

@@ -12,5 +12,6 @@ pub(crate) mod metrics;
 pub(crate) mod python;
 pub mod raw_http2;
 pub(crate) mod raw_tls;
+pub(crate) mod stream_reader;
 pub(crate) mod subscriber;
 pub(crate) mod web_site;

@@ -3,3 +3,4 @@
 pub(crate) mod agents;
 pub(crate) mod mqtt;
 pub(crate) mod naive;
+pub(crate) mod streaming;

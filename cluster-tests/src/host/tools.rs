@@ -9,8 +9,8 @@ const INSTALLED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/ci");
 /// test should report NOT RUN.
 pub fn tool(name: &str) -> Option<PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
-    let installed =
-        ["python/bin", "nginx/usr/sbin", "nats/usr/sbin"].map(|folder| PathBuf::from(INSTALLED).join(folder));
+    let installed = ["python/bin", "nginx/usr/sbin", "nats/usr/sbin", "openssh/usr/sbin"]
+        .map(|folder| PathBuf::from(INSTALLED).join(folder));
     let folders = env::split_paths(&path).chain(installed);
     folders.map(|folder| folder.join(name)).find(|program| program.is_file())
 }

@@ -22,6 +22,7 @@ pub mod reads_reach_their_index;
 pub(crate) mod registry_is_sound;
 pub mod replicas_equal;
 pub(crate) mod sessions_held_once;
+mod streams_intact;
 pub(crate) mod tables_empty;
 #[cfg(test)]
 mod testing;
@@ -49,6 +50,7 @@ pub use self::{
     registry_is_sound::{ids_and_levels_rise, registry_is_sound},
     replicas_equal::{Replica, replicas_equal},
     sessions_held_once::sessions_held_once,
+    streams_intact::{StreamRecord, streams_intact},
     tables_empty::{PENDING_CALLS, tables_empty},
     within_capacity::within_capacity,
 };

@@ -7,6 +7,9 @@
 //!
 //! One additional device is repeatedly attached, looked up and disconnected, to produce a history
 //! for the linearizability check.
+//!
+//! Each node also starts with a device that streams a reply throughout the run, so that a fault on
+//! any node affects a stream.
 
 use std::{
     sync::{
@@ -28,6 +31,7 @@ use tokio::{
 
 use super::{
     Load,
+    background_stream::BackgroundStream,
     load::{ending, read_until},
     reattaching_device::ReattachingDevice,
     register::open_and_close,
@@ -70,6 +74,7 @@ pub struct BackgroundTraffic {
     /// The next call number, from which request IDs are derived.
     numbers: Arc<AtomicU64>,
     long_calls: Mutex<LongCalls>,
+    streams: Mutex<Vec<BackgroundStream>>,
 }
 
 /// Tracks long-running calls, which may stay pending for the whole duration of a fault.
@@ -92,6 +97,17 @@ impl BackgroundTraffic {
         });
         let devices = try_join_all(attaching).await?;
         Ok(Self { journal, devices, register: format!("register{run}"), ..Self::default() })
+    }
+
+    /// Opens one streamed reply per node, from a device that first attaches to that node.
+    pub(super) async fn open_streams(&mut self, run: u32, nodes: &[Arc<Node>]) -> anyhow::Result<()> {
+        let opening = nodes.iter().enumerate().map(|(number, home)| {
+            let mut nodes = nodes.to_vec();
+            nodes.rotate_left(number);
+            BackgroundStream::open(format!("streaming{run}-{}", home.name), nodes)
+        });
+        *self.streams.get_mut() = try_join_all(opening).await?;
+        Ok(())
     }
 
     /// Adds the background tasks to `load`: callers, readers of device sessions, and the loop that
@@ -211,11 +227,14 @@ impl BackgroundTraffic {
         Ok(names.collect())
     }
 
-    /// Waits for the long-running calls to end, and checks the journal against the invariants.
+    /// Waits for the long-running calls and the streams to end, and checks the invariants.
     pub(super) async fn check(&self) -> Vec<Violation> {
         let long_calls = std::mem::take(&mut self.long_calls.lock().calls);
         long_calls.join_all().await;
-        invariants::of_history(&self.journal, CAPACITY)
+        let streams = std::mem::take(&mut *self.streams.lock());
+        let mut found = invariants::of_history(&self.journal, CAPACITY);
+        found.extend(join_all(streams.into_iter().map(BackgroundStream::check)).await.into_iter().flatten());
+        found
     }
 
     fn device_of(&self, node: &Node) -> anyhow::Result<&ReattachingDevice> {

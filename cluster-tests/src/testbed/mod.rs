@@ -4,6 +4,7 @@
 //! [`TestBed::check`].
 
 mod background;
+mod background_stream;
 mod call_counters;
 mod check;
 mod connect_probe;

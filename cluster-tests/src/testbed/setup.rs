@@ -111,6 +111,10 @@ impl TestBed {
         });
         self.devices = try_join_all(attaching).await?;
         self.background = BackgroundTraffic::begin(self.run, &self.cluster.running()).await?;
+        // The previous version's feature level has no streams.
+        if self.environment != Environment::VersionBefore {
+            self.background.open_streams(self.run, &self.cluster.running()).await?;
+        }
         self.cluster.caught_up(SPREAD_TIMEOUT).await?;
         if self.former.get_mut().is_none() {
             *self.former.get_mut() = Some(self.registry().await?.1);
