@@ -10,5 +10,8 @@ mod idempotent;
 mod policies;
 mod python;
 mod sizes;
+mod stream_access;
+mod streamed_replies;
 mod streams;
 mod traces;
+mod tunnels;

@@ -12,9 +12,12 @@ use anyhow::{Context, ensure};
 use bytes::Bytes;
 use rollcall_cluster_tests::{
     Cluster, ClusterPlan, CommandClient, HEAL_TIMEOUT, Process, STOP_TIMEOUT, Subscriber, call, command_to,
-    not_run, refusal, wait_until,
+    not_run, pattern, refusal, wait_until,
 };
-use rollcall_proto::api::{CommandState, InvokeRequest};
+use rollcall_proto::{
+    api::{CommandState, InvokeRequest},
+    client::Client,
+};
 use rustix::process::Signal;
 use tokio::{process::Command, sync::OnceCell};
 
@@ -110,6 +113,29 @@ async fn java_device_keeps_running_calls_when_its_node_is_killed_or_drained() ->
         let reply = pending.await?.with_context(|| format!("the call should survive a {fault}"))?;
         ensure!(reply.payload == execution, "the handler should run once: {reply:?}");
     }
+    device.stop().await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn java_device_continues_a_stream_when_its_node_is_killed() -> anyhow::Result<()> {
+    const BYTES: usize = 20_000_000;
+    let Some(classes) = classes().await? else { return Ok(()) };
+    let cluster = Cluster::start(3).await?;
+    let device = JavaDevice::start(&cluster, classes, "board-1", &[])?;
+    device.printed("attached").await?;
+    let client = Client::builder(cluster.nodes.iter().map(|node| node.api_url())).build()?;
+    let mut stream = client.stream_reply(request("pattern", BYTES.to_string())).await?;
+    let holder = cluster.node(&stream.head().node)?;
+    let mut received = Vec::new();
+    while let Some(piece) = stream.next_piece().await? {
+        received.extend_from_slice(&piece);
+        if received.len() > BYTES / 10 && holder.is_running() {
+            holder.kill9()?;
+        }
+    }
+    ensure!(received == pattern(BYTES), "the {} received bytes differ", received.len());
+    ensure!(device.node()? != holder.name, "the stream ended before the device moved");
     device.stop().await?;
     cluster.finish().await
 }

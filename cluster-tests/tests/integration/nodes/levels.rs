@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use prost::Message;
 use rollcall_cluster_tests::{
-    Api, Cluster, ClusterPlan, DeviceBuilder, FORM_TIMEOUT, HEAL_TIMEOUT, Node, SPREAD_TIMEOUT, call, metric,
-    propose, refusal, wait_until,
+    Api, Cluster, ClusterPlan, DeviceBuilder, FORM_TIMEOUT, HEAL_TIMEOUT, Node, SPREAD_TIMEOUT, StreamCaller,
+    StreamingDevice, call, metric, pattern, propose, refusal, wait_until,
 };
 use rollcall_proto::{
     api::{GroupPolicy, InvokeRequest, SetGroupPolicyRequest},
@@ -178,5 +178,21 @@ async fn feature_level_rises_irreversibly_once_all_nodes_support_it() -> anyhow:
     newcomer.start()?;
     cluster.settled(FORM_TIMEOUT).await?;
     levels_are(&cluster, NEWEST, &[NEWEST; 4]).await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn below_the_level_of_streams_replies_are_whole_and_tunnels_are_refused() -> anyhow::Result<()> {
+    let cluster = ClusterPlan::of(1).flag("max-feature-level", "8").start().await?;
+    let node = &cluster.nodes[0];
+    let _device = StreamingDevice::attach("box", "boxes", &cluster.device_urls()).await?;
+    for caller in StreamCaller::ALL {
+        let reply = caller.open(node, ["boxes", "pattern", "1000000"]).await?.rest().await?;
+        ensure!(reply == pattern(1_000_000), "{caller:?} read different bytes");
+    }
+    assert_eq!(metric(node, "rollcall_stream_requests_total").await?, 0.0);
+    let forward = node.cli(&["forward", "boxes", "ssh", "--stdio"]).await?;
+    let cause = "tunnels need feature level 9, but the cluster is at 8";
+    ensure!(forward.code == Some(1) && forward.stderr.contains(cause), "{forward:?}");
     cluster.finish().await
 }

@@ -113,7 +113,7 @@ impl Records {
     }
 }
 
-/// Calls each device through each node, with a unary call and on a stream.
+/// Calls each device through each node, with a unary call, on a stream, and for a streamed reply.
 async fn all_answer(cluster: &Cluster, devices: &[(String, Process)]) -> anyhow::Result<()> {
     let access = cluster.certificates()?.access(Some("harness"))?;
     for node in &cluster.nodes {
@@ -134,6 +134,12 @@ async fn all_answer(cluster: &Cluster, devices: &[(String, Process)]) -> anyhow:
                         "{way}: reply differs from the request payload"
                     );
                 }
+                let mut reply = client.stream_reply(request.clone()).await?;
+                ensure!(
+                    reply.next_piece().await? == Some(request.payload) && reply.next_piece().await?.is_none(),
+                    "{device} should send a streaming caller its whole reply through {}",
+                    node.name
+                );
             }
         }
     }

@@ -1,0 +1,165 @@
+//! Tests that policies and access rules apply to a stream for as long as it is open.
+
+use std::{fs, path::PathBuf};
+
+use anyhow::{Context, ensure};
+use futures::future::join_all;
+use rollcall_cluster_tests::{
+    Api, Cluster, ClusterPlan, Feed, Node, Scratch, StreamCaller, StreamReader, StreamingDevice, call,
+    refusal, tokens::sha256,
+};
+use rollcall_proto::api::InvokeRequest;
+use rollcall_transport::{Access, AccessFiles};
+use serde_json::json;
+
+const KEY: &str = "rollcall-stream";
+
+/// Adds a rule that denies all calls to `group`.
+pub(super) async fn deny(node: &Node, group: &str) -> anyhow::Result<()> {
+    let policy = json!({"policy": {"group": group, "rules": [{"name": "closed", "deny": {}}]}});
+    let (status, body) = node.post_json("RegistryService/SetGroupPolicy", &policy).await?;
+    ensure!(status == 200, "{body}");
+    Ok(())
+}
+
+/// A node on which the token `reader` may call `feed`, and the token `other` may call `echo`.
+struct Guarded {
+    cluster: Cluster,
+    files: Scratch,
+}
+
+impl Guarded {
+    async fn start() -> anyhow::Result<Self> {
+        let files = Scratch::new("stream-access")?;
+        let mut rules = r#"
+            [[roles]]
+            name = "everyone"
+            members = ["anyone"]
+            allow = [{ may = ["read", "administer", "attach"], namespaces = ["*"], groups = ["*"], devices = ["*"] }]
+            "#
+        .to_owned();
+        for (name, action) in [("reader", "feed"), ("other", "echo")] {
+            fs::write(files.path().join(name), name)?;
+            let hash = sha256(name);
+            rules += &format!(
+                r#"
+                [[tokens]]
+                name = "{name}"
+                sha256 = "{hash}"
+
+                [[roles]]
+                name = "{name}"
+                members = ["token:{name}"]
+                allow = [{{ may = ["invoke"], groups = ["*"], actions = ["{action}"] }}]
+                "#
+            );
+        }
+        let path = files.path().join("access.toml");
+        fs::write(&path, rules)?;
+        let cluster = ClusterPlan::of(1).flag("access", &path.display().to_string()).start().await?;
+        Ok(Self { cluster, files })
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.files.path().join(name)
+    }
+
+    fn api(&self, token: &str) -> anyhow::Result<Api> {
+        let access = Access::load(AccessFiles { ca: None, identity: None, token: Some(self.file(token)) })?;
+        Api::at("n1", &self.cluster.nodes[0].api_url(), &access)
+    }
+
+    /// Opens one stream as `reader` with each kind of caller. Each has its own device in `boxes`.
+    async fn open_streams(&self) -> anyhow::Result<Vec<OpenStream>> {
+        let (node, token) = (&self.cluster.nodes[0], self.file("reader"));
+        let mut streams = Vec::new();
+        for caller in StreamCaller::ALL {
+            let name = format!("{caller:?}");
+            let mut device = StreamingDevice::attach(&name, "boxes", &[node.device_url()]).await?;
+            let mut reader = caller.open_as(Some(&token), node, ["boxes", "feed", "one"]).await?;
+            reader.expect("one").await?;
+            streams.push(OpenStream { caller, reader, feed: device.next_feed().await?, device });
+        }
+        Ok(streams)
+    }
+
+    async fn finish(self) -> anyhow::Result<()> {
+        self.cluster.finish().await?;
+        self.files.discard()
+    }
+}
+
+struct OpenStream {
+    caller: StreamCaller,
+    reader: StreamReader,
+    feed: Feed,
+    device: StreamingDevice,
+}
+
+impl OpenStream {
+    /// Waits until the stream is cut for `reason`. Returns the handler's feed and its device.
+    async fn expect_cut(self, reason: &str) -> anyhow::Result<(Feed, StreamingDevice)> {
+        let failure = self.reader.failure().await?;
+        let expected = match self.caller {
+            StreamCaller::Library | StreamCaller::Grpc => format!("{reason} EXECUTED"),
+            StreamCaller::Cli => "exit status: 1:".to_owned(),
+            StreamCaller::CurlHttp1 => "exit status: 18:".to_owned(),
+            StreamCaller::CurlHttp2 => "exit status: 92:".to_owned(),
+        };
+        ensure!(failure.starts_with(&expected), "{:?}: expected {expected}, got {failure}", self.caller);
+        Ok((self.feed, self.device))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deny_rule_cuts_open_streams_and_stops_their_handlers() -> anyhow::Result<()> {
+    let guarded = Guarded::start().await?;
+    let streams = guarded.open_streams().await?;
+    deny(&guarded.cluster.nodes[0], "boxes").await?;
+    for stream in streams {
+        let (feed, _device) = stream.expect_cut("PERMISSION_DENIED").await?;
+        feed.stopped().await?;
+    }
+    guarded.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn revoked_token_loses_its_streams() -> anyhow::Result<()> {
+    let guarded = Guarded::start().await?;
+    let streams = guarded.open_streams().await?;
+    let path = guarded.file("access.toml");
+    fs::write(&path, format!("revoked = [\"token:reader\"]\n{}", fs::read_to_string(&path)?))?;
+    guarded.cluster.nodes[0].hang_up()?;
+    let cuts = join_all(streams.into_iter().map(|stream| stream.expect_cut("UNAUTHENTICATED"))).await;
+    let errors: Vec<_> = cuts.iter().filter_map(|cut| cut.as_ref().err()).collect();
+    ensure!(errors.is_empty(), "{errors:?}");
+    guarded.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn permission_for_another_action_gives_no_access_to_a_stream() -> anyhow::Result<()> {
+    let guarded = Guarded::start().await?;
+    let mut device = StreamingDevice::attach("box", "boxes", &guarded.cluster.device_urls()).await?;
+    let request = |action: &str, control: &str| InvokeRequest {
+        device_id: "box".into(),
+        // The node must replace this entry with the action that it has authorized.
+        metadata: [(KEY.into(), control.into()), ("rollcall-stream-action".into(), "feed".into())].into(),
+        ..call("boxes", action)
+    };
+    let (reader, other) = (guarded.api("reader")?, guarded.api("other")?);
+    let opened = reader.call(request("feed", "open")).await?;
+    let id = opened.metadata[KEY].strip_prefix("more ").context("the call opened no stream")?;
+    let feed = device.next_feed().await?;
+    feed.send("secret");
+
+    let read = format!("read {id} 0 0 100");
+    for control in [&read, &format!("close {id}")] {
+        for action in ["feed", "rollcall.stream"] {
+            assert_eq!(refusal(other.call(request(action, control)).await)?.reason, "PERMISSION_DENIED");
+        }
+        let reply = other.call(request("echo", control)).await?;
+        ensure!(reply.metadata[KEY] == "gone" && reply.payload.is_empty(), "{reply:?}");
+    }
+    assert_eq!(reader.call(request("feed", &read)).await?.payload, "secret");
+    guarded.finish().await
+}
