@@ -154,8 +154,8 @@ async fn permission_for_another_action_gives_no_access_to_a_stream() -> anyhow::
 
     let read = format!("read {id} 0 0 100");
     for control in [&read, &format!("close {id}")] {
-        for action in ["feed", "rollcall.stream"] {
-            assert_eq!(refusal(other.call(request(action, control)).await)?.reason, "PERMISSION_DENIED");
+        for (action, reason) in [("feed", "PERMISSION_DENIED"), ("rollcall.stream", "INVALID_ARGUMENT")] {
+            assert_eq!(refusal(other.call(request(action, control)).await)?.reason, reason);
         }
         let reply = other.call(request("echo", control)).await?;
         ensure!(reply.metadata[KEY] == "gone" && reply.payload.is_empty(), "{reply:?}");
