@@ -400,6 +400,9 @@ pub const LAST_OPENED: Duration = Duration::from_millis(250);
 /// The delay between a connection's GOAWAY and the end of its long-lived streams, which ensures
 /// that the client reopens them on another connection.
 pub const RETIRED_AFTER: Duration = Duration::from_millis(500);
+/// How long the opening call of a streamed reply continues after its HTTP or gRPC caller has left. It
+/// covers the start of a typical handler and the way back from its device's node.
+pub const STREAM_OPENING_GRACE: Duration = Duration::from_millis(250);
 /// The delay before a streamed HTTP reply is aborted. Aborting discards unsent data, and the last
 /// bytes often explain the failure.
 pub const STREAM_ABORT_DELAY: Duration = Duration::from_millis(200);

@@ -50,8 +50,8 @@ pub struct Invoke {
     /// Mark the call as safe to run more than once, so that it is retried if its outcome is unknown
     #[arg(long)]
     idempotent: bool,
-    /// Print the reply as the device produces it, without a size limit; the timeout applies until the
-    /// first output
+    /// Print the reply as the device produces it, without a size limit; the timeout applies only
+    /// until the stream has begun
     #[arg(long, conflicts_with = "idempotent")]
     stream: bool,
     /// Route calls with the same key to the same device while it has capacity

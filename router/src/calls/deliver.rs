@@ -136,6 +136,7 @@ impl<R: Registrar> Engine<R> {
             on_loss,
             deadline: call.deadline,
             queueing,
+            needs_streams: call.kind != CallKind::Plain,
             name: name.as_ref(),
             now: active.route.began,
         };

@@ -135,6 +135,7 @@ impl PeerCall<'_> {
             },
             deadline: self.frame.since + wire::from_proto(Some(call.remaining)),
             queueing,
+            needs_streams: queueing == Queueing::StreamRequest || call.opens_tunnel(),
             name: name.as_ref(),
             now,
         };

@@ -59,7 +59,8 @@ pub struct Call {
 pub enum CallKind {
     /// An ordinary call, which may open a streamed reply.
     Plain,
-    /// A call that asks for a tunnel. It is routed like an ordinary call.
+    /// A call that asks for a tunnel. It is routed like an ordinary call, but only delivered to an
+    /// agent that supports streams.
     OpensTunnel,
     /// A request about a stream that was opened with the call's action. It does not use the device's
     /// capacity. It is not counted as a call, because it waits for output and is routinely repeated.

@@ -10,11 +10,15 @@ use rollcall_proto::client::{self, ReplyStream, StreamChannel, StreamResponse};
 use rollcall_router::{Failure, Outcome, Reason};
 use rollcall_session::stream::{self, Operation, Request, Status, StreamKind};
 use rollcall_transport::ConnectionBudget;
-use tokio::time::sleep_until;
+use tokio::{
+    sync::oneshot,
+    time::{sleep, sleep_until},
+};
 
 use crate::{
-    access::{Identity, StreamCaller},
+    access::{Identity, SessionCredential, StreamCaller},
     calls::{Arrival, CallContext, CallError, CallReply, CallRequest, CallService, InvalidField},
+    limits::STREAM_OPENING_GRACE,
     messages,
     telemetry::traces::Method,
 };
@@ -33,7 +37,7 @@ pub(super) async fn open(
     calls: &CallService,
     mut request: CallRequest,
     context: CallContext<'_>,
-    caller: StreamCaller,
+    credential: Option<SessionCredential>,
 ) -> Result<(CallReply, Pieces), CallError> {
     if request.headers.get(stream::KEY).is_some() {
         let problem = format!("`{}` cannot be set if the node reads the stream", stream::KEY);
@@ -41,34 +45,44 @@ pub(super) async fn open(
     }
     request.headers.insert(stream::KEY.to_owned(), StreamKind::Reply.to_string());
     request.accept_gzip = false;
-    // Keep the fields that rules can test.
-    let mut template = CallRequest {
-        namespace: request.namespace.clone(),
-        group: request.group.clone(),
-        action: request.action.clone(),
-        headers: request.headers.clone(),
-        affinity_key: request.affinity_key.clone(),
-        ..CallRequest::default()
-    };
-    let mut head = calls.invoke(request, context).await?;
-    let first = std::mem::take(&mut head.reply.payload);
-    let status = head.reply.headers.get(stream::KEY).map(str::parse);
-    head.reply.headers.remove(stream::KEY);
-    let Some(Ok(Status::More(id, _))) = status else {
-        return Ok((head, futures::stream::iter([Ok(first)]).boxed()));
-    };
-    (template.device_id, template.request_id) = (head.reply.device_id.clone(), head.request_id.clone());
+    let opener = Arc::new(context.identity.clone());
     let channel = Channel {
         calls: calls.clone(),
-        template,
-        opener: Arc::new(context.identity.clone()),
-        caller: Mutex::new(caller),
+        // Keep the fields that rules can test.
+        template: CallRequest {
+            namespace: request.namespace.clone(),
+            group: request.group.clone(),
+            action: request.action.clone(),
+            headers: request.headers.clone(),
+            affinity_key: request.affinity_key.clone(),
+            ..CallRequest::default()
+        },
+        caller: Mutex::new(StreamCaller::new(Arc::clone(&opener), credential.as_ref())),
+        opener,
         connection: context.connection.clone(),
         address: context.address,
         method: context.method,
     };
-    let reader = ReplyStream::follow(Arc::new(channel), id);
-    let end = cut(calls, context.arrival);
+    // A cancellation that crosses the opening reply would leave the stream open until it expires. The
+    // call therefore briefly outlives its caller, and a stream that it opens meanwhile is closed.
+    let (mut result, opened) = oneshot::channel();
+    let opening = channel.open(request, context.arrival);
+    tokio::spawn(async move {
+        let abandoned = async {
+            result.closed().await;
+            sleep(STREAM_OPENING_GRACE).await;
+        };
+        tokio::select! {
+            opened = opening => drop(result.send(opened)),
+            () = abandoned => {}
+        }
+    });
+    let lost =
+        |_| Failure::new(Reason::Internal, Outcome::Unknown, "the call's result was lost inside the node");
+    let (mut head, reader) = opened.await.map_err(lost)??;
+    let first = std::mem::take(&mut head.reply.payload);
+    let Some(reader) = reader else { return Ok((head, futures::stream::iter([Ok(first)]).boxed())) };
+    let end = cut(calls, context.arrival, credential);
     let rest = unfold(Some((reader, end)), |state| async move {
         let (mut reader, mut end) = state?;
         let next = tokio::select! {
@@ -85,7 +99,11 @@ pub(super) async fn open(
 }
 
 /// Resolves when this node must stop reading a stream.
-fn cut(calls: &CallService, arrival: Arrival) -> BoxFuture<'static, Failure> {
+fn cut(
+    calls: &CallService,
+    arrival: Arrival,
+    credential: Option<SessionCredential>,
+) -> BoxFuture<'static, Failure> {
     let drained = calls.drained().clone();
     Box::pin(async move {
         let expired = async {
@@ -94,7 +112,14 @@ fn cut(calls: &CallService, arrival: Arrival) -> BoxFuture<'static, Failure> {
                 None => pending().await,
             }
         };
+        let revoked = async {
+            match credential {
+                Some(credential) => credential.ended().await,
+                None => pending().await,
+            }
+        };
         let (reason, message) = tokio::select! {
+            _ = revoked => (Reason::Unauthenticated, "the credentials have expired or their permissions have changed"),
             () = drained.cancelled() => (Reason::ShuttingDown, "the node that reads the stream is shutting down"),
             () = expired => (Reason::Deadline, "the deadline passed before the stream ended"),
         };
@@ -123,6 +148,33 @@ struct Channel {
     method: &'static Method,
 }
 
+impl Channel {
+    fn context<'a>(&'a self, identity: &'a Identity, arrival: Arrival) -> CallContext<'a> {
+        CallContext {
+            identity,
+            connection: &self.connection,
+            address: self.address,
+            arrival,
+            method: self.method,
+        }
+    }
+
+    /// Makes the opening call. Returns its reply, and a reader if more follows.
+    async fn open(
+        mut self,
+        request: CallRequest,
+        arrival: Arrival,
+    ) -> Result<(CallReply, Option<ReplyStream>), CallError> {
+        let mut head = self.calls.invoke(request, self.context(&self.opener, arrival)).await?;
+        let status = head.reply.headers.get(stream::KEY).map(str::parse);
+        head.reply.headers.remove(stream::KEY);
+        let Some(Ok(Status::More(id, _))) = status else { return Ok((head, None)) };
+        self.template.device_id = head.reply.device_id.clone();
+        self.template.request_id = head.request_id.clone();
+        Ok((head, Some(ReplyStream::follow(Arc::new(self), id))))
+    }
+}
+
 #[tonic::async_trait]
 impl StreamChannel for Channel {
     async fn send(
@@ -137,15 +189,7 @@ impl StreamChannel for Channel {
         };
         let mut call = CallRequest { payload, timeout: Some(timeout), ..self.template.clone() };
         call.headers.insert(stream::KEY.to_owned(), request.to_string());
-        let Self { connection, address, method, .. } = self;
-        let context = CallContext {
-            identity: &identity,
-            connection,
-            address: *address,
-            arrival: Arrival::now(None),
-            method,
-        };
-        match self.calls.invoke(call, context).await {
+        match self.calls.invoke(call, self.context(&identity, Arrival::now(None))).await {
             Ok(CallReply { reply, .. }) => {
                 Ok(StreamResponse::new(reply.headers.get(stream::KEY), reply.payload))
             }

@@ -15,6 +15,7 @@ use rollcall_proto::{
     peer,
 };
 use rollcall_registry::model::ids::{Epoch, LogIndex};
+use rollcall_session::stream::{self, Opening, StreamKind};
 
 use super::{FirstPart, Malformed, field as frame};
 use crate::{
@@ -163,6 +164,12 @@ impl<'a> ForwardedCall<'a> {
             call.labels = call.labels.into_iter().collect::<BTreeMap<_, _>>().into_iter().collect();
         }
         Ok(call)
+    }
+
+    /// Returns whether the call asks for a tunnel.
+    pub(crate) fn opens_tunnel(&self) -> bool {
+        let is_tunnel = |value: &str| value.parse().is_ok_and(|it: Opening| it.kind == StreamKind::Tunnel);
+        self.metadata.iter().any(|(key, value)| *key == stream::KEY && is_tunnel(value))
     }
 
     /// Copies the media type and metadata into `Headers`.

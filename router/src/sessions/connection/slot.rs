@@ -401,6 +401,8 @@ pub(crate) struct DeliveryOptions<'a> {
     pub(crate) on_loss: OnLoss,
     pub(crate) deadline: Instant,
     pub(crate) queueing: Queueing,
+    /// Whether the call asks for a tunnel or is a stream request, which not every agent supports.
+    pub(crate) needs_streams: bool,
     /// The deduplication key, if the call is idempotent.
     pub(crate) name: Option<&'a IdempotencyKey>,
     pub(crate) now: Instant,

@@ -40,7 +40,7 @@ use crate::{
     context::RouterContext,
     limits,
     model::{
-        delivery::{Delivery, Queueing, ReplyTo},
+        delivery::{Delivery, ReplyTo},
         outcome::{Failure, Reason},
     },
     sessions::{
@@ -259,9 +259,12 @@ impl State {
         if let Err(failure) = self.check_connection(live, terms.now) {
             return Err((reply, failure));
         }
-        // Another agent would pass the request to its wildcard handler, beyond its capacity.
-        if terms.queueing == Queueing::StreamRequest && !self.has_streams {
-            let failure = Failure::not_executed(Reason::ActionUnknown, "the device does not support streams");
+        // Any other agent would run a handler, as for an ordinary call.
+        if terms.needs_streams && !self.has_streams {
+            let failure = Failure::not_executed(
+                Reason::ActionUnknown,
+                "the device does not support streams and tunnels",
+            );
             return Err((reply, failure.on_device(live.key.device.clone())));
         }
         let Some((outbox, open)) = self.open_slot(live.slot, live.epoch) else {

@@ -23,7 +23,7 @@ use super::{
     streamed_body,
 };
 use crate::{
-    access::{AccessDenied, Admission, Admitted, Decision, Identity, StreamCaller},
+    access::{AccessDenied, Admission, Admitted, Decision, Identity},
     api::{
         browsers,
         error::{Refusal, json::Failure as FailureResponse, status},
@@ -151,9 +151,8 @@ impl CallRoute {
                 .refuse(context, &names(&head.uri), InvalidField::new("stream", problem))
                 .into());
         }
-        let caller = StreamCaller::new(Arc::clone(&identity), credential.as_ref());
-        let (reply, pieces) = Box::pin(streamed_reply::open(&self.calls, call, context, caller)).await?;
-        *streamed = Some(streamed_body::of(pieces, credential));
+        let (reply, pieces) = Box::pin(streamed_reply::open(&self.calls, call, context, credential)).await?;
+        *streamed = Some(streamed_body::of(pieces));
         http_reply(reply, &head.headers, false)
     }
 

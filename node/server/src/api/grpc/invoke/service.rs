@@ -31,7 +31,10 @@ use crate::{
     access::{Identity, StreamCaller},
     api::{
         error::status,
-        grpc::connection_end::{DrainSignals, connection_end},
+        grpc::{
+            connection_end::{DrainSignals, connection_end},
+            layers::access::WatchesCredential,
+        },
         streamed_reply,
     },
     calls::{
@@ -136,7 +139,7 @@ impl InvokeService for InvokeApi {
             call_request(request).map_err(|call| self.calls.refuse(context, &call.names, call.invalid))?;
         adopt_trace(&metadata, &mut request.headers);
         let (head, pieces) =
-            streamed_reply::open(&self.calls, request, context, StreamCaller::of(&extensions)).await?;
+            streamed_reply::open(&self.calls, request, context, extensions.get().cloned()).await?;
         let mut head = Some(invoke_response(head));
         let messages = pieces.flat_map(move |piece| {
             let messages = match piece {
@@ -145,7 +148,9 @@ impl InvokeService for InvokeApi {
             };
             futures::stream::iter(messages)
         });
-        Ok(Response::new(Box::pin(messages)))
+        let mut response = Response::<Self::StreamReplyStream>::new(Box::pin(messages));
+        response.extensions_mut().insert(WatchesCredential);
+        Ok(response)
     }
 
     type InvokeStreamStream = futures::stream::Empty<Result<InvokeStreamResponse, Status>>;

@@ -20,6 +20,10 @@ use crate::access::{
     audit::{AdminAction, Outcome},
 };
 
+/// Marks a response whose service ends it when the credential ends, with a more precise error.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::api::grpc) struct WatchesCredential;
+
 /// A layer that authenticates and authorizes requests.
 #[derive(Debug, Clone)]
 pub struct AccessLayer {
@@ -145,7 +149,7 @@ where
         if let Some(act) = act {
             act.end(outcome(&response));
         }
-        Ok(match credential {
+        Ok(match credential.filter(|_| response.extensions().get::<WatchesCredential>().is_none()) {
             Some(credential) => response.map(|body| Body::new(StreamGuard::new(body, credential))),
             None => response,
         })
