@@ -14,13 +14,13 @@ use std::{
 
 use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{
-    AgentProcess, Cli, Cluster, HEAL_TIMEOUT, Process, Scratch, StreamingDevice, binaries, call,
-    cluster::secured_cluster::noted, not_run, pattern, tool, wait_until,
+    AgentProcess, Cli, Cluster, HEAL_TIMEOUT, Process, RawDevice, RawProfile, SPREAD_TIMEOUT, Scratch,
+    StreamingDevice, binaries, call, cluster::secured_cluster::noted, not_run, pattern, tool, wait_until,
 };
 use rollcall_proto::client::Client;
 use rustix::process::geteuid;
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest},
     net::{TcpListener, TcpStream},
     process::{Child, Command},
     time::{sleep, timeout},
@@ -145,6 +145,73 @@ async fn forward_to_an_ordinary_action_runs_nothing() -> anyhow::Result<()> {
     let pending = node.start_call(call("ordinary", "feed"))?;
     device.next_feed().await?.send("first");
     assert_eq!(pending.await??.payload, "first");
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn forward_to_an_agent_without_streams_runs_nothing() -> anyhow::Result<()> {
+    let cluster = CLUSTER.acquire().await?;
+    // This device never replies, so a call that reached it would time out.
+    let _device =
+        RawDevice::attached(&cluster.nodes[0].device_url(), &RawProfile::new("older", "older")).await?;
+    cluster.caught_up(SPREAD_TIMEOUT).await?;
+    for node in &cluster.nodes[..2] {
+        let output = node.cli(&["forward", "older", "echo", "--stdio", "--timeout", "10s"]).await?;
+        ensure!(output.stderr.contains("(NOT_EXECUTED): the device does not support streams"), "{output:?}");
+    }
+    cluster.finish().await
+}
+
+/// Waits until the device has reset its connection to the server, without reading from it.
+async fn is_reset(server: &TcpStream) -> anyhow::Result<()> {
+    timeout(HEAL_TIMEOUT, server.ready(Interest::ERROR)).await.context("the tunnel is still open")??;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn client_that_resets_during_a_stalled_upload_ends_its_tunnel() -> anyhow::Result<()> {
+    let cluster = CLUSTER.acquire().await?;
+    let forwarded = Forwarded::start(&cluster, "stalled-upload", &api_urls(&cluster)).await?;
+    let (mut client, server) = forwarded.connect().await?;
+    let block = pattern(1 << 20);
+    while timeout(Duration::from_secs(1), client.write_all(&block)).await.is_ok_and(|it| it.is_ok()) {}
+    client.set_zero_linger()?;
+    drop(client);
+    is_reset(&server).await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stdio_tunnel_passes_on_the_end_and_closes_when_its_output_is_unread() -> anyhow::Result<()> {
+    let cluster = CLUSTER.acquire().await?;
+    let server = listen().await?;
+    let _agent = start_agent(&cluster, "stdio", &[&format!("port=tcp:{}", server.local_addr()?)]).await?;
+    let forward = async || -> anyhow::Result<Command> {
+        let mut command = Command::from(Cli::new().await?.command());
+        command.args(["forward", "stdio", "port", "--stdio", "--addr", &cluster.nodes[0].api_url()]);
+        command.kill_on_drop(true);
+        Ok(command)
+    };
+
+    // As with `| head`, while stdin stays open.
+    let mut child = forward().await?.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    let (socket, _stdin) = (accept(&server).await?, child.stdin.take());
+    drop(child.stdout.take());
+    is_reset(&socket).await?;
+    assert_eq!(timeout(HEAL_TIMEOUT, child.wait()).await??.code(), Some(0));
+
+    // As with inetd, stdin and stdout are one socket.
+    let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
+    let mut child =
+        forward().await?.stdin(OwnedFd::from(theirs.try_clone()?)).stdout(OwnedFd::from(theirs)).spawn()?;
+    ours.set_nonblocking(true)?;
+    let (mut ours, mut socket) = (tokio::net::UnixStream::from_std(ours)?, accept(&server).await?);
+    socket.shutdown().await?;
+    assert_eq!(timeout(HEAL_TIMEOUT, ours.read(&mut [0])).await??, 0);
+    ours.write_all(b"still open").await?;
+    ours.shutdown().await?;
+    assert_eq!(read_to_end(&mut socket).await?, b"still open");
+    assert_eq!(timeout(HEAL_TIMEOUT, child.wait()).await??.code(), Some(0));
     cluster.finish().await
 }
 
