@@ -43,7 +43,7 @@ impl Record {
             let (slot, mut frame) = connection.next().await;
             match &mut frame {
                 // Released nodes ignore this field, which is newer than the recording.
-                attach_request::Frame::Hello(hello) => hello.window_bytes = 0,
+                attach_request::Frame::Hello(hello) => (hello.window_bytes, hello.streams) = (0, false),
                 attach_request::Frame::Attach(attach) => attach.instance = INSTANCE,
                 attach_request::Frame::Refused(refused) => refused.message.clear(),
                 _ => {}
