@@ -24,7 +24,6 @@ type ReplyStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 #[tonic::async_trait]
 impl InvokeService for Node {
     type InvokeStreamStream = ReplyStream<InvokeStreamResponse>;
-    type StreamReplyStream = ReplyStream<rollcall_proto::api::StreamReplyResponse>;
     type BroadcastStream = ReplyStream<BroadcastResponse>;
 
     async fn invoke(&self, _: Request<InvokeRequest>) -> Result<Response<InvokeResponse>, Status> {
@@ -35,13 +34,6 @@ impl InvokeService for Node {
         &self,
         _: Request<Streaming<InvokeStreamRequest>>,
     ) -> Result<Response<Self::InvokeStreamStream>, Status> {
-        Err(Status::unimplemented("the mock node supports only unary calls"))
-    }
-
-    async fn stream_reply(
-        &self,
-        _: Request<InvokeRequest>,
-    ) -> Result<Response<Self::StreamReplyStream>, Status> {
         Err(Status::unimplemented("the mock node supports only unary calls"))
     }
 

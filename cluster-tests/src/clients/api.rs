@@ -9,6 +9,7 @@ use rollcall_proto::api::{
     Device, GetClusterRequest, GetClusterResponse, GetDeviceRequest, InvokeRequest, InvokeResponse,
     ListNodesRequest, Node, cluster_service_client::ClusterServiceClient,
     invoke_service_client::InvokeServiceClient, registry_service_client::RegistryServiceClient,
+    stream_service_client::StreamServiceClient,
 };
 use rollcall_transport::AuthorizedChannel;
 use tokio::task::JoinHandle;
@@ -68,6 +69,11 @@ impl Api {
             RegistryServiceClient::new(channel.clone()).max_decoding_message_size(limits::MESSAGE_BYTES);
         let cluster = ClusterServiceClient::new(channel.clone());
         Ok(Self { node: node.to_owned(), invoke, registry, cluster, channel })
+    }
+
+    /// Returns a client for streamed replies, with gRPC's default limit on received messages.
+    pub fn streams(&self) -> StreamServiceClient<AuthorizedChannel> {
+        StreamServiceClient::new(self.channel.clone())
     }
 
     pub async fn call(&self, request: InvokeRequest) -> Result<InvokeResponse, Status> {

@@ -23,7 +23,7 @@ use crate::{Api, Cli, HEAL_TIMEOUT, Node, call, refusal};
 pub enum StreamCaller {
     /// `Client::stream_reply`.
     Library,
-    /// `InvokeService/StreamReply`.
+    /// `StreamService/StreamReply`.
     Grpc,
     /// `rollcall invoke --stream`.
     Cli,
@@ -62,7 +62,7 @@ impl StreamCaller {
                 return Ok(StreamReader { caller: self, pieces: pieces.boxed(), pid: None });
             }
             Self::Grpc => {
-                let stream = Api::at(&node.name, &url, &access)?.invoke.stream_reply(request).await?;
+                let stream = Api::at(&node.name, &url, &access)?.streams().stream_reply(request).await?;
                 let pieces = stream.into_inner().map_ok(|message| message.data).map_err(describe_status);
                 return Ok(StreamReader { caller: self, pieces: pieces.boxed(), pid: None });
             }

@@ -203,7 +203,7 @@ fn request_streams(
         "/rollcall.device.v1.DeviceService/Attach" => seeds::device_frames(),
         "/rollcall.peer.v1.LinkService/Link" => seeds::link_packets(),
         "/rollcall.v1.InvokeService/Invoke"
-        | "/rollcall.v1.InvokeService/StreamReply"
+        | "/rollcall.v1.StreamService/StreamReply"
         | "/rollcall.v1.InvokeService/Broadcast" => seeds::api_requests(),
         _ => Vec::new(),
     };

@@ -12,7 +12,7 @@ export const SERVICES = {
   Command: ['CancelCommand', 'CancelCommands', 'CountCommands', 'GetCommand', 'ListCommands', 'SendCommand'],
   Diagnosis: ['GetCallStatistics', 'ListNamespaces', 'ListProblems'],
   Event: ['SubscribeEvents'],
-  Invoke: ['StreamReply'],
+  Stream: ['StreamReply'],
 };
 
 export const token = () => sessionStorage.getItem(TOKEN_KEY) ?? '';

@@ -64,15 +64,6 @@ impl InvokeService for Echo {
         Ok(Response::new(InvokeResponse { payload, ..Default::default() }))
     }
 
-    type StreamReplyStream = Empty<Result<rollcall_proto::api::StreamReplyResponse, Status>>;
-
-    async fn stream_reply(
-        &self,
-        _: Request<InvokeRequest>,
-    ) -> Result<Response<Self::StreamReplyStream>, Status> {
-        Err(Status::unimplemented("the echo server supports only unary calls"))
-    }
-
     type InvokeStreamStream = Empty<Result<rollcall_proto::api::InvokeStreamResponse, Status>>;
 
     async fn invoke_stream(

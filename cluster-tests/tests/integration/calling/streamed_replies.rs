@@ -94,6 +94,16 @@ async fn either_end_can_do_without_streaming() -> anyhow::Result<()> {
     let mut stream = Client::builder([node.api_url()]).build()?.stream_reply(echo).await?;
     ensure!(stream.next_piece().await? == Some(pattern(MIB)), "the reply should be one piece");
     assert_eq!(stream.next_piece().await?, None);
+
+    // Both the request and the reply exceed gRPC's default limit of 4 MiB per message.
+    let echo = InvokeRequest { payload: pattern(5 * MIB), ..call("whole", "echo") };
+    let mut messages = node.api()?.streams().stream_reply(echo).await?.into_inner();
+    let mut received = Vec::new();
+    while let Some(message) = messages.message().await? {
+        received.extend_from_slice(&message.data);
+    }
+    ensure!(received == pattern(5 * MIB), "the reply by gRPC differs");
+
     for caller in StreamCaller::ALL {
         assert_eq!(caller.open(node, ["whole", "echo", "hello"]).await?.rest().await?, "hello", "{caller:?}");
     }
@@ -223,7 +233,7 @@ async fn requests_that_cannot_stream_are_refused() -> anyhow::Result<()> {
     let command =
         SendCommandRequest { metadata: metadata.clone(), ..command_to("refused", "refused", "pattern") };
     for (result, cause) in [
-        (invoke.stream_reply(idempotent.clone()).await.map(drop), "cannot be idempotent"),
+        (node.api()?.streams().stream_reply(idempotent.clone()).await.map(drop), "cannot be idempotent"),
         (invoke.invoke(InvokeRequest { metadata, ..idempotent }).await.map(drop), "cannot be idempotent"),
         (invoke.broadcast(broadcast).await.map(drop), "only valid in a single call"),
         (CommandClient::of(node)?.send(command).await.map(drop), "only valid in a single call"),

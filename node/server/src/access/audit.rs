@@ -33,7 +33,8 @@ pub(crate) fn refused(refused: &Refused<'_>) {
     counter!(ACCESS_REFUSED, "why" => refused.why).increment(1);
     // Browsers and scanners routinely send requests without credentials, but devices and callers
     // do so only by mistake.
-    let is_call_or_device = ["InvokeService/", "DeviceService/"].iter().any(|it| refused.what.contains(it));
+    let is_call_or_device =
+        ["InvokeService/", "StreamService/", "DeviceService/"].iter().any(|it| refused.what.contains(it));
     if refused.why != CredentialError::Nothing.why() || is_call_or_device {
         recent_refusals::count(refused);
     }

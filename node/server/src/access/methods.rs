@@ -33,7 +33,7 @@ pub(super) fn requirement(path: &str) -> Requirement {
         // Only reports the caller's own permissions.
         "/rollcall.v1.ClusterService/WhoAmI" => Requirement::Identified,
         "/rollcall.v1.InvokeService/Invoke"
-        | "/rollcall.v1.InvokeService/StreamReply"
+        | "/rollcall.v1.StreamService/StreamReply"
         | "/rollcall.v1.InvokeService/InvokeStream"
         | "/rollcall.v1.InvokeService/Broadcast" => Requirement::Somewhere(Verb::Invoke),
         // Rate-limited as ordinary requests, because the resulting calls happen later.
@@ -122,7 +122,7 @@ pub(super) fn lasts(path: &str) -> bool {
     let is_named = matches!(
         path,
         "/rollcall.v1.InvokeService/InvokeStream"
-            | "/rollcall.v1.InvokeService/StreamReply"
+            | "/rollcall.v1.StreamService/StreamReply"
             | "/rollcall.v1.InvokeService/Broadcast"
             | "/rollcall.v1.CommandService/WatchCommands"
             | "/rollcall.v1.RegistryService/WatchDevices"

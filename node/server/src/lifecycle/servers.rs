@@ -8,6 +8,7 @@ use rollcall_proto::{
     api::{
         cluster_service_server::ClusterServiceServer, command_service_server::CommandServiceServer,
         diagnosis_service_server::DiagnosisServiceServer, registry_service_server::RegistryServiceServer,
+        stream_service_server::StreamServiceServer,
     },
     peer::{
         event_relay_service_server::EventRelayServiceServer, status_service_server::StatusServiceServer,
@@ -33,8 +34,8 @@ use crate::{
             ATTACH, AccessLayer, ClusterApi, CommandApi, DeadlineLayer, DeviceApi, DiagnosisApi,
             DrainSignals, EnrolRoute, EventApi, EventRelayApi, HealthApi, INVOKE, INVOKE_STREAM, InvokeApi,
             InvokeServer, LocalDiagnosis, OtherNodes, ReadTimeoutLayer, RegistryApi, RequestLayer,
-            RouteExplainer, SingleMethod, StatusApi, UnaryCallLayer, UnaryCalls, UnreadResponsesLayer,
-            UsageApi, connect, reflection,
+            RouteExplainer, SingleMethod, StatusApi, StreamApi, UnaryCallLayer, UnaryCalls,
+            UnreadResponsesLayer, UsageApi, connect, reflection,
         },
         http::CallRoute,
         probes::{self, ProbeState},
@@ -131,6 +132,10 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
     let mut services = GrpcRoutes::builder();
     services
         .add_service(InvokeServer::new(invoke, message_bytes))
+        .add_service(
+            StreamServiceServer::new(StreamApi { calls: calls.clone() })
+                .max_decoding_message_size(message_bytes),
+        )
         .add_service(EventApi::new(api.events, api.cluster.clone(), api.router.clone(), api.closing.clone()))
         .add_service(RegistryServiceServer::new(RegistryApi::new(
             api.cluster,
@@ -153,6 +158,7 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
         FILE_DESCRIPTOR_SET,
         &[
             "rollcall.v1.InvokeService",
+            "rollcall.v1.StreamService",
             "rollcall.v1.RegistryService",
             "rollcall.v1.CommandService",
             "rollcall.v1.ClusterService",

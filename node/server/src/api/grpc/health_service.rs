@@ -30,6 +30,7 @@ const BY_READINESS: &[&str] = &[
     "",
     "readiness",
     "rollcall.v1.InvokeService",
+    "rollcall.v1.StreamService",
     "rollcall.v1.RegistryService",
     "rollcall.v1.CommandService",
     "rollcall.v1.ClusterService",

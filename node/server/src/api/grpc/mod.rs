@@ -36,6 +36,7 @@ pub use events::service::EventApi;
 pub use health_service::HealthApi;
 pub use invoke::server::{INVOKE_STREAM, InvokeServer};
 pub use invoke::service::InvokeApi;
+pub use invoke::stream_service::StreamApi;
 pub use invoke::unary_call::{INVOKE, UnaryCallLayer, UnaryCalls};
 pub use layers::access::AccessLayer;
 pub use layers::deadline::DeadlineLayer;

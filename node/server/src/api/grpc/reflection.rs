@@ -75,6 +75,7 @@ mod tests {
             files.file.iter().flat_map(|file| &file.service).map(|service| service.name()).collect();
         let expected = [
             "InvokeService",
+            "StreamService",
             "RegistryService",
             "ClusterService",
             "CommandService",

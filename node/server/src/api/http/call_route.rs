@@ -53,7 +53,7 @@ pub(crate) const PATH: &str = "/v1/groups/{group}/actions/{action}";
 const INVOKE: &str = "/rollcall.v1.InvokeService/Invoke";
 
 /// The gRPC method whose access rules apply to HTTP calls with `stream=true`.
-const STREAM_REPLY: &str = "/rollcall.v1.InvokeService/StreamReply";
+const STREAM_REPLY: &str = "/rollcall.v1.StreamService/StreamReply";
 
 static POST: Method =
     Method { system: "http", name: "POST /v1/groups/{group}/actions/{action}", status: status::name_of_end };

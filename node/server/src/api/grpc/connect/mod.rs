@@ -130,7 +130,7 @@ impl Connect {
     /// Returns the size limit of a request message. Only calls carry large payloads, which base64
     /// inflates by a third.
     fn max_message_bytes(&self, method: &MethodDescriptor, encoding: &Encoding) -> usize {
-        if method.parent_service().name() != "InvokeService" {
+        if !matches!(method.parent_service().name(), "InvokeService" | "StreamService") {
             return JSON_REQUEST_BYTES;
         }
         let payload = match encoding {

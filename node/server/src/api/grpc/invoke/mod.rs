@@ -1,4 +1,4 @@
-//! `rollcall.v1.InvokeService`: unary calls, streams of calls and broadcasts.
+//! `InvokeService` and `StreamService`: unary calls, streams of calls, broadcasts and streamed replies.
 
 mod call_message;
 mod caller_frames;
@@ -8,4 +8,5 @@ mod result_queue;
 pub(super) mod server;
 pub(super) mod service;
 mod stream;
+pub(super) mod stream_service;
 pub(super) mod unary_call;

@@ -9,15 +9,15 @@ use http::Extensions;
 use rollcall_proto::{
     api::{
         self, BroadcastResponse, BroadcastResult, BroadcastStart, BroadcastSummary, InvokeRequest,
-        InvokeResponse, InvokeStreamRequest, InvokeStreamResponse, StreamReplyResponse,
-        broadcast_response::Kind, broadcast_result, invoke_service_server::InvokeService,
+        InvokeResponse, InvokeStreamRequest, InvokeStreamResponse, broadcast_response::Kind,
+        broadcast_result, invoke_service_server::InvokeService,
     },
     duration::from_proto,
     largest_message,
     packed_frames::PACKED_FRAMES,
 };
 use rollcall_router::{BroadcastEvent, Summary};
-use rollcall_session::{Payload, limits::STREAM_PART_BYTES};
+use rollcall_session::Payload;
 use rollcall_transport::{ConnectionBudget, Peer};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -31,11 +31,7 @@ use crate::{
     access::{Identity, StreamCaller},
     api::{
         error::status,
-        grpc::{
-            connection_end::{DrainSignals, connection_end},
-            layers::access::WatchesCredential,
-        },
-        streamed_reply,
+        grpc::connection_end::{DrainSignals, connection_end},
     },
     calls::{
         Arrival, BroadcastReplies, BroadcastRequest, CallContext, CallNames, CallReply, CallRequest,
@@ -47,7 +43,6 @@ use crate::{
 };
 
 static INVOKE: Method = method("rollcall.v1.InvokeService/Invoke");
-static STREAM_REPLY: Method = method("rollcall.v1.InvokeService/StreamReply");
 static BROADCAST: Method = method("rollcall.v1.InvokeService/Broadcast");
 
 /// Describes a method of this service for tracing spans.
@@ -108,7 +103,7 @@ impl Sender {
         }
     }
 
-    fn context(&self, method: &'static Method) -> CallContext<'_> {
+    pub(super) fn context(&self, method: &'static Method) -> CallContext<'_> {
         let Self { identity, connection, address, arrival } = self;
         CallContext { identity, connection, address: *address, arrival: *arrival, method }
     }
@@ -124,33 +119,6 @@ impl InvokeService for InvokeApi {
         adopt_trace(&metadata, &mut request.headers);
         let reply = self.calls.invoke(request, sender.context(&INVOKE)).await?;
         Ok(Response::new(invoke_response(reply)))
-    }
-
-    type StreamReplyStream = Pin<Box<dyn Stream<Item = Result<StreamReplyResponse, Status>> + Send>>;
-
-    async fn stream_reply(
-        &self,
-        request: Request<InvokeRequest>,
-    ) -> Result<Response<Self::StreamReplyStream>, Status> {
-        let (metadata, extensions, request) = request.into_parts();
-        let sender = Sender::of(&extensions);
-        let context = sender.context(&STREAM_REPLY);
-        let mut request =
-            call_request(request).map_err(|call| self.calls.refuse(context, &call.names, call.invalid))?;
-        adopt_trace(&metadata, &mut request.headers);
-        let (head, pieces) =
-            streamed_reply::open(&self.calls, request, context, extensions.get().cloned()).await?;
-        let mut head = Some(invoke_response(head));
-        let messages = pieces.flat_map(move |piece| {
-            let messages = match piece {
-                Ok(data) => split(data, head.take()).into_iter().map(Ok).collect(),
-                Err(failure) => vec![Err(status::of_failure(&failure))],
-            };
-            futures::stream::iter(messages)
-        });
-        let mut response = Response::<Self::StreamReplyStream>::new(Box::pin(messages));
-        response.extensions_mut().insert(WatchesCredential);
-        Ok(response)
     }
 
     type InvokeStreamStream = futures::stream::Empty<Result<InvokeStreamResponse, Status>>;
@@ -178,19 +146,8 @@ impl InvokeService for InvokeApi {
     }
 }
 
-/// Divides a piece of a reply into messages. A whole reply could otherwise exceed the 4 MiB that gRPC
-/// clients accept by default.
-fn split(mut data: Bytes, mut head: Option<InvokeResponse>) -> Vec<StreamReplyResponse> {
-    let mut messages = Vec::new();
-    while head.is_some() || !data.is_empty() {
-        let data = data.split_to(data.len().min(STREAM_PART_BYTES));
-        messages.push(StreamReplyResponse { data, head: head.take() });
-    }
-    messages
-}
-
 /// Copies the trace context from the gRPC metadata, unless the call's own metadata has one.
-fn adopt_trace(metadata: &MetadataMap, headers: &mut Headers) {
+pub(super) fn adopt_trace(metadata: &MetadataMap, headers: &mut Headers) {
     traces::adopt(|key| metadata.get(key)?.to_str().ok(), headers);
 }
 

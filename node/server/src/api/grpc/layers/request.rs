@@ -58,13 +58,14 @@ pub struct RequestLayer {
 }
 
 impl RequestLayer {
-    /// `call_message_bytes` limits the messages of `InvokeService`, before and after decompression.
+    /// `call_message_bytes` limits the messages of calls, before and after decompression.
     pub fn new(call_message_bytes: usize) -> Self {
         Self { call_message_bytes }
     }
 
     fn max_bytes(self, path: &str) -> usize {
-        if path.starts_with("/rollcall.v1.InvokeService/") {
+        if path.starts_with("/rollcall.v1.InvokeService/") || path.starts_with("/rollcall.v1.StreamService/")
+        {
             self.call_message_bytes
         } else if path.starts_with("/grpc.health.") {
             UNAUTHENTICATED_MESSAGE_BYTES
