@@ -6,7 +6,7 @@ use std::{collections::HashMap, time::Duration};
 
 use anyhow::ensure;
 use bytes::Bytes;
-use futures::FutureExt;
+use futures::{FutureExt, future::try_join_all};
 use rollcall_proto::api::{Command, CommandState, SendCommandRequest};
 
 use super::{Limit, RunReport, Scenario, Target, Validity, bystanders::disturbed};
@@ -44,17 +44,25 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
 
     // Clients for the node that will be killed and for a surviving node.
     let (there, here) = (CommandClient::of(&killed)?, CommandClient::of(&others[0])?);
-    let (mut running, mut waiting) = (Vec::new(), Vec::new());
-    for device in &lost {
-        running.push(there.store(sleep(device, LONG)).await?);
+    // Serve the devices concurrently, so that the first long command does not end during the setup.
+    let stored = try_join_all(lost.iter().map(async |device| {
+        let long = there.store(sleep(device, LONG)).await?;
+        let mut queued = Vec::new();
         for _ in 0..WAITING {
-            waiting.push(there.store(sleep(device, Duration::from_millis(1))).await?);
+            queued.push(there.store(sleep(device, Duration::from_millis(1))).await?);
         }
-    }
-    wait_until("the long commands are running", SPREAD_TIMEOUT, async || {
+        anyhow::Ok((long, queued))
+    }));
+    let (running, queued): (Vec<_>, Vec<_>) = stored.await?.into_iter().unzip();
+    let mut waiting = queued.concat();
+    // On a slow machine, some may have ended already. The run is valid only if the kill interrupts one.
+    wait_until("the long commands have started", SPREAD_TIMEOUT, async || {
         for id in &running {
             let command = here.get(id).await?;
-            ensure!(command.state() == CommandState::Running, "{command:?}");
+            ensure!(
+                matches!(command.state(), CommandState::Running | CommandState::Succeeded),
+                "{command:?}"
+            );
         }
         Ok(())
     })
