@@ -301,11 +301,7 @@ def test_frame_encoding_matches_released_frames() -> None:
         assert wire.encode_frame(sides[side], 300, frames[name]).hex() == digits, name
         seen.append(name)
     bodies = [body.__name__ for body in (*wire.FROM_DEVICE, *wire.FROM_NODE)]
-    assert {*seen, "Streams"} == set(bodies)
-
-
-def test_streams_frame_has_field_number_15() -> None:
-    assert wire.encode_frame(wire.FROM_DEVICE, 1, wire.Streams(3)).hex() == "08017a020803"
+    assert sorted(seen) == sorted(bodies)
 
 
 def test_unknown_fields_are_skipped() -> None:
