@@ -195,10 +195,10 @@ impl Connection {
         self.state.lock().open_devices().for_each(|open| open.live.status.set_credential_end(Some(end)));
     }
 
-    /// See [`DeviceConnection::set_standby`](device_connection::DeviceConnection::set_standby).
-    pub(crate) fn set_standby(&self, standby: bool) {
+    /// See [`DeviceConnection::set_unsubscribed`](device_connection::DeviceConnection::set_unsubscribed).
+    pub(crate) fn set_unsubscribed(&self, unsubscribed: bool) {
         for open in self.state.lock().open_devices() {
-            open.live.status.set_standby(standby);
+            open.live.status.set_unsubscribed(unsubscribed);
             open.publish();
         }
     }

@@ -18,7 +18,7 @@ pub(crate) struct SessionStatus {
     out: AtomicBool,
     suspect: AtomicBool,
     silent: AtomicBool,
-    standby: AtomicBool,
+    unsubscribed: AtomicBool,
     left: AtomicBool,
     /// An index into [`CredentialEnd::ALL`], or `u8::MAX` while the credential is valid.
     credential_end: AtomicU8,
@@ -35,7 +35,7 @@ impl Default for SessionStatus {
             out: false.into(),
             suspect: false.into(),
             silent: false.into(),
-            standby: false.into(),
+            unsubscribed: false.into(),
             left: false.into(),
             credential_end: u8::MAX.into(),
             lost_by: 0.into(),
@@ -81,13 +81,13 @@ impl SessionStatus {
         self.silent.load(Ordering::Relaxed)
     }
 
-    /// Sets whether group calls go to this device only if no other device is available.
-    pub(crate) fn set_standby(&self, standby: bool) {
-        self.standby.store(standby, Ordering::Relaxed);
+    /// Sets whether the device lacks an MQTT subscription on which to receive calls.
+    pub(crate) fn set_unsubscribed(&self, unsubscribed: bool) {
+        self.unsubscribed.store(unsubscribed, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_standby(&self) -> bool {
-        self.standby.load(Ordering::Relaxed)
+    pub(crate) fn is_unsubscribed(&self) -> bool {
+        self.unsubscribed.load(Ordering::Relaxed)
     }
 
     /// Records that the agent ended the session deliberately.
@@ -122,7 +122,7 @@ impl SessionStatus {
     /// Returns the current load of a device with the given `capacity`.
     pub(crate) fn load(&self, capacity: u32) -> Load {
         Load {
-            calls: if self.is_standby() { u32::MAX } else { self.calls.load(Ordering::Relaxed) },
+            calls: if self.is_unsubscribed() { u32::MAX } else { self.calls.load(Ordering::Relaxed) },
             capacity: capacity.min(self.limit.load(Ordering::Relaxed)).max(1),
             percent: self.percent.load(Ordering::Relaxed),
             intake: if self.out.load(Ordering::Relaxed) || self.is_suspect() || self.is_silent() {

@@ -123,9 +123,9 @@ impl DeviceReader {
         let _ = self.connection.received(&mut permitted).now_or_never();
     }
 
-    /// See [`DeviceConnection::set_standby`].
-    pub fn set_standby(&mut self, standby: bool) {
-        self.connection.set_standby(standby);
+    /// See [`DeviceConnection::set_unsubscribed`].
+    pub fn set_unsubscribed(&mut self, unsubscribed: bool) {
+        self.connection.set_unsubscribed(unsubscribed);
     }
 
     /// Ends the connection's sessions immediately, and records `end` as the reason.

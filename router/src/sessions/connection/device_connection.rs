@@ -29,10 +29,11 @@ impl DeviceConnection {
         self.connection.closed_by_agent();
     }
 
-    /// Sets whether the attached devices are on standby. Such a device counts as full, so it receives
-    /// a group call only if no other device is available. Calls that name it are not affected.
-    pub fn set_standby(&mut self, standby: bool) {
-        self.connection.set_standby(standby);
+    /// Sets whether the attached devices lack an MQTT subscription. Such a device counts as full, so
+    /// it receives a group call only if no other device is available. Calls are still passed to the
+    /// transport, which may hold them for a subscription that is about to arrive.
+    pub fn set_unsubscribed(&mut self, unsubscribed: bool) {
+        self.connection.set_unsubscribed(unsubscribed);
     }
 
     /// Ends all sessions of the connection immediately, and records `end` as the reason.

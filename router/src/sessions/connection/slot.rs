@@ -370,8 +370,8 @@ impl OpenSlot {
     pub(crate) fn publish(&self) {
         let queued = u32::try_from(self.device.queued()).unwrap_or(u32::MAX);
         let calls = self.device.occupied().saturating_add(queued);
-        // Other nodes must not mistake the capacity of a device on standby for spare capacity.
-        let unusable = if self.live.status.is_standby() { self.live.profile.capacity.max(1) } else { 0 };
+        // Other nodes must not mistake the capacity of an unsubscribed device for spare capacity.
+        let unusable = if self.live.status.is_unsubscribed() { self.live.profile.capacity.max(1) } else { 0 };
         self.show_calls(calls, unusable);
     }
 

@@ -47,7 +47,7 @@ pub(super) struct Device {
     /// Whether the last write had to wait for the client.
     is_blocked: bool,
     /// Whether the router has been told to prefer other devices for group calls.
-    is_standby: bool,
+    is_unsubscribed: bool,
     timer: Option<Pin<Box<Sleep>>>,
     /// Set once the device has attached.
     counted: Option<CountedConnection>,
@@ -88,7 +88,7 @@ impl Device {
             written: 0,
             acknowledgement_bytes: 0,
             is_blocked: false,
-            is_standby: false,
+            is_unsubscribed: false,
             timer: None,
             counted: None,
         }
@@ -139,9 +139,9 @@ impl Device {
         for (what, reason) in mem::take(&mut self.effects.ignored) {
             self.client.ignored(what, &reason);
         }
-        if self.is_standby != self.session.is_unsubscribed() {
-            self.is_standby = !self.is_standby;
-            self.reader.set_standby(self.is_standby);
+        if self.is_unsubscribed != self.session.is_unsubscribed() {
+            self.is_unsubscribed = !self.is_unsubscribed;
+            self.reader.set_unsubscribed(self.is_unsubscribed);
         }
         if self.counted.is_none() && self.session.is_attached() {
             self.counted = Some(CountedConnection::new());
