@@ -4,10 +4,11 @@ import asyncio
 import contextvars
 import sqlite3
 import threading
+import time
 from itertools import count
 
 import pytest
-from device_node import TIMEOUT, Node, Peer, play
+from device_node import TIMEOUT, Node, Peer, node, play
 
 from rollcall_gateway import Device, Reply
 from rollcall_gateway._core import streams
@@ -386,3 +387,62 @@ def test_older_node_gets_no_streams_frame() -> None:
         await peer.welcome(streams=False)
         await peer.call(2, "work", metadata={KEY: f"open {ID[::-1]}"})
         assert ((await result(peer, 2)).payload, peer.frames) == (b"ab", [])
+
+
+async def stop_during_stream(handler, how: str) -> None:
+    """Opens a stream, stops its device, and returns as soon as `serve` has ended."""
+    device = device_with(handler)
+    async with node() as mock:
+        serving = asyncio.create_task(device.serve(mock.url, grace=0))
+        peer = await mock.peer()
+        await peer.welcome()
+        await open_stream(peer)
+        if how == "stop":
+            device.stop()
+        else:
+            # `asyncio.run` cancels all remaining tasks in an arbitrary order.
+            if how == "cancel all":
+                (run,) = device._worker._handlers._running.values()
+                run.task.cancel()
+                await asyncio.wait([run.task])
+            serving.cancel()
+        assert (await asyncio.wait([serving], timeout=TIMEOUT))[0]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("how", ["stop", "cancel", "cancel all"])
+def test_serve_waits_for_finally_blocks(is_async, how, monkeypatch) -> None:
+    monkeypatch.setattr("rollcall_gateway._core.limits.CLEANUP_TIMEOUT", 3 * TIMEOUT)
+    cleaned_up = threading.Event()
+
+    # The delays stand for slow cleanup. The test passes however long they take.
+    def plain():
+        try:
+            while True:
+                yield bytes(STREAM_WINDOW_BYTES)
+        finally:
+            time.sleep(0.1)
+            cleaned_up.set()
+
+    async def asynchronous():
+        try:
+            while True:
+                yield bytes(STREAM_WINDOW_BYTES)
+        finally:
+            await asyncio.sleep(0.1)
+            cleaned_up.set()
+
+    asyncio.run(stop_during_stream(asynchronous if is_async else plain, how))
+    assert cleaned_up.is_set()
+
+
+def test_serve_abandons_generator_that_hangs(monkeypatch) -> None:
+    monkeypatch.setattr("rollcall_gateway._core.limits.CLEANUP_TIMEOUT", 0.01)
+    released = threading.Event()
+
+    def hangs():
+        yield b""
+        released.wait(2 * TIMEOUT)
+
+    asyncio.run(stop_during_stream(hangs, "stop"))
+    released.set()

@@ -67,6 +67,10 @@ STREAM_TIMER_RESOLUTION = 0.1
 UNSENT_BYTES = 32 * 1024
 #: Default grace period for running handlers during shutdown.
 STOP_GRACE = 10.0
+#: How long a stopped device waits for aborted handlers to run their `finally` blocks.
+CLEANUP_TIMEOUT = 2.0
+#: The polling interval during that wait.
+CLEANUP_POLL_INTERVAL = 0.005
 #: Maximum number of addresses learned from nodes, in addition to the configured ones.
 LEARNED_SERVERS = 32
 

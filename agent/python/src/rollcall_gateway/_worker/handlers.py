@@ -204,6 +204,17 @@ class Handlers:
         if run and run.output:
             run.output.set_room(room)
 
+    async def clean_up(self) -> None:
+        """Aborts all handlers, and gives them `CLEANUP_TIMEOUT` to end before the process may exit."""
+        for run in list(self._running.values()):
+            # A second cancellation would interrupt an `await` in a `finally` block.
+            if not run.is_aborted:
+                self.abort(run.call_id)
+        deadline = self._loop.time() + limits.CLEANUP_TIMEOUT
+        # Awaiting the tasks is not enough, because a thread outlives a task that was cancelled.
+        while (self._running or self._threads.is_busy) and self._loop.time() < deadline:  # noqa: ASYNC110
+            await asyncio.sleep(limits.CLEANUP_POLL_INTERVAL)
+
     def close(self) -> None:
         """Aborts all handlers without waiting for threads that are still running."""
         for call_id in list(self._running):
@@ -272,6 +283,10 @@ class Handlers:
         except asyncio.CancelledError as error:
             if not run.is_aborted:
                 log_exception(f"the handler of {run.request.action!r} was cancelled by application code", error)
+                if run.is_in_thread:
+                    # Cancelling the task, as `asyncio.run` does at exit, does not stop its thread.
+                    self.abort(run.call_id)
+                    run.outcome = _CANCELLED
             outcome = _CANCELLED
         except GeneratorExit:
             raise

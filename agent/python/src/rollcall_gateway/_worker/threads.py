@@ -22,6 +22,12 @@ class Threads:
         self._count = 0
         self._idle = threading.Semaphore(0)
         self._work: SimpleQueue[tuple[Future[Any], Callable[[], Any]] | None] = SimpleQueue()
+        self._unfinished: set[Future[Any]] = set()
+
+    @property
+    def is_busy(self) -> bool:
+        """True while any function is queued or running."""
+        return bool(self._unfinished)
 
     def submit(self, function: Callable[[], T]) -> Future[T]:
         """Runs a function as soon as a thread is free."""
@@ -29,6 +35,7 @@ class Threads:
         if not self._idle.acquire(blocking=False) and self._count < self._max_threads:
             threading.Thread(target=self._run, name="rollcall-handler", daemon=True).start()
             self._count += 1
+        self._unfinished.add(future)
         self._work.put((future, function))
         return future
 
@@ -45,4 +52,5 @@ class Threads:
                     future.set_result(function())
                 except BaseException as error:  # noqa: BLE001 the future propagates it
                     future.set_exception(error)
+            self._unfinished.remove(future)
             self._idle.release()

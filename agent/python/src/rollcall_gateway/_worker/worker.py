@@ -119,7 +119,10 @@ class Worker:
             # Detach before exiting, so that callers do not wait for the device to resume.
             self.handle(Stop(0))
             await asyncio.wait([self._done], timeout=limits.CLOSE_TIMEOUT)
+            await self._handlers.clean_up()
             raise
+        else:
+            await self._handlers.clean_up()
         finally:
             if self._timer:
                 self._timer.cancel()
