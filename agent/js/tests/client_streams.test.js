@@ -16,14 +16,14 @@ const ID = 'a'.repeat(32);
  * Starts a node whose device opens a stream with the output `first`, and replies to reads with
  * `script`: a status and payload, or a failure. Reads beyond the script are held.
  */
-async function serveStream(t, script = [], first = '') {
+async function serveStream(t, script = [], first = '', opening = `more ${ID}`) {
   const controls = [];
   const seen = new Inbox();
   const node = await serve(t, (response, { headers }) => {
     const control = decodeURIComponent(headers['rollcall-meta-rollcall-stream']).replace(` ${ID}`, '');
     controls.push(control);
     seen.push(control);
-    const step = control === 'open' ? [`more ${ID}`, first] : control.startsWith('read') ? script.shift() : ['done'];
+    const step = control === 'open' ? [opening, first] : control.startsWith('read') ? script.shift() : ['done'];
     if (!step) return;
     if (step.reason) return fail(response, 503, { code: 'unavailable', outcome: 'NOT_EXECUTED', ...step });
     response.writeHead(200, {
@@ -135,4 +135,11 @@ test('options that a stream cannot honour are refused before anything is sent', 
   await assert.rejects(client.streamReply('g', 'a', 1, { metadata: { 'rollcall-stream': 'x' } }), /^TypeError: .*reserved/);
   await assert.rejects(client.streamReply('g', 'a', 1, { signal: AbortSignal.abort() }), { reason: 'CANCELLED', outcome: 'NOT_EXECUTED' });
   assert.deepEqual(controls, []);
+});
+
+test('an opening reply that announces more output never counts as the whole reply', async (t) => {
+  const tunnel = await serveStream(t, [['last', 'b']], 'a', `more ${ID} 65536`);
+  assert.deepEqual(await collect((await tunnel.client.streamReply('g', 'a')).lines()), ['ab']);
+  const malformed = await serveStream(t, [], 'a', `more ${ID.toUpperCase()}`);
+  await assert.rejects(collect(await malformed.client.streamReply('g', 'a')), { reason: 'DEVICE_LOST', outcome: 'EXECUTED' });
 });

@@ -63,15 +63,18 @@ export class ReplyReader {
       void this.close();
       throw error;
     });
-    this.#id = parseMore(head.metadata[STREAM_KEY] ?? '');
+    const status = head.metadata[STREAM_KEY] ?? '';
+    this.#id = parseMore(status);
     delete head.metadata[STREAM_KEY];
     const { deviceId, requestId, index } = head;
     // `minIndex` keeps a node that lags behind from refusing a request for a device or action that
     // the opening call has already found.
     const routing = { deviceId, requestId, minIndex: index, labels: undefined, connectWait: undefined };
     this.#call = { ...this.#call, ...routing, payload: EMPTY, contentType: '', acceptGzip: false };
-    this.isComplete = !this.#id;
+    // An older device may echo the call's metadata, so other values do not indicate a stream.
+    this.isComplete = !status.startsWith('more');
     if (this.isComplete) void this.close();
+    else if (!this.#id) this.#lose(`the opening reply has the malformed status ${JSON.stringify(status)}`);
     else this.#scheduleKeep(REPLY_KEEP_INTERVAL);
     return head;
   }
