@@ -157,6 +157,8 @@ export const RETIRE_GRACE = 60_000;
 export const STABLE_SESSION = 5_000;
 /** Default grace period for running handlers after `close()`. */
 export const STOP_GRACE = 10_000;
+/** How long `close()` waits for aborted handlers to run their `finally` blocks. */
+export const CLEANUP_TIMEOUT = 2_000;
 /**
  * How long to wait for a handler that called `close()` to return, before assuming that it is
  * awaiting `close()`.

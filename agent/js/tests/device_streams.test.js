@@ -286,6 +286,30 @@ test('a stopping device serves its streams until they end or the grace period do
   }
 });
 
+test('close() waits for the finally block of a generator, but not indefinitely', async (t) => {
+  for (const hangs of [false, true]) {
+    let onState;
+    const stopped = new Promise((resolve) => (onState = ({ name }) => name === 'stopped' && resolve()));
+    let isCleanedUp = false;
+    async function* run() {
+      try {
+        for (;;) yield new Uint8Array(65_536);
+      } finally {
+        await stopped;
+        // Enough promise jobs for `close()` to resolve first if it does not wait. No timer can
+        // fire between them.
+        for (let job = 0; job < 100; job += 1) await undefined;
+        if (hangs) await new Promise((resolve) => t.after(resolve));
+        isCleanedUp = true;
+      }
+    }
+    const { connection, device } = await attachDevice(t, { actions: { run }, onState });
+    await open(connection);
+    await device.close({ grace: 0 });
+    assert.equal(isCleanedUp, !hangs);
+  }
+});
+
 test('a generator can await close() and finish its stream', async (t) => {
   async function* run() {
     yield 'stopping';

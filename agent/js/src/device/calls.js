@@ -233,6 +233,11 @@ export class Calls {
     return this.#drain.finish(grace, this.#scope instanceof SynchronousScope);
   }
 
+  /** Waits briefly for the handlers that `stop` aborted. */
+  cleanedUp() {
+    return this.#drain.cleanedUp();
+  }
+
   /**
    * Resolves when `close()` may return. This is normally once the device has stopped, but earlier
    * if a handler called `close()`, to avoid a deadlock.

@@ -159,6 +159,8 @@ export class Device {
     this.#current?.end(graceEnd);
     if (!this.#current && !this.#older.size) this.#stop();
     await this.#states.reaches('stopped');
+    // Programs usually exit next, which would cut the handlers' `finally` blocks short.
+    await this.#calls.cleanedUp();
   }
 
   /** Opens the next connection. */

@@ -6,7 +6,7 @@
 // `close().then(exit)` and returns without awaiting it. In that case the promise must not resolve
 // before the reply is sent.
 /** @import { PendingCall, Run } from './calls.js' */
-import { CLOSE_TIMEOUT, CLOSING_HANDLER_DELAY, DURATION_MAX } from '../limits.js';
+import { CLEANUP_TIMEOUT, CLOSE_TIMEOUT, CLOSING_HANDLER_DELAY, DURATION_MAX } from '../limits.js';
 
 export class Drain {
   #calls;
@@ -41,6 +41,11 @@ export class Drain {
     for (const call of this.#closers) call.run?.cancellation?.abort();
     this.#isFinished = true;
     this.#notify();
+  }
+
+  /** Resolves when the handlers that `finish` aborted have ended, or after `CLEANUP_TIMEOUT`. */
+  cleanedUp() {
+    return this.#until(() => !this.#calls.size, CLEANUP_TIMEOUT);
   }
 
   /**
