@@ -117,7 +117,7 @@ public final class Device implements Closeable {
     }
 
     /**
-     * Calls {@link #stop} and waits for the shutdown, for at most three seconds more than the grace
+     * Calls {@link #stop} and waits for the shutdown, for at most five seconds more than the grace
      * period. It does not wait in a handler, listener or token supplier, or if the thread is
      * interrupted. On Android's main thread, use {@link #stop}.
      */

@@ -2,12 +2,15 @@ package rollcall.device;
 
 import java.io.OutputStream;
 import java.util.ArrayDeque;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.Queue;
 import java.util.TreeSet;
 import java.util.concurrent.Executor;
+import java.util.concurrent.TimeUnit;
 import rollcall.device.internal.core.Core;
 import rollcall.device.internal.core.Limits;
 import rollcall.device.internal.session.OutputQueue;
@@ -22,6 +25,9 @@ import rollcall.device.internal.wire.Outcome;
  * throws, returns or does to its thread.
  */
 final class Handlers {
+    /** How long a stopped device waits for aborted handlers to run their {@code finally} blocks. */
+    static final long CLEANUP_TIMEOUT = 2 * Limits.SECOND;
+
     /** How long a handler may run past its deadline. The node normally cancels the call first. */
     private static final long DEADLINE_SLACK = Limits.SECOND / 2;
     private static final String CANCELLED = "the call was cancelled, or its stream was closed";
@@ -53,6 +59,8 @@ final class Handlers {
     private final TreeSet<Run> byDeadline = new TreeSet<>();
     /** The IDs of calls that were aborted before their handlers started, until they are finished. */
     private final Queue<Long> unstarted = new ArrayDeque<>();
+    /** The handlers that had not ended at {@link #shutDown}. */
+    private final List<Run> unfinished = new ArrayList<>();
     /** The number of aborted handlers in {@link #running}. */
     private int aborted;
 
@@ -159,8 +167,22 @@ final class Handlers {
     }
 
     void shutDown() {
+        unfinished.addAll(running.values());
+        abandonAll();
         pool.shutDown();
         healthPool.shutDown();
+    }
+
+    /**
+     * Waits up to {@link #CLEANUP_TIMEOUT} for handlers to end, because the JVM does not wait for
+     * their daemon threads. Call this after {@link #shutDown}, without the worker's lock.
+     */
+    void awaitCleanup() throws InterruptedException {
+        long until = System.nanoTime() + CLEANUP_TIMEOUT;
+        for (Run run : unfinished) {
+            run.awaitEnd(until);
+        }
+        unfinished.clear();
     }
 
     private boolean isAnyStreaming() {
@@ -294,6 +316,12 @@ final class Handlers {
             return true;
         }
 
+        synchronized void awaitEnd(long until) throws InterruptedException {
+            while (thread != null && until - System.nanoTime() > 0) {
+                TimeUnit.NANOSECONDS.timedWait(this, until - System.nanoTime());
+            }
+        }
+
         @Override
         public int compareTo(Run other) {
             return deadline != other.deadline ? Long.compare(deadline, other.deadline) : Long.compare(id, other.id);
@@ -331,6 +359,7 @@ final class Handlers {
             } finally {
                 synchronized (this) {
                     thread = null;
+                    notifyAll();
                 }
                 if (stream != null) {
                     stream.end();

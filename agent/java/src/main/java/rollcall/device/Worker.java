@@ -284,8 +284,9 @@ final class Worker {
         }
         try {
             notifier.shutDown();
+            handlers.awaitCleanup();
         } catch (InterruptedException e) {
-            Log.log(Level.FINE, "interrupted while waiting for the state listener", e);
+            Log.log(Level.FINE, "interrupted while waiting for the state listener or handlers", e);
         }
         try {
             if (networkWatch != null) {
@@ -578,8 +579,8 @@ final class Worker {
 
         @Override
         public void done() {
-            abandonAll();
             handlers.shutDown();
+            abandonAll();
             credentials.shutDown();
             isDone = true;
             timerChanged.signal();

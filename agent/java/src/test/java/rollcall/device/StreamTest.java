@@ -282,6 +282,27 @@ public class StreamTest extends DeviceFixture {
         assertEquals(1, submitted.get());
     }
 
+    @Test
+    public void shutdownWaitsForCleanupButNotIndefinitely() throws Exception {
+        builder.action("pattern", call -> {
+            try {
+                call.stream("").write(new byte[5 * Limits.MIB]);
+                return null;
+            } finally {
+                gate.acquireUninterruptibly();
+            }
+        });
+        MockNode.Peer peer = attach();
+        open(peer, "");
+        long start = System.nanoTime();
+        device.stop();
+        peer.socket.close();
+        device.awaitStopped();
+        // This is a lower bound, so a slow machine cannot fail it.
+        assertTrue(System.nanoTime() - start >= Handlers.CLEANUP_TIMEOUT);
+        until(gate::hasQueuedThreads);
+    }
+
     /** Opens a stream of the action {@code pattern} with a timeout of 30 s, and returns the opening reply. */
     static MockNode.Fields open(MockNode.Peer peer, String payload) throws IOException {
         call(peer, payload, "open " + ID);
