@@ -130,6 +130,27 @@ async fn group_calls_avoid_a_silent_device() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn group_calls_queue_at_a_full_device_if_the_other_node_has_only_a_silent_one() {
+    let cluster = Cluster::start(3).await;
+    let (_silent, _running, _) = called_device(&cluster, 100).await;
+    sleep(Duration::from_secs(4)).await;
+    let mut full = Agent::attached(cluster.router(2), "e", 1).await;
+    let keys = (0..4).map(|key| Some(key.to_string())).chain([None, None]);
+    for (affinity_key, node) in keys.flat_map(|key| [1, 2, 3].map(|node| (key.clone(), node))) {
+        let _occupying = invoke(cluster.router(2), call_to("e"));
+        let running = full.next_call().await;
+        let pending = invoke(cluster.router(node), Call { affinity_key, ..call() });
+        sleep(Duration::from_millis(100)).await;
+        let serve = async {
+            full.answer(1, &running, Bytes::new()).await;
+            let queued = full.next_call().await;
+            full.answer(1, &queued, Bytes::new()).await;
+        };
+        assert_eq!(tokio::join!(reply(pending), serve).0.device_id, "e");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn slow_handler_does_not_make_its_device_silent() {
     let cluster = Cluster::start(1).await;
     let (mut agent, _running, _) = called_device(&cluster, 1).await;

@@ -13,6 +13,9 @@
 //! means that the device has a newer session than the local registry replica shows. In that case
 //! the call waits briefly for the replica to catch up and then follows the device to its new
 //! session.
+//!
+//! A node whose devices are full refuses a call that still has other nodes to try. If none of those
+//! has a working device, the call returns to that node and queues there.
 
 mod affinity;
 mod device;
@@ -75,6 +78,8 @@ pub(super) struct Search {
     allowed: u32,
     /// Nodes on which an attempt has already failed.
     tried: Vec<NodeId>,
+    /// The position in `tried` of a node that would have queued the call.
+    busy: Option<u8>,
     /// Number of attempts that failed because the device picked by the holder had just moved.
     moves: u32,
     affinity: Option<Box<AffinityOrder>>,
@@ -92,6 +97,12 @@ impl Search {
     /// Returns the device currently selected by the call's affinity key, if it has one.
     pub(super) fn device(&self) -> Option<&str> {
         self.affinity.as_ref().map(|order| order.device())
+    }
+
+    /// Returns a last attempt at a node that refused the call only because its devices were full.
+    fn return_to_busy_node(&mut self) -> Option<Target> {
+        let node = *self.tried.get(usize::from(self.busy.take()?))?;
+        Some(Target { node, session: None, queueing: Queueing::Allowed, last: true })
     }
 }
 
@@ -123,7 +134,12 @@ impl<R: Registrar> Engine<R> {
                     (None, Some(key)) => self.by_affinity(call, key, search),
                     (None, None) => self.by_load(call, search, cache, now),
                 };
-                found.map_err(|failure| search.failure.take().map_or(failure, |last| *last))?
+                match found {
+                    Ok(target) => target,
+                    Err(failure) => search
+                        .return_to_busy_node()
+                        .ok_or_else(|| search.failure.take().map_or(failure, |last| *last))?,
+                }
             }
         };
         let path = if target.node == self.registry.node() { Path::Local } else { Path::Peer };
@@ -170,12 +186,20 @@ impl<R: Registrar> Engine<R> {
                 return Next::Follow(target, Box::new(failure));
             }
         }
-        let over = target.last && (target.session.is_some() || !may_have_moved(&failure));
+        let is_full = matches!(failure.reason, Reason::DeviceBusy | Reason::QueueFull);
+        let may_return = search.busy.is_some() && !is_full;
+        let over = target.last && (target.session.is_some() || !(may_have_moved(&failure) || may_return));
         if over || !failure.retryable() {
             return self.give_up(&active.call, failure);
         }
         if target.session.is_none() {
+            if is_full && target.queueing == Queueing::Forbidden {
+                search.busy = u8::try_from(search.tried.len()).ok();
+            }
             search.tried.push(target.node);
+        }
+        if let Some(order) = search.affinity.as_mut().filter(|_| !is_full) {
+            order.mark_unusable();
         }
         search.failure = Some(Box::new(failure));
         Next::Attempt

@@ -18,6 +18,8 @@ pub(crate) enum Availability {
     Open,
     /// The device is known to be at capacity.
     Busy,
+    /// The device is known to refuse calls, for example because it is ejected.
+    Unusable,
     /// The device's holder is unreachable.
     Away,
 }
@@ -34,12 +36,14 @@ pub(crate) struct Step {
 /// Iterates over a group's devices in descending score order for one call.
 ///
 /// Busy devices are skipped while alternatives remain. On the last attempt, or when no untried
-/// device is left, the call queues at the highest-ranked reachable device (`home`).
+/// device is left, the call queues at the highest-ranked usable device (`home`).
 #[derive(Debug)]
 pub(crate) struct AffinitySearch {
     order: BinaryHeap<(u64, usize)>,
     attempts: u32,
     home: Option<usize>,
+    /// An unusable device, which is tried if there is no other, so that the caller learns the cause.
+    last_resort: Option<usize>,
     over: bool,
 }
 
@@ -47,7 +51,7 @@ impl AffinitySearch {
     /// Starts a search for `key` over the device IDs `members`, with at most `attempts` steps.
     pub(crate) fn new<'a>(key: &str, members: impl Iterator<Item = &'a str>, attempts: u32) -> Self {
         let scored = members.enumerate().map(|(member, device)| (score(key, device), member));
-        Self { order: scored.collect(), attempts, home: None, over: false }
+        Self { order: scored.collect(), attempts, home: None, last_resort: None, over: false }
     }
 
     /// Returns the next device to try, or `None` if the search is exhausted or no device is
@@ -57,12 +61,8 @@ impl AffinitySearch {
             return None;
         }
         while self.attempts > 1
-            && let Some((_, member)) = self.order.pop()
+            && let Some((member, availability)) = self.next_usable(&availability)
         {
-            let availability = availability(member);
-            if availability == Availability::Away {
-                continue;
-            }
             let alone = self.home.is_none() && self.order.is_empty();
             self.home.get_or_insert(member);
             if availability == Availability::Open && !alone {
@@ -72,14 +72,26 @@ impl AffinitySearch {
         }
         self.over = true;
         let reachable = |member: &usize| availability(*member) != Availability::Away;
-        let home = self.home.filter(reachable).or_else(|| self.first_reachable(&availability));
-        home.map(|member| Step { member, queueing: Queueing::Allowed })
+        let home = self.home.filter(reachable).or_else(|| Some(self.next_usable(&availability)?.0));
+        let member = home.or(self.last_resort.filter(reachable))?;
+        Some(Step { member, queueing: Queueing::Allowed })
     }
 
-    fn first_reachable(&mut self, availability: &impl Fn(usize) -> Availability) -> Option<usize> {
+    /// Records that `member` refuses calls, so that the call queues at another device.
+    pub(crate) fn mark_unusable(&mut self, member: usize) {
+        self.home.take_if(|home| *home == member);
+        self.last_resort.get_or_insert(member);
+    }
+
+    fn next_usable(
+        &mut self,
+        availability: &impl Fn(usize) -> Availability,
+    ) -> Option<(usize, Availability)> {
         while let Some((_, member)) = self.order.pop() {
-            if availability(member) != Availability::Away {
-                return Some(member);
+            match availability(member) {
+                usable @ (Availability::Open | Availability::Busy) => return Some((member, usable)),
+                Availability::Unusable => self.mark_unusable(member),
+                Availability::Away => {}
             }
         }
         None

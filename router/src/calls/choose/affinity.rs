@@ -14,7 +14,10 @@ use crate::{
     calls::engine::Engine,
     links::outbound::unreachable,
     model::{call::Call, outcome::Failure},
-    placement::affinity::{AffinitySearch, Availability},
+    placement::{
+        affinity::{AffinitySearch, Availability},
+        devices::Intake,
+    },
 };
 
 /// A group's devices and a call's position in their affinity order.
@@ -29,6 +32,11 @@ impl AffinityOrder {
     /// Returns the ID of the current device.
     pub(super) fn device(&self) -> &str {
         self.members.get(self.at).map_or("", |member| member.device.as_str())
+    }
+
+    /// Records that the current device refused the call for a reason other than its capacity.
+    pub(super) fn mark_unusable(&mut self) {
+        self.walk.mark_unusable(self.at);
     }
 }
 
@@ -71,6 +79,9 @@ impl<R: Registrar> Engine<R> {
             return if up { Availability::Open } else { Availability::Away };
         }
         match self.sessions.table.live.get(member.session.epoch) {
+            Some(live) if live.load().intake == Intake::Nothing || live.status.is_unsubscribed() => {
+                Availability::Unusable
+            }
             Some(live) if !live.load().has_room() => Availability::Busy,
             // Try the device even if its session is not in the live table. The attempt then fails
             // with `STALE_ROUTE`, and the call is redirected to the device's current session.
