@@ -80,10 +80,11 @@ impl<R: Registrar> ApplyObserver for Observer<R> {
         for event in events {
             match event {
                 Event::Opened { device, session, replaced, duplicate_from, .. } => {
-                    self.opened(&sessions, device, session, replaced.as_ref());
-                    if let Some(from) = duplicate_from {
-                        sessions.attaches.taken_over(device, session, from);
+                    // This comes first, because `opened` ends the replaced session.
+                    if let (Some(from), Some(replaced)) = (duplicate_from, replaced) {
+                        sessions.attaches.taken_over(device, session, replaced, from);
                     }
+                    self.opened(&sessions, device, session, replaced.as_ref());
                     arrived = true;
                 }
                 Event::Closed { device, session, cause, .. } => {

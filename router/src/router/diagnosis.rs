@@ -44,7 +44,7 @@ impl<R: Registrar> Router<R> {
         self.inner.sessions.attaches.takeovers(device)
     }
 
-    /// Returns the devices on this node that different agent processes keep taking over.
+    /// Returns this node's share of the devices that different agent processes keep taking over.
     pub fn contested_devices(&self) -> Vec<DeviceKey> {
         self.inner.sessions.attaches.contested()
     }

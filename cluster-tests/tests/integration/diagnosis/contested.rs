@@ -20,7 +20,8 @@ async fn taken_over(cluster: &Cluster, device_id: &str, takeovers: usize) -> any
 async fn contested_device_is_reported_once_and_a_restarted_one_is_not() -> anyhow::Result<()> {
     let cluster = Cluster::start(2).await?;
     let _restarted = taken_over(&cluster, "restarted", 1).await?;
-    let _cloned = taken_over(&cluster, "cloned", 3).await?;
+    // Clones can both be disconnected for a moment.
+    taken_over(&cluster, "cloned", 3).await?.shutdown().await;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     for node in &cluster.nodes {
         let (_, response) = node.post_json("DiagnosisService/ListProblems", &json!({})).await?;

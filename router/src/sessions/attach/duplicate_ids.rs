@@ -43,8 +43,22 @@ impl DuplicateIdWatch {
 impl<R: Registrar> Attaches<R> {
     /// Records that `session`, connected from the address `from`, replaced the session of a
     /// different agent process. Every node records the takeover, but only the holder logs it.
-    pub(crate) fn taken_over(&self, device: &DeviceKey, session: &SessionRef, from: &str) {
-        let flap = self.duplicate_ids.with(|duplicate_ids, now| duplicate_ids.taken_over(device, from, now));
+    pub(crate) fn taken_over(
+        &self,
+        device: &DeviceKey,
+        session: &SessionRef,
+        replaced: &SessionRef,
+        from: &str,
+    ) {
+        let was_open_here =
+            replaced.node == self.table.registry.node() && self.table.get(replaced.epoch).is_some();
+        let flap = self.duplicate_ids.with(|duplicate_ids, now| {
+            let flap = duplicate_ids.taken_over(device, from, now);
+            if was_open_here {
+                duplicate_ids.confirm(device);
+            }
+            flap
+        });
         let Some(flap) = flap.filter(|_| session.node == self.table.registry.node()) else { return };
         self.table.context.metrics.flaps.increment(1);
         if flap.log == TakeoverLog::Now {
@@ -61,12 +75,10 @@ impl<R: Registrar> Attaches<R> {
         self.duplicate_ids.with(|duplicate_ids, now| duplicate_ids.takeovers(device, now))
     }
 
-    /// Returns the devices that different agent processes keep taking over, and that this node holds.
+    /// Returns the devices that different agent processes keep taking over. Each is returned by one
+    /// node: the one that lost the session in the latest takeover.
     pub(crate) fn contested(&self) -> Vec<DeviceKey> {
-        let mut devices = self.duplicate_ids.with(|duplicate_ids, now| duplicate_ids.contested(now));
-        devices
-            .retain(|device| self.session_of(device).is_some_and(|it| it.node == self.table.registry.node()));
-        devices
+        self.duplicate_ids.with(|duplicate_ids, now| duplicate_ids.contested(now))
     }
 
     /// Refuses an attach that would take over a frequently contested device from a process that is

@@ -35,6 +35,8 @@ struct TakeoverHistory {
     asked: Option<(Epoch, Instant)>,
     /// When a takeover was last logged.
     logged: Option<Instant>,
+    /// See [`DuplicateIds::confirm`].
+    is_confirmed: bool,
 }
 
 /// The decision on an attach that would take a device over from another process.
@@ -69,7 +71,15 @@ pub(crate) enum TakeoverLog {
 
 impl TakeoverHistory {
     fn new(holder_from: CompactString, now: Instant) -> Self {
-        Self { takeovers: 1, last: now, holder_from, expected_until: now, asked: None, logged: None }
+        Self {
+            takeovers: 1,
+            last: now,
+            holder_from,
+            expected_until: now,
+            asked: None,
+            logged: None,
+            is_confirmed: false,
+        }
     }
 
     /// Returns the hold time of the process that took over last.
@@ -103,10 +113,21 @@ impl DuplicateIds {
         history.map_or(0, |history| history.takeovers)
     }
 
-    /// Returns the devices that have had more than `limits::TAKEOVERS_FREE` recent takeovers.
+    /// Records that the latest takeover of `device` ended a session that was still open on this node.
+    /// To other nodes, a client that disconnects and immediately reconnects looks the same, because
+    /// its new session can be committed before the end of its previous one.
+    pub(crate) fn confirm(&mut self, device: &DeviceKey) {
+        if let Some(history) = self.histories.get_mut(device) {
+            history.is_confirmed = true;
+        }
+    }
+
+    /// Returns the devices that have had more than `limits::TAKEOVERS_FREE` recent takeovers, if the
+    /// latest is confirmed.
     pub(crate) fn contested(&self, now: Instant) -> Vec<DeviceKey> {
-        let is_contested =
-            |history: &TakeoverHistory| history.takeovers > limits::TAKEOVERS_FREE && !history.is_over(now);
+        let is_contested = |history: &TakeoverHistory| {
+            history.is_confirmed && history.takeovers > limits::TAKEOVERS_FREE && !history.is_over(now)
+        };
         let contested = self.histories.iter().filter(|(_, history)| is_contested(history));
         contested.map(|(device, _)| device.clone()).collect()
     }
@@ -120,6 +141,7 @@ impl DuplicateIds {
         };
         history.takeovers = history.takeovers.saturating_add(1);
         history.last = now;
+        history.is_confirmed = false;
         (history.expected_until, history.asked) = (now, None);
         let former_from = std::mem::replace(&mut history.holder_from, from.into());
         if history.takeovers <= limits::TAKEOVERS_FREE {
