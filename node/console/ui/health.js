@@ -11,6 +11,7 @@ export const HEALTH = {
   detached: 'Lost its connection, and can still resume its session',
   offline: 'Has no session',
   disabled: 'Disabled by an administrator',
+  unsubscribed: 'Connected by MQTT, but has no subscription on which to receive calls',
 };
 
 /** The states of a device that has a session, but cannot take calls. */
@@ -60,6 +61,7 @@ export const distribution = (parts) => html`
 /** @param {DeviceList} list a response with counts @param {(state: string) => string} hrefOf */
 export function healthDistribution(list, hrefOf) {
   const counts = healthCounts(list);
-  const states = [...Object.keys(HEALTH), ...(counts.has('unknown') ? ['unknown'] : [])];
+  const rare = ['unsubscribed', 'unknown'];
+  const states = [...Object.keys(HEALTH), 'unknown'].filter((state) => !rare.includes(state) || counts.has(state));
   return distribution(states.map((state) => [state, counts.get(state) ?? 0, hrefOf(state === 'unknown' ? '' : state)]));
 }

@@ -48,6 +48,7 @@ fn state(session: &SessionStatus) -> &'static str {
         SessionState::Ejected => "ejected",
         SessionState::Silent => "silent",
         SessionState::Detached => "detached",
+        SessionState::Unsubscribed => "unsubscribed",
     }
 }
 

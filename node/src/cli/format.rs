@@ -44,6 +44,7 @@ pub(super) fn health(device: &Device) -> Option<&'static str> {
         DeviceHealth::Silent => "silent",
         DeviceHealth::Ejected => "ejected",
         DeviceHealth::Detached => "detached",
+        DeviceHealth::Unsubscribed => "unsubscribed",
         DeviceHealth::Offline => "offline",
         DeviceHealth::Disabled => "disabled",
         // Older nodes report no health, but these two states follow from the record.

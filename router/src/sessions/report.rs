@@ -37,6 +37,8 @@ pub enum SessionState {
     Ejected,
     /// The device has responded neither to a call nor to a ping.
     Silent,
+    /// The MQTT device has no subscription on which to receive calls.
+    Unsubscribed,
     /// The connection is lost, and the session may be resumed.
     Detached,
 }

@@ -54,3 +54,22 @@ async fn group_calls_avoid_a_device_until_it_subscribes() -> anyhow::Result<()> 
     check(&cluster, "apart", &cluster.nodes[1]).await?;
     cluster.finish().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn operators_see_that_a_device_has_not_subscribed() -> anyhow::Result<()> {
+    let cluster = plan(2).start().await?;
+    let connect = MqttConnect::new("board", "boards").bytes();
+    let (mut device, _) = MqttDevice::connect(cluster.nodes[0].mqtt_socket().await?, &connect).await?;
+    cluster.caught_up(SPREAD_TIMEOUT).await?;
+    let shows = async |arguments: &[&str], text: &str| {
+        let output = cluster.nodes[1].cli(arguments).await?;
+        ensure!(output.stdout.contains(text), "{arguments:?}: {output:?}");
+        Ok(())
+    };
+    shows(&["route", "explain", "board"], "has not subscribed").await?;
+    shows(&["devices", "status", "board"], "unsubscribed").await?;
+    shows(&["devices", "list", "--health", "unsubscribed"], "board").await?;
+    device.subscribe().await?;
+    shows(&["devices", "list", "--health", "ready"], "board").await?;
+    cluster.finish().await
+}

@@ -122,6 +122,9 @@ function diagnosis(status) {
       return callout('bad', 'Ejected: the device gets no calls',
         `It is connected to ${node}, but its handlers hang or its site was lost. `
           + 'If a handler hangs, restart the agent.');
+    case 'unsubscribed':
+      return callout('warn', `Connected to ${node} by MQTT, but not subscribed`,
+        'To receive calls, the device must subscribe to call/# after every connect.');
     case 'detached':
       return detached(connections?.[0].end);
     case 'disabled':

@@ -25,8 +25,8 @@ pub(super) struct Filter {
     /// Only devices with this label (repeatable)
     #[arg(short = 'l', long = "label", value_name = "KEY=VALUE", value_parser = format::key_value)]
     labels: Vec<(String, String)>,
-    /// Only devices in one of these states: ready, busy, silent, ejected, detached, offline or
-    /// disabled
+    /// Only devices in one of these states: ready, busy, silent, ejected, detached, unsubscribed,
+    /// offline or disabled
     #[arg(
         long,
         value_name = "STATE,...",
@@ -58,6 +58,7 @@ enum Health {
     Silent,
     Ejected,
     Detached,
+    Unsubscribed,
     Offline,
     Disabled,
 }
@@ -70,6 +71,7 @@ impl From<Health> for DeviceHealth {
             Health::Silent => Self::Silent,
             Health::Ejected => Self::Ejected,
             Health::Detached => Self::Detached,
+            Health::Unsubscribed => Self::Unsubscribed,
             Health::Offline => Self::Offline,
             Health::Disabled => Self::Disabled,
         }

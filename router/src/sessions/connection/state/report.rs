@@ -22,6 +22,7 @@ impl State {
             (Some(_), _) => SessionState::Detached,
             (None, _) if self.liveness.is_silent() => SessionState::Silent,
             (None, Intake::Nothing) => SessionState::Ejected,
+            (None, Intake::Calls) if open.live.status.is_unsubscribed() => SessionState::Unsubscribed,
             (None, Intake::Calls) => SessionState::Ready,
         };
         Some(SessionReport {

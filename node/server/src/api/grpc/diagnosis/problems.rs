@@ -206,7 +206,8 @@ impl Problems {
             match state {
                 SessionState::Ejected => self.add_device(local, ProblemKind::DevicesEjected, &device),
                 SessionState::Silent => self.add_device(local, ProblemKind::DevicesSilent, &device),
-                SessionState::Ready | SessionState::Detached => {}
+                // An MQTT device that only publishes events needs no subscription.
+                SessionState::Ready | SessionState::Detached | SessionState::Unsubscribed => {}
             }
         }
         for device in local.router.contested_devices() {

@@ -107,6 +107,7 @@ pub(super) fn health(session: &SessionStatus) -> DeviceHealth {
         SessionState::Ejected => DeviceHealth::Ejected,
         SessionState::Silent => DeviceHealth::Silent,
         SessionState::Detached => DeviceHealth::Detached,
+        SessionState::Unsubscribed => DeviceHealth::Unsubscribed,
     }
 }
 
@@ -194,6 +195,7 @@ pub(super) fn session_status(session: SessionReport, node: &str, clock: SystemTi
         rollcall_router::SessionState::Ejected => SessionState::Ejected,
         rollcall_router::SessionState::Silent => SessionState::Silent,
         rollcall_router::SessionState::Detached => SessionState::Detached,
+        rollcall_router::SessionState::Unsubscribed => SessionState::Unsubscribed,
     };
     SessionStatus {
         node: node.to_owned(),
