@@ -12,13 +12,13 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     process::{Child, ChildStdin, Command},
-    sync::Semaphore,
+    sync::{Notify, Semaphore},
     time::{sleep, timeout},
 };
 
 use super::{
     InvalidHandler, metadata,
-    output::{End, Output},
+    output::{End, Output, read_late},
     program,
 };
 use crate::{
@@ -38,8 +38,10 @@ use crate::{
 ///
 /// The call completes when the process exits; any background processes that it started keep
 /// running. If the call is cancelled or its deadline passes first, the whole process group is
-/// killed. A non-zero exit status or more than 16 MiB of output fails the call. A caller that asks
-/// for a stream receives the output as it is written, without that limit.
+/// killed. A non-zero exit status or more than 16 MiB of output fails the call.
+///
+/// A caller that asks for a stream receives the output as it is written, without that limit, until
+/// the background processes have closed standard output too.
 #[derive(Debug, Clone)]
 pub struct Exec {
     program: String,
@@ -117,13 +119,14 @@ impl Handler for Exec {
             return Err(failed("cannot start", ErrorKind::BrokenPipe.into()));
         };
         let (mut reply, mut tail) = (Output::Whole(Vec::new()), Output::Tail(Vec::new()));
+        let streamed = Notify::new();
         let pass_on = async {
             let fed = async {
                 feed(stdin, &call.payload).await.map_err(|error| ("cannot write to standard input", error))
             };
             let read = async {
                 let read = match &call.link {
-                    Some(link) => stream(link, &mut stdout).await,
+                    Some(link) => stream(link, &mut stdout, &streamed).await,
                     None => reply.read(&mut stdout).await,
                 };
                 read.map_err(|error| ("cannot read standard output", error))
@@ -136,42 +139,54 @@ impl Handler for Exec {
             tokio::try_join!(fed, read, quoted)?;
             future::pending::<Result<(), (&str, io::Error)>>().await
         };
-        // Wait for the exit rather than for EOF: background processes may hold the pipes open
-        // indefinitely.
+        // A plain call waits for the exit rather than for EOF: background processes may hold the
+        // pipes open indefinitely.
+        let ended = async {
+            if call.link.is_some() {
+                // Until the process is reaped, a cancellation can still kill its group.
+                streamed.notified().await;
+            }
+            group.0.wait().await
+        };
         let status = tokio::select! {
-            ended = group.0.wait() => ended.map_err(|error| failed("cannot wait for the process", error))?,
+            ended = ended => ended.map_err(|error| failed("cannot wait for the process", error))?,
             Err((what, error)) = pass_on => return Err(failed(what, error)),
         };
-        let answered = reply.read_rest(&stdout);
-        if let Ok(End::Open) = tail.read_rest(&stderr) {
+        let mut answered = reply.read_rest(&stdout);
+        if let Ok(End::Open(_)) = tail.read_rest(&stderr) {
             self.keep_open(stderr);
         }
-        if let Ok(End::Open) = answered {
-            self.keep_open(stdout);
-        }
-        let reply = Bytes::from(reply.into_bytes());
-        if !status.success() {
-            if let Some(link) = call.link.as_ref().filter(|_| !reply.is_empty()) {
-                link.send(reply, "").await?;
+        if let Ok(End::Open(first)) = answered {
+            // Leave time for the reply to reach the caller.
+            let limit =
+                call.remaining().map_or(limits::LATE_OUTPUT, |left| limits::LATE_OUTPUT.min(left / 2));
+            match read_late(first, &mut stdout, limit).await {
+                Some(late) => answered = reply.add(&late).map(|()| End::Closed),
+                None => self.keep_open(stdout),
             }
+        }
+        if !status.success() {
             let tail = String::from_utf8_lossy(&tail.into_bytes()).into_owned();
             return Err(HandlerError::new(format!("{}: {status}: {}", self.program, tail.trim_end())));
         }
         answered.map_err(|error| failed("cannot read standard output", error))?;
-        Ok(Reply::from(reply))
+        Ok(Reply::from(reply.into_bytes()))
     }
 }
 
 /// Streams standard output. Opens the stream even if the process stays silent, as `tail -f` may, so
-/// that the call's deadline does not end it.
-async fn stream(link: &StreamLink, stdout: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
+/// that the call's deadline does not end it. Notifies `ended` at the end of the output.
+async fn stream(link: &StreamLink, stdout: &mut (impl AsyncRead + Unpin), ended: &Notify) -> io::Result<()> {
     let mut first = Vec::with_capacity(limits::CHUNK_BYTES);
     if let Ok(Ok(0)) = timeout(limits::SILENT_PROCESS, stdout.read_buf(&mut first)).await {
         // The process has closed its output, and has probably exited. If so, its status ends the call.
+        ended.notify_one();
         sleep(limits::SILENT_PROCESS).await;
     }
     link.send(first.into(), "").await?;
-    link.send_all(stdout).await
+    link.send_all(stdout).await?;
+    ended.notify_one();
+    Ok(())
 }
 
 /// A child process whose process group is killed on drop, unless the child has been reaped.
