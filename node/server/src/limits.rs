@@ -403,8 +403,10 @@ pub const RETIRED_AFTER: Duration = Duration::from_millis(500);
 /// How long the opening call of a streamed reply continues after its HTTP or gRPC caller has left. It
 /// covers the start of a typical handler and the way back from its device's node.
 pub const STREAM_OPENING_GRACE: Duration = Duration::from_millis(250);
-/// The delay before a streamed HTTP reply is aborted. Aborting discards unsent data, and the last
-/// bytes often explain the failure.
+/// How long a failed HTTP stream waits for its caller to accept the earlier bytes. Aborting discards
+/// unsent data, and the last bytes often explain the failure.
+pub const STREAM_FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
+/// The further delay before the abort, for bytes that the connection has copied into its own buffer.
 pub const STREAM_ABORT_DELAY: Duration = Duration::from_millis(200);
 /// How long a connection may stay open beyond its maximum age. It exceeds the longest call or
 /// broadcast.

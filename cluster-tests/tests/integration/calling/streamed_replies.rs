@@ -4,6 +4,8 @@
 use std::{collections::HashMap, fs, time::Duration};
 
 use anyhow::{Context, ensure};
+use http_body_util::BodyExt;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use rollcall_cluster_tests::{
     AgentProcess, Cli, Cluster, ClusterPlan, CommandClient, HEAL_TIMEOUT, Node, SPREAD_TIMEOUT, Series,
     SharedCluster, StreamCaller, StreamingDevice, call, command_to, pattern, refusal, wait_until,
@@ -189,6 +191,38 @@ async fn failure_after_output_follows_the_bytes_and_never_looks_complete() -> an
         let failure = reader.failure().await?;
         ensure!(expected.iter().all(|text| failure.contains(text)), "{caller:?}: {failure}");
     }
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_http2_reader_gets_all_bytes_before_a_failure() -> anyhow::Result<()> {
+    const BYTES: usize = 5_000;
+    let cluster = CLUSTER.acquire().await?;
+    let mut device = attach(&cluster, "slow-h2").await?;
+    let url = cluster.nodes[0].api_url();
+    let socket = TokioIo::new(TcpStream::connect(url.trim_start_matches("http://")).await?);
+    let mut builder = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
+    let (mut sender, connection) = builder.initial_stream_window_size(1_000).handshake(socket).await?;
+    tokio::spawn(connection);
+    let request = hyper::Request::post(format!("{url}/v1/groups/slow-h2/actions/feed?stream=true"));
+    let mut body = sender.send_request(request.body("x".repeat(BYTES))?).await?.into_body();
+    device.next_feed().await?.fail("no paper");
+    let mut received = 0;
+    while let Ok(frame) = timeout(HEAL_TIMEOUT, body.frame()).await?.context("the body looks complete")? {
+        received += frame.data_ref().map_or(0, |data| data.len());
+        sleep(Duration::from_millis(400)).await;
+    }
+    assert_eq!(received, BYTES);
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stream_includes_what_children_write_after_the_process_has_exited() -> anyhow::Result<()> {
+    let cluster = CLUSTER.acquire().await?;
+    let _agent =
+        start_agent(&cluster, "children", &["late=exec:sh -c 'echo one; (sleep 1; echo two) &'"]).await?;
+    let reader = StreamCaller::Library.open(&cluster.nodes[0], ["children", "late", ""]).await?;
+    assert_eq!(reader.rest().await?, "one\ntwo\n");
     cluster.finish().await
 }
 

@@ -3,16 +3,44 @@
 //! resets an HTTP/2 stream.
 
 use axum::body::Body;
-use futures::TryStreamExt;
-use tokio::time::sleep;
+use bytes::Bytes;
+use futures::{StreamExt, stream::unfold};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 
-use crate::{api::streamed_reply::Pieces, limits::STREAM_ABORT_DELAY};
+use crate::{
+    api::streamed_reply::Pieces,
+    limits::{STREAM_ABORT_DELAY, STREAM_FLUSH_TIMEOUT},
+};
 
-/// Returns a body that is aborted if `pieces` fails.
+/// A piece that the connection has not written yet, for example because of HTTP/2 flow control.
+/// hyper has no way to flush a body, but it drops each piece once it has been written.
+struct Unsent {
+    bytes: Bytes,
+    _counted: watch::Receiver<()>,
+}
+
+impl AsRef<[u8]> for Unsent {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// Returns a body that is aborted if `pieces` fails, after the earlier pieces have been written.
 pub(super) fn of(pieces: Pieces) -> Body {
-    Body::from_stream(pieces.or_else(async |failure| {
-        tracing::debug!(%failure, "aborting a streamed reply");
-        sleep(STREAM_ABORT_DELAY).await;
-        Err(failure)
-    }))
+    Body::from_stream(
+        unfold((pieces, watch::Sender::new(())), |(mut pieces, unsent)| async move {
+            let next = pieces.next().await?;
+            if let Err(failure) = &next {
+                tracing::debug!(%failure, "aborting a streamed reply");
+                let _ = timeout(STREAM_FLUSH_TIMEOUT, unsent.closed()).await;
+                sleep(STREAM_ABORT_DELAY).await;
+            }
+            let next = next.map(|bytes| Bytes::from_owner(Unsent { bytes, _counted: unsent.subscribe() }));
+            Some((next, (pieces, unsent)))
+        })
+        .fuse(),
+    )
 }
