@@ -204,6 +204,19 @@ impl fmt::Display for Request {
     }
 }
 
+/// Parses the control value of the reply to an opening call. Returns the fields of [`Status::More`],
+/// or `None` if the reply is complete. A device that echoes its metadata returns other values.
+///
+/// # Errors
+/// Fails if the value announces more, but does not name a stream.
+pub fn opened(text: &str) -> Result<Option<(StreamId, Option<usize>)>, Malformed> {
+    match text.parse() {
+        Ok(Status::More(id, max_bytes)) => Ok(Some((id, max_bytes))),
+        _ if text.starts_with("more") => Err(Malformed),
+        _ => Ok(None),
+    }
+}
+
 impl FromStr for Status {
     type Err = Malformed;
 
@@ -261,6 +274,15 @@ mod tests {
                 prop_assert_eq!(Opening { kind, id }.to_string().parse(), Ok(Opening { kind, id }));
             }
         }
+    }
+
+    #[test]
+    fn malformed_announcement_of_more_is_not_a_complete_reply() {
+        let id = StreamId(7);
+        assert_eq!(opened(&format!("more {id}")), Ok(Some((id, None))));
+        assert_eq!(opened(&format!("open {id}")), Ok(None));
+        assert_eq!(opened("more"), Err(Malformed));
+        assert_eq!(opened("more undefined"), Err(Malformed));
     }
 
     #[test]

@@ -21,7 +21,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rollcall_session::stream::{self, Request, Status, StreamId, StreamKind};
+use rollcall_session::stream::{self, Request, StreamId, StreamKind};
 use tokio::sync::mpsc;
 use tokio_stream::Stream;
 use tonic::Code;
@@ -103,8 +103,8 @@ impl Client {
             ..InvokeRequest::default()
         };
         let mut head = self.invoke(request).await?;
-        let Some(Ok(Status::More(id, max_bytes))) =
-            head.metadata.remove(stream::KEY).map(|text| text.parse())
+        let control = head.metadata.remove(stream::KEY).unwrap_or_default();
+        let Some((id, max_bytes)) = stream::opened(&control).map_err(|_| requests::unexpected_reply())?
         else {
             return Ok((head, None));
         };

@@ -8,7 +8,7 @@ use futures::{Stream, StreamExt, future::BoxFuture, stream::unfold};
 use parking_lot::Mutex;
 use rollcall_proto::client::{self, ReplyStream, StreamChannel, StreamResponse};
 use rollcall_router::{Failure, Outcome, Reason};
-use rollcall_session::stream::{self, Operation, Request, Status, StreamKind};
+use rollcall_session::stream::{self, Operation, Request, StreamKind};
 use rollcall_transport::ConnectionBudget;
 use tokio::{
     sync::oneshot,
@@ -166,9 +166,16 @@ impl Channel {
         arrival: Arrival,
     ) -> Result<(CallReply, Option<ReplyStream>), CallError> {
         let mut head = self.calls.invoke(request, self.context(&self.opener, arrival)).await?;
-        let status = head.reply.headers.get(stream::KEY).map(str::parse);
+        let opened =
+            stream::opened(head.reply.headers.get(stream::KEY).unwrap_or_default()).map_err(|_| {
+                Failure::new(
+                    Reason::DeviceError,
+                    Outcome::Executed,
+                    "the device's reply has an invalid stream ID",
+                )
+            })?;
         head.reply.headers.remove(stream::KEY);
-        let Some(Ok(Status::More(id, _))) = status else { return Ok((head, None)) };
+        let Some((id, _)) = opened else { return Ok((head, None)) };
         self.template.device_id = head.reply.device_id.clone();
         self.template.request_id = head.request_id.clone();
         Ok((head, Some(ReplyStream::follow(Arc::new(self), id))))

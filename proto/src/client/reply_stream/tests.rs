@@ -3,7 +3,7 @@
 use parking_lot::Mutex;
 use rollcall_session::{
     limits::{STREAM_IDLE, STREAM_WINDOW_BYTES},
-    stream::{Operation, ReadReply, StreamBuffer},
+    stream::{Operation, ReadReply, Status, StreamBuffer},
 };
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
