@@ -9,7 +9,7 @@ use bytes::Bytes;
 use rollcall_session::limits::TUNNEL_KEEPALIVE;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
-    io::AsyncWriteExt,
+    io::{AsyncWriteExt, Interest},
     net::{TcpStream, tcp::WriteHalf},
 };
 
@@ -77,14 +77,21 @@ impl Tcp {
             Ok(written)
         };
         let ((), written) = tokio::try_join!(output, input).map_err(|error| ("cannot read", error))?;
-        written.map_err(|error| ("cannot write", error))?;
+        written.map_err(|error| ("the server has closed the connection", error))?;
         SockRef::from(&socket).set_linger(None).map_err(|error| ("cannot close", error))
     }
 }
 
 async fn write_input(link: &StreamLink, mut sink: WriteHalf<'_>) -> io::Result<()> {
     loop {
-        let part = link.next_input().await;
+        let part = tokio::select! {
+            biased;
+            part = link.next_input() => part,
+            // After the end of the output, no read would notice a reset or failed keepalive probes.
+            _ = sink.ready(Interest::ERROR) => {
+                return Err(sink.as_ref().take_error()?.unwrap_or(io::ErrorKind::ConnectionReset.into()));
+            }
+        };
         if part.is_empty() {
             sink.shutdown().await?;
             link.report(Output::Consumed);

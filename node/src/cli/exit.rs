@@ -314,7 +314,7 @@ fn hint(reason: &str, outcome: Option<&str>) -> Option<&'static str> {
         }
         "UNKNOWN_COMMAND" => "finished commands are kept for one day",
         _ if outcome == Some("UNKNOWN") => {
-            "the device may have executed the call; use --idempotent if the gateway may retry it"
+            "the device may have executed the call; the gateway retries only calls made with `invoke --idempotent`"
         }
         _ => return None,
     })

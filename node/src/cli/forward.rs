@@ -4,6 +4,8 @@ use std::{
     io::{self, IsTerminal},
     net::{Ipv4Addr, SocketAddr},
     pin::pin,
+    process::ExitCode,
+    sync::OnceLock,
     time::Duration,
 };
 
@@ -16,16 +18,16 @@ use rollcall_proto::{
 use rollcall_session::limits::TUNNEL_KEEPALIVE;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt, Interest, Ready},
-    net::{TcpListener, TcpStream},
+    io::{AsyncReadExt, AsyncWriteExt, Interest},
+    net::{TcpListener, TcpStream, tcp::ReadHalf},
     signal::unix::SignalKind,
     task::JoinSet,
-    time::sleep,
+    time::{sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    CliError, client, format, output,
+    CliError, Exit, client, format, output,
     pipes::{self, Printed},
 };
 
@@ -41,6 +43,8 @@ const CONNECTIONS: usize = 512;
 const READ_BYTES: usize = 512 * 1024;
 /// The delay after a failed `accept`, which typically means that file descriptors have run out.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(200);
+/// How long the input of a client that has reset its connection is still delivered.
+const RESET_GRACE: Duration = Duration::from_secs(5);
 
 /// Arguments of `rollcall forward`.
 #[derive(Debug, Args)]
@@ -87,7 +91,7 @@ fn listen_address(text: &str) -> Result<SocketAddr, String> {
 }
 
 impl Forward {
-    pub(super) async fn run(self) -> Result<(), CliError> {
+    pub(super) async fn run(self) -> Result<ExitCode, CliError> {
         let client = self.nodes.client()?;
         let request = InvokeRequest {
             namespace: self.namespace,
@@ -107,11 +111,11 @@ impl Forward {
         }
         // Report a wrong address now, rather than at the first connection.
         self.nodes.connect().await?;
-        listen(self.listen, client, request).await
+        listen(self.listen, client, request).await.map(|()| ExitCode::SUCCESS)
     }
 }
 
-async fn forward_stdio(mut reader: ReplyStream, mut writer: TunnelWriter) -> Result<(), CliError> {
+async fn forward_stdio(mut reader: ReplyStream, mut writer: TunnelWriter) -> Result<ExitCode, CliError> {
     let stop = pipes::stop_signal()?;
     let input = async {
         let mut stdin = pipes::stdin();
@@ -129,9 +133,12 @@ async fn forward_stdio(mut reader: ReplyStream, mut writer: TunnelWriter) -> Res
         Ok(AfterOutput::AwaitInput)
     };
     let result = tokio::select! {
-        result = both_directions(input, output) => result,
-        // OpenSSH sends SIGHUP to its proxy command when it is done.
-        signal = stop => if signal == SignalKind::hangup() { Ok(()) } else { Err(pipes::interrupted()) },
+        result = both_directions(input, output) => result.map(|()| ExitCode::SUCCESS),
+        signal = stop => match signal {
+            // Print nothing, because OpenSSH sends SIGHUP to its proxy command when it is done.
+            _ if signal == SignalKind::hangup() => Ok(Exit::Interrupted.into()),
+            _ => Err(pipes::interrupted()),
+        },
     };
     reader.close().await;
     result
@@ -146,16 +153,16 @@ async fn unless_failed<T>(writer: &mut TunnelWriter, input: impl Future<Output =
     }
 }
 
-/// Waits for `remote`, unless `watched`, which is a socket's readiness for errors, reports one first.
-/// A direction that waits for the device would not notice that its local client is gone.
+/// Waits for `remote`, unless `reset` resolves first. A direction that waits for the device would
+/// otherwise not notice that its local client is gone.
 async fn unless_reset<T>(
-    watched: impl Future<Output = io::Result<Ready>>,
+    reset: impl Future,
     remote: impl Future<Output = Result<T, CallError>>,
 ) -> Result<T, CliError> {
     tokio::select! {
         biased;
         result = remote => Ok(result?),
-        _ = watched => Err(io::Error::from(io::ErrorKind::ConnectionReset).into()),
+        _ = reset => Err(io::Error::from(io::ErrorKind::ConnectionReset).into()),
     }
 }
 
@@ -165,17 +172,21 @@ enum AfterOutput {
     End,
 }
 
-/// Runs a tunnel's two directions. After a failure of the input, the remaining output is still
-/// delivered.
+/// Runs a tunnel's two directions. If one cannot write, the other still delivers what it has.
 async fn both_directions(
     input: impl Future<Output = Result<(), CliError>>,
     output: impl Future<Output = Result<AfterOutput, CliError>>,
 ) -> Result<(), CliError> {
     let (mut input, mut output) = (pin!(input), pin!(output));
     tokio::select! {
-        result = &mut output => match result? {
-            AfterOutput::AwaitInput => input.await,
-            AfterOutput::End => Ok(()),
+        result = &mut output => match result {
+            Ok(AfterOutput::AwaitInput) => input.await,
+            Ok(AfterOutput::End) => Ok(()),
+            Err(error @ CliError::Io(_)) => {
+                drop(timeout(RESET_GRACE, input).await);
+                Err(error)
+            }
+            Err(error) => Err(error),
         },
         result = &mut input => match result {
             // The local side has failed, so the device's side would not end.
@@ -233,38 +244,59 @@ async fn forward_socket(
     socket.set_nodelay(true)?;
     let keepalive = TcpKeepalive::new().with_time(TUNNEL_KEEPALIVE).with_interval(TUNNEL_KEEPALIVE);
     SockRef::from(&socket).set_tcp_keepalive(&keepalive)?;
-    // Until both directions are complete, closing the socket resets the connection. The client then
+    // Until the output is complete, closing the socket resets the connection. The client then
     // cannot mistake a cut tunnel for the end of the data, even if this process is killed.
     socket.set_zero_linger()?;
     let Some(opened) = stop.run_until_cancelled(client.tunnel(request)).await else { return Ok(()) };
-    let (mut reader, mut writer) = opened?;
-    let (mut source, mut sink) = socket.split();
-    let input = async {
-        let mut buffer = BytesMut::new();
-        loop {
-            if buffer.capacity() < READ_BYTES / 8 {
-                buffer.reserve(READ_BYTES);
-            }
-            if unless_failed(&mut writer, source.read_buf(&mut buffer)).await?? == 0 {
-                return unless_reset(source.ready(Interest::ERROR), writer.finish()).await;
-            }
-            unless_reset(source.ready(Interest::ERROR), writer.write(buffer.split().freeze())).await?;
-        }
-    };
+    let (mut reader, writer) = opened?;
+    let (source, mut sink) = socket.split();
+    // The kernel reports a reset only once. If a write gets the error, reads report a normal end.
+    let reset = OnceLock::new();
     let output = async {
         while let Some(piece) = unless_reset(sink.ready(Interest::ERROR), reader.next_piece()).await? {
-            sink.write_all(&piece).await?;
+            sink.write_all(&piece).await.inspect_err(|error| {
+                // A broken pipe means that the client had completed its input before the reset.
+                if error.kind() != io::ErrorKind::BrokenPipe {
+                    reset.get_or_init(|| error.kind());
+                }
+            })?;
         }
         sink.shutdown().await?;
+        SockRef::from(sink.as_ref()).set_linger(None)?;
         Ok(AfterOutput::AwaitInput)
     };
-    let result = stop.run_until_cancelled(both_directions(input, output)).await;
-    if let Some(Ok(())) = result {
-        SockRef::from(&socket).set_linger(None)?;
-    }
+    let result = stop.run_until_cancelled(both_directions(send_input(source, writer, &reset), output)).await;
     drop(socket);
     reader.close().await;
     result.unwrap_or(Ok(()))
+}
+
+/// Sends a client's input through the tunnel. That includes the bytes before a reset, because a
+/// client causes one merely by closing its socket with unread data.
+async fn send_input(
+    mut source: ReadHalf<'_>,
+    mut writer: TunnelWriter,
+    reset: &OnceLock<io::ErrorKind>,
+) -> Result<(), CliError> {
+    let mut buffer = BytesMut::new();
+    let error = loop {
+        if buffer.capacity() < READ_BYTES / 8 {
+            buffer.reserve(READ_BYTES);
+        }
+        let read = unless_failed(&mut writer, source.read_buf(&mut buffer)).await?;
+        let abandoned = async {
+            drop(source.ready(Interest::ERROR).await);
+            sleep(RESET_GRACE).await;
+        };
+        match (read, reset.get()) {
+            (Ok(0), None) => return unless_reset(abandoned, writer.finish()).await,
+            (Ok(0), Some(kind)) => break io::Error::from(*kind),
+            (Ok(_), _) => unless_reset(abandoned, writer.write(buffer.split().freeze())).await?,
+            (Err(error), _) => break error,
+        }
+    };
+    drop(timeout(RESET_GRACE, writer.flush()).await);
+    Err(error.into())
 }
 
 #[cfg(test)]

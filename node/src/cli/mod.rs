@@ -361,7 +361,7 @@ impl Cli {
             Command::Serve(command) => Box::pin(command.run()).await,
             Command::Invoke(command) => command.run().await,
             Command::Broadcast(command) => return command.run().await,
-            Command::Forward(command) => Box::pin(command.run()).await,
+            Command::Forward(command) => return Box::pin(command.run()).await,
             Command::Bench(command) => return Box::pin(command.run()).await,
             Command::Calls(command) => command.run().await,
             Command::Commands(command) => command.run().await,

@@ -290,7 +290,8 @@ impl Calls {
                 input.write(request, part, call.payload, now + stream::wait_for(remaining))
             }
             (Operation::Write(_), None) => Some((request, Err("the stream takes no input".to_owned()))),
-            (Operation::Keep, _) => Some((request, status(Status::Done))),
+            (Operation::Keep, Some(input)) => Some((request, input.keep())),
+            (Operation::Keep, None) => Some((request, status(Status::Done))),
             (Operation::Close, _) => {
                 self.close_stream(id, out);
                 Some((request, status(Status::Done)))

@@ -18,7 +18,7 @@ use rollcall_cluster_tests::{
     StreamingDevice, binaries, call, cluster::secured_cluster::noted, not_run, pattern, tool, wait_until,
 };
 use rollcall_proto::client::Client;
-use rustix::process::geteuid;
+use rustix::process::{Pid, Signal, geteuid, kill_process};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest},
     net::{TcpListener, TcpStream},
@@ -130,6 +130,64 @@ async fn cut_tunnel_resets_both_connections() -> anyhow::Result<()> {
     let (client, server) = forwarded.connect().await?;
     deny(&cluster.nodes[0], "reset").await?;
     assert_eq!([end(client).await, end(server).await], [reset.clone(), reset]);
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bytes_before_a_reset_are_delivered() -> anyhow::Result<()> {
+    let cluster = CLUSTER.acquire().await?;
+    let forwarded = Forwarded::start(&cluster, "last-bytes", &api_urls(&cluster)).await?;
+    // The reset races with the bytes inside the tunnel.
+    for _ in 0..5 {
+        let (client, server) = forwarded.connect().await?;
+        let (other_client, other_server) = forwarded.connect().await?;
+        for (mut sender, mut receiver) in [(client, server), (other_server, other_client)] {
+            sender.set_nodelay(true)?;
+            sender.set_zero_linger()?;
+            sender.write_all(b"goodbye").await?;
+            drop(sender);
+            let mut bytes = Vec::new();
+            let end = timeout(HEAL_TIMEOUT, receiver.read_to_end(&mut bytes)).await?;
+            assert_eq!(bytes, b"goodbye");
+            assert_eq!(end.map_err(|error| error.kind()), Err(ErrorKind::ConnectionReset));
+        }
+    }
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_stdio_tunnel_fails_when_it_is_hung_up_or_its_server_is_gone() -> anyhow::Result<()> {
+    let cluster = CLUSTER.acquire().await?;
+    let server = listen().await?;
+    let _agent = start_agent(&cluster, "idle", &[&format!("port=tcp:{}", server.local_addr()?)]).await?;
+    let half_closed = async || {
+        let mut command = Command::from(Cli::new().await?.command());
+        command.args(["forward", "idle", "port", "--stdio", "--addr", &cluster.nodes[0].api_url()]);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = command.kill_on_drop(true).spawn()?;
+        let mut socket = accept(&server).await?;
+        socket.shutdown().await?;
+        let mut stdout = child.stdout.take().context("stdout is not piped")?;
+        assert_eq!(timeout(HEAL_TIMEOUT, stdout.read(&mut [0])).await??, 0);
+        anyhow::Ok((child.stdin.take(), child, socket))
+    };
+
+    // A closed socket eventually responds to a keepalive probe with such a reset.
+    let (_stdin, child, socket) = half_closed().await?;
+    socket.set_zero_linger()?;
+    drop(socket);
+    let output =
+        timeout(2 * HEAL_TIMEOUT, child.wait_with_output()).await.context("`forward` still runs")??;
+    let message = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.code() == Some(1) && message.contains("the server has closed"), "{output:?}");
+
+    // With a handler here, the child does not inherit an ignored SIGHUP from `nohup`.
+    let _hangup = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup())?;
+    let (_stdin, child, _socket) = half_closed().await?;
+    let pid = child.id().and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
+    kill_process(pid.context("`forward` has no process ID")?, Signal::HUP)?;
+    let output = timeout(HEAL_TIMEOUT, child.wait_with_output()).await??;
+    ensure!(output.status.code() == Some(130) && output.stderr.is_empty(), "{output:?}");
     cluster.finish().await
 }
 

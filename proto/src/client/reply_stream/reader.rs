@@ -1,6 +1,6 @@
 //! The background task of a stream. It reads the parts, keeps the stream open, and closes it.
 
-use std::{collections::VecDeque, future::pending};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use rollcall_session::stream::{Operation, Read, Status, StreamKind};
@@ -31,8 +31,8 @@ pub(super) fn spawn(requests: Requests, kind: StreamKind) -> (mpsc::Receiver<Ite
         let reading = async {
             let end = tokio::select! {
                 end = read(&requests, &items) => end,
-                // After a failure, the next read reports the cause.
-                end = async { keep_open(&requests).await; pending().await } => end,
+                // After a failure, output may remain, and the last read reports the cause.
+                end = async { loop { keep_open(&requests).await } } => end,
             };
             if kind == StreamKind::Tunnel && end.is_ok() {
                 // The other direction stays open.
@@ -88,7 +88,8 @@ async fn read(requests: &Requests, items: &mpsc::Sender<Item>) -> Result<(), Cal
     }
 }
 
-/// Keeps the stream from expiring while its consumer is stalled. Returns if the stream was cut.
+/// Keeps the stream from expiring while its consumer is stalled. Returns if the stream was cut, or
+/// if a tunnel's handler has failed.
 async fn keep_open(requests: &Requests) {
     loop {
         sleep(KEEP_INTERVAL).await;

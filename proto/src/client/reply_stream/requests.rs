@@ -1,6 +1,10 @@
 //! Sends the requests of a stream, and repeats those that fail.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use rollcall_session::{
@@ -64,6 +68,7 @@ pub(super) struct Completed {
 pub(super) struct Requests {
     channel: Arc<dyn StreamChannel>,
     id: StreamId,
+    first_error: Arc<OnceLock<CallError>>,
 }
 
 impl fmt::Debug for Requests {
@@ -75,7 +80,12 @@ impl fmt::Debug for Requests {
 
 impl Requests {
     pub(super) fn new(channel: Arc<dyn StreamChannel>, id: StreamId) -> Self {
-        Self { channel, id }
+        Self { channel, id, first_error: Arc::default() }
+    }
+
+    /// Returns the first error that [`Self::send`] has returned for this stream.
+    pub(super) fn first_error(&self) -> Option<CallError> {
+        self.first_error.get().cloned()
     }
 
     /// Sends a request until the device replies. `timeout` applies to each attempt.
@@ -88,7 +98,17 @@ impl Requests {
         payload: Bytes,
         timeout: Duration,
     ) -> Result<Completed, CallError> {
-        let request = Request { id: self.id, operation };
+        self.repeat(Request { id: self.id, operation }, payload, timeout).await.inspect_err(|error| {
+            self.first_error.get_or_init(|| error.clone());
+        })
+    }
+
+    async fn repeat(
+        &self,
+        request: Request,
+        payload: Bytes,
+        timeout: Duration,
+    ) -> Result<Completed, CallError> {
         let (mut failures, mut failing_since) = (0, None);
         loop {
             let began = Instant::now();

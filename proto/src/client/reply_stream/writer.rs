@@ -76,6 +76,16 @@ impl TunnelWriter {
     pub async fn finish(mut self) -> Result<(), CallError> {
         self.make_room().await?;
         self.start(Bytes::new(), self.max_bytes);
+        self.flush().await
+    }
+
+    /// Waits until the device has written all bytes so far.
+    ///
+    /// # Errors
+    ///
+    /// Fails if any bytes may not have been written.
+    pub async fn flush(&mut self) -> Result<(), CallError> {
+        self.error.clone().map_or(Ok(()), Err)?;
         while !self.writes.is_empty() {
             self.confirm_oldest().await?;
         }
@@ -92,7 +102,9 @@ impl TunnelWriter {
         if let Some(task) = self.task.as_ref().filter(|_| self.error.is_none()) {
             task.closed().await;
         }
-        self.error.get_or_insert_with(|| cut(Reason::DeviceLost, "the tunnel was cut")).clone()
+        let cause =
+            || self.requests.first_error().unwrap_or_else(|| cut(Reason::DeviceLost, "the tunnel was cut"));
+        self.error.get_or_insert_with(cause).clone()
     }
 
     async fn make_room(&mut self) -> Result<(), CallError> {

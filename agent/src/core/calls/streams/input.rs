@@ -23,8 +23,8 @@ pub(super) struct TunnelInput {
     consumed: u64,
     /// The held write of each part, and when it stops waiting.
     writes: BTreeMap<u64, (CallId, Duration)>,
-    /// Why no more parts are consumed, once the handler has ended.
-    error: Option<String>,
+    /// How the handler has ended, after which no more parts are consumed.
+    end: Option<Result<(), String>>,
 }
 
 impl TunnelInput {
@@ -63,14 +63,21 @@ impl TunnelInput {
 
     /// Records how the handler has ended.
     pub(super) fn end(&mut self, result: Result<(), String>) {
-        self.error = Some(result.err().unwrap_or_else(|| "the tunnel's input has ended".to_owned()));
+        self.end = Some(result);
+    }
+
+    /// Returns the response to `keep`. A caller that has read all output and has nothing to write
+    /// learns of a failure only in this way.
+    pub(super) fn keep(&self) -> Response {
+        self.end.clone().unwrap_or(Ok(())).and(status(Status::Done))
     }
 
     /// Returns the next response to send.
     pub(super) fn next_response(&mut self, now: Duration) -> Option<(CallId, Response)> {
-        let (part, response) = self.writes.iter().find_map(|(&part, &(_, until))| match &self.error {
+        let (part, response) = self.writes.iter().find_map(|(&part, &(_, until))| match &self.end {
             _ if part < self.consumed => Some((part, status(Status::Done))),
-            Some(error) => Some((part, Err(error.clone()))),
+            Some(Ok(())) => Some((part, Err("the tunnel's input has ended".to_owned()))),
+            Some(Err(error)) => Some((part, Err(error.clone()))),
             None => (until <= now).then(|| (part, status(Status::Wait))),
         })?;
         self.writes.remove(&part).map(|(request, _)| (request, response))
