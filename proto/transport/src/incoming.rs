@@ -36,7 +36,7 @@ use crate::{
     critical_task,
     fair_queue::FairQueue,
     handshakes::Handshakes,
-    limits, metrics, next_refusal,
+    limit_log, limits, metrics, next_refusal,
     proxy_protocol::{self, BadHeader},
     unsent::limit_unsent,
 };
@@ -251,13 +251,13 @@ impl AcceptLoop {
         let is_proxied = self.options.is_proxy(from);
         let permit = match if is_proxied { Ok(None) } else { self.options.admit(from) } {
             Ok(permit) => permit,
-            Err(refusal) => return metrics::turned_away(self.name, refusal.why()),
+            Err(refusal) => return limit_log::address_limit(self.name, refusal, from),
         };
         let pending = PendingConnection { stream, is_proxied, permit };
         let Some(queue) = &mut self.queue else { return self.open(pending).await };
         let Some(from) = from else { return };
-        if queue.push(network(from.ip()), pending).is_some() {
-            metrics::turned_away(self.name, "too many wait");
+        if let Some(evicted) = queue.push(network(from.ip()), pending) {
+            limit_log::full_queue(self.name, evicted.stream.peer_addr().ok());
         }
         self.open_due().await;
     }
@@ -298,7 +298,7 @@ impl AcceptLoop {
         }
         let handshake = match permit.as_ref().map(ConnectionPermit::begin_handshake).transpose() {
             Ok(handshake) => handshake,
-            Err(refusal) => return metrics::turned_away(self.name, refusal.why()),
+            Err(refusal) => return limit_log::address_limit(self.name, refusal, stream.peer_addr().ok()),
         };
         let mut slot = self.handshakes.begin();
         let (accepted, name, options) = (self.accepted.clone(), self.name, Arc::clone(&self.options));
@@ -352,7 +352,7 @@ impl ListenerOptions {
                 return None;
             }
         };
-        let refused = |refusal: AddressRefusal| metrics::turned_away(name, refusal.why());
+        let refused = |refusal: AddressRefusal| limit_log::address_limit(name, refusal, origin.or(proxy));
         let permit = self.admit(origin.or(proxy)).map_err(refused).ok()?;
         let with_handshake = permit.as_ref().filter(|_| self.tls.is_some());
         let _handshake =

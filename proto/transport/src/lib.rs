@@ -33,6 +33,7 @@ mod http_proxy;
 mod identity_limiter;
 mod incoming;
 mod last_session;
+mod limit_log;
 pub mod limits;
 pub mod metric_catalog;
 pub mod metrics;

@@ -80,6 +80,8 @@ pub const PROXY_HEADER_BYTES: usize = 4 * 1024;
 pub const PROXY_ERRORS_PAUSE: Duration = Duration::from_secs(10);
 /// The rate limit for refusals in the audit log, so that a port scan cannot fill the disk.
 pub const LOGGED_REFUSALS_PER_SECOND: u32 = 20;
+/// The minimum interval between log lines about one connection limit of one listener.
+pub const LIMIT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The minimum interval between log lines about the file descriptor limit.
 pub const OPEN_FILES_PAUSE: Duration = Duration::from_secs(10);
 /// The minimum interval between log lines about rejected certificates of other nodes.

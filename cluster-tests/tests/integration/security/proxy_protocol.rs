@@ -145,5 +145,13 @@ async fn address_limits_use_client_address_from_proxy_header() -> anyhow::Result
         open.push(stream);
     }
     wait_for_rejection(&node, "too many").await?;
+    wait_until("the log names the setting and the client", HEAL_TIMEOUT, async || {
+        let log = node.output()?;
+        ensure!(
+            log.lines().any(|line| line.contains("`address_connections`") && line.contains("203.0.113.7"))
+        );
+        Ok(())
+    })
+    .await?;
     cluster.finish().await
 }

@@ -1,0 +1,39 @@
+//! Reports connections that a limit closes before anything is read from them. Their clients learn no
+//! cause, so the log names the address and the setting.
+
+use std::{collections::BTreeMap, net::SocketAddr};
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::{address_limiter::AddressRefusal, limits::LIMIT_LOG_INTERVAL, metrics};
+
+/// When the next line may be logged, by listener and setting.
+static NEXT_LINE: Mutex<BTreeMap<(&str, &str), Instant>> = Mutex::new(BTreeMap::new());
+
+/// Reports a connection that exceeds a limit of its client's address.
+pub(crate) fn address_limit(listener: &'static str, refusal: AddressRefusal, from: Option<SocketAddr>) {
+    metrics::turned_away(listener, refusal.why());
+    let setting = match refusal {
+        AddressRefusal::Connections => "address_connections",
+        AddressRefusal::Rate => "address_rate",
+        AddressRefusal::Handshakes => "address_handshakes",
+    };
+    log(listener, setting, from);
+}
+
+/// Reports a connection that was evicted from the full accept queue.
+pub(crate) fn full_queue(listener: &'static str, from: Option<SocketAddr>) {
+    metrics::turned_away(listener, "too many wait");
+    log(listener, "connect_rate", from);
+}
+
+fn log(listener: &'static str, setting: &'static str, from: Option<SocketAddr>) {
+    let now = Instant::now();
+    match NEXT_LINE.lock().entry((listener, setting)).or_insert(now) {
+        next if *next > now => return,
+        next => *next = now + LIMIT_LOG_INTERVAL,
+    }
+    let from = from.map(tracing::field::display);
+    tracing::warn!(listener, from, "closing new connections that exceed `{setting}`");
+}
