@@ -32,8 +32,6 @@ USES_PACKAGES = False
 DEVICES = 10_000
 # Calls in flight, and payload bytes.
 LOADS = ((1, 100), (64, 100), (4, 100_000))
-# The nodes admit new connections at `connect_rate`, which bounds how fast a fleet can reconnect.
-CONNECT_RATES = {"default settings": [], "connect_rate = 2000": ["--connect-rate", "2000"]}
 # How long the allocators get to return the memory of the handshakes.
 SETTLE_SECONDS = 12
 
@@ -110,12 +108,11 @@ async def compare_fleets(lab: Lab, options: argparse.Namespace) -> None:
         ports = [next(_first_ports) for _ in range(3)]
         brokers = [await start_broker(lab, port) for port in ports]
         broker_kilobytes, broker_seconds = await measure_fleet(lab, count, brokers, ports)
-        for settings, flags in CONNECT_RATES.items():
-            nodes = await start_cluster(lab, 3, first_port=next(_first_ports), mqtt=True, more_flags=flags)
-            processes = [node.process for node in nodes]
-            kilobytes, seconds = await measure_fleet(lab, count, processes, [node.mqtt_port for node in nodes])
-            table.add(f"Memory per connection, {settings}", kilobytes, broker_kilobytes, "KB", memory_goal)
-            table.add(f"All reconnected after kill -9, {settings}", seconds, broker_seconds, "s", time_goal)
+        nodes = await start_cluster(lab, 3, first_port=next(_first_ports), mqtt=True)
+        processes = [node.process for node in nodes]
+        kilobytes, seconds = await measure_fleet(lab, count, processes, [node.mqtt_port for node in nodes])
+        table.add("Memory per connection", kilobytes, broker_kilobytes, "KB", memory_goal)
+        table.add("All reconnected after kill -9", seconds, broker_seconds, "s", time_goal)
     table.print()
 
 

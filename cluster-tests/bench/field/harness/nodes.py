@@ -2,7 +2,6 @@
 
 import asyncio
 import ssl
-from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -68,12 +67,11 @@ async def start_cluster(
     tls: bool = False,
     first_port: int = 7400,
     mqtt: bool = False,
-    more_flags: Sequence[str] = (),
 ) -> list[Node]:
     """Starts a cluster, and waits until all of its nodes are ready."""
     rollcall = tools.binary("rollcall")
     ports = [first_port + 10 * index for index in range(size)]
-    flags: list[object] = ["--insecure", "--bootstrap-expect", size, *more_flags]
+    flags: list[object] = ["--insecure", "--bootstrap-expect", size]
     flags += ["--join", ",".join(f"{LOOPBACK}:{port + 2}" for port in ports)]
     ca = None
     if tls:

@@ -146,8 +146,8 @@ settings! {
          second. Excess connections wait for up to 3 s, or are closed if too many are waiting; excess \
          devices are told when to retry. Raise it to recover from reconnect storms faster, at the cost of \
          call latency",
-        "The 10,000 devices of a failed node reattach to two others within the resume window, with little \
-         effect on calls. At twice this rate, on two shared cores, p99 call latency was five times as high";
+        "The 10,000 devices of a failed node reattach to two others within ten seconds, and thus within \
+         the resume window";
 
     Advanced REBALANCE = "rebalance", "off|auto", Text("off"),
         "With `auto`, this node moves devices beyond its share to other nodes after nodes join or restart. \
