@@ -15,7 +15,8 @@
 //! session.
 //!
 //! A node whose devices are full refuses a call that still has other nodes to try. If none of those
-//! has a working device, the call returns to that node and queues there.
+//! has a working device, the call returns to that node and queues there. Similarly, a call whose
+//! affinity key leads only to unusable devices continues as if it had no key.
 
 mod affinity;
 mod device;
@@ -83,6 +84,8 @@ pub(super) struct Search {
     /// Number of attempts that failed because the device picked by the holder had just moved.
     moves: u32,
     affinity: Option<Box<AffinityOrder>>,
+    /// Whether the affinity key has led only to unusable devices.
+    ignores_key: bool,
     /// A target that is already chosen for the next attempt, such as the newer session of a device
     /// that refused the call.
     newer: Option<Box<Target>>,
@@ -131,8 +134,8 @@ impl<R: Registrar> Engine<R> {
                     (Some(device), _) => self
                         .session_of(call, device)
                         .map(|session| Target::session(session, Queueing::Allowed, true)),
-                    (None, Some(key)) => self.by_affinity(call, key, search),
-                    (None, None) => self.by_load(call, search, cache, now),
+                    (None, Some(key)) if !search.ignores_key => self.by_affinity(call, key, search),
+                    (None, _) => self.by_load(call, search, cache, now),
                 };
                 match found {
                     Ok(target) => target,
@@ -200,6 +203,9 @@ impl<R: Registrar> Engine<R> {
         }
         if let Some(order) = search.affinity.as_mut().filter(|_| !is_full) {
             order.mark_unusable();
+            if order.has_ended_early() && self.reroutes.has_token() {
+                (search.affinity, search.ignores_key) = (None, true);
+            }
         }
         search.failure = Some(Box::new(failure));
         Next::Attempt

@@ -1,7 +1,8 @@
 //! Tests that group calls avoid a device that is connected but has no subscription.
 
 use anyhow::{Context, ensure};
-use rollcall_cluster_tests::{Cluster, MqttConnect, MqttDevice, Node, SPREAD_TIMEOUT, wait_until};
+use rollcall_cluster_tests::{Cluster, MqttConnect, MqttDevice, Node, SPREAD_TIMEOUT, call, wait_until};
+use rollcall_proto::api::InvokeRequest;
 use tokio::task::JoinSet;
 
 use super::plan;
@@ -71,5 +72,24 @@ async fn operators_see_that_a_device_has_not_subscribed() -> anyhow::Result<()> 
     shows(&["devices", "list", "--health", "unsubscribed"], "board").await?;
     device.subscribe().await?;
     shows(&["devices", "list", "--health", "ready"], "board").await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_with_an_affinity_key_find_the_only_subscribed_device() -> anyhow::Result<()> {
+    let cluster = plan(2).start().await?;
+    let address = cluster.nodes[0].mqtt_socket().await?;
+    let mut responders = JoinSet::new();
+    responders.spawn(echo_forever(MqttDevice::attach(address, MqttConnect::new("working", "boards")).await?));
+    let mut unsubscribed = Vec::new();
+    for number in 0..6 {
+        let connect = MqttConnect::new(&format!("board-{number}"), "boards").bytes();
+        unsubscribed.push(MqttDevice::connect(address, &connect).await?);
+    }
+    cluster.caught_up(SPREAD_TIMEOUT).await?;
+    for key in 0..8 {
+        let request = InvokeRequest { affinity_key: key.to_string(), ..call("boards", "echo") };
+        assert_eq!(cluster.nodes[1].api()?.call(request).await?.device_id, "working");
+    }
     cluster.finish().await
 }

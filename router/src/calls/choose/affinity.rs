@@ -38,6 +38,11 @@ impl AffinityOrder {
     pub(super) fn mark_unusable(&mut self) {
         self.walk.mark_unusable(self.at);
     }
+
+    /// See [`AffinitySearch::has_ended_early`].
+    pub(super) fn has_ended_early(&self) -> bool {
+        self.walk.has_ended_early()
+    }
 }
 
 impl<R: Registrar> Engine<R> {
