@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use rollcall_session::limits::TUNNEL_KEEPALIVE;
-use socket2::{SockRef, TcpKeepalive};
+use rollcall_transport::TunnelSocket;
 use tokio::{
     io::{AsyncWriteExt, Interest},
     net::{TcpStream, tcp::WriteHalf},
@@ -47,14 +47,9 @@ impl Tcp {
     }
 
     async fn serve(&self, link: &StreamLink) -> Result<(), (&'static str, io::Error)> {
-        let mut socket =
-            TcpStream::connect(&self.address).await.map_err(|error| ("cannot connect", error))?;
-        // Until both directions are complete, closing the socket resets the connection. The server
-        // then cannot mistake a cut tunnel for the end of its input, even if the agent is killed.
-        let keepalive = TcpKeepalive::new().with_time(TUNNEL_KEEPALIVE).with_interval(TUNNEL_KEEPALIVE);
-        let options = socket.set_zero_linger().and_then(|()| socket.set_nodelay(true));
-        let options = options.and_then(|()| SockRef::from(&socket).set_tcp_keepalive(&keepalive));
-        options.map_err(|error| ("cannot configure the connection", error))?;
+        let socket = TcpStream::connect(&self.address).await.map_err(|error| ("cannot connect", error))?;
+        let mut socket = TunnelSocket::new(socket, TUNNEL_KEEPALIVE)
+            .map_err(|error| ("cannot configure the connection", error))?;
         link.send(Bytes::new(), "").await.map_err(|error| ("cannot open the tunnel", error))?;
         let (mut source, sink) = socket.split();
         // The kernel reports a reset only once. If a write gets the error, reads report a normal end.
@@ -77,8 +72,7 @@ impl Tcp {
             Ok(written)
         };
         let ((), written) = tokio::try_join!(output, input).map_err(|error| ("cannot read", error))?;
-        written.map_err(|error| ("the server has closed the connection", error))?;
-        SockRef::from(&socket).set_linger(None).map_err(|error| ("cannot close", error))
+        written.map_err(|error| ("the server has closed the connection", error))
     }
 }
 
@@ -93,7 +87,7 @@ async fn write_input(link: &StreamLink, mut sink: WriteHalf<'_>) -> io::Result<(
             }
         };
         if part.is_empty() {
-            sink.shutdown().await?;
+            TunnelSocket::finish(sink).await?;
             link.report(Output::Consumed);
             return Ok(());
         }

@@ -16,7 +16,7 @@ use rollcall_proto::{
     client::{CallError, Client, ReplyStream, TunnelWriter},
 };
 use rollcall_session::limits::TUNNEL_KEEPALIVE;
-use socket2::{SockRef, TcpKeepalive};
+use rollcall_transport::{TunnelSocket, limits::RESET_GRACE};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, Interest},
     net::{TcpListener, TcpStream, tcp::ReadHalf},
@@ -43,8 +43,6 @@ const CONNECTIONS: usize = 512;
 const READ_BYTES: usize = 512 * 1024;
 /// The delay after a failed `accept`, which typically means that file descriptors have run out.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(200);
-/// How long the input of a client that has reset its connection is still delivered.
-const RESET_GRACE: Duration = Duration::from_secs(5);
 
 /// Arguments of `rollcall forward`.
 #[derive(Debug, Args)]
@@ -236,17 +234,12 @@ async fn listen(address: SocketAddr, client: Client, request: InvokeRequest) -> 
 }
 
 async fn forward_socket(
-    mut socket: TcpStream,
+    socket: TcpStream,
     client: &Client,
     request: InvokeRequest,
     stop: &CancellationToken,
 ) -> Result<(), CliError> {
-    socket.set_nodelay(true)?;
-    let keepalive = TcpKeepalive::new().with_time(TUNNEL_KEEPALIVE).with_interval(TUNNEL_KEEPALIVE);
-    SockRef::from(&socket).set_tcp_keepalive(&keepalive)?;
-    // Until the output is complete, closing the socket resets the connection. The client then
-    // cannot mistake a cut tunnel for the end of the data, even if this process is killed.
-    socket.set_zero_linger()?;
+    let mut socket = TunnelSocket::new(socket, TUNNEL_KEEPALIVE)?;
     let Some(opened) = stop.run_until_cancelled(client.tunnel(request)).await else { return Ok(()) };
     let (mut reader, writer) = opened?;
     let (source, mut sink) = socket.split();
@@ -261,8 +254,7 @@ async fn forward_socket(
                 }
             })?;
         }
-        sink.shutdown().await?;
-        SockRef::from(sink.as_ref()).set_linger(None)?;
+        TunnelSocket::finish(sink).await?;
         Ok(AfterOutput::AwaitInput)
     };
     let result = stop.run_until_cancelled(both_directions(send_input(source, writer, &reset), output)).await;

@@ -50,6 +50,7 @@ mod server;
 mod test_files;
 mod text;
 mod token;
+mod tunnel_socket;
 mod unauthenticated_limiter;
 mod unsent;
 
@@ -78,4 +79,5 @@ pub use reloading::{ReloadSource, Reloaded, Reloading};
 pub use send_tracker::SendTracker;
 pub use server::{Alpn, Clients, Protocols, ServerFiles, ServerTls};
 pub use text::{as_utf8, read_file, read_text, read_text_up_to, token_in};
+pub use tunnel_socket::TunnelSocket;
 pub use unauthenticated_limiter::UnauthenticatedRequest;

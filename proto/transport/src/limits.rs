@@ -80,6 +80,11 @@ pub const PROXY_HEADER_BYTES: usize = 4 * 1024;
 pub const PROXY_ERRORS_PAUSE: Duration = Duration::from_secs(10);
 /// The rate limit for refusals in the audit log, so that a port scan cannot fill the disk.
 pub const LOGGED_REFUSALS_PER_SECOND: u32 = 20;
+/// How long each end of a tunnel keeps delivering the bytes that preceded a reset.
+pub const RESET_GRACE: Duration = Duration::from_secs(5);
+/// The maximum number of closed tunnel connections that are still delivering such bytes. Further
+/// ones are reset immediately.
+pub const DELAYED_RESETS: usize = 64;
 /// The minimum interval between log lines about one connection limit of one listener.
 pub const LIMIT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The minimum interval between log lines about the file descriptor limit.

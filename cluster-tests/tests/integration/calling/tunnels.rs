@@ -18,6 +18,7 @@ use rollcall_cluster_tests::{
     StreamingDevice, binaries, call, cluster::secured_cluster::noted, not_run, pattern, tool, wait_until,
 };
 use rollcall_proto::client::Client;
+use rollcall_transport::TunnelSocket;
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest},
@@ -151,6 +152,29 @@ async fn bytes_before_a_reset_are_delivered() -> anyhow::Result<()> {
             assert_eq!(bytes, b"goodbye");
             assert_eq!(end.map_err(|error| error.kind()), Err(ErrorKind::ConnectionReset));
         }
+    }
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bytes_before_a_reset_wait_for_a_slow_receiver() -> anyhow::Result<()> {
+    // More than an unread socket accepts, and less than the tunnel buffers.
+    const BYTES: usize = 300_000;
+    let cluster = CLUSTER.acquire().await?;
+    let forwarded = Forwarded::start(&cluster, "slow-receiver", &api_urls(&cluster)).await?;
+    let (client, server) = forwarded.connect().await?;
+    let (other_client, other_server) = forwarded.connect().await?;
+    for (sender, mut receiver) in [(client, server), (other_server, other_client)] {
+        let mut sender = TunnelSocket::new(sender, HEAL_TIMEOUT)?;
+        sender.split().1.write_all(&pattern(BYTES)).await?;
+        drop(sender);
+        sleep(Duration::from_secs(1)).await;
+        let mut bytes = Vec::new();
+        let end = timeout(HEAL_TIMEOUT, receiver.read_to_end(&mut bytes)).await?;
+        assert_eq!(
+            (bytes.len(), end.map_err(|error| error.kind())),
+            (BYTES, Err(ErrorKind::ConnectionReset))
+        );
     }
     cluster.finish().await
 }
