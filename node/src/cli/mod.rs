@@ -295,7 +295,13 @@ pub enum Command {
 /// Parses the process's arguments, runs the command and prints any error to stderr.
 pub fn run_process() -> ExitCode {
     let (cli, subject) = Cli::of_process().unwrap_or_else(|error| error.exit());
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
+    let mut builder = match cli.command {
+        // Each part of a tunnel passes through several tasks, and waking another thread for each
+        // costs more than it gains.
+        Command::Forward(_) => tokio::runtime::Builder::new_current_thread(),
+        _ => tokio::runtime::Builder::new_multi_thread(),
+    };
+    let runtime = match builder.enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
             tell(&format!("rollcall: cannot start the async runtime: {error}"));

@@ -38,6 +38,8 @@ pub const MESSAGE_BYTES: usize = 16 * 1024 * 1024 + 64 * 1024;
 /// The HTTP/2 flow control window of a connection and of a stream, large enough for several large
 /// replies in parallel.
 pub const WINDOW_BYTES: u32 = 8 * 1024 * 1024;
+/// The maximum size of an incoming HTTP/2 frame. Each frame of a large reply costs the node a write.
+pub const HTTP2_FRAME_BYTES: u32 = 64 * 1024;
 
 /// The maximum size of response headers and trailers. Older nodes send long error messages in them.
 pub const HEADERS_BYTES: u32 = 64 * 1024;
