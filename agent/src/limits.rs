@@ -108,12 +108,6 @@ pub const STREAM_READ_BYTES: usize = 512 * 1024;
 /// How long a streamed `exec:` call waits for output before it opens the stream without any. A
 /// process that fails sooner than this, and silently, fails the call itself.
 pub const SILENT_PROCESS: Duration = Duration::from_secs(1);
-/// How long a plain `exec:` call waits for background processes that keep writing to standard output
-/// after the process has exited.
-pub const LATE_OUTPUT: Duration = Duration::from_secs(2);
-/// The pause in that output after which the call stops waiting. A call that starts a daemon without
-/// redirecting its output takes this much longer.
-pub const LATE_OUTPUT_PAUSE: Duration = Duration::from_millis(200);
 /// The default grace period for running handlers on shutdown.
 pub const STOP_GRACE: Duration = Duration::from_secs(10);
 /// The maximum number of addresses learned from nodes, in addition to the configured ones.

@@ -18,7 +18,7 @@ use tokio::{
 
 use super::{
     InvalidHandler, metadata,
-    output::{End, Output, read_late},
+    output::{End, Output},
     program,
 };
 use crate::{
@@ -152,18 +152,12 @@ impl Handler for Exec {
             ended = ended => ended.map_err(|error| failed("cannot wait for the process", error))?,
             Err((what, error)) = pass_on => return Err(failed(what, error)),
         };
-        let mut answered = reply.read_rest(&stdout);
-        if let Ok(End::Open(_)) = tail.read_rest(&stderr) {
+        let answered = reply.read_rest(&stdout);
+        if let Ok(End::Open) = tail.read_rest(&stderr) {
             self.keep_open(stderr);
         }
-        if let Ok(End::Open(first)) = answered {
-            // Leave time for the reply to reach the caller.
-            let limit =
-                call.remaining().map_or(limits::LATE_OUTPUT, |left| limits::LATE_OUTPUT.min(left / 2));
-            match read_late(first, &mut stdout, limit).await {
-                Some(late) => answered = reply.add(&late).map(|()| End::Closed),
-                None => self.keep_open(stdout),
-            }
+        if let Ok(End::Open) = answered {
+            self.keep_open(stdout);
         }
         if !status.success() {
             let tail = String::from_utf8_lossy(&tail.into_bytes()).into_owned();

@@ -1,16 +1,13 @@
-//! Captures the output of a child process, whose background processes may keep the pipe open.
+//! Captures the output of a child process until it exits. Anything that its background processes
+//! write to the pipe afterwards is ignored.
 
 use std::{
     io::{self, ErrorKind},
     os::fd::AsFd,
-    time::Duration,
 };
 
 use rustix::io::{Errno, ioctl_fionread, read};
-use tokio::{
-    io::{AsyncRead, AsyncReadExt},
-    time::timeout,
-};
+use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::limits;
 
@@ -31,9 +28,8 @@ pub(super) enum Output {
 pub(super) enum End {
     /// All writers have closed the pipe.
     Closed,
-    /// A background process still has the pipe open. Holds a byte that it has just written, if the
-    /// check for the end of the pipe has consumed one.
-    Open(Option<u8>),
+    /// A background process still has the pipe open.
+    Open,
 }
 
 impl Output {
@@ -61,15 +57,15 @@ impl Output {
         }
         match read(&pipe, &mut part[..1]) {
             Ok(0) => Ok(End::Closed),
-            Ok(_) => Ok(End::Open(Some(part[0]))),
-            Err(Errno::AGAIN) => Ok(End::Open(None)),
+            // Any further byte was written by a background process and is discarded.
+            Ok(_) | Err(Errno::AGAIN) => Ok(End::Open),
             Err(error) => Err(error.into()),
         }
     }
 
     /// Appends `part`. Fails as soon as `Whole` exceeds the payload size limit, to bound memory
     /// use.
-    pub(super) fn add(&mut self, part: &[u8]) -> io::Result<()> {
+    fn add(&mut self, part: &[u8]) -> io::Result<()> {
         match self {
             Self::Whole(all) if (all.len() + part.len()) as u64 > limits::PAYLOAD_BYTES => {
                 let problem = format!("the output exceeds the limit of {} bytes", limits::PAYLOAD_BYTES);
@@ -93,53 +89,5 @@ impl Output {
         match self {
             Self::Whole(bytes) | Self::Tail(bytes) => bytes,
         }
-    }
-}
-
-/// Returns `first` and the further output of background processes, provided that they close `pipe`
-/// within `limit` and without a long pause. That tells a filter such as `tee`, which is finishing
-/// the reply, from a daemon, whose output is not part of it.
-pub(super) async fn read_late(
-    first: Option<u8>,
-    pipe: impl AsyncRead + Unpin,
-    limit: Duration,
-) -> Option<Vec<u8>> {
-    let mut late = Vec::from_iter(first);
-    let mut pipe = pipe.take(limits::PAYLOAD_BYTES);
-    let until_closed = async {
-        while timeout(limits::LATE_OUTPUT_PAUSE, pipe.read_buf(&mut late)).await.ok()?.ok()? > 0 {}
-        Some(())
-    };
-    timeout(limit, until_closed).await.ok()??;
-    (pipe.limit() > 0).then_some(late)
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::{
-        io::{AsyncWriteExt, duplex, repeat},
-        time::sleep,
-    };
-
-    use super::*;
-
-    /// Returns the late output of a process that writes `count` bytes, each after `pause_ms`.
-    async fn late_output(count: usize, pause_ms: u64) -> Option<Vec<u8>> {
-        let (mut writer, reader) = duplex(count);
-        tokio::spawn(async move {
-            for _ in 0..count {
-                sleep(Duration::from_millis(pause_ms)).await;
-                let _ = writer.write_u8(b'x').await;
-            }
-        });
-        read_late(Some(b'>'), reader, limits::LATE_OUTPUT).await
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn late_output_of_a_filter_is_kept_and_that_of_a_daemon_is_not() {
-        assert_eq!(late_output(5, 100).await.as_deref(), Some(&b">xxxxx"[..]));
-        assert_eq!(late_output(1, 1_000).await, None, "a quiet daemon");
-        assert_eq!(late_output(1_000, 100).await, None, "a daemon that logs");
-        assert!(read_late(None, repeat(0), limits::LATE_OUTPUT).await.is_none(), "endless output");
     }
 }
