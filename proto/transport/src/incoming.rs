@@ -111,6 +111,8 @@ pub struct ListenerOptions {
     pub takes_plain_text: bool,
     /// The per-address limits, if any.
     pub address_limiter: Option<AddressLimiter>,
+    /// The setting that log messages name for all per-address limits, if the listener has its own.
+    pub address_setting: Option<&'static str>,
     /// The proxies that must send a PROXY header, if any.
     pub proxies: Option<TrustedProxies>,
     /// The rate at which connections are admitted, or `None` for unlimited.
@@ -139,6 +141,7 @@ impl Default for ListenerOptions {
             alpn: Alpn::Http,
             takes_plain_text: false,
             address_limiter: None,
+            address_setting: None,
             proxies: None,
             connections_per_second: None,
             handshake_timeout: limits::HANDSHAKE_TIMEOUT,
@@ -251,7 +254,7 @@ impl AcceptLoop {
         let is_proxied = self.options.is_proxy(from);
         let permit = match if is_proxied { Ok(None) } else { self.options.admit(from) } {
             Ok(permit) => permit,
-            Err(refusal) => return limit_log::address_limit(self.name, refusal, from),
+            Err(refusal) => return limit_log::address_limit(self.name, &self.options, refusal, from),
         };
         let pending = PendingConnection { stream, is_proxied, permit };
         let Some(queue) = &mut self.queue else { return self.open(pending).await };
@@ -298,7 +301,9 @@ impl AcceptLoop {
         }
         let handshake = match permit.as_ref().map(ConnectionPermit::begin_handshake).transpose() {
             Ok(handshake) => handshake,
-            Err(refusal) => return limit_log::address_limit(self.name, refusal, stream.peer_addr().ok()),
+            Err(refusal) => {
+                return limit_log::address_limit(self.name, &self.options, refusal, stream.peer_addr().ok());
+            }
         };
         let mut slot = self.handshakes.begin();
         let (accepted, name, options) = (self.accepted.clone(), self.name, Arc::clone(&self.options));
@@ -352,7 +357,8 @@ impl ListenerOptions {
                 return None;
             }
         };
-        let refused = |refusal: AddressRefusal| limit_log::address_limit(name, refusal, origin.or(proxy));
+        let refused =
+            |refusal: AddressRefusal| limit_log::address_limit(name, self, refusal, origin.or(proxy));
         let permit = self.admit(origin.or(proxy)).map_err(refused).ok()?;
         let with_handshake = permit.as_ref().filter(|_| self.tls.is_some());
         let _handshake =

@@ -6,20 +6,25 @@ use std::{collections::BTreeMap, net::SocketAddr};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::{address_limiter::AddressRefusal, limits::LIMIT_LOG_INTERVAL, metrics};
+use crate::{ListenerOptions, address_limiter::AddressRefusal, limits::LIMIT_LOG_INTERVAL, metrics};
 
 /// When the next line may be logged, by listener and setting.
 static NEXT_LINE: Mutex<BTreeMap<(&str, &str), Instant>> = Mutex::new(BTreeMap::new());
 
 /// Reports a connection that exceeds a limit of its client's address.
-pub(crate) fn address_limit(listener: &'static str, refusal: AddressRefusal, from: Option<SocketAddr>) {
+pub(crate) fn address_limit(
+    listener: &'static str,
+    options: &ListenerOptions,
+    refusal: AddressRefusal,
+    from: Option<SocketAddr>,
+) {
     metrics::turned_away(listener, refusal.why());
     let setting = match refusal {
         AddressRefusal::Connections => "address_connections",
         AddressRefusal::Rate => "address_rate",
         AddressRefusal::Handshakes => "address_handshakes",
     };
-    log(listener, setting, from);
+    log(listener, options.address_setting.unwrap_or(setting), from);
 }
 
 /// Reports a connection that was evicted from the full accept queue.

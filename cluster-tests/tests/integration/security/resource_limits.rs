@@ -65,6 +65,27 @@ async fn connections_are_limited_per_address() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn log_names_the_limits_of_the_peer_and_http_listeners() -> anyhow::Result<()> {
+    let cluster =
+        ClusterPlan::of(1).flag("peer-connections", "50").flag("http-connections", "50").start().await?;
+    let node = &cluster.nodes[0];
+    for (port, setting) in
+        [(node.addresses.http, "http_connections"), (node.addresses.peer, "peer_connections")]
+    {
+        let mut connections = Vec::new();
+        for _ in 0..60 {
+            connections.push(TcpStream::connect((node.addresses.host, port)).await?);
+        }
+        node.logged(&format!("exceed `{setting}`")).await?;
+    }
+    wait_until("the HTTP listener accepts connections again", HEAL_TIMEOUT, async || {
+        node.get("/metrics").await
+    })
+    .await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn connection_rate_is_limited_per_address() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).flag("address-rate", "5").start().await?;
     let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "hurry").await?);

@@ -11,13 +11,21 @@ use crate::{config::Settings, security::Certificates};
 pub(super) fn for_http(settings: &Settings, certificates: &Certificates) -> ListenerOptions {
     let files = FileShares::of_process().inner;
     let limiter = AddressLimiter::new(settings.security.http_addresses);
-    ListenerOptions { files, ..common(settings, certificates.pages.as_ref(), limiter) }
+    ListenerOptions {
+        files,
+        address_setting: Some("http_connections"),
+        ..common(settings, certificates.pages.as_ref(), limiter)
+    }
 }
 
 pub(super) fn for_peers(settings: &Settings, certificates: &Certificates) -> ListenerOptions {
     let files = FileShares::of_process().inner;
     let limiter = AddressLimiter::new(settings.security.peer_addresses);
-    ListenerOptions { files, ..common(settings, certificates.peers.as_ref(), limiter) }
+    ListenerOptions {
+        files,
+        address_setting: Some("peer_connections"),
+        ..common(settings, certificates.peers.as_ref(), limiter)
+    }
 }
 
 /// The options of the listeners for callers and devices.
