@@ -46,6 +46,20 @@ fn duplicate_id_rules_match_golden_script() {
 }
 
 #[test]
+fn device_is_contested_only_while_its_latest_takeover_is_confirmed() {
+    let (now, device) = (Instant::now(), key("board"));
+    let mut duplicate_ids = DuplicateIds::new(now);
+    for _ in 0..=limits::TAKEOVERS_FREE {
+        duplicate_ids.taken_over(&device, "a", now);
+    }
+    assert_eq!(duplicate_ids.contested(now), [], "quick reconnects must not look like a clone");
+    duplicate_ids.confirm(&device);
+    assert_eq!(duplicate_ids.contested(now), [key("board")]);
+    duplicate_ids.taken_over(&device, "a", now);
+    assert_eq!(duplicate_ids.contested(now), []);
+}
+
+#[test]
 fn history_table_is_bounded_and_retains_contested_ids() {
     let start = Instant::now();
     let mut duplicate_ids = DuplicateIds::new(start);
