@@ -17,6 +17,9 @@ pub const PAYLOAD_BYTES: usize = rollcall_session::limits::PAYLOAD_BYTES as usiz
 /// Maximum number of nodes that a group call tries. Another node is tried only if the call was not
 /// executed, and only the last attempt may wait in a device's queue.
 pub const PLACEMENT_ATTEMPTS: u32 = 3;
+/// Maximum number of additional nodes, or devices in affinity order, that a group call tries because
+/// others cannot receive its action or size. A call can thus always search 16 nodes.
+pub const MISMATCH_ATTEMPTS: u32 = 15;
 
 /// How long the calls of a stream reuse a cached group lookup. This is about the transit time of a
 /// call, so caching makes the load and link information only slightly more stale.

@@ -78,7 +78,12 @@ impl MqttDevice {
 
     /// Subscribes to all calls.
     pub async fn subscribe(&mut self) -> anyhow::Result<()> {
-        self.send(&packet(SUBSCRIBE, &[vec![0, 1], string("call/#"), vec![0]].concat())).await?;
+        self.subscribe_to("call/#").await
+    }
+
+    /// Subscribes to the calls that match `filter`.
+    pub async fn subscribe_to(&mut self, filter: &str) -> anyhow::Result<()> {
+        self.send(&packet(SUBSCRIBE, &[vec![0, 1], string(filter), vec![0]].concat())).await?;
         ensure!(self.expect(SUBACK).await? == [0, 1, 0], "the subscription was refused");
         Ok(())
     }
@@ -104,6 +109,14 @@ impl MqttDevice {
     /// Replies to `call` with its own payload.
     pub async fn echo(&mut self, call: &MqttCall) -> anyhow::Result<()> {
         self.publish(&format!("reply/{}", call.id), &call.payload).await
+    }
+
+    /// Echoes every call, until the connection fails or no call arrives in time.
+    pub async fn echo_forever(mut self) -> anyhow::Result<()> {
+        loop {
+            let call = self.called().await?;
+            self.echo(&call).await?;
+        }
     }
 
     /// Sends PINGREQ. Fails unless the next packet is PINGRESP.

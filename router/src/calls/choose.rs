@@ -17,6 +17,9 @@
 //! A node whose devices are full refuses a call that still has other nodes to try. If none of those
 //! has a working device, the call returns to that node and queues there. Similarly, a call whose
 //! affinity key leads only to unusable devices continues as if it had no key.
+//!
+//! Only a device's holder knows whether its connection can carry a call's action and size. Such a
+//! [`Mismatch`] is no sign of overload, so the call moves on without using the reroute budget.
 
 mod affinity;
 mod device;
@@ -37,6 +40,7 @@ use crate::{
     limits,
     metrics::Path,
     model::{
+        call_filter::Mismatch,
         delivery::Queueing,
         outcome::{Failure, Outcome, Reason},
     },
@@ -92,7 +96,9 @@ pub(super) struct Search {
     /// Whether the call was already redirected to a newer session of the current device after
     /// `STALE_ROUTE`. This happens at most once per device.
     followed: bool,
-    /// The failure of the previous attempt, which is returned to the caller if no target is left.
+    /// Whether the next attempt is exempt from the reroute budget.
+    is_exempt: bool,
+    /// The failure of an earlier attempt, which is returned to the caller if no target is left.
     failure: Option<Box<Failure>>,
 }
 
@@ -100,6 +106,28 @@ impl Search {
     /// Returns the device currently selected by the call's affinity key, if it has one.
     pub(super) fn device(&self) -> Option<&str> {
         self.affinity.as_ref().map(|order| order.device())
+    }
+
+    /// Moves on from a `target` that cannot receive the call, which has made `attempts` attempts.
+    fn skip_mismatch(&mut self, target: Target, failure: Failure, attempts: u32) {
+        self.is_exempt = true;
+        match &mut self.affinity {
+            Some(order) if target.queueing == Queueing::Forbidden => {
+                order.mark_unusable();
+                if attempts <= limits::MISMATCH_ATTEMPTS {
+                    order.add_attempt();
+                }
+            }
+            Some(_) => (self.affinity, self.ignores_key) = (None, true),
+            None => {
+                self.tried.push(target.node);
+                self.allowed += u32::from(self.tried.len() as u32 <= limits::MISMATCH_ATTEMPTS);
+            }
+        }
+        // Keep a failure from a device that has the action, which tells the caller more.
+        if self.failure.as_deref().is_none_or(|earlier| Mismatch::of(earlier) == Some(Mismatch::Action)) {
+            self.failure = Some(Box::new(failure));
+        }
     }
 
     /// Returns a last attempt at a node that refused the call only because its devices were full.
@@ -125,7 +153,7 @@ impl<R: Registrar> Engine<R> {
         let target = match search.newer.take() {
             Some(newer) => *newer,
             None => {
-                if search.failure.is_some() {
+                if search.failure.is_some() && !std::mem::take(&mut search.is_exempt) {
                     // Charge the reroute budget, but proceed even if other calls have emptied it.
                     // The budget was already checked before the first attempt.
                     let _ = self.reroutes.take();
@@ -188,6 +216,10 @@ impl<R: Registrar> Engine<R> {
                 search.moves += 1;
                 return Next::Follow(target, Box::new(failure));
             }
+        }
+        if active.call.device_id.is_none() && Mismatch::of(&failure).is_some() {
+            search.skip_mismatch(target, failure, active.route.attempts);
+            return Next::Attempt;
         }
         let is_full = matches!(failure.reason, Reason::DeviceBusy | Reason::QueueFull);
         let may_return = search.busy.is_some() && !is_full;

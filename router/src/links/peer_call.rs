@@ -163,7 +163,8 @@ impl PeerCall<'_> {
         }
         self.load = sessions.table.live.load_of(call.namespace, call.group);
         let ForwardedCall { namespace, group, action, ref labels, .. } = *call;
-        sessions.local_calls.to_group(GroupQuery { namespace, group, action, labels }, delivery, terms, reply)
+        let query = GroupQuery { namespace, group, action, labels, size: call.size() };
+        sessions.local_calls.to_group(query, delivery, terms, reply)
     }
 }
 

@@ -9,8 +9,8 @@ use rollcall_session::stream;
 use tokio::time::Instant;
 
 use super::{
-    attempts::FailedAttempts, group_query::GroupQuery, handler_start::HandlerStart, headers::Headers,
-    outcome::Failure,
+    attempts::FailedAttempts, call_filter::CallSize, group_query::GroupQuery, handler_start::HandlerStart,
+    headers::Headers, outcome::Failure,
 };
 
 /// A request to run an action on one device.
@@ -117,7 +117,17 @@ impl Call {
     /// Returns the query for devices that match this call. `labels` must be collected from
     /// [`Self::labels`].
     pub(crate) fn query<'a>(&'a self, labels: &'a [(&'a str, &'a str)]) -> GroupQuery<'a> {
-        GroupQuery { namespace: &self.namespace, group: &self.group, action: &self.action, labels }
+        GroupQuery {
+            namespace: &self.namespace,
+            group: &self.group,
+            action: &self.action,
+            labels,
+            size: self.size(),
+        }
+    }
+
+    pub(crate) fn size(&self) -> CallSize {
+        CallSize::new(self.payload.len(), self.headers.content_type(), self.headers.metadata())
     }
 }
 

@@ -5,6 +5,8 @@ use std::hash::Hash;
 use hashbrown::Equivalent;
 use rollcall_registry::model::ids::GroupKey;
 
+use super::call_filter::CallSize;
+
 /// The criteria that a device must meet to receive a group call.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct GroupQuery<'a> {
@@ -14,6 +16,8 @@ pub(crate) struct GroupQuery<'a> {
     pub(crate) action: &'a str,
     /// The device must have all of these labels.
     pub(crate) labels: &'a [(&'a str, &'a str)],
+    /// The size of the call, which some connections limit.
+    pub(crate) size: CallSize,
 }
 
 /// A borrowed [`GroupKey`], for map lookups.

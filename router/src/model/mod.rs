@@ -3,6 +3,7 @@
 pub mod attempts;
 pub mod broadcast;
 pub mod call;
+pub(crate) mod call_filter;
 pub(crate) mod call_token;
 pub(crate) mod delivery;
 pub(crate) mod device_event;

@@ -83,6 +83,11 @@ impl AffinitySearch {
         self.last_resort.get_or_insert(member);
     }
 
+    /// Allows one more attempt, unless the last one was already made.
+    pub(crate) fn add_attempt(&mut self) {
+        self.attempts += 1;
+    }
+
     /// Returns `true` if the attempts are used up although untried devices remain.
     pub(crate) fn has_ended_early(&self) -> bool {
         self.over && !self.order.is_empty()

@@ -1,6 +1,6 @@
 //! Picks the least loaded local device for a group call.
 
-use crate::limits::PICK_SAMPLE;
+use crate::{limits::PICK_SAMPLE, model::call_filter::Mismatch};
 
 /// The load of one device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,6 +92,8 @@ pub(crate) enum Readiness {
     Busy,
     /// No device accepts calls.
     Ejected,
+    /// The filter of every device refuses this call.
+    Mismatched(Mismatch),
 }
 
 #[cfg(test)]

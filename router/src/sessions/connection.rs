@@ -54,6 +54,7 @@ use crate::{
     history::device_log::CredentialEnd,
     load::reply_memory::Reservation,
     model::{
+        call_filter::CallFilter,
         call_token::CallToken,
         delivery::{Delivery, DeliveryResult, ReplyTo},
         outcome::Failure,
@@ -201,6 +202,11 @@ impl Connection {
             open.live.status.set_unsubscribed(unsubscribed);
             open.publish();
         }
+    }
+
+    /// See [`DeviceConnection::set_filter`](device_connection::DeviceConnection::set_filter).
+    pub(crate) fn set_filter(&self, filter: Option<&Arc<dyn CallFilter>>) {
+        self.state.lock().open_devices().for_each(|open| open.live.status.set_filter(filter.cloned()));
     }
 
     /// Cancels a call. The caller gets a failure immediately, and the device gets a `Cancel` frame

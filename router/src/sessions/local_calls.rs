@@ -9,7 +9,10 @@ use compact_str::CompactString;
 use rollcall_registry::{
     Registrar,
     faults::{self, Failpoint},
-    model::ids::{Epoch, LogIndex, NodeId},
+    model::{
+        ids::{Epoch, LogIndex, NodeId},
+        profile::ANY_ACTION,
+    },
 };
 use tokio::time::Instant;
 
@@ -100,6 +103,12 @@ impl<R: Registrar> LocalCalls<R> {
     ) -> Result<(CompactString, Start), Failure> {
         let check = |live: Arc<LiveSession>| {
             self.check_holder(&live, origin)?;
+            // If no action is given, a route is explained with that of the profile, which may be `*`.
+            if !matches!(query.action, "" | ANY_ACTION)
+                && let Some(mismatch) = live.status.mismatch(query.action, query.size)
+            {
+                return Err(mismatch.failure().on_device(live.key.device.clone()));
+            }
             Ok((live.key.device.clone(), live.connection.check_delivery(&live)?))
         };
         if let Some(epoch) = epoch {
@@ -250,6 +259,9 @@ fn check_pick(live: &LiveSession, readiness: Readiness, queueing: Queueing) -> R
             "all matching devices of the group on this node are at capacity",
         )),
         Readiness::Ready | Readiness::Busy => Ok(()),
+        // The transport decides the last attempt, because it may wait for a subscription.
+        Readiness::Mismatched(_) if queueing != Queueing::Forbidden && live.load().has_room() => Ok(()),
+        Readiness::Mismatched(mismatch) => Err(mismatch.failure().on_device(live.key.device.clone())),
         Readiness::Ejected if live.status.is_suspect() => Err(failures::site_lost()),
         Readiness::Ejected if live.status.is_silent() => Err(failures::silent(live.connection.silence())),
         Readiness::Ejected => Err(failures::ejected()),

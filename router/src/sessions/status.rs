@@ -1,15 +1,20 @@
 //! Session state that can be read without the connection's lock.
 
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering},
+};
 
+use parking_lot::RwLock;
 use rollcall_proto::device::CloseCode;
 
 use crate::{
     history::device_log::CredentialEnd,
+    model::call_filter::{CallFilter, CallSize, Mismatch},
     placement::devices::{Intake, Load},
 };
 
-/// The load and availability of a session, in atomics. Shared by all versions of the session.
+/// The load and availability of a session. Shared by all versions of the session.
 #[derive(Debug)]
 pub(crate) struct SessionStatus {
     calls: AtomicU32,
@@ -19,6 +24,9 @@ pub(crate) struct SessionStatus {
     suspect: AtomicBool,
     silent: AtomicBool,
     unsubscribed: AtomicBool,
+    /// Whether `filter` is set. Most sessions have none, and then skip its lock.
+    has_filter: AtomicBool,
+    filter: RwLock<Option<Arc<dyn CallFilter>>>,
     left: AtomicBool,
     /// An index into [`CredentialEnd::ALL`], or `u8::MAX` while the credential is valid.
     credential_end: AtomicU8,
@@ -36,6 +44,8 @@ impl Default for SessionStatus {
             suspect: false.into(),
             silent: false.into(),
             unsubscribed: false.into(),
+            has_filter: false.into(),
+            filter: None.into(),
             left: false.into(),
             credential_end: u8::MAX.into(),
             lost_by: 0.into(),
@@ -88,6 +98,20 @@ impl SessionStatus {
 
     pub(crate) fn is_unsubscribed(&self) -> bool {
         self.unsubscribed.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_filter(&self, filter: Option<Arc<dyn CallFilter>>) {
+        let mut current = self.filter.write();
+        self.has_filter.store(filter.is_some(), Ordering::Relaxed);
+        *current = filter;
+    }
+
+    /// See [`CallFilter::mismatch`].
+    pub(crate) fn mismatch(&self, action: &str, size: CallSize) -> Option<Mismatch> {
+        if !self.has_filter.load(Ordering::Relaxed) {
+            return None;
+        }
+        self.filter.read().as_ref()?.mismatch(action, size)
     }
 
     /// Records that the agent ended the session deliberately.

@@ -3,6 +3,7 @@
 mod admission;
 mod calls;
 mod connections;
+mod mixed_groups;
 mod stock_clients;
 mod unsubscribed;
 

@@ -10,20 +10,13 @@ use super::plan;
 /// Enough calls that a fair choice between two devices would pick each of them.
 const CALLS_PER_NODE: usize = 20;
 
-async fn echo_forever(mut device: MqttDevice) -> anyhow::Result<()> {
-    loop {
-        let call = device.called().await?;
-        device.echo(&call).await?;
-    }
-}
-
 /// Attaches a subscribed device of `group` to the first node, and an unsubscribed one to `holder`.
 async fn check(cluster: &Cluster, group: &str, holder: &Node) -> anyhow::Result<()> {
     let user_name = format!("{group}?capacity=8");
     let (early, late) = (format!("{group}-early"), format!("{group}-late"));
     let address = cluster.nodes[0].mqtt_socket().await?;
     let mut responders = JoinSet::new();
-    responders.spawn(echo_forever(MqttDevice::attach(address, MqttConnect::new(&early, &user_name)).await?));
+    responders.spawn(MqttDevice::attach(address, MqttConnect::new(&early, &user_name)).await?.echo_forever());
     let connect = MqttConnect::new(&late, &user_name).bytes();
     let (mut unsubscribed, code) = MqttDevice::connect(holder.mqtt_socket().await?, &connect).await?;
     assert_eq!(code, 0);
@@ -38,7 +31,7 @@ async fn check(cluster: &Cluster, group: &str, holder: &Node) -> anyhow::Result<
     }
 
     unsubscribed.subscribe().await?;
-    responders.spawn(echo_forever(unsubscribed));
+    responders.spawn(unsubscribed.echo_forever());
     let api = holder.api()?;
     wait_until("the second device gets a group call", SPREAD_TIMEOUT, async || {
         let reply = api.echo(group, "").await?;
@@ -80,7 +73,8 @@ async fn calls_with_an_affinity_key_find_the_only_subscribed_device() -> anyhow:
     let cluster = plan(2).start().await?;
     let address = cluster.nodes[0].mqtt_socket().await?;
     let mut responders = JoinSet::new();
-    responders.spawn(echo_forever(MqttDevice::attach(address, MqttConnect::new("working", "boards")).await?));
+    responders
+        .spawn(MqttDevice::attach(address, MqttConnect::new("working", "boards")).await?.echo_forever());
     let mut unsubscribed = Vec::new();
     for number in 0..6 {
         let connect = MqttConnect::new(&format!("board-{number}"), "boards").bytes();

@@ -6,11 +6,12 @@ use std::{
     net::SocketAddr,
     ops::ControlFlow,
     pin::{Pin, pin},
+    sync::Arc,
 };
 
 use futures::{FutureExt, Stream, StreamExt, future::OptionFuture};
 use rollcall_proto::device::AttachResponse;
-use rollcall_router::{DeviceConnection, IncomingFrame, TransportEnd};
+use rollcall_router::{CallFilter, DeviceConnection, IncomingFrame, TransportEnd};
 use tokio::{
     sync::mpsc,
     time::{Sleep, sleep},
@@ -121,6 +122,11 @@ impl DeviceReader {
         }
         // The frames are processed on the first poll.
         let _ = self.connection.received(&mut permitted).now_or_never();
+    }
+
+    /// See [`DeviceConnection::set_filter`].
+    pub fn set_filter(&mut self, filter: Option<&Arc<dyn CallFilter>>) {
+        self.connection.set_filter(filter);
     }
 
     /// See [`DeviceConnection::set_unsubscribed`].

@@ -39,6 +39,11 @@ impl AffinityOrder {
         self.walk.mark_unusable(self.at);
     }
 
+    /// See [`AffinitySearch::add_attempt`].
+    pub(super) fn add_attempt(&mut self) {
+        self.walk.add_attempt();
+    }
+
     /// See [`AffinitySearch::has_ended_early`].
     pub(super) fn has_ended_early(&self) -> bool {
         self.walk.has_ended_early()
@@ -59,7 +64,7 @@ impl<R: Registrar> Engine<R> {
             }
         };
         let AffinityOrder { members, walk, at } = &mut **order;
-        let step = walk.next(|member| self.availability(&members[member])).ok_or_else(unreachable)?;
+        let step = walk.next(|member| self.availability(&members[member], call)).ok_or_else(unreachable)?;
         *at = step.member;
         search.followed = false;
         Ok(Target::session(members[step.member].session, step.queueing, false))
@@ -78,7 +83,7 @@ impl<R: Registrar> Engine<R> {
         Ok(members)
     }
 
-    fn availability(&self, member: &Member) -> Availability {
+    fn availability(&self, member: &Member, call: &Call) -> Availability {
         if member.session.node != self.registry.node() {
             let up = self.peers.get(member.session.node).is_some_and(|peer| peer.is_up());
             return if up { Availability::Open } else { Availability::Away };
@@ -87,6 +92,7 @@ impl<R: Registrar> Engine<R> {
             Some(live) if live.load().intake == Intake::Nothing || live.status.is_unsubscribed() => {
                 Availability::Unusable
             }
+            Some(live) if live.status.mismatch(&call.action, call.size()).is_some() => Availability::Unusable,
             Some(live) if !live.load().has_room() => Availability::Busy,
             // Try the device even if its session is not in the live table. The attempt then fails
             // with `STALE_ROUTE`, and the call is redirected to the device's current session.

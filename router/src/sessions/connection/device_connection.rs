@@ -3,6 +3,7 @@
 use std::{ops::ControlFlow, sync::Arc};
 
 use super::{Connection, incoming::IncomingFrame, transport::TransportEnd};
+use crate::model::call_filter::CallFilter;
 
 /// The handle through which a transport passes received frames to the router.
 ///
@@ -34,6 +35,12 @@ impl DeviceConnection {
     /// transport, which may hold them for a subscription that is about to arrive.
     pub fn set_unsubscribed(&mut self, unsubscribed: bool) {
         self.connection.set_unsubscribed(unsubscribed);
+    }
+
+    /// Sets or removes the filter that selects the group calls for the attached devices. The
+    /// transport must still refuse the calls that it cannot deliver.
+    pub fn set_filter(&mut self, filter: Option<&Arc<dyn CallFilter>>) {
+        self.connection.set_filter(filter);
     }
 
     /// Ends all sessions of the connection immediately, and records `end` as the reason.

@@ -23,7 +23,10 @@ use rollcall_registry::{
 };
 
 use crate::{
-    model::group_query::{GroupQuery, GroupRef},
+    model::{
+        call_filter::Mismatch,
+        group_query::{GroupQuery, GroupRef},
+    },
     placement::{
         devices::{self, Readiness},
         group_load::GroupLoad,
@@ -53,6 +56,7 @@ impl Members {
         let start = turn % len.max(1);
         // Identical devices share one profile, so cache the match result for the previous profile.
         let mut last_match: Option<(&Arc<Profile>, bool)> = None;
+        let mut mismatched = None;
         let matching = (start..len).chain(0..start).filter_map(|at| {
             let (_, live) = self.devices.get_index(at)?;
             let profile = &live.profile;
@@ -61,9 +65,16 @@ impl Members {
                 _ => profile.offers(query.action) && profile.carries(query.labels.iter().copied()),
             };
             last_match = Some((profile, fits));
+            if fits && let Some(mismatch) = live.status.mismatch(query.action, query.size) {
+                // If a device receives the action, its size limit is the cause to report.
+                if mismatched.is_none() || mismatch == Mismatch::Size {
+                    mismatched = Some((at, Readiness::Mismatched(mismatch)));
+                }
+                return None;
+            }
             fits.then(|| (at, live.load()))
         });
-        devices::least_loaded(matching, turn)
+        devices::least_loaded(matching, turn).or(mismatched)
     }
 }
 

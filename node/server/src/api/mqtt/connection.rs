@@ -139,6 +139,9 @@ impl Device {
         for (what, reason) in mem::take(&mut self.effects.ignored) {
             self.client.ignored(what, &reason);
         }
+        if mem::take(&mut self.effects.has_new_filter) {
+            self.reader.set_filter(self.session.call_filter().as_ref());
+        }
         if self.is_unsubscribed != self.session.is_unsubscribed() {
             self.is_unsubscribed = !self.is_unsubscribed;
             self.reader.set_unsubscribed(self.is_unsubscribed);

@@ -5,11 +5,12 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use mqtt_proto::{Pid, QosPid, TopicName, VarBytes, v3, v5};
 use rollcall_proto::{device::Call, duration};
+use rollcall_router::CallSize;
 
 use super::{
     end::{DisconnectCause, Refusal},
     packet::Version,
-    topics::{CallId, Route, SubscribeError, is_mqtt_string},
+    topics::{CallId, ID_CHARS, Route, SubscribeError, is_mqtt_string},
 };
 
 /// The size of the largest packet that MQTT can express.
@@ -55,6 +56,11 @@ impl Encoder {
 
     pub(super) fn max_packet_bytes(self) -> usize {
         self.max_packet_bytes as usize
+    }
+
+    /// Returns whether the client accepts less than MQTT allows.
+    pub(super) fn has_packet_limit(self) -> bool {
+        self.max_packet_bytes < MAX_PACKET_BYTES
     }
 
     /// Writes a successful CONNACK. No session is ever present, so the client must subscribe.
@@ -126,6 +132,32 @@ impl Encoder {
             Err(_) => return Err(payload_bytes),
         }
         Ok(())
+    }
+
+    /// Returns the size of the packet that [`Self::call`] would write. The packet is smaller if it
+    /// omits metadata with characters that MQTT does not allow.
+    pub(super) fn call_bytes(
+        self,
+        topic_bytes: usize,
+        subscription_id: Option<v5::VarByteInt>,
+        size: CallSize,
+    ) -> usize {
+        // A packet and a property begin with one byte, and a string with a two-byte length.
+        let string = |bytes: usize| 2 + bytes;
+        let integer = |value: usize| value.max(1).ilog2() as usize / 7 + 1;
+        let mut body = string(topic_bytes) + size.payload_bytes;
+        if self.version == Version::V5 {
+            let expiry = 1 + size_of::<u32>();
+            let response = 1 + string("reply/".len() + ID_CHARS);
+            let correlation = 1 + string(ID_CHARS);
+            let metadata = size.metadata_entries * (1 + 2 * string(0)) + size.metadata_bytes;
+            let content_type =
+                if size.content_type_bytes == 0 { 0 } else { 1 + string(size.content_type_bytes) };
+            let subscription = subscription_id.map_or(0, |id| 1 + integer(id.value() as usize));
+            let properties = expiry + response + correlation + metadata + content_type + subscription;
+            body += integer(properties) + properties;
+        }
+        1 + integer(body) + body
     }
 
     /// Writes PUBACK or PUBREC, as the QoS of a PUBLISH requires.

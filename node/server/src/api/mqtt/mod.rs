@@ -16,6 +16,7 @@
 //! from then on, and `connection` is its I/O loop. `decode` and `encode` hide the differences
 //! between the protocol versions.
 
+mod call_filter;
 mod connection;
 mod decode;
 mod encode;

@@ -17,7 +17,7 @@ mod recent_results;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use mqtt_proto::{Pid, TopicFilter, v5::VarByteInt};
 use rollcall_proto::{
@@ -27,6 +27,7 @@ use rollcall_proto::{
     },
     duration,
 };
+use rollcall_router::CallFilter;
 use rollcall_session::limits::{EVENT_BYTES, RETIRE_GRACE};
 use tokio::time::Instant;
 
@@ -35,6 +36,7 @@ use self::{
     recent_results::RecentResults,
 };
 use super::{
+    call_filter,
     decode::Decoder,
     encode::{Acceptance, Encoder},
     end::{DisconnectCause, End, Refusal, RefusalCause},
@@ -69,6 +71,8 @@ pub(super) struct Effects {
     pub(super) output: Vec<u8>,
     /// Packets that had no effect, with the reasons to log.
     pub(super) ignored: Vec<(Ignored, String)>,
+    /// Whether [`Session::call_filter`] may have changed.
+    pub(super) has_new_filter: bool,
     /// Set when the connection must be closed, after the other effects.
     pub(super) end: Option<End>,
 }
@@ -205,6 +209,11 @@ impl Session {
         self.is_attached() && self.subscriptions.is_empty()
     }
 
+    /// Returns the filter that selects the device's group calls, if it needs one.
+    pub(super) fn call_filter(&self) -> Option<Arc<dyn CallFilter>> {
+        call_filter::for_session(&self.subscriptions, self.encoder)
+    }
+
     /// Handles bytes from the client. Part of a packet also counts as a sign of life.
     pub(super) fn receive(&mut self, bytes: &[u8], now: Instant, effects: &mut Effects) {
         self.decoder.extend(bytes);
@@ -243,6 +252,7 @@ impl Session {
             Packet::Unsubscribe(id, filters) => {
                 let existed = filters.iter().map(|filter| self.subscriptions.remove(filter));
                 self.encoder.unsubscribed(id, existed, &mut effects.output);
+                effects.has_new_filter = true;
             }
             Packet::Ping => self.encoder.pong(&mut effects.output),
             Packet::Disconnect | Packet::DisconnectWithWill => {
@@ -262,6 +272,7 @@ impl Session {
         let version = self.encoder.version();
         let results: Vec<_> =
             filters.iter().map(|filter| self.subscriptions.add(version, filter, subscription_id)).collect();
+        effects.has_new_filter = true;
         if let Some((filter, error)) =
             filters.iter().zip(&results).find_map(|(filter, result)| Some((filter, result.err()?)))
         {

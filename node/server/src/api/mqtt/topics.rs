@@ -10,7 +10,7 @@ use super::packet::Version;
 use crate::limits::{MQTT_FILTER_BYTES, MQTT_SUBSCRIPTIONS};
 
 /// The number of characters in a call ID. IDs are short because some clients have 256-byte buffers.
-const ID_CHARS: usize = 12;
+pub(super) const ID_CHARS: usize = 12;
 /// Each character of a call ID is a digit in base 32.
 const BITS_PER_CHAR: usize = 5;
 
@@ -106,8 +106,22 @@ pub(super) struct Route {
     pub(super) subscription_id: Option<VarByteInt>,
 }
 
+/// The subscription that receives an action.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Match {
+    /// Whether the topic is the bare action instead of `call/ID/ACTION`.
+    is_bare: bool,
+    pub(super) subscription_id: Option<VarByteInt>,
+}
+
+impl Match {
+    pub(super) fn topic_bytes(self, action: &str) -> usize {
+        action.len() + if self.is_bare { 0 } else { "call//".len() + ID_CHARS }
+    }
+}
+
 /// The topic filters of one client, with their MQTT 5 subscription identifiers.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(super) struct Subscriptions(Vec<(TopicFilter, Option<VarByteInt>)>);
 
 impl Subscriptions {
@@ -146,20 +160,33 @@ impl Subscriptions {
         at.map(|at| self.0.remove(at)).is_some()
     }
 
+    /// Returns whether one subscription matches every action.
+    pub(super) fn match_all_calls(&self) -> bool {
+        self.0.iter().any(|(filter, _)| matches!(&**filter, "#" | "+/#" | "call/#" | "+/+/#" | "call/+/#"))
+    }
+
     /// Returns the route of a call, or `None` if no subscription matches it.
+    pub(super) fn route(&self, version: Version, id: CallId, action: &str) -> Option<Route> {
+        let Match { is_bare, subscription_id } = self.find(version, action)?;
+        let topic = if is_bare { action } else { &format!("call/{id}/{action}") };
+        Some(Route { topic: TopicName::try_from(topic).ok()?, subscription_id })
+    }
+
+    /// Finds the subscription that receives `action`, without allocating.
     ///
     /// The topic is `call/ID/ACTION`. An MQTT 5 client also finds the ID in the response topic, so it
     /// may subscribe to the bare action instead, like any other responder.
-    pub(super) fn route(&self, version: Version, id: CallId, action: &str) -> Option<Route> {
-        let route = |topic: &str, is_bare: bool| {
+    pub(super) fn find(&self, version: Version, action: &str) -> Option<Match> {
+        let find = |is_bare: bool| {
+            let prefix: &[&str] = if is_bare { &[] } else { &["call", "ID"] };
+            let levels = || prefix.iter().copied().chain(action.split('/'));
             // A filter for calls never gets a bare action. Otherwise, a caller could name the action
             // `call/ID/reboot` to choose the ID, and to evade the rules for `reboot`.
-            let mut filters = self.0.iter().filter(|(filter, _)| !(is_bare && may_match_calls(filter)));
-            let (_, subscription_id) = filters.find(|(filter, _)| matches(filter, topic))?;
-            Some(Route { topic: TopicName::try_from(topic).ok()?, subscription_id: *subscription_id })
+            let mut filters = self.0.iter().filter(|(filter, _)| is_bare != may_match_calls(filter));
+            let (_, subscription_id) = filters.find(|(filter, _)| matches(filter, levels()))?;
+            Some(Match { is_bare, subscription_id: *subscription_id })
         };
-        route(&format!("call/{id}/{action}"), false)
-            .or_else(|| (version == Version::V5).then(|| route(action, true))?)
+        find(false).or_else(|| (version == Version::V5).then(|| find(true))?)
     }
 }
 
@@ -172,11 +199,12 @@ fn may_match_calls(filter: &str) -> bool {
     )
 }
 
-fn matches(filter: &str, topic: &str) -> bool {
-    if topic.starts_with('$') && filter.starts_with(['+', '#']) {
+/// Returns whether `filter` matches the topic that consists of `levels`.
+fn matches<'a>(filter: &str, levels: impl Iterator<Item = &'a str>) -> bool {
+    let mut levels = levels.peekable();
+    if levels.peek().is_some_and(|first| first.starts_with('$')) && filter.starts_with(['+', '#']) {
         return false;
     }
-    let mut levels = topic.split('/');
     for pattern in filter.split('/') {
         match (pattern, levels.next()) {
             ("#", _) => return true,

@@ -1,0 +1,87 @@
+//! Tests of groups whose devices differ in their subscriptions and maximum packet sizes.
+
+use std::collections::BTreeSet;
+
+use anyhow::Context;
+use rollcall_cluster_tests::{MqttConnect, MqttDevice, Node, SPREAD_TIMEOUT, call, refusal};
+use rollcall_proto::api::InvokeRequest;
+use rollcall_router::limits::{PLACEMENT_ATTEMPTS, REROUTE_BUDGET};
+use tokio::task::JoinSet;
+
+use super::plan;
+
+/// Devices of the group `boards` that echo their calls.
+#[derive(Default)]
+struct Boards(JoinSet<anyhow::Result<()>>);
+
+impl Boards {
+    async fn add(&mut self, holder: &Node, id: &str, filter: &str, max_packet: u32) -> anyhow::Result<()> {
+        let connect = MqttConnect::new(id, &format!("boards?max_packet={max_packet}")).bytes();
+        let (mut device, _) = MqttDevice::connect(holder.mqtt_socket().await?, &connect).await?;
+        device.subscribe_to(filter).await?;
+        self.0.spawn(device.echo_forever());
+        Ok(())
+    }
+}
+
+fn request(action: &str, bytes: usize) -> InvokeRequest {
+    InvokeRequest { payload: vec![0; bytes].into(), ..call("boards", action) }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn group_calls_find_the_only_device_that_can_receive_them() -> anyhow::Result<()> {
+    let cluster = plan(u16::try_from(PLACEMENT_ATTEMPTS)? + 1).start().await?;
+    let mut boards = Boards::default();
+    for (number, node) in cluster.nodes.iter().enumerate() {
+        boards.add(node, &format!("small-{number}"), "call/+/print", 256).await?;
+        boards.add(node, &format!("other-{number}"), "call/+/other", 4_096).await?;
+    }
+    boards.add(&cluster.nodes[0], "large", "call/#", 1_024).await?;
+    cluster.caught_up(SPREAD_TIMEOUT).await?;
+
+    for node in &cluster.nodes {
+        let api = node.api()?;
+        for key in ["", "a", "", "b", "", "c", "", "d"] {
+            for (action, bytes) in [("print", 900), ("scan", 1)] {
+                let reply =
+                    api.call(InvokeRequest { affinity_key: key.into(), ..request(action, bytes) }).await;
+                assert_eq!(reply.with_context(|| format!("{action} with key {key:?}"))?.device_id, "large");
+            }
+        }
+        // Only the first node has the action, so its refusal is the relevant one.
+        let refused = refusal(api.call(request("scan", 2_000)).await)?;
+        assert_eq!(refused.reason, "PAYLOAD_TOO_LARGE");
+    }
+
+    let api = cluster.nodes[1].api()?;
+    for number in 0..REROUTE_BUDGET {
+        api.call(request("scan", 1)).await.with_context(|| format!("call {number}"))?;
+    }
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_device_gets_exactly_the_group_calls_that_fit() -> anyhow::Result<()> {
+    let cluster = plan(2).start().await?;
+    let mut boards = Boards::default();
+    boards.add(&cluster.nodes[0], "small", "call/+/print", 256).await?;
+    boards.add(&cluster.nodes[0], "large", "call/+/print", 1_024).await?;
+    cluster.caught_up(SPREAD_TIMEOUT).await?;
+
+    let largest = 256 - 5 - "call/0123456789ab/print".len();
+    for node in &cluster.nodes {
+        let api = node.api()?;
+        for (bytes, expected) in [(largest, &["large", "small"][..]), (largest + 1, &["large"])] {
+            let mut devices = BTreeSet::new();
+            for _ in 0..20 {
+                devices.insert(api.call(request("print", bytes)).await?.device_id);
+            }
+            assert_eq!(Vec::from_iter(devices), expected, "{bytes} bytes");
+        }
+        let explained = node.cli(&["route", "explain", "small", "--action", "scan"]).await?;
+        assert!(explained.stdout.contains("no subscription that matches"), "{explained:?}");
+        let explained = node.cli(&["route", "explain", "small"]).await?;
+        assert_eq!(explained.code, Some(0), "{explained:?}");
+    }
+    cluster.finish().await
+}

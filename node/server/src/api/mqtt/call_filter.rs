@@ -1,0 +1,74 @@
+//! Describes a device's subscriptions and maximum packet size to the router, which then sends it only
+//! the group calls that it can receive.
+
+use std::sync::Arc;
+
+use rollcall_router::{CallFilter, CallSize, Mismatch};
+
+use super::{encode::Encoder, topics::Subscriptions};
+
+/// A snapshot of a session's restrictions.
+#[derive(Debug)]
+struct SessionFilter {
+    subscriptions: Subscriptions,
+    encoder: Encoder,
+}
+
+/// Returns the filter for a session, or `None` if it accepts every call. A session without
+/// subscriptions has no filter either, because the router treats it as temporarily unavailable.
+pub(super) fn for_session(subscriptions: &Subscriptions, encoder: Encoder) -> Option<Arc<dyn CallFilter>> {
+    if subscriptions.is_empty() || (subscriptions.match_all_calls() && !encoder.has_packet_limit()) {
+        return None;
+    }
+    Some(Arc::new(SessionFilter { subscriptions: subscriptions.clone(), encoder }))
+}
+
+impl CallFilter for SessionFilter {
+    fn mismatch(&self, action: &str, size: CallSize) -> Option<Mismatch> {
+        let Some(found) = self.subscriptions.find(self.encoder.version(), action) else {
+            return Some(Mismatch::Action);
+        };
+        let bytes = self.encoder.call_bytes(found.topic_bytes(action), found.subscription_id, size);
+        (bytes > self.encoder.max_packet_bytes()).then_some(Mismatch::Size)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mqtt_proto::TopicFilter;
+    use proptest::{collection::hash_map, option, prelude::*, sample::select};
+    use rollcall_proto::device::Call;
+
+    use super::*;
+    use crate::api::mqtt::{packet::Version, topics::CallId};
+
+    proptest! {
+        #[test]
+        fn filter_accepts_exactly_the_calls_whose_packets_fit(
+            (version, filter) in select(vec![(Version::V3, "call/#"), (Version::V5, "call/+/+"), (Version::V5, "+")]),
+            action in "[a-zé]{1,20}",
+            payload_bytes in prop_oneof![0..200_usize, 16_200..16_400_usize],
+            content_type in "[a-z]{0,3}",
+            metadata in hash_map("[a-z]{1,9}", "[a-zé]{0,40}", 0..4),
+            subscription_id in option::of(prop_oneof![1..200_u32, 1..4_000_000_u32]),
+        ) {
+            let mut subscriptions = Subscriptions::default();
+            let subscription_id = subscription_id.map(|id| id.try_into().unwrap());
+            subscriptions.add(version, &TopicFilter::try_from(filter).unwrap(), subscription_id).unwrap();
+            let entries = metadata.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+            let size = CallSize::new(payload_bytes, &content_type, entries);
+
+            let call = Call { content_type, metadata, remaining: Some(prost_types::Duration::default()), ..Call::default() };
+            let (id, mut packet) = (CallId::new(7), Vec::new());
+            let route = subscriptions.route(version, id, &action).unwrap();
+            Encoder::new(version, None).call(id, route, &call, vec![0; payload_bytes].into(), &mut packet).unwrap();
+
+            let with_limit = |bytes: usize| {
+                let encoder = Encoder::new(version, Some(bytes.try_into().unwrap()));
+                for_session(&subscriptions, encoder).unwrap().mismatch(&action, size)
+            };
+            prop_assert_eq!(with_limit(packet.len()), None);
+            prop_assert_eq!(with_limit(packet.len() - 1), Some(Mismatch::Size));
+        }
+    }
+}

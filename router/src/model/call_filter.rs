@@ -1,0 +1,68 @@
+//! Restrictions on the calls that a device's connection can carry, such as MQTT subscriptions.
+//!
+//! They are not part of the device's profile, so only its holder knows them.
+
+use std::fmt::Debug;
+
+use super::outcome::{Failure, Outcome, Reason};
+
+/// Tells the router which group calls a connection would refuse, so that it picks another device.
+pub trait CallFilter: Debug + Send + Sync {
+    /// Returns why the connection would refuse such a call, or `None` if it would accept it. This runs
+    /// for each candidate device, so it must be fast.
+    fn mismatch(&self, action: &str, size: CallSize) -> Option<Mismatch>;
+}
+
+/// The sizes of a call's variable parts.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct CallSize {
+    /// The length of the payload.
+    pub payload_bytes: usize,
+    /// The length of the media type.
+    pub content_type_bytes: usize,
+    /// The number of metadata entries.
+    pub metadata_entries: usize,
+    /// The total length of the metadata's keys and values.
+    pub metadata_bytes: usize,
+}
+
+impl CallSize {
+    /// Measures a call with a payload of `payload_bytes`.
+    pub fn new<'a>(
+        payload_bytes: usize,
+        content_type: &str,
+        metadata: impl Iterator<Item = (&'a str, &'a str)>,
+    ) -> Self {
+        let (metadata_entries, metadata_bytes) = metadata
+            .fold((0, 0), |(entries, bytes), (key, value)| (entries + 1, bytes + key.len() + value.len()));
+        Self { payload_bytes, content_type_bytes: content_type.len(), metadata_entries, metadata_bytes }
+    }
+}
+
+/// Why a device cannot receive a call that other devices of its group may accept.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mismatch {
+    /// The device does not receive the action.
+    Action,
+    /// The device receives the action, but the call is too large.
+    Size,
+}
+
+impl Mismatch {
+    /// Returns the mismatch that `failure` reports, if any.
+    pub(crate) fn of(failure: &Failure) -> Option<Self> {
+        match (failure.outcome, failure.reason) {
+            (Outcome::NotExecuted, Reason::ActionUnknown) => Some(Self::Action),
+            (Outcome::NotExecuted, Reason::PayloadTooLarge) => Some(Self::Size),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn failure(self) -> Failure {
+        let (reason, message) = match self {
+            Self::Action => (Reason::ActionUnknown, "the device has no subscription that matches the action"),
+            Self::Size => (Reason::PayloadTooLarge, "the call exceeds the device's maximum packet size"),
+        };
+        Failure::not_executed(reason, message)
+    }
+}
