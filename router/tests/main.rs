@@ -21,6 +21,7 @@ mod idempotent;
 mod lease_loss;
 mod links;
 mod mass_disconnects;
+mod mixed_groups;
 mod moves;
 mod one_session;
 mod pipeline;

@@ -19,7 +19,7 @@
 //! affinity key leads only to unusable devices continues as if it had no key.
 //!
 //! Only a device's holder knows whether its connection can carry a call's action and size. Such a
-//! [`Mismatch`] is no sign of overload, so the call moves on without using the reroute budget.
+//! *mismatch* is no sign of overload, so the call moves on without using the reroute budget.
 
 mod affinity;
 mod device;
@@ -38,9 +38,11 @@ pub(super) use self::{group::no_device, group_cache::GroupCache};
 use super::{active_call::ActiveCall, engine::Engine};
 use crate::{
     limits,
+    links::outbound::unreachable,
     metrics::Path,
     model::{
-        call_filter::Mismatch,
+        call::Call,
+        call_filter::is_mismatch,
         delivery::Queueing,
         outcome::{Failure, Outcome, Reason},
     },
@@ -98,6 +100,8 @@ pub(super) struct Search {
     followed: bool,
     /// Whether the next attempt is exempt from the reroute budget.
     is_exempt: bool,
+    /// Whether a node was already asked to pick again after a mismatch.
+    picked_again: bool,
     /// The failure of an earlier attempt, which is returned to the caller if no target is left.
     failure: Option<Box<Failure>>,
 }
@@ -119,13 +123,20 @@ impl Search {
                 }
             }
             Some(_) => (self.affinity, self.ignores_key) = (None, true),
+            // The device dropped the action after it was picked, so its node now picks another.
+            None if failure.reason == Reason::ActionUnknown
+                && failure.device_id.is_some()
+                && !self.picked_again =>
+            {
+                self.picked_again = true;
+            }
             None => {
                 self.tried.push(target.node);
                 self.allowed += u32::from(self.tried.len() as u32 <= limits::MISMATCH_ATTEMPTS);
             }
         }
         // Keep a failure from a device that has the action, which tells the caller more.
-        if self.failure.as_deref().is_none_or(|earlier| Mismatch::of(earlier) == Some(Mismatch::Action)) {
+        if self.failure.as_deref().is_none_or(|earlier| earlier.reason == Reason::ActionUnknown) {
             self.failure = Some(Box::new(failure));
         }
     }
@@ -169,13 +180,21 @@ impl<R: Registrar> Engine<R> {
                     Ok(target) => target,
                     Err(failure) => search
                         .return_to_busy_node()
-                        .ok_or_else(|| search.failure.take().map_or(failure, |last| *last))?,
+                        .ok_or_else(|| self.earlier_failure(call, search).unwrap_or(failure))?,
                 }
             }
         };
         let path = if target.node == self.registry.node() { Path::Local } else { Path::Peer };
         active.attempt(target, path, self.registry.view().applied_index(), now);
         Ok(target)
+    }
+
+    /// Returns the failure of a call that has no target left, if it has made an attempt.
+    fn earlier_failure(&self, call: &Call, search: &mut Search) -> Option<Failure> {
+        let failure = *search.failure.take()?;
+        // A mismatch tells the caller not to retry, which is only right if every holder was asked.
+        let is_inconclusive = is_mismatch(&failure) && self.has_unreachable_holder(call, &search.tried);
+        Some(if is_inconclusive { unreachable() } else { failure })
     }
 
     /// Pins a call that names its device to the local session with `epoch`. The call fails with
@@ -217,7 +236,7 @@ impl<R: Registrar> Engine<R> {
                 return Next::Follow(target, Box::new(failure));
             }
         }
-        if active.call.device_id.is_none() && Mismatch::of(&failure).is_some() {
+        if active.call.device_id.is_none() && is_mismatch(&failure) {
             search.skip_mismatch(target, failure, active.route.attempts);
             return Next::Attempt;
         }
@@ -294,7 +313,6 @@ pub(super) fn is_nobody_there(failure: &Failure) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::call::Call;
 
     #[test]
     fn search_and_call_stay_within_size_limits() {

@@ -39,10 +39,10 @@ impl<R: Registrar> Engine<R> {
                 .holders(call.query(&labels), &[])
                 .map(|holders| holders.iter().map(|holder| (holder.node, None)).collect()),
         };
-        let candidate = |(node, epoch)| {
-            let is_reachable =
-                node == self.registry.node() || self.peers.get(node).is_some_and(|peer| peer.is_up());
-            Candidate { node, epoch, unreachable: (!is_reachable).then(unreachable) }
+        let candidate = |(node, epoch)| Candidate {
+            node,
+            epoch,
+            unreachable: (!self.is_reachable(node)).then(unreachable),
         };
         targets
             .map(|targets| targets.into_iter().map(candidate).collect())

@@ -159,6 +159,12 @@ impl PeerCall<'_> {
             } else {
                 Epoch(call.epoch)
             };
+            // A call that has other devices to try must not wait for this one to subscribe.
+            if queueing == Queueing::Forbidden
+                && let Some(mismatch) = sessions.local_calls.mismatch(epoch, call.action, call.size())
+            {
+                return Err((reply, mismatch.failure()));
+            }
             return sessions.local_calls.to_session(epoch, delivery, terms, reply);
         }
         self.load = sessions.table.live.load_of(call.namespace, call.group);

@@ -45,24 +45,30 @@ pub enum Mismatch {
     /// The device does not receive the action.
     Action,
     /// The device receives the action, but the call is too large.
-    Size,
+    Size {
+        /// The size of the call's packet.
+        bytes: u32,
+        /// The size of the largest packet that the device accepts.
+        limit: u32,
+    },
 }
 
 impl Mismatch {
-    /// Returns the mismatch that `failure` reports, if any.
-    pub(crate) fn of(failure: &Failure) -> Option<Self> {
-        match (failure.outcome, failure.reason) {
-            (Outcome::NotExecuted, Reason::ActionUnknown) => Some(Self::Action),
-            (Outcome::NotExecuted, Reason::PayloadTooLarge) => Some(Self::Size),
-            _ => None,
+    pub(crate) fn failure(self) -> Failure {
+        match self {
+            Self::Action => {
+                Failure::not_executed(Reason::ActionUnknown, "no subscription matches the action")
+            }
+            Self::Size { bytes, limit } => Failure::not_executed(
+                Reason::PayloadTooLarge,
+                format!("the call needs a packet of {bytes} bytes, but the device accepts {limit}"),
+            ),
         }
     }
+}
 
-    pub(crate) fn failure(self) -> Failure {
-        let (reason, message) = match self {
-            Self::Action => (Reason::ActionUnknown, "the device has no subscription that matches the action"),
-            Self::Size => (Reason::PayloadTooLarge, "the call exceeds the device's maximum packet size"),
-        };
-        Failure::not_executed(reason, message)
-    }
+/// Returns `true` if a call was refused because of its action or size.
+pub(crate) fn is_mismatch(failure: &Failure) -> bool {
+    failure.outcome == Outcome::NotExecuted
+        && matches!(failure.reason, Reason::ActionUnknown | Reason::PayloadTooLarge)
 }

@@ -1,5 +1,6 @@
 //! Picks the least loaded local device for a group call.
 
+use super::affinity::mix;
 use crate::{limits::PICK_SAMPLE, model::call_filter::Mismatch};
 
 /// The load of one device.
@@ -49,6 +50,16 @@ impl Best {
     fn with_room(&self) -> Option<(usize, Load)> {
         self.0.filter(|(_, load)| load.has_room())
     }
+}
+
+/// Returns `len` positions among `len` devices. A search starts at the first one whose device matches
+/// the call.
+///
+/// The first position rotates with `turn`, and the others are pseudo-random. If they were consecutive,
+/// a device would also get the turns of all the non-matching devices before it.
+pub(crate) fn starting_points(turn: usize, len: usize) -> impl Iterator<Item = usize> {
+    let scattered = move |draw: usize| mix((turn as u64).rotate_left(32) ^ draw as u64) as usize;
+    (0..len).map(move |draw| if draw == 0 { turn } else { scattered(draw) } % len)
 }
 
 /// Picks a device and returns its position and readiness, or `None` if `devices` is empty. The

@@ -29,6 +29,7 @@ use crate::{
     config::Isolation,
     limits,
     model::{
+        call_filter::{CallSize, Mismatch},
         delivery::{Delivery, IdempotencyKey, Queueing, ReplyTo},
         group_query::GroupQuery,
         outcome::{Failure, Reason},
@@ -92,6 +93,11 @@ impl<R: Registrar> LocalCalls<R> {
             }
             Failure::not_executed(Reason::StaleRoute, "the device's session is no longer on this node")
         })
+    }
+
+    /// Returns why the session with `epoch` would refuse such a call, if its filter says so.
+    pub(crate) fn mismatch(&self, epoch: Epoch, action: &str, size: CallSize) -> Option<Mismatch> {
+        self.table.live.get(epoch)?.status.mismatch(action, size)
     }
 
     /// See [`crate::Router::check_delivery`].
@@ -259,9 +265,8 @@ fn check_pick(live: &LiveSession, readiness: Readiness, queueing: Queueing) -> R
             "all matching devices of the group on this node are at capacity",
         )),
         Readiness::Ready | Readiness::Busy => Ok(()),
-        // The transport decides the last attempt, because it may wait for a subscription.
-        Readiness::Mismatched(_) if queueing != Queueing::Forbidden && live.load().has_room() => Ok(()),
-        Readiness::Mismatched(mismatch) => Err(mismatch.failure().on_device(live.key.device.clone())),
+        // This failure names no device, because it applies to all of them.
+        Readiness::Mismatched(mismatch) => Err(mismatch.failure()),
         Readiness::Ejected if live.status.is_suspect() => Err(failures::site_lost()),
         Readiness::Ejected if live.status.is_silent() => Err(failures::silent(live.connection.silence())),
         Readiness::Ejected => Err(failures::ejected()),

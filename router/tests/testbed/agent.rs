@@ -9,7 +9,7 @@ use rollcall_proto::device::{
     self, AttachRequest, AttachResponse, Attached, attach_request::Frame as Up,
     attach_response::Frame as Down,
 };
-use rollcall_router::{DeviceConnection, IncomingFrame, OutgoingFrame, OutgoingFrames, Router};
+use rollcall_router::{CallFilter, DeviceConnection, IncomingFrame, OutgoingFrame, OutgoingFrames, Router};
 
 use super::registrar::FakeRegistrar;
 
@@ -80,6 +80,10 @@ impl Agent {
         let instance = u64::from(device.bytes().map(u32::from).sum::<u32>()) + 1;
         agent.attach(1, attach(device, instance, 1, profile(capacity))).await;
         agent
+    }
+
+    pub(crate) fn set_filter(&mut self, filter: impl CallFilter + 'static) {
+        self.connection.set_filter(Some(&(Arc::new(filter) as _)));
     }
 
     /// Closes the stream gracefully.

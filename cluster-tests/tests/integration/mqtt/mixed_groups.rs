@@ -79,7 +79,7 @@ async fn small_device_gets_exactly_the_group_calls_that_fit() -> anyhow::Result<
             assert_eq!(Vec::from_iter(devices), expected, "{bytes} bytes");
         }
         let explained = node.cli(&["route", "explain", "small", "--action", "scan"]).await?;
-        assert!(explained.stdout.contains("no subscription that matches"), "{explained:?}");
+        assert!(explained.stdout.contains("no subscription matches"), "{explained:?}");
         let explained = node.cli(&["route", "explain", "small"]).await?;
         assert_eq!(explained.code, Some(0), "{explained:?}");
     }

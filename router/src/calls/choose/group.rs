@@ -117,6 +117,17 @@ impl<R: Registrar> Engine<R> {
         Ok(found)
     }
 
+    /// Returns `true` if a node that is not in `tried` may have a device for `call`, but is unreachable.
+    pub(super) fn has_unreachable_holder(&self, call: &Call, tried: &[NodeId]) -> bool {
+        let labels: Vec<(&str, &str)> = call.labels().collect();
+        let holders = self.holders(call.query(&labels), tried).unwrap_or_default();
+        holders.iter().any(|holder| !self.is_reachable(holder.node))
+    }
+
+    pub(in crate::calls) fn is_reachable(&self, node: NodeId) -> bool {
+        node == self.registry.node() || self.peers.get(node).is_some_and(|peer| peer.is_up())
+    }
+
     /// Removes draining nodes, whose devices are about to move, unless no other candidate is
     /// reachable.
     fn pass_over_draining(&self, candidates: &mut Vec<GroupHolder>) {
@@ -125,9 +136,7 @@ impl<R: Registrar> Engine<R> {
         if !candidates.iter().any(|it| view.is_draining(it.node)) {
             return;
         }
-        let me = self.registry.node();
-        let reached = |node| node == me || self.peers.get(node).is_some_and(|peer| peer.is_up());
-        if candidates.iter().any(|it| !view.is_draining(it.node) && reached(it.node)) {
+        if candidates.iter().any(|it| !view.is_draining(it.node) && self.is_reachable(it.node)) {
             candidates.retain(|it| !view.is_draining(it.node));
         }
     }

@@ -53,11 +53,10 @@ impl Members {
     /// Returns the index and readiness of the least loaded device that matches `query`.
     fn pick(&self, query: GroupQuery<'_>, turn: usize) -> Option<(usize, Readiness)> {
         let len = self.devices.len();
-        let start = turn % len.max(1);
         // Identical devices share one profile, so cache the match result for the previous profile.
         let mut last_match: Option<(&Arc<Profile>, bool)> = None;
         let mut mismatched = None;
-        let matching = (start..len).chain(0..start).filter_map(|at| {
+        let mut load_if_matching = |at: usize| {
             let (_, live) = self.devices.get_index(at)?;
             let profile = &live.profile;
             let fits = match last_match {
@@ -67,14 +66,17 @@ impl Members {
             last_match = Some((profile, fits));
             if fits && let Some(mismatch) = live.status.mismatch(query.action, query.size) {
                 // If a device receives the action, its size limit is the cause to report.
-                if mismatched.is_none() || mismatch == Mismatch::Size {
+                if mismatched.is_none() || mismatch != Mismatch::Action {
                     mismatched = Some((at, Readiness::Mismatched(mismatch)));
                 }
                 return None;
             }
             fits.then(|| (at, live.load()))
-        });
-        devices::least_loaded(matching, turn).or(mismatched)
+        };
+        let first = devices::starting_points(turn, len).find_map(&mut load_if_matching);
+        let (before, after) = first.map_or((0, 0), |(at, _)| (at, at + 1));
+        let others = (after..len).chain(0..before).filter_map(load_if_matching);
+        devices::least_loaded(first.into_iter().chain(others), turn).or(mismatched)
     }
 }
 

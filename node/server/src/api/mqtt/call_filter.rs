@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use rollcall_router::{CallFilter, CallSize, Mismatch};
 
-use super::{encode::Encoder, topics::Subscriptions};
+use super::{
+    encode::Encoder,
+    topics::{Subscriptions, fits_in_topic},
+};
 
 /// A snapshot of a session's restrictions.
 #[derive(Debug)]
@@ -25,11 +28,15 @@ pub(super) fn for_session(subscriptions: &Subscriptions, encoder: Encoder) -> Op
 
 impl CallFilter for SessionFilter {
     fn mismatch(&self, action: &str, size: CallSize) -> Option<Mismatch> {
-        let Some(found) = self.subscriptions.find(self.encoder.version(), action) else {
+        let Some(found) =
+            self.subscriptions.find(self.encoder.version(), action).filter(|_| fits_in_topic(action))
+        else {
             return Some(Mismatch::Action);
         };
         let bytes = self.encoder.call_bytes(found.topic_bytes(action), found.subscription_id, size);
-        (bytes > self.encoder.max_packet_bytes()).then_some(Mismatch::Size)
+        let [bytes, limit] =
+            [bytes, self.encoder.max_packet_bytes()].map(|size| size.try_into().unwrap_or(u32::MAX));
+        (bytes > limit).then_some(Mismatch::Size { bytes, limit })
     }
 }
 
@@ -63,12 +70,13 @@ mod tests {
             let route = subscriptions.route(version, id, &action).unwrap();
             Encoder::new(version, None).call(id, route, &call, vec![0; payload_bytes].into(), &mut packet).unwrap();
 
-            let with_limit = |bytes: usize| {
-                let encoder = Encoder::new(version, Some(bytes.try_into().unwrap()));
+            let with_limit = |limit| {
+                let encoder = Encoder::new(version, Some(limit));
                 for_session(&subscriptions, encoder).unwrap().mismatch(&action, size)
             };
-            prop_assert_eq!(with_limit(packet.len()), None);
-            prop_assert_eq!(with_limit(packet.len() - 1), Some(Mismatch::Size));
+            let bytes = u32::try_from(packet.len()).unwrap();
+            prop_assert_eq!(with_limit(bytes), None);
+            prop_assert_eq!(with_limit(bytes - 1), Some(Mismatch::Size { bytes, limit: bytes - 1 }));
         }
     }
 }

@@ -285,8 +285,15 @@ impl RouteExplainer {
             steps.extend(device_step);
             results.push(accepted);
         }
-        // A real call skips unreachable nodes, and moves on when a node refuses it.
-        results.sort_by_key(|result| result.as_ref().err().map(|it| it.reason == Reason::HolderUnreachable));
+        // A real call skips unreachable nodes, and moves on when a node refuses it. It reports
+        // a missing action only if every node does.
+        let rank = |failure: &Failure| match failure.reason {
+            Reason::ActionUnknown => 3,
+            Reason::PayloadTooLarge => 2,
+            Reason::HolderUnreachable => 1,
+            _ => 0,
+        };
+        results.sort_by_key(|result| result.as_ref().err().map(rank));
         let best = results.into_iter().next().unwrap_or(Ok(()));
         best.inspect(|()| steps.push(step("delivery", true, choice(&view.zone_of(self.cluster.node())))))
     }

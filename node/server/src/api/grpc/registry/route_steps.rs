@@ -115,7 +115,7 @@ pub(super) fn group_holder_step(
         (true, "this node".to_owned())
     } else {
         let link = link_step(link, &name);
-        (link.ok, format!("link {}", link.detail))
+        (link.ok, if link.ok { format!("link {}", link.detail) } else { link.detail })
     };
     step("holder", ok, format!("{name}{place}, {way}; devices: {devices}, capacity: {capacity}"))
 }
