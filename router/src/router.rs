@@ -296,12 +296,18 @@ impl<R: Registrar> Router<R> {
     /// If the future is dropped early, the devices have already been asked to move and new ones are
     /// refused, but calls are still served.
     pub async fn drain(&self, grace: Duration) {
+        self.drain_with(grace, || true).await;
+    }
+
+    /// Like [`Self::drain`], but the node counts as idle only if `is_idle` also returns `true`. This
+    /// covers work that consists of several calls.
+    pub async fn drain_with(&self, grace: Duration, is_idle: impl Fn() -> bool) {
         let (started, sessions) = (Instant::now(), &self.inner.sessions);
         let asked = sessions.start_draining(grace / 2);
         let settled = asked.over + limits::DRAIN_SETTLE;
         while started.elapsed() < grace {
             let device_calls = sessions.table.context.device_calls.load(Ordering::Relaxed);
-            let idle = device_calls == 0 && self.calls_in_flight() == 0;
+            let idle = device_calls == 0 && self.calls_in_flight() == 0 && is_idle();
             if idle && (self.device_count() == 0 || started.elapsed() >= settled) {
                 break;
             }

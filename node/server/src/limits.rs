@@ -408,6 +408,9 @@ pub const STREAM_OPENING_GRACE: Duration = Duration::from_millis(250);
 pub const STREAM_FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
 /// The further delay before the abort, for bytes that the connection has copied into its own buffer.
 pub const STREAM_ABORT_DELAY: Duration = Duration::from_millis(200);
+/// The last part of `drain_grace`, in which the node closes the streams that it still reads. Their
+/// handlers would otherwise occupy the devices until the streams expire.
+pub const STREAM_CLOSE_RESERVE: Duration = Duration::from_secs(2);
 /// How long a connection may stay open beyond its maximum age. It exceeds the longest call or
 /// broadcast.
 pub const RETIRED_GRACE: Duration = Duration::from_secs(70 * 60);

@@ -11,6 +11,7 @@ mod policies;
 mod python;
 mod sizes;
 mod stream_access;
+mod stream_drains;
 mod streamed_replies;
 mod streams;
 mod traces;

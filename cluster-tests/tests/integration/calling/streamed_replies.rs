@@ -29,7 +29,7 @@ pub(super) static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of
 const MIB: usize = 1024 * 1024;
 
 /// Attaches a device that is alone in a group of the same name.
-async fn attach(cluster: &Cluster, name: &str) -> anyhow::Result<StreamingDevice> {
+pub(super) async fn attach(cluster: &Cluster, name: &str) -> anyhow::Result<StreamingDevice> {
     let device = StreamingDevice::attach(name, name, &[cluster.nodes[1].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     Ok(device)

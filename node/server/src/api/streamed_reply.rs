@@ -1,23 +1,29 @@
 //! Reads a streamed reply on behalf of an HTTP or gRPC caller, with the client library's reader.
 //! Each read passes the same checks as if the caller had sent it.
 
-use std::{future::pending, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    future::{pending, ready},
+    net::SocketAddr,
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt, future::BoxFuture, stream::unfold};
+use futures::{Stream, StreamExt, future::BoxFuture, stream::once};
 use parking_lot::Mutex;
 use rollcall_proto::client::{self, ReplyStream, StreamChannel, StreamResponse};
 use rollcall_router::{Failure, Outcome, Reason};
 use rollcall_session::stream::{self, Operation, Request, StreamKind};
 use rollcall_transport::ConnectionBudget;
 use tokio::{
-    sync::oneshot,
+    sync::{mpsc, oneshot},
     time::{sleep, sleep_until},
 };
+use tokio_stream::wrappers::ReceiverStream;
 
 use crate::{
     access::{Identity, SessionCredential, StreamCaller},
-    calls::{Arrival, CallContext, CallError, CallReply, CallRequest, CallService, InvalidField},
+    calls::{Arrival, CallContext, CallError, CallReply, CallRequest, CallService, InvalidField, OpenStream},
     limits::STREAM_OPENING_GRACE,
     messages,
     telemetry::traces::Method,
@@ -62,6 +68,7 @@ pub(super) async fn open(
         connection: context.connection.clone(),
         address: context.address,
         method: context.method,
+        _open: calls.streams().open(),
     };
     // A cancellation that crosses the opening reply would leave the stream open until it expires. The
     // call therefore briefly outlives its caller, and a stream that it opens meanwhile is closed.
@@ -77,25 +84,46 @@ pub(super) async fn open(
             () = abandoned => {}
         }
     });
-    let lost =
-        |_| Failure::new(Reason::Internal, Outcome::Unknown, "the call's result was lost inside the node");
-    let (mut head, reader) = opened.await.map_err(lost)??;
+    let (mut head, reader) = opened.await.map_err(|_| lost(Outcome::Unknown))??;
     let first = std::mem::take(&mut head.reply.payload);
     let Some(reader) = reader else { return Ok((head, futures::stream::iter([Ok(first)]).boxed())) };
-    let end = cut(calls, context.arrival, credential);
-    let rest = unfold(Some((reader, end)), |state| async move {
-        let (mut reader, mut end) = state?;
-        let next = tokio::select! {
-            biased;
-            failure = &mut end => Err(failure),
-            piece = reader.next_piece() => piece.map_err(to_failure),
-        };
-        match next.transpose()? {
-            Ok(piece) => Some((Ok(piece), Some((reader, end)))),
-            Err(failure) => Some((Err(failure), None)),
-        }
+    let (sender, pieces) = mpsc::channel(1);
+    let relayed = tokio::spawn(relay(reader, sender, cut(calls, context.arrival, credential)));
+    let open = calls.streams().open();
+    let failure = once(async move {
+        // A drain also waits for the caller to take the last piece.
+        let _open = open;
+        relayed.await.unwrap_or_else(|_| Err(lost(Outcome::Executed))).err()
     });
-    Ok((head, futures::stream::iter([Ok(first)]).chain(rest).boxed()))
+    let pieces = once(ready(first)).chain(ReceiverStream::new(pieces));
+    Ok((head, pieces.map(Ok).chain(failure.filter_map(ready).map(Err)).boxed()))
+}
+
+fn lost(outcome: Outcome) -> Failure {
+    Failure::new(Reason::Internal, outcome, "the call's result was lost inside the node")
+}
+
+/// Passes the pieces of `reader` to `sender`. It runs in its own task, so that `cut` stops the handler
+/// even if the caller is not reading.
+async fn relay(
+    mut reader: ReplyStream,
+    sender: mpsc::Sender<Bytes>,
+    cut: BoxFuture<'static, Failure>,
+) -> Result<(), Failure> {
+    let copy = async {
+        while let Ok(slot) = sender.reserve().await
+            && let Some(piece) = reader.next_piece().await.map_err(to_failure)?
+        {
+            slot.send(piece);
+        }
+        Ok(())
+    };
+    tokio::select! {
+        biased;
+        failure = cut => Err(failure),
+        () = sender.closed() => Ok(()),
+        copied = copy => copied,
+    }
 }
 
 /// Resolves when this node must stop reading a stream.
@@ -104,7 +132,7 @@ fn cut(
     arrival: Arrival,
     credential: Option<SessionCredential>,
 ) -> BoxFuture<'static, Failure> {
-    let drained = calls.drained().clone();
+    let stream = calls.streams().open();
     Box::pin(async move {
         let expired = async {
             match arrival.deadline {
@@ -120,7 +148,7 @@ fn cut(
         };
         let (reason, message) = tokio::select! {
             _ = revoked => (Reason::Unauthenticated, "the credentials have expired or their permissions have changed"),
-            () = drained.cancelled() => (Reason::ShuttingDown, "the node that reads the stream is shutting down"),
+            () = stream.until_cut() => (Reason::ShuttingDown, "the node that reads the stream is shutting down"),
             () = expired => (Reason::Deadline, "the deadline passed before the stream ended"),
         };
         Failure::new(reason, Outcome::Executed, message)
@@ -146,6 +174,8 @@ struct Channel {
     connection: ConnectionBudget,
     address: Option<SocketAddr>,
     method: &'static Method,
+    /// Makes a drain wait until the stream has been closed on the device.
+    _open: OpenStream,
 }
 
 impl Channel {

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Arrival, BroadcastReplies, BroadcastRequest, CallError, CallNames, CallPipeline, CallRequest,
+    OpenStreams,
     admitted_call::{AdmittedCall, EarlyEnd},
     broadcast::BroadcastEnds,
     compression,
@@ -80,6 +81,7 @@ pub struct CallOptions {
     pub traces: Traces,
     /// Cancelled once the node has drained, which ends running broadcasts.
     pub drained: CancellationToken,
+    pub streams: OpenStreams,
 }
 
 /// Executes calls on behalf of any front end. Cheap to clone.
@@ -98,13 +100,14 @@ struct Inner {
     stream_metrics: StreamMetrics,
     traces: Traces,
     drained: CancellationToken,
+    streams: OpenStreams,
     cluster_id: OnceLock<Arc<str>>,
 }
 
 impl CallService {
     /// Creates the service. The metrics recorder must already be installed.
     pub fn new(router: Router<Registry>, view: RegistryView, options: CallOptions) -> Self {
-        let CallOptions { policies, limits, rates, recorder, traces, drained } = options;
+        let CallOptions { policies, limits, rates, recorder, traces, drained, streams } = options;
         let inner = Inner {
             router,
             view,
@@ -115,6 +118,7 @@ impl CallService {
             stream_metrics: StreamMetrics::new(),
             traces,
             drained,
+            streams,
             cluster_id: OnceLock::new(),
         };
         Self { inner: Arc::new(inner) }
@@ -247,9 +251,8 @@ impl CallService {
             .decompressing(decompress_up_to))
     }
 
-    /// Returns a token that is cancelled once the node has drained.
-    pub(crate) fn drained(&self) -> &CancellationToken {
-        &self.inner.drained
+    pub(crate) fn streams(&self) -> &OpenStreams {
+        &self.inner.streams
     }
 
     pub(super) fn policies(&self) -> &Policies {

@@ -450,13 +450,14 @@ impl Node {
         );
         self.close_devices.cancel();
         self.close_api.draining.cancel();
-        let drained = self.router.drain(self.settings.drain_grace);
+        let (grace, streams) = (self.settings.drain_grace, &self.close_api.streams);
+        let drained = self.router.drain_with(grace, || streams.is_empty());
         tokio::pin!(drained);
         // Announce concurrently, so that a leaderless cluster delays neither the drain nor the
         // exit.
         tokio::select! {
             () = &mut drained => return,
-            () = self.announce_drain() => {}
+            _ = futures::future::join(self.announce_drain(), streams.cut_within(grace)) => {}
         }
         drained.await;
     }
@@ -488,6 +489,7 @@ impl Node {
         self.close_devices.cancel();
         self.close_api.draining.cancel();
         self.close_api.drained.cancel();
+        self.close_api.streams.cut();
         close(self.servers, CLOSE_GRACE).await;
         self.cluster.shutdown().await;
         self.close_rest.cancel();

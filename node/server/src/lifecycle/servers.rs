@@ -100,6 +100,7 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
         recorder: api.recorder,
         traces: api.traces,
         drained: api.closing.drained.clone(),
+        streams: api.closing.streams.clone(),
     };
     let calls = CallService::new(api.router.clone(), api.cluster.view().clone(), options);
     let invoke = InvokeApi::new(calls.clone(), api.closing.clone());

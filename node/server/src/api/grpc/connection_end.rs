@@ -8,7 +8,7 @@ use tokio::time::{sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tonic::Request;
 
-use crate::{api::error::Refusal, limits::RETIRED_AFTER};
+use crate::{api::error::Refusal, calls::OpenStreams, limits::RETIRED_AFTER};
 
 /// Signals for the two phases of API shutdown. Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -18,6 +18,8 @@ pub struct DrainSignals {
     pub draining: CancellationToken,
     /// Cancelled when the drain is complete. All remaining requests end.
     pub drained: CancellationToken,
+    /// The streamed replies that the drain waits for.
+    pub streams: OpenStreams,
 }
 
 /// Why a connection is about to end.
