@@ -161,7 +161,7 @@ impl PeerCall<'_> {
             };
             // A call that has other devices to try must not wait for this one to subscribe.
             if queueing == Queueing::Forbidden
-                && let Some(mismatch) = sessions.local_calls.mismatch(epoch, call.action, call.size())
+                && let Some(mismatch) = sessions.local_calls.mismatch(epoch, call.action, call)
             {
                 return Err((reply, mismatch.failure()));
             }
@@ -169,7 +169,7 @@ impl PeerCall<'_> {
         }
         self.load = sessions.table.live.load_of(call.namespace, call.group);
         let ForwardedCall { namespace, group, action, ref labels, .. } = *call;
-        let query = GroupQuery { namespace, group, action, labels, size: call.size() };
+        let query = GroupQuery { namespace, group, action, labels, call };
         sessions.local_calls.to_group(query, delivery, terms, reply)
     }
 }

@@ -9,8 +9,12 @@ use rollcall_session::stream;
 use tokio::time::Instant;
 
 use super::{
-    attempts::FailedAttempts, call_filter::CallSize, group_query::GroupQuery, handler_start::HandlerStart,
-    headers::Headers, outcome::Failure,
+    attempts::FailedAttempts,
+    call_filter::{CallSize, Measure},
+    group_query::GroupQuery,
+    handler_start::HandlerStart,
+    headers::Headers,
+    outcome::Failure,
 };
 
 /// A request to run an action on one device.
@@ -122,11 +126,13 @@ impl Call {
             group: &self.group,
             action: &self.action,
             labels,
-            size: self.size(),
+            call: self,
         }
     }
+}
 
-    pub(crate) fn size(&self) -> CallSize {
+impl Measure for Call {
+    fn size(&self) -> CallSize {
         CallSize::new(self.payload.len(), self.headers.content_type(), self.headers.metadata())
     }
 }

@@ -13,8 +13,21 @@ pub trait CallFilter: Debug + Send + Sync {
     fn mismatch(&self, action: &str, size: CallSize) -> Option<Mismatch>;
 }
 
-/// The sizes of a call's variable parts.
-#[derive(Debug, Clone, Copy, Default)]
+/// A call whose size is computed on demand, because few devices have a filter.
+pub(crate) trait Measure: Debug {
+    fn size(&self) -> CallSize;
+}
+
+/// Returns whether `text` has no control character and no Unicode noncharacter. MQTT lets a receiver
+/// close the connection because of either.
+pub fn is_plain_text(text: &str) -> bool {
+    let is_noncharacter = |code: u32| (0xfdd0..=0xfdef).contains(&code) || code & 0xfffe == 0xfffe;
+    !text.chars().any(|letter| letter.is_control() || is_noncharacter(letter.into()))
+}
+
+/// The sizes of a call's variable parts. A media type or metadata entry counts only if it
+/// [is plain text](is_plain_text), because a filtered connection omits the others.
+#[derive(Debug, Clone, Copy)]
 pub struct CallSize {
     /// The length of the payload.
     pub payload_bytes: usize,
@@ -34,8 +47,10 @@ impl CallSize {
         metadata: impl Iterator<Item = (&'a str, &'a str)>,
     ) -> Self {
         let (metadata_entries, metadata_bytes) = metadata
+            .filter(|(key, value)| is_plain_text(key) && is_plain_text(value))
             .fold((0, 0), |(entries, bytes), (key, value)| (entries + 1, bytes + key.len() + value.len()));
-        Self { payload_bytes, content_type_bytes: content_type.len(), metadata_entries, metadata_bytes }
+        let content_type_bytes = if is_plain_text(content_type) { content_type.len() } else { 0 };
+        Self { payload_bytes, content_type_bytes, metadata_entries, metadata_bytes }
     }
 }
 

@@ -5,7 +5,7 @@ use std::hash::Hash;
 use hashbrown::Equivalent;
 use rollcall_registry::model::ids::GroupKey;
 
-use super::call_filter::CallSize;
+use super::call_filter::Measure;
 
 /// The criteria that a device must meet to receive a group call.
 #[derive(Debug, Clone, Copy)]
@@ -16,8 +16,8 @@ pub(crate) struct GroupQuery<'a> {
     pub(crate) action: &'a str,
     /// The device must have all of these labels.
     pub(crate) labels: &'a [(&'a str, &'a str)],
-    /// The size of the call, which some connections limit.
-    pub(crate) size: CallSize,
+    /// The call, whose size some connections limit.
+    pub(crate) call: &'a dyn Measure,
 }
 
 /// A borrowed [`GroupKey`], for map lookups.

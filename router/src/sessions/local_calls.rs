@@ -29,7 +29,7 @@ use crate::{
     config::Isolation,
     limits,
     model::{
-        call_filter::{CallSize, Mismatch},
+        call_filter::{Measure, Mismatch},
         delivery::{Delivery, IdempotencyKey, Queueing, ReplyTo},
         group_query::GroupQuery,
         outcome::{Failure, Reason},
@@ -96,8 +96,8 @@ impl<R: Registrar> LocalCalls<R> {
     }
 
     /// Returns why the session with `epoch` would refuse such a call, if its filter says so.
-    pub(crate) fn mismatch(&self, epoch: Epoch, action: &str, size: CallSize) -> Option<Mismatch> {
-        self.table.live.get(epoch)?.status.mismatch(action, size)
+    pub(crate) fn mismatch(&self, epoch: Epoch, action: &str, call: &dyn Measure) -> Option<Mismatch> {
+        self.table.live.get(epoch)?.status.mismatch(action, || call.size())
     }
 
     /// See [`crate::Router::check_delivery`].
@@ -111,7 +111,7 @@ impl<R: Registrar> LocalCalls<R> {
             self.check_holder(&live, origin)?;
             // If no action is given, a route is explained with that of the profile, which may be `*`.
             if !matches!(query.action, "" | ANY_ACTION)
-                && let Some(mismatch) = live.status.mismatch(query.action, query.size)
+                && let Some(mismatch) = live.status.mismatch(query.action, || query.call.size())
             {
                 return Err(mismatch.failure().on_device(live.key.device.clone()));
             }

@@ -107,11 +107,11 @@ impl SessionStatus {
     }
 
     /// See [`CallFilter::mismatch`].
-    pub(crate) fn mismatch(&self, action: &str, size: CallSize) -> Option<Mismatch> {
+    pub(crate) fn mismatch(&self, action: &str, size: impl FnOnce() -> CallSize) -> Option<Mismatch> {
         if !self.has_filter.load(Ordering::Relaxed) {
             return None;
         }
-        self.filter.read().as_ref()?.mismatch(action, size)
+        self.filter.read().as_ref()?.mismatch(action, size())
     }
 
     /// Records that the agent ended the session deliberately.

@@ -4,6 +4,8 @@
 //! later one if that device has no spare capacity. Every node computes the same order without
 //! coordination. The cost is linear in the size of the group.
 
+use std::cell::LazyCell;
+
 use rollcall_registry::{Registrar, view::Member};
 
 use super::{
@@ -13,7 +15,11 @@ use super::{
 use crate::{
     calls::engine::Engine,
     links::outbound::unreachable,
-    model::{call::Call, outcome::Failure},
+    model::{
+        call::Call,
+        call_filter::{CallSize, Measure},
+        outcome::Failure,
+    },
     placement::{
         affinity::{AffinitySearch, Availability},
         devices::Intake,
@@ -64,7 +70,10 @@ impl<R: Registrar> Engine<R> {
             }
         };
         let AffinityOrder { members, walk, at } = &mut **order;
-        let step = walk.next(|member| self.availability(&members[member], call)).ok_or_else(unreachable)?;
+        let size = LazyCell::new(|| call.size());
+        let step = walk
+            .next(|member| self.availability(&members[member], &call.action, || *size))
+            .ok_or_else(unreachable)?;
         *at = step.member;
         search.followed = false;
         Ok(Target::session(members[step.member].session, step.queueing, false))
@@ -83,7 +92,7 @@ impl<R: Registrar> Engine<R> {
         Ok(members)
     }
 
-    fn availability(&self, member: &Member, call: &Call) -> Availability {
+    fn availability(&self, member: &Member, action: &str, size: impl Fn() -> CallSize) -> Availability {
         if member.session.node != self.registry.node() {
             let up = self.peers.get(member.session.node).is_some_and(|peer| peer.is_up());
             return if up { Availability::Open } else { Availability::Away };
@@ -92,7 +101,7 @@ impl<R: Registrar> Engine<R> {
             Some(live) if live.load().intake == Intake::Nothing || live.status.is_unsubscribed() => {
                 Availability::Unusable
             }
-            Some(live) if live.status.mismatch(&call.action, call.size()).is_some() => Availability::Unusable,
+            Some(live) if live.status.mismatch(action, &size).is_some() => Availability::Unusable,
             Some(live) if !live.load().has_room() => Availability::Busy,
             // Try the device even if its session is not in the live table. The attempt then fails
             // with `STALE_ROUTE`, and the call is redirected to the device's current session.

@@ -90,13 +90,8 @@ mod tests {
     #[test]
     fn cache_hit_requires_fresh_entry_with_same_query_and_index() {
         let (mut cache, now, mut lookups) = (GroupCache::default(), Instant::now(), 0);
-        let query = GroupQuery {
-            namespace: "default",
-            group: "g",
-            action: "a",
-            labels: &[],
-            size: crate::CallSize::default(),
-        };
+        let request = crate::Call::new("g", "a", "");
+        let query = request.query(&[]);
         let labelled = GroupQuery { labels: &[("site", "hz1")], ..query };
         // Sends a call to the only node and returns that node's load before the call.
         let mut call = |query, index, after| {

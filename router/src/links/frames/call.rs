@@ -20,7 +20,13 @@ use rollcall_session::stream::{self, Opening, StreamKind};
 use super::{FirstPart, Malformed, field as frame};
 use crate::{
     limits,
-    model::{call::Call, call_filter::CallSize, call_token::CallToken, delivery::Queueing, headers::Headers},
+    model::{
+        call::Call,
+        call_filter::{CallSize, Measure},
+        call_token::CallToken,
+        delivery::Queueing,
+        headers::Headers,
+    },
 };
 
 /// A call to forward to another node, with its routing decision.
@@ -177,8 +183,10 @@ impl<'a> ForwardedCall<'a> {
         let metadata = self.metadata.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         Headers::new(self.content_type.to_owned(), metadata.collect())
     }
+}
 
-    pub(crate) fn size(&self) -> CallSize {
+impl Measure for ForwardedCall<'_> {
+    fn size(&self) -> CallSize {
         let payload_bytes = self.payload.len().max(self.payload_bytes as usize);
         CallSize::new(payload_bytes, self.content_type, self.metadata.iter().copied())
     }

@@ -3,6 +3,7 @@
 //! Both indexes are sharded, and their locks are held only for a single lookup or update.
 
 use std::{
+    cell::LazyCell,
     hash::BuildHasher,
     sync::{
         Arc,
@@ -55,6 +56,7 @@ impl Members {
         let len = self.devices.len();
         // Identical devices share one profile, so cache the match result for the previous profile.
         let mut last_match: Option<(&Arc<Profile>, bool)> = None;
+        let size = LazyCell::new(|| query.call.size());
         let mut mismatched = None;
         let mut load_if_matching = |at: usize| {
             let (_, live) = self.devices.get_index(at)?;
@@ -64,7 +66,7 @@ impl Members {
                 _ => profile.offers(query.action) && profile.carries(query.labels.iter().copied()),
             };
             last_match = Some((profile, fits));
-            if fits && let Some(mismatch) = live.status.mismatch(query.action, query.size) {
+            if fits && let Some(mismatch) = live.status.mismatch(query.action, || *size) {
                 // If a device receives the action, its size limit is the cause to report.
                 if mismatched.is_none() || mismatch != Mismatch::Action {
                     mismatched = Some((at, Readiness::Mismatched(mismatch)));

@@ -55,8 +55,8 @@ mod tests {
             (version, filter) in select(vec![(Version::V3, "call/#"), (Version::V5, "call/+/+"), (Version::V5, "+")]),
             action in "[a-zé]{1,20}",
             payload_bytes in prop_oneof![0..200_usize, 16_200..16_400_usize],
-            content_type in "[a-z]{0,3}",
-            metadata in hash_map("[a-z]{1,9}", "[a-zé]{0,40}", 0..4),
+            content_type in "[a-e\n]{0,3}",
+            metadata in hash_map("[a-z]{1,9}", "[a-zé]{0,40}\n?", 0..4),
             subscription_id in option::of(prop_oneof![1..200_u32, 1..4_000_000_u32]),
         ) {
             let mut subscriptions = Subscriptions::default();

@@ -5,12 +5,12 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use mqtt_proto::{Pid, QosPid, TopicName, VarBytes, v3, v5};
 use rollcall_proto::{device::Call, duration};
-use rollcall_router::CallSize;
+use rollcall_router::{CallSize, is_plain_text};
 
 use super::{
     end::{DisconnectCause, Refusal},
     packet::Version,
-    topics::{CallId, ID_CHARS, Route, SubscribeError, is_mqtt_string},
+    topics::{CallId, ID_CHARS, Route, SubscribeError},
 };
 
 /// The size of the largest packet that MQTT can express.
@@ -134,8 +134,7 @@ impl Encoder {
         Ok(())
     }
 
-    /// Returns the size of the packet that [`Self::call`] would write. The packet is smaller if it
-    /// omits metadata with characters that MQTT does not allow.
+    /// Returns the size of the packet that [`Self::call`] would write.
     pub(super) fn call_bytes(
         self,
         topic_bytes: usize,
@@ -226,7 +225,7 @@ impl Encoder {
         packet: impl Fn(Option<Arc<str>>) -> v5::Packet,
     ) {
         let reason: String = reason.chars().take(REASON_CHARS).collect();
-        let explained = packet(is_mqtt_string(&reason).then(|| reason.into()));
+        let explained = packet(is_plain_text(&reason).then(|| reason.into()));
         let fits = explained.encode_len().is_ok_and(|bytes| bytes <= self.max_packet_bytes());
         append(if fits { explained.encode() } else { packet(None).encode() }, output);
     }
@@ -237,9 +236,9 @@ impl Encoder {
 fn properties(id: CallId, call: &Call) -> v5::PublishProperties {
     let remaining = call.remaining.and_then(duration::from_proto);
     let seconds = |time: Duration| u32::try_from(time.as_millis().div_ceil(1_000)).unwrap_or(u32::MAX).max(1);
-    let metadata = call.metadata.iter().filter(|(name, value)| is_mqtt_string(name) && is_mqtt_string(value));
+    let metadata = call.metadata.iter().filter(|(name, value)| is_plain_text(name) && is_plain_text(value));
     let content_type =
-        Some(call.content_type.as_str()).filter(|text| !text.is_empty() && is_mqtt_string(text));
+        Some(call.content_type.as_str()).filter(|text| !text.is_empty() && is_plain_text(text));
     v5::PublishProperties {
         message_expiry_interval: remaining.map(seconds),
         response_topic: TopicName::try_from(id.reply_topic().as_str()).ok(),

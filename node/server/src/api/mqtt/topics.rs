@@ -3,6 +3,7 @@
 use std::fmt;
 
 use mqtt_proto::{TopicFilter, TopicName, v5::VarByteInt};
+use rollcall_router::is_plain_text;
 use rollcall_session::call_digest;
 use thiserror::Error;
 
@@ -74,16 +75,9 @@ pub(super) fn result_of(topic: &str) -> Option<(ResultKind, Option<CallId>)> {
     Some((kind, CallId::parse(levels.next()?)))
 }
 
-/// Returns whether every client accepts `text` in a packet. MQTT lets a receiver close the
-/// connection because of a control character or a Unicode noncharacter.
-pub(super) fn is_mqtt_string(text: &str) -> bool {
-    let is_noncharacter = |code: u32| (0xfdd0..=0xfdef).contains(&code) || code & 0xfffe == 0xfffe;
-    !text.chars().any(|letter| letter.is_control() || is_noncharacter(letter.into()))
-}
-
 /// Returns whether `action` can be part of a topic.
 pub(super) fn fits_in_topic(action: &str) -> bool {
-    is_mqtt_string(action) && !TopicName::is_invalid(action)
+    is_plain_text(action) && !TopicName::is_invalid(action)
 }
 
 /// Why a subscription is refused.
