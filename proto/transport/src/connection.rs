@@ -63,6 +63,8 @@ pub struct Connection {
     /// A timer that runs while writes are blocked because the client is not reading.
     stalled: Option<Pin<Box<Sleep>>>,
     lingering: Lingering,
+    /// Whether the client has begun with the HTTP/2 preface.
+    has_preface: bool,
     goaway: GoawayDetector,
     /// The value of the `listener` metric label.
     listener: &'static str,
@@ -122,6 +124,7 @@ impl Connection {
             _permit: None,
             stalled: None,
             lingering: Lingering::Never,
+            has_preface: false,
             goaway: GoawayDetector::default(),
             listener: "",
             _open: None,
@@ -267,6 +270,7 @@ impl AsyncRead for Connection {
             this.peer.budget.note_received();
         }
         let Some(first_request) = &mut this.first_request else { return read };
+        this.has_preface |= buf.filled().starts_with(b"PRI");
         if first_request.is_over_with(received) {
             this.first_request = None;
             return read;
@@ -338,7 +342,9 @@ impl AsyncWrite for Connection {
             if matches!(this.lingering, Lingering::Never) {
                 return Poll::Ready(Ok(()));
             }
-            this.lingering = Lingering::Until(Box::pin(sleep(limits::LINGERING)));
+            let may_be_behind = this.has_preface && this.peer.budget.has_streamed();
+            let wait = if may_be_behind { limits::STREAM_LINGERING } else { limits::LINGERING };
+            this.lingering = Lingering::Until(Box::pin(sleep(wait)));
         }
         let gone = this.stream.poll_gone(cx);
         match &mut this.lingering {

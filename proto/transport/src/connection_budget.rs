@@ -9,6 +9,7 @@
 //! streams already bounds their total size.
 
 use std::{
+    any::Any,
     mem,
     sync::{
         Arc, OnceLock,
@@ -33,6 +34,8 @@ pub struct ConnectionBudget(Option<Arc<Shared>>);
 struct Shared {
     is_active: AtomicBool,
     has_received: AtomicBool,
+    has_streamed: AtomicBool,
+    kept: OnceLock<Box<dyn Any + Send + Sync>>,
     /// The number of reads from the socket that returned data. It wraps around.
     reads: AtomicU32,
     identity: OnceLock<IdentityPermit>,
@@ -61,6 +64,8 @@ impl ConnectionBudget {
         Self(Some(Arc::new(Shared {
             is_active: AtomicBool::default(),
             has_received: AtomicBool::default(),
+            has_streamed: AtomicBool::default(),
+            kept: OnceLock::new(),
             reads: AtomicU32::default(),
             identity: OnceLock::new(),
             max_bytes: max_bytes.unwrap_or(u64::MAX),
@@ -79,6 +84,24 @@ impl ConnectionBudget {
 
     pub(crate) fn is_active(&self) -> bool {
         self.0.as_ref().is_none_or(|shared| shared.is_active.load(Relaxed))
+    }
+
+    /// Records that the connection carries a streamed reply, whose reader may be far behind.
+    pub fn mark_streaming(&self) {
+        if let Some(shared) = &self.0 {
+            shared.has_streamed.store(true, Relaxed);
+        }
+    }
+
+    pub(crate) fn has_streamed(&self) -> bool {
+        self.0.as_ref().is_some_and(|shared| shared.has_streamed.load(Relaxed))
+    }
+
+    /// Keeps `guard` until the connection and its requests have ended, unless it already keeps one.
+    pub fn keep_until_closed(&self, guard: impl Any + Send + Sync) {
+        if let Some(shared) = &self.0 {
+            shared.kept.get_or_init(|| Box::new(guard));
+        }
     }
 
     /// Records that bytes have arrived.

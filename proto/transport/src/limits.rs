@@ -73,6 +73,10 @@ pub const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a connection that was shut down waits for the client to close its side: a few round
 /// trips.
 pub const LINGERING: Duration = Duration::from_secs(2);
+/// The same wait for an HTTP/2 connection that has carried a streamed reply. Its client sends window
+/// updates while it reads the megabytes in the socket buffers, and a closed socket would answer them
+/// with a reset.
+pub const STREAM_LINGERING: Duration = Duration::from_secs(60);
 /// The maximum size of a PROXY header: the addresses, plus details of a TLS connection that the
 /// proxy terminated, including its certificate.
 pub const PROXY_HEADER_BYTES: usize = 4 * 1024;

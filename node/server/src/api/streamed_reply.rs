@@ -89,10 +89,14 @@ pub(super) async fn open(
     let Some(reader) = reader else { return Ok((head, futures::stream::iter([Ok(first)]).boxed())) };
     let (sender, pieces) = mpsc::channel(1);
     let relayed = tokio::spawn(relay(reader, sender, cut(calls, context.arrival, credential)));
-    let open = calls.streams().open();
+    let (streams, connection) = (calls.streams().clone(), context.connection.clone());
+    let open = streams.open();
+    connection.mark_streaming();
     let failure = once(async move {
-        // A drain also waits for the caller to take the last piece.
-        let _open = open;
+        // The last pieces are still in the connection's buffers, so a drain waits for it to close.
+        if streams.is_draining() {
+            connection.keep_until_closed(open);
+        }
         relayed.await.unwrap_or_else(|_| Err(lost(Outcome::Executed))).err()
     });
     let pieces = once(ready(first)).chain(ReceiverStream::new(pieces));

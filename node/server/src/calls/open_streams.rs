@@ -1,7 +1,13 @@
 //! Tracks the streamed replies that this node reads on behalf of its callers. A drain waits for them,
 //! because they cannot move to another node.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -16,6 +22,7 @@ pub struct OpenStreams(Arc<Shared>);
 struct Shared {
     /// Each open stream holds a clone.
     cut: Arc<CancellationToken>,
+    is_draining: AtomicBool,
 }
 
 /// Counts a stream as open until it is dropped.
@@ -30,13 +37,19 @@ impl OpenStreams {
         Arc::strong_count(&self.0.cut) == 1
     }
 
+    pub(crate) fn is_draining(&self) -> bool {
+        self.0.is_draining.load(Relaxed)
+    }
+
     /// Ends all streams, including those that are opened later.
     pub(crate) fn cut(&self) {
         self.0.cut.cancel();
     }
 
-    /// Ends all streams shortly before `grace` has passed, while the node can still reach their devices.
+    /// Begins a drain, and ends all streams shortly before `grace` has passed, while the node can still
+    /// reach their devices.
     pub(crate) async fn cut_within(&self, grace: Duration) {
+        self.0.is_draining.store(true, Relaxed);
         sleep(grace.saturating_sub(STREAM_CLOSE_RESERVE).max(grace / 2)).await;
         self.cut();
     }
