@@ -55,7 +55,7 @@ pub use metrics::attach_refused;
 pub use model::attempts::{FailedAttempt, FailedAttempts};
 pub use model::broadcast::{Broadcast, BroadcastEvent, RunningBroadcast, Summary};
 pub use model::call::{Call, CallKind, Reply, Timings};
-pub use model::call_filter::{CallFilter, CallSize, Mismatch, is_plain_text};
+pub use model::call_filter::{CallFilter, CallSize, Mismatch, MismatchCause, is_plain_text};
 pub use model::device_event::{DeviceEvent, DroppedEvents, EventSink};
 pub use model::handler_start::HandlerStart;
 pub use model::headers::Headers;

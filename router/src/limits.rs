@@ -17,9 +17,13 @@ pub const PAYLOAD_BYTES: usize = rollcall_session::limits::PAYLOAD_BYTES as usiz
 /// Maximum number of nodes that a group call tries. Another node is tried only if the call was not
 /// executed, and only the last attempt may wait in a device's queue.
 pub const PLACEMENT_ATTEMPTS: u32 = 3;
-/// Maximum number of additional nodes, or devices in affinity order, that a group call tries because
-/// others cannot receive its action or size. A call can thus always search 16 nodes.
-pub const MISMATCH_ATTEMPTS: u32 = 15;
+/// Maximum number of additional attempts that a group call makes because devices cannot receive its
+/// action or size. A call can thus always search 16 nodes.
+pub const MISMATCH_ATTEMPTS: usize = 15;
+/// How often a group call repeats its search while a new device may still subscribe. The delay doubles
+/// from [`CONNECT_RECHECK`] to [`AWAY_RECHECK`], which adds up to just over the 5 s in which an MQTT
+/// device counts as new.
+pub const SUBSCRIBE_RECHECKS: u8 = 15;
 
 /// How long the calls of a stream reuse a cached group lookup. This is about the transit time of a
 /// call, so caching makes the load and link information only slightly more stale.

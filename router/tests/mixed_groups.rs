@@ -1,10 +1,11 @@
 //! Tests of group calls that only some of the group's devices can receive.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use rollcall_proto::device::{self, RefusedReason, attach_request::Frame as Up};
 use rollcall_registry::model::ids::NodeId;
-use rollcall_router::{Call, CallFilter, CallSize, Mismatch, Reason};
+use rollcall_router::{Call, CallFilter, CallSize, Mismatch, MismatchCause, Outcome, Reason};
+use tokio::time::Instant;
 
 use crate::testbed::{
     Cluster,
@@ -19,7 +20,18 @@ struct NoActions;
 
 impl CallFilter for NoActions {
     fn mismatch(&self, _: &str, _: CallSize) -> Option<Mismatch> {
-        Some(Mismatch::Action)
+        Some(Mismatch { cause: MismatchCause::Action, subscribe_deadline: None })
+    }
+}
+
+/// Stands for a device that reconnects in a loop, and is therefore always new.
+#[derive(Debug)]
+struct AlwaysNew;
+
+impl CallFilter for AlwaysNew {
+    fn mismatch(&self, _: &str, _: CallSize) -> Option<Mismatch> {
+        let subscribe_deadline = Some(Instant::now() + Duration::from_secs(5));
+        Some(Mismatch { cause: MismatchCause::Action, subscribe_deadline })
     }
 }
 
@@ -77,4 +89,22 @@ async fn call_moves_within_a_node_when_its_device_drops_the_action() {
         device::Refused { tag, reason: RefusedReason::ActionUnknown.into(), message: String::new() };
     let _ = first.say(1, Up::Refused(refused)).await;
     assert_eq!(reply(waiting).await.device_id, "second");
+}
+
+#[tokio::test(start_paused = true)]
+async fn wait_for_a_subscription_is_bounded() {
+    let cluster = Cluster::start(1).await;
+    let mut device = Agent::attached(cluster.router(1), "new", 1).await;
+    device.set_filter(AlwaysNew);
+
+    let deadline = Instant::now() + Duration::from_millis(700);
+    let late = failure(invoke(cluster.router(1), Call { deadline, ..call() })).await;
+    assert_eq!((late.reason, late.outcome), (Reason::Deadline, Outcome::NotExecuted));
+    assert!(deadline.elapsed() < Duration::from_millis(5));
+
+    let start = Instant::now();
+    let refused =
+        failure(invoke(cluster.router(1), Call { deadline: start + Duration::from_secs(9), ..call() })).await;
+    assert_eq!((refused.reason, refused.retry_after), (Reason::ActionUnknown, None));
+    assert_eq!(start.elapsed().as_secs(), 5);
 }

@@ -18,13 +18,13 @@
 //! has a working device, the call returns to that node and queues there. Similarly, a call whose
 //! affinity key leads only to unusable devices continues as if it had no key.
 //!
-//! Only a device's holder knows whether its connection can carry a call's action and size. Such a
-//! *mismatch* is no sign of overload, so the call moves on without using the reroute budget.
+//! `mismatch` handles devices whose connections cannot carry a call's action or size.
 
 mod affinity;
 mod device;
 mod group;
 mod group_cache;
+mod mismatch;
 
 use rollcall_registry::{
     Registrar,
@@ -33,19 +33,18 @@ use rollcall_registry::{
 };
 use tokio::time::Instant;
 
-use self::affinity::AffinityOrder;
+use self::{affinity::AffinityOrder, mismatch::Mismatches};
 pub(super) use self::{group::no_device, group_cache::GroupCache};
 use super::{active_call::ActiveCall, engine::Engine};
 use crate::{
     limits,
-    links::outbound::unreachable,
     metrics::Path,
     model::{
-        call::Call,
         call_filter::is_mismatch,
         delivery::Queueing,
         outcome::{Failure, Outcome, Reason},
     },
+    placement::affinity::KeyHash,
 };
 
 /// The destination of an attempt.
@@ -74,6 +73,8 @@ pub(super) enum Next {
     /// The target refused the call because the device has a newer session. Wait for that session to
     /// appear in the local registry replica, then make another attempt.
     Follow(Target, Box<Failure>),
+    /// No device can receive the call, but a new one may still subscribe. Wait, then search again.
+    AwaitSubscription,
     /// Fail the call.
     End(Box<Failure>),
 }
@@ -88,7 +89,7 @@ pub(super) struct Search {
     /// The position in `tried` of a node that would have queued the call.
     busy: Option<u8>,
     /// Number of attempts that failed because the device picked by the holder had just moved.
-    moves: u32,
+    moves: u8,
     affinity: Option<Box<AffinityOrder>>,
     /// Whether the affinity key has led only to unusable devices.
     ignores_key: bool,
@@ -98,10 +99,7 @@ pub(super) struct Search {
     /// Whether the call was already redirected to a newer session of the current device after
     /// `STALE_ROUTE`. This happens at most once per device.
     followed: bool,
-    /// Whether the next attempt is exempt from the reroute budget.
-    is_exempt: bool,
-    /// Whether a node was already asked to pick again after a mismatch.
-    picked_again: bool,
+    mismatches: Mismatches,
     /// The failure of an earlier attempt, which is returned to the caller if no target is left.
     failure: Option<Box<Failure>>,
 }
@@ -112,33 +110,9 @@ impl Search {
         self.affinity.as_ref().map(|order| order.device())
     }
 
-    /// Moves on from a `target` that cannot receive the call, which has made `attempts` attempts.
-    fn skip_mismatch(&mut self, target: Target, failure: Failure, attempts: u32) {
-        self.is_exempt = true;
-        match &mut self.affinity {
-            Some(order) if target.queueing == Queueing::Forbidden => {
-                order.mark_unusable();
-                if attempts <= limits::MISMATCH_ATTEMPTS {
-                    order.add_attempt();
-                }
-            }
-            Some(_) => (self.affinity, self.ignores_key) = (None, true),
-            // The device dropped the action after it was picked, so its node now picks another.
-            None if failure.reason == Reason::ActionUnknown
-                && failure.device_id.is_some()
-                && !self.picked_again =>
-            {
-                self.picked_again = true;
-            }
-            None => {
-                self.tried.push(target.node);
-                self.allowed += u32::from(self.tried.len() as u32 <= limits::MISMATCH_ATTEMPTS);
-            }
-        }
-        // Keep a failure from a device that has the action, which tells the caller more.
-        if self.failure.as_deref().is_none_or(|earlier| earlier.reason == Reason::ActionUnknown) {
-            self.failure = Some(Box::new(failure));
-        }
+    /// Returns the affinity key that selected the current device.
+    pub(super) fn key(&self) -> Option<KeyHash> {
+        self.affinity.as_ref().map(|order| order.key)
     }
 
     /// Returns a last attempt at a node that refused the call only because its devices were full.
@@ -152,19 +126,18 @@ impl<R: Registrar> Engine<R> {
     /// Picks the target of the next attempt and records the attempt in `active`.
     ///
     /// # Errors
-    /// If no target is left, returns the previous attempt's failure or, on the first attempt, the
-    /// reason why no device matches.
+    /// Returns the call's next step if no target is left.
     pub(super) fn choose(
         &self,
         active: &mut ActiveCall,
         cache: &mut GroupCache,
         now: Instant,
-    ) -> Result<Target, Failure> {
+    ) -> Result<Target, Next> {
         let (call, search) = (&active.call, &mut active.search);
         let target = match search.newer.take() {
             Some(newer) => *newer,
             None => {
-                if search.failure.is_some() && !std::mem::take(&mut search.is_exempt) {
+                if search.failure.is_some() && !std::mem::take(&mut search.mismatches.is_exempt) {
                     // Charge the reroute budget, but proceed even if other calls have emptied it.
                     // The budget was already checked before the first attempt.
                     let _ = self.reroutes.take();
@@ -178,23 +151,15 @@ impl<R: Registrar> Engine<R> {
                 };
                 match found {
                     Ok(target) => target,
-                    Err(failure) => search
-                        .return_to_busy_node()
-                        .ok_or_else(|| self.earlier_failure(call, search).unwrap_or(failure))?,
+                    Err(failure) => {
+                        search.return_to_busy_node().ok_or_else(|| self.end_search(call, search, failure))?
+                    }
                 }
             }
         };
         let path = if target.node == self.registry.node() { Path::Local } else { Path::Peer };
         active.attempt(target, path, self.registry.view().applied_index(), now);
         Ok(target)
-    }
-
-    /// Returns the failure of a call that has no target left, if it has made an attempt.
-    fn earlier_failure(&self, call: &Call, search: &mut Search) -> Option<Failure> {
-        let failure = *search.failure.take()?;
-        // A mismatch tells the caller not to retry, which is only right if every holder was asked.
-        let is_inconclusive = is_mismatch(&failure) && self.has_unreachable_holder(call, &search.tried);
-        Some(if is_inconclusive { unreachable() } else { failure })
     }
 
     /// Pins a call that names its device to the local session with `epoch`. The call fails with
@@ -237,7 +202,7 @@ impl<R: Registrar> Engine<R> {
             }
         }
         if active.call.device_id.is_none() && is_mismatch(&failure) {
-            search.skip_mismatch(target, failure, active.route.attempts);
+            search.skip_mismatch(target, failure);
             return Next::Attempt;
         }
         let is_full = matches!(failure.reason, Reason::DeviceBusy | Reason::QueueFull);
@@ -313,6 +278,7 @@ pub(super) fn is_nobody_there(failure: &Failure) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Call;
 
     #[test]
     fn search_and_call_stay_within_size_limits() {

@@ -143,7 +143,17 @@ impl<R: Registrar> Engine<R> {
         let reply = reply.with_start(call.handler_start.as_ref());
         let (devices, delivery) = (&self.sessions.local_calls, || delivery(call, terms.token));
         let accepted = match target.session {
-            Some((epoch, _)) => devices.to_session(epoch, delivery, terms, reply),
+            Some((epoch, _)) => {
+                if let Some(key) = active.search.key() {
+                    let labels: Vec<(&str, &str)> = call.labels().collect();
+                    if let Some(refusal) =
+                        devices.affinity_refusal(epoch, key, call.query(&labels), terms.now)
+                    {
+                        return Err(refusal);
+                    }
+                }
+                devices.to_session(epoch, delivery, terms, reply)
+            }
             None => {
                 let labels: Vec<(&str, &str)> = call.labels().collect();
                 devices.to_group(call.query(&labels), delivery, terms, reply)
@@ -182,6 +192,7 @@ impl<R: Registrar> Engine<R> {
             index: active.route.index,
             attempt: active.route.attempts,
             queueing: target.queueing,
+            affinity: active.search.key(),
         };
         link.send(&routed, reply, sent)
     }

@@ -186,6 +186,10 @@ impl<R: Registrar> Engine<R> {
                     Err(next) => next,
                 },
                 Next::Follow(target, refused) => Box::pin(self.follow(active, target, *refused)).await,
+                Next::AwaitSubscription => {
+                    Box::pin(self.await_subscription(active)).await?;
+                    Next::Attempt
+                }
                 Next::End(failure) => return Err(*failure),
             };
         }
@@ -207,10 +211,7 @@ impl<R: Registrar> Engine<R> {
         cache: &mut GroupCache,
         now: Instant,
     ) -> Result<SentAttempt, Next> {
-        let target = match self.choose(active, cache, now) {
-            Ok(target) => target,
-            Err(failure) => return Err(self.give_up(&active.call, failure)),
-        };
+        let target = self.choose(active, cache, now)?;
         self.deliver(active, target, reply).map_err(|failure| self.after_failure(active, target, failure))
     }
 

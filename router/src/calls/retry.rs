@@ -63,12 +63,7 @@ impl<R: Registrar> Engine<R> {
                 ended => return ended,
             };
             active.search = Search::default();
-            let Some(_counted) = WaitingGuard::start(&self.waiting) else {
-                return Err(Failure::not_executed(
-                    Reason::Overloaded,
-                    "too many calls are waiting for devices to connect",
-                ));
-            };
+            let _counted = WaitingGuard::start(&self.waiting)?;
             // Wake up after `AWAY_RECHECK` even without a notification. A device that resumes its
             // session on another node causes no registry change, so this node is not notified.
             let recheck_at = until.min(Instant::now() + limits::AWAY_RECHECK);
@@ -168,12 +163,16 @@ impl<R: Registrar> Engine<R> {
 }
 
 /// Counts a call against `limits::CONNECT_WAITERS` until dropped.
-struct WaitingGuard<'a>(&'a AtomicUsize);
+pub(super) struct WaitingGuard<'a>(&'a AtomicUsize);
 
 impl<'a> WaitingGuard<'a> {
-    fn start(count: &'a AtomicUsize) -> Option<Self> {
+    pub(super) fn start(count: &'a AtomicUsize) -> Result<Self, Failure> {
         let waiting = Self(count);
-        (count.fetch_add(1, Ordering::Relaxed) < limits::CONNECT_WAITERS).then_some(waiting)
+        if count.fetch_add(1, Ordering::Relaxed) >= limits::CONNECT_WAITERS {
+            let message = "too many calls are waiting for devices to connect";
+            return Err(Failure::not_executed(Reason::Overloaded, message));
+        }
+        Ok(waiting)
     }
 }
 

@@ -24,10 +24,9 @@ use crate::{
     config::Isolation,
     model::{
         delivery::{Delivery, IdempotencyKey, OnLoss, Queueing, ReplyTo},
-        group_query::GroupQuery,
         outcome::{Failure, Reason},
     },
-    placement::group_load::GroupLoad,
+    placement::{affinity::KeyHash, group_load::GroupLoad},
     sessions::{
         connection::slot::DeliveryOptions, device_sessions::DeviceSessions, failures, ticket::Ticket,
     },
@@ -159,18 +158,20 @@ impl PeerCall<'_> {
             } else {
                 Epoch(call.epoch)
             };
-            // A call that has other devices to try must not wait for this one to subscribe.
-            if queueing == Queueing::Forbidden
-                && let Some(mismatch) = sessions.local_calls.mismatch(epoch, call.action, call)
+            if call.affinity_hash != 0
+                && let Some(refusal) = sessions.local_calls.affinity_refusal(
+                    epoch,
+                    KeyHash(call.affinity_hash),
+                    call.query(),
+                    now,
+                )
             {
-                return Err((reply, mismatch.failure()));
+                return Err((reply, refusal));
             }
             return sessions.local_calls.to_session(epoch, delivery, terms, reply);
         }
         self.load = sessions.table.live.load_of(call.namespace, call.group);
-        let ForwardedCall { namespace, group, action, ref labels, .. } = *call;
-        let query = GroupQuery { namespace, group, action, labels, call };
-        sessions.local_calls.to_group(query, delivery, terms, reply)
+        sessions.local_calls.to_group(call.query(), delivery, terms, reply)
     }
 }
 

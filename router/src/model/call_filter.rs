@@ -4,6 +4,8 @@
 
 use std::fmt::Debug;
 
+use tokio::time::Instant;
+
 use super::outcome::{Failure, Outcome, Reason};
 
 /// Tells the router which group calls a connection would refuse, so that it picks another device.
@@ -54,21 +56,32 @@ impl CallSize {
     }
 }
 
-/// Why a device cannot receive a call that other devices of its group may accept.
+/// Why one or more devices cannot receive a call that other devices of their group may accept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Mismatch {
+pub struct Mismatch {
+    pub cause: MismatchCause,
+    /// The time until which a new device may still add a subscription that matches the call.
+    pub subscribe_deadline: Option<Instant>,
+}
+
+/// The cause of a [`Mismatch`]. If devices differ, the caller receives the greatest one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MismatchCause {
     /// The device does not receive the action.
     Action,
     /// The device receives the action, but the call is too large.
     Size {
-        /// The size of the call's packet.
-        bytes: u32,
         /// The size of the largest packet that the device accepts.
         limit: u32,
+        /// The size of the call's packet.
+        bytes: u32,
     },
+    /// The device has no subscriptions.
+    Unsubscribed,
 }
 
-impl Mismatch {
+impl MismatchCause {
+    /// Returns the failure that a caller receives.
     pub(crate) fn failure(self) -> Failure {
         match self {
             Self::Action => {
@@ -78,12 +91,38 @@ impl Mismatch {
                 Reason::PayloadTooLarge,
                 format!("the call needs a packet of {bytes} bytes, but the device accepts {limit}"),
             ),
+            Self::Unsubscribed => Failure::not_executed(
+                Reason::NotConnected,
+                "the MQTT device is connected, but has not subscribed to `call/#`",
+            ),
         }
     }
 }
 
-/// Returns `true` if a call was refused because of its action or size.
+impl Mismatch {
+    /// Combines the mismatches of two devices.
+    pub(crate) fn merge(self, other: Self) -> Self {
+        Self {
+            cause: self.cause.max(other.cause),
+            subscribe_deadline: self.subscribe_deadline.max(other.subscribe_deadline),
+        }
+    }
+
+    /// Returns the failure that a holder sends to the call's origin. Its `retry_after` is the time
+    /// left until `subscribe_deadline`, or zero.
+    pub(crate) fn refusal(self, now: Instant) -> Failure {
+        self.cause
+            .failure()
+            .retry_after(self.subscribe_deadline.unwrap_or(now).saturating_duration_since(now))
+    }
+}
+
+/// Returns `true` for a [`Mismatch::refusal`], or if a device refused a call's action or size.
 pub(crate) fn is_mismatch(failure: &Failure) -> bool {
     failure.outcome == Outcome::NotExecuted
-        && matches!(failure.reason, Reason::ActionUnknown | Reason::PayloadTooLarge)
+        && match failure.reason {
+            Reason::ActionUnknown | Reason::PayloadTooLarge => true,
+            Reason::NotConnected => failure.retry_after.is_some(),
+            _ => false,
+        }
 }

@@ -3,7 +3,7 @@
 use std::hash::Hash;
 
 use hashbrown::Equivalent;
-use rollcall_registry::model::ids::GroupKey;
+use rollcall_registry::model::{ids::GroupKey, profile::Profile};
 
 use super::call_filter::Measure;
 
@@ -18,6 +18,13 @@ pub(crate) struct GroupQuery<'a> {
     pub(crate) labels: &'a [(&'a str, &'a str)],
     /// The call, whose size some connections limit.
     pub(crate) call: &'a dyn Measure,
+}
+
+impl GroupQuery<'_> {
+    /// Returns whether `profile` has the action and the labels.
+    pub(crate) fn matches(&self, profile: &Profile) -> bool {
+        profile.offers(self.action) && profile.carries(self.labels.iter().copied())
+    }
 }
 
 /// A borrowed [`GroupKey`], for map lookups.

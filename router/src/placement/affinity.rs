@@ -20,7 +20,7 @@ pub(crate) enum Availability {
     Busy,
     /// The device is known to refuse calls, for example because it is ejected.
     Unusable,
-    /// The device's holder is unreachable.
+    /// The device's holder is unreachable, or has reported that the device cannot receive the call.
     Away,
 }
 
@@ -49,8 +49,8 @@ pub(crate) struct AffinitySearch {
 
 impl AffinitySearch {
     /// Starts a search for `key` over the device IDs `members`, with at most `attempts` steps.
-    pub(crate) fn new<'a>(key: &str, members: impl Iterator<Item = &'a str>, attempts: u32) -> Self {
-        let scored = members.enumerate().map(|(member, device)| (score(key, device), member));
+    pub(crate) fn new<'a>(key: KeyHash, members: impl Iterator<Item = &'a str>, attempts: u32) -> Self {
+        let scored = members.enumerate().map(|(member, device)| (key.score(device), member));
         Self { order: scored.collect(), attempts, home: None, last_resort: None, over: false }
     }
 
@@ -83,8 +83,9 @@ impl AffinitySearch {
         self.last_resort.get_or_insert(member);
     }
 
-    /// Allows one more attempt, unless the last one was already made.
-    pub(crate) fn add_attempt(&mut self) {
+    /// Undoes the step to `member`, which turned out not to be a candidate.
+    pub(crate) fn retract(&mut self, member: usize) {
+        self.home.take_if(|home| *home == member);
         self.attempts += 1;
     }
 
@@ -108,16 +109,26 @@ impl AffinitySearch {
     }
 }
 
-/// Hashes the key and device ID with FNV-1a, followed by the `SplitMix64` finalizer (Steele, Lea
-/// and Flood, 2014). Without the finalizer, IDs that differ only in their last character would rank
-/// similarly for every key.
-fn score(key: &str, device: &str) -> u64 {
-    // 0xff never occurs in UTF-8, so the separator distinguishes ("ab", "c") from ("a", "bc").
-    let bytes = key.bytes().chain([0xff]).chain(device.bytes());
-    let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    });
-    mix(hash)
+/// The FNV-1a hash of an affinity key, from which the scores of all devices can be computed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct KeyHash(pub(crate) u64);
+
+impl KeyHash {
+    pub(crate) fn new(key: &str) -> Self {
+        // 0xff never occurs in UTF-8, so the separator distinguishes ("ab", "c") from ("a", "bc").
+        Self(fnv(0xcbf2_9ce4_8422_2325, key.bytes().chain([0xff])))
+    }
+
+    /// Continues the hash with the device ID, and applies the `SplitMix64` finalizer (Steele, Lea and
+    /// Flood, 2014). Without the finalizer, IDs that differ only in their last character would rank
+    /// similarly for every key.
+    pub(crate) fn score(self, device: &str) -> u64 {
+        mix(fnv(self.0, device.bytes()))
+    }
+}
+
+fn fnv(state: u64, bytes: impl Iterator<Item = u8>) -> u64 {
+    bytes.fold(state, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
 /// The `SplitMix64` finalizer, which maps similar numbers to unrelated ones.
@@ -138,7 +149,7 @@ mod tests {
     }
 
     fn walk(key: &str, devices: &[String], attempts: u32) -> AffinitySearch {
-        AffinitySearch::new(key, devices.iter().map(String::as_str), attempts)
+        AffinitySearch::new(KeyHash::new(key), devices.iter().map(String::as_str), attempts)
     }
 
     fn home<'a>(key: &str, devices: &'a [String]) -> &'a str {
@@ -148,6 +159,7 @@ mod tests {
 
     #[test]
     fn scores_are_stable() {
+        let score = |key, device| KeyHash::new(key).score(device);
         assert_eq!(score("cart-7", "phone-1"), 0xc508_01f7_5371_2158);
         assert_ne!(score("ab", "c"), score("a", "bc"));
     }

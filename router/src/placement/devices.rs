@@ -1,7 +1,7 @@
 //! Picks the least loaded local device for a group call.
 
 use super::affinity::mix;
-use crate::{limits::PICK_SAMPLE, model::call_filter::Mismatch};
+use crate::limits::PICK_SAMPLE;
 
 /// The load of one device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,8 +103,6 @@ pub(crate) enum Readiness {
     Busy,
     /// No device accepts calls.
     Ejected,
-    /// The filter of every device refuses this call.
-    Mismatched(Mismatch),
 }
 
 #[cfg(test)]

@@ -123,14 +123,6 @@ pub(crate) fn failure_after_resume(disposition: CallDisposition) -> Option<Failu
     }
 }
 
-/// Returns the failure that a call to an MQTT device without subscriptions would have.
-pub(crate) fn unsubscribed() -> Failure {
-    Failure::not_executed(
-        Reason::NotConnected,
-        "the MQTT device is connected, but has not subscribed to `call/#`",
-    )
-}
-
 /// Returns the failure for a call to an ejected device.
 pub(crate) fn ejected() -> Failure {
     Failure::not_executed(

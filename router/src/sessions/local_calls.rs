@@ -2,6 +2,7 @@
 //! group. Local and forwarded calls take the same path.
 
 pub(crate) mod idempotent;
+mod mismatch;
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,7 +30,7 @@ use crate::{
     config::Isolation,
     limits,
     model::{
-        call_filter::{Measure, Mismatch},
+        call_filter::MismatchCause,
         delivery::{Delivery, IdempotencyKey, Queueing, ReplyTo},
         group_query::GroupQuery,
         outcome::{Failure, Reason},
@@ -95,11 +96,6 @@ impl<R: Registrar> LocalCalls<R> {
         })
     }
 
-    /// Returns why the session with `epoch` would refuse such a call, if its filter says so.
-    pub(crate) fn mismatch(&self, epoch: Epoch, action: &str, call: &dyn Measure) -> Option<Mismatch> {
-        self.table.live.get(epoch)?.status.mismatch(action, || call.size())
-    }
-
     /// See [`crate::Router::check_delivery`].
     pub(crate) fn check_delivery(
         &self,
@@ -109,16 +105,22 @@ impl<R: Registrar> LocalCalls<R> {
     ) -> Result<(CompactString, Start), Failure> {
         let check = |live: Arc<LiveSession>| {
             self.check_holder(&live, origin)?;
+            if live.status.is_unsubscribed() {
+                return Err(MismatchCause::Unsubscribed.failure().on_device(live.key.device.clone()));
+            }
             // If no action is given, a route is explained with that of the profile, which may be `*`.
             if !matches!(query.action, "" | ANY_ACTION)
                 && let Some(mismatch) = live.status.mismatch(query.action, || query.call.size())
             {
-                return Err(mismatch.failure().on_device(live.key.device.clone()));
+                return Err(mismatch.cause.failure().on_device(live.key.device.clone()));
             }
             Ok((live.key.device.clone(), live.connection.check_delivery(&live)?))
         };
         if let Some(epoch) = epoch {
             return check(self.session(epoch)?);
+        }
+        if let Some(mismatch) = self.group_mismatch(query) {
+            return Err(mismatch.cause.failure());
         }
         let mut checked = Err(self.no_device_here());
         for (live, readiness) in (0..PICKS).map_while(|skipped| self.table.live.peek(query, skipped)) {
@@ -146,7 +148,14 @@ impl<R: Registrar> LocalCalls<R> {
     ) -> Result<Ticket, (ReplyTo, Failure)> {
         let mut refused = None;
         for _ in 0..PICKS {
-            let Some((live, readiness)) = self.table.live.pick(query) else { break };
+            let Some((live, readiness)) = self.table.live.pick(query) else {
+                match self.group_mismatch(query) {
+                    // This failure names no device, because it applies to all of them.
+                    Some(mismatch) => return Err((reply, mismatch.refusal(terms.now))),
+                    // A device may have subscribed since the pick.
+                    None => continue,
+                }
+            };
             if let Err(failure) = check_pick(&live, readiness, terms.queueing) {
                 return Err((reply, failure));
             }
@@ -265,8 +274,6 @@ fn check_pick(live: &LiveSession, readiness: Readiness, queueing: Queueing) -> R
             "all matching devices of the group on this node are at capacity",
         )),
         Readiness::Ready | Readiness::Busy => Ok(()),
-        // This failure names no device, because it applies to all of them.
-        Readiness::Mismatched(mismatch) => Err(mismatch.failure()),
         Readiness::Ejected if live.status.is_suspect() => Err(failures::site_lost()),
         Readiness::Ejected if live.status.is_silent() => Err(failures::silent(live.connection.silence())),
         Readiness::Ejected => Err(failures::ejected()),

@@ -146,7 +146,7 @@ impl SessionStatus {
     /// Returns the current load of a device with the given `capacity`.
     pub(crate) fn load(&self, capacity: u32) -> Load {
         Load {
-            calls: if self.is_unsubscribed() { u32::MAX } else { self.calls.load(Ordering::Relaxed) },
+            calls: self.calls.load(Ordering::Relaxed),
             capacity: capacity.min(self.limit.load(Ordering::Relaxed)).max(1),
             percent: self.percent.load(Ordering::Relaxed),
             intake: if self.out.load(Ordering::Relaxed) || self.is_suspect() || self.is_silent() {

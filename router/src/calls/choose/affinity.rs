@@ -4,9 +4,9 @@
 //! later one if that device has no spare capacity. Every node computes the same order without
 //! coordination. The cost is linear in the size of the group.
 
-use std::cell::LazyCell;
+use std::{cell::LazyCell, ops::RangeInclusive};
 
-use rollcall_registry::{Registrar, view::Member};
+use rollcall_registry::{Registrar, model::ids::NodeId, view::Member};
 
 use super::{
     Search, Target,
@@ -18,20 +18,24 @@ use crate::{
     model::{
         call::Call,
         call_filter::{CallSize, Measure},
+        delivery::Queueing,
         outcome::Failure,
     },
     placement::{
-        affinity::{AffinitySearch, Availability},
+        affinity::{AffinitySearch, Availability, KeyHash},
         devices::Intake,
     },
 };
 
 /// A group's devices and a call's position in their affinity order.
 pub(super) struct AffinityOrder {
+    pub(super) key: KeyHash,
     members: Vec<Member>,
     walk: AffinitySearch,
     /// Index of the current device in `members`.
     at: usize,
+    /// The scores of devices that cannot receive the call, with the holder that reported them.
+    excluded: Vec<(NodeId, RangeInclusive<u64>)>,
 }
 
 impl AffinityOrder {
@@ -45,15 +49,33 @@ impl AffinityOrder {
         self.walk.mark_unusable(self.at);
     }
 
-    /// See [`AffinitySearch::add_attempt`].
-    pub(super) fn add_attempt(&mut self) {
-        self.walk.add_attempt();
+    /// Excludes the devices of `target`'s node from the current one to `last`, and refunds the attempt.
+    pub(super) fn exclude(&mut self, target: Target, last: &str) {
+        // The call may have followed the device to another node.
+        self.members[self.at].session.node = target.node;
+        let current = self.key.score(self.device());
+        self.excluded.push((target.node, self.key.score(last).min(current)..=current));
+        if target.queueing == Queueing::Forbidden {
+            self.walk.retract(self.at);
+        } else {
+            // The last attempt goes to the best remaining device, which the walk may have passed.
+            self.walk = walk(self.key, &self.members, 1);
+        }
+    }
+
+    /// Returns how often [`Self::exclude`] was called.
+    pub(super) fn exclusions(&self) -> usize {
+        self.excluded.len()
     }
 
     /// See [`AffinitySearch::has_ended_early`].
     pub(super) fn has_ended_early(&self) -> bool {
         self.walk.has_ended_early()
     }
+}
+
+fn walk(key: KeyHash, members: &[Member], attempts: u32) -> AffinitySearch {
+    AffinitySearch::new(key, members.iter().map(|member| member.device.as_str()), attempts)
 }
 
 impl<R: Registrar> Engine<R> {
@@ -64,16 +86,26 @@ impl<R: Registrar> Engine<R> {
             Some(order) => order,
             None => {
                 let members = self.members(call)?;
-                let names = members.iter().map(|member| member.device.as_str());
-                let walk = AffinitySearch::new(key, names, self.allowed_attempts());
-                search.affinity.insert(Box::new(AffinityOrder { members, walk, at: 0 }))
+                let key = KeyHash::new(key);
+                let walk = walk(key, &members, self.allowed_attempts());
+                search.affinity.insert(Box::new(AffinityOrder {
+                    key,
+                    members,
+                    walk,
+                    at: 0,
+                    excluded: Vec::new(),
+                }))
             }
         };
-        let AffinityOrder { members, walk, at } = &mut **order;
+        let AffinityOrder { key, members, walk, at, excluded } = &mut **order;
         let size = LazyCell::new(|| call.size());
-        let step = walk
-            .next(|member| self.availability(&members[member], &call.action, || *size))
-            .ok_or_else(unreachable)?;
+        let availability = |member: &Member| {
+            let is_excluded = excluded.iter().any(|(node, scores)| {
+                *node == member.session.node && scores.contains(&key.score(&member.device))
+            });
+            if is_excluded { Availability::Away } else { self.availability(member, &call.action, || *size) }
+        };
+        let step = walk.next(|member| availability(&members[member])).ok_or_else(unreachable)?;
         *at = step.member;
         search.followed = false;
         Ok(Target::session(members[step.member].session, step.queueing, false))
@@ -98,10 +130,9 @@ impl<R: Registrar> Engine<R> {
             return if up { Availability::Open } else { Availability::Away };
         }
         match self.sessions.table.live.get(member.session.epoch) {
-            Some(live) if live.load().intake == Intake::Nothing || live.status.is_unsubscribed() => {
-                Availability::Unusable
-            }
-            Some(live) if live.status.mismatch(action, &size).is_some() => Availability::Unusable,
+            // The attempt is refused like a remote one, which records the cause for the caller.
+            Some(live) if live.status.mismatch(action, &size).is_some() => Availability::Open,
+            Some(live) if live.load().intake == Intake::Nothing => Availability::Unusable,
             Some(live) if !live.load().has_room() => Availability::Busy,
             // Try the device even if its session is not in the live table. The attempt then fails
             // with `STALE_ROUTE`, and the call is redirected to the device's current session.

@@ -25,8 +25,10 @@ use crate::{
         call_filter::{CallSize, Measure},
         call_token::CallToken,
         delivery::Queueing,
+        group_query::GroupQuery,
         headers::Headers,
     },
+    placement::affinity::KeyHash,
 };
 
 /// A call to forward to another node, with its routing decision.
@@ -45,6 +47,8 @@ pub(crate) struct RoutedCall<'a> {
     pub(crate) attempt: u32,
     /// Whether the call may queue at the holder if no device has free capacity.
     pub(crate) queueing: Queueing,
+    /// The affinity key that selected the device, if any.
+    pub(crate) affinity: Option<KeyHash>,
 }
 
 /// The fixed width of an encoded call id, which is the longest 64-bit varint.
@@ -69,7 +73,7 @@ pub(crate) fn write(call_id: u64, routed: &RoutedCall<'_>, payload: FirstPart<'_
 }
 
 fn write_call(call_id: u64, routed: &RoutedCall<'_>, payload: FirstPart<'_>, into: &mut Vec<u8>) {
-    let RoutedCall { call, token, device, epoch, index, attempt, queueing } = *routed;
+    let RoutedCall { call, token, device, epoch, index, attempt, queueing, affinity } = *routed;
     put_short_message(field::REMAINING, into, |into| into.extend_from_slice(&remaining(Duration::ZERO)));
     put_short_message(field::TOKEN, into, |into| {
         put_number(call_token::ORIGIN, token.origin.0, into);
@@ -90,6 +94,7 @@ fn write_call(call_id: u64, routed: &RoutedCall<'_>, payload: FirstPart<'_>, int
     put_number(field::ACCEPT_GZIP, call.accept_gzip.into(), into);
     put_number(field::ATTEMPT, attempt.into(), into);
     put_number(field::MAY_QUEUE, (queueing == Queueing::Allowed).into(), into);
+    put_number(field::AFFINITY_HASH, affinity.map_or(0, |key| key.0), into);
     put_number(field::PAYLOAD_BYTES, payload.total, into);
     payload.write(field::PAYLOAD, into);
 }
@@ -132,6 +137,8 @@ pub(crate) struct ForwardedCall<'a> {
     pub(crate) idempotent: bool,
     pub(crate) accept_gzip: bool,
     pub(crate) may_queue: bool,
+    /// 0 unless an affinity key selected the device.
+    pub(crate) affinity_hash: u64,
     content_type: &'a str,
     metadata: Vec<(&'a str, &'a str)>,
     /// The labels that the device must have.
@@ -162,6 +169,7 @@ impl<'a> ForwardedCall<'a> {
                 field::IDEMPOTENT => call.idempotent = value.number()? != 0,
                 field::ACCEPT_GZIP => call.accept_gzip = value.number()? != 0,
                 field::MAY_QUEUE => call.may_queue = value.number()? != 0,
+                field::AFFINITY_HASH => call.affinity_hash = value.number()?,
                 _ => {}
             }
         }
@@ -170,6 +178,12 @@ impl<'a> ForwardedCall<'a> {
             call.labels = call.labels.into_iter().collect::<BTreeMap<_, _>>().into_iter().collect();
         }
         Ok(call)
+    }
+
+    /// Returns the query for devices that match this call.
+    pub(crate) fn query(&self) -> GroupQuery<'_> {
+        let Self { namespace, group, action, ref labels, .. } = *self;
+        GroupQuery { namespace, group, action, labels, call: self }
     }
 
     /// Returns whether the call asks for a tunnel.
@@ -211,7 +225,7 @@ mod tests {
     prop_compose! {
         fn message()(
             texts in prop::array::uniform6(".{0,40}"),
-            numbers in prop::array::uniform6(any::<u64>()),
+            numbers in prop::array::uniform7(any::<u64>()),
             (metadata, labels) in (texts(), texts()),
             payload in prop::collection::vec(any::<u8>(), 0..300),
             repeated in prop::sample::select(vec![0, 1, 40]),
@@ -219,7 +233,7 @@ mod tests {
             (idempotent, may_queue, accept_gzip) in any::<(bool, bool, bool)>(),
         ) -> ForwardCall {
             let [namespace, group, action, device_id, content_type, request_id] = texts;
-            let [origin, incarnation, call, epoch, route_index, attempt] = numbers;
+            let [origin, incarnation, call, epoch, route_index, attempt, affinity_hash] = numbers;
             let payload = Bytes::from(payload.repeat(repeated));
             ForwardCall {
                 token: Some(peer::CallToken { origin, incarnation, call }),
@@ -228,7 +242,7 @@ mod tests {
                 payload_bytes: payload.len() as u64,
                 payload, content_type, metadata, labels, request_id, idempotent, accept_gzip,
                 attempt: attempt as u32,
-                may_queue,
+                may_queue, affinity_hash,
             }
         }
     }
@@ -253,6 +267,7 @@ mod tests {
             idempotent: message.idempotent,
             accept_gzip: message.accept_gzip,
             may_queue: message.may_queue,
+            affinity_hash: message.affinity_hash,
             content_type: &message.content_type,
             metadata: Vec::new(),
             labels,
@@ -299,6 +314,7 @@ mod tests {
                 index: LogIndex(message.route_index),
                 attempt: message.attempt,
                 queueing: if message.may_queue { Queueing::Allowed } else { Queueing::Forbidden },
+                affinity: Some(KeyHash(message.affinity_hash)),
             };
             let payload = FirstPart { bytes: &message.payload, total: message.payload.len() as u64 };
             let mut written = Vec::new();
@@ -321,7 +337,8 @@ mod tests {
         let call = Call::new("g", "a", "r");
         let token = CallToken { origin: NodeId(1), incarnation: Incarnation(1), call: 1 };
         let (epoch, index, queueing) = (Epoch(0), LogIndex(0), Queueing::Allowed);
-        let routed = RoutedCall { call: &call, token, device: "", epoch, index, attempt: 1, queueing };
+        let routed =
+            RoutedCall { call: &call, token, device: "", epoch, index, attempt: 1, queueing, affinity: None };
         let mut written = Vec::new();
         write(1, &routed, FirstPart { bytes: &[], total: 0 }, &mut written);
         for (time, read) in [(Duration::MAX, limits::DURATION_MAX), (Duration::ZERO, Duration::ZERO)] {

@@ -279,9 +279,6 @@ impl State {
     /// Returns how [`Self::deliver`] would treat a call that may be queued.
     pub(crate) fn check_delivery(&self, live: &LiveSession, now: Instant) -> Result<Start, Failure> {
         self.check_connection(live, now)?;
-        if live.status.is_unsubscribed() {
-            return Err(failures::unsubscribed().on_device(live.key.device.clone()));
-        }
         match self.slots.get(&live.slot) {
             Some(Slot::Open(open)) if open.live.epoch == live.epoch => open.check_delivery(now),
             Some(_) | None => Err(session_gone(live)),

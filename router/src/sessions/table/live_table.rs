@@ -57,28 +57,20 @@ impl Members {
         // Identical devices share one profile, so cache the match result for the previous profile.
         let mut last_match: Option<(&Arc<Profile>, bool)> = None;
         let size = LazyCell::new(|| query.call.size());
-        let mut mismatched = None;
         let mut load_if_matching = |at: usize| {
             let (_, live) = self.devices.get_index(at)?;
             let profile = &live.profile;
             let fits = match last_match {
                 Some((last, fits)) if Arc::ptr_eq(last, profile) => fits,
-                _ => profile.offers(query.action) && profile.carries(query.labels.iter().copied()),
+                _ => query.matches(profile),
             };
             last_match = Some((profile, fits));
-            if fits && let Some(mismatch) = live.status.mismatch(query.action, || *size) {
-                // If a device receives the action, its size limit is the cause to report.
-                if mismatched.is_none() || mismatch != Mismatch::Action {
-                    mismatched = Some((at, Readiness::Mismatched(mismatch)));
-                }
-                return None;
-            }
-            fits.then(|| (at, live.load()))
+            (fits && live.status.mismatch(query.action, || *size).is_none()).then(|| (at, live.load()))
         };
         let first = devices::starting_points(turn, len).find_map(&mut load_if_matching);
         let (before, after) = first.map_or((0, 0), |(at, _)| (at, at + 1));
         let others = (after..len).chain(0..before).filter_map(load_if_matching);
-        devices::least_loaded(first.into_iter().chain(others), turn).or(mismatched)
+        devices::least_loaded(first.into_iter().chain(others), turn)
     }
 }
 
@@ -175,6 +167,22 @@ impl LiveTable {
         let members = groups.get(&GroupRef { namespace: query.namespace, group: query.group });
         let picked = members.and_then(|members| members.pick(query, members.turn.load(Ordering::Relaxed)));
         matches!(picked, Some((_, Readiness::Ready)))
+    }
+
+    /// Calls `visit` for each device whose profile matches `query`, with the result of its filter.
+    pub(crate) fn for_each_candidate(
+        &self,
+        query: GroupQuery<'_>,
+        mut visit: impl FnMut(&LiveSession, Option<Mismatch>),
+    ) {
+        let size = query.call.size();
+        let groups = self.groups(query.namespace, query.group).read();
+        let members = groups.get(&GroupRef { namespace: query.namespace, group: query.group });
+        for live in members.into_iter().flat_map(|members| members.devices.values()) {
+            if query.matches(&live.profile) {
+                visit(live, live.status.mismatch(query.action, || size));
+            }
+        }
     }
 
     /// Returns the group's shared call counter, or `None` if the group has no local devices.

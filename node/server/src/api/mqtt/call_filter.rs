@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use rollcall_router::{CallFilter, CallSize, Mismatch};
+use rollcall_router::{CallFilter, CallSize, Mismatch, MismatchCause};
+use tokio::time::Instant;
 
 use super::{
     encode::Encoder,
@@ -15,28 +16,40 @@ use super::{
 struct SessionFilter {
     subscriptions: Subscriptions,
     encoder: Encoder,
+    subscribe_deadline: Instant,
 }
 
-/// Returns the filter for a session, or `None` if it accepts every call. A session without
-/// subscriptions has no filter either, because the router treats it as temporarily unavailable.
-pub(super) fn for_session(subscriptions: &Subscriptions, encoder: Encoder) -> Option<Arc<dyn CallFilter>> {
-    if subscriptions.is_empty() || (subscriptions.match_all_calls() && !encoder.has_packet_limit()) {
+/// Returns the filter for a session, or `None` if it accepts every call.
+pub(super) fn for_session(
+    subscriptions: &Subscriptions,
+    encoder: Encoder,
+    subscribe_deadline: Instant,
+) -> Option<Arc<dyn CallFilter>> {
+    if subscriptions.match_all_calls() && !encoder.has_packet_limit() {
         return None;
     }
-    Some(Arc::new(SessionFilter { subscriptions: subscriptions.clone(), encoder }))
+    Some(Arc::new(SessionFilter { subscriptions: subscriptions.clone(), encoder, subscribe_deadline }))
 }
 
 impl CallFilter for SessionFilter {
     fn mismatch(&self, action: &str, size: CallSize) -> Option<Mismatch> {
-        let Some(found) =
-            self.subscriptions.find(self.encoder.version(), action).filter(|_| fits_in_topic(action))
-        else {
-            return Some(Mismatch::Action);
+        if !fits_in_topic(action) {
+            return Some(Mismatch { cause: MismatchCause::Action, subscribe_deadline: None });
+        }
+        let Some(found) = self.subscriptions.find(self.encoder.version(), action) else {
+            let cause = if self.subscriptions.is_empty() {
+                MismatchCause::Unsubscribed
+            } else {
+                MismatchCause::Action
+            };
+            let may_fit = size.payload_bytes < self.encoder.max_packet_bytes();
+            return Some(Mismatch { cause, subscribe_deadline: may_fit.then_some(self.subscribe_deadline) });
         };
         let bytes = self.encoder.call_bytes(found.topic_bytes(action), found.subscription_id, size);
         let [bytes, limit] =
             [bytes, self.encoder.max_packet_bytes()].map(|size| size.try_into().unwrap_or(u32::MAX));
-        (bytes > limit).then_some(Mismatch::Size { bytes, limit })
+        (bytes > limit)
+            .then_some(Mismatch { cause: MismatchCause::Size { bytes, limit }, subscribe_deadline: None })
     }
 }
 
@@ -72,11 +85,11 @@ mod tests {
 
             let with_limit = |limit| {
                 let encoder = Encoder::new(version, Some(limit));
-                for_session(&subscriptions, encoder).unwrap().mismatch(&action, size)
+                for_session(&subscriptions, encoder, Instant::now()).unwrap().mismatch(&action, size).map(|it| it.cause)
             };
             let bytes = u32::try_from(packet.len()).unwrap();
             prop_assert_eq!(with_limit(bytes), None);
-            prop_assert_eq!(with_limit(bytes - 1), Some(Mismatch::Size { bytes, limit: bytes - 1 }));
+            prop_assert_eq!(with_limit(bytes - 1), Some(MismatchCause::Size { bytes, limit: bytes - 1 }));
         }
     }
 }

@@ -211,7 +211,7 @@ impl Session {
 
     /// Returns the filter that selects the device's group calls, if it needs one.
     pub(super) fn call_filter(&self) -> Option<Arc<dyn CallFilter>> {
-        call_filter::for_session(&self.subscriptions, self.encoder)
+        call_filter::for_session(&self.subscriptions, self.encoder, self.subscribe_deadline())
     }
 
     /// Handles bytes from the client. Part of a packet also counts as a sign of life.
@@ -406,6 +406,7 @@ impl Session {
         self.encoder.accept(attaching.acceptance, &mut effects.output);
         self.phase = Phase::Attached;
         self.since = now;
+        effects.has_new_filter = true;
         self.receive(&[], now, effects);
     }
 
