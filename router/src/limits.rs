@@ -20,7 +20,7 @@ pub const PLACEMENT_ATTEMPTS: u32 = 3;
 /// Maximum number of additional attempts that a group call makes because devices cannot receive its
 /// action or size. A call can thus always search 16 nodes.
 pub const MISMATCH_ATTEMPTS: usize = 15;
-/// How often a group call repeats its search while a new device may still subscribe. The delay doubles
+/// How often a call repeats its search while a new device may still subscribe. The delay doubles
 /// from [`CONNECT_RECHECK`] to [`AWAY_RECHECK`], which adds up to just over the 5 s in which an MQTT
 /// device counts as new.
 pub const SUBSCRIBE_RECHECKS: u8 = 15;

@@ -93,18 +93,19 @@ async fn call_moves_within_a_node_when_its_device_drops_the_action() {
 
 #[tokio::test(start_paused = true)]
 async fn wait_for_a_subscription_is_bounded() {
-    let cluster = Cluster::start(1).await;
-    let mut device = Agent::attached(cluster.router(1), "new", 1).await;
-    device.set_filter(AlwaysNew);
+    for device_id in [None, Some("new".into())] {
+        for (timeout_seconds, wait_millis) in [(2, 500..1_000), (30, 5_000..5_500)] {
+            let cluster = Cluster::start(1).await;
+            let mut device = Agent::attached(cluster.router(1), "new", 1).await;
+            device.set_filter(AlwaysNew);
 
-    let deadline = Instant::now() + Duration::from_millis(700);
-    let late = failure(invoke(cluster.router(1), Call { deadline, ..call() })).await;
-    assert_eq!((late.reason, late.outcome), (Reason::Deadline, Outcome::NotExecuted));
-    assert!(deadline.elapsed() < Duration::from_millis(5));
-
-    let start = Instant::now();
-    let refused =
-        failure(invoke(cluster.router(1), Call { deadline: start + Duration::from_secs(9), ..call() })).await;
-    assert_eq!((refused.reason, refused.retry_after), (Reason::ActionUnknown, None));
-    assert_eq!(start.elapsed().as_secs(), 5);
+            let arrived = Instant::now();
+            let deadline = arrived + Duration::from_secs(timeout_seconds);
+            let call = Call { device_id: device_id.clone(), arrived, deadline, ..call() };
+            let refused = failure(invoke(cluster.router(1), call)).await;
+            assert_eq!((refused.reason, refused.outcome), (Reason::ActionUnknown, Outcome::NotExecuted));
+            assert_eq!(refused.retry_after, None);
+            assert!(wait_millis.contains(&arrived.elapsed().as_millis()), "{:?}", arrived.elapsed());
+        }
+    }
 }

@@ -201,9 +201,8 @@ impl<R: Registrar> Engine<R> {
                 return Next::Follow(target, Box::new(failure));
             }
         }
-        if active.call.device_id.is_none() && is_mismatch(&failure) {
-            search.skip_mismatch(target, failure);
-            return Next::Attempt;
+        if is_mismatch(&failure) {
+            return self.after_mismatch(&active.call, search, target, failure);
         }
         let is_full = matches!(failure.reason, Reason::DeviceBusy | Reason::QueueFull);
         let may_return = search.busy.is_some() && !is_full;

@@ -142,22 +142,11 @@ impl<R: Registrar> Engine<R> {
         };
         let reply = reply.with_start(call.handler_start.as_ref());
         let (devices, delivery) = (&self.sessions.local_calls, || delivery(call, terms.token));
+        let labels: Vec<(&str, &str)> = call.labels().collect();
+        let query = call.query(&labels);
         let accepted = match target.session {
-            Some((epoch, _)) => {
-                if let Some(key) = active.search.key() {
-                    let labels: Vec<(&str, &str)> = call.labels().collect();
-                    if let Some(refusal) =
-                        devices.affinity_refusal(epoch, key, call.query(&labels), terms.now)
-                    {
-                        return Err(refusal);
-                    }
-                }
-                devices.to_session(epoch, delivery, terms, reply)
-            }
-            None => {
-                let labels: Vec<(&str, &str)> = call.labels().collect();
-                devices.to_group(call.query(&labels), delivery, terms, reply)
-            }
+            Some((epoch, _)) => devices.to_session(epoch, active.search.key(), query, delivery, terms, reply),
+            None => devices.to_group(query, delivery, terms, reply),
         };
         accepted.map_err(|(_, failure)| failure)
     }

@@ -158,17 +158,8 @@ impl PeerCall<'_> {
             } else {
                 Epoch(call.epoch)
             };
-            if call.affinity_hash != 0
-                && let Some(refusal) = sessions.local_calls.affinity_refusal(
-                    epoch,
-                    KeyHash(call.affinity_hash),
-                    call.query(),
-                    now,
-                )
-            {
-                return Err((reply, refusal));
-            }
-            return sessions.local_calls.to_session(epoch, delivery, terms, reply);
+            let key = (call.affinity_hash != 0).then_some(KeyHash(call.affinity_hash));
+            return sessions.local_calls.to_session(epoch, key, call.query(), delivery, terms, reply);
         }
         self.load = sessions.table.live.load_of(call.namespace, call.group);
         sessions.local_calls.to_group(call.query(), delivery, terms, reply)

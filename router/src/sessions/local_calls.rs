@@ -35,7 +35,7 @@ use crate::{
         group_query::GroupQuery,
         outcome::{Failure, Reason},
     },
-    placement::devices::Readiness,
+    placement::{affinity::KeyHash, devices::Readiness},
 };
 
 /// Maximum number of devices to try for one group call. A pick can fail if concurrent calls fill
@@ -69,7 +69,7 @@ impl<R: Registrar> LocalCalls<R> {
         registry.lease_held() || (isolated() && silence <= config.heard_within())
     }
 
-    /// Delivers a call to the session with `epoch`.
+    /// Delivers a call to the session with `epoch`, which the caller named or `key` selected.
     ///
     /// # Errors
     /// Returns `reply` with the failure. The reason is `STALE_ROUTE` if this node has no such
@@ -77,14 +77,27 @@ impl<R: Registrar> LocalCalls<R> {
     pub(crate) fn to_session(
         &self,
         epoch: Epoch,
+        key: Option<KeyHash>,
+        query: GroupQuery<'_>,
         delivery: impl FnOnce() -> Box<Delivery>,
         terms: DeliveryOptions<'_>,
         reply: ReplyTo,
     ) -> Result<Ticket, (ReplyTo, Failure)> {
-        match self.session(epoch) {
-            Ok(live) => self.hand_over(live, delivery, terms, reply),
-            Err(failure) => Err((reply, failure)),
+        let live = match self.session(epoch) {
+            Ok(live) => live,
+            Err(failure) => return Err((reply, failure)),
+        };
+        if let Some(mismatch) = live.status.mismatch(query.action, || query.call.size()) {
+            if let Some(key) = key {
+                return Err((reply, self.affinity_refusal(&live, mismatch, key, query, terms.now)));
+            }
+            // The call waits at its origin, where it does not occupy the device. A device command is
+            // bound to this session, and waits in the transport instead.
+            if terms.queueing == Queueing::Allowed && mismatch.subscribe_deadline > Some(terms.now) {
+                return Err((reply, mismatch.refusal(terms.now)));
+            }
         }
+        self.hand_over(live, delivery, terms, reply)
     }
 
     fn session(&self, epoch: Epoch) -> Result<Arc<LiveSession>, Failure> {

@@ -121,7 +121,7 @@ async fn affinity_keys_ignore_devices_that_cannot_receive_the_call() -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn group_calls_wait_for_a_later_subscription_of_any_new_device() -> anyhow::Result<()> {
+async fn calls_wait_for_a_later_subscription_of_any_new_device() -> anyhow::Result<()> {
     let cluster = plan(2).start().await?;
     let mut boards = Boards::default();
     for (number, node) in cluster.nodes.iter().enumerate() {
@@ -133,15 +133,29 @@ async fn group_calls_wait_for_a_later_subscription_of_any_new_device() -> anyhow
 
     let mut calls = JoinSet::new();
     for node in &cluster.nodes {
-        for key in ["", "a", "b"] {
+        for (device, key) in [("", ""), ("", "a"), ("", "b"), ("printer", "")] {
             let api = node.api()?;
             calls.spawn(async move {
-                api.call(InvokeRequest { affinity_key: key.into(), ..request("print", 1) }).await
+                api.call(InvokeRequest {
+                    device_id: device.into(),
+                    affinity_key: key.into(),
+                    ..request("print", 1)
+                })
+                .await
             });
         }
     }
     let early = tokio::time::timeout(Duration::from_millis(300), calls.join_next()).await;
     assert!(early.is_err(), "{early:?}");
+    // The waiting calls do not occupy the device.
+    let api = cluster.nodes[0].api()?;
+    let (reply, echoed) =
+        tokio::join!(api.call(InvokeRequest { device_id: "printer".into(), ..request("other", 1) }), async {
+            let call = printer.called().await?;
+            printer.echo(&call).await
+        });
+    echoed?;
+    reply?;
     printer.subscribe_to("call/+/print").await?;
     boards.0.spawn(printer.echo_forever());
     for reply in calls.join_all().await {

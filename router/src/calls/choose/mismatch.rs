@@ -1,4 +1,4 @@
-//! Continues a group call that some devices cannot receive because of its action or size.
+//! Continues a call that some devices cannot receive because of its action or size.
 //!
 //! Only a device's holder has its subscriptions and packet limit, so the origin learns of a
 //! *mismatch* from a refusal. One refusal covers many of the holder's devices, so the attempts grow
@@ -7,6 +7,8 @@
 //! Firmware often subscribes to one action at a time. If no device can receive the call while one has
 //! only just connected, the origin repeats the search with backoff. Waiting at that device instead
 //! would occupy its capacity, and would miss a subscription of any other device.
+
+use std::time::Duration;
 
 use rollcall_registry::Registrar;
 use tokio::time::Instant;
@@ -19,7 +21,7 @@ use crate::{
     model::{
         call::Call,
         call_filter::is_mismatch,
-        outcome::{Failure, Message, Outcome, Reason, Stage},
+        outcome::{Failure, Reason},
     },
 };
 
@@ -36,11 +38,25 @@ pub(super) struct Mismatches {
     rechecks: u8,
 }
 
+impl Mismatches {
+    fn delay(&self) -> Duration {
+        limits::AWAY_RECHECK.min(limits::CONNECT_RECHECK * (1 << self.rechecks))
+    }
+
+    /// Returns whether `call` should wait for a subscription. The wait leaves half of the time that
+    /// follows `connect_wait` to the handler, or to a fallback.
+    fn should_wait(&self, call: &Call, now: Instant) -> bool {
+        let reserved = call.deadline.saturating_duration_since(call.arrived + call.connect_wait) / 2;
+        self.may_subscribe
+            && self.rechecks < limits::SUBSCRIBE_RECHECKS
+            && now + self.delay() + reserved < call.deadline
+    }
+}
+
 impl Search {
     /// Moves on from a `target` that cannot receive the call.
-    pub(super) fn skip_mismatch(&mut self, target: Target, mut failure: Failure) {
+    fn skip_mismatch(&mut self, target: Target, mut failure: Failure) {
         self.mismatches.is_exempt = true;
-        self.mismatches.may_subscribe |= failure.retry_after.take().is_some_and(|left| !left.is_zero());
         match &mut self.affinity {
             Some(order) if order.exclusions() < limits::MISMATCH_ATTEMPTS => {
                 order.exclude(target, failure.device_id.as_deref().unwrap_or_default());
@@ -77,13 +93,28 @@ fn relevance(failure: &Failure) -> u8 {
 }
 
 impl<R: Registrar> Engine<R> {
-    /// Returns the next step of a call that has no target left. A call that has made no attempt fails
-    /// with `no_target`.
-    pub(super) fn end_search(&self, call: &Call, search: &mut Search, no_target: Failure) -> Next {
-        let failure = search.failure.take().map_or(no_target, |failure| *failure);
+    /// Returns the next step after `target` refused the call because of a mismatch.
+    pub(super) fn after_mismatch(
+        &self,
+        call: &Call,
+        search: &mut Search,
+        target: Target,
+        mut failure: Failure,
+    ) -> Next {
+        search.mismatches.may_subscribe |= failure.retry_after.take().is_some_and(|left| !left.is_zero());
+        if call.device_id.is_some() {
+            return self.end_search(call, search, failure);
+        }
+        search.skip_mismatch(target, failure);
+        Next::Attempt
+    }
+
+    /// Returns the next step of a call that has no target left. The failure of an earlier attempt takes
+    /// precedence over `failure`.
+    pub(super) fn end_search(&self, call: &Call, search: &mut Search, failure: Failure) -> Next {
+        let failure = search.failure.take().map_or(failure, |earlier| *earlier);
         let is_full = matches!(failure.reason, Reason::DeviceBusy | Reason::QueueFull);
-        let Mismatches { may_subscribe, rechecks, .. } = search.mismatches;
-        if may_subscribe && rechecks < limits::SUBSCRIBE_RECHECKS && !is_full {
+        if search.mismatches.should_wait(call, Instant::now()) && !is_full {
             return Next::AwaitSubscription;
         }
         // A mismatch tells the caller not to retry, which is only right if every holder was asked.
@@ -97,14 +128,7 @@ impl<R: Registrar> Engine<R> {
     pub(in crate::calls) async fn await_subscription(&self, active: &mut ActiveCall) -> Result<(), Failure> {
         let _counted = WaitingGuard::start(&self.waiting)?;
         let rechecks = active.search.mismatches.rechecks;
-        let delay = limits::AWAY_RECHECK.min(limits::CONNECT_RECHECK * (1 << rechecks));
-        tokio::time::sleep_until(active.call.deadline.min(Instant::now() + delay)).await;
-        if Instant::now() >= active.call.deadline {
-            let message = "no device can receive the call's action and size, and the deadline passed \
-                           while waiting for a new device to subscribe";
-            let message = Message::Text(message.into());
-            return Err(Failure { message, ..Failure::deadline(Stage::Queue, Outcome::NotExecuted) });
-        }
+        tokio::time::sleep(active.search.mismatches.delay()).await;
         active.search = Search::default();
         active.search.mismatches.rechecks = rechecks + 1;
         Ok(())

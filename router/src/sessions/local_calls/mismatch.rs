@@ -1,12 +1,13 @@
 //! Determines which local devices cannot receive a group call, so that one refusal covers them all.
 
-use rollcall_registry::{Registrar, model::ids::Epoch};
+use rollcall_registry::Registrar;
 use tokio::time::Instant;
 
 use super::LocalCalls;
 use crate::{
     model::{call_filter::Mismatch, group_query::GroupQuery, outcome::Failure},
     placement::affinity::KeyHash,
+    sessions::live_device::LiveSession,
 };
 
 impl<R: Registrar> LocalCalls<R> {
@@ -21,19 +22,18 @@ impl<R: Registrar> LocalCalls<R> {
         merged.filter(|_| !has_match)
     }
 
-    /// Returns a refusal if the session with `epoch`, which `key` selected, cannot receive the call.
+    /// Returns the refusal for a device that `key` selected, but that has a `mismatch`.
     ///
     /// The refusal also covers the local devices that follow in the key's order, up to the first one
     /// that can receive the call. It names the last device that it covers.
-    pub(crate) fn affinity_refusal(
+    pub(super) fn affinity_refusal(
         &self,
-        epoch: Epoch,
+        selected: &LiveSession,
+        mismatch: Mismatch,
         key: KeyHash,
         query: GroupQuery<'_>,
         now: Instant,
-    ) -> Option<Failure> {
-        let selected = self.table.live.get(epoch)?;
-        let mut merged = selected.status.mismatch(query.action, || query.call.size())?;
+    ) -> Failure {
         let selected_score = key.score(&selected.key.device);
         let mut next_match = None;
         let mut following = Vec::new();
@@ -46,6 +46,7 @@ impl<R: Registrar> LocalCalls<R> {
                 }
             }
         });
+        let mut merged = mismatch;
         let mut last = (selected_score, selected.key.device.clone());
         for (score, device, mismatch) in following {
             if Some(score) > next_match {
@@ -53,6 +54,6 @@ impl<R: Registrar> LocalCalls<R> {
                 last = last.min((score, device));
             }
         }
-        Some(merged.refusal(now).on_device(last.1))
+        merged.refusal(now).on_device(last.1)
     }
 }
