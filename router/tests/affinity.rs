@@ -78,3 +78,20 @@ async fn keyed_call_reports_missing_device_or_action() {
     let sing = Call { action: "sing".into(), ..keyed("k") };
     assert_eq!(failure(invoke(cluster.router(1), sing)).await.reason, Reason::ActionUnknown);
 }
+
+#[tokio::test]
+async fn queued_call_moves_when_its_device_disconnects() {
+    for origin in [1, 2] {
+        for queued in [keyed("k"), call()] {
+            let cluster = Cluster::start(2).await;
+            let mut leaving = Agent::attached(cluster.router(2), "leaving", 1).await;
+            let _running = invoke(cluster.router(origin), call());
+            leaving.next_call().await;
+            let queued = invoke(cluster.router(origin), queued);
+            wait_until("the call is queued", || cluster.router(2).device_calls() == 2).await;
+            Agent::attached(cluster.router(2), "staying", 1).await.echo();
+            drop(leaving);
+            assert_eq!(reply(queued).await.device_id, "staying");
+        }
+    }
+}

@@ -15,8 +15,9 @@
 //! session.
 //!
 //! A node whose devices are full refuses a call that still has other nodes to try. If none of those
-//! has a working device, the call returns to that node and queues there. Similarly, a call whose
-//! affinity key leads only to unusable devices continues as if it had no key.
+//! has a working device, the call returns to that node and queues there. So does a call whose device
+//! disconnected before receiving it. If the last attempt of a call with an affinity key finds its
+//! device unusable, the call continues as if it had no key.
 //!
 //! `mismatch` handles devices whose connections cannot carry a call's action or size.
 
@@ -86,8 +87,9 @@ pub(super) struct Search {
     allowed: u32,
     /// Nodes on which an attempt has already failed.
     tried: Vec<NodeId>,
-    /// The position in `tried` of a node that would have queued the call.
-    busy: Option<u8>,
+    /// The position in `tried` of a node that may still take the call: its devices were full, or the
+    /// one that it picked disconnected.
+    return_to: Option<u8>,
     /// Number of attempts that failed because the device picked by the holder had just moved.
     moves: u8,
     affinity: Option<Box<AffinityOrder>>,
@@ -115,9 +117,13 @@ impl Search {
         self.affinity.as_ref().map(|order| order.key)
     }
 
-    /// Returns a last attempt at a node that refused the call only because its devices were full.
-    fn return_to_busy_node(&mut self) -> Option<Target> {
-        let node = *self.tried.get(usize::from(self.busy.take()?))?;
+    fn has_lost_device(&self) -> bool {
+        self.failure.as_ref().is_some_and(|failure| failure.reason == Reason::DeviceLost)
+    }
+
+    /// Returns a last attempt at the node in [`Self::return_to`].
+    fn return_to_node(&mut self) -> Option<Target> {
+        let node = *self.tried.get(usize::from(self.return_to.take()?))?;
         Some(Target { node, session: None, queueing: Queueing::Allowed, last: true })
     }
 }
@@ -152,7 +158,7 @@ impl<R: Registrar> Engine<R> {
                 match found {
                     Ok(target) => target,
                     Err(failure) => {
-                        search.return_to_busy_node().ok_or_else(|| self.end_search(call, search, failure))?
+                        search.return_to_node().ok_or_else(|| self.end_search(call, search, failure))?
                     }
                 }
             }
@@ -205,24 +211,31 @@ impl<R: Registrar> Engine<R> {
             return self.after_mismatch(&active.call, search, target, failure);
         }
         let is_full = matches!(failure.reason, Reason::DeviceBusy | Reason::QueueFull);
-        let may_return = search.busy.is_some() && !is_full;
+        let may_return = search.return_to.is_some() && !is_full;
         let over = target.last && (target.session.is_some() || !(may_have_moved(&failure) || may_return));
         if over || !failure.retryable() {
             return self.give_up(&active.call, failure);
         }
         if target.session.is_none() {
-            if is_full && target.queueing == Queueing::Forbidden {
-                search.busy = u8::try_from(search.tried.len()).ok();
+            let may_have_others = failure.reason == Reason::DeviceLost
+                && search.return_to.is_none()
+                && search.tried.len() as u32 + 1 < search.allowed;
+            if may_have_others || is_full && target.queueing == Queueing::Forbidden {
+                search.return_to = u8::try_from(search.tried.len()).ok();
             }
             search.tried.push(target.node);
         }
         if let Some(order) = search.affinity.as_mut().filter(|_| !is_full) {
             order.mark_unusable();
-            if order.has_ended_early() && self.reroutes.has_token() {
+            if target.queueing == Queueing::Allowed && self.reroutes.has_token() {
                 (search.affinity, search.ignores_key) = (None, true);
             }
         }
-        search.failure = Some(Box::new(failure));
+        // If no other device was there after a disconnect, the disconnect remains the cause.
+        if !(search.has_lost_device() && matches!(failure.reason, Reason::StaleRoute | Reason::NotConnected))
+        {
+            search.failure = Some(Box::new(failure));
+        }
         Next::Attempt
     }
 

@@ -89,11 +89,6 @@ impl AffinitySearch {
         self.attempts += 1;
     }
 
-    /// Returns `true` if the attempts are used up although untried devices remain.
-    pub(crate) fn has_ended_early(&self) -> bool {
-        self.over && !self.order.is_empty()
-    }
-
     fn next_usable(
         &mut self,
         availability: &impl Fn(usize) -> Availability,

@@ -67,11 +67,6 @@ impl AffinityOrder {
     pub(super) fn exclusions(&self) -> usize {
         self.excluded.len()
     }
-
-    /// See [`AffinitySearch::has_ended_early`].
-    pub(super) fn has_ended_early(&self) -> bool {
-        self.walk.has_ended_early()
-    }
 }
 
 fn walk(key: KeyHash, members: &[Member], attempts: u32) -> AffinitySearch {
