@@ -9,6 +9,7 @@ use rollcall_proto::{
     },
     control::escape,
 };
+use rollcall_registry::model::profile::ANY_ACTION;
 use rollcall_transport::AuthorizedChannel;
 use tokio::time::timeout;
 use tonic::{Code, Status};
@@ -118,7 +119,7 @@ impl Names {
             .filter_map(|device| device.session)
             .flat_map(|session| session.actions)
             .collect();
-        if actions.is_empty() || actions.contains(action) {
+        if actions.is_empty() || actions.contains(action) || actions.contains(ANY_ACTION) {
             return None;
         }
         let next =
