@@ -20,10 +20,14 @@ pub const PLACEMENT_ATTEMPTS: u32 = 3;
 /// Maximum number of additional attempts that a group call makes because devices cannot receive its
 /// action or size. A call can thus always search 16 nodes.
 pub const MISMATCH_ATTEMPTS: usize = 15;
-/// How often a call repeats its search while a new device may still subscribe. The delay doubles
-/// from [`CONNECT_RECHECK`] to [`AWAY_RECHECK`], which adds up to just over the 5 s in which an MQTT
-/// device counts as new.
-pub const SUBSCRIBE_RECHECKS: u8 = 15;
+/// How long a group call waits for new devices to subscribe. Without a limit, devices that keep
+/// connecting would hold a call of an action that none of them has.
+pub const SUBSCRIBE_WAIT: Duration = Duration::from_secs(5);
+/// Minimum interval between such a call's searches. The maximum is [`AWAY_RECHECK`].
+pub const SUBSCRIBE_RECHECK: Duration = Duration::from_millis(50);
+/// Between those intervals, a node repeats about one search per millisecond. A payload of this size
+/// counts as one more search.
+pub const SUBSCRIBE_RECHECK_BYTES: usize = 16 * 1024;
 
 /// How long the calls of a stream reuse a cached group lookup. This is about the transit time of a
 /// call, so caching makes the load and link information only slightly more stale.
@@ -364,8 +368,8 @@ pub const LONG_CALL: Duration = Duration::from_secs(1);
 /// How long after a call's deadline its origin node waits for the device's node to report the stage
 /// in which the deadline expired.
 pub const STAGE_REPORT_TIMEOUT: Duration = Duration::from_millis(30);
-/// Maximum number of calls waiting for a device to connect, per node. Further calls fail with
-/// `OVERLOADED`.
+/// Maximum number of calls waiting for a device to connect or subscribe, per node. Further calls fail
+/// with `OVERLOADED`.
 pub const CONNECT_WAITERS: usize = 10_000;
 /// Minimum interval between a waiting call's checks for its device.
 pub const CONNECT_RECHECK: Duration = Duration::from_millis(10);

@@ -78,30 +78,31 @@ async fn mismatch_is_retryable_while_another_holder_is_unreachable() {
 }
 
 #[tokio::test]
-async fn call_moves_within_a_node_when_its_device_drops_the_action() {
-    let cluster = Cluster::start(1).await;
-    let mut first = Agent::attached(cluster.router(1), "first", 1).await;
-    let waiting = invoke(cluster.router(1), call());
-    let tag = first.next_call().await.tag;
-    Agent::attached(cluster.router(1), "second", 1).await.echo();
-    first.set_filter(NoActions);
-    let refused =
-        device::Refused { tag, reason: RefusedReason::ActionUnknown.into(), message: String::new() };
-    let _ = first.say(1, Up::Refused(refused)).await;
-    assert_eq!(reply(waiting).await.device_id, "second");
+async fn call_moves_within_a_node_when_its_device_unsubscribes() {
+    for reason in [RefusedReason::ActionUnknown, RefusedReason::Stopping] {
+        let cluster = Cluster::start(1).await;
+        let mut first = Agent::attached(cluster.router(1), "first", 1).await;
+        let waiting = invoke(cluster.router(1), call());
+        let tag = first.next_call().await.tag;
+        Agent::attached(cluster.router(1), "second", 1).await.echo();
+        first.set_filter(NoActions);
+        let refused = device::Refused { tag, reason: reason.into(), message: String::new() };
+        let _ = first.say(1, Up::Refused(refused)).await;
+        assert_eq!(reply(waiting).await.device_id, "second");
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn wait_for_a_subscription_is_bounded() {
-    for device_id in [None, Some("new".into())] {
-        for (timeout_seconds, wait_millis) in [(2, 500..1_000), (30, 5_000..5_500)] {
+    for affinity_key in [None, Some("key".to_owned())] {
+        for (timeout_seconds, wait_millis) in [(2, 1_000..1_010), (30, 5_000..5_010)] {
             let cluster = Cluster::start(1).await;
             let mut device = Agent::attached(cluster.router(1), "new", 1).await;
             device.set_filter(AlwaysNew);
 
             let arrived = Instant::now();
             let deadline = arrived + Duration::from_secs(timeout_seconds);
-            let call = Call { device_id: device_id.clone(), arrived, deadline, ..call() };
+            let call = Call { affinity_key: affinity_key.clone(), arrived, deadline, ..call() };
             let refused = failure(invoke(cluster.router(1), call)).await;
             assert_eq!((refused.reason, refused.outcome), (Reason::ActionUnknown, Outcome::NotExecuted));
             assert_eq!(refused.retry_after, None);

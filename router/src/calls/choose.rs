@@ -16,8 +16,8 @@
 //!
 //! A node whose devices are full refuses a call that still has other nodes to try. If none of those
 //! has a working device, the call returns to that node and queues there. So does a call whose device
-//! disconnected before receiving it. If the last attempt of a call with an affinity key finds its
-//! device unusable, the call continues as if it had no key.
+//! left or was ejected before receiving it. If the last attempt of a call with an affinity key finds
+//! its device unusable, the call continues as if it had no key.
 //!
 //! `mismatch` handles devices whose connections cannot carry a call's action or size.
 
@@ -88,10 +88,10 @@ pub(super) struct Search {
     /// Nodes on which an attempt has already failed.
     tried: Vec<NodeId>,
     /// The position in `tried` of a node that may still take the call: its devices were full, or the
-    /// one that it picked disconnected.
+    /// one that it picked stopped taking calls.
     return_to: Option<u8>,
     /// Number of attempts that failed because the device picked by the holder had just moved.
-    moves: u8,
+    moves: u32,
     affinity: Option<Box<AffinityOrder>>,
     /// Whether the affinity key has led only to unusable devices.
     ignores_key: bool,
@@ -117,8 +117,12 @@ impl Search {
         self.affinity.as_ref().map(|order| order.key)
     }
 
-    fn has_lost_device(&self) -> bool {
-        self.failure.as_ref().is_some_and(|failure| failure.reason == Reason::DeviceLost)
+    /// Plans a last attempt at `node`, which is about to enter `tried` but may have other devices.
+    fn plan_return_to(&mut self, node: NodeId) {
+        let has_attempts = self.tried.len() as u32 + 1 < self.allowed;
+        if has_attempts && self.return_to.is_none() && !self.tried.contains(&node) {
+            self.return_to = u8::try_from(self.tried.len()).ok();
+        }
     }
 
     /// Returns a last attempt at the node in [`Self::return_to`].
@@ -207,8 +211,12 @@ impl<R: Registrar> Engine<R> {
                 return Next::Follow(target, Box::new(failure));
             }
         }
-        if is_mismatch(&failure) {
-            return self.after_mismatch(&active.call, search, target, failure);
+        if active.call.device_id.is_none() && is_mismatch(&failure) {
+            search.skip_mismatch(target, failure);
+            return Next::Attempt;
+        }
+        if target.session.is_none() && has_lost_device(&failure) {
+            search.plan_return_to(target.node);
         }
         let is_full = matches!(failure.reason, Reason::DeviceBusy | Reason::QueueFull);
         let may_return = search.return_to.is_some() && !is_full;
@@ -217,10 +225,7 @@ impl<R: Registrar> Engine<R> {
             return self.give_up(&active.call, failure);
         }
         if target.session.is_none() {
-            let may_have_others = failure.reason == Reason::DeviceLost
-                && search.return_to.is_none()
-                && search.tried.len() as u32 + 1 < search.allowed;
-            if may_have_others || is_full && target.queueing == Queueing::Forbidden {
+            if is_full && target.queueing == Queueing::Forbidden {
                 search.return_to = u8::try_from(search.tried.len()).ok();
             }
             search.tried.push(target.node);
@@ -231,9 +236,10 @@ impl<R: Registrar> Engine<R> {
                 (search.affinity, search.ignores_key) = (None, true);
             }
         }
-        // If no other device was there after a disconnect, the disconnect remains the cause.
-        if !(search.has_lost_device() && matches!(failure.reason, Reason::StaleRoute | Reason::NotConnected))
-        {
+        // If no other device is there, the loss of the first one remains the cause.
+        let found_none = matches!(failure.reason, Reason::StaleRoute | Reason::NotConnected);
+        let is_loss = |earlier: &Failure| has_lost_device(earlier) && may_have_moved(earlier);
+        if !(found_none && search.failure.as_deref().is_some_and(is_loss)) {
             search.failure = Some(Box::new(failure));
         }
         Next::Attempt
@@ -265,6 +271,12 @@ impl<R: Registrar> Engine<R> {
 /// Returns `true` if the call was refused because the device has a newer session.
 fn is_stale(failure: &Failure) -> bool {
     failure.reason == Reason::StaleRoute && failure.outcome == Outcome::NotExecuted
+}
+
+/// Returns `true` if one particular device has stopped taking calls.
+fn has_lost_device(failure: &Failure) -> bool {
+    failure.device_id.is_some()
+        && matches!(failure.reason, Reason::DeviceLost | Reason::NotConnected | Reason::DeviceEjected)
 }
 
 /// Returns `true` if `failure` suggests that the device moved to another node. In that case a new

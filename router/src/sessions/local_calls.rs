@@ -87,15 +87,11 @@ impl<R: Registrar> LocalCalls<R> {
             Ok(live) => live,
             Err(failure) => return Err((reply, failure)),
         };
-        if let Some(mismatch) = live.status.mismatch(query.action, || query.call.size()) {
-            if let Some(key) = key {
-                return Err((reply, self.affinity_refusal(&live, mismatch, key, query, terms.now)));
-            }
-            // The call waits at its origin, where it does not occupy the device. A device command is
-            // bound to this session, and waits in the transport instead.
-            if terms.queueing == Queueing::Allowed && mismatch.subscribe_deadline > Some(terms.now) {
-                return Err((reply, mismatch.refusal(terms.now)));
-            }
+        // A call that names its device has no alternative, so it waits in the transport instead.
+        if let Some(key) = key
+            && let Some(mismatch) = live.status.mismatch(query.action, || query.call.size())
+        {
+            return Err((reply, self.affinity_refusal(&live, mismatch, key, query, terms.now)));
         }
         self.hand_over(live, delivery, terms, reply)
     }

@@ -80,6 +80,8 @@ async fn small_device_gets_exactly_the_group_calls_that_fit() -> anyhow::Result<
         }
         let explained = node.cli(&["route", "explain", "small", "--action", "scan"]).await?;
         assert!(explained.stdout.contains("no subscription matches"), "{explained:?}");
+        let refused = node.cli(&["invoke", "boards", "scan", "--timeout", "2s"]).await?;
+        assert!(refused.stderr.contains("no subscription") && !refused.stderr.contains('*'), "{refused:?}");
         let explained = node.cli(&["route", "explain", "small"]).await?;
         assert_eq!(explained.code, Some(0), "{explained:?}");
     }
@@ -121,7 +123,7 @@ async fn affinity_keys_ignore_devices_that_cannot_receive_the_call() -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_wait_for_a_later_subscription_of_any_new_device() -> anyhow::Result<()> {
+async fn group_calls_wait_for_a_later_subscription_of_any_new_device() -> anyhow::Result<()> {
     let cluster = plan(2).start().await?;
     let mut boards = Boards::default();
     for (number, node) in cluster.nodes.iter().enumerate() {
@@ -133,15 +135,10 @@ async fn calls_wait_for_a_later_subscription_of_any_new_device() -> anyhow::Resu
 
     let mut calls = JoinSet::new();
     for node in &cluster.nodes {
-        for (device, key) in [("", ""), ("", "a"), ("", "b"), ("printer", "")] {
+        for key in ["", "a", "b"] {
             let api = node.api()?;
             calls.spawn(async move {
-                api.call(InvokeRequest {
-                    device_id: device.into(),
-                    affinity_key: key.into(),
-                    ..request("print", 1)
-                })
-                .await
+                api.call(InvokeRequest { affinity_key: key.into(), ..request("print", 1) }).await
             });
         }
     }

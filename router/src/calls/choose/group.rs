@@ -43,7 +43,7 @@ impl<R: Registrar> Engine<R> {
         }
         // The first `STALE_ROUTE` failure does not count as an attempt. This matches the single
         // redirect that a call to a named device gets.
-        let made = search.tried.len() as u32 + u32::from(search.moves.saturating_sub(1));
+        let made = search.tried.len() as u32 + search.moves.saturating_sub(1);
         if made >= search.allowed {
             return Err(no_device());
         }

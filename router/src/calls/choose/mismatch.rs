@@ -1,21 +1,21 @@
-//! Continues a call that some devices cannot receive because of its action or size.
+//! Continues a group call that some devices cannot receive because of its action or size.
 //!
 //! Only a device's holder has its subscriptions and packet limit, so the origin learns of a
 //! *mismatch* from a refusal. One refusal covers many of the holder's devices, so the attempts grow
 //! with the number of nodes. A mismatch is no sign of overload, and does not use the reroute budget.
 //!
 //! Firmware often subscribes to one action at a time. If no device can receive the call while one has
-//! only just connected, the origin repeats the search with backoff. Waiting at that device instead
+//! only just connected, the origin repeats the search periodically. Waiting at that device instead
 //! would occupy its capacity, and would miss a subscription of any other device.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering, time::Duration};
 
 use rollcall_registry::Registrar;
 use tokio::time::Instant;
 
 use super::{Next, Search, Target};
 use crate::{
-    calls::{active_call::ActiveCall, engine::Engine, retry::WaitingGuard},
+    calls::{active_call::ActiveCall, engine::Engine, limits::too_late, retry::WaitingGuard},
     limits,
     links::outbound::unreachable,
     model::{
@@ -34,29 +34,13 @@ pub(super) struct Mismatches {
     picked_again: bool,
     /// Whether a holder reported a new device that may still subscribe.
     may_subscribe: bool,
-    /// How often the search was repeated for such a device.
-    rechecks: u8,
-}
-
-impl Mismatches {
-    fn delay(&self) -> Duration {
-        limits::AWAY_RECHECK.min(limits::CONNECT_RECHECK * (1 << self.rechecks))
-    }
-
-    /// Returns whether `call` should wait for a subscription. The wait leaves half of the time that
-    /// follows `connect_wait` to the handler, or to a fallback.
-    fn should_wait(&self, call: &Call, now: Instant) -> bool {
-        let reserved = call.deadline.saturating_duration_since(call.arrived + call.connect_wait) / 2;
-        self.may_subscribe
-            && self.rechecks < limits::SUBSCRIBE_RECHECKS
-            && now + self.delay() + reserved < call.deadline
-    }
 }
 
 impl Search {
     /// Moves on from a `target` that cannot receive the call.
-    fn skip_mismatch(&mut self, target: Target, mut failure: Failure) {
+    pub(super) fn skip_mismatch(&mut self, target: Target, mut failure: Failure) {
         self.mismatches.is_exempt = true;
+        self.mismatches.may_subscribe |= failure.retry_after.take().is_some_and(|left| !left.is_zero());
         match &mut self.affinity {
             Some(order) if order.exclusions() < limits::MISMATCH_ATTEMPTS => {
                 order.exclude(target, failure.device_id.as_deref().unwrap_or_default());
@@ -92,29 +76,27 @@ fn relevance(failure: &Failure) -> u8 {
     }
 }
 
-impl<R: Registrar> Engine<R> {
-    /// Returns the next step after `target` refused the call because of a mismatch.
-    pub(super) fn after_mismatch(
-        &self,
-        call: &Call,
-        search: &mut Search,
-        target: Target,
-        mut failure: Failure,
-    ) -> Next {
-        search.mismatches.may_subscribe |= failure.retry_after.take().is_some_and(|left| !left.is_zero());
-        if call.device_id.is_some() {
-            return self.end_search(call, search, failure);
-        }
-        search.skip_mismatch(target, failure);
-        Next::Attempt
-    }
+/// Returns when `call` stops waiting for a subscription. Half of the time that follows `connect_wait`
+/// is left for the handler, or for a fallback.
+fn end_of_wait(call: &Call) -> Instant {
+    let start = call.deadline.min(call.arrived + call.connect_wait);
+    start + limits::SUBSCRIBE_WAIT.min((call.deadline - start) / 2)
+}
 
+/// Returns the delay before a search is repeated. It grows with the number of `waiting` calls and the
+/// size of the payload, because each search sends the payload to other nodes again.
+fn recheck_delay(waiting: usize, payload_bytes: usize) -> Duration {
+    let cost = waiting.saturating_mul(1 + payload_bytes / limits::SUBSCRIBE_RECHECK_BYTES);
+    Duration::from_millis(cost as u64).clamp(limits::SUBSCRIBE_RECHECK, limits::AWAY_RECHECK)
+}
+
+impl<R: Registrar> Engine<R> {
     /// Returns the next step of a call that has no target left. The failure of an earlier attempt takes
     /// precedence over `failure`.
     pub(super) fn end_search(&self, call: &Call, search: &mut Search, failure: Failure) -> Next {
         let failure = search.failure.take().map_or(failure, |earlier| *earlier);
         let is_full = matches!(failure.reason, Reason::DeviceBusy | Reason::QueueFull);
-        if search.mismatches.should_wait(call, Instant::now()) && !is_full {
+        if search.mismatches.may_subscribe && Instant::now() < end_of_wait(call) && !is_full {
             return Next::AwaitSubscription;
         }
         // A mismatch tells the caller not to retry, which is only right if every holder was asked.
@@ -127,10 +109,12 @@ impl<R: Registrar> Engine<R> {
     /// Handles [`Next::AwaitSubscription`].
     pub(in crate::calls) async fn await_subscription(&self, active: &mut ActiveCall) -> Result<(), Failure> {
         let _counted = WaitingGuard::start(&self.waiting)?;
-        let rechecks = active.search.mismatches.rechecks;
-        tokio::time::sleep(active.search.mismatches.delay()).await;
+        let delay = recheck_delay(self.waiting.load(Ordering::Relaxed), active.call.payload.len());
+        tokio::time::sleep_until(end_of_wait(&active.call).min(Instant::now() + delay)).await;
+        if Instant::now() >= active.call.deadline {
+            return Err(too_late());
+        }
         active.search = Search::default();
-        active.search.mismatches.rechecks = rechecks + 1;
         Ok(())
     }
 }

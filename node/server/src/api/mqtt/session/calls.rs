@@ -7,7 +7,10 @@
 use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
-use rollcall_proto::device::{self, Call, Cancelled, Chunk, Refused, RefusedReason, attach_request::Frame};
+use rollcall_proto::{
+    device::{self, Call, Cancelled, Chunk, Refused, RefusedReason, attach_request::Frame},
+    duration,
+};
 use rollcall_session::{Assembled, Assembly};
 use tokio::time::Instant;
 
@@ -26,12 +29,20 @@ pub(super) struct Calls {
     /// Calls whose payloads are arriving in chunks, by tag.
     arriving: HashMap<u64, (Box<Call>, Assembly)>,
     /// Complete calls that wait for a subscription, in order of arrival.
-    waiting: Vec<(CallId, Box<Call>)>,
+    waiting: Vec<CompleteCall>,
     running: HashMap<CallId, RunningCall>,
     /// The IDs of `running`, by tag.
     ids: HashMap<u64, CallId>,
     /// The cancelled calls among `running`, by the time at which they stop occupying the device.
     cancelled: BTreeSet<(Instant, CallId)>,
+}
+
+/// An undelivered call whose payload has arrived.
+struct CompleteCall {
+    id: CallId,
+    call: Box<Call>,
+    /// When the call stops waiting for a subscription, once it has begun to wait.
+    wait_until: Option<Instant>,
 }
 
 /// A call that the device has received.
@@ -102,7 +113,7 @@ impl Session {
             self.calls.get_or_insert_default().arriving.insert(call.tag, (call, assembly));
         } else {
             let id = self.id_of(&call);
-            self.deliver(id, call, now, effects);
+            self.deliver(CompleteCall { id, call, wait_until: None }, now, effects);
         }
     }
 
@@ -116,7 +127,7 @@ impl Session {
         {
             call.payload = assembly.into_payload().into_bytes();
             let id = self.id_of(&call);
-            self.deliver(id, call, now, effects);
+            self.deliver(CompleteCall { id, call, wait_until: None }, now, effects);
             self.release_if_idle();
         }
     }
@@ -139,15 +150,18 @@ impl Session {
     }
 
     /// Publishes a complete call, lets it wait for a subscription, or refuses it.
-    fn deliver(&mut self, id: CallId, mut call: Box<Call>, now: Instant, effects: &mut Effects) {
+    fn deliver(&mut self, complete: CompleteCall, now: Instant, effects: &mut Effects) {
+        let CompleteCall { id, mut call, wait_until } = complete;
         match self.recent_results.get(id) {
             Some(Known::Result(result)) => return effects.result(call.tag, (**result).clone()),
             Some(Known::Lost) => return effects.refuse(call.tag, RefusedReason::ReplyLost, ""),
             Some(Known::Pending) | None => {}
         }
         let Some(route) = self.subscriptions.route(self.encoder.version(), id, &call.action) else {
-            if now < self.subscribe_deadline() {
-                return self.calls.get_or_insert_default().waiting.push((id, call));
+            let until = wait_until.unwrap_or_else(|| self.end_of_wait(&call, now));
+            if now < until {
+                let waiting = CompleteCall { id, call, wait_until: Some(until) };
+                return self.calls.get_or_insert_default().waiting.push(waiting);
             }
             // Callers retry after this refusal, and a device command stays queued.
             if self.subscriptions.is_empty() {
@@ -179,6 +193,13 @@ impl Session {
         calls.ids.insert(call.tag, id);
     }
 
+    /// Returns when `call` stops waiting for a subscription. This is well before its deadline, at which
+    /// the router would report an unknown outcome.
+    fn end_of_wait(&self, call: &Call, now: Instant) -> Instant {
+        let latest = self.subscribe_deadline();
+        call.remaining.and_then(duration::from_proto).map_or(latest, |left| latest.min(now + left / 2))
+    }
+
     fn refuse_too_large(&self, tag: u64, bytes: u64, effects: &mut Effects) {
         let limit = self.encoder.max_packet_bytes();
         let message = format!(
@@ -190,8 +211,8 @@ impl Session {
     /// Tries again to deliver the calls that wait for a subscription.
     pub(super) fn deliver_waiting(&mut self, now: Instant, effects: &mut Effects) {
         let Some(calls) = &mut self.calls else { return };
-        for (id, call) in std::mem::take(&mut calls.waiting) {
-            self.deliver(id, call, now, effects);
+        for call in std::mem::take(&mut calls.waiting) {
+            self.deliver(call, now, effects);
         }
         self.release_if_idle();
     }
@@ -208,7 +229,7 @@ impl Session {
             }
             return;
         }
-        let waiting = calls.waiting.iter().position(|(_, call)| call.tag == tag);
+        let waiting = calls.waiting.iter().position(|waiting| waiting.call.tag == tag);
         if waiting.map(|at| calls.waiting.remove(at)).is_some() || calls.arriving.remove(&tag).is_some() {
             effects.confirm_cancel(tag, false);
             self.release_if_idle();
@@ -233,8 +254,8 @@ impl Session {
     /// Returns when [`Self::expire_calls`] must be called next.
     pub(super) fn calls_deadline(&self) -> Option<Instant> {
         let calls = self.calls.as_ref()?;
-        let waiting = (!calls.waiting.is_empty()).then(|| self.subscribe_deadline());
-        waiting.into_iter().chain(calls.cancelled.first().map(|(at, _)| *at)).min()
+        let waiting = calls.waiting.iter().filter_map(|waiting| waiting.wait_until);
+        waiting.chain(calls.cancelled.first().map(|(at, _)| *at)).min()
     }
 
     /// Ends the calls that have waited too long for a subscription, or for a reply after their
@@ -253,7 +274,7 @@ impl Session {
     /// router fails the running ones with an unknown outcome.
     pub(super) fn refuse_undelivered(&mut self, effects: &mut Effects) {
         let Some(calls) = self.calls.take() else { return };
-        for tag in calls.waiting.iter().map(|(_, call)| call.tag).chain(calls.arriving.into_keys()) {
+        for tag in calls.waiting.iter().map(|waiting| waiting.call.tag).chain(calls.arriving.into_keys()) {
             effects.refuse(
                 tag,
                 RefusedReason::Stopping,

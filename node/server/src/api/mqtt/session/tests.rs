@@ -360,6 +360,18 @@ fn calls_wait_briefly_for_a_subscription() {
 }
 
 #[test]
+fn call_waits_for_a_subscription_for_half_of_its_timeout() {
+    let mut script = Script::attached(&connect(4, "boards", &[]));
+    let remaining = seconds(4).try_into().ok();
+    script.frame(NodeFrame::Call(Box::new(Call { remaining, ..*call(1, "led", b"") })));
+    script.wait(seconds(1));
+    script.subscribe("call/+/fan");
+    assert_eq!(script.frames(), NOTHING);
+    script.wait(seconds(1));
+    assert_eq!(script.frames(), ["1 refused: ActionUnknown"]);
+}
+
+#[test]
 fn undelivered_calls_are_refused_when_the_client_leaves() {
     let mut script = Script::attached(&connect(4, "boards", &[]));
     script.frame(NodeFrame::Call(call(1, "led", b"")));
