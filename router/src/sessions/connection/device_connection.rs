@@ -30,9 +30,8 @@ impl DeviceConnection {
         self.connection.closed_by_agent();
     }
 
-    /// Sets whether the attached devices lack an MQTT subscription. Such a device counts as full, so
-    /// it receives a group call only if no other device is available. Calls are still passed to the
-    /// transport, which may hold them for a subscription that is about to arrive.
+    /// Sets whether the attached devices lack an MQTT subscription. This determines their health, and
+    /// their capacity counts as used. Use [`Self::set_filter`] to keep group calls away from them.
     pub fn set_unsubscribed(&mut self, unsubscribed: bool) {
         self.connection.set_unsubscribed(unsubscribed);
     }
