@@ -80,7 +80,7 @@ async fn small_device_gets_exactly_the_group_calls_that_fit() -> anyhow::Result<
         }
         let explained = node.cli(&["route", "explain", "small", "--action", "scan"]).await?;
         assert!(explained.stdout.contains("no subscription matches"), "{explained:?}");
-        let refused = node.cli(&["invoke", "boards", "scan", "--timeout", "2s"]).await?;
+        let refused = node.cli(&["invoke", "boards", "scan"]).await?;
         assert!(refused.stderr.contains("no subscription") && !refused.stderr.contains('*'), "{refused:?}");
         let explained = node.cli(&["route", "explain", "small"]).await?;
         assert_eq!(explained.code, Some(0), "{explained:?}");
