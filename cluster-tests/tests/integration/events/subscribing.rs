@@ -48,14 +48,15 @@ async fn remote_subscribers_receive_events_once_in_order() -> anyhow::Result<()>
         ..Default::default()
     };
     let mut subscribers = vec![
-        Subscriber::to_topic(n1, "order", "door").await?,
+        Subscriber::to_topic(n1, "order", "dock").await?,
         Subscriber::to_topic(n2, "order", "do*").await?,
-        Subscriber::to_topic(n2, "", "door").await?,
+        // This one covers all groups, so no other test on the shared cluster may use its topic.
+        Subscriber::to_topic(n2, "", "dock").await?,
         Subscriber::new(n3, labelled("hz1")).await?,
     ];
     let mut others =
         vec![Subscriber::to_topic(n2, "order", "other").await?, Subscriber::new(n3, labelled("hz2")).await?];
-    count(&device, "door", 200)?;
+    count(&device, "dock", 200)?;
     for subscriber in &mut subscribers {
         let received = numbers(subscriber, 200).await?;
         ensure!(received.is_sorted() && received == Vec::from_iter(0..200), "{subscriber:?}: {received:?}");
@@ -70,7 +71,7 @@ async fn remote_subscribers_receive_events_once_in_order() -> anyhow::Result<()>
     let url = n3.device_url().replace("http://", "ws://");
     let (page, attached) = RawDevice::attached(&url, &RawProfile::new("page", "order")).await?;
     let event =
-        device::Event { name: "door".into(), payload: Bytes::from_static(b"7"), ..Default::default() };
+        device::Event { name: "dock".into(), payload: Bytes::from_static(b"7"), ..Default::default() };
     page.send(1, Up::Event(event))?;
     let received = subscribers[1].next().await?;
     ensure!(received.device_id == "page" && received.epoch == attached.epoch, "{received:?}");
