@@ -14,6 +14,7 @@ pub(crate) mod sites;
 
 use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use rollcall_proto::device::CloseCode;
 use rollcall_registry::{
     Registrar,
@@ -47,6 +48,9 @@ pub(crate) struct SessionTable<R> {
     pub(crate) live: LiveTable,
     /// Sessions that accept no new calls but have not ended yet.
     pub(crate) detached: DetachedSessions,
+    /// Serialises a connection's loss with the end of its session. Otherwise a session that has just
+    /// ended could be added to `detached` as resumable, and never be removed.
+    detaching: Mutex<()>,
     /// Devices with an attach waiting for its commit.
     pub(crate) opening: OpeningDevices,
     /// Notified when a device may have become callable.
@@ -67,6 +71,7 @@ impl<R: Registrar> SessionTable<R> {
             context,
             live: LiveTable::default(),
             detached: DetachedSessions::default(),
+            detaching: Mutex::default(),
             opening: OpeningDevices::default(),
             arrivals: Arrivals::default(),
             lapsed: Arc::default(),
@@ -104,6 +109,7 @@ impl<R: Registrar> SessionTable<R> {
 
     /// Moves a session that has lost its connection from the live table to the detached one.
     pub(crate) fn connection_lost(&self, live: Arc<LiveSession>, code: CloseCode) {
+        let detaching = self.detaching.lock();
         if self.is_carried(&live) {
             tracing::debug!(
                 device = %live.key, epoch = %live.epoch, code = code.as_str_name(),
@@ -113,6 +119,7 @@ impl<R: Registrar> SessionTable<R> {
             self.connection_closed(&live, code);
             self.detached.insert(Arc::clone(&live), DetachedState::Resumable);
             self.live.remove(live.epoch);
+            drop(detaching);
             self.site_loses(&live, code);
             self.context.metrics.suspended.increment(1);
         }
@@ -142,7 +149,9 @@ impl<R: Registrar> SessionTable<R> {
 
     /// Removes a session from the live table and records its end.
     pub(crate) fn take(&self, epoch: Epoch, code: CloseCode) -> Option<Arc<LiveSession>> {
+        let detaching = self.detaching.lock();
         let live = self.live.remove(epoch)?;
+        drop(detaching);
         self.site_loses(&live, code);
         self.connection_closed(&live, code);
         self.has_ended(&live, code);
