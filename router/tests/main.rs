@@ -29,6 +29,7 @@ mod reconnects;
 mod released_agent;
 mod reply_headers;
 mod session_ends;
+mod session_races;
 mod sessions;
 mod silence;
 mod testbed;
