@@ -44,6 +44,7 @@ mod observer;
 mod placement;
 pub mod router;
 mod sessions;
+mod sync;
 
 pub use calls::dry_run::Candidate;
 pub use calls::pipeline::{CallMetadata, FinishedCall, Pipeline};
@@ -63,6 +64,7 @@ pub use model::outcome::{Failure, Fault, Message, Outcome, Reason, Stage};
 pub use placement::balance::Balance;
 pub use router::Router;
 pub use sessions::{
+    audit::SessionAudit,
     connection::{
         device_connection::DeviceConnection,
         incoming::IncomingFrame,

@@ -265,8 +265,16 @@ pub const ANNOUNCED_AT_ONCE: usize = 1_000;
 /// not responded or the cluster has no leader.
 pub const ANNOUNCE_AGAIN: Duration = Duration::from_millis(100);
 /// Maximum number of orphaned sessions (committed after their attach was abandoned) queued for
-/// closing. Further ones remain until the lease ends.
+/// closing. The audit closes further ones.
 pub const ORPHANS: usize = 16_384;
+/// Delay between two rounds of the session audit. A difference from the registry must last this long
+/// to count, which is far longer than a node needs to react to an applied entry.
+pub const AUDIT_INTERVAL: Duration = Duration::from_secs(2);
+/// Number of checks that the audit makes per [`AUDIT_STEP`]. Each session is checked twice, so a round
+/// takes a second per thousand sessions, and its cost per second does not depend on their number.
+pub const AUDIT_BATCH: usize = 200;
+/// See [`AUDIT_BATCH`].
+pub const AUDIT_STEP: Duration = Duration::from_millis(100);
 
 /// Default number of links per peer. There is more than one because each HTTP/2 connection has a
 /// mutex that limits its throughput.

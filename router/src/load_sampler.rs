@@ -41,14 +41,14 @@ pub(crate) async fn sample<R: Registrar>(
         if context.calls.age() {
             aged = now;
         }
-        context.sample_activity(now, sessions.table.live.len());
+        context.sample_activity(now, sessions.table.entries.live_count());
         let metrics = &context.metrics;
         metrics.oldest_call.set(now.saturating_duration_since(aged).as_secs_f64());
         metrics.pressure.set(f64::from(pressure.percent()) / 100.0);
         // These counts change in many places. Sampling them here is more reliable than updating the
         // gauges at each one.
-        metrics.sessions.set(sessions.table.live.len() as f64);
-        metrics.away.set(sessions.table.detached.resumable() as f64);
+        metrics.sessions.set(sessions.table.entries.live_count() as f64);
+        metrics.away.set(sessions.table.entries.resumable_count() as f64);
         metrics.in_flight.set(context.calls.total() as f64);
         metrics.device_calls.set(context.device_calls.load(Ordering::Relaxed) as f64);
         metrics.idempotent_runs.set(sessions.local_calls.idempotent.running() as f64);

@@ -54,6 +54,8 @@ declare_metrics! {
     Counter SESSIONS_LOST = "rollcall_device_sessions_lost_total";
     /// Device sessions that were resumed
     Counter SESSIONS_RESUMED = "rollcall_device_sessions_resumed_total";
+    /// Differences between the session table, the connections and the registry that the audit repaired; each is a bug
+    Counter SESSION_REPAIRS = "rollcall_device_session_repairs_total";
     /// Attach requests admitted by this node
     Counter ATTACHES_ADMITTED = "rollcall_device_attaches_admitted_total";
     /// Attach requests refused by this node, by close code
@@ -184,6 +186,7 @@ pub(crate) struct Metrics {
     pub(crate) away: Gauge,
     pub(crate) suspended: Counter,
     pub(crate) resumed: Counter,
+    pub(crate) session_repairs: Counter,
     pub(crate) replayed: Counter,
     pub(crate) picked: Counter,
     pub(crate) late: Counter,
@@ -225,6 +228,7 @@ impl Metrics {
             away: gauge!(SESSIONS_AWAY),
             suspended: counter!(SESSIONS_LOST),
             resumed: counter!(SESSIONS_RESUMED),
+            session_repairs: counter!(SESSION_REPAIRS),
             replayed: counter!(REPLAYED),
             picked: counter!(PICKED),
             late: counter!(LATE),

@@ -64,10 +64,9 @@ impl<R: Registrar> Observer<R> {
         if let Some(late_answers) = self.late_answers.upgrade() {
             late_answers.device_returned(device, session);
         }
-        let mine = session.node == me && session.incarnation == table.registry.incarnation();
-        if mine && !table.opening.contains(device) && table.live.get(session.epoch).is_none() {
+        if session.node == me && table.orphan_of(device) == Some(session.epoch) {
             // The attach was abandoned, so queue its session for closing. If the queue is full, the
-            // session is removed when this node's lease ends.
+            // audit closes the session.
             drop(self.orphans.try_send((device.clone(), session.epoch)));
         }
     }
@@ -144,6 +143,6 @@ async fn close_orphans<R: Registrar>(
     while let Some((device, epoch)) = orphans.recv().await {
         let Some(sessions) = sessions.upgrade() else { return };
         tracing::debug!(%device, %epoch, "closing the session of an abandoned attach");
-        sessions.table.registry.close(device, epoch);
+        sessions.table.abandon(device, epoch);
     }
 }

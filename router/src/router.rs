@@ -1,6 +1,8 @@
 //! [`Router`], the facade through which the rest of the node uses this crate.
 
 mod diagnosis;
+#[cfg(test)]
+mod tests;
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -40,6 +42,7 @@ use crate::{
     placement::{balance::Balance, devices::Intake},
     sessions::{
         attach::announce,
+        audit::audit,
         connection::{
             device_connection::DeviceConnection, outgoing::OutgoingFrames, transport::DeviceTransport,
         },
@@ -93,6 +96,7 @@ impl<R: Registrar> Router<R> {
         let tasks = [
             tokio::spawn(critical_task(sweeper::sweep(Arc::downgrade(&sessions)))),
             tokio::spawn(critical_task(sweeper::watch_for_silence(Arc::downgrade(&sessions)))),
+            tokio::spawn(critical_task(audit(Arc::downgrade(&sessions)))),
             tokio::spawn(critical_task(sampling)),
             tokio::spawn(critical_task(announcing)),
             tokio::spawn(critical_task(peers::follow(Arc::downgrade(&peers), Arc::clone(&nodes)))),
@@ -158,7 +162,7 @@ impl<R: Registrar> Router<R> {
     /// Returns `true` if the session with `epoch` is connected to this node and accepts calls. Its
     /// device may still be at capacity.
     pub fn takes_calls(&self, epoch: Epoch) -> bool {
-        self.inner.sessions.table.live.get(epoch).is_some_and(|live| live.load().intake == Intake::Calls)
+        self.inner.sessions.table.entries.live(epoch).is_some_and(|live| live.load().intake == Intake::Calls)
     }
 
     /// Updates the metrics and the activity log for a call that was refused before it reached
@@ -249,7 +253,7 @@ impl<R: Registrar> Router<R> {
 
     /// Returns the number of devices connected to this node.
     pub fn device_count(&self) -> usize {
-        self.inner.sessions.table.live.len()
+        self.inner.sessions.table.entries.live_count()
     }
 
     /// Returns the number of calls to local devices that are queued, being sent or running.

@@ -155,7 +155,7 @@ impl<R: Registrar> Engine<R> {
             return false;
         }
         if session.node == self.registry.node() {
-            self.sessions.table.live.get(session.epoch).is_some()
+            self.sessions.table.entries.live(session.epoch).is_some()
         } else {
             self.peers.get(session.node).is_some_and(|peer| peer.is_up())
         }

@@ -23,6 +23,7 @@ use rollcall_registry::{
         event::SessionRef,
         ids::{DeviceKey, Epoch, NodeId},
     },
+    rng::SeededMap,
     view::SessionView,
 };
 use tokio::{runtime::Handle, time::Instant};
@@ -88,6 +89,10 @@ impl LateResultQueue {
     }
 }
 
+fn is_recent(asked: &Instant) -> bool {
+    asked.elapsed() < limits::QUESTION_TIMEOUT
+}
+
 fn bytes(replayed: &LateResult) -> u64 {
     replayed.answer.as_ref().map_or(0, |reply| reply.payload.len())
 }
@@ -99,6 +104,9 @@ pub(crate) struct LateResults<R> {
     peers: Arc<Peers<R>>,
     /// Late results that cannot be delivered yet.
     held: LateResultQueue,
+    /// When a newer session was queried about the calls of a local one, by the local epoch and the
+    /// newer one. After `limits::QUESTION_TIMEOUT`, the query may have been lost and is repeated.
+    asked: Mutex<SeededMap<(Epoch, Epoch), Instant>>,
     runtime: Handle,
 }
 
@@ -120,7 +128,7 @@ impl<R: Registrar> OtherNodes for LateResults<R> {
             session.instance == live.instance && session.attach_number > live.attach_number
         };
         let Some(session) = newest.filter(covers_calls) else { return };
-        if self.table.detached.has_asked(live.epoch, session.epoch) {
+        if self.asked.lock().get(&(live.epoch, session.epoch)).is_some_and(is_recent) {
             return;
         }
         let question = FormerCallsQuery {
@@ -131,7 +139,7 @@ impl<R: Registrar> OtherNodes for LateResults<R> {
             confirm: false,
         };
         if self.put(session.node, question) {
-            self.table.detached.ask(live.epoch, session.epoch);
+            self.asked.lock().insert((live.epoch, session.epoch), Instant::now());
         }
     }
 
@@ -143,6 +151,7 @@ impl<R: Registrar> OtherNodes for LateResults<R> {
 
     fn review(&self) {
         let now = Instant::now();
+        self.asked.lock().retain(|_, asked| is_recent(asked));
         for (until, answer) in self.held.take() {
             if until > now {
                 self.pass_on_until(until, answer);
@@ -171,6 +180,7 @@ impl<R: Registrar> LateResults<R> {
             table,
             peers,
             held: LateResultQueue::default(),
+            asked: Mutex::default(),
             runtime: Handle::current(),
         })
     }
@@ -241,7 +251,7 @@ impl<R: Registrar> LateResults<R> {
         if token.origin != self.table.registry.node() {
             return Some(answer);
         }
-        if let Some(live) = self.table.get(epoch).filter(|live| live.key == *device) {
+        if let Some(live) = self.table.entries.session(epoch).filter(|live| live.key == *device) {
             match live.connection.answered_elsewhere(&live, token, answer) {
                 None => return None,
                 Some(unclaimed) => answer = unclaimed,
@@ -277,7 +287,7 @@ impl<R: Registrar> LateResults<R> {
             let live = if question.confirm {
                 self.present(&question.device, question.epoch).await
             } else {
-                self.table.get(question.epoch)
+                self.table.entries.session(question.epoch)
             };
             if let Some(live) = live {
                 break live;
@@ -301,8 +311,8 @@ impl<R: Registrar> LateResults<R> {
 
     /// Returns the local session with `epoch` if its device responds to a liveness check.
     async fn present(&self, device: &DeviceKey, epoch: Epoch) -> Option<Arc<LiveSession>> {
-        self.table.live.get(epoch)?;
-        if self.table.answers(device, epoch).await { self.table.live.get(epoch) } else { None }
+        self.table.entries.live(epoch)?;
+        if self.table.answers(device, epoch).await { self.table.entries.live(epoch) } else { None }
     }
 
     /// Queries a device's new session about the calls that were orphaned on broken links.

@@ -161,7 +161,7 @@ impl PeerCall<'_> {
             let key = (call.affinity_hash != 0).then_some(KeyHash(call.affinity_hash));
             return sessions.local_calls.to_session(epoch, key, call.query(), delivery, terms, reply);
         }
-        self.load = sessions.table.live.load_of(call.namespace, call.group);
+        self.load = sessions.table.entries.groups.load_of(call.namespace, call.group);
         sessions.local_calls.to_group(call.query(), delivery, terms, reply)
     }
 }

@@ -37,15 +37,19 @@ impl Clone for GroupCount {
 }
 
 impl GroupCount {
-    /// Sets the groups to contribute to. Only the first call has an effect.
+    /// Adds the session's calls to the loads of `groups`. Only the first call has an effect. The
+    /// caller must hold the lock of the session's connection, as for [`Self::set`].
     pub(crate) fn join(&self, groups: Box<[Arc<GroupLoad>]>) {
-        drop(self.groups.set(groups));
+        self.groups.get_or_init(|| {
+            groups.iter().for_each(|load| load.change(0, self.calls.load(Ordering::Relaxed)));
+            groups
+        });
     }
 
     /// Sets the session's call count and updates the load of each of its groups.
     pub(crate) fn set(&self, calls: u32) {
-        let Some(groups) = self.groups.get() else { return };
         let before = self.calls.swap(calls, Ordering::Relaxed);
+        let Some(groups) = self.groups.get() else { return };
         groups.iter().for_each(|load| load.change(before, calls));
     }
 }

@@ -15,8 +15,10 @@ use crate::{
     model::{call::Call, outcome::Failure},
     placement::devices::Intake,
     sessions::{
+        audit::SessionAudit,
         device::Start,
         report::{SessionReport, SessionState},
+        table::transition::Entry,
     },
 };
 
@@ -51,8 +53,14 @@ impl<R: Registrar> Router<R> {
 
     /// Returns the current state of the local session with `epoch`.
     pub fn session_by_epoch(&self, epoch: Epoch) -> Option<SessionReport> {
-        let live = self.inner.sessions.table.get(epoch)?;
+        let live = self.inner.sessions.table.entries.session(epoch)?;
         live.connection.report(&live)
+    }
+
+    /// Returns the results of the background audit, which compares the session table with the
+    /// connections and the registry.
+    pub fn session_audit(&self) -> SessionAudit {
+        self.inner.sessions.table.audit.read()
     }
 
     /// Returns the most recent connections of `device` to this node that have ended, newest first.
@@ -62,7 +70,7 @@ impl<R: Registrar> Router<R> {
 
     /// Returns the devices that are connected to this node but receive no calls.
     pub fn unhealthy_devices(&self) -> Vec<(DeviceKey, SessionState)> {
-        let sessions = self.inner.sessions.table.live.all();
+        let sessions = self.inner.sessions.table.entries.all_live();
         let unhealthy = sessions.iter().filter(|live| live.load().intake == Intake::Nothing);
         unhealthy.filter_map(|live| Some((live.key.clone(), live.connection.report(live)?.state))).collect()
     }
@@ -79,7 +87,10 @@ impl<R: Registrar> Router<R> {
             .map(|known| known.session)
         {
             None => false,
-            Some(Some(session)) => session.epoch == end.epoch && table.detached.is_resumable(end.epoch),
+            Some(Some(session)) => {
+                session.epoch == end.epoch
+                    && matches!(table.entries.get(end.epoch), Some(Entry::Resumable(_)))
+            }
             Some(None) => self.last_end(device).is_none_or(|last| last.epoch <= end.epoch),
         };
         let ends = table.context.device_log.latest_connection_ends(period);

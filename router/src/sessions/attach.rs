@@ -41,9 +41,6 @@ pub(crate) struct Attaches<R> {
     admission: Mutex<Admission>,
     /// Number of attaches waiting for their commit.
     waiting: AtomicUsize,
-    /// Held while a session moves to another connection. Must be acquired before any connection's
-    /// lock.
-    resuming: Mutex<()>,
     duplicate_ids: DuplicateIdWatch,
     profiles: KnownProfiles,
     /// The old epochs of the sessions that are being re-announced.
@@ -58,7 +55,6 @@ impl<R: Registrar> Attaches<R> {
             other_nodes,
             admission: Mutex::new(admission),
             waiting: AtomicUsize::new(0),
-            resuming: Mutex::default(),
             duplicate_ids: DuplicateIdWatch::new(),
             profiles: KnownProfiles::default(),
             announcing: Mutex::default(),

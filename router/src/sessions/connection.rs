@@ -2,7 +2,8 @@
 //!
 //! [`Connection`] wraps the protocol state machine, [`State`], in a mutex. Each operation locks it
 //! for one step. The step collects its side effects in [`Effects`], which run after the lock is
-//! released, so that no caller or other component is ever invoked under the lock.
+//! released, so that no caller is ever invoked under the lock. Only the session table is updated
+//! before, so that it never disagrees with the connection.
 //!
 //! A transport uses the connection through two handles: `DeviceConnection` for incoming frames and
 //! `OutgoingFrames` for outgoing ones.
@@ -27,18 +28,17 @@ use std::{
 };
 
 use compact_str::CompactString;
-use parking_lot::Mutex;
 use rollcall_proto::device::{self, CloseCode};
-use rollcall_registry::model::ids::Epoch;
+use rollcall_registry::model::{ids::Epoch, profile::Profile};
 use tokio::{sync::Notify, time::Instant};
 
 use self::{
     effects::Effects,
-    host::Host,
+    host::{Host, Request},
     incoming::IncomingFrame,
     outgoing_frame::OutgoingFrame,
     slot::{DeliveryOptions, PayloadKey},
-    state::{Location, State, Supersession, Sweep, WriteStep},
+    state::{State, Supersession, Sweep, WriteStep},
     transport::{DeviceTransport, TransportEnd},
 };
 use super::{
@@ -47,6 +47,7 @@ use super::{
     live_device::LiveSession,
     report::SessionReport,
     resume_report::ResumeReport,
+    table::{Applied, transition::Event},
     ticket::SessionCall,
 };
 use crate::{
@@ -59,6 +60,7 @@ use crate::{
         delivery::{Delivery, DeliveryResult, ReplyTo},
         outcome::Failure,
     },
+    sync::Mutex,
 };
 
 pub(crate) struct Connection {
@@ -73,6 +75,7 @@ pub(crate) struct Connection {
 
 // `Connection` and the two reference counts of its `Arc` must fit the allocator's 640-byte size
 // class.
+#[cfg(not(test))]
 const _: () = assert!(size_of::<Connection>() <= 640 - 2 * size_of::<usize>());
 
 /// Maps `id` to a number from 0 to 1 so that consecutive IDs are spread evenly (a Weyl sequence
@@ -111,6 +114,9 @@ impl Connection {
             let mut state = self.state.lock();
             let value = step(&mut state, &mut effects);
             state.settle(now, &mut effects);
+            if !effects.changes.is_empty() {
+                self.update_table(&mut effects);
+            }
             (value, state.is_ending())
         };
         for request in effects.run() {
@@ -120,6 +126,16 @@ impl Connection {
             self.over.notify_one();
         }
         value
+    }
+
+    /// Applies a step's changes to the session table. The caller must hold the lock.
+    #[cold]
+    fn update_table(&self, effects: &mut Effects) {
+        for (epoch, event) in effects.changes.drain(..) {
+            if let Applied::MustClose(device) = self.host.apply(epoch, event) {
+                effects.requests.push(Request::CloseInRegistry(device, epoch));
+            }
+        }
     }
 
     /// Processes a batch of frames from the agent. Returns `false` once the connection is closing.
@@ -134,13 +150,8 @@ impl Connection {
     }
 
     /// See [`State::opened`].
-    pub(crate) fn opened(
-        self: &Arc<Self>,
-        opening: u64,
-        live: Arc<LiveSession>,
-        attached: device::Attached,
-    ) -> bool {
-        self.step(|state, now, _| state.opened(opening, live, attached, now))
+    pub(crate) fn opened(self: &Arc<Self>, opening: u64, live: Arc<LiveSession>, attached: device::Attached) {
+        self.step(|state, now, effects| state.opened(opening, live, attached, now, effects));
     }
 
     /// See [`State::not_opened`].
@@ -149,13 +160,19 @@ impl Connection {
     }
 
     /// See [`State::updated`].
-    pub(crate) fn updated(self: &Arc<Self>, live: Arc<LiveSession>, number: u64) -> bool {
-        self.step(|state, now, effects| state.updated(live, number, now, effects))
+    pub(crate) fn updated(
+        self: &Arc<Self>,
+        live: &LiveSession,
+        own: Arc<Profile>,
+        profile: Arc<Profile>,
+        number: u64,
+    ) -> bool {
+        self.step(|state, now, effects| state.updated(live, (own, profile), number, now, effects))
     }
 
     /// See [`State::reassigned`].
-    pub(crate) fn reassigned(self: &Arc<Self>, live: Arc<LiveSession>) -> bool {
-        self.step(|state, now, effects| state.reassigned(live, now, effects))
+    pub(crate) fn reassigned(self: &Arc<Self>, live: &LiveSession, profile: Arc<Profile>) -> bool {
+        self.step(|state, now, effects| state.reassigned(live, None, profile, now, effects))
     }
 
     /// See [`State::renewed`].
@@ -234,11 +251,11 @@ impl Connection {
     }
 
     /// Moves the session `former` onto this connection as `live`. Returns `false` if the session
-    /// has ended or the attach was abandoned.
+    /// has ended or changed, or the attach was abandoned.
     pub(crate) fn adopt(
         self: &Arc<Self>,
         opening: u64,
-        former: &LiveSession,
+        former: &Arc<LiveSession>,
         live: &Arc<LiveSession>,
         attached: device::Attached,
         resume_report: &ResumeReport,
@@ -252,11 +269,13 @@ impl Connection {
         let adopted = {
             let mut theirs = former.connection.state.lock();
             let mut mine = self.state.lock();
-            let open = if mine.awaits(live.slot, opening) {
-                theirs.hand_on(former, (self, live.slot), now, &mut effects)
-            } else {
-                None
-            };
+            // The table decides last, because the registry can end the session without either lock.
+            let resumed = Event::Resumed { from: former.connection.id, session: Arc::clone(live) };
+            let may_move = mine.awaits(live.slot, opening)
+                && theirs.holds(former)
+                && self.host.apply(live.epoch, resumed) == Applied::Done;
+            let open =
+                may_move.then(|| theirs.hand_on(former, (self, live.slot), now, &mut effects)).flatten();
             let adopted = open.is_some();
             if let Some(open) = open {
                 mine.adopt(open, Arc::clone(live), attached, resume_report, now, &mut effects);
@@ -270,9 +289,16 @@ impl Connection {
         adopted
     }
 
-    /// See [`State::location`].
-    pub(crate) fn location(&self, live: &LiveSession) -> Location {
-        self.state.lock().location(live)
+    /// See [`State::audit`].
+    pub(crate) fn audit(self: &Arc<Self>) -> usize {
+        self.step(|state, _, effects| state.audit(effects))
+    }
+
+    /// Compares the table's entry for `live` with the session's location in this connection.
+    pub(crate) fn audit_session(self: &Arc<Self>, live: &Arc<LiveSession>) {
+        self.step(|state, _, effects| {
+            effects.changes.push((live.epoch, Event::Audited(Arc::clone(live), state.location(live))));
+        });
     }
 
     /// See [`State::report`].

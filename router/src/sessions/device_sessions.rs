@@ -3,7 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use rollcall_proto::device::Welcome;
-use rollcall_registry::{Registrar, model::ids::NodeId};
+use rollcall_registry::{
+    Registrar,
+    model::ids::{Epoch, NodeId},
+};
 use tokio::runtime::Handle;
 
 use super::{
@@ -20,7 +23,7 @@ use super::{
     local_calls::LocalCalls,
     moving::DeviceMoves,
     other_nodes::OtherNodes,
-    table::SessionTable,
+    table::{Applied, SessionEvent, SessionTable},
 };
 use crate::limits;
 
@@ -82,7 +85,7 @@ impl<R: Registrar> DeviceSessions<R> {
     pub(crate) fn shut_down(&self) {
         let shut_down = |connection: &Arc<Connection>| connection.shut_down("the node is shutting down");
         self.connections.all().iter().for_each(shut_down);
-        self.table.detached.connections().iter().for_each(shut_down);
+        self.table.entries.detached_connections().iter().for_each(shut_down);
     }
 }
 
@@ -104,6 +107,10 @@ impl<R: Registrar> Host for DeviceSessions<R> {
         }
     }
 
+    fn apply(&self, epoch: Epoch, event: SessionEvent) -> Applied {
+        self.table.apply(epoch, event)
+    }
+
     fn request(&self, connection: &Arc<Connection>, request: Request) {
         match request {
             Request::Open { slot, opening, attach } => {
@@ -114,8 +121,7 @@ impl<R: Registrar> Host for DeviceSessions<R> {
                 let attaches = Arc::clone(&self.attaches);
                 self.runtime.spawn(async move { attaches.update(live, update_number, profile).await });
             }
-            Request::Detached { live, code } => self.table.connection_lost(live, code),
-            Request::Closed { live, code } => self.table.closed(&live, code),
+            Request::CloseInRegistry(device, epoch) => self.table.registry.close(device, epoch),
             Request::PassEvent(event) => {
                 if let Some(sink) = &self.table.context.config.events {
                     sink.event(event);

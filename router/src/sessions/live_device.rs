@@ -50,11 +50,6 @@ pub(crate) struct LiveSession {
 }
 
 impl LiveSession {
-    /// Returns a new version of the session with a different effective profile.
-    pub(crate) fn with(&self, profile: Arc<Profile>) -> Self {
-        Self { profile, ..self.clone() }
-    }
-
     /// Returns `true` if `self` and `other` are versions of the same session.
     pub(crate) fn is_version_of(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.status, &other.status)

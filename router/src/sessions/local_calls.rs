@@ -23,7 +23,7 @@ use super::{
     device::Start,
     failures,
     live_device::LiveSession,
-    table::SessionTable,
+    table::{SessionTable, transition::Entry},
     ticket::Ticket,
 };
 use crate::{
@@ -97,12 +97,14 @@ impl<R: Registrar> LocalCalls<R> {
     }
 
     fn session(&self, epoch: Epoch) -> Result<Arc<LiveSession>, Failure> {
-        self.table.live.get(epoch).ok_or_else(|| {
-            if self.table.detached.is_resumable(epoch) {
-                return failures::detached();
-            }
-            Failure::not_executed(Reason::StaleRoute, "the device's session is no longer on this node")
-        })
+        match self.table.entries.get(epoch) {
+            Some(Entry::Live(live)) => Ok(live),
+            Some(Entry::Resumable(_)) => Err(failures::detached()),
+            Some(Entry::Unregistered(_) | Entry::Closing(_)) | None => Err(Failure::not_executed(
+                Reason::StaleRoute,
+                "the device's session is no longer on this node",
+            )),
+        }
     }
 
     /// See [`crate::Router::check_delivery`].
@@ -132,7 +134,9 @@ impl<R: Registrar> LocalCalls<R> {
             return Err(mismatch.cause.failure());
         }
         let mut checked = Err(self.no_device_here());
-        for (live, readiness) in (0..PICKS).map_while(|skipped| self.table.live.peek(query, skipped)) {
+        for (live, readiness) in
+            (0..PICKS).map_while(|skipped| self.table.entries.groups.peek(query, skipped))
+        {
             check_pick(&live, readiness, Queueing::Allowed)?;
             checked = check(live);
             if checked.is_ok() {
@@ -157,7 +161,7 @@ impl<R: Registrar> LocalCalls<R> {
     ) -> Result<Ticket, (ReplyTo, Failure)> {
         let mut refused = None;
         for _ in 0..PICKS {
-            let Some((live, readiness)) = self.table.live.pick(query) else {
+            let Some((live, readiness)) = self.table.entries.groups.pick(query) else {
                 match self.group_mismatch(query) {
                     // This failure names no device, because it applies to all of them.
                     Some(mismatch) => return Err((reply, mismatch.refusal(terms.now))),
@@ -184,7 +188,7 @@ impl<R: Registrar> LocalCalls<R> {
 
     /// Returns the failure for a group call that matches no live session on this node.
     fn no_device_here(&self) -> Failure {
-        match (self.table.context.is_draining(), self.table.detached.resumable()) {
+        match (self.table.context.is_draining(), self.table.entries.resumable_count()) {
             (true, _) => {
                 Failure::not_executed(Reason::HolderDraining, "the device's node is draining before shutdown")
             }
@@ -267,7 +271,8 @@ impl<R: Registrar> LocalCalls<R> {
         if self.table.registry.view().applied_index() < index {
             drop(self.table.registry.wait_applied(index, limits::ROUTE_TIMEOUT).await);
         }
-        while epoch != Epoch(0) && self.table.live.get(epoch).is_none() && !self.table.opening.is_empty() {
+        while epoch != Epoch(0) && self.table.entries.live(epoch).is_none() && !self.table.opening.is_empty()
+        {
             if tokio::time::timeout_at(until, arrivals.next()).await.is_err() {
                 return;
             }

@@ -7,7 +7,7 @@
 //! # Lifecycle
 //! 1. **Opening.** The agent sends `Attach`, and the node commits a new session to the registry
 //!    (`attach`).
-//! 2. **Live.** The session is in the live table (`table`) and accepts calls (`local_calls`).
+//! 2. **Live.** The session is in the `table` and accepts calls (`local_calls`).
 //! 3. **Detached.** The connection is lost. New calls are refused, but calls that the device may
 //!    have received keep waiting. If the agent reconnects to this node within the resume window,
 //!    the session becomes live again without a commit.
@@ -19,10 +19,12 @@
 //!
 //! # Structure
 //! [`device_sessions`] wires the components together. `connection` implements the device protocol,
-//! `device` tracks the calls of one session, and `sweeper` drives their timers.
+//! `device` tracks the calls of one session, and `sweeper` drives their timers. `audit` checks
+//! that the table, the connections and the registry agree.
 
 pub(crate) mod attach;
 pub(crate) mod attach_request;
+pub(crate) mod audit;
 pub(crate) mod connection;
 pub(crate) mod connections;
 pub(crate) mod device;

@@ -43,8 +43,8 @@ pub(crate) async fn sweep<R: Registrar>(sessions: Weak<DeviceSessions<R>>) {
             sessions.local_calls.idempotent.expire();
             sessions
                 .table
-                .detached
-                .connections()
+                .entries
+                .detached_connections()
                 .iter()
                 .for_each(|connection| connection.tick_detached(sweep));
             sessions.other_nodes.review();

@@ -1,20 +1,24 @@
-//! The table of this node's sessions, whether opening, live or detached.
+//! The table of this node's sessions, by epoch.
+//!
+//! Every change is an [`Event`] that [`SessionTable::apply`] passes through the pure function in
+//! [`transition`]. A connection applies its events while it holds its lock, so the table always shows
+//! which connection has a session. The lock order is connection, table shard, group shard.
 //!
 //! The registry is authoritative, and `record_sync` keeps the sessions consistent with its device
 //! records. `sites` detects when many devices of one site disconnect together.
 
 pub(crate) mod arrivals;
-pub(crate) mod detached;
 mod ends;
-pub(crate) mod live_table;
+pub(crate) mod entries;
+pub(crate) mod groups;
 pub(crate) mod opening;
 mod record_sync;
 mod site_loss;
 pub(crate) mod sites;
+pub(crate) mod transition;
 
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Weak, atomic::Ordering};
 
-use parking_lot::Mutex;
 use rollcall_proto::device::CloseCode;
 use rollcall_registry::{
     Registrar,
@@ -28,13 +32,25 @@ use tokio::{
 
 use self::{
     arrivals::Arrivals,
-    detached::{DetachedSessions, DetachedState},
-    live_table::LiveTable,
+    entries::{Entries, SessionEntry},
     opening::OpeningDevices,
     sites::SiteWatch,
+    transition::{Effect, Entry, Event, transition},
 };
-use super::{connection::state::Supersession, live_device::LiveSession};
+use super::{audit::AuditCounts, connection::state::Supersession, live_device::LiveSession};
 use crate::{context::RouterContext, limits};
+
+pub(crate) type SessionEvent = Event<Arc<LiveSession>>;
+
+/// The result of [`SessionTable::apply`].
+#[derive(Debug, PartialEq, Eq)]
+#[must_use]
+pub(crate) enum Applied {
+    Ignored,
+    Done,
+    /// The caller must close this device's session in the registry, once it holds no lock.
+    MustClose(DeviceKey),
+}
 
 /// Close message for an agent that loses its session because it failed a liveness check.
 const TAKEOVER_MESSAGE: &str =
@@ -44,13 +60,7 @@ pub(crate) struct SessionTable<R> {
     me: Weak<Self>,
     pub(crate) registry: Arc<R>,
     pub(crate) context: Arc<RouterContext>,
-    /// Sessions that calls can be routed to.
-    pub(crate) live: LiveTable,
-    /// Sessions that accept no new calls but have not ended yet.
-    pub(crate) detached: DetachedSessions,
-    /// Serialises a connection's loss with the end of its session. Otherwise a session that has just
-    /// ended could be added to `detached` as resumable, and never be removed.
-    detaching: Mutex<()>,
+    pub(crate) entries: Entries,
     /// Devices with an attach waiting for its commit.
     pub(crate) opening: OpeningDevices,
     /// Notified when a device may have become callable.
@@ -58,6 +68,7 @@ pub(crate) struct SessionTable<R> {
     /// Wakes the task that re-registers sessions (`attach::announce`) when this node may have lost
     /// or regained its lease.
     pub(crate) lapsed: Arc<Notify>,
+    pub(crate) audit: AuditCounts,
     sites: SiteWatch,
     runtime: Handle,
 }
@@ -69,99 +80,119 @@ impl<R: Registrar> SessionTable<R> {
             me: Weak::clone(me),
             registry,
             context,
-            live: LiveTable::default(),
-            detached: DetachedSessions::default(),
-            detaching: Mutex::default(),
+            entries: Entries::default(),
             opening: OpeningDevices::default(),
             arrivals: Arrivals::default(),
             lapsed: Arc::default(),
+            audit: AuditCounts::default(),
             sites: SiteWatch::default(),
             runtime: Handle::current(),
         })
     }
 
-    /// Returns the live or detached session with `epoch`.
-    pub(crate) fn get(&self, epoch: Epoch) -> Option<Arc<LiveSession>> {
-        self.live.get(epoch).or_else(|| self.detached.get(epoch))
+    /// Applies `event` to the entry of `epoch`, and runs the effects that only record the change.
+    pub(crate) fn apply(&self, epoch: Epoch, event: SessionEvent) -> Applied {
+        let code = event.code();
+        let mut applied = Applied::Ignored;
+        self.entries.update(epoch, |before| {
+            let (after, effects) = transition(before, event)?;
+            match (before.and_then(Entry::live), after.as_ref().and_then(Entry::live)) {
+                (None, Some(session)) => self.site_gains(session),
+                (Some(session), None) => self.site_loses(session, code),
+                (Some(_), Some(_)) | (None, None) => {}
+            }
+            if let Some(session) = before.and_then(Entry::session).or(after.as_ref().and_then(Entry::session))
+            {
+                effects.iter().for_each(|effect| self.record(*effect, session, code.unwrap_or_default()));
+            }
+            applied = match &after {
+                Some(Entry::Closing(device)) if effects.contains(&Effect::CloseInRegistry) => {
+                    Applied::MustClose(DeviceKey::clone(device))
+                }
+                Some(_) | None => Applied::Done,
+            };
+            Some(after)
+        });
+        applied
+    }
+
+    /// Updates the metrics and the logs. `session` is the version from before the transition, if there
+    /// was one.
+    fn record(&self, effect: Effect, session: &LiveSession, code: CloseCode) {
+        let (device, epoch, metrics) = (&session.key, session.epoch, &self.context.metrics);
+        match effect {
+            Effect::RecordOpen => {
+                tracing::debug!(%device, %epoch, "device attached");
+                metrics.opened.increment(1);
+            }
+            Effect::RecordLoss => {
+                tracing::debug!(%device, %epoch, code = code.as_str_name(), "device connection lost");
+                session.status.lose(code);
+                metrics.suspended.increment(1);
+            }
+            Effect::RecordResume => {
+                tracing::debug!(%device, %epoch, "device resumed its session");
+                // Forget why the previous connection ended.
+                session.status.set_credential_end(None);
+                session.status.lose(CloseCode::Unspecified);
+                metrics.resumed.increment(1);
+            }
+            Effect::RecordConnectionEnd => self.connection_closed(session, code),
+            Effect::RecordConnectionReplaced => self.connection_replaced(session),
+            Effect::RecordSessionEnd => self.has_ended(session, code),
+            Effect::RecordRepair => self.record_repair(device, epoch, "its connection"),
+            Effect::CloseInRegistry => {}
+        }
+    }
+
+    /// Logs and counts a difference that the audit has found between the table and `other`.
+    pub(crate) fn record_repair(&self, device: &DeviceKey, epoch: Epoch, other: &str) {
+        tracing::error!(%device, %epoch, "repaired a session whose table entry disagreed with {other}; this is a bug");
+        self.audit.repairs.fetch_add(1, Ordering::Relaxed);
+        self.context.metrics.session_repairs.increment(1);
     }
 
     /// Handles the replacement of the local session `epoch` by a newer session.
     pub(crate) fn superseded(&self, epoch: Epoch, by: Supersession) {
-        if let Some(live) = self.unregistered(epoch, CloseCode::Superseded) {
+        if let Some(live) = self.unregister(epoch, CloseCode::Superseded) {
             live.connection.superseded(&live, by);
         }
     }
 
     /// Closes a local session that has been removed from the registry.
     pub(crate) fn ended(&self, epoch: Epoch, code: CloseCode, message: &str) {
-        if let Some(live) = self.unregistered(epoch, code) {
+        if let Some(live) = self.unregister(epoch, code) {
             live.connection.close(&live, code, message);
         }
     }
 
-    /// Marks a session as no longer registered. It receives no new calls, and nothing is committed
-    /// when it ends.
-    fn unregistered(&self, epoch: Epoch, code: CloseCode) -> Option<Arc<LiveSession>> {
-        let Some(live) = self.take(epoch, code) else { return self.detached.unregister(epoch) };
-        self.detached.insert(Arc::clone(&live), DetachedState::Unregistered);
-        Some(live)
+    /// Removes the entry of a session that neither a connection nor the registry has.
+    pub(crate) fn forget(&self, epoch: Epoch) {
+        self.ended(epoch, CloseCode::GoingAway, "the session is no longer in the registry");
     }
 
-    /// Moves a session that has lost its connection from the live table to the detached one.
-    pub(crate) fn connection_lost(&self, live: Arc<LiveSession>, code: CloseCode) {
-        let detaching = self.detaching.lock();
-        if self.is_carried(&live) {
-            tracing::debug!(
-                device = %live.key, epoch = %live.epoch, code = code.as_str_name(),
-                "device connection lost"
-            );
-            live.status.lose(code);
-            self.connection_closed(&live, code);
-            self.detached.insert(Arc::clone(&live), DetachedState::Resumable);
-            self.live.remove(live.epoch);
-            drop(detaching);
-            self.site_loses(&live, code);
-            self.context.metrics.suspended.increment(1);
+    /// Marks a session as no longer registered, and returns it if a connection still has it. It cannot
+    /// move to another connection afterwards.
+    fn unregister(&self, epoch: Epoch, code: CloseCode) -> Option<Arc<LiveSession>> {
+        let _: Applied = self.apply(epoch, Event::Unregistered(code));
+        match self.entries.get(epoch)? {
+            SessionEntry::Unregistered(session) => Some(session),
+            // The session was opened in between, and is compared with its record next.
+            SessionEntry::Live(_) | SessionEntry::Resumable(_) | SessionEntry::Closing(_) => None,
         }
     }
 
-    /// Removes a session that its connection has ended, and closes it in the registry if it is
-    /// still registered.
-    pub(crate) fn closed(&self, live: &LiveSession, code: CloseCode) {
-        // A session that is in neither table was already closed by the registry.
-        let registered = match self.detached.remove(live.epoch) {
-            Some((_, DetachedState::Resumable)) => {
-                self.has_ended(live, code);
-                true
-            }
-            Some((_, DetachedState::Unregistered)) => false,
-            None => self.is_carried(live) && self.take(live.epoch, code).is_some(),
-        };
-        if registered {
-            self.registry.close(live.key.clone(), live.epoch);
+    /// Closes a session in the registry, unless a connection has it.
+    pub(crate) fn abandon(&self, device: DeviceKey, epoch: Epoch) {
+        if let Applied::MustClose(device) = self.apply(epoch, Event::Abandoned(Box::new(device))) {
+            self.registry.close(device, epoch);
         }
-    }
-
-    /// Returns `true` if the session is live and has not moved to another connection.
-    fn is_carried(&self, live: &LiveSession) -> bool {
-        self.live.get(live.epoch).is_some_and(|at| Arc::ptr_eq(&at.connection, &live.connection))
-    }
-
-    /// Removes a session from the live table and records its end.
-    pub(crate) fn take(&self, epoch: Epoch, code: CloseCode) -> Option<Arc<LiveSession>> {
-        let detaching = self.detaching.lock();
-        let live = self.live.remove(epoch)?;
-        drop(detaching);
-        self.site_loses(&live, code);
-        self.connection_closed(&live, code);
-        self.has_ended(&live, code);
-        Some(live)
     }
 
     /// Pings the device of a local session. Returns `true` if it responds within
     /// `limits::LIVENESS_TIMEOUT`.
     pub(crate) async fn answers(&self, device: &DeviceKey, epoch: Epoch) -> bool {
-        let Some(live) = self.live.get(epoch) else {
+        let Some(live) = self.entries.live(epoch) else {
             // The session may be committed but not yet in the table.
             return self.opening.contains(device);
         };
@@ -171,7 +202,7 @@ impl<R: Registrar> SessionTable<R> {
         live.connection.probe();
         while asked.elapsed() < limits::LIVENESS_TIMEOUT {
             sleep(limits::LIVENESS_POLL).await;
-            match self.live.get(epoch) {
+            match self.entries.live(epoch) {
                 None => return false,
                 Some(live) if live.connection.silence() <= asked.elapsed() => return true,
                 Some(_) => {}
@@ -187,10 +218,10 @@ impl<R: Registrar> SessionTable<R> {
             return;
         }
         tracing::debug!(%device, %epoch, "closing an unresponsive session so another agent can take over");
-        match self.get(epoch) {
+        match self.entries.session(epoch) {
             // Close with `Superseded`, so that an agent that recovers is informed of the takeover.
             Some(live) => live.connection.close(&live, CloseCode::Superseded, TAKEOVER_MESSAGE),
-            None => self.registry.close(device, epoch),
+            None => self.abandon(device, epoch),
         }
     }
 }

@@ -124,7 +124,7 @@ impl<R: Registrar> Engine<R> {
             let up = self.peers.get(member.session.node).is_some_and(|peer| peer.is_up());
             return if up { Availability::Open } else { Availability::Away };
         }
-        match self.sessions.table.live.get(member.session.epoch) {
+        match self.sessions.table.entries.live(member.session.epoch) {
             // The attempt is refused like a remote one, which records the cause for the caller.
             Some(live) if live.status.mismatch(action, &size).is_some() => Availability::Open,
             Some(live) if live.load().intake == Intake::Nothing => Availability::Unusable,

@@ -47,7 +47,8 @@ impl<R: Registrar> Engine<R> {
         let mut arrivals = table.arrivals.watch();
         loop {
             let session = self.session_of(call, device)?;
-            let ready_here = session.node == self.registry.node() && table.live.get(session.epoch).is_some();
+            let ready_here =
+                session.node == self.registry.node() && table.entries.live(session.epoch).is_some();
             if session.epoch > stale || (session.epoch == stale && ready_here) {
                 return Ok(Some(session));
             }

@@ -66,7 +66,7 @@ impl<R: Registrar> Engine<R> {
         let index = self.registry.view().applied_index();
         let nodes = cache.get_or_find(query, index, now, || self.find(query, tried))?;
         let own = nodes.own.map(|capacity| {
-            let has_room = self.sessions.table.live.has_room(query);
+            let has_room = self.sessions.table.entries.groups.has_room(query);
             LocalDevices { capacity, has_room }
         });
         let holders = &nodes.others[..];
@@ -94,7 +94,7 @@ impl<R: Registrar> Engine<R> {
         let peers_up = self.peers.up();
         // With no peers up, the local live table is as accurate as the registry, so skip the
         // lookup.
-        if peers_up == 0 && !tried.contains(&me) && self.sessions.table.live.has_room(query) {
+        if peers_up == 0 && !tried.contains(&me) && self.sessions.table.entries.groups.has_room(query) {
             return Ok(GroupNodes { own: Some(1), others: Vec::new(), peers_up });
         }
         let found = self.holders(query, tried)?;

@@ -23,11 +23,7 @@ use tokio::{sync::Notify, time::Instant};
 use super::{Attaches, open::SessionStart};
 use crate::{
     limits,
-    sessions::{
-        connection::state::{Location, Supersession},
-        live_device::LiveSession,
-        table::detached::DetachedState,
-    },
+    sessions::{connection::state::Supersession, live_device::LiveSession},
 };
 
 /// Runs the announcer until `attaches` is dropped. `lapsed` wakes it whenever the status of any
@@ -66,7 +62,7 @@ impl<R: Registrar> Attaches<R> {
         if self.table.context.is_draining() {
             return Vec::new();
         }
-        self.table.live.all().into_iter().filter(|live| live.incarnation < incarnation).collect()
+        self.table.entries.all_live().into_iter().filter(|live| live.incarnation < incarnation).collect()
     }
 
     /// Announces the sessions whose devices have sent a frame within the duration `within`. A
@@ -78,7 +74,7 @@ impl<R: Registrar> Attaches<R> {
         announcements.for_each_concurrent(limits::ANNOUNCED_AT_ONCE, |live| self.announce_one(live)).await;
     }
 
-    async fn announce_one(&self, live: &Arc<LiveSession>) {
+    pub(crate) async fn announce_one(&self, live: &Arc<LiveSession>) {
         let open = OpenSession {
             instance: live.instance,
             attach_number: live.attach_number,
@@ -102,7 +98,7 @@ impl<R: Registrar> Attaches<R> {
             Err(_elapsed) => {}
         }
         self.announcing.lock().remove(&live.epoch);
-        self.table.opening.remove(&live.key);
+        self.table.finish_opening(&live.key);
         self.table.arrivals.add();
     }
 
@@ -116,27 +112,9 @@ impl<R: Registrar> Attaches<R> {
             ..former.clone()
         });
         let attached = self.attached(&live, SessionStart::Continued);
-        let goes_on = live.connection.renewed(former.epoch, Arc::clone(&live), attached);
-        if goes_on {
-            self.table.live.remove(former.epoch);
-            self.table.live.insert(&live);
-        }
-        // Check the session's location only after inserting it. It may have ended or lost its
-        // connection before it was in the table.
-        match live.connection.location(&live) {
-            Location::Slot if goes_on => {
-                tracing::debug!(device = %live.key, epoch = %live.epoch, "re-registered device session");
-                self.table.compare(&live);
-            }
-            Location::Detached if goes_on => {
-                self.table.detached.insert(Arc::clone(&live), DetachedState::Resumable);
-                self.table.live.remove(live.epoch);
-                self.table.site_loses(&live, CloseCode::Unspecified);
-            }
-            Location::Slot | Location::Detached | Location::Gone => {
-                self.table.live.remove(live.epoch);
-                self.table.registry.close(live.key.clone(), live.epoch);
-            }
+        if live.connection.renewed(former.epoch, Arc::clone(&live), attached) {
+            tracing::debug!(device = %live.key, epoch = %live.epoch, "re-registered device session");
+            self.table.compare(&live);
         }
     }
 

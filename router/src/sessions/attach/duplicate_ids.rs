@@ -50,8 +50,8 @@ impl<R: Registrar> Attaches<R> {
         replaced: &SessionRef,
         from: &str,
     ) {
-        let was_open_here =
-            replaced.node == self.table.registry.node() && self.table.get(replaced.epoch).is_some();
+        let was_open_here = replaced.node == self.table.registry.node()
+            && self.table.entries.session(replaced.epoch).is_some();
         let flap = self.duplicate_ids.with(|duplicate_ids, now| {
             let flap = duplicate_ids.taken_over(device, from, now);
             if was_open_here {
@@ -115,8 +115,8 @@ impl<R: Registrar> Attaches<R> {
     /// Returns `true` if `session` is a local session that is detached.
     fn has_lost(&self, session: &SessionRef) -> bool {
         session.node == self.table.registry.node()
-            && self.table.live.get(session.epoch).is_none()
-            && self.table.detached.get(session.epoch).is_some()
+            && self.table.entries.live(session.epoch).is_none()
+            && self.table.entries.session(session.epoch).is_some()
     }
 
     fn session_of(&self, device: &DeviceKey) -> Option<SessionRef> {

@@ -1,7 +1,7 @@
 //! Opens new sessions and updates their profiles.
 //!
-//! Each attach runs in a dedicated task. It commits the session to the registry, inserts it into
-//! the live table, and only then sends `Attached` to the agent.
+//! Each attach runs in a dedicated task. It commits the session to the registry. The connection then
+//! adds the session to the table and queues `Attached` in one step.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -12,11 +12,7 @@ use rollcall_proto::device::{self, CloseCode};
 use rollcall_registry::{
     ChangeError, Opened, Registrar,
     commands::OpenSession,
-    model::{
-        ids::{DeviceKey, Epoch},
-        profile::Profile,
-        refusal::ChangeRefusal,
-    },
+    model::{ids::DeviceKey, profile::Profile, refusal::ChangeRefusal},
 };
 use tokio::time::Instant;
 
@@ -123,26 +119,17 @@ impl<R: Registrar> Attaches<R> {
             remote_addr: connection.remote_addr.clone(),
             only_if: None,
         };
-        let before = self.own_session(attach);
         self.table.opening.add(&attach.key);
         let opened =
             tokio::time::timeout(limits::OPEN_TIMEOUT, self.table.registry.open(attach.key.clone(), open))
                 .await;
-        match opened {
-            Ok(Ok(opened)) => Ok(opened),
-            Ok(Err(error @ ChangeError::Refused(_))) => {
-                self.table.opening.remove(&attach.key);
-                Err(self.refusal_of(&error))
-            }
-            Ok(Err(error)) => {
-                self.give_up(attach, before);
-                Err(self.refusal_of(&error))
-            }
-            Err(_elapsed) => {
-                self.give_up(attach, before);
-                Err(self.elsewhere(CloseCode::Unavailable, NOT_IN_TIME))
-            }
-        }
+        let refused = match opened {
+            Ok(Ok(opened)) => return Ok(opened),
+            Ok(Err(error)) => self.refusal_of(&error),
+            Err(_elapsed) => self.elsewhere(CloseCode::Unavailable, NOT_IN_TIME),
+        };
+        self.table.finish_opening(&attach.key);
+        Err(refused)
     }
 
     /// Makes a committed session callable and sends `Attached` to the agent.
@@ -175,16 +162,8 @@ impl<R: Registrar> Attaches<R> {
             status: Arc::default(),
             counted: GroupCount::default(),
         });
-        self.table.live.insert(&live);
-        self.table.site_gains(&live);
-        if connection.opened(opening, Arc::clone(&live), self.attached(&live, SessionStart::New)) {
-            self.table.context.metrics.opened.increment(1);
-            tracing::debug!(device = %live.key, epoch = %live.epoch, "device attached");
-        } else {
-            self.table.take(live.epoch, CloseCode::Unspecified);
-            self.table.registry.close(live.key.clone(), live.epoch);
-        }
-        self.table.opening.remove(&attach.key);
+        connection.opened(opening, Arc::clone(&live), self.attached(&live, SessionStart::New));
+        self.table.finish_opening(&attach.key);
         // Compare the session with its record, which later Raft entries may have changed before the
         // session was in the table.
         self.table.compare(&live);
@@ -204,26 +183,6 @@ impl<R: Registrar> Attaches<R> {
         }
     }
 
-    /// Abandons an attach whose commit status is unknown, and closes any session that it opened.
-    /// The session `before` is not closed, because it was opened by an earlier request with the
-    /// same attach number.
-    fn give_up(&self, attach: &AttachRequest, before: Option<Epoch>) {
-        self.table.opening.remove(&attach.key);
-        let opened = self.own_session(attach);
-        if let Some(epoch) = opened.filter(|_| opened != before) {
-            self.table.registry.close(attach.key.clone(), epoch);
-        }
-    }
-
-    /// Returns the epoch of the local session that an attach with this instance and number has
-    /// opened.
-    fn own_session(&self, attach: &AttachRequest) -> Option<Epoch> {
-        let session = self.table.registry.view().device(&attach.key)?.session?;
-        let is_own = session.node == self.table.registry.node()
-            && (session.instance, session.attach_number) == (attach.instance, attach.attach_number);
-        is_own.then_some(session.epoch)
-    }
-
     /// Commits a new profile for a session. Closes the session if the profile is invalid or the
     /// commit fails.
     pub(crate) async fn update(self: Arc<Self>, live: Arc<LiveSession>, number: u64, profile: Arc<Profile>) {
@@ -239,13 +198,9 @@ impl<R: Registrar> Attaches<R> {
         let registered_profile =
             self.table.registered_profile(&live.key, live.epoch).unwrap_or_else(|| Arc::clone(&profile));
         let own = one_copy(profile, &registered_profile);
-        let renewed = Arc::new(LiveSession { own, profile: registered_profile, ..LiveSession::clone(&live) });
-        if self.table.live.get(live.epoch).is_some() && live.connection.updated(Arc::clone(&renewed), number)
-        {
-            if self.table.live.replace(&renewed) {
-                self.table.arrivals.add();
-            }
-            self.table.sync_with_record(renewed.epoch);
+        if live.connection.updated(&live, own, registered_profile, number) {
+            self.table.sync_with_record(live.epoch);
+            self.table.arrivals.add();
         }
     }
 

@@ -13,14 +13,9 @@ use super::{
 };
 use crate::sessions::{
     attach_request::{AttachRequest, FormerSession},
-    connection::{
-        Connection,
-        state::{Location, refusal},
-    },
+    connection::{Connection, state::refusal},
     live_device::LiveSession,
-    resume_report::ResumeReport,
     resume_token::is_genuine,
-    table::detached::DetachedState,
 };
 
 impl<R: Registrar> Attaches<R> {
@@ -37,10 +32,6 @@ impl<R: Registrar> Attaches<R> {
         if self.table.context.is_draining() || !self.table.registry.lease_held() {
             return None;
         }
-        // Serialise resumes so that, if two connections of a device compete for the session,
-        // exactly one ends up with it.
-        let _one = self.resuming.lock();
-        let live = self.table.get(former.epoch).filter(|live| live.key == attach.key)?;
         let cluster = self.table.registry.view().cluster_id()?;
         let claim = ResumeClaim {
             instance: attach.instance,
@@ -50,32 +41,47 @@ impl<R: Registrar> Attaches<R> {
             token: TokenCheck::Genuine,
             streams: if former.resume_report.lists_all() { Streams::One } else { Streams::Several },
         };
-        let profile = if live.own == attach.profile { ProfileChange::Same } else { ProfileChange::Changed };
-        let held = HeldSession {
+        let current = || self.table.entries.session(former.epoch).filter(|live| live.key == attach.key);
+        let mut live = current()?;
+        loop {
+            match decide(&claim, &self.held(&live, attach), cluster) {
+                Decision::OpenAnew => return None,
+                Decision::Outdated => {
+                    let message = "superseded by a later attach from the same agent".to_owned();
+                    return Some(Err(refusal(CloseCode::Superseded, message)));
+                }
+                Decision::Resume => {}
+            }
+            let resumed = Arc::new(LiveSession {
+                connection: Arc::clone(connection),
+                since: Instant::now(),
+                slot,
+                attach_number: attach.attach_number,
+                attached_as: live.epoch,
+                resume_report: Some(Arc::clone(&former.resume_report)),
+                ..(*live).clone()
+            });
+            let attached =
+                device::Attached { replay: true, ..self.attached(&resumed, SessionStart::Continued) };
+            if connection.adopt(opening, &live, &resumed, attached, &former.resume_report) {
+                // The record's profile, or this node's incarnation, may have changed while the session
+                // was detached.
+                self.table.compare(&resumed);
+                self.table.arrivals.add();
+                return Some(Ok(()));
+            }
+            // If another attach or a profile update has changed the session, decide again.
+            live = current().filter(|newer| !Arc::ptr_eq(newer, &live))?;
+        }
+    }
+
+    fn held(&self, live: &LiveSession, attach: &AttachRequest) -> HeldSession {
+        HeldSession {
             instance: live.instance,
             attach_number: live.attach_number,
             epoch: live.epoch,
-            row: self.row_here(&live),
-            profile,
-        };
-        match decide(&claim, &held, cluster) {
-            Decision::OpenAnew => None,
-            Decision::Outdated => Some(Err(refusal(
-                CloseCode::Superseded,
-                "superseded by a later attach from the same agent".to_owned(),
-            ))),
-            Decision::Resume => {
-                let renewed = Arc::new(LiveSession {
-                    connection: Arc::clone(connection),
-                    since: Instant::now(),
-                    slot,
-                    attach_number: attach.attach_number,
-                    attached_as: live.epoch,
-                    resume_report: Some(Arc::clone(&former.resume_report)),
-                    ..(*live).clone()
-                });
-                self.carry_on(&live, &renewed, opening, &former.resume_report).then_some(Ok(()))
-            }
+            row: self.row_here(live),
+            profile: if live.own == attach.profile { ProfileChange::Same } else { ProfileChange::Changed },
         }
     }
 
@@ -95,60 +101,5 @@ impl<R: Registrar> Attaches<R> {
         let session = self.table.registry.view().device(&live.key)?.session?;
         let here = session.node == self.table.registry.node() && session.incarnation == live.incarnation;
         here.then_some(session.epoch)
-    }
-
-    /// Moves the session `former` to the connection of `live`. Returns `false` if the session has
-    /// ended or the attach was abandoned.
-    fn carry_on(
-        &self,
-        former: &Arc<LiveSession>,
-        live: &Arc<LiveSession>,
-        opening: u64,
-        resume_report: &ResumeReport,
-    ) -> bool {
-        let attached = device::Attached { replay: true, ..self.attached(live, SessionStart::Continued) };
-        // Update the table first, because frames on the new connection may need to look the session
-        // up immediately.
-        let was_away = self.table.detached.remove(live.epoch).is_some();
-        self.table.live.insert(live);
-        if !live.connection.adopt(opening, former, live, attached, resume_report) {
-            self.put_back(former);
-            if !was_away && self.table.live.get(former.epoch).is_none() {
-                // Count the loss of the old connection now. It was skipped when it happened,
-                // because the table pointed to the new connection.
-                self.table.site_loses(former, CloseCode::Unspecified);
-            }
-            return false;
-        }
-        if was_away {
-            self.table.site_gains(live);
-        } else {
-            self.table.connection_replaced(former);
-        }
-        // Forget why the previous connection ended.
-        live.status.set_credential_end(None);
-        live.status.lose(CloseCode::Unspecified);
-        self.table.context.metrics.resumed.increment(1);
-        tracing::debug!(device = %live.key, epoch = %live.epoch, "device resumed its session");
-        // Compare the session with its record again, because the record may have changed since
-        // `resume` checked it.
-        self.table.compare(live);
-        self.table.arrivals.add();
-        true
-    }
-
-    fn put_back(&self, former: &Arc<LiveSession>) {
-        self.table.live.insert(former);
-        match former.connection.location(former) {
-            Location::Slot => {}
-            Location::Detached => {
-                self.table.detached.insert(Arc::clone(former), DetachedState::Resumable);
-                self.table.live.remove(former.epoch);
-            }
-            Location::Gone => {
-                self.table.live.remove(former.epoch);
-                self.table.registry.close(former.key.clone(), former.epoch);
-            }
-        }
     }
 }

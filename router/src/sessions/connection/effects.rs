@@ -2,10 +2,15 @@
 
 use std::{sync::Arc, task::Waker};
 
+use rollcall_registry::model::ids::Epoch;
+
 use super::host::Request;
-use crate::model::{
-    delivery::{DeliveryResult, ReplyTo},
-    handler_start::HandlerStart,
+use crate::{
+    model::{
+        delivery::{DeliveryResult, ReplyTo},
+        handler_start::HandlerStart,
+    },
+    sessions::table::SessionEvent,
 };
 
 /// The results, wakeups and host requests produced by one step. The common case of a single result
@@ -20,6 +25,8 @@ pub(crate) struct Effects {
     /// Wakes the transport's writer.
     pub(crate) waker: Option<Waker>,
     pub(crate) requests: Vec<Request>,
+    /// Changes to the session table. Unlike the other effects, they are applied under the lock.
+    pub(crate) changes: Vec<(Epoch, SessionEvent)>,
 }
 
 impl Effects {

@@ -3,8 +3,11 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use rollcall_proto::device::{CloseCode, Welcome};
-use rollcall_registry::model::{ids::NodeId, profile::Profile};
+use rollcall_proto::device::Welcome;
+use rollcall_registry::model::{
+    ids::{DeviceKey, Epoch, NodeId},
+    profile::Profile,
+};
 use tokio::sync::oneshot;
 
 use super::{Connection, slot::PayloadKey};
@@ -14,7 +17,11 @@ use crate::{
         delivery::LateResult,
         device_event::{DeviceEvent, DroppedEvents},
     },
-    sessions::{attach_request::AttachRequest, live_device::LiveSession},
+    sessions::{
+        attach_request::AttachRequest,
+        live_device::LiveSession,
+        table::{Applied, SessionEvent},
+    },
 };
 
 /// Work that a connection asks its host to do.
@@ -33,8 +40,6 @@ pub(crate) enum Request {
         update_number: u64,
         profile: Arc<Profile>,
     },
-    /// A session has lost its connection. Stop routing calls to it until it is resumed.
-    Detached { live: Arc<LiveSession>, code: CloseCode },
     /// Pass a device event to the event sink.
     PassEvent(DeviceEvent),
     /// Report dropped events to the event sink.
@@ -57,15 +62,16 @@ pub(crate) enum Request {
         /// Resolves when the result no longer needs the memory.
         cancelled: oneshot::Receiver<Infallible>,
     },
-    /// A session has ended. Remove it from the table and, if it is still registered, from the
-    /// registry.
-    Closed { live: Arc<LiveSession>, code: CloseCode },
+    /// Close a session that has ended in the registry.
+    CloseInRegistry(DeviceKey, Epoch),
 }
 
 /// The services that the node provides to a connection.
 pub(crate) trait Host: Send + Sync {
     /// Builds the fields of the `Welcome` frame that do not depend on the agent's `Hello`.
     fn welcome(&self) -> Welcome;
+    /// Applies `event` to the session table. Called under the connection's lock.
+    fn apply(&self, epoch: Epoch, event: SessionEvent) -> Applied;
     /// Carries out `request`. Must not block.
     fn request(&self, connection: &Arc<Connection>, request: Request);
     /// Returns `true` if the node holds its lease and may therefore serve all calls.

@@ -17,7 +17,6 @@ use std::{
 use bytes::Bytes;
 use hashbrown::HashMap;
 use rollcall_proto::device::{self, AttachResponse, attach_response::Frame};
-use rollcall_registry::model::profile::Profile;
 use rollcall_session::{Assembly, FrameScheduler, ReceiveCredit};
 use tokio::time::Instant;
 
@@ -67,7 +66,7 @@ pub(crate) fn frame(slot: u32, frame: Frame) -> Box<AttachResponse> {
 
 /// An open session and its calls.
 pub(crate) struct OpenSlot {
-    /// The session's entry in the live table.
+    /// The session's current version.
     pub(crate) live: Arc<LiveSession>,
     pub(crate) context: Arc<RouterContext>,
     pub(crate) health: Health,
@@ -243,16 +242,15 @@ impl OpenSlot {
             || self.device.percent(now) < 100
     }
 
-    /// Applies a new profile and switches to `live`, the new version of the session.
+    /// Switches to `live`, a new version of the session, and applies its profile.
     pub(crate) fn update(
         &mut self,
-        profile: &Profile,
         live: Arc<LiveSession>,
         now: Instant,
         outbox: &mut Outbox,
         effects: &mut Effects,
     ) {
-        self.device.set_capacity(profile.capacity.max(1));
+        self.device.set_capacity(live.profile.capacity.max(1));
         self.live.count(0);
         self.live = live;
         self.promote(now, outbox, effects);
@@ -272,8 +270,7 @@ impl OpenSlot {
         self.report(ended, outbox, effects, |ended| {
             failures::session_ended(EndCause::Superseded, ended.outcome)
         });
-        let profile = Arc::clone(&live.profile);
-        self.update(&profile, live, now, outbox, effects);
+        self.update(live, now, outbox, effects);
     }
 
     /// Retires a session that a newer one of the same agent process has superseded. Unsent calls

@@ -22,7 +22,10 @@ mod writing;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use rollcall_proto::device::{self, CloseCode, attach_response::Frame};
-use rollcall_registry::{model::ids::Epoch, rng::SeededMap};
+use rollcall_registry::{
+    model::{ids::Epoch, profile::Profile},
+    rng::SeededMap,
+};
 use rollcall_session::ReceiveCredit;
 use rollcall_transport::ConnectionBudget;
 use tokio::time::Instant;
@@ -47,6 +50,7 @@ use crate::{
         device::{Start, calls::Tag},
         failures::{self, EndCause},
         live_device::LiveSession,
+        table::transition::Event,
     },
 };
 
@@ -182,27 +186,27 @@ impl State {
         }
     }
 
-    /// Installs a committed session in its slot and queues `Attached`. Returns `false` if the slot
-    /// is no longer waiting for the attach `opening`.
+    /// Installs a committed session in its slot and queues `Attached`, unless the slot is no longer
+    /// waiting for the attach `opening`.
     pub(crate) fn opened(
         &mut self,
         opening: u64,
         live: Arc<LiveSession>,
         attached: device::Attached,
         now: Instant,
-    ) -> bool {
+        effects: &mut Effects,
+    ) {
         let slot = live.slot;
-        let Some(waiting @ Slot::Opening(_)) = self.slots.get_mut(&slot) else { return false };
-        if !matches!(waiting, Slot::Opening(number) if *number == opening) {
-            return false;
+        if !self.awaits(slot, opening) {
+            return;
         }
+        effects.changes.push((live.epoch, Event::Opened(Arc::clone(&live))));
         let mut open = Box::new(OpenSlot::new(live, &self.context, now));
         open.reserve();
         open.publish();
-        *waiting = Slot::Open(open);
+        self.slots.insert(slot, Slot::Open(open));
         self.timed.insert(slot);
         self.outbox.push_control(frame(slot, Frame::Attached(attached)));
-        true
     }
 
     /// Frees the slot of a failed attach and queues the refusal.
@@ -217,24 +221,36 @@ impl State {
     /// session has ended.
     pub(crate) fn updated(
         &mut self,
-        live: Arc<LiveSession>,
+        live: &LiveSession,
+        (own, profile): (Arc<Profile>, Arc<Profile>),
         number: u64,
         now: Instant,
         effects: &mut Effects,
     ) -> bool {
-        let slot = live.slot;
-        if !self.reassigned(live, now, effects) {
+        if !self.reassigned(live, Some(own), profile, now, effects) {
             return false;
         }
-        self.outbox.push_control(frame(slot, Frame::Updated(device::Updated { update_number: number })));
+        self.outbox.push_control(frame(live.slot, Frame::Updated(device::Updated { update_number: number })));
         true
     }
 
-    /// Applies a new profile without notifying the agent. Returns `false` if the session has ended.
-    pub(crate) fn reassigned(&mut self, live: Arc<LiveSession>, now: Instant, effects: &mut Effects) -> bool {
-        let Some(open) = self.open_slot(live.slot, live.epoch) else { return false };
-        let profile = Arc::clone(&live.profile);
-        open.1.update(&profile, live, now, open.0, effects);
+    /// Replaces the session's effective `profile`, and the device's `own` one if given, without notifying
+    /// the agent. Returns `false` if the session has ended.
+    pub(crate) fn reassigned(
+        &mut self,
+        live: &LiveSession,
+        own: Option<Arc<Profile>>,
+        profile: Arc<Profile>,
+        now: Instant,
+        effects: &mut Effects,
+    ) -> bool {
+        let Some((outbox, open)) = self.open_slot(live.slot, live.epoch) else { return false };
+        // Start from the slot's version, because `live` may predate a concurrent update.
+        let own = own.unwrap_or_else(|| Arc::clone(&open.live.own));
+        let updated = Arc::new(LiveSession { own, profile, ..LiveSession::clone(&open.live) });
+        effects.changes.push((live.epoch, Event::Updated(Arc::clone(&updated))));
+        open.update(updated, now, outbox, effects);
+        open.publish();
         true
     }
 

@@ -15,7 +15,7 @@ impl<R: Registrar> LocalCalls<R> {
     pub(super) fn group_mismatch(&self, query: GroupQuery<'_>) -> Option<Mismatch> {
         let mut merged = None;
         let mut has_match = false;
-        self.table.live.for_each_candidate(query, |_, mismatch| {
+        self.table.entries.groups.for_each_candidate(query, |_, mismatch| {
             has_match |= mismatch.is_none();
             merged = merged.into_iter().chain(mismatch).reduce(Mismatch::merge);
         });
@@ -37,7 +37,7 @@ impl<R: Registrar> LocalCalls<R> {
         let selected_score = key.score(&selected.key.device);
         let mut next_match = None;
         let mut following = Vec::new();
-        self.table.live.for_each_candidate(query, |live, mismatch| {
+        self.table.entries.groups.for_each_candidate(query, |live, mismatch| {
             let score = key.score(&live.key.device);
             if score < selected_score && Some(score) > next_match {
                 match mismatch {

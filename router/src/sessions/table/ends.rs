@@ -30,7 +30,7 @@ impl<R: Registrar> SessionTable<R> {
     }
 
     /// Records that the session `former` was resumed while its old connection still seemed open.
-    pub(crate) fn connection_replaced(&self, former: &LiveSession) {
+    pub(super) fn connection_replaced(&self, former: &LiveSession) {
         self.connection_ended(former, or_credential_ended(&former.status, EndReason::Reconnected));
     }
 

@@ -15,7 +15,7 @@ impl OpeningDevices {
     }
 
     /// Records the end of an attach, successful or not.
-    pub(crate) fn remove(&self, device: &DeviceKey) {
+    pub(super) fn remove(&self, device: &DeviceKey) {
         let mut devices = self.0.lock();
         if let Some(count) = devices.get_mut(device) {
             *count -= 1;
@@ -27,6 +27,10 @@ impl OpeningDevices {
 
     pub(crate) fn contains(&self, device: &DeviceKey) -> bool {
         self.0.lock().contains_key(device)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.0.lock().len()
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -51,7 +51,7 @@ pub(crate) fn site_of(profile: &Profile) -> Option<CompactString> {
 
 impl<R: Registrar> SessionTable<R> {
     /// Counts a session that has become live towards its site.
-    pub(crate) fn site_gains(&self, live: &LiveSession) {
+    pub(super) fn site_gains(&self, live: &LiveSession) {
         if let Some(site) = &live.site {
             self.sites.with(|sites, now| sites.arrived(site, now));
         }
@@ -59,9 +59,9 @@ impl<R: Registrar> SessionTable<R> {
 
     /// Removes a session from its site's count, and checks the site's other devices if this loss
     /// indicates a site failure.
-    pub(crate) fn site_loses(&self, live: &LiveSession, code: CloseCode) {
+    pub(super) fn site_loses(&self, live: &LiveSession, code: Option<CloseCode>) {
         let Some(site) = &live.site else { return };
-        let lost = matches!(code, CloseCode::Unspecified | CloseCode::Heartbeat | CloseCode::TooSlow);
+        let lost = matches!(code, Some(CloseCode::Unspecified | CloseCode::Heartbeat | CloseCode::TooSlow));
         if !lost || live.status.has_left() {
             return self.sites.with(|sites, now| sites.left(site, now));
         }
@@ -70,7 +70,7 @@ impl<R: Registrar> SessionTable<R> {
             && let Some(me) = self.me.upgrade()
         {
             let site = site.clone();
-            // Spawn a task, because the caller may hold a connection's lock.
+            // Spawn a task, because the caller holds the table's lock.
             self.runtime.spawn(async move { me.check_site(&site) });
         }
     }
@@ -79,7 +79,7 @@ impl<R: Registrar> SessionTable<R> {
     fn check_site(&self, site: &str) {
         self.context.metrics.sites_lost.increment(1);
         let of_site = |live: &Arc<LiveSession>| live.site.as_deref() == Some(site);
-        let rest: Vec<_> = self.live.all().into_iter().filter(of_site).collect();
+        let rest: Vec<_> = self.entries.all_live().into_iter().filter(of_site).collect();
         tracing::warn!(
             site,
             devices = rest.len(),

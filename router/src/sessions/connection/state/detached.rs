@@ -17,6 +17,7 @@ use crate::{
         live_device::LiveSession,
         resume_report::ResumeReport,
         status::SessionStatus,
+        table::transition::Event,
     },
 };
 
@@ -58,9 +59,9 @@ impl State {
         open.publish();
         let live = Arc::clone(&open.live);
         if open.has_successor && open.is_idle() {
-            return effects.requests.push(Request::Closed { live, code });
+            return effects.changes.push((live.epoch, Event::Closed(live, code)));
         }
-        effects.requests.push(Request::Detached { live, code });
+        effects.changes.push((live.epoch, Event::Lost(live, code)));
         if open.has_successor {
             Self::ask(&open, effects);
         }
@@ -109,6 +110,16 @@ impl State {
         }
     }
 
+    /// Compares the session table with all sessions of this connection, and returns their number.
+    pub(crate) fn audit(&self, effects: &mut Effects) -> usize {
+        let open = self.open_devices().map(|open| (&open.live, Location::Slot));
+        let detached = self.detached.values().map(|open| (&open.live, Location::Detached));
+        for (live, location) in open.chain(detached) {
+            effects.changes.push((live.epoch, Event::Audited(Arc::clone(live), location)));
+        }
+        effects.changes.len()
+    }
+
     /// Expires the overdue calls of detached sessions, and ends the sessions whose resume window
     /// has passed. Called periodically.
     pub(crate) fn tick_detached(&mut self, sweep: Sweep, now: Instant, effects: &mut Effects) {
@@ -147,7 +158,7 @@ impl State {
     ) {
         let Some(mut open) = self.detached.remove(&epoch) else { return };
         open.end(cause, &mut self.outbox, effects, &mut self.receiving);
-        effects.requests.push(Request::Closed { live: Arc::clone(&open.live), code });
+        effects.changes.push((epoch, Event::Closed(Arc::clone(&open.live), code)));
     }
 
     pub(crate) fn end_all_detached(&mut self, cause: EndCause, code: CloseCode, effects: &mut Effects) {
@@ -205,8 +216,15 @@ impl State {
         None
     }
 
-    /// Removes a session so that the connection `to` can adopt it. Returns `None` if the session is
-    /// not here or has been superseded.
+    /// Returns whether this connection has the session `live`, in exactly that version.
+    pub(crate) fn holds(&self, live: &Arc<LiveSession>) -> bool {
+        let is_version = |open: &OpenSlot| Arc::ptr_eq(&open.live, live);
+        matches!(self.slots.get(&live.slot), Some(Slot::Open(open)) if is_version(open))
+            || self.detached.get(&live.epoch).is_some_and(|open| is_version(open))
+    }
+
+    /// Removes a session that this connection [holds](Self::holds), so that the connection `to` can
+    /// adopt it.
     pub(crate) fn hand_on(
         &mut self,
         live: &LiveSession,
@@ -214,31 +232,16 @@ impl State {
         now: Instant,
         effects: &mut Effects,
     ) -> Option<Box<OpenSlot>> {
-        let (slot, epoch) = (live.slot, live.epoch);
-        let mut open = match self.detached.remove(&epoch) {
+        let open = match self.detached.remove(&live.epoch) {
             Some(open) => open,
-            None => match self.slots.remove(&slot) {
-                Some(Slot::Open(open)) if open.live.epoch == epoch => open,
-                Some(other) => {
-                    self.slots.insert(slot, other);
-                    return None;
-                }
-                None => return None,
-            },
-        };
-        if open.has_successor {
-            // The session was superseded in the meantime, so put it back.
-            match open.detachment {
-                Some(_) => drop(self.detached.insert(epoch, open)),
-                None => drop(self.slots.insert(slot, Slot::Open(open))),
-            }
-            return None;
-        }
-        if open.detachment.is_none() {
             // The device reconnected before the loss of the old connection was detected.
-            open.suspend(now, &mut self.outbox, effects, &mut self.receiving);
-            self.forget_calls_of(slot);
-        }
+            None => {
+                let Slot::Open(mut open) = self.slots.remove(&live.slot)? else { return None };
+                open.suspend(now, &mut self.outbox, effects, &mut self.receiving);
+                self.forget_calls_of(live.slot);
+                open
+            }
+        };
         self.moved.get_or_insert_default().0.push(MovedSession {
             status: Arc::clone(&open.live.status),
             to: Arc::clone(to.0),

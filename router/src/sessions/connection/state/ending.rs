@@ -10,9 +10,10 @@ use super::{Phase, Slot, State, Supersession, frame};
 use crate::{
     limits,
     sessions::{
-        connection::{effects::Effects, host::Request, transport::TransportEnd},
+        connection::{effects::Effects, transport::TransportEnd},
         failures::EndCause,
         live_device::LiveSession,
+        table::transition::Event,
     },
 };
 
@@ -198,7 +199,7 @@ impl State {
         open.end(cause, &mut self.outbox, effects, &mut self.receiving);
         self.forget_calls_of(slot);
         self.expect_late_events(slot, &open, code);
-        effects.requests.push(Request::Closed { live: Arc::clone(&open.live), code });
+        effects.changes.push((open.live.epoch, Event::Closed(Arc::clone(&open.live), code)));
     }
 
     /// Discards the queued calls and chunks for `slot`, because the slot's next session will reuse

@@ -8,11 +8,11 @@ use rollcall_registry::model::ids::Epoch;
 use tokio::time::Instant;
 
 use super::{Phase, State, frame};
-use crate::sessions::{connection::effects::Effects, live_device::LiveSession};
+use crate::sessions::{connection::effects::Effects, live_device::LiveSession, table::transition::Event};
 
 impl State {
     /// Replaces the session with the epoch `former` by its re-announced version `live`, and queues
-    /// `Attached`. Returns `false` if the session has ended.
+    /// `Attached`. Returns `false` if the session has ended or was superseded.
     pub(crate) fn renewed(
         &mut self,
         former: Epoch,
@@ -23,6 +23,12 @@ impl State {
     ) -> bool {
         let slot = live.slot;
         let Some((outbox, open)) = self.open_slot(slot, former) else { return false };
+        if open.has_successor {
+            return false;
+        }
+        // Add the new epoch first, so that the device is never missing from its groups.
+        effects.changes.push((live.epoch, Event::Renewed(Arc::clone(&live))));
+        effects.changes.push((former, Event::Replaced(Arc::clone(&open.live))));
         outbox.push_control(frame(slot, Frame::Attached(attached)));
         open.renew(live, now, outbox, effects);
         open.publish();

@@ -1,6 +1,6 @@
-//! The sessions that accept calls, indexed by epoch and by group.
+//! The sessions that accept calls, indexed by group.
 //!
-//! Both indexes are sharded, and their locks are held only for a single lookup or update.
+//! The index is sharded, and its locks are held only for a single lookup or update.
 
 use std::{
     cell::LazyCell,
@@ -14,13 +14,12 @@ use std::{
 use compact_str::CompactString;
 use hashbrown::HashMap;
 use indexmap::IndexMap;
-use parking_lot::{Mutex, RwLock};
 use rollcall_registry::{
     model::{
         ids::{Epoch, GroupKey},
         profile::Profile,
     },
-    rng::{RandomState, SeededMap},
+    rng::RandomState,
 };
 
 use crate::{
@@ -33,15 +32,10 @@ use crate::{
         group_load::GroupLoad,
     },
     sessions::live_device::LiveSession,
+    sync::RwLock,
 };
 
 const SHARDS: usize = 16;
-
-/// Returns the shard for `epoch`. An epoch consists of a log index and a position within the batch,
-/// so both are mixed into the low bits.
-fn shard(epoch: Epoch) -> usize {
-    ((epoch.0 ^ epoch.0 >> 12) % SHARDS as u64) as usize
-}
 
 #[derive(Default)]
 struct Members {
@@ -75,63 +69,42 @@ impl Members {
 }
 
 #[derive(Default)]
-pub(crate) struct LiveTable {
-    by_epoch: [RwLock<SeededMap<Epoch, Arc<LiveSession>>>; SHARDS],
+pub(crate) struct GroupIndex {
     by_group: [RwLock<HashMap<GroupKey, Members>>; SHARDS],
     hasher: RandomState,
-    len: AtomicUsize,
-    /// Serialises updates to a session, during which the two indexes briefly disagree.
-    changes: [Mutex<()>; SHARDS],
 }
 
-impl LiveTable {
-    pub(crate) fn len(&self) -> usize {
-        self.len.load(Ordering::Relaxed)
-    }
-
-    /// Adds a session, or replaces the version with the same epoch.
-    pub(crate) fn insert(&self, live: &Arc<LiveSession>) {
-        let _changes = self.changes[shard(live.epoch)].lock();
-        self.put(live);
-    }
-
-    /// Replaces the stored version of a session. Returns `false` if the session is absent or has
-    /// moved to another connection.
-    pub(crate) fn replace(&self, live: &Arc<LiveSession>) -> bool {
-        let _changes = self.changes[shard(live.epoch)].lock();
-        let is_there = self.get(live.epoch).is_some_and(|at| Arc::ptr_eq(&at.connection, &live.connection));
-        if is_there {
-            self.put(live);
+impl GroupIndex {
+    /// Replaces one version of a session by another. `None` stands for a session that is not live. The
+    /// session is never missing from a group to which both versions belong.
+    pub(super) fn replace(&self, before: Option<&Arc<LiveSession>>, after: Option<&Arc<LiveSession>>) {
+        if let Some(live) = after {
+            live.counted.join(live.profile.groups.iter().map(|group| self.join(live, group)).collect());
         }
-        is_there
-    }
-
-    fn put(&self, live: &Arc<LiveSession>) {
-        let former = self.epochs(live.epoch).write().insert(live.epoch, Arc::clone(live));
-        match former {
-            Some(former) => self.leave_groups(&former),
-            None => drop(self.len.fetch_add(1, Ordering::Relaxed)),
+        let Some(former) = before else { return };
+        for group in &former.profile.groups {
+            if !after.is_some_and(|live| live.profile.belongs_to(group)) {
+                self.leave(former, group);
+            }
         }
-        let join = |group: &CompactString| {
-            let key = GroupKey { namespace: live.key.namespace.clone(), group: group.clone() };
-            let mut groups = self.groups(&key.namespace, &key.group).write();
-            let members = groups.entry(key).or_default();
-            members.devices.insert(live.epoch, Arc::clone(live));
-            Arc::clone(&members.load)
-        };
-        live.counted.join(live.profile.groups.iter().map(join).collect());
     }
 
-    pub(crate) fn remove(&self, epoch: Epoch) -> Option<Arc<LiveSession>> {
-        let _changes = self.changes[shard(epoch)].lock();
-        let live = self.epochs(epoch).write().remove(&epoch)?;
-        self.len.fetch_sub(1, Ordering::Relaxed);
-        self.leave_groups(&live);
-        Some(live)
+    fn join(&self, live: &Arc<LiveSession>, group: &CompactString) -> Arc<GroupLoad> {
+        let key = GroupKey { namespace: live.key.namespace.clone(), group: group.clone() };
+        let mut groups = self.groups(&key.namespace, &key.group).write();
+        let members = groups.entry(key).or_default();
+        members.devices.insert(live.epoch, Arc::clone(live));
+        Arc::clone(&members.load)
     }
 
-    pub(crate) fn get(&self, epoch: Epoch) -> Option<Arc<LiveSession>> {
-        self.epochs(epoch).read().get(&epoch).cloned()
+    fn leave(&self, live: &LiveSession, group: &str) {
+        let mut groups = self.groups(&live.key.namespace, group).write();
+        let key = GroupRef { namespace: &live.key.namespace, group };
+        let Some(members) = groups.get_mut(&key) else { return };
+        members.devices.swap_remove(&live.epoch);
+        if members.devices.is_empty() {
+            groups.remove(&key);
+        }
     }
 
     /// Picks the least loaded device that matches `query`, rotating among equals. Returns `None` if
@@ -189,27 +162,6 @@ impl LiveTable {
     pub(crate) fn load_of(&self, namespace: &str, group: &str) -> Option<Arc<GroupLoad>> {
         let groups = self.groups(namespace, group).read();
         groups.get(&GroupRef { namespace, group }).map(|members| Arc::clone(&members.load))
-    }
-
-    /// Returns a snapshot of all sessions.
-    pub(crate) fn all(&self) -> Vec<Arc<LiveSession>> {
-        self.by_epoch.iter().flat_map(|shard| shard.read().values().cloned().collect::<Vec<_>>()).collect()
-    }
-
-    fn leave_groups(&self, live: &LiveSession) {
-        for group in &live.profile.groups {
-            let mut groups = self.groups(&live.key.namespace, group).write();
-            let query = GroupRef { namespace: &live.key.namespace, group };
-            let Some(members) = groups.get_mut(&query) else { continue };
-            members.devices.swap_remove(&live.epoch);
-            if members.devices.is_empty() {
-                groups.remove(&query);
-            }
-        }
-    }
-
-    fn epochs(&self, epoch: Epoch) -> &RwLock<SeededMap<Epoch, Arc<LiveSession>>> {
-        &self.by_epoch[shard(epoch)]
     }
 
     fn groups(&self, namespace: &str, group: &str) -> &RwLock<HashMap<GroupKey, Members>> {
