@@ -46,7 +46,7 @@ pub mod router;
 mod sessions;
 mod sync;
 
-pub use calls::dry_run::Candidate;
+pub use calls::dry_run::{Candidate, predict_group_call};
 pub use calls::pipeline::{CallMetadata, FinishedCall, Pipeline};
 pub use config::{Isolation, RouterConfig};
 pub use history::activity::Activity;

@@ -14,16 +14,17 @@ pub use rollcall_session::limits::{
 pub const CALLS_IN_FLIGHT: usize = 200_000;
 /// Default limit on the payload of a call or reply. Larger data belongs in an object store.
 pub const PAYLOAD_BYTES: usize = rollcall_session::limits::PAYLOAD_BYTES as usize;
-/// Maximum number of nodes that a group call tries. Another node is tried only if the call was not
-/// executed, and only the last attempt may wait in a device's queue.
-pub const PLACEMENT_ATTEMPTS: u32 = 3;
-/// Maximum number of additional attempts that a group call makes because devices cannot receive its
-/// action or size. A call can thus always search 16 nodes.
-pub const MISMATCH_ATTEMPTS: usize = 15;
-/// How long a group call waits for new devices to subscribe. Without a limit, devices that keep
-/// connecting would hold a call of an action that none of them has.
+/// Maximum number of attempts that a group call makes to find a device. One refusal for lack of room or
+/// of a subscription covers a whole node, so this suffices for 23 nodes.
+pub const SEARCH_ATTEMPTS: usize = 24;
+/// Number of attempts after which a call ignores its affinity key, and lets the holders pick.
+pub const AFFINITY_ATTEMPTS: usize = 16;
+/// Number of busy devices at which a call to a saturated group gives up.
+pub const SATURATED_ATTEMPTS: u8 = 3;
+/// How long a call waits for new devices to subscribe. Without a limit, devices that keep connecting
+/// would hold a group call of an action that none of them has.
 pub const SUBSCRIBE_WAIT: Duration = Duration::from_secs(5);
-/// Minimum interval between such a call's searches. The maximum is [`AWAY_RECHECK`].
+/// Minimum interval between the searches of such a group call. The maximum is [`AWAY_RECHECK`].
 pub const SUBSCRIBE_RECHECK: Duration = Duration::from_millis(50);
 /// Between those intervals, a node repeats about one search per millisecond. A payload of this size
 /// counts as one more search.
@@ -351,9 +352,12 @@ pub const ATTEMPTS_RECORDED: usize = 12;
 /// Burst size of a node's budget for retrying idempotent calls. Each idempotent call adds 0.2
 /// retries to the budget.
 pub const RETRY_BUDGET: u32 = 1_000;
-/// Burst size of a node's budget for rerouting group calls. Each group call adds 0.2 reroutes to
-/// the budget, so a saturated cluster sees at most 20% more attempts.
+/// Burst size of a group's budget for attempts that find no room. Each call to the group adds 0.2
+/// attempts, so a saturated group causes at most 20% more attempts than calls.
 pub const REROUTE_BUDGET: u32 = 1_000;
+/// Number of such budgets per node. Groups share them by hash, so a saturated group affects another one
+/// with a probability of one in this number.
+pub const REROUTE_BUDGETS: usize = 4_096;
 /// How long an idempotent call with an unknown outcome waits for its device to reconnect.
 pub const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Polling interval during [`RETRY_TIMEOUT`].

@@ -5,7 +5,7 @@ use rollcall_registry::model::ids::{DEFAULT_NAMESPACE, Epoch, LogIndex};
 use tokio::time::Instant;
 
 use super::choose::{Search, Target};
-use crate::{load::call_count::Generation, metrics::Path, model::call::Call};
+use crate::{load::call_count::Generation, metrics::Path, model::call::Call, placement::affinity::KeyHash};
 
 /// A call in flight, with its routing state.
 /// The struct is large, so the engine's stages borrow it in place, either from the table of a
@@ -14,6 +14,10 @@ pub(super) struct ActiveCall {
     pub(super) call: Call,
     pub(super) route: RouteState,
     pub(super) search: Search,
+    /// The call's affinity key and the device that it has selected for the current attempt.
+    pub(super) keyed: Option<Box<(KeyHash, CompactString)>>,
+    /// The only session that may receive the call, if its caller manages its own retries.
+    pub(super) pinned: Option<Epoch>,
 }
 
 /// Routing state of a call's current attempt.
@@ -47,7 +51,7 @@ impl ActiveCall {
             epoch: Epoch(0),
             path: Path::Local,
         };
-        Self { call, route, search: Search::default() }
+        Self { call, route, search: Search::default(), keyed: None, pinned: None }
     }
 
     /// Records the start of a new attempt at `target`.
@@ -59,6 +63,22 @@ impl ActiveCall {
 
     /// Returns the ID of the target device, or `None` if the node that receives the call picks it.
     pub(super) fn device(&self) -> Option<&str> {
-        self.call.device_id.as_deref().or_else(|| self.search.device())
+        self.call.device_id.as_deref().or_else(|| Some(&self.keyed.as_ref()?.1))
+    }
+
+    /// Returns the affinity key that selected the target device.
+    pub(super) fn key(&self) -> Option<KeyHash> {
+        self.keyed.as_ref().map(|keyed| keyed.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn call_and_its_routing_state_stay_small() {
+        assert!(size_of::<Call>() <= 400, "{}", size_of::<Call>());
+        assert!(size_of::<ActiveCall>() - size_of::<Call>() <= 112, "{}", size_of::<ActiveCall>());
     }
 }

@@ -1,71 +1,42 @@
-//! The choose stage: picks the target of a call's next attempt and decides how to proceed when an
+//! The choose stage: picks the target of a call's next attempt, and decides how to proceed when an
 //! attempt fails.
 //!
-//! There are three ways to pick a target:
-//!
-//! - A call that names a device goes to that device's session (`device`).
-//! - A call with an affinity key tries the group's devices in an order derived from the key
-//!   (`affinity`).
-//! - Any other call goes to a node chosen by load, and that node picks the device (`group`).
-//!
-//! After a retryable failure, a group call moves on to another node or device, up to
-//! `limits::PLACEMENT_ATTEMPTS` in total and subject to the node's reroute budget. `STALE_ROUTE`
-//! means that the device has a newer session than the local registry replica shows. In that case
-//! the call waits briefly for the replica to catch up and then follows the device to its new
-//! session.
-//!
-//! A node whose devices are full refuses a call that still has other nodes to try. If none of those
-//! has a working device, the call returns to that node and queues there. So does a call whose device
-//! left or was ejected before receiving it. If the last attempt of a call with an affinity key finds
-//! its device unusable, the call continues as if it had no key.
-//!
-//! `mismatch` handles devices whose connections cannot carry a call's action or size.
+//! [`search`] has the rule, `refusal` classifies failures for it, and `candidates` looks up its
+//! candidates in the registry. This file connects them to a call, and waits where the rule says so.
 
-mod affinity;
-mod device;
-mod group;
+mod candidates;
 mod group_cache;
-mod mismatch;
+pub(super) mod refusal;
+mod saturation;
+pub(super) mod search;
 
-use rollcall_registry::{
-    Registrar,
-    model::ids::{Epoch, InstanceId, NodeId},
-    view::SessionView,
-};
+use std::{sync::atomic::Ordering, time::Duration};
+
+use rollcall_registry::Registrar;
 use tokio::time::Instant;
 
-use self::{affinity::AffinityOrder, mismatch::Mismatches};
-pub(super) use self::{group::no_device, group_cache::GroupCache};
-use super::{active_call::ActiveCall, engine::Engine};
+pub(super) use self::{
+    candidates::no_device,
+    group_cache::GroupCache,
+    saturation::Saturation,
+    search::{Search, Target},
+};
+use self::{
+    refusal::Selection,
+    search::{Skip, Step, Verdict},
+};
+use super::{active_call::ActiveCall, engine::Engine, limits::too_late, retry::WaitingGuard};
 use crate::{
     limits,
     metrics::Path,
     model::{
-        call_filter::is_mismatch,
+        call::{Call, Reply},
+        call_filter::end_of_subscribe_wait,
         delivery::Queueing,
         outcome::{Failure, Outcome, Reason},
     },
     placement::affinity::KeyHash,
 };
-
-/// The destination of an attempt.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Target {
-    /// The node to which the device is connected (its holder).
-    pub(super) node: NodeId,
-    /// The session's epoch and agent instance, or `None` to let `node` pick a device of the group.
-    pub(super) session: Option<(Epoch, InstanceId)>,
-    /// Whether the call may be queued if the device has no spare capacity.
-    pub(super) queueing: Queueing,
-    /// Whether this is the last node or device that the call can try.
-    pub(super) last: bool,
-}
-
-impl Target {
-    fn session(session: SessionView, queueing: Queueing, last: bool) -> Self {
-        Self { node: session.node, session: Some((session.epoch, session.instance)), queueing, last }
-    }
-}
 
 /// The next step of a call.
 pub(super) enum Next {
@@ -73,63 +44,11 @@ pub(super) enum Next {
     Attempt,
     /// The target refused the call because the device has a newer session. Wait for that session to
     /// appear in the local registry replica, then make another attempt.
-    Follow(Target, Box<Failure>),
+    AwaitMove(Target, Box<Failure>),
     /// No device can receive the call, but a new one may still subscribe. Wait, then search again.
     AwaitSubscription,
     /// Fail the call.
     End(Box<Failure>),
-}
-
-/// State of the search for a target, carried from one attempt to the next.
-#[derive(Default)]
-pub(super) struct Search {
-    /// Maximum number of nodes or devices to try, or 0 before the first attempt.
-    allowed: u32,
-    /// Nodes on which an attempt has already failed.
-    tried: Vec<NodeId>,
-    /// The position in `tried` of a node that may still take the call: its devices were full, or the
-    /// one that it picked stopped taking calls.
-    return_to: Option<u8>,
-    /// Number of attempts that failed because the device picked by the holder had just moved.
-    moves: u32,
-    affinity: Option<Box<AffinityOrder>>,
-    /// Whether the affinity key has led only to unusable devices.
-    ignores_key: bool,
-    /// A target that is already chosen for the next attempt, such as the newer session of a device
-    /// that refused the call.
-    newer: Option<Box<Target>>,
-    /// Whether the call was already redirected to a newer session of the current device after
-    /// `STALE_ROUTE`. This happens at most once per device.
-    followed: bool,
-    mismatches: Mismatches,
-    /// The failure of an earlier attempt, which is returned to the caller if no target is left.
-    failure: Option<Box<Failure>>,
-}
-
-impl Search {
-    /// Returns the device currently selected by the call's affinity key, if it has one.
-    pub(super) fn device(&self) -> Option<&str> {
-        self.affinity.as_ref().map(|order| order.device())
-    }
-
-    /// Returns the affinity key that selected the current device.
-    pub(super) fn key(&self) -> Option<KeyHash> {
-        self.affinity.as_ref().map(|order| order.key)
-    }
-
-    /// Plans a last attempt at `node`, which is about to enter `tried` but may have other devices.
-    fn plan_return_to(&mut self, node: NodeId) {
-        let has_attempts = self.tried.len() as u32 + 1 < self.allowed;
-        if has_attempts && self.return_to.is_none() && !self.tried.contains(&node) {
-            self.return_to = u8::try_from(self.tried.len()).ok();
-        }
-    }
-
-    /// Returns a last attempt at the node in [`Self::return_to`].
-    fn return_to_node(&mut self) -> Option<Target> {
-        let node = *self.tried.get(usize::from(self.return_to.take()?))?;
-        Some(Target { node, session: None, queueing: Queueing::Allowed, last: true })
-    }
 }
 
 impl<R: Registrar> Engine<R> {
@@ -143,170 +62,141 @@ impl<R: Registrar> Engine<R> {
         cache: &mut GroupCache,
         now: Instant,
     ) -> Result<Target, Next> {
-        let (call, search) = (&active.call, &mut active.search);
-        let target = match search.newer.take() {
-            Some(newer) => *newer,
-            None => {
-                if search.failure.is_some() && !std::mem::take(&mut search.mismatches.is_exempt) {
-                    // Charge the reroute budget, but proceed even if other calls have emptied it.
-                    // The budget was already checked before the first attempt.
-                    let _ = self.reroutes.take();
-                }
-                let found = match (&call.device_id, &call.affinity_key) {
-                    (Some(device), _) => self
-                        .session_of(call, device)
-                        .map(|session| Target::session(session, Queueing::Allowed, true)),
-                    (None, Some(key)) if !search.ignores_key => self.by_affinity(call, key, search),
-                    (None, _) => self.by_load(call, search, cache, now),
-                };
-                match found {
-                    Ok(target) => target,
-                    Err(failure) => {
-                        search.return_to_node().ok_or_else(|| self.end_search(call, search, failure))?
-                    }
-                }
-            }
+        let target = match &active.call.device_id {
+            Some(device) => self.named_target(active, device).map_err(|it| self.give_up(&active.call, it))?,
+            None => self.group_target(active, cache, now)?,
         };
         let path = if target.node == self.registry.node() { Path::Local } else { Path::Peer };
         active.attempt(target, path, self.registry.view().applied_index(), now);
         Ok(target)
     }
 
-    /// Pins a call that names its device to the local session with `epoch`. The call fails with
-    /// `STALE_ROUTE` if the device's current session is a different one.
-    pub(super) fn aim_at(&self, active: &mut ActiveCall, epoch: Epoch) -> Next {
-        let device = active.call.device_id.as_deref().unwrap_or_default();
-        let failure = match self.session_of(&active.call, device) {
-            Ok(session) if session.epoch == epoch && session.node == self.registry.node() => {
-                active.search.newer = Some(Target::session(session, Queueing::Reserved, true).into());
-                active.search.followed = true;
-                return Next::Attempt;
+    fn named_target(&self, active: &ActiveCall, device: &str) -> Result<Target, Failure> {
+        let session = self.session_of(&active.call, device)?;
+        let queueing = match active.pinned {
+            None => Queueing::Allowed,
+            Some(epoch) if session.epoch == epoch && session.node == self.registry.node() => {
+                Queueing::Reserved
             }
-            Ok(_) => Failure::not_executed(Reason::StaleRoute, "the device has moved to a different session"),
-            Err(failure) => failure,
+            Some(_) => {
+                return Err(Failure::not_executed(
+                    Reason::StaleRoute,
+                    "the device has moved to a different session",
+                ));
+            }
         };
-        Next::End(Box::new(failure))
+        Ok(Target { node: session.node, session: Some((session.epoch, session.instance)), queueing })
     }
 
-    /// Returns how many nodes or devices a group call may try, and adds the call's contribution to
-    /// the reroute budget.
-    ///
-    /// While the budget is exhausted, the call gets a single attempt, which may queue at its
-    /// target.
-    fn allowed_attempts(&self) -> u32 {
-        self.reroutes.earn();
-        if self.reroutes.has_token() { limits::PLACEMENT_ATTEMPTS } else { 1 }
-    }
-
-    /// Decides how to proceed after an attempt at `target` failed with `failure`.
-    pub(super) fn next(&self, active: &mut ActiveCall, target: Target, failure: Failure) -> Next {
-        let search = &mut active.search;
-        if is_stale(&failure) {
-            if target.session.is_some() && !search.followed {
-                search.followed = true;
-                return Next::Follow(target, Box::new(failure));
-            }
-            if target.session.is_none() && failure.device_id.is_some() {
-                search.moves += 1;
-                return Next::Follow(target, Box::new(failure));
-            }
+    fn group_target(
+        &self,
+        active: &mut ActiveCall,
+        cache: &mut GroupCache,
+        now: Instant,
+    ) -> Result<Target, Next> {
+        let ActiveCall { call, search, keyed, .. } = active;
+        if search.out().attempts() == 0 {
+            search.is_saturated = self.saturation.enter(call);
         }
-        if active.call.device_id.is_none() && is_mismatch(&failure) {
-            search.skip_mismatch(target, failure);
+        *keyed = None;
+        let best = |skip: Skip<'_>| match &call.affinity_key {
+            Some(key) if skip.attempts() < limits::AFFINITY_ATTEMPTS => {
+                let key = KeyHash::new(key);
+                let (best, device) = self.best_by_key(call, key, skip)?;
+                *keyed = Some(Box::new((key, device)));
+                Ok(best)
+            }
+            Some(_) | None => self.best_by_load(call, skip, cache, now),
+        };
+        match search.next(best) {
+            Step::Try(target) => Ok(target),
+            Step::Wait(_) if now < end_of_wait(call) => Err(Next::AwaitSubscription),
+            Step::Wait(failure) | Step::Fail(failure) => Err(self.give_up(call, *failure)),
+        }
+    }
+
+    /// Records that the attempt at `target` failed, and returns the call's next step.
+    pub(super) fn after_failure(
+        &self,
+        active: &mut ActiveCall,
+        target: Target,
+        mut failure: Failure,
+    ) -> Next {
+        if failure.device_id.is_none() {
+            failure.device_id = active.device().map(Into::into);
+        }
+        let verdict = judge(active, target, &mut failure);
+        active.call.attempt_failed(active.route.began, &failure);
+        self.act_on(verdict, &active.call, target, failure)
+    }
+
+    fn act_on(&self, verdict: Verdict, call: &Call, target: Target, failure: Failure) -> Next {
+        match verdict {
+            Verdict::Continue => Next::Attempt,
+            Verdict::AwaitMove => Next::AwaitMove(target, Box::new(failure)),
+            Verdict::Final => self.give_up(call, failure),
+        }
+    }
+
+    /// Handles [`Next::AwaitMove`], waiting for at most `limits::ROUTE_TIMEOUT`.
+    pub(super) async fn await_move(
+        &self,
+        active: &mut ActiveCall,
+        target: Target,
+        mut refused: Failure,
+    ) -> Next {
+        let (call, table) = (&active.call, &self.sessions.table);
+        let current =
+            || self.session_of(call, refused.device_id.as_deref()?).ok().filter(|it| it.node == target.node);
+        let stale = target.session.map(|(epoch, _)| epoch).or_else(|| Some(current()?.epoch));
+        // A new session is in the registry shortly before it accepts calls, so the target itself may
+        // have become usable.
+        let has_opened = |epoch| target.session.is_some() && table.entries.live(epoch).is_some();
+        let has_moved = || current().is_none_or(|it| Some(it.epoch) > stale || has_opened(it.epoch));
+        let until = call.deadline.min(Instant::now() + limits::ROUTE_TIMEOUT);
+        if table.arrivals.wait_for(until, has_moved).await || target.session.is_none() {
             return Next::Attempt;
         }
-        if target.session.is_none() && has_lost_device(&failure) {
-            search.plan_return_to(target.node);
-        }
-        let is_full = matches!(failure.reason, Reason::DeviceBusy | Reason::QueueFull);
-        let may_return = search.return_to.is_some() && !is_full;
-        let over = target.last && (target.session.is_some() || !(may_have_moved(&failure) || may_return));
-        if over || !failure.retryable() {
-            return self.give_up(&active.call, failure);
-        }
-        if target.session.is_none() {
-            if is_full && target.queueing == Queueing::Forbidden {
-                search.return_to = u8::try_from(search.tried.len()).ok();
-            }
-            search.tried.push(target.node);
-        }
-        if let Some(order) = search.affinity.as_mut().filter(|_| !is_full) {
-            order.mark_unusable();
-            if target.queueing == Queueing::Allowed && self.reroutes.has_token() {
-                (search.affinity, search.ignores_key) = (None, true);
-            }
-        }
-        // If no other device is there, the loss of the first one remains the cause.
-        let found_none = matches!(failure.reason, Reason::StaleRoute | Reason::NotConnected);
-        let is_loss = |earlier: &Failure| has_lost_device(earlier) && may_have_moved(earlier);
-        if !(found_none && search.failure.as_deref().is_some_and(is_loss)) {
-            search.failure = Some(Box::new(failure));
-        }
-        Next::Attempt
+        let verdict = judge(active, target, &mut refused);
+        self.act_on(verdict, &active.call, target, refused)
     }
 
-    /// Handles [`Next::Follow`]: waits up to `limits::ROUTE_TIMEOUT` for the local registry replica
-    /// to show the device's newer session.
-    pub(super) async fn follow(&self, active: &mut ActiveCall, target: Target, refused: Failure) -> Next {
-        let Some((stale, _)) = target.session else {
-            // The holder picked a device that has since moved. Wait for the replica to show the
-            // move, so that the next attempt sees whether that node still holds devices of the
-            // group.
-            self.await_move(&active.call, &refused, target.node).await;
-            active.search.failure = Some(Box::new(refused));
-            return Next::Attempt;
+    /// Handles [`Next::AwaitSubscription`]. Waiting at the new device instead would occupy its capacity,
+    /// and would miss a subscription of any other device.
+    pub(super) async fn await_subscription(&self, active: &mut ActiveCall) -> Result<(), Failure> {
+        let _counted = WaitingGuard::start(&self.waiting)?;
+        // Each search sends the payload to other nodes again.
+        let cost = 1 + active.call.payload.len() / limits::SUBSCRIBE_RECHECK_BYTES;
+        let delay = Duration::from_millis(self.waiting.load(Ordering::Relaxed).saturating_mul(cost) as u64);
+        let delay = delay.clamp(limits::SUBSCRIBE_RECHECK, limits::AWAY_RECHECK);
+        tokio::time::sleep_until(end_of_wait(&active.call).min(Instant::now() + delay)).await;
+        active.search = Search::default();
+        if Instant::now() < active.call.deadline { Ok(()) } else { Err(too_late()) }
+    }
+
+    /// Charges the refusals of a search that found no room to the group's budget.
+    pub(super) fn end_search(&self, active: &ActiveCall, result: &Result<Reply, Failure>) {
+        let was_futile = || match result {
+            Ok(reply) => reply.timings.queue != Some(Duration::ZERO),
+            Err(failure) => failure.outcome == Outcome::NotExecuted,
         };
-        let device = active.device().unwrap_or_default();
-        match self.newer_session_of(&active.call, device, stale).await {
-            Ok(Some(newer)) => {
-                active.search.newer = Some(Target::session(newer, target.queueing, target.last).into());
-                Next::Attempt
-            }
-            Ok(None) => self.next(active, target, refused),
-            Err(failure) => self.next(active, target, failure),
+        if active.search.full_refusals > 0 && was_futile() {
+            self.saturation.charge(&active.call, active.search.full_refusals);
         }
     }
 }
 
-/// Returns `true` if the call was refused because the device has a newer session.
-fn is_stale(failure: &Failure) -> bool {
-    failure.reason == Reason::StaleRoute && failure.outcome == Outcome::NotExecuted
+fn judge(active: &mut ActiveCall, target: Target, failure: &mut Failure) -> Verdict {
+    let selection = match active.keyed.as_deref() {
+        _ if active.pinned.is_some() => return Verdict::Final,
+        _ if active.call.device_id.is_some() => Selection::Name,
+        Some((key, device)) => Selection::Key(*key, device),
+        None => Selection::Holder,
+    };
+    active.search.refused(target, selection, failure)
 }
 
-/// Returns `true` if one particular device has stopped taking calls.
-fn has_lost_device(failure: &Failure) -> bool {
-    failure.device_id.is_some()
-        && matches!(failure.reason, Reason::DeviceLost | Reason::NotConnected | Reason::DeviceEjected)
-}
-
-/// Returns `true` if `failure` suggests that the device moved to another node. In that case a new
-/// target may exist even though the failed one was the last candidate.
-pub(super) fn may_have_moved(failure: &Failure) -> bool {
-    matches!(
-        failure.reason,
-        Reason::StaleRoute
-            | Reason::NotConnected
-            | Reason::DeviceLost
-            | Reason::HolderUnreachable
-            | Reason::HolderFenced
-            | Reason::HolderDraining
-    )
-}
-
-/// Returns `true` if the call failed because no matching device is connected.
-pub(super) fn is_nobody_there(failure: &Failure) -> bool {
-    failure.outcome == Outcome::NotExecuted
-        && matches!(failure.reason, Reason::NoDevice | Reason::NotConnected)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::Call;
-
-    #[test]
-    fn search_and_call_stay_within_size_limits() {
-        assert!(size_of::<Search>() <= 64, "{}", size_of::<Search>());
-        assert!(size_of::<Call>() <= 400, "{}", size_of::<Call>());
-    }
+/// Returns when `call` stops waiting for a subscription. That wait follows `connect_wait`.
+fn end_of_wait(call: &Call) -> Instant {
+    end_of_subscribe_wait(call.deadline.min(call.arrived + call.connect_wait), call.deadline)
 }

@@ -23,6 +23,7 @@ use crate::{
         call::{Call, CallKind, Reply, Timings},
         call_token::CallToken,
         delivery::{Delivery, DeliveryResult, IdempotencyKey, OnLoss, Queueing, ReplyTo},
+        group_query::GroupQuery,
         outcome::{Failure, Outcome, Reason, Stage},
     },
     sessions::{connection::slot::DeliveryOptions, failures::CancelReason, ticket::Ticket},
@@ -145,8 +146,11 @@ impl<R: Registrar> Engine<R> {
         let labels: Vec<(&str, &str)> = call.labels().collect();
         let query = call.query(&labels);
         let accepted = match target.session {
-            Some((epoch, _)) => devices.to_session(epoch, active.search.key(), query, delivery, terms, reply),
-            None => devices.to_group(query, delivery, terms, reply),
+            Some((epoch, _)) => devices.to_session(epoch, active.key(), query, delivery, terms, reply),
+            None => {
+                let avoided = active.search.out().avoided(target.node);
+                devices.to_group(GroupQuery { avoided: &avoided, ..query }, delivery, terms, reply)
+            }
         };
         accepted.map_err(|(_, failure)| failure)
     }
@@ -181,7 +185,8 @@ impl<R: Registrar> Engine<R> {
             index: active.route.index,
             attempt: active.route.attempts,
             queueing: target.queueing,
-            affinity: active.search.key(),
+            affinity: active.key(),
+            avoided: &active.search.out().avoided(target.node),
         };
         link.send(&routed, reply, sent)
     }

@@ -5,10 +5,21 @@ use rollcall_registry::{
     model::ids::{Epoch, NodeId},
 };
 
-use super::engine::Engine;
+use super::{
+    choose::{
+        no_device,
+        refusal::Selection,
+        search::{Best, Search, Skip, Step, Verdict},
+    },
+    engine::Engine,
+};
 use crate::{
     links::outbound::unreachable,
-    model::{call::Call, outcome::Failure},
+    model::{call::Call, delivery::Queueing, outcome::Failure},
+    sessions::{
+        device::{Refusal, Start},
+        failures,
+    },
 };
 
 /// A node to which a call could be sent.
@@ -36,7 +47,7 @@ impl<R: Registrar> Engine<R> {
                 self.session_of(call, device).map(|session| vec![(session.node, Some(session.epoch))])
             }
             None => self
-                .holders(call.query(&labels), &[])
+                .holders(call.query(&labels))
                 .map(|holders| holders.iter().map(|holder| (holder.node, None)).collect()),
         };
         let candidate = |(node, epoch)| Candidate {
@@ -47,5 +58,37 @@ impl<R: Registrar> Engine<R> {
         targets
             .map(|targets| targets.into_iter().map(candidate).collect())
             .map_err(|failure| self.final_failure(call, failure))
+    }
+}
+
+/// Runs the search of a group call against the results of [`crate::Router::check_delivery`] on its
+/// candidates.
+///
+/// # Errors
+/// Returns the failure with which the call would end.
+pub fn predict_group_call(checked: &[(NodeId, Result<Start, Failure>)]) -> Result<(), Failure> {
+    let mut search = Search::default();
+    loop {
+        let mut result = &Ok(Start::Immediately);
+        let best = |skip: Skip<'_>| {
+            let mut left = checked.iter().filter(|(node, _)| !skip.node(*node));
+            let (node, first) = left.next().ok_or_else(no_device)?;
+            result = first;
+            Ok(Best { node: *node, session: None, is_only: left.next().is_none() })
+        };
+        let target = match search.next(best) {
+            Step::Try(target) => target,
+            Step::Wait(failure) | Step::Fail(failure) => return Err(*failure),
+        };
+        let mut failure = match result {
+            Ok(Start::AfterQueueing) if target.queueing == Queueing::Forbidden => {
+                failures::not_admitted(Refusal::Busy, None)
+            }
+            Ok(_) => return Ok(()),
+            Err(failure) => failure.clone(),
+        };
+        if search.refused(target, Selection::Holder, &mut failure) == Verdict::Final {
+            return Err(failure);
+        }
     }
 }

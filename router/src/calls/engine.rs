@@ -21,8 +21,9 @@ use tokio::{sync::oneshot, task::AbortHandle, time::Instant};
 
 use super::{
     active_call::ActiveCall,
-    choose::{GroupCache, Next, Target, is_nobody_there},
+    choose::{GroupCache, Next, Saturation},
     deliver::SentAttempt,
+    retry_rules::is_nobody_there,
 };
 use crate::{
     context::RouterContext,
@@ -45,8 +46,7 @@ pub(crate) struct Engine<R> {
     pub(super) peers: Arc<Peers<R>>,
     /// Budget for retrying idempotent calls that may have executed.
     pub(super) retries: RetryBudget,
-    /// Budget for trying another node or device after an attempt that was not executed.
-    pub(super) reroutes: RetryBudget,
+    pub(super) saturation: Saturation,
     pub(super) draws: WeylSequence,
     pub(super) next_token: AtomicU64,
     /// Number of calls waiting for a device to connect.
@@ -76,7 +76,7 @@ impl<R: Registrar> Engine<R> {
             sessions,
             peers,
             retries: RetryBudget::new(limits::RETRY_BUDGET, limits::RETRY_EARNS_MILLI),
-            reroutes: RetryBudget::new(limits::REROUTE_BUDGET, limits::RETRY_EARNS_MILLI),
+            saturation: Saturation::new(),
             draws: WeylSequence::new(rng::random()),
             next_token: AtomicU64::new(rng::random()),
             waiting: AtomicUsize::new(0),
@@ -99,14 +99,11 @@ impl<R: Registrar> Engine<R> {
 
     /// See [`crate::Router::invoke_session`].
     pub(crate) async fn invoke_session(&self, epoch: Epoch, call: Box<Call>) -> Result<Reply, Failure> {
-        let mut active = Box::new(ActiveCall::new(*call));
+        let mut active = Box::new(ActiveCall { pinned: Some(epoch), ..ActiveCall::new(*call) });
         self.enter(&mut active)?;
         let mut guard = CallGuard { engine: self, active, ended: false };
         let result = match self.check(&guard.active.call.payload) {
-            Ok(()) => {
-                let next = self.aim_at(&mut guard.active, epoch);
-                self.attempts_until_timed_out(&mut guard.active, next).await
-            }
+            Ok(()) => self.attempts_until_timed_out(&mut guard.active, Next::Attempt).await,
             Err(failure) => Err(failure),
         };
         guard.ended = true;
@@ -185,7 +182,7 @@ impl<R: Registrar> Engine<R> {
                     Ok(reply) => return Ok(reply),
                     Err(next) => next,
                 },
-                Next::Follow(target, refused) => Box::pin(self.follow(active, target, *refused)).await,
+                Next::AwaitMove(target, refused) => Box::pin(self.await_move(active, target, *refused)).await,
                 Next::AwaitSubscription => {
                     Box::pin(self.await_subscription(active)).await?;
                     Next::Attempt
@@ -226,18 +223,6 @@ impl<R: Registrar> Engine<R> {
     ) -> Result<Reply, Next> {
         let reply = self.reply(active, sent, answer, now);
         reply.map_err(|failure| self.after_failure(active, sent.target, failure))
-    }
-
-    /// Records a failed attempt and returns the call's next step.
-    fn after_failure(&self, active: &mut ActiveCall, target: Target, failure: Failure) -> Next {
-        let failure = match active.device() {
-            Some(device) if target.session.is_some() && failure.device_id.is_none() => {
-                failure.on_device(device)
-            }
-            Some(_) | None => failure,
-        };
-        active.call.attempt_failed(active.route.began, &failure);
-        self.next(active, target, failure)
     }
 
     /// Ends a call for which no further attempt is possible.

@@ -53,6 +53,7 @@ impl<R: Registrar> Engine<R> {
         result: Result<Reply, Failure>,
         now: Instant,
     ) -> Result<Reply, Failure> {
+        self.end_search(active, &result);
         let Some(took) = self.leave(active, now) else {
             return result.map_err(|failure| self.with_jitter(failure));
         };

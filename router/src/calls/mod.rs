@@ -15,7 +15,7 @@
 //! attempt fails. It waits only for results, for the local registry replica to catch up and, in
 //! `retry`, for devices to connect.
 //!
-//! A call can be repeated at two levels, each limited by its own budget. `choose` reroutes a call
+//! A call can be repeated at two levels, each with its own limits. `choose` reroutes a call
 //! that was certainly not executed to another node or device. `retry` repeats an idempotent call
 //! that may have been executed.
 //!

@@ -15,10 +15,10 @@ use tokio::time::Instant;
 
 use super::{
     active_call::ActiveCall,
-    choose::{Next, Search, is_nobody_there, may_have_moved, no_device},
+    choose::{Next, Search, no_device},
     engine::Engine,
     limits::too_late,
-    retry_rules::{Repeatable, RetryDecision, judge, sum_up},
+    retry_rules::{Repeatable, RetryDecision, is_nobody_there, judge, may_have_moved, sum_up},
 };
 use crate::{
     limits,

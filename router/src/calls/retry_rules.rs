@@ -37,8 +37,7 @@ pub(crate) fn judge(failure: &Failure, repeatable: Repeatable, uncertain: Option
             _ => RetryDecision::Final,
         },
         (Repeatable::Yes, Outcome::NotExecuted) => {
-            let nobody_there = matches!(failure.reason, Reason::NoDevice | Reason::NotConnected);
-            let may_change = failure.retryable() || nobody_there;
+            let may_change = failure.retryable() || is_nobody_there(failure);
             if uncertain.is_some() && may_change { RetryDecision::AsBefore } else { RetryDecision::Final }
         }
     }
@@ -52,6 +51,25 @@ pub(crate) fn sum_up(last: Failure, uncertain: Option<Failure>) -> Failure {
         Some(uncertain) if last.outcome == Outcome::NotExecuted => uncertain,
         Some(_) | None => last,
     }
+}
+
+/// Returns `true` if `failure` suggests that the device has moved to another node.
+pub(super) fn may_have_moved(failure: &Failure) -> bool {
+    matches!(
+        failure.reason,
+        Reason::StaleRoute
+            | Reason::NotConnected
+            | Reason::DeviceLost
+            | Reason::HolderUnreachable
+            | Reason::HolderFenced
+            | Reason::HolderDraining
+    )
+}
+
+/// Returns `true` if the call failed because no matching device is connected.
+pub(super) fn is_nobody_there(failure: &Failure) -> bool {
+    failure.outcome == Outcome::NotExecuted
+        && matches!(failure.reason, Reason::NoDevice | Reason::NotConnected)
 }
 
 #[cfg(test)]

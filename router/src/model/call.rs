@@ -126,6 +126,7 @@ impl Call {
             group: &self.group,
             action: &self.action,
             labels,
+            avoided: &[],
             call: self,
         }
     }

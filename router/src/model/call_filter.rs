@@ -6,7 +6,8 @@ use std::fmt::Debug;
 
 use tokio::time::Instant;
 
-use super::outcome::{Failure, Outcome, Reason};
+use super::outcome::{Failure, Reason};
+use crate::limits;
 
 /// Tells the router which group calls a connection would refuse, so that it picks another device.
 pub trait CallFilter: Debug + Send + Sync {
@@ -117,12 +118,8 @@ impl Mismatch {
     }
 }
 
-/// Returns `true` for a [`Mismatch::refusal`], or if a device refused a call's action or size.
-pub(crate) fn is_mismatch(failure: &Failure) -> bool {
-    failure.outcome == Outcome::NotExecuted
-        && match failure.reason {
-            Reason::ActionUnknown | Reason::PayloadTooLarge => true,
-            Reason::NotConnected => failure.retry_after.is_some(),
-            _ => false,
-        }
+/// Returns when a call that has waited for a subscription since `start` gives up. Half of its remaining
+/// time is left for the handler, or for a fallback.
+pub(crate) fn end_of_subscribe_wait(start: Instant, deadline: Instant) -> Instant {
+    start + limits::SUBSCRIBE_WAIT.min(deadline.saturating_duration_since(start) / 2)
 }

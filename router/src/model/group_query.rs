@@ -16,6 +16,8 @@ pub(crate) struct GroupQuery<'a> {
     pub(crate) action: &'a str,
     /// The device must have all of these labels.
     pub(crate) labels: &'a [(&'a str, &'a str)],
+    /// The IDs of devices that have already refused the call.
+    pub(crate) avoided: &'a [&'a str],
     /// The call, whose size some connections limit.
     pub(crate) call: &'a dyn Measure,
 }

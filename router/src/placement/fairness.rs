@@ -12,7 +12,7 @@ use super::{
     load_hint::LoadHint,
     nodes::{self, Holder, LocalDevices, Overload, Placement, PlacementInput, WeylSequence},
 };
-use crate::limits::PLACEMENT_ATTEMPTS;
+use crate::limits::SEARCH_ATTEMPTS;
 
 /// A simulated node, with its devices and its estimates of the other nodes' load.
 struct Node {
@@ -92,7 +92,7 @@ impl World {
 
     fn call(&mut self, origin: usize, time: u64, lasts: u64) {
         let mut tried: Vec<usize> = Vec::new();
-        while (tried.len() as u32) < PLACEMENT_ATTEMPTS {
+        while tried.len() < SEARCH_ATTEMPTS {
             let Some(holder) = self.place(origin, &tried, time) else { break };
             self.nodes[holder].turn += 1;
             let turn = self.nodes[holder].turn;

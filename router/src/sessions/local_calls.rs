@@ -2,7 +2,7 @@
 //! group. Local and forwarded calls take the same path.
 
 pub(crate) mod idempotent;
-mod mismatch;
+mod refusals;
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,13 +17,16 @@ use rollcall_registry::{
 };
 use tokio::time::Instant;
 
-use self::idempotent::{IdempotentCalls, IdempotentStart};
+use self::{
+    idempotent::{IdempotentCalls, IdempotentStart},
+    refusals::Fitness,
+};
 use super::{
     connection::{Connection, slot::DeliveryOptions},
     device::Start,
     failures,
     live_device::LiveSession,
-    table::{SessionTable, transition::Entry},
+    table::{SessionTable, groups::Rotation, transition::Entry},
     ticket::Ticket,
 };
 use crate::{
@@ -87,13 +90,13 @@ impl<R: Registrar> LocalCalls<R> {
             Ok(live) => live,
             Err(failure) => return Err((reply, failure)),
         };
-        // A call that names its device has no alternative, so it waits in the transport instead.
-        if let Some(key) = key
-            && let Some(mismatch) = live.status.mismatch(query.action, || query.call.size())
-        {
-            return Err((reply, self.affinity_refusal(&live, mismatch, key, query, terms.now)));
-        }
-        self.hand_over(live, delivery, terms, reply)
+        let Some(key) = key else { return self.hand_over(live, delivery, terms, reply) };
+        let refused = match live.status.mismatch(query.action, || query.call.size()) {
+            Some(mismatch) => Err((reply, mismatch.refusal(terms.now))),
+            None => self.hand_over(Arc::clone(&live), delivery, terms, reply),
+        };
+        refused
+            .map_err(|(reply, failure)| (reply, self.extend_refusal(failure, &live, key, query, terms.now)))
     }
 
     fn session(&self, epoch: Epoch) -> Result<Arc<LiveSession>, Failure> {
@@ -130,20 +133,8 @@ impl<R: Registrar> LocalCalls<R> {
         if let Some(epoch) = epoch {
             return check(self.session(epoch)?);
         }
-        if let Some(mismatch) = self.group_mismatch(query) {
-            return Err(mismatch.cause.failure());
-        }
-        let mut checked = Err(self.no_device_here());
-        for (live, readiness) in
-            (0..PICKS).map_while(|skipped| self.table.entries.groups.peek(query, skipped))
-        {
-            check_pick(&live, readiness, Queueing::Allowed)?;
-            checked = check(live);
-            if checked.is_ok() {
-                break;
-            }
-        }
-        checked
+        let offer = |live, ()| check(live).map_err(|failure| ((), failure));
+        self.to_any(query, Queueing::Allowed, Rotation::Keep, (), offer).map_err(|((), failure)| failure)
     }
 
     /// Delivers a call to the least loaded local device that matches `query`.
@@ -157,23 +148,45 @@ impl<R: Registrar> LocalCalls<R> {
         query: GroupQuery<'_>,
         mut delivery: impl FnMut() -> Box<Delivery>,
         terms: DeliveryOptions<'_>,
-        mut reply: ReplyTo,
+        reply: ReplyTo,
     ) -> Result<Ticket, (ReplyTo, Failure)> {
-        let mut refused = None;
+        let offer = |live, reply| self.hand_over(live, &mut delivery, terms, reply);
+        self.to_any(query, terms.queueing, Rotation::Advance, reply, offer)
+    }
+
+    /// Offers a call to the best devices for `query` until one accepts. A refusal returns `reply`.
+    fn to_any<T, Reply>(
+        &self,
+        query: GroupQuery<'_>,
+        queueing: Queueing,
+        rotation: Rotation,
+        mut reply: Reply,
+        mut offer: impl FnMut(Arc<LiveSession>, Reply) -> Result<T, (Reply, Failure)>,
+    ) -> Result<T, (Reply, Failure)> {
+        let mut refused: Option<Failure> = None;
         for _ in 0..PICKS {
-            let Some((live, readiness)) = self.table.entries.groups.pick(query) else {
+            // The least loaded device may have a full queue while one with less capacity has not.
+            let may_take = |live: &LiveSession| {
+                refused.as_ref().is_none_or(|refused| {
+                    refused.device_id.as_ref() != Some(&live.key.device)
+                        && self.fitness(live, None) > Fitness::QueueFull
+                })
+            };
+            let Some((live, readiness)) = self.table.entries.groups.pick(query, rotation, may_take) else {
                 match self.group_mismatch(query) {
                     // This failure names no device, because it applies to all of them.
-                    Some(mismatch) => return Err((reply, mismatch.refusal(terms.now))),
+                    Some(mismatch) if refused.is_none() => {
+                        return Err((reply, mismatch.refusal(Instant::now())));
+                    }
                     // A device may have subscribed since the pick.
-                    None => continue,
+                    Some(_) | None => continue,
                 }
             };
-            if let Err(failure) = check_pick(&live, readiness, terms.queueing) {
+            if let Err(failure) = check_pick(&live, readiness, queueing) {
                 return Err((reply, failure));
             }
-            match self.hand_over(live, &mut delivery, terms, reply) {
-                Ok(ticket) => return Ok(ticket),
+            match offer(live, reply) {
+                Ok(accepted) => return Ok(accepted),
                 // Do not try another device after a non-retryable failure. This device may already
                 // have executed the call, and another device could not detect the duplicate.
                 Err((unused, failure)) if !failure.retryable() => return Err((unused, failure)),
@@ -183,7 +196,10 @@ impl<R: Registrar> LocalCalls<R> {
                 }
             }
         }
-        Err((reply, refused.unwrap_or_else(|| self.no_device_here())))
+        let mut failure = refused.unwrap_or_else(|| self.no_device_here());
+        // The node has no device with room, so the origin need not ask for another one.
+        failure.device_id.take_if(|_| failure.reason == Reason::DeviceBusy);
+        Err((reply, failure))
     }
 
     /// Returns the failure for a group call that matches no live session on this node.
@@ -267,16 +283,12 @@ impl<R: Registrar> LocalCalls<R> {
     /// opening, for at most [`limits::ROUTE_TIMEOUT`].
     pub(crate) async fn catch_up(&self, index: LogIndex, epoch: Epoch) {
         let until = Instant::now() + limits::ROUTE_TIMEOUT;
-        let mut arrivals = self.table.arrivals.watch();
         if self.table.registry.view().applied_index() < index {
             drop(self.table.registry.wait_applied(index, limits::ROUTE_TIMEOUT).await);
         }
-        while epoch != Epoch(0) && self.table.entries.live(epoch).is_none() && !self.table.opening.is_empty()
-        {
-            if tokio::time::timeout_at(until, arrivals.next()).await.is_err() {
-                return;
-            }
-        }
+        let has_opened =
+            || epoch == Epoch(0) || self.table.entries.live(epoch).is_some() || self.table.opening.is_empty();
+        self.table.arrivals.wait_for(until, has_opened).await;
     }
 }
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use anyhow::Context;
 use rollcall_cluster_tests::{MqttConnect, MqttDevice, Node, SPREAD_TIMEOUT, call, refusal};
 use rollcall_proto::api::InvokeRequest;
-use rollcall_router::limits::{PLACEMENT_ATTEMPTS, REROUTE_BUDGET};
+use rollcall_router::limits::REROUTE_BUDGET;
 use tokio::task::JoinSet;
 
 use super::plan;
@@ -30,7 +30,7 @@ fn request(action: &str, bytes: usize) -> InvokeRequest {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn group_calls_find_the_only_device_that_can_receive_them() -> anyhow::Result<()> {
-    let cluster = plan(u16::try_from(PLACEMENT_ATTEMPTS)? + 1).start().await?;
+    let cluster = plan(4).start().await?;
     let mut boards = Boards::default();
     for (number, node) in cluster.nodes.iter().enumerate() {
         boards.add(node, &format!("small-{number}"), "call/+/print", 256).await?;
@@ -163,7 +163,7 @@ async fn group_calls_wait_for_a_later_subscription_of_any_new_device() -> anyhow
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unsubscribed_devices_do_not_use_up_the_attempts_of_a_call() -> anyhow::Result<()> {
-    let cluster = plan(u16::try_from(PLACEMENT_ATTEMPTS)? + 1).start().await?;
+    let cluster = plan(4).start().await?;
     let mut boards = Boards::default();
     for (number, node) in cluster.nodes.iter().enumerate() {
         boards

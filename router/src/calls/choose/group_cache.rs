@@ -32,7 +32,7 @@ impl GroupNodes {
 
 /// A single-entry cache of the most recent group lookup.
 ///
-/// Share it only between first attempts, because later attempts exclude the nodes already tried.
+/// Share it only between first attempts, because later attempts skip nodes.
 #[derive(Debug, Default)]
 pub(in crate::calls) struct GroupCache(Option<Entry>);
 

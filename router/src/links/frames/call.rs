@@ -49,6 +49,8 @@ pub(crate) struct RoutedCall<'a> {
     pub(crate) queueing: Queueing,
     /// The affinity key that selected the device, if any.
     pub(crate) affinity: Option<KeyHash>,
+    /// The devices that the holder must not pick.
+    pub(crate) avoided: &'a [&'a str],
 }
 
 /// The fixed width of an encoded call id, which is the longest 64-bit varint.
@@ -73,7 +75,7 @@ pub(crate) fn write(call_id: u64, routed: &RoutedCall<'_>, payload: FirstPart<'_
 }
 
 fn write_call(call_id: u64, routed: &RoutedCall<'_>, payload: FirstPart<'_>, into: &mut Vec<u8>) {
-    let RoutedCall { call, token, device, epoch, index, attempt, queueing, affinity } = *routed;
+    let RoutedCall { call, token, device, epoch, index, attempt, queueing, affinity, avoided } = *routed;
     put_short_message(field::REMAINING, into, |into| into.extend_from_slice(&remaining(Duration::ZERO)));
     put_short_message(field::TOKEN, into, |into| {
         put_number(call_token::ORIGIN, token.origin.0, into);
@@ -95,6 +97,7 @@ fn write_call(call_id: u64, routed: &RoutedCall<'_>, payload: FirstPart<'_>, int
     put_number(field::ATTEMPT, attempt.into(), into);
     put_number(field::MAY_QUEUE, (queueing == Queueing::Allowed).into(), into);
     put_number(field::AFFINITY_HASH, affinity.map_or(0, |key| key.0), into);
+    avoided.iter().for_each(|device| put_bytes(field::AVOIDED_DEVICE_IDS, device.as_bytes(), into));
     put_number(field::PAYLOAD_BYTES, payload.total, into);
     payload.write(field::PAYLOAD, into);
 }
@@ -139,6 +142,7 @@ pub(crate) struct ForwardedCall<'a> {
     pub(crate) may_queue: bool,
     /// 0 unless an affinity key selected the device.
     pub(crate) affinity_hash: u64,
+    avoided: Vec<&'a str>,
     content_type: &'a str,
     metadata: Vec<(&'a str, &'a str)>,
     /// The labels that the device must have.
@@ -170,6 +174,7 @@ impl<'a> ForwardedCall<'a> {
                 field::ACCEPT_GZIP => call.accept_gzip = value.number()? != 0,
                 field::MAY_QUEUE => call.may_queue = value.number()? != 0,
                 field::AFFINITY_HASH => call.affinity_hash = value.number()?,
+                field::AVOIDED_DEVICE_IDS => call.avoided.push(value.text()?),
                 _ => {}
             }
         }
@@ -182,8 +187,8 @@ impl<'a> ForwardedCall<'a> {
 
     /// Returns the query for devices that match this call.
     pub(crate) fn query(&self) -> GroupQuery<'_> {
-        let Self { namespace, group, action, ref labels, .. } = *self;
-        GroupQuery { namespace, group, action, labels, call: self }
+        let Self { namespace, group, action, ref labels, ref avoided, .. } = *self;
+        GroupQuery { namespace, group, action, labels, avoided, call: self }
     }
 
     /// Returns whether the call asks for a tunnel.
@@ -228,6 +233,7 @@ mod tests {
             numbers in prop::array::uniform7(any::<u64>()),
             (metadata, labels) in (texts(), texts()),
             payload in prop::collection::vec(any::<u8>(), 0..300),
+            avoided_device_ids in prop::collection::vec(".{1,20}", 0..3),
             repeated in prop::sample::select(vec![0, 1, 40]),
             remaining in prop::option::of((0..10_000_i64, 0..1_000_000_000_i32)),
             (idempotent, may_queue, accept_gzip) in any::<(bool, bool, bool)>(),
@@ -242,7 +248,7 @@ mod tests {
                 payload_bytes: payload.len() as u64,
                 payload, content_type, metadata, labels, request_id, idempotent, accept_gzip,
                 attempt: attempt as u32,
-                may_queue, affinity_hash,
+                may_queue, affinity_hash, avoided_device_ids,
             }
         }
     }
@@ -268,6 +274,7 @@ mod tests {
             accept_gzip: message.accept_gzip,
             may_queue: message.may_queue,
             affinity_hash: message.affinity_hash,
+            avoided: message.avoided_device_ids.iter().map(String::as_str).collect(),
             content_type: &message.content_type,
             metadata: Vec::new(),
             labels,
@@ -315,6 +322,7 @@ mod tests {
                 attempt: message.attempt,
                 queueing: if message.may_queue { Queueing::Allowed } else { Queueing::Forbidden },
                 affinity: Some(KeyHash(message.affinity_hash)),
+                avoided: &message.avoided_device_ids.iter().map(String::as_str).collect::<Vec<_>>(),
             };
             let payload = FirstPart { bytes: &message.payload, total: message.payload.len() as u64 };
             let mut written = Vec::new();
@@ -337,8 +345,17 @@ mod tests {
         let call = Call::new("g", "a", "r");
         let token = CallToken { origin: NodeId(1), incarnation: Incarnation(1), call: 1 };
         let (epoch, index, queueing) = (Epoch(0), LogIndex(0), Queueing::Allowed);
-        let routed =
-            RoutedCall { call: &call, token, device: "", epoch, index, attempt: 1, queueing, affinity: None };
+        let routed = RoutedCall {
+            call: &call,
+            token,
+            device: "",
+            epoch,
+            index,
+            attempt: 1,
+            queueing,
+            affinity: None,
+            avoided: &[],
+        };
         let mut written = Vec::new();
         write(1, &routed, FirstPart { bytes: &[], total: 0 }, &mut written);
         for (time, read) in [(Duration::MAX, limits::DURATION_MAX), (Duration::ZERO, Duration::ZERO)] {

@@ -23,8 +23,17 @@ fn send(link: &Arc<OutboundLink>) -> (u64, tokio::sync::oneshot::Receiver<Delive
     let token = CallToken { origin: NodeId(1), incarnation: Incarnation(1), call: 1 };
     let (call, queueing) = (Call::new("g", "a", "r"), Queueing::Allowed);
     let (epoch, index) = (Epoch(0), LogIndex(1));
-    let routed =
-        RoutedCall { call: &call, token, device: "", epoch, index, attempt: 1, queueing, affinity: None };
+    let routed = RoutedCall {
+        call: &call,
+        token,
+        device: "",
+        epoch,
+        index,
+        attempt: 1,
+        queueing,
+        affinity: None,
+        avoided: &[],
+    };
     let ticket = link.send(&routed, ReplyTo::Caller(waiter), sent);
     (ticket.map(|ticket| ticket.call_id).expect("link should be open"), answer)
 }

@@ -32,7 +32,17 @@ fn pending(state: &mut State) -> u64 {
 fn push(state: &mut State, call_id: u64, call: &Call) {
     let token = CallToken { origin: NodeId(1), incarnation: Incarnation(1), call: 0 };
     let (epoch, index, queueing) = (Epoch(1), LogIndex(1), Queueing::Allowed);
-    let routed = RoutedCall { call, token, device: "d", epoch, index, attempt: 1, queueing, affinity: None };
+    let routed = RoutedCall {
+        call,
+        token,
+        device: "d",
+        epoch,
+        index,
+        attempt: 1,
+        queueing,
+        affinity: None,
+        avoided: &[],
+    };
     let payload = call.payload.clone().into();
     state.outbox.push(call_id, Some(call.deadline), Flow::OnCredit, payload, |first, into| {
         frames::call::write(call_id, &routed, first, into);

@@ -6,10 +6,7 @@ use rollcall_proto::device::CloseCode;
 use rollcall_registry::{commands::ChangeKind, model::profile::Profile};
 
 use super::node::Node;
-use crate::{
-    limits,
-    sessions::table::transition::Event,
-};
+use crate::{limits, sessions::table::transition::Event};
 
 /// Waits for enough rounds to find and confirm any difference, and returns the number of repairs.
 async fn repairs(node: &Node) -> u64 {

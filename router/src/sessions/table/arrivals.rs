@@ -2,7 +2,10 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use tokio::sync::Notify;
+use tokio::{
+    sync::Notify,
+    time::{Instant, timeout_at},
+};
 
 /// Counts arrivals, which are changes that may have made a device callable. Tasks can wait for the
 /// next one.
@@ -24,6 +27,17 @@ impl Arrivals {
     pub(crate) fn add(&self) {
         self.count.fetch_add(1, Ordering::AcqRel);
         self.more.notify_waiters();
+    }
+
+    /// Waits until `condition` holds, checking it after each arrival. Returns `false` at `until`.
+    pub(crate) async fn wait_for(&self, until: Instant, condition: impl Fn() -> bool) -> bool {
+        let mut arrivals = self.watch();
+        while !condition() {
+            if timeout_at(until, arrivals.next()).await.is_err() {
+                return false;
+            }
+        }
+        true
     }
 
     /// Subscribes to future arrivals.

@@ -46,7 +46,12 @@ struct Members {
 
 impl Members {
     /// Returns the index and readiness of the least loaded device that matches `query`.
-    fn pick(&self, query: GroupQuery<'_>, turn: usize) -> Option<(usize, Readiness)> {
+    fn pick(
+        &self,
+        query: GroupQuery<'_>,
+        turn: usize,
+        may_take: impl Fn(&LiveSession) -> bool,
+    ) -> Option<(usize, Readiness)> {
         let len = self.devices.len();
         // Identical devices share one profile, so cache the match result for the previous profile.
         let mut last_match: Option<(&Arc<Profile>, bool)> = None;
@@ -59,13 +64,26 @@ impl Members {
                 _ => query.matches(profile),
             };
             last_match = Some((profile, fits));
-            (fits && live.status.mismatch(query.action, || *size).is_none()).then(|| (at, live.load()))
+            let is_candidate = fits && !is_avoided(query, live) && may_take(live);
+            (is_candidate && live.status.mismatch(query.action, || *size).is_none())
+                .then(|| (at, live.load()))
         };
         let first = devices::starting_points(turn, len).find_map(&mut load_if_matching);
         let (before, after) = first.map_or((0, 0), |(at, _)| (at, at + 1));
         let others = (after..len).chain(0..before).filter_map(load_if_matching);
         devices::least_loaded(first.into_iter().chain(others), turn)
     }
+}
+
+fn is_avoided(query: GroupQuery<'_>, live: &LiveSession) -> bool {
+    query.avoided.iter().any(|device| live.key.device == *device)
+}
+
+/// Whether a pick counts as a device's turn.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Rotation {
+    Advance,
+    Keep,
 }
 
 #[derive(Default)]
@@ -107,29 +125,20 @@ impl GroupIndex {
         }
     }
 
-    /// Picks the least loaded device that matches `query`, rotating among equals. Returns `None` if
-    /// none matches.
-    pub(crate) fn pick(&self, query: GroupQuery<'_>) -> Option<(Arc<LiveSession>, Readiness)> {
-        self.pick_at(query, |turn| turn.fetch_add(1, Ordering::Relaxed))
-    }
-
-    /// Returns what [`Self::pick`] would after `skipped` other picks. Does not advance the rotation.
-    pub(crate) fn peek(
+    /// Picks the least loaded device that matches `query` and `may_take`, rotating among equals.
+    pub(crate) fn pick(
         &self,
         query: GroupQuery<'_>,
-        skipped: usize,
-    ) -> Option<(Arc<LiveSession>, Readiness)> {
-        self.pick_at(query, |turn| turn.load(Ordering::Relaxed).wrapping_add(skipped))
-    }
-
-    fn pick_at(
-        &self,
-        query: GroupQuery<'_>,
-        turn: impl FnOnce(&AtomicUsize) -> usize,
+        rotation: Rotation,
+        may_take: impl Fn(&LiveSession) -> bool,
     ) -> Option<(Arc<LiveSession>, Readiness)> {
         let groups = self.groups(query.namespace, query.group).read();
         let members = groups.get(&GroupRef { namespace: query.namespace, group: query.group })?;
-        let (at, readiness) = members.pick(query, turn(&members.turn))?;
+        let turn = match rotation {
+            Rotation::Advance => members.turn.fetch_add(1, Ordering::Relaxed),
+            Rotation::Keep => members.turn.load(Ordering::Relaxed),
+        };
+        let (at, readiness) = members.pick(query, turn, may_take)?;
         members.devices.get_index(at).map(|(_, live)| (Arc::clone(live), readiness))
     }
 
@@ -138,7 +147,8 @@ impl GroupIndex {
     pub(crate) fn has_room(&self, query: GroupQuery<'_>) -> bool {
         let groups = self.groups(query.namespace, query.group).read();
         let members = groups.get(&GroupRef { namespace: query.namespace, group: query.group });
-        let picked = members.and_then(|members| members.pick(query, members.turn.load(Ordering::Relaxed)));
+        let picked =
+            members.and_then(|members| members.pick(query, members.turn.load(Ordering::Relaxed), |_| true));
         matches!(picked, Some((_, Readiness::Ready)))
     }
 
@@ -152,7 +162,7 @@ impl GroupIndex {
         let groups = self.groups(query.namespace, query.group).read();
         let members = groups.get(&GroupRef { namespace: query.namespace, group: query.group });
         for live in members.into_iter().flat_map(|members| members.devices.values()) {
-            if query.matches(&live.profile) {
+            if query.matches(&live.profile) && !is_avoided(query, live) {
                 visit(live, live.status.mismatch(query.action, || size));
             }
         }

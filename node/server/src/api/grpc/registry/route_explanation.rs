@@ -1,7 +1,8 @@
 //! `ExplainRoute`: takes a call through the decisions of the real call path without sending it.
 //!
 //! The verdict comes only from the code that handles real calls: [`CallService::dry_run`] for
-//! admission, the router for the candidate nodes, and each holder for its sessions. This module
+//! admission, the router for the candidate nodes and the choice among them, and each holder for its
+//! sessions. This module
 //! runs them in order, and `route_steps` describes their results.
 
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use rollcall_registry::{
     model::ids::{DeviceKey, Epoch, NodeId},
     view::DeviceView,
 };
-use rollcall_router::{Call, Candidate, Failure, Headers, Reason, Router, Start};
+use rollcall_router::{Call, Candidate, Failure, Headers, Reason, Router, Start, predict_group_call};
 use rollcall_transport::{ConnectionBudget, Peer};
 use tonic::{Extensions, Status};
 
@@ -283,19 +284,10 @@ impl RouteExplainer {
                 self.router.link(*node).as_ref(),
             ));
             steps.extend(device_step);
-            results.push(accepted);
+            results.push((*node, accepted));
         }
-        // A real call skips unreachable nodes, and moves on when a node refuses it. It reports
-        // a missing action only if every node does.
-        let rank = |failure: &Failure| match failure.reason {
-            Reason::ActionUnknown => 3,
-            Reason::PayloadTooLarge => 2,
-            Reason::HolderUnreachable => 1,
-            _ => 0,
-        };
-        results.sort_by_key(|result| result.as_ref().err().map(rank));
-        let best = results.into_iter().next().unwrap_or(Ok(()));
-        best.inspect(|()| steps.push(step("delivery", true, choice(&view.zone_of(self.cluster.node())))))
+        predict_group_call(&results)
+            .inspect(|()| steps.push(step("delivery", true, choice(&view.zone_of(self.cluster.node())))))
     }
 
     /// Asks a candidate whether it would accept the call. There is no step if it is unreachable.
@@ -303,7 +295,7 @@ impl RouteExplainer {
         &self,
         call: &Call,
         candidate: &Candidate,
-    ) -> (Option<RouteStep>, Result<(), Failure>) {
+    ) -> (Option<RouteStep>, Result<Start, Failure>) {
         if let Some(failure) = &candidate.unreachable {
             return (None, Err(failure.clone()));
         }
@@ -324,7 +316,7 @@ impl RouteExplainer {
         let failure = match response {
             Ok(CheckDeliveryResponse { failure: None, device_id, waits }) => {
                 let start = if waits { Start::AfterQueueing } else { Start::Immediately };
-                return (Some(device_step(&device_id, start)), Ok(()));
+                return (Some(device_step(&device_id, start)), Ok(start));
             }
             Ok(CheckDeliveryResponse { failure: Some(failure), .. }) => Failure {
                 device_id: Some(failure.device_id.as_str().into()).filter(|_| !failure.device_id.is_empty()),
@@ -332,7 +324,10 @@ impl RouteExplainer {
                 ..Failure::not_executed(Reason::from_proto(failure.reason()), failure.message)
             },
             Err(NoResponse::Unsupported(problem)) => {
-                return (Some(step("device", true, format!("not checked: {problem}"))), Ok(()));
+                return (
+                    Some(step("device", true, format!("not checked: {problem}"))),
+                    Ok(Start::Immediately),
+                );
             }
             Err(NoResponse::Unavailable(problem)) => {
                 Failure::not_executed(Reason::HolderUnreachable, problem)
