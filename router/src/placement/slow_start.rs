@@ -1,8 +1,8 @@
 //! Slow start for a device that has reconnected or been readmitted after an ejection.
 //!
 //! A device that immediately received its entire backlog could fail again. Its load balancing
-//! weight, its concurrency limit and its queue limit therefore ramp up together, linearly from 10%
-//! to 100%, as with Envoy's default slow start.
+//! weight and its concurrency limit therefore ramp up together, linearly from 10% to 100%, as with
+//! Envoy's default slow start. The backlog waits in the device's queue meanwhile.
 //!
 //! A device that is not yet in the registry has no backlog and skips slow start.
 

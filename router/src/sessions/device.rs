@@ -182,7 +182,7 @@ impl<W, C> Device<W, C> {
         self.capacity = capacity;
     }
 
-    /// Begins a slow start, which ramps up the concurrency and queue limits.
+    /// Begins a slow start, which ramps up the concurrency limit.
     pub(crate) fn start_slowly(&mut self, now: Instant) {
         self.slow_start = SlowStart::from(now);
     }
@@ -270,7 +270,9 @@ impl<W, C> Device<W, C> {
             if queueing == Queueing::Forbidden || self.queue.capacity() == 0 {
                 return Err(Refusal::Busy);
             }
-            if self.queue.len() >= self.slow_start.of(self.queue.capacity(), now) {
+            // Slow start delays calls, but refuses none that the device could otherwise take.
+            let withheld = (self.capacity - self.limit(now)) as usize;
+            if self.queue.len() >= self.queue.capacity() + withheld {
                 return Err(Refusal::QueueFull);
             }
         }
@@ -313,6 +315,14 @@ impl<W, C> Device<W, C> {
     /// Returns the token of the call `tag`, or `None` if the call has ended.
     pub(crate) fn token(&self, tag: Tag) -> Option<CallToken> {
         self.calls.get(tag).map(|entry| entry.token)
+    }
+
+    /// Returns the content of a call that is waiting for the transport, since when it has been waiting,
+    /// and its deadline.
+    pub(crate) fn ready(&self, tag: Tag) -> Option<(&C, Instant, Instant)> {
+        let entry = self.calls.get(tag)?;
+        let Phase::Ready { content, since, .. } = &entry.phase else { return None };
+        Some((content, *since, entry.deadline))
     }
 
     /// Marks a ready call as written and returns its content for the transport.
