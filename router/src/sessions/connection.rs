@@ -222,8 +222,13 @@ impl Connection {
     }
 
     /// See [`DeviceConnection::set_filter`](device_connection::DeviceConnection::set_filter).
-    pub(crate) fn set_filter(&self, filter: Option<&Arc<dyn CallFilter>>) {
-        self.state.lock().open_devices().for_each(|open| open.live.status.set_filter(filter.cloned()));
+    pub(crate) fn set_filter(self: &Arc<Self>, filter: Option<&Arc<dyn CallFilter>>) {
+        self.step(|state, _, _| state.set_filter(filter));
+    }
+
+    /// See [`State::held_calls_due`].
+    pub(crate) fn held_calls_due(self: &Arc<Self>, due: Instant) {
+        self.step(|state, _, _| state.held_calls_due(due));
     }
 
     /// Cancels a call. The caller gets a failure immediately, and the device gets a `Cancel` frame

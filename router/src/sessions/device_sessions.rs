@@ -133,6 +133,15 @@ impl<R: Registrar> Host for DeviceSessions<R> {
                 }
             }
             Request::WatchForSilence => self.connections.watch(connection),
+            Request::ReleaseHeldCalls(due) => {
+                let connection = Arc::downgrade(connection);
+                self.runtime.spawn(async move {
+                    tokio::time::sleep_until(due).await;
+                    if let Some(connection) = connection.upgrade() {
+                        connection.held_calls_due(due);
+                    }
+                });
+            }
             Request::ReserveMemory { key, bytes, cancelled } => {
                 let context = &self.table.context;
                 context.metrics.reply_memory_waits.increment(1);

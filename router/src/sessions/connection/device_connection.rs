@@ -36,8 +36,9 @@ impl DeviceConnection {
         self.connection.set_unsubscribed(unsubscribed);
     }
 
-    /// Sets or removes the filter that selects the group calls for the attached devices. The
-    /// transport must still refuse the calls that it cannot deliver.
+    /// Sets or removes the filter that describes the calls that the connection can carry. Other group
+    /// calls go to other devices, and any other call is held back while a subscription may still match it.
+    /// The transport must refuse the calls that it receives but cannot deliver.
     pub fn set_filter(&mut self, filter: Option<&Arc<dyn CallFilter>>) {
         self.connection.set_filter(filter);
     }

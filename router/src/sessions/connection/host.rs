@@ -8,7 +8,7 @@ use rollcall_registry::model::{
     ids::{DeviceKey, Epoch, NodeId},
     profile::Profile,
 };
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::Instant};
 
 use super::{Connection, slot::PayloadKey};
 use crate::{
@@ -54,6 +54,8 @@ pub(crate) enum Request {
     },
     /// Call [`Connection::check_silence`] periodically, until it returns `false`.
     WatchForSilence,
+    /// Call [`Connection::held_calls_due`] at this time.
+    ReleaseHeldCalls(Instant),
     /// Wait until memory can be reserved for a result, and pass the reservation to
     /// [`Connection::reserved`].
     ReserveMemory {

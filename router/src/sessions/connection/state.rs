@@ -6,11 +6,13 @@
 //!
 //! A connection waits for `Hello`, then serves any number of slots until it is closed (`ending`).
 //! Sessions that lose the connection stay in its state until they are resumed or expire
-//! (`detached`). `flow` controls how fast results arrive, and `silence` detects an unreachable agent.
+//! (`detached`). `flow` controls how fast results arrive, `filter` holds calls back until an MQTT
+//! device has subscribed, and `silence` detects an unreachable agent.
 
 mod detached;
 mod ending;
 mod events;
+mod filter;
 mod flow;
 mod receiving;
 mod renewal;
@@ -31,7 +33,7 @@ use rollcall_transport::ConnectionBudget;
 use tokio::time::Instant;
 
 pub(crate) use self::{detached::Location, writing::WriteStep};
-use self::{detached::MovedSessions, events::ClosedSlots};
+use self::{detached::MovedSessions, events::ClosedSlots, filter::Filtered};
 use super::{
     effects::Effects,
     liveness::Liveness,
@@ -99,6 +101,8 @@ pub(crate) struct State {
     detached: SeededMap<Epoch, Box<OpenSlot>>,
     /// Sessions that were resumed on another connection, to which cancellations are forwarded.
     moved: Option<Box<MovedSessions>>,
+    /// Set if the connection cannot carry every call.
+    filtered: Option<Box<Filtered>>,
     outbox: Outbox,
     receiving: ReceiveCredit<PayloadKey>,
     /// `None` if the agent does not support windows.
@@ -142,6 +146,7 @@ impl State {
             closed: None,
             detached: SeededMap::default(),
             moved: None,
+            filtered: None,
             outbox: Outbox::new(limits::CHUNK_BYTES),
             receiving: ReceiveCredit::new(limits::UNCREDITED_BYTES),
             window: None,
@@ -201,6 +206,7 @@ impl State {
             return;
         }
         effects.changes.push((live.epoch, Event::Opened(Arc::clone(&live))));
+        live.status.set_filter(self.filtered.as_ref().map(|filtered| Arc::clone(&filtered.filter)));
         let mut open = Box::new(OpenSlot::new(live, &self.context, now));
         open.reserve();
         open.publish();

@@ -196,6 +196,8 @@ impl Session {
     pub(super) fn begin(&mut self, effects: &mut Effects) {
         let hello = Hello { protocol_min: 1, protocol_max: 1, agent: "mqtt".to_owned(), ..Hello::default() };
         effects.send(Frame::Hello(hello));
+        // The first call may directly follow `Attached`.
+        effects.has_new_filter = true;
         self.attach(effects);
     }
 
@@ -209,7 +211,7 @@ impl Session {
         self.is_attached() && self.subscriptions.is_empty()
     }
 
-    /// Returns the filter that selects the device's group calls, if it needs one.
+    /// Returns the filter that describes the calls that the device can receive, if it needs one.
     pub(super) fn call_filter(&self) -> Option<Arc<dyn CallFilter>> {
         call_filter::for_session(&self.subscriptions, self.encoder, self.subscribe_deadline())
     }
@@ -247,7 +249,6 @@ impl Session {
             Packet::Release(id) => self.released(id, effects),
             Packet::Subscribe(id, filters, subscription_id) => {
                 self.subscribe(id, &filters, subscription_id, effects);
-                self.deliver_waiting(now, effects);
             }
             Packet::Unsubscribe(id, filters) => {
                 let existed = filters.iter().map(|filter| self.subscriptions.remove(filter));
@@ -288,7 +289,7 @@ impl Session {
         let Some(frame) = response.frame.filter(|_| !matches!(self.phase, Phase::Ended)) else { return };
         match frame {
             NodeFrame::Call(call) => self.called(call, now, effects),
-            NodeFrame::Chunk(chunk) => self.continued(chunk, now, effects),
+            NodeFrame::Chunk(chunk) => self.continued(chunk, effects),
             NodeFrame::Cancel(cancel) => self.cancelled(cancel.tag, now, effects),
             NodeFrame::Ping(_) => self.probed_at = self.probed_at.or(Some(now)),
             NodeFrame::Attached(_) => self.attached(now, effects),

@@ -206,5 +206,6 @@ impl State {
     /// the same tags.
     pub(crate) fn forget_calls_of(&mut self, slot: u32) {
         self.outbox.retain_calls(|(of, _)| *of != slot, |(of, _)| *of != slot);
+        self.forget_held_calls(slot);
     }
 }

@@ -82,6 +82,7 @@ impl State {
                 self.liveness.frame_written((slot, tag), data.len(), step.now);
                 Some(OutgoingFrame::Chunk(OutgoingChunk { slot, tag, data, last }))
             }
+            Next::Small(key) if self.filtered.is_some() && self.hold_back(key, step.now, effects) => None,
             Next::Small((slot, tag)) => {
                 let (now, silence) = (step.now, self.silence(step.now));
                 let Some(Slot::Open(open)) = self.slots.get_mut(&slot) else { return None };

@@ -1,16 +1,13 @@
 //! Delivers the router's calls to the device, and tracks them until they end.
 //!
-//! A call is *undelivered* while its payload is arriving in chunks or it waits for a subscription,
-//! and is then certainly not executed. It is *running* once it has been published. The router keeps
-//! the number of both within the device's capacity.
+//! A call is *undelivered* while its payload is arriving in chunks, and is then certainly not
+//! executed. It is *running* once it has been published. The router keeps the number of both within
+//! the device's capacity, and holds back the calls for which a new device may still subscribe.
 
 use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
-use rollcall_proto::{
-    device::{self, Call, Cancelled, Chunk, Refused, RefusedReason, attach_request::Frame},
-    duration,
-};
+use rollcall_proto::device::{self, Call, Cancelled, Chunk, Refused, RefusedReason, attach_request::Frame};
 use rollcall_session::{Assembled, Assembly};
 use tokio::time::Instant;
 
@@ -28,21 +25,11 @@ pub(super) const HEALTH_ACTION: &str = "rollcall.health";
 pub(super) struct Calls {
     /// Calls whose payloads are arriving in chunks, by tag.
     arriving: HashMap<u64, (Box<Call>, Assembly)>,
-    /// Complete calls that wait for a subscription, in order of arrival.
-    waiting: Vec<CompleteCall>,
     running: HashMap<CallId, RunningCall>,
     /// The IDs of `running`, by tag.
     ids: HashMap<u64, CallId>,
     /// The cancelled calls among `running`, by the time at which they stop occupying the device.
     cancelled: BTreeSet<(Instant, CallId)>,
-}
-
-/// An undelivered call whose payload has arrived.
-struct CompleteCall {
-    id: CallId,
-    call: Box<Call>,
-    /// When the call stops waiting for a subscription, once it has begun to wait.
-    wait_until: Option<Instant>,
 }
 
 /// A call that the device has received.
@@ -57,7 +44,7 @@ pub(super) struct RunningCall {
 
 impl Calls {
     fn is_empty(&self) -> bool {
-        self.arriving.is_empty() && self.waiting.is_empty() && self.running.is_empty()
+        self.arriving.is_empty() && self.running.is_empty()
     }
 
     fn remove_running(&mut self, id: CallId) -> Option<RunningCall> {
@@ -112,13 +99,12 @@ impl Session {
             let assembly = Assembly::new(std::mem::take(&mut call.payload), call.payload_bytes);
             self.calls.get_or_insert_default().arriving.insert(call.tag, (call, assembly));
         } else {
-            let id = self.id_of(&call);
-            self.deliver(CompleteCall { id, call, wait_until: None }, now, effects);
+            self.deliver(call, effects);
         }
     }
 
     /// Handles a payload chunk of a large call.
-    pub(super) fn continued(&mut self, chunk: Chunk, now: Instant, effects: &mut Effects) {
+    pub(super) fn continued(&mut self, chunk: Chunk, effects: &mut Effects) {
         let Some(calls) = &mut self.calls else { return };
         let Some((_, assembly)) = calls.arriving.get_mut(&chunk.tag) else { return };
         // The chunks come from this process, so they add up.
@@ -126,8 +112,7 @@ impl Session {
             && let Some((mut call, assembly)) = calls.arriving.remove(&chunk.tag)
         {
             call.payload = assembly.into_payload().into_bytes();
-            let id = self.id_of(&call);
-            self.deliver(CompleteCall { id, call, wait_until: None }, now, effects);
+            self.deliver(call, effects);
             self.release_if_idle();
         }
     }
@@ -149,20 +134,15 @@ impl Session {
         CallId::new(self.options.instance)
     }
 
-    /// Publishes a complete call, lets it wait for a subscription, or refuses it.
-    fn deliver(&mut self, complete: CompleteCall, now: Instant, effects: &mut Effects) {
-        let CompleteCall { id, mut call, wait_until } = complete;
+    /// Publishes a complete call, or refuses it.
+    fn deliver(&mut self, mut call: Box<Call>, effects: &mut Effects) {
+        let id = self.id_of(&call);
         match self.recent_results.get(id) {
             Some(Known::Result(result)) => return effects.result(call.tag, (**result).clone()),
             Some(Known::Lost) => return effects.refuse(call.tag, RefusedReason::ReplyLost, ""),
             Some(Known::Pending) | None => {}
         }
         let Some(route) = self.subscriptions.route(self.encoder.version(), id, &call.action) else {
-            let until = wait_until.unwrap_or_else(|| self.end_of_wait(&call, now));
-            if now < until {
-                let waiting = CompleteCall { id, call, wait_until: Some(until) };
-                return self.calls.get_or_insert_default().waiting.push(waiting);
-            }
             // Callers retry after this refusal, and a device command stays queued.
             if self.subscriptions.is_empty() {
                 let message = "the MQTT device is connected, but has not subscribed to `call/#`";
@@ -193,28 +173,12 @@ impl Session {
         calls.ids.insert(call.tag, id);
     }
 
-    /// Returns when `call` stops waiting for a subscription. This is well before its deadline, at which
-    /// the router would report an unknown outcome.
-    fn end_of_wait(&self, call: &Call, now: Instant) -> Instant {
-        let latest = self.subscribe_deadline();
-        call.remaining.and_then(duration::from_proto).map_or(latest, |left| latest.min(now + left / 2))
-    }
-
     fn refuse_too_large(&self, tag: u64, bytes: u64, effects: &mut Effects) {
         let limit = self.encoder.max_packet_bytes();
         let message = format!(
             "the call needs an MQTT packet of at least {bytes} bytes, but the device accepts {limit}"
         );
         effects.refuse(tag, RefusedReason::TooLarge, message);
-    }
-
-    /// Tries again to deliver the calls that wait for a subscription.
-    pub(super) fn deliver_waiting(&mut self, now: Instant, effects: &mut Effects) {
-        let Some(calls) = &mut self.calls else { return };
-        for call in std::mem::take(&mut calls.waiting) {
-            self.deliver(call, now, effects);
-        }
-        self.release_if_idle();
     }
 
     /// Handles a `Cancel` frame. MQTT cannot cancel a call, so a running one keeps occupying the
@@ -229,8 +193,7 @@ impl Session {
             }
             return;
         }
-        let waiting = calls.waiting.iter().position(|waiting| waiting.call.tag == tag);
-        if waiting.map(|at| calls.waiting.remove(at)).is_some() || calls.arriving.remove(&tag).is_some() {
+        if calls.arriving.remove(&tag).is_some() {
             effects.confirm_cancel(tag, false);
             self.release_if_idle();
         }
@@ -253,15 +216,11 @@ impl Session {
 
     /// Returns when [`Self::expire_calls`] must be called next.
     pub(super) fn calls_deadline(&self) -> Option<Instant> {
-        let calls = self.calls.as_ref()?;
-        let waiting = calls.waiting.iter().filter_map(|waiting| waiting.wait_until);
-        waiting.chain(calls.cancelled.first().map(|(at, _)| *at)).min()
+        self.calls.as_ref()?.cancelled.first().map(|(at, _)| *at)
     }
 
-    /// Ends the calls that have waited too long for a subscription, or for a reply after their
-    /// cancellation.
+    /// Ends the cancelled calls that have waited too long for a reply.
     pub(super) fn expire_calls(&mut self, now: Instant, effects: &mut Effects) {
-        self.deliver_waiting(now, effects);
         while let Some(&(at, id)) = self.calls.as_ref().and_then(|calls| calls.cancelled.first())
             && at <= now
             && let Some(call) = self.finish(id)
@@ -274,7 +233,7 @@ impl Session {
     /// router fails the running ones with an unknown outcome.
     pub(super) fn refuse_undelivered(&mut self, effects: &mut Effects) {
         let Some(calls) = self.calls.take() else { return };
-        for tag in calls.waiting.iter().map(|waiting| waiting.call.tag).chain(calls.arriving.into_keys()) {
+        for tag in calls.arriving.into_keys() {
             effects.refuse(
                 tag,
                 RefusedReason::Stopping,

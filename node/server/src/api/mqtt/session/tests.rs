@@ -338,43 +338,24 @@ fn stale_results_do_not_end_a_later_attempt() {
 }
 
 #[test]
-fn calls_wait_briefly_for_a_subscription() {
+fn new_device_asks_the_router_to_wait_for_its_subscriptions() {
     let mut script = Script::attached(&connect(4, "boards?capacity=3", &[]));
-    for (tag, action) in [(1, "led"), (2, "fan"), (3, "led")] {
-        script.frame(NodeFrame::Call(call(tag, action, b"")));
-    }
-    script.cancel(3);
+    let size = rollcall_router::CallSize::new(0, "", std::iter::empty());
+    let wait =
+        |script: &Script, action| script.session.call_filter()?.mismatch(action, size)?.subscribe_deadline;
+    let deadline = Some(script.now + MQTT_SUBSCRIBE_WAIT);
+    assert_eq!(wait(&script, "led"), deadline);
+    script.frame(NodeFrame::Call(call(1, "led", b"")));
     script.subscribe("call/+/led");
-    let suback_with_qos_0 = [0x90, 3, 0, 9, 0];
-    assert_eq!(
-        script.output(),
-        [&suback_with_qos_0[..], &packet(0x30, &[&string("call/000000000002/led")])].concat()
-    );
-    script.wait(MQTT_SUBSCRIBE_WAIT);
-    script.send(&packet(0xa2, &[&[0, 1], &string("call/+/led")]));
-    script.frame(NodeFrame::Call(call(4, "led", b"")));
-    assert_eq!(
-        script.frames(),
-        ["3 cancelled, executed: false", "2 refused: ActionUnknown", "4 refused: Stopping"]
-    );
-}
-
-#[test]
-fn call_waits_for_a_subscription_for_half_of_its_timeout() {
-    let mut script = Script::attached(&connect(4, "boards", &[]));
-    let remaining = seconds(4).try_into().ok();
-    script.frame(NodeFrame::Call(Box::new(Call { remaining, ..*call(1, "led", b"") })));
-    script.wait(seconds(1));
-    script.subscribe("call/+/fan");
-    assert_eq!(script.frames(), NOTHING);
-    script.wait(seconds(1));
-    assert_eq!(script.frames(), ["1 refused: ActionUnknown"]);
+    assert_eq!((wait(&script, "led"), wait(&script, "fan")), (None, deadline));
+    script.frame(NodeFrame::Call(call(2, "fan", b"")));
+    assert_eq!(script.frames(), ["1 refused: Stopping", "2 refused: ActionUnknown"]);
 }
 
 #[test]
 fn undelivered_calls_are_refused_when_the_client_leaves() {
-    let mut script = Script::attached(&connect(4, "boards", &[]));
-    script.frame(NodeFrame::Call(call(1, "led", b"")));
+    let mut script = Script::subscribed("boards");
+    script.frame(NodeFrame::Call(Box::new(Call { payload_bytes: 9, ..*call(1, "led", b"part") })));
     script.send(DISCONNECT);
     assert_eq!(script.frames(), ["1 refused: Stopping"]);
 }
