@@ -201,6 +201,22 @@ impl Agent {
         cancelled
     }
 
+    /// Spawns a task that refuses every call for `reason`. Returns the shared number of refusals.
+    pub(crate) fn refuse(mut self, reason: device::RefusedReason) -> Arc<Mutex<usize>> {
+        let refusals = Arc::<Mutex<usize>>::default();
+        let counted = Arc::clone(&refusals);
+        tokio::spawn(async move {
+            while let Some(frame) = self.next_frame().await {
+                let Some(Down::Call(call)) = frame.frame else { continue };
+                *counted.lock() += 1;
+                let refused =
+                    device::Refused { tag: call.tag, reason: reason.into(), message: String::new() };
+                let _ = self.say(frame.slot, Up::Refused(refused)).await;
+            }
+        });
+        refusals
+    }
+
     /// Spawns a task that echoes calls until the connection closes.
     pub(crate) fn echo(mut self) -> tokio::task::JoinHandle<()> {
         tokio::spawn(async move {

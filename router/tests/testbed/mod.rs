@@ -126,13 +126,22 @@ impl Cluster {
 
     /// Disables `device`, as an administrator would.
     pub(crate) fn disable(&self, device: &str) {
+        self.set_enabled(device, false);
+    }
+
+    /// Reverses [`Self::disable`].
+    pub(crate) fn enable(&self, device: &str) {
+        self.set_enabled(device, true);
+    }
+
+    fn set_enabled(&self, device: &str, enabled: bool) {
         self.log.append(Command::PutDevice(PutDevice {
             device: DeviceKey::new("", device),
             expect: Expect::AnyRecord,
-            new_etag: Etag(1),
+            new_etag: Etag(rand::random()),
             groups: None,
             labels: None,
-            enabled: Some(false),
+            enabled: Some(enabled),
         }));
     }
 
