@@ -14,6 +14,7 @@ mod frames_match_routes;
 mod honest_outcomes;
 pub mod no_cross_talk;
 mod no_old_epoch;
+mod no_session_repaired;
 pub mod of_history;
 pub mod one_voter_change_at_a_time;
 pub(crate) mod outcomes_counted;
@@ -42,6 +43,7 @@ pub use self::{
     honest_outcomes::honest_outcomes,
     no_cross_talk::{NodeReport, no_cross_talk},
     no_old_epoch::no_old_epoch,
+    no_session_repaired::no_session_repaired,
     of_history::of_history,
     one_voter_change_at_a_time::one_voter_change_at_a_time,
     outcomes_counted::outcomes_counted,

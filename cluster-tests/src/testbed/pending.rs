@@ -5,7 +5,7 @@ use rollcall_proto::api::ListDevicesRequest;
 
 use crate::{
     Cluster, HEAL_TIMEOUT, SPREAD_TIMEOUT,
-    invariants::{Violation, sessions_held_once, tables_empty},
+    invariants::{Violation, no_session_repaired, sessions_held_once, tables_empty},
     wait_until,
 };
 
@@ -36,6 +36,7 @@ pub(crate) async fn pending_tables(cluster: &Cluster) -> Vec<Violation> {
             for node in cluster.running() {
                 let page = node.metrics().await?;
                 last.extend(tables_empty(&node.name, &page));
+                last.extend(no_session_repaired(&node.name, &page));
                 pages.push((node.name.clone(), page));
             }
             last.extend(sessions_held_once(&pages));

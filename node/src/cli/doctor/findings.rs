@@ -154,6 +154,16 @@ fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
     } else if (1..MIN_OPEN_FILES).contains(&limit) {
         add(Severity::Warning, format!("only {limit} open files are allowed"), RAISE_OPEN_FILES);
     }
+    if answer.session_repairs > 0 {
+        add(
+            Severity::Warning,
+            format!(
+                "inconsistent device sessions that were repaired since the start: {}",
+                answer.session_repairs
+            ),
+            "this is a bug; report it with the node's log lines that contain `repaired a session`",
+        );
+    }
     for problem in &answer.start_problems {
         add(
             Severity::Bad,
@@ -291,7 +301,7 @@ mod tests {
     #[test]
     fn each_problem_produces_finding() {
         type Change = fn(&mut Examination);
-        let problems: [(Change, Severity, &str); 12] = [
+        let problems: [(Change, Severity, &str); 13] = [
             (|it| it.answer.ready = false, Severity::Bad, "n2: "),
             (
                 |it| it.answer.last_log_index = MAX_APPLY_LAG + 1,
@@ -328,6 +338,11 @@ mod tests {
                 |it| it.answer.start_warnings = vec!["a certificate ends in 3 days".into()],
                 Severity::Warning,
                 "n2: a certificate ends in 3 days",
+            ),
+            (
+                |it| it.answer.session_repairs = 2,
+                Severity::Warning,
+                "n2: inconsistent device sessions that were repaired since the start: 2",
             ),
             (|it| it.ahead_s = -7.0, Severity::Bad, "nodes: clocks are 7.0 s apart"),
             (

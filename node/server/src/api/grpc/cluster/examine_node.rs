@@ -63,6 +63,7 @@ pub(super) async fn examine(
         ],
         start_problems: next_start.problems,
         start_warnings: next_start.warnings,
+        session_repairs: router.session_audit().repairs,
     })
 }
 
