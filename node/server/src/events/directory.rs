@@ -1,8 +1,8 @@
-//! An immutable snapshot of all subscriptions, used to route events. It is read without locking,
-//! and replaced as a whole when subscriptions change.
+//! An immutable snapshot of all subscriptions, used to route events. It is replaced as a whole when
+//! subscriptions change.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, VecDeque},
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -12,7 +12,7 @@ use std::{
 use rollcall_registry::model::ids::NodeId;
 
 use super::{
-    EncodedEvent, InterestId, NodeOutbox,
+    EncodedEvent, Interest, InterestId, NodeOutbox,
     mailbox::Mailbox,
     routing::{Holder, RoutingTable},
 };
@@ -23,6 +23,8 @@ pub(super) struct Directory {
     pub(super) routes: RoutingTable,
     pub(super) here: HashMap<InterestId, Subscribers>,
     pub(super) nodes: HashMap<NodeId, Arc<NodeOutbox>>,
+    /// The queues whose last local member has recently left, with the IDs that they had.
+    pub(super) departed_queues: VecDeque<(InterestId, Arc<Interest>)>,
     /// Whether any interest matches connect or disconnect events.
     pub(super) wants_presence: bool,
 }
@@ -31,6 +33,23 @@ impl Directory {
     /// Returns whether the outbox of `node` is backlogged or missing.
     pub(super) fn is_backlogged(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_none_or(|outbox| outbox.is_backlogged())
+    }
+
+    /// Handles events for an interest that no longer has local subscribers. If the interest was a
+    /// queue, the events are reported as lost to a remaining member.
+    pub(super) fn lose_for_departed(&self, interest: InterestId, events: u64) {
+        if let Some((_, queue)) = self.departed_queues.iter().find(|(known, _)| *known == interest) {
+            self.lose_in_queue(queue, events);
+        }
+    }
+
+    /// Reports `events` lost events to one member of `queue`, on any node.
+    pub(super) fn lose_in_queue(&self, queue: &Interest, events: u64) {
+        if events > 0
+            && let Some(member) = self.routes.member_of(queue, |node| self.is_backlogged(node))
+        {
+            self.lose(member, events);
+        }
     }
 
     /// Reports `events` lost events to the subscribers with `interest` on `holder`.

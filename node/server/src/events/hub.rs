@@ -1,12 +1,11 @@
 //! The event hub: publishes events, and registers subscribers and other nodes.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, mem, sync::Arc, time::Duration};
 
-use arc_swap::ArcSwap;
 use bytes::Bytes;
 use compact_str::CompactString;
 use metrics::{Counter, counter};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use rollcall_registry::model::ids::NodeId;
 use rollcall_router::{DeviceEvent, DroppedEvents, EventSink};
 use tokio::{
@@ -47,7 +46,11 @@ struct Inner {
     /// This node's name.
     node: String,
     /// The snapshot that events are routed by, rebuilt whenever `registrations` changes.
-    directory: ArcSwap<Directory>,
+    ///
+    /// A publisher holds the read lock until its event is buffered. Once a mailbox or an outbox has
+    /// been unregistered, it therefore receives nothing more, and its owner can account for all of
+    /// its contents. A reader must not lock `registrations`, or lock the directory a second time.
+    directory: RwLock<Directory>,
     registrations: Mutex<Registrations>,
     wanted: watch::Sender<Arc<WantedEvents>>,
     reached: watch::Sender<ReachedNodes>,
@@ -69,7 +72,7 @@ struct Inner {
 
 impl fmt::Debug for EventHub {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("EventHub").field("directory", &self.inner.directory.load()).finish_non_exhaustive()
+        f.debug_struct("EventHub").field("directory", &self.inner.directory).finish_non_exhaustive()
     }
 }
 
@@ -80,7 +83,7 @@ impl EventHub {
         Self {
             inner: Arc::new(Inner {
                 node: node.to_owned(),
-                directory: ArcSwap::default(),
+                directory: RwLock::default(),
                 registrations: Mutex::default(),
                 wanted: watch::Sender::default(),
                 reached: watch::Sender::default(),
@@ -184,7 +187,10 @@ impl EventHub {
     fn change<T>(&self, change: impl FnOnce(&mut Registrations) -> T) -> T {
         let mut registrations = self.inner.registrations.lock();
         let value = change(&mut registrations);
-        self.inner.directory.store(Arc::new(registrations.directory()));
+        let directory = registrations.directory();
+        let previous = mem::replace(&mut *self.inner.directory.write(), directory);
+        // Free the previous directory without blocking publishers.
+        drop(previous);
         self.inner
             .wakeups
             .set_subscribers(registrations.subscribers().map(|(_, count)| count as usize).sum());
@@ -206,7 +212,7 @@ impl EventHub {
 
     /// Like [`Self::publish`], for a device that is or was attached to the node named `node`.
     pub(super) fn publish_of(&self, event: Occurrence, node: &str) {
-        let directory = self.inner.directory.load();
+        let directory = self.inner.directory.read();
         let is_backlogged = |node| directory.is_backlogged(node);
         let listeners =
             directory.routes.listeners(&event.device.namespace, &event.topic, &event.profile, is_backlogged);
@@ -230,7 +236,7 @@ impl EventHub {
         let mut interests = interests.into_iter().peekable();
         while let Some(interest) = interests.next() {
             let Some(subscribers) = directory.here.get(&interest) else {
-                self.lose_for_departed(interest, 1);
+                directory.lose_for_departed(interest, 1);
                 continue;
             };
             if subscribers.fans_out() || interests.peek().is_some() {
@@ -245,36 +251,23 @@ impl EventHub {
 
     /// Delivers an event relayed from another node to the subscribers with `interests`.
     pub(crate) fn relayed(&self, interests: impl IntoIterator<Item = InterestId>, event: Bytes) {
-        self.deliver(&self.inner.directory.load(), interests, event);
+        self.deliver(&self.inner.directory.read(), interests, event);
     }
 
     /// Reports that another node dropped `events` events for `interest`.
     pub(crate) fn lost(&self, interest: InterestId, events: u64) {
-        match self.inner.directory.load().here.get(&interest) {
+        let directory = self.inner.directory.read();
+        match directory.here.get(&interest) {
             Some(subscribers) => {
                 subscribers.lose(events);
             }
-            None => self.lose_for_departed(interest, events),
-        }
-    }
-
-    /// Handles events for an interest that no longer has local subscribers. If the interest was a
-    /// queue, the events are reported as lost to a remaining member.
-    fn lose_for_departed(&self, interest: InterestId, events: u64) {
-        let queue = self.inner.registrations.lock().departed_queue(interest).cloned();
-        if let Some(queue) = queue {
-            self.lose_in_queue(&queue, events);
+            None => directory.lose_for_departed(interest, events),
         }
     }
 
     /// Reports the events lost by a departed queue member to a remaining member, on any node.
     pub(super) fn lose_in_queue(&self, queue: &Interest, events: u64) {
-        let directory = self.inner.directory.load();
-        if events > 0
-            && let Some(member) = directory.routes.member_of(queue, |node| directory.is_backlogged(node))
-        {
-            directory.lose(member, events);
-        }
+        self.inner.directory.read().lose_in_queue(queue, events);
     }
 
     /// Returns a guard for a task that will publish events. [`Self::published`] waits until it is
@@ -293,7 +286,7 @@ impl EventHub {
     /// Resolves once all events are published and all node outboxes are empty.
     pub(crate) async fn flushed(&self) {
         self.published().await;
-        while self.inner.directory.load().nodes.values().any(|outbox| !outbox.is_empty()) {
+        while self.inner.directory.read().nodes.values().any(|outbox| !outbox.is_empty()) {
             sleep(STOP_CHECK).await;
         }
     }
@@ -327,7 +320,7 @@ impl EventHub {
 
     /// Returns whether any interest matches connect or disconnect events.
     pub(super) fn wants_presence(&self) -> bool {
-        self.inner.directory.load().wants_presence
+        self.inner.directory.read().wants_presence
     }
 
     pub(super) fn count_sent(&self) {
@@ -351,7 +344,7 @@ impl EventSink for EventHub {
     }
 
     fn dropped(&self, events: DroppedEvents) {
-        let directory = self.inner.directory.load();
+        let directory = self.inner.directory.read();
         for (loser, count) in directory.routes.losers(&events, |node| directory.is_backlogged(node)) {
             directory.lose(loser, count);
         }

@@ -51,7 +51,7 @@ pub enum TooManySubscribers {
 pub(super) struct Registrations {
     here: BTreeMap<Interest, (InterestId, Vec<Arc<Mailbox>>)>,
     nodes: BTreeMap<NodeId, (Arc<NodeOutbox>, Vec<Claim>)>,
-    departed_queues: VecDeque<(InterestId, Interest)>,
+    departed_queues: VecDeque<(InterestId, Arc<Interest>)>,
     last_id: u64,
 }
 
@@ -104,11 +104,6 @@ impl Registrations {
         subscribed.map(|(interest, (_, mailboxes))| (&interest.namespace, mailboxes.len() as u64))
     }
 
-    /// Returns the queue that had the ID `id` until its last member on this node left.
-    pub(super) fn departed_queue(&self, id: InterestId) -> Option<&Interest> {
-        self.departed_queues.iter().find(|(known, _)| *known == id).map(|(_, queue)| queue)
-    }
-
     fn insert(&mut self, interest: Interest, mailbox: Arc<Mailbox>) {
         let next = InterestId(self.last_id + 1);
         let (id, mailboxes) = self.here.entry(interest).or_insert_with(|| (next, Vec::new()));
@@ -125,7 +120,7 @@ impl Registrations {
         }
         if !interest.queue.is_empty() {
             self.departed_queues.truncate(DEPARTED_QUEUES - 1);
-            self.departed_queues.push_front((*id, interest.clone()));
+            self.departed_queues.push_front((*id, Arc::new(interest.clone())));
         }
         self.here.remove(interest);
     }
@@ -173,6 +168,7 @@ impl Registrations {
             wants_presence: all.clone().any(|(_, claim)| claim.interest.is_about_presence()),
             routes: RoutingTable::new(all, rand::random()),
             here: subscribers.collect(),
+            departed_queues: self.departed_queues.clone(),
             nodes: self.nodes.iter().map(|(node, (outbox, _))| (*node, Arc::clone(outbox))).collect(),
         }
     }

@@ -2,8 +2,10 @@
 //! them.
 
 use std::{
-    sync::Arc,
-    task::{Context, Poll, Waker},
+    sync::{Arc, Barrier},
+    task::{Context, Poll, Wake, Waker},
+    thread,
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -120,6 +122,36 @@ fn ended_subscription_yields_only_buffered_events() {
     subscription.end();
     emit_event(&hub, "door");
     assert_eq!(received(&mut subscription).len(), 1);
+}
+
+/// A waker that suspends the publisher in the middle of an event.
+struct StallPublisher(Barrier);
+
+impl Wake for StallPublisher {
+    fn wake(self: Arc<Self>) {
+        self.0.wait();
+        thread::sleep(Duration::from_millis(100));
+    }
+}
+
+#[test]
+fn event_for_queue_member_that_leaves_during_publication_is_counted() {
+    let hub = EventHub::new("n1");
+    let subscribe =
+        |topic, queue| hub.subscribe(interest(topic, queue), None).expect("subscription should be accepted");
+    // Interests are served in sorted order, so `first` is woken before the queue gets the event.
+    let mut first = subscribe("", "");
+    let leaving = subscribe("door", "work");
+    let stall = Arc::new(StallPublisher(Barrier::new(2)));
+    assert!(first.poll_next(&Context::from_waker(&Arc::clone(&stall).into())).is_pending());
+    let staying = thread::scope(|scope| {
+        scope.spawn(|| emit_event(&hub, "door"));
+        stall.0.wait();
+        let staying = subscribe("door", "work");
+        drop(leaving);
+        staying
+    });
+    assert_eq!(staying.discard(), 1, "the event should be delivered or reported as lost");
 }
 
 #[test]
