@@ -11,6 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
 
 use super::{
     InterestId,
@@ -23,6 +24,9 @@ use crate::limits::{RELAY_BYTES, RELAY_EVENTS, RELAY_MESSAGE_BYTES, RELAY_MESSAG
 #[derive(Debug)]
 pub(crate) struct NodeOutbox {
     contents: Mutex<Contents>,
+    /// Cancelled when another stream of the same node has taken over. This outbox then receives no
+    /// further events, and its stream must end, so that the node reopens it if it is still in use.
+    pub(crate) replaced: CancellationToken,
 }
 
 #[derive(Debug)]
@@ -65,7 +69,8 @@ pub(crate) struct Relayed {
 impl NodeOutbox {
     pub(crate) fn new() -> Self {
         let events = Buffer::new(Bounds { events: RELAY_EVENTS, bytes: RELAY_BYTES });
-        Self { contents: Mutex::new(Contents { events, lost: BTreeMap::new(), waker: None }) }
+        let contents = Mutex::new(Contents { events, lost: BTreeMap::new(), waker: None });
+        Self { contents, replaced: CancellationToken::new() }
     }
 
     /// Adds an event for `interests`. Returns `false` if it was dropped.

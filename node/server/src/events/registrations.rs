@@ -125,9 +125,17 @@ impl Registrations {
         self.here.remove(interest);
     }
 
-    /// Sets the interests of another node. Its previous outbox, if any, receives no further events.
+    /// Sets the interests of another node. The node's previous outbox, if it is a different one, is
+    /// marked as replaced, and cannot be registered again.
     pub(super) fn set_node(&mut self, node: NodeId, outbox: Arc<NodeOutbox>, claims: Vec<Claim>) {
-        self.nodes.insert(node, (outbox, claims));
+        if outbox.replaced.is_cancelled() {
+            return;
+        }
+        if let Some((previous, _)) = self.nodes.insert(node, (Arc::clone(&outbox), claims))
+            && !Arc::ptr_eq(&previous, &outbox)
+        {
+            previous.replaced.cancel();
+        }
     }
 
     /// Removes a node's interests, unless a newer stream has replaced `outbox`.
@@ -274,6 +282,9 @@ mod tests {
         let [older, newer] = [(); 2].map(|()| Arc::new(NodeOutbox::new()));
         registrations.set_node(NodeId(2), Arc::clone(&older), Vec::new());
         registrations.set_node(NodeId(2), Arc::clone(&newer), Vec::new());
+        registrations.set_node(NodeId(2), Arc::clone(&older), Vec::new());
+        registrations.set_node(NodeId(2), Arc::clone(&newer), Vec::new());
+        assert_eq!([&older, &newer].map(|outbox| outbox.replaced.is_cancelled()), [true, false]);
         registrations.remove_node(NodeId(2), &older);
         assert!(registrations.directory().nodes.contains_key(&NodeId(2)));
         registrations.remove_node(NodeId(2), &newer);

@@ -4,10 +4,14 @@
 //! A subscribing node streams versioned lists of its interests, which are the event filters of its
 //! subscribers. Each list replaces the previous one and is acknowledged with its version. Matching
 //! events flow back on the same stream.
+//!
+//! Only one stream per node receives events. If two overlap, the one that sends its first list last
+//! takes over, and the other one ends. Lists can arrive out of order, so the stream that ends may be
+//! the one that the node still uses, in which case the node opens another.
 
 use std::{future::poll_fn, pin::Pin, sync::Arc};
 
-use futures::{FutureExt, Stream, stream};
+use futures::{FutureExt, Stream, StreamExt, stream, stream::BoxStream};
 use rollcall_proto::peer::{
     EventInterest, LostEvents, RelayRequest, RelayResponse, RelayedEvent,
     event_relay_service_server::EventRelayService,
@@ -44,8 +48,9 @@ impl EventRelayApi {
 struct Follower {
     node: NodeId,
     hub: EventHub,
-    /// The incoming interest lists, or `None` once the node has closed its side of the stream.
-    lists: Option<Streaming<RelayRequest>>,
+    /// The incoming interest lists, or `None` once the node has closed its side of the stream or
+    /// another stream has taken over.
+    lists: Option<BoxStream<'static, Result<RelayRequest, Status>>>,
     outbox: Arc<NodeOutbox>,
 }
 
@@ -64,7 +69,7 @@ impl EventRelayService for EventRelayApi {
         request: Request<Streaming<RelayRequest>>,
     ) -> Result<Response<Self::RelayStream>, Status> {
         let node = self.sender(request.metadata())?;
-        let (lists, outbox) = (Some(request.into_inner()), Arc::new(NodeOutbox::new()));
+        let (lists, outbox) = (Some(request.into_inner().boxed()), Arc::new(NodeOutbox::new()));
         let follower = Follower { node, hub: self.hub.clone(), lists, outbox };
         let responses = stream::try_unfold(follower, |mut follower| async move {
             let next = follower.next().await;
@@ -75,13 +80,13 @@ impl EventRelayService for EventRelayApi {
 }
 
 impl Follower {
-    /// Returns the next response, or `None` once the node has closed its side and its outbox is
-    /// empty.
+    /// Returns the next response, or `None` once `lists` has ended and the outbox is empty.
     async fn next(&mut self) -> Result<Option<RelayResponse>, Status> {
         let mut relayed = poll_fn(|cx| self.outbox.poll_next(cx)).map(response);
         if let Some(lists) = &mut self.lists {
             let list = tokio::select! {
-                list = lists.message() => list?,
+                list = lists.next() => list.transpose()?,
+                () = self.outbox.replaced.cancelled() => None,
                 response = &mut relayed => return Ok(Some(response)),
             };
             if let Some(list) = list {
@@ -119,4 +124,36 @@ fn response(Relayed { events, lost }: Relayed) -> RelayResponse {
     };
     let lost = lost.into_iter().map(|(interest, count)| LostEvents { interest: interest.0, count });
     RelayResponse { version: 0, events: events.into_iter().map(event).collect(), lost: lost.collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use super::*;
+
+    /// Returns an open stream of node 2 whose first list has arrived, but has not been read.
+    fn follower(hub: &EventHub) -> Follower {
+        let list = RelayRequest { version: 1, interests: vec![EventInterest::default()] };
+        let lists = stream::once(ready(Ok(list))).chain(stream::pending()).boxed();
+        Follower {
+            node: NodeId(2),
+            hub: hub.clone(),
+            lists: Some(lists),
+            outbox: Arc::new(NodeOutbox::new()),
+        }
+    }
+
+    #[tokio::test]
+    async fn stream_ends_when_late_list_of_abandoned_stream_displaces_it() {
+        let hub = EventHub::new("n1");
+        let mut abandoned = follower(&hub);
+        let mut current = follower(&hub);
+        assert!(matches!(current.next().await, Ok(Some(_))));
+        assert!(current.next().now_or_never().is_none());
+        assert!(matches!(abandoned.next().await, Ok(Some(_))));
+        drop(abandoned);
+        let next = current.next().now_or_never();
+        assert!(matches!(next, Some(Ok(None))), "a stream that receives no events should end: {next:?}");
+    }
 }
