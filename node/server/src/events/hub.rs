@@ -12,6 +12,7 @@ use tokio::{
     sync::{Notify, watch},
     time::{sleep, timeout},
 };
+use tokio_util::sync::CancellationToken;
 
 use super::{
     Acknowledged, Claim, EncodedEvent, Interest, InterestId, NodeOutbox, Subscription, Tap,
@@ -311,6 +312,16 @@ impl EventHub {
         });
     }
 
+    /// Like [`Self::reached`], but does nothing once `gone` is cancelled. The check and the update
+    /// are atomic, so an update cannot undo a call to `reached` that follows the cancellation.
+    pub(crate) fn reached_unless(&self, gone: &CancellationToken, node: NodeId, reach: Acknowledged) {
+        self.inner.reached.send_modify(|nodes| {
+            if !gone.is_cancelled() {
+                nodes.set(node, reach);
+            }
+        });
+    }
+
     pub(super) async fn in_force(&self) {
         let version = self.inner.wanted.borrow().version;
         let mut reached = self.inner.reached.subscribe();
@@ -348,5 +359,26 @@ impl EventSink for EventHub {
         for (loser, count) in directory.routes.losers(&events, |node| directory.is_backlogged(node)) {
             directory.lose(loser, count);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use super::*;
+
+    #[test]
+    fn acknowledgement_that_races_with_departure_of_node_is_ignored() {
+        let hub = EventHub::new("n1");
+        let gone = CancellationToken::new();
+        thread::scope(|scope| {
+            let _locked = hub.inner.reached.borrow();
+            scope.spawn(|| hub.reached_unless(&gone, NodeId(2), Acknowledged::Knows(1)));
+            // Let the thread reach the lock.
+            thread::sleep(Duration::from_millis(100));
+            gone.cancel();
+        });
+        assert!(hub.inner.reached.borrow().know(2), "subscriptions should not wait for the departed node");
     }
 }

@@ -160,9 +160,7 @@ impl Follower {
     /// Records the node's reachability, unless this incarnation has ended. The follower of a newer
     /// incarnation may have recorded its own state by then.
     fn reached(&self, reach: Acknowledged) {
-        if !self.gone.is_cancelled() {
-            self.hub.reached(self.node.id, Some(reach));
-        }
+        self.hub.reached_unless(&self.gone, self.node.id, reach);
     }
 
     async fn run(&self) {
