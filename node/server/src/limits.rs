@@ -341,8 +341,6 @@ pub const KEYS_WAIT: Duration = Duration::from_secs(3);
 /// The maximum number of requests waiting for a key fetch, at a few KiB each. Further requests are
 /// checked against the current keys.
 pub const KEYS_WAITERS: usize = 1_000;
-/// How long the key fetcher waits for the rules to reload with newly fetched keys.
-pub const KEYS_IN_FORCE: Duration = Duration::from_secs(1);
 
 /// The maximum number of trusted proxy ranges per listener. Each new connection is checked against
 /// all of them.

@@ -46,8 +46,6 @@ struct Inner {
     version: watch::Sender<u64>,
     /// Notified when a token is signed by an unknown key.
     key_missed: Notify,
-    /// Notified when a fetched key set differs from the previous one.
-    fetched: Notify,
     /// Incremented after each round of key fetches has taken effect.
     fetches: watch::Sender<u64>,
     /// Limits the number of requests that wait for the next round of key fetches.
@@ -95,7 +93,6 @@ impl AccessControl {
             cache: RwLock::default(),
             version: watch::channel(0).0,
             key_missed: Notify::new(),
-            fetched: Notify::new(),
             fetches: watch::channel(0).0,
             waiters: Arc::new(Semaphore::new(KEYS_WAITERS)),
         };
@@ -182,18 +179,6 @@ impl AccessControl {
     /// Waits until a token signed by an unknown key is presented.
     pub(super) async fn key_missed(&self) {
         self.inner.key_missed.notified().await;
-    }
-
-    pub(super) fn tell_fetched(&self) {
-        self.inner.fetched.notify_one();
-    }
-
-    /// Waits until a changed key set has been fetched, after which [`Self::refresh`] should be
-    /// called. Supports a single waiter.
-    ///
-    /// This method is cancel safe.
-    pub(crate) async fn fetched(&self) {
-        self.inner.fetched.notified().await;
     }
 
     /// Signals that a round of key fetches has completed and taken effect.

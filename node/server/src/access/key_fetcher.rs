@@ -19,31 +19,32 @@ use super::{control::AccessControl, jwt::usable_keys, rule_files::RemoteKeySet};
 use crate::{
     causes::innermost,
     limits::{
-        ACCESS_FILE_BYTES, KEYS_FETCH_TIMEOUT, KEYS_IN_FORCE, KEYS_INTERVAL, MAX_KEYS_RETRY,
-        MIN_KEYS_INTERVAL, MIN_KEYS_RETRY,
+        ACCESS_FILE_BYTES, KEYS_FETCH_TIMEOUT, KEYS_INTERVAL, MAX_KEYS_RETRY, MIN_KEYS_INTERVAL,
+        MIN_KEYS_RETRY,
     },
+    security::refresh_access,
     telemetry::metric_names::KEY_FETCHES,
 };
 
 impl AccessControl {
-    /// Keeps the remote key sets up to date until `stop` is cancelled. New keys take effect at the
-    /// next [`Self::refresh`], which should be called when [`Self::fetched`] resolves.
+    /// Keeps the remote key sets up to date until `stop` is cancelled. New keys take effect before
+    /// the requests that wait for them are woken.
     pub(crate) async fn keep_fetching(self, stop: CancellationToken) {
         let Some(rules) = self.rules() else { return };
         let mut versions = self.versions();
         let mut failures = 0;
         loop {
             let urls = rules.urls();
-            let (mut all_fetched, mut any_new) = (true, false);
-            versions.mark_unchanged();
+            let mut all_fetched = true;
             for remote in urls.iter() {
                 let result = fetch(remote).await;
                 let outcome = if result.is_ok() { "done" } else { "failed" };
                 counter!(KEY_FETCHES, "result" => outcome).increment(1);
                 match result {
                     Ok(keys) if rules.fetched(&remote.url, keys.clone()) => {
-                        any_new = true;
-                        self.tell_fetched();
+                        let access = self.clone();
+                        // The reload reads files. If it panics, the periodic reload tries again.
+                        let _ = tokio::task::spawn_blocking(move || refresh_access(&access)).await;
                     }
                     Ok(_) => {}
                     Err(problem) => {
@@ -55,11 +56,6 @@ impl AccessControl {
                         );
                     }
                 }
-            }
-            if any_new {
-                // Let the rules reload with the new keys before waking the requests that wait for
-                // them.
-                let _ = timeout(KEYS_IN_FORCE, versions.changed()).await;
             }
             self.tell_fetches();
             failures = if all_fetched { 0 } else { failures + 1 };

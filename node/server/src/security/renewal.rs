@@ -30,7 +30,6 @@ impl Certificates {
             loop {
                 tokio::select! {
                     _ = ticks.tick() => {}
-                    () = access.fetched() => {}
                     _ = hangups.recv() => tracing::info!("SIGHUP: reloading certificates and access rules"),
                     () = stop.cancelled() => return,
                 }

@@ -85,3 +85,24 @@ async fn key_wait_times_out_and_skips_malformed_tokens() {
         .expect("malformed token should be refused without waiting for keys");
     assert_eq!(refused.err(), Some(AccessDenied::Unauthenticated));
 }
+
+#[tokio::test]
+async fn fetched_keys_are_in_effect_before_waiting_requests_are_checked_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("access.toml");
+    let issuer = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    fs::write(&path, RULES.replace(KEYS, &format!("http://{}/keys", issuer.local_addr().unwrap()))).unwrap();
+    let control = AccessControl::load(path, None).unwrap();
+    let (keys, token) = issued();
+    let admitted = admit(&control, &token);
+    let during_fetch = control.clone();
+    let serve_keys = move || {
+        // Another change, such as the keys of a second issuer, takes effect during the fetch.
+        during_fetch.forget();
+        ready(keys.clone())
+    };
+    let routes = axum::Router::new().route("/keys", axum::routing::get(serve_keys));
+    tokio::spawn(async move { axum::serve(issuer, routes).await });
+    tokio::spawn(control.keep_fetching(tokio_util::sync::CancellationToken::new()));
+    assert_eq!(admitted.await.unwrap().identity.name, "jwt:corp/alice");
+}
