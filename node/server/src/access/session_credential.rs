@@ -108,19 +108,26 @@ impl SessionCredential {
         let mut versions = self.control.versions();
         let mut renewed = self.current.subscribe();
         loop {
-            // Check before waiting, because the rules may have changed since admission.
+            // Check before waiting, because the rules may have changed since the credential was
+            // admitted or renewed.
+            renewed.mark_unchanged();
             if let Err(end) = self.verify() {
                 return end;
             }
             loop {
                 // Sleep in bounded steps, because the wall clock can jump.
-                let left = renewed.borrow_and_update().identity.left();
+                let left = renewed.borrow().identity.left();
                 if left == Some(Duration::ZERO) {
                     return CredentialEnd::Expired;
                 }
                 tokio::select! {
                     () = tokio::time::sleep(left.unwrap_or(CREDENTIAL_LOOK).min(CREDENTIAL_LOOK)) => {}
-                    changed = renewed.changed() => if changed.is_err() { return CredentialEnd::Revoked },
+                    changed = renewed.changed() => {
+                        if changed.is_err() {
+                            return CredentialEnd::Revoked;
+                        }
+                        break;
+                    }
                     changed = versions.changed() => {
                         if changed.is_err() {
                             return CredentialEnd::Revoked;
@@ -158,5 +165,43 @@ impl Identity {
     /// Returns the credential's remaining lifetime, or `None` if it does not expire.
     fn left(&self) -> Option<Duration> {
         self.expires.map(|end| end.duration_since(SystemTime::now()).unwrap_or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use sha2::{Digest, Sha256};
+    use tokio::time::{sleep, timeout};
+
+    use super::*;
+
+    /// Returns rules in which each of `secrets` is a token of the same identity.
+    fn rules(secrets: &[&str]) -> String {
+        let token = |secret| format!("[[tokens]]\nname = \"a\"\nsha256 = \"{:x}\"\n", Sha256::digest(secret));
+        let role = "[[roles]]\nname = \"all\"\nmembers = [\"*\"]\nallow = [{ may = [\"read\"] }]";
+        secrets.iter().map(token).collect::<String>() + role
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn token_that_is_revoked_during_renewal_ends_the_stream() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("access.toml");
+        fs::write(&path, rules(&["old", "new"])).unwrap();
+        let control = AccessControl::load(path.clone(), None).unwrap();
+        let identity = control.identify(CredentialRef::Token("old")).unwrap();
+        let credential = SessionCredential::new(control.clone(), Credential::Token("old".into()), identity);
+        let ended = tokio::spawn(credential.clone().ended());
+
+        let renewed = credential.identity_of("new").unwrap();
+        fs::write(&path, rules(&["old"])).unwrap();
+        control.refresh().unwrap();
+        sleep(2 * REVIEW_SPREAD).await;
+        assert!(!ended.is_finished(), "the old token should still be valid");
+        credential.renew("new", renewed);
+
+        let end = timeout(2 * REVIEW_SPREAD, ended).await.expect("the revoked token should end the stream");
+        assert_eq!(end.unwrap(), CredentialEnd::Revoked);
     }
 }
