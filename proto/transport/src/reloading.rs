@@ -97,8 +97,9 @@ impl<S: ReloadSource> Reloading<S> {
     /// Fails, keeping the previous value, if the files are unreadable or invalid. The same invalid
     /// contents are reported only once.
     pub fn refresh(&self) -> Result<Reloaded, S::Error> {
-        let contents = read_all::<S>(&self.source)?;
+        // Read under the lock, so that a concurrent reload cannot install older contents last.
         let mut last_read = self.last_read.lock();
+        let contents = read_all::<S>(&self.source)?;
         let digest = digest(&contents);
         let are_new = last_read.digest != digest;
         if !are_new && !last_read.are_invalid {
@@ -139,7 +140,7 @@ fn digest(contents: &[Vec<u8>]) -> [u8; 32] {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
+    use std::{fs, thread};
 
     use super::*;
 
@@ -178,6 +179,35 @@ mod tests {
         fs::write(&path, "2").unwrap();
         assert_eq!(reloading.refresh(), Ok(Reloaded::Changed));
         assert_eq!(*reloading.current(), 2);
+    }
+
+    #[test]
+    fn concurrent_reloads_never_restore_older_contents() {
+        const LAST: u32 = 1_000;
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("number");
+        fs::write(&path, "0").unwrap();
+        let reloading = Reloading::load(Number(path.clone())).unwrap();
+        let reload_until_last = || {
+            let mut seen = 0;
+            while seen < LAST {
+                reloading.refresh().unwrap();
+                let current = *reloading.current();
+                assert!(current >= seen, "the value went back from {seen} to {current}");
+                seen = current;
+            }
+        };
+        thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(reload_until_last);
+            }
+            let next = folder.path().join("next");
+            for number in 1..=LAST {
+                fs::write(&next, number.to_string()).unwrap();
+                fs::rename(&next, &path).unwrap();
+                reloading.refresh().unwrap();
+            }
+        });
     }
 
     #[test]
