@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use compact_str::CompactString;
+use hashbrown::HashMap;
 use parking_lot::Mutex;
 use rollcall_registry::model::ids::DeviceKey;
 use rollcall_session::{Begun, Bounds, Ending, ExecutionId, IdempotencyTable, Left, Refusal, WaiterId};
@@ -36,7 +37,15 @@ pub(crate) struct RunKey {
 
 /// The running and recently completed idempotent calls to local devices.
 pub(crate) struct IdempotentCalls {
-    table: Mutex<IdempotencyTable<Arc<RunKey>, ReplyTo, DeliveryResult, SessionCall, Instant>>,
+    state: Mutex<State>,
+}
+
+struct State {
+    table: IdempotencyTable<Arc<RunKey>, ReplyTo, DeliveryResult, SessionCall, Instant>,
+    /// The waiters of executions that are being cancelled, until the session reports the outcome.
+    /// These executions have left `table`, so that a retry cannot join one and share its
+    /// cancellation.
+    cancelling: HashMap<ExecutionId, Vec<(WaiterId, ReplyTo)>>,
 }
 
 /// How an idempotent call proceeds.
@@ -59,7 +68,8 @@ impl IdempotentCalls {
             age: limits::IDEMPOTENT_FOR,
             waiters: limits::JOINED_CALLS,
         };
-        Arc::new(Self { table: Mutex::new(IdempotencyTable::new(bounds)) })
+        let state = State { table: IdempotencyTable::new(bounds), cancelling: HashMap::new() };
+        Arc::new(Self { state: Mutex::new(state) })
     }
 
     /// Starts or joins the execution of an idempotent call to `device`.
@@ -71,7 +81,7 @@ impl IdempotentCalls {
     ) -> IdempotentStart {
         let start = reply.start().cloned();
         let key = Arc::new(RunKey { device: device.clone(), request_id: name.request_id.clone() });
-        let begun = self.table.lock().begin(Arc::clone(&key), name.digest, reply, Instant::now());
+        let begun = self.state.lock().table.begin(Arc::clone(&key), name.digest, reply, Instant::now());
         let waiter = |run, id| Waiter { runs: Arc::clone(self), key: Arc::clone(&key), run, id };
         match begun {
             Begun::Execute(run, id) => {
@@ -92,12 +102,13 @@ impl IdempotentCalls {
 
     /// Returns the number of running executions.
     pub(crate) fn running(&self) -> usize {
-        self.table.lock().running()
+        let state = self.state.lock();
+        state.table.running() + state.cancelling.len()
     }
 
     /// Evicts stored results that have expired.
     pub(crate) fn expire(&self) {
-        self.table.lock().expire(Instant::now());
+        self.state.lock().table.expire(Instant::now());
     }
 
     fn end(
@@ -106,7 +117,8 @@ impl IdempotentCalls {
         run: ExecutionId,
         ending: Ending<DeliveryResult>,
     ) -> Vec<(WaiterId, ReplyTo)> {
-        self.table.lock().finish(key, run, ending, Instant::now())
+        let mut state = self.state.lock();
+        state.cancelling.remove(&run).unwrap_or_else(|| state.table.finish(key, run, ending, Instant::now()))
     }
 }
 
@@ -158,7 +170,7 @@ pub(crate) struct Waiter {
 impl Waiter {
     /// Records the session's handle for the execution so that it can be cancelled.
     pub(crate) fn started(&self, call: SessionCall) {
-        self.runs.table.lock().started(&self.key, self.run, call);
+        self.runs.state.lock().table.started(&self.key, self.run, call);
     }
 
     /// Aborts an execution that the session refused. Callers that have joined in the meantime
@@ -183,9 +195,17 @@ impl Waiter {
     /// node.
     pub(crate) fn cancel(&self, why: CancelReason) {
         if why == CancelReason::Lost {
-            return drop(self.runs.table.lock().vanish(&self.key, self.run, self.id));
+            return drop(self.runs.state.lock().table.vanish(&self.key, self.run, self.id));
         }
-        let left = self.runs.table.lock().leave(&self.key, self.run, self.id);
+        let left = {
+            let mut state = self.runs.state.lock();
+            let left = state.table.leave(&self.key, self.run, self.id);
+            if matches!(left, Left::Last(_)) {
+                let waiters = state.table.finish(&self.key, self.run, Ending::Void, Instant::now());
+                state.cancelling.insert(self.run, waiters);
+            }
+            left
+        };
         match left {
             Left::Over => {}
             Left::Others(reply) => {
@@ -223,5 +243,38 @@ fn refused(refusal: Refusal) -> Failure {
             Reason::Overloaded,
             "too many calls with this request ID are waiting for the same execution",
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot::{self, error::TryRecvError};
+
+    use super::*;
+
+    fn execute(calls: &Arc<IdempotentCalls>) -> (Waiter, ReplyTo, oneshot::Receiver<DeliveryResult>) {
+        let (reply, result) = oneshot::channel();
+        let name = IdempotencyKey::new("r", "a", std::iter::empty());
+        match calls.enter(&DeviceKey::new("", "d"), &name, ReplyTo::Caller(reply)) {
+            IdempotentStart::Execute(waiter, execution) => (waiter, execution, result),
+            _ => panic!("the call should start a new execution"),
+        }
+    }
+
+    #[test]
+    fn retry_does_not_join_execution_that_is_being_cancelled() {
+        let calls = IdempotentCalls::new();
+        let (first, cancelled, mut first_result) = execute(&calls);
+        first.cancel(CancelReason::Cancelled);
+        // The retry arrives before the session has carried out the cancellation.
+        let (_retry, running, mut retry_result) = execute(&calls);
+        cancelled.send(Err(given_up(CancelReason::Cancelled, Stage::Device, Outcome::NotExecuted)));
+
+        let failure = first_result.try_recv().unwrap().unwrap_err();
+        assert_eq!((failure.reason, failure.outcome), (Reason::Cancelled, Outcome::NotExecuted));
+        assert_eq!(retry_result.try_recv().err(), Some(TryRecvError::Empty));
+        assert_eq!(calls.running(), 1);
+        drop(running);
+        assert_eq!(calls.running(), 0);
     }
 }
