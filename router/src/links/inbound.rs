@@ -235,15 +235,12 @@ impl InboundLink {
             }
             // Another task is delivering the call right now. That task cancels it in `started`.
             Call::Starting => (Stage::Device, Outcome::Unknown),
-            Call::CatchingUp => {
-                // Change the state under the lock so that `resume` cannot start the call.
-                *call = Call::Refused(None);
+            Call::CatchingUp | Call::Assembling(_) | Call::Refused(_) => {
                 (Stage::Forward, Outcome::NotExecuted)
             }
-            Call::Assembling(_) | Call::Refused(_) => (Stage::Forward, Outcome::NotExecuted),
         };
-        drop(state);
-        self.answer(call_id, Err(given_up(why, stage, outcome)));
+        // Keep the lock, so that neither `resume` nor `started` can advance the call.
+        self.finish(state, call_id, Err(given_up(why, stage, outcome)));
     }
 
     /// Marks a call as waiting for the local registry replica to reach its route index.

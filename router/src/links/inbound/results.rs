@@ -1,6 +1,7 @@
 //! Returns the results of forwarded calls to their origin: over the same link while it is open, and
 //! as late results afterwards.
 
+use parking_lot::MutexGuard;
 use rollcall_proto::peer::{ReplyFrame, reply_frame};
 use rollcall_session::Flow;
 
@@ -21,29 +22,34 @@ use crate::{
 
 impl ResultSink for InboundLink {
     fn answer(&self, call_id: u64, answer: DeliveryResult) {
-        let waker = {
-            let mut state = self.state.lock();
-            let Some(call) = state.calls.remove(&call_id) else { return };
-            if state.closed {
-                drop(state);
-                return self.answer_late(call, answer);
-            }
-            let group_calls = match call {
-                Call::Running(_, _, load) | Call::Refused(load) => load.map(|load| load.calls()),
-                Call::Assembling(_) => {
-                    state.end_payload(call_id);
-                    None
-                }
-                Call::CatchingUp | Call::Starting => None,
-            };
-            self.push_answer(&mut state, call_id, group_calls, answer);
-            state.waker.take()
-        };
-        wake(waker);
+        self.finish(self.state.lock(), call_id, answer);
     }
 }
 
 impl InboundLink {
+    /// Removes a call and sends its result, releasing the lock on `state`.
+    // Inlined because every forwarded call passes through here.
+    #[inline(always)]
+    pub(super) fn finish(&self, mut state: MutexGuard<'_, State>, call_id: u64, answer: DeliveryResult) {
+        let Some(call) = state.calls.remove(&call_id) else { return };
+        if state.closed {
+            drop(state);
+            return self.answer_late(call, answer);
+        }
+        let group_calls = match call {
+            Call::Running(_, _, load) | Call::Refused(load) => load.map(|load| load.calls()),
+            Call::Assembling(_) => {
+                state.end_payload(call_id);
+                None
+            }
+            Call::CatchingUp | Call::Starting => None,
+        };
+        self.push_answer(&mut state, call_id, group_calls, answer);
+        let waker = state.waker.take();
+        drop(state);
+        wake(waker);
+    }
+
     fn push_answer(&self, state: &mut State, call_id: u64, group_calls: Option<u64>, answer: DeliveryResult) {
         match answer {
             Ok(mut reply) => {

@@ -1,11 +1,20 @@
-use std::task::Waker;
+use std::{task::Waker, thread, time::Duration};
 
+use parking_lot::MutexGuard;
 use prost::Message;
 use rollcall_proto::peer::LinkResponse;
-use rollcall_registry::model::ids::NodeId;
+use rollcall_registry::model::ids::{Incarnation, NodeId};
+use tokio::sync::oneshot;
 
 use super::*;
-use crate::{links::packets::message_of, sessions::live_device::LiveSession};
+use crate::{
+    links::packets::message_of,
+    model::delivery::{IdempotencyKey, ReplyTo},
+    sessions::{
+        live_device::LiveSession,
+        local_calls::idempotent::{IdempotentCalls, IdempotentStart},
+    },
+};
 
 const CALL: u64 = 7;
 
@@ -52,4 +61,30 @@ fn call_cancelled_while_starting_has_unknown_outcome() {
     assert!(link.resume(CALL));
     link.cancel(CALL, CancelReason::Deadline);
     assert_eq!(outcome(&link), Outcome::Unknown);
+}
+
+#[test]
+fn call_cancelled_just_before_it_starts_is_cancelled_in_its_session() {
+    // A waiter that has joined another caller's execution shows its cancellation without a session.
+    let calls = IdempotentCalls::new();
+    let name = IdempotencyKey::new("r", "a", std::iter::empty());
+    let enter = |reply| calls.enter(&DeviceKey::new("", "d"), &name, ReplyTo::Caller(reply));
+    let _execution = enter(oneshot::channel().0);
+    let token = CallToken { origin: NodeId(1), incarnation: Incarnation(1), call: CALL };
+    for _ in 0..200 {
+        let link = link_with_postponed_call();
+        assert!(link.resume(CALL));
+        let (reply, mut result) = oneshot::channel();
+        let IdempotentStart::Joined(waiter) = enter(reply) else { panic!("the call should join") };
+        let accepted = AcceptedCall { call_id: CALL, token, ticket: Ticket::Shared(waiter), load: None };
+        thread::scope(|scope| {
+            // Queue `cancel` for the lock, and `started` right behind it.
+            let locked = link.state.lock();
+            scope.spawn(|| link.cancel(CALL, CancelReason::Cancelled));
+            thread::sleep(Duration::from_millis(1));
+            MutexGuard::unlock_fair(locked);
+            link.started(accepted, Instant::now());
+        });
+        assert!(result.try_recv().is_ok(), "the session should be told to cancel the call");
+    }
 }
