@@ -186,26 +186,31 @@ impl OutboundLink {
     /// until `until`, and all others fail.
     pub(crate) fn broken(&self, until: Instant) {
         let mut ended = Vec::new();
-        {
+        let waker = {
             let mut state = self.state.lock();
             self.close(&mut state);
             let orphans = state.pending.orphan_all(until, &mut ended);
             state.orphans.add(orphans);
             self.orphaned.store(state.orphans.len(), Ordering::Release);
-        }
+            state.waker.take()
+        };
+        wake(waker);
         SettledResults(ended).send();
     }
 
     /// Fails all calls, including orphans, because the peer has been removed.
     pub(crate) fn removed(&self) {
-        let ended = {
+        let (ended, waker) = {
             let mut state = self.state.lock();
             self.close(&mut state);
-            state.pending.break_all()
+            (state.pending.break_all(), state.waker.take())
         };
+        wake(waker);
         SettledResults(ended).send();
     }
 
+    /// Ends the link session. The caller must wake the request body, which then ends and closes
+    /// the holder's end of the link.
     fn close(&self, state: &mut State) {
         self.up.store(false, Ordering::Release);
         state.session = 0;

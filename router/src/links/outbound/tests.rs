@@ -88,3 +88,18 @@ async fn local_stall_does_not_mark_peer_silent() {
     tokio::time::advance(limits::LINK_DEAD).await;
     assert!(!link.tick(LinkBeat::default(), Duration::ZERO));
 }
+
+#[tokio::test(start_paused = true)]
+async fn closing_link_ends_its_idle_request_body() {
+    let closers: [fn(&OutboundLink); 2] = [|link| link.broken(Instant::now()), OutboundLink::removed];
+    for close in closers {
+        let link = open_link();
+        let of_body = Arc::clone(&link);
+        let body = tokio::spawn(std::future::poll_fn(move |cx| of_body.poll_packet(1, cx)));
+        tokio::task::yield_now().await;
+        assert!(!body.is_finished());
+        close(&link);
+        let ended = tokio::time::timeout(limits::LINK_DEAD, body).await.expect("the body should be woken");
+        assert!(ended.expect("the task should not panic").is_none());
+    }
+}
