@@ -56,28 +56,22 @@ pub(crate) struct Dialer<R> {
 impl<R: Registrar> Dialer<R> {
     /// Dials and serves the link in a loop until the task is aborted.
     pub(crate) async fn run(self) {
-        let mut backoff = limits::DIAL_BACKOFF_MIN;
-        loop {
-            match tokio::time::timeout(limits::DIAL_TIMEOUT, self.dial()).await {
-                Ok(Ok(answers)) => {
-                    backoff = limits::DIAL_BACKOFF_MIN;
-                    let reason = self.serve_link(answers).await;
-                    self.link.broken(Instant::now() + self.context.config.resume_window);
-                    self.context.metrics.link_broke(&self.target.name);
-                    tracing::info!(peer = %self.target.name, reason, "lost link to peer; reconnecting");
-                }
-                Ok(Err(error)) => {
-                    tracing::debug!(peer = %self.target.name, %error, "failed to connect to peer")
-                }
-                Err(_elapsed) => tracing::debug!(peer = %self.target.name, "timed out connecting to peer"),
+        keep_dialling(&self.redial, || self.dial_and_serve()).await;
+    }
+
+    async fn dial_and_serve(&self) -> Attempt {
+        match tokio::time::timeout(limits::DIAL_TIMEOUT, self.dial()).await {
+            Ok(Ok(answers)) => {
+                let reason = self.serve_link(answers).await;
+                self.link.broken(Instant::now() + self.context.config.resume_window);
+                self.context.metrics.link_broke(&self.target.name);
+                tracing::info!(peer = %self.target.name, reason, "lost link to peer; reconnecting");
+                return Attempt::Served;
             }
-            let jittered = backoff.mul_f64((1.0 + rng::random::<f64>()) / 2.0);
-            tokio::select! {
-                biased;
-                () = self.redial.notified() => backoff = limits::DIAL_BACKOFF_MIN,
-                () = tokio::time::sleep(jittered) => backoff = (backoff * 2).min(limits::DIAL_BACKOFF_MAX),
-            }
+            Ok(Err(error)) => tracing::debug!(peer = %self.target.name, %error, "failed to connect to peer"),
+            Err(_elapsed) => tracing::debug!(peer = %self.target.name, "timed out connecting to peer"),
         }
+        Attempt::Failed
     }
 
     async fn dial(&self) -> Result<IncomingPackets, DialError> {
@@ -152,6 +146,32 @@ impl<R: Registrar> Dialer<R> {
     }
 }
 
+/// How one dial ended.
+enum Attempt {
+    /// The link was open until it broke.
+    Served,
+    Failed,
+}
+
+/// Repeats `attempt` forever, with a backoff that `redial` skips and resets.
+async fn keep_dialling<F: Future<Output = Attempt>>(redial: &Notify, attempt: impl Fn() -> F) {
+    let mut backoff = limits::DIAL_BACKOFF_MIN;
+    loop {
+        // Subscribe before dialling, because the peer may come up while a dial is timing out.
+        let mut notified = redial.notified();
+        if let Attempt::Served = attempt().await {
+            backoff = limits::DIAL_BACKOFF_MIN;
+            notified = redial.notified();
+        }
+        let jittered = backoff.mul_f64((1.0 + rng::random::<f64>()) / 2.0);
+        tokio::select! {
+            biased;
+            () = notified => backoff = limits::DIAL_BACKOFF_MIN,
+            () = tokio::time::sleep(jittered) => backoff = (backoff * 2).min(limits::DIAL_BACKOFF_MAX),
+        }
+    }
+}
+
 #[derive(Debug, thiserror::Error)]
 enum DialError {
     #[error("{}", CUT_OFF)]
@@ -173,5 +193,29 @@ enum DialError {
 impl DialError {
     fn failed(error: impl Into<StdError>) -> Self {
         Self::Failed(error.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn node_change_during_failed_dial_skips_backoff() {
+        let redial = Notify::new();
+        let dials = Cell::new(0);
+        let dial = || async {
+            dials.set(dials.get() + 1);
+            if dials.get() == 1 {
+                redial.notify_waiters();
+            }
+            Attempt::Failed
+        };
+        assert!(keep_dialling(&redial, dial).now_or_never().is_none());
+        assert_eq!(dials.get(), 2, "only the first backoff should be skipped");
     }
 }
