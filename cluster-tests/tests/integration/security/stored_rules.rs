@@ -16,7 +16,10 @@ use rollcall_proto::{
     api::SetAccessRulesRequest,
     device::{CloseCode, attach_response::Frame as Down},
 };
-use tokio::time::Instant;
+use tokio::{
+    net::TcpStream,
+    time::{Instant, sleep},
+};
 use tonic::Code;
 
 /// Returns rules that give operators full access, and allow the `shop` token to call the group
@@ -183,6 +186,28 @@ async fn new_rules_apply_on_every_node_within_one_second() -> anyhow::Result<()>
     // Use the median, because other load on the machine distorts individual samples.
     took.sort();
     ensure!(took[2] <= Duration::from_secs(1), "median propagation time exceeds one second: {took:?}");
+    scratch.discard()?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restarted_node_checks_its_first_request_against_stored_rules() -> anyhow::Result<()> {
+    let scratch = Scratch::new("rules")?;
+    let cluster = ruled(1, &scratch, &for_anybody("sign")).await?;
+    let node = &cluster.nodes[0];
+    store(&node.api()?, for_anybody("other")).await?;
+    for _ in 0..3 {
+        ensure!(node.stop().await?.success(), "node did not stop cleanly");
+        node.start()?;
+        let deadline = Instant::now() + FORM_TIMEOUT;
+        while TcpStream::connect(node.device_socket()).await.is_err() {
+            ensure!(Instant::now() < deadline, "node did not open its ports");
+            sleep(Duration::from_millis(2)).await;
+        }
+        let answer = node.api()?.call(call("sign", "echo")).await;
+        let is_denied = answer.as_ref().is_err_and(|status| status.code() == Code::PermissionDenied);
+        ensure!(is_denied, "the overridden rules file was applied: {answer:?}");
+    }
     scratch.discard()?;
     cluster.finish().await
 }

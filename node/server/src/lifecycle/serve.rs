@@ -259,9 +259,7 @@ impl Node {
         let pages = ProbeState { readiness: readiness.clone(), metrics };
         let (closing, close_api) = (close_rest.clone(), DrainSignals::default());
         certificates.clone().keep_fresh(access.clone(), closing.clone())?;
-        let view = cluster.view().clone();
-        access.know_devices(view.clone());
-        tokio::spawn(critical_task(stored_rules::follow(view, access.clone(), closing.clone())));
+        access.know_devices(cluster.view().clone());
         let http = incoming(http.listen()?, "pages", listener_options::for_http(&settings, &certificates))?;
         let http = serve_pages(http, pages, settings.connections);
         let others = OtherNodes::new(cluster.clone(), certificates.connector.clone());
@@ -365,6 +363,7 @@ impl Node {
 
     async fn join_and_serve(&mut self) -> Result<std::convert::Infallible, ServeError> {
         self.cluster.join().await.map_err(|error| ServeError::Join(error.to_string()))?;
+        stored_rules::follow(self.cluster.view().clone(), self.access.clone(), self.close_rest.clone()).await;
         if let Some(ServicePorts { api, device, mqtt, sekiro }) = self.ports.take() {
             let options = listener_options::for_callers_and_devices(&self.settings, &self.certificates);
             let api = incoming(api.listen()?, "services", options.callers)?;
