@@ -1,9 +1,9 @@
 //! Fetches remote JSON Web Key Sets in the background.
 //!
 //! A fetch happens every `KEYS_INTERVAL`, when a token is signed by an unknown key, and when the
-//! configured URLs change. Each round fetches all key sets. Successful rounds are at least
-//! `MIN_KEYS_INTERVAL` apart, so forged tokens cannot flood an issuer. Failed rounds are retried
-//! with exponential backoff.
+//! configured URLs change. Each round fetches all key sets. Unless the URLs change, successful
+//! rounds are at least `MIN_KEYS_INTERVAL` apart, so forged tokens cannot flood an issuer. Failed
+//! rounds are retried with exponential backoff.
 
 use std::time::Duration;
 
@@ -63,15 +63,13 @@ impl AccessControl {
                 0 => (MIN_KEYS_INTERVAL, KEYS_INTERVAL),
                 failures => (retry_backoff(failures), Duration::ZERO),
             };
+            let is_due = async {
+                sleep(min_delay).await;
+                let _ = timeout(pause, self.key_missed()).await;
+            };
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = sleep(min_delay) => {}
-            }
-            versions.mark_unchanged();
-            tokio::select! {
-                () = stop.cancelled() => return,
-                () = sleep(pause) => {}
-                () = self.key_missed() => {}
+                () = is_due => {}
                 () = urls_changed(&mut versions, || *rules.urls() != *urls) => {}
             }
         }

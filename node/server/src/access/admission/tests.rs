@@ -106,3 +106,22 @@ async fn fetched_keys_are_in_effect_before_waiting_requests_are_checked_again() 
     tokio::spawn(control.keep_fetching(tokio_util::sync::CancellationToken::new()));
     assert_eq!(admitted.await.unwrap().identity.name, "jwt:corp/alice");
 }
+
+#[tokio::test]
+async fn keys_of_stored_rules_are_fetched_right_after_startup() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("access.toml");
+    fs::write(&path, "").unwrap();
+    let control = AccessControl::load(path, None).unwrap();
+    let (keys, token) = issued();
+    let issuer = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let stored = RULES.replace(KEYS, &format!("http://{}/keys", issuer.local_addr().unwrap()));
+    let routes = axum::Router::new().route("/keys", axum::routing::get(move || ready(keys.clone())));
+    tokio::spawn(async move { axum::serve(issuer, routes).await });
+    tokio::spawn(control.clone().keep_fetching(tokio_util::sync::CancellationToken::new()));
+    // Let the fetcher finish its first round, for the empty rules file.
+    tokio::task::yield_now().await;
+    control.store(Some(stored.into()));
+    control.refresh().unwrap();
+    assert_eq!(admit(&control, &token).await.unwrap().identity.name, "jwt:corp/alice");
+}
