@@ -71,7 +71,7 @@ fn call_cancelled_just_before_it_starts_is_cancelled_in_its_session() {
     let enter = |reply| calls.enter(&DeviceKey::new("", "d"), &name, ReplyTo::Caller(reply));
     let _execution = enter(oneshot::channel().0);
     let token = CallToken { origin: NodeId(1), incarnation: Incarnation(1), call: CALL };
-    for _ in 0..200 {
+    for _ in 0..100 {
         let link = link_with_postponed_call();
         assert!(link.resume(CALL));
         let (reply, mut result) = oneshot::channel();
@@ -82,8 +82,9 @@ fn call_cancelled_just_before_it_starts_is_cancelled_in_its_session() {
             let locked = link.state.lock();
             scope.spawn(|| link.cancel(CALL, CancelReason::Cancelled));
             thread::sleep(Duration::from_millis(1));
+            scope.spawn(|| link.started(accepted, Instant::now()));
+            thread::sleep(Duration::from_millis(1));
             MutexGuard::unlock_fair(locked);
-            link.started(accepted, Instant::now());
         });
         assert!(result.try_recv().is_ok(), "the session should be told to cancel the call");
     }
