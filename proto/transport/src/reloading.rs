@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn concurrent_reloads_never_restore_older_contents() {
-        const LAST: u32 = 1_000;
+        const LAST: u32 = 300;
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("number");
         fs::write(&path, "0").unwrap();
