@@ -7,6 +7,7 @@
 use std::{collections::HashMap, fmt, path::PathBuf, sync::Arc, time::SystemTime};
 
 use futures::{FutureExt, future::BoxFuture};
+use metrics::counter;
 use parking_lot::RwLock;
 use rollcall_registry::RegistryView;
 use rollcall_transport::{ConnectionBudget, PeerCertificate, Reloaded, ServerTls};
@@ -24,7 +25,10 @@ use super::{
     rule_files::RuleFiles,
     rule_set::{CredentialError, RuleSet},
 };
-use crate::limits::{IDENTITIES_KEPT, KEYS_WAIT, KEYS_WAITERS};
+use crate::{
+    limits::{IDENTITIES_KEPT, KEYS_WAIT, KEYS_WAITERS},
+    telemetry::metric_names::ACCESS_RELOADS,
+};
 
 /// The access rules and a cache of verified identities. Cheap to clone.
 #[derive(Clone)]
@@ -140,6 +144,22 @@ impl AccessControl {
             self.forget();
         }
         Ok(reloaded)
+    }
+
+    /// Like [`Self::refresh`], but logs and counts the result. Performs blocking file I/O.
+    pub(crate) fn reload(&self) {
+        let result = match self.refresh() {
+            Ok(Reloaded::Unchanged) => return,
+            Ok(Reloaded::Changed) => {
+                tracing::info!(target: "audit", "the access rules have changed");
+                "done"
+            }
+            Err(error) => {
+                tracing::error!(%error, "failed to reload the access rules; keeping the previous rules");
+                "failed"
+            }
+        };
+        counter!(ACCESS_RELOADS, "result" => result).increment(1);
     }
 
     /// Clears the identity cache. Call this after the rules or the trusted CAs have changed.

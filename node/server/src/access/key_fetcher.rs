@@ -22,7 +22,6 @@ use crate::{
         ACCESS_FILE_BYTES, KEYS_FETCH_TIMEOUT, KEYS_INTERVAL, MAX_KEYS_RETRY, MIN_KEYS_INTERVAL,
         MIN_KEYS_RETRY,
     },
-    security::refresh_access,
     telemetry::metric_names::KEY_FETCHES,
 };
 
@@ -44,7 +43,7 @@ impl AccessControl {
                     Ok(keys) if rules.fetched(&remote.url, keys.clone()) => {
                         let access = self.clone();
                         // The reload reads files. If it panics, the periodic reload tries again.
-                        let _ = tokio::task::spawn_blocking(move || refresh_access(&access)).await;
+                        let _ = tokio::task::spawn_blocking(move || access.reload()).await;
                     }
                     Ok(_) => {}
                     Err(problem) => {

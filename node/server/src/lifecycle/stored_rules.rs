@@ -8,7 +8,7 @@ use rollcall_transport::critical_task;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::{access::AccessControl, limits::STORED_RULES_LOOK, security::refresh_access};
+use crate::{access::AccessControl, limits::STORED_RULES_LOOK};
 
 /// Applies the stored rules to `access`, and spawns a task that applies their changes and key
 /// revocations until `stop` is cancelled. Does nothing if access control is disabled.
@@ -49,7 +49,7 @@ impl Applied {
             access.store(stored.map(|rules| Arc::clone(&rules.text)));
             let access = access.clone();
             // The reload reads files. If it panics, the previous rules remain in effect.
-            let _ = tokio::task::spawn_blocking(move || refresh_access(&access)).await;
+            let _ = tokio::task::spawn_blocking(move || access.reload()).await;
         }
     }
 }

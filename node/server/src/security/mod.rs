@@ -9,5 +9,4 @@ mod sender;
 
 pub use certificates::{Certificates, SecurityError, access};
 pub(crate) use peer_names::PeerNames;
-pub(crate) use renewal::refresh_access;
 pub(crate) use sender::{SOURCE_ID, check_cluster, request_to_peer};

@@ -37,7 +37,7 @@ impl Certificates {
                 // After a panic, the next tick tries again.
                 let _ = tokio::task::spawn_blocking(move || {
                     certificates.refresh(&access);
-                    refresh_access(&access);
+                    access.reload();
                 })
                 .await;
             }
@@ -65,22 +65,6 @@ impl Certificates {
             gauge!(metric_names::CERTIFICATE_EXPIRY, "listener" => listener).set(ends.as_secs_f64());
         }
     }
-}
-
-/// Reloads the access rules if they have changed, and logs the result. Performs blocking file I/O.
-pub(crate) fn refresh_access(access: &AccessControl) {
-    let result = match access.refresh() {
-        Ok(Reloaded::Unchanged) => return,
-        Ok(Reloaded::Changed) => {
-            tracing::info!(target: "audit", "the access rules have changed");
-            "done"
-        }
-        Err(error) => {
-            tracing::error!(%error, "failed to reload the access rules; keeping the previous rules");
-            "failed"
-        }
-    };
-    counter!(metric_names::ACCESS_RELOADS, "result" => result).increment(1);
 }
 
 fn refresh(listener: &'static str, tls: &Arc<ServerTls>) {
