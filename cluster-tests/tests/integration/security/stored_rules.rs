@@ -191,13 +191,12 @@ async fn new_rules_apply_on_every_node_within_one_second() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restarted_node_checks_its_first_request_against_stored_rules() -> anyhow::Result<()> {
+async fn joining_node_checks_its_first_request_against_stored_rules() -> anyhow::Result<()> {
     let scratch = Scratch::new("rules")?;
-    let cluster = ruled(1, &scratch, &for_anybody("sign")).await?;
-    let node = &cluster.nodes[0];
-    store(&node.api()?, for_anybody("other")).await?;
+    let mut cluster = ruled(1, &scratch, &for_anybody("sign")).await?;
+    store(&cluster.nodes[0].api()?, for_anybody("other")).await?;
     for _ in 0..3 {
-        ensure!(node.stop().await?.success(), "node did not stop cleanly");
+        let node = cluster.add_node()?;
         node.start()?;
         let deadline = Instant::now() + FORM_TIMEOUT;
         while TcpStream::connect(node.device_socket()).await.is_err() {
