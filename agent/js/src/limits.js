@@ -120,6 +120,8 @@ export const ALIVE_INTERVAL = 1_000;
 export const BATCH_DELAY = 1;
 /** Heartbeat intervals of silence after which the connection is dropped. */
 export const SILENT_INTERVALS = 2;
+/** Delay before a silent connection is checked again, in case frames are waiting to be read. */
+export const HEARTBEAT_RECHECK = 100;
 /** Heartbeat intervals within which a node detects a dead connection. */
 export const NOTICED_INTERVALS = 3;
 /** Default time that calls wait for a disconnected device, unless `Welcome` specifies one. */
@@ -153,6 +155,8 @@ export const CLOSE_TIMEOUT = 2_000;
 export const SLOW_FLUSH_BYTES = 16 * 1024;
 /** How long an old connection may deliver results after the device has moved to a new one. */
 export const RETIRE_GRACE = 60_000;
+/** A connection without a session stays open if the next attach is due within this time. */
+export const UNATTACHED_KEEP_OPEN = 5_000;
 /** A session that lasts this long resets the backoff. */
 export const STABLE_SESSION = 5_000;
 /** Default grace period for running handlers after `close()`. */

@@ -188,6 +188,7 @@ export class Calls {
       const [other] = [...pending.run.waiters].filter((waiter) => waiter !== pending);
       [other.holdsCapacity, pending.holdsCapacity] = [other.holdsCapacity || pending.holdsCapacity, false];
       pending.run.waiters.delete(pending);
+      pending.run = undefined;
       this.#stopped(pending);
     } else if (pending.run) {
       this.#stop(pending.run);
@@ -466,8 +467,8 @@ export class Calls {
   #sent(pending, ownsPayload) {
     const { token, result } = pending;
     // Keep the record while the caller may be waiting, because a node treats a call that `Attach`
-    // does not list as never started.
-    this.#ended.add(token, now(), Math.max(this.awaitedFor, KEPT_FOR), result, ownsPayload);
+    // does not list as never started. That is true of a call that got a cached result.
+    if (pending.run) this.#ended.add(token, now(), Math.max(this.awaitedFor, KEPT_FOR), result, ownsPayload);
     this.#release(pending);
   }
 
@@ -479,7 +480,7 @@ export class Calls {
     const { connection, tag, token } = pending;
     if (connection) connection.send({ slot: SLOT, cancelled: { tag, executed: true } });
     else if (token.length) this.#replayConnection()?.send({ slot: SLOT, cancelled: { token, executed: true } });
-    this.#ended.add(token, now(), this.awaitedFor);
+    if (pending.run) this.#ended.add(token, now(), this.awaitedFor);
     this.#release(pending);
   }
 

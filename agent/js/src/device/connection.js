@@ -7,8 +7,8 @@
 import { bytesOf } from '../bytes.js';
 import { describe } from '../errors.js';
 import {
-  ALIVE_INTERVAL, ATTACH_TIMEOUT, CHUNK_BYTES, CLOSE_TIMEOUT, DURATION_MAX, EVENT_AHEAD_BYTES, HEARTBEAT_INTERVAL, MESSAGE_BYTES,
-  PAYLOAD_BYTES, FAST_HANDLER, QUEUED_FRAMES, RESUME_WINDOW, RETIRE_GRACE, SEND_AGAIN, SEND_AHEAD_BYTES, SILENT_INTERVALS,
+  ALIVE_INTERVAL, ATTACH_TIMEOUT, CHUNK_BYTES, CLOSE_TIMEOUT, DURATION_MAX, EVENT_AHEAD_BYTES, HEARTBEAT_INTERVAL, HEARTBEAT_RECHECK,
+  MESSAGE_BYTES, PAYLOAD_BYTES, FAST_HANDLER, QUEUED_FRAMES, RESUME_WINDOW, RETIRE_GRACE, SEND_AGAIN, SEND_AHEAD_BYTES, SILENT_INTERVALS,
   SLOW_FLUSH_BYTES, WELCOME_TIMEOUT, WINDOW_BYTES,
 } from '../limits.js';
 import { subprotocols } from '../token.js';
@@ -58,7 +58,7 @@ export class Connection {
   attachedAt = 0;
   /** True if the node accepts results of calls from earlier connections. */
   takesReplays = false;
-  /** True once the node has confirmed that the device moved to a newer connection. */
+  /** True once the node has ended the session, usually because the device moved to a newer connection. */
   isSuperseded = false;
   /**
    * The version of the action list last sent in an `Attach` or `Update`, and the latest version
@@ -80,8 +80,10 @@ export class Connection {
   #resultBytes = 0;
   /** The time until which results may drain from the send buffer after `end()`. */
   #flushUntil = Infinity;
-  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  /** The deadline of the current step. @type {ReturnType<typeof setTimeout> | undefined} */
   #timer;
+  /** The heartbeat timer. @type {ReturnType<typeof setTimeout> | undefined} */
+  #watching;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #pumping;
 
@@ -222,7 +224,7 @@ export class Connection {
   }
 
   /**
-   * Applies the node's settings and starts the attach timeout.
+   * Applies the node's settings and starts the heartbeat timer.
    * @param {NonNullable<DownFrame['welcome']>} welcome
    */
   welcome(welcome) {
@@ -234,14 +236,31 @@ export class Connection {
     this.heartbeat = millis(welcome.heartbeatInterval) || this.heartbeat;
     this.resumeWindow = millis(welcome.resumeWindow) ?? this.resumeWindow;
     this.queue.configure(Math.min(welcome.chunkBytes || CHUNK_BYTES, MESSAGE_BYTES / 2), welcome.credit);
-    this.expect(ATTACH_TIMEOUT, 'the node did not answer Attach');
+    this.#watch();
   }
 
-  /** Records the attach and starts the heartbeat timer. @param {boolean} takesReplays */
+  /** Sends `Attach` and starts its timeout. @param {NonNullable<UpFrame['attach']>} attach */
+  attach(attach) {
+    this.expect(ATTACH_TIMEOUT, 'the node did not answer Attach');
+    this.send({ slot: SLOT, attach });
+  }
+
+  /** Records that the node has refused the `Attach`. The device may send another one. */
+  refused() {
+    clearTimeout(this.#timer);
+  }
+
+  /** Records that the node has closed the session, and discards the frames queued for it. */
+  endSession() {
+    this.isSuperseded = true;
+    this.queue = new ResultQueue();
+  }
+
+  /** Records the attach. @param {boolean} takesReplays */
   attached(takesReplays) {
     this.attachedAt = performance.now();
     this.takesReplays = takesReplays;
-    this.#watch();
+    clearTimeout(this.#timer);
   }
 
   /**
@@ -278,7 +297,8 @@ export class Connection {
    * @param {number} [flushUntil] the `performance.now()` until which results may take to reach the node
    */
   end(flushUntil = Infinity) {
-    if (!this.#socket) return this.drop({ message: 'the device is stopping' });
+    // A socket that is still connecting has nothing to flush.
+    if (!this.#socket?.readyState) return this.drop({ message: 'the device is stopping' });
     if (this.#isClosed) return;
     if (this.attachedAt && !this.isSuperseded) this.queue.push({ slot: SLOT, detach: { reason: 'the device is stopping' } });
     this.#pump(Infinity);
@@ -287,6 +307,7 @@ export class Connection {
     const now = performance.now();
     this.#flushUntil = Math.min(this.#flushUntil, flushUntil, now + RETIRE_GRACE);
     const timeout = Math.max(CLOSE_TIMEOUT, this.#resultBytes < SLOW_FLUSH_BYTES ? 0 : this.#flushUntil - now);
+    clearTimeout(this.#watching);
     this.expect(timeout, 'timed out closing the connection');
     this.#useSocket(() => {
       this.#socket?.close(1_000);
@@ -299,6 +320,7 @@ export class Connection {
     if (this.#isClosed) return;
     this.#isClosed = true;
     clearTimeout(this.#timer);
+    clearTimeout(this.#watching);
     clearTimeout(this.#pumping);
     const socket = this.#socket;
     if (socket) {
@@ -343,6 +365,8 @@ export class Connection {
 
   /** @param {ArrayBuffer | Uint8Array | string} data */
   #receive(data) {
+    // A closing connection cannot carry responses.
+    if (this.#flushUntil < Infinity) return;
     this.#lastReceivedAt = performance.now();
     this.#isHeartbeatOverdue = false;
     if (this.queue.length > QUEUED_FRAMES) return this.drop({ message: `${this.url} keeps sending but does not read` });
@@ -389,12 +413,12 @@ export class Connection {
 
   /** Drops the connection after two heartbeat intervals without a frame. */
   #watch() {
-    clearTimeout(this.#timer);
+    clearTimeout(this.#watching);
     const left = this.#lastReceivedAt + SILENT_INTERVALS * this.heartbeat - performance.now();
     if (left <= 0 && this.#isHeartbeatOverdue) return this.drop({ message: 'heartbeat timeout: no frame received for two heartbeat intervals', isSilent: true });
     // If the event loop was suspended, frames may be waiting to be read. Check once more before
     // dropping the connection.
     this.#isHeartbeatOverdue = left <= 0;
-    this.#timer = setTimeout(() => this.#watch(), Math.min(Math.max(left, 100), DURATION_MAX));
+    this.#watching = setTimeout(() => this.#watch(), left > 0 ? Math.min(left, DURATION_MAX) : HEARTBEAT_RECHECK);
   }
 }

@@ -16,7 +16,7 @@ import { DeviceKey } from '../enrolment/device_key.js';
 import { EnrolError } from '../enrolment/enrol_route.js';
 import { describe, logError } from '../errors.js';
 import { webGzip } from '../gzip.js';
-import { DURATION_MAX, EVENT_BYTES, NOTICED_INTERVALS, STABLE_SESSION, STOP_GRACE, TOKEN_TIMEOUT, TOPIC_BYTES } from '../limits.js';
+import { DURATION_MAX, EVENT_BYTES, NOTICED_INTERVALS, STABLE_SESSION, STOP_GRACE, TOKEN_TIMEOUT, TOPIC_BYTES, UNATTACHED_KEEP_OPEN } from '../limits.js';
 import { toPayload } from '../payload.js';
 import { byteLength } from '../text.js';
 import { fetchToken } from '../token.js';
@@ -52,11 +52,22 @@ export class Device {
    * @type {Set<Connection>}
    */
   #older = new Set();
-  /** The timer of the next dial. @type {ReturnType<typeof setTimeout> | undefined} */
+  /** The timer of the next dial or attach. @type {ReturnType<typeof setTimeout> | undefined} */
   #retry;
   /** True if the node or the close code dictates the delay, so that `#wake` must not shorten it. */
   #isDelayMandatory = false;
+  #retryAt = 0;
+  /**
+   * A refusal received while an older connection serves calls. It is reported when that connection
+   * ends.
+   * @type {{ why: string, code: string } | undefined}
+   */
+  #unreported;
+  /** The number of consecutive failed connections. */
   #failures = 0;
+  /** The number of consecutive connections whose credentials were rejected. */
+  #rejections = 0;
+  /** The number of consecutive refused attaches and closed sessions. */
   #refusals = 0;
   #states;
   #onVisibilityChange = () => document.hidden || this.#wake();
@@ -163,10 +174,16 @@ export class Device {
     await this.#calls.cleanedUp();
   }
 
-  /** Opens the next connection. */
-  async #dial() {
+  /** Attaches again if the connection stayed open after a refusal, and otherwise opens one. */
+  #reconnect() {
     clearTimeout(this.#retry);
     this.#retry = undefined;
+    if (this.#current) this.#attach(this.#current);
+    else void this.#dial();
+  }
+
+  /** Opens the next connection. */
+  async #dial() {
     const connection = new Connection(this.#servers.next(), {
       take: (from, frame) => this.#take(from, frame),
       lost: (from, fault) => this.#lost(from, fault),
@@ -193,7 +210,7 @@ export class Device {
     else if (frame.credit) connection.addCredit(frame.credit.tag, frame.credit.bytes);
     else if (frame.window) connection.queue.setWindow(frame.window.bytes);
     else if (frame.ping) this.#heartbeat(connection, frame.ping);
-    else if (frame.welcome) this.#attach(connection, frame.welcome);
+    else if (frame.welcome) this.#welcome(connection, frame.welcome);
     else if (frame.attached) this.#attached(connection, frame.attached);
     else if (frame.updated) this.#profileConfirmed(connection);
     else if (frame.reauth) void this.#renew(connection);
@@ -207,18 +224,24 @@ export class Device {
    * @param {Connection} connection
    * @param {NonNullable<DownFrame['welcome']>} welcome
    */
-  #attach(connection, welcome) {
-    const { id, namespace } = this.#options;
+  #welcome(connection, welcome) {
     connection.welcome(welcome);
+    this.#rejections = 0;
     this.#servers.learn(welcome.deviceAddrs);
     this.#calls.awaitedFor = NOTICED_INTERVALS * connection.heartbeat + connection.resumeWindow;
+    this.#attach(connection);
+  }
+
+  /** @param {Connection} connection */
+  #attach(connection) {
+    const { id, namespace } = this.#options;
     const lists = this.#calls.lists();
     // The lists are incomplete while calls can still arrive on an older connection.
     const listsAll = lists.listsAll && !this.#older.size;
     this.#attaches += 1;
     this.#actions.rescan();
     const identity = { namespace, deviceId: id, instance: this.#instance, attachNumber: this.#attaches, profile: this.#profileFor(connection) };
-    connection.send({ slot: SLOT, attach: { ...identity, ...this.#session, ...lists, listsAll } });
+    connection.attach({ ...identity, ...this.#session, ...lists, listsAll });
   }
 
   /**
@@ -236,7 +259,7 @@ export class Device {
     if (!connection.attachedAt) {
       connection.attached(resumed || replay);
       this.#servers.good(connection.url);
-      this.#refusals = 0;
+      this.#unreported = undefined;
       for (const older of this.#older) older.retire();
       if (connection.takesReplays) this.#calls.replay(connection);
       this.#profileConfirmed(connection);
@@ -293,14 +316,35 @@ export class Device {
   }
 
   /**
-   * Handles a refused attach or a closed session. The connection carries only this session, so it
-   * is dropped too.
+   * Handles a refused attach or a closed session. The connection stays open only if the device will
+   * soon attach on it again.
    * @param {Connection} connection
    * @param {NonNullable<DownFrame['attachRefused']>} refusal
    */
-  #refused(connection, { code, message, retryAfter, tryAddrs }) {
+  #refused(connection, { code, message: why, retryAfter, tryAddrs }) {
+    const wait = millis(retryAfter);
     this.#redirect(connection, code, tryAddrs);
-    connection.drop({ code, message, wait: millis(retryAfter) });
+    // A rejected key is repaired while dialling, and a device that is closing does not reconnect.
+    if (this.#isKeyRejected(connection, code) || this.#closing) return connection.drop({ code, message: why, wait });
+    if (connection.attachedAt) connection.endSession();
+    else connection.refused();
+    this.#calls.lost(connection);
+    if (this.#older.delete(connection)) {
+      connection.end();
+      return this.#olderEnded(why);
+    }
+    const [name, reconnect] = closeCode(code);
+    this.#resetBackoffIfStable(connection);
+    const backoff = this.#backoff(reconnect, this.#refusals++);
+    const retryIn = wait ? advised(wait) : backoff;
+    const staysOpen = !connection.attachedAt && retryIn <= UNATTACHED_KEEP_OPEN && !tryAddrs.length && (reconnect === 'retry' || reconnect === 'slowly');
+    if (!staysOpen) {
+      this.#current = undefined;
+      connection.end();
+    }
+    if (reconnect === 'never') return this.#stop(why, name);
+    if (this.#older.size) this.#unreported = { why, code: name };
+    this.#scheduleReconnect({ name: 'waiting', why, code: name, retryIn }, !!wait || reconnect === 'slowly' || reconnect === 'minute');
   }
 
   /**
@@ -312,7 +356,7 @@ export class Device {
   #superseded(connection, { winnerEpoch, sameInstance }) {
     if (!sameInstance) {
       const message = `another process or page has attached as device ${JSON.stringify(this.#options.id)} (epoch ${winnerEpoch})`;
-      return connection.drop({ code: SUPERSEDED, message });
+      return this.#refused(connection, { code: SUPERSEDED, message, retryAfter: undefined, tryAddrs: [] });
     }
     connection.superseded();
     // The connection of the newer session was lost before `Attached` arrived, so open a new one.
@@ -357,7 +401,7 @@ export class Device {
     if (this.#closing) return;
     this.#older.add(connection);
     if (this.#current === connection) this.#current = undefined;
-    this.#scheduleDial({ name: 'waiting', why, retryIn }, isMandatory);
+    this.#scheduleReconnect({ name: 'waiting', why, retryIn }, isMandatory);
   }
 
   /**
@@ -366,48 +410,77 @@ export class Device {
    * @param {Fault} fault
    */
   #lost(connection, fault) {
-    const isRejected = connection.wasDialled && !connection.attachedAt && (fault.code === UNAUTHENTICATED || connection.isKeyRevoked);
-    const { code = 0, message: why, wait, isSilent, isFinal } = this.#key && isRejected ? this.#key.rejected(fault, connection.isKeyRevoked) : fault;
+    const wasOlder = this.#older.delete(connection);
+    // The device had already given this connection up.
+    if (!wasOlder && this.#current !== connection) return;
+    const { code = 0, message: why, wait, isSilent, isFinal } = this.#key && this.#isKeyRejected(connection, fault.code) ? this.#key.rejected(fault, connection.isKeyRevoked) : fault;
     this.#calls.lost(connection);
     if (isSilent) this.#servers.heartbeatTimedOut(connection.url);
-    const wasOlder = this.#older.delete(connection);
-    if (this.#current === connection) this.#current = undefined;
+    if (!wasOlder) this.#current = undefined;
     if (this.state.name === 'stopped') return;
     if (this.#closing) {
       if (!this.#current && !this.#older.size) this.#stop();
       return;
     }
-    if (wasOlder) {
-      if (!this.#current?.attachedAt) this.#report({ name: 'waiting', why, retryIn: 0 });
-      return;
-    }
+    if (wasOlder) return this.#olderEnded(why);
     const [name, reconnect] = closeCode(code);
     if (reconnect === 'never' || isFinal) return this.#stop(why, name);
-    if (connection.attachedAt && performance.now() - connection.attachedAt >= STABLE_SESSION) this.#failures = 0;
-    let backoff = pause(MINUTE, 0);
-    if (reconnect === 'slowly') backoff = pause(REFUSED, this.#refusals++);
-    // The backoff doubles only after every server has been tried.
-    else if (reconnect !== 'minute') backoff = pause(DIAL, Math.floor(this.#failures++ / this.#servers.size));
-    const retryIn = wait ? advised(wait) : backoff;
-    this.#scheduleDial({ name: 'waiting', why, code: name, retryIn }, !!wait || reconnect === 'slowly' || reconnect === 'minute');
+    this.#resetBackoffIfStable(connection);
+    const backoff = this.#backoff(reconnect, reconnect === 'slowly' ? this.#rejections++ : this.#failures);
+    this.#failures += 1;
+    // The delay after a refusal still applies if the connection that stayed open is lost.
+    const remaining = this.#retry && this.#isDelayMandatory ? this.#retryAt - performance.now() : 0;
+    const retryIn = Math.max(wait ? advised(wait) : backoff, remaining);
+    this.#scheduleReconnect({ name: 'waiting', why, code: name, retryIn }, !!wait || remaining > 0 || reconnect === 'slowly' || reconnect === 'minute');
   }
 
   /**
-   * Schedules the next dial and reports `state`.
+   * @param {Connection} connection
+   * @param {number | undefined} code
+   */
+  #isKeyRejected({ wasDialled, attachedAt, isKeyRevoked }, code) {
+    return !!this.#key && wasDialled && !attachedAt && (code === UNAUTHENTICATED || isKeyRevoked);
+  }
+
+  /** Reports the end of an older connection, if the device depended on it. @param {string} why */
+  #olderEnded(why) {
+    if (this.#current?.attachedAt || this.state.name !== 'attached') return;
+    this.#report({ name: 'waiting', why, ...this.#unreported, retryIn: Math.max(this.#retryAt - performance.now(), 0) });
+  }
+
+  /** @param {Connection} connection */
+  #resetBackoffIfStable({ attachedAt }) {
+    if (attachedAt && performance.now() - attachedAt >= STABLE_SESSION) this.#failures = this.#refusals = 0;
+  }
+
+  /**
+   * @param {import('./close_codes.js').Reconnect} reconnect
+   * @param {number} previousFailures
+   */
+  #backoff(reconnect, previousFailures) {
+    if (reconnect === 'minute') return pause(MINUTE, 0);
+    if (reconnect === 'slowly') return pause(REFUSED, previousFailures);
+    // The backoff doubles only after every server has been tried.
+    return pause(DIAL, Math.floor(previousFailures / this.#servers.size));
+  }
+
+  /**
+   * Schedules the next dial or attach, and reports `state`.
    * @param {DeviceState & { name: 'waiting' }} state
    * @param {boolean} isMandatory
    */
-  #scheduleDial(state, isMandatory) {
+  #scheduleReconnect(state, isMandatory) {
     clearTimeout(this.#retry);
     this.#isDelayMandatory = isMandatory;
-    this.#retry = setTimeout(() => void this.#dial(), Math.min(state.retryIn, DURATION_MAX));
+    this.#retryAt = performance.now() + state.retryIn;
+    this.#retry = setTimeout(() => this.#reconnect(), Math.min(state.retryIn, DURATION_MAX));
     this.#report(state);
   }
 
   /** Checks the connection or reconnects early when the page becomes visible or comes online. */
   #wake() {
     if (!this.#retry) this.#current?.dropIfLate();
-    if (this.#retry && !this.#isDelayMandatory && !this.#closing) void this.#dial();
+    if (this.#retry && !this.#isDelayMandatory && !this.#closing) this.#reconnect();
   }
 
   /**

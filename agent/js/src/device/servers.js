@@ -1,5 +1,6 @@
 // Selects the node to dial next. Nodes are tried in rounds: addresses that a node recommended, then
-// the node of the last successful attach, then the others from a random offset.
+// the node of the last successful attach, then the others from a random offset. Only the first
+// round keeps the configured order.
 import { ATTACH_PATH, baseUrls, parseUrl } from '../addresses.js';
 import { DIAL_TIMEOUT, LEARNED_SERVERS, SUSPECT_DIAL_TIMEOUT } from '../limits.js';
 
@@ -12,6 +13,7 @@ export class Servers {
   #canLearn;
   /** The servers that have not been tried in this round. @type {string[]} */
   #round = [];
+  #rounds = 0;
   #good = '';
   #avoided = '';
   #silent = '';
@@ -116,7 +118,7 @@ export class Servers {
   /** Starts a new round. @param {number} random */
   #fill(random) {
     const all = [...this.#own, ...this.#learned];
-    const start = Math.floor(random * all.length) % all.length;
+    const start = this.#rounds++ ? Math.floor(random * all.length) % all.length : 0;
     const rank = (/** @type {string} */ url) => (url === this.#avoided ? 2 : url === this.#good ? 0 : 1);
     this.#round = [...all.slice(start), ...all.slice(0, start)].sort((one, other) => rank(one) - rank(other));
   }
