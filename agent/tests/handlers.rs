@@ -330,7 +330,10 @@ async fn agent_reaps_zombies_as_pid_1() {
     let probe =
         Command::new("unshare").args(["--fork", "--pid", "true"]).stderr(Stdio::null()).status().await;
     if !probe.is_ok_and(|status| status.success()) {
-        return eprintln!("NOT RUN: cannot create a PID namespace");
+        // Bypass libtest's capture, so that this appears in the log of a successful run.
+        let _ =
+            std::io::Write::write_all(&mut std::io::stderr(), b"NOT RUN: cannot create a PID namespace\n");
+        return;
     }
     let mut node = Node::start("n1").await;
     let agent = command(&node, &["--action", "do=exec:sh -c 'sleep 0.1 &'"]);

@@ -36,7 +36,10 @@ impl Tinyproxy {
         let log = directory.path().join("log");
         let text = format!("Listen 127.0.0.1\nPort {}\nLogFile {log:?}\n{settings}\n", address.port());
         fs::write(&config, text).expect("failed to write the configuration");
-        let process = match Command::new("tinyproxy").arg("-dc").arg(config).kill_on_drop(true).spawn() {
+        let mut tinyproxy = Command::new("tinyproxy");
+        // `.ci/run` keeps optional tools off `PATH`.
+        tinyproxy.envs(std::env::var_os("TEST_TOOLS_PATH").map(|path| ("PATH", path)));
+        let process = match tinyproxy.arg("-dc").arg(config).kill_on_drop(true).spawn() {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 // Bypass libtest's capture, so that this appears in the log of a successful run.
                 let _ = writeln!(io::stderr(), "NOT RUN: tinyproxy is missing");

@@ -69,6 +69,8 @@ fn trace(writer: &str) -> Option<String> {
     let folder = tempfile::tempdir().unwrap();
     let trace = folder.path().join("trace");
     let mut strace = Command::new("strace");
+    // `.ci/run` keeps optional tools off `PATH`.
+    strace.envs(env::var_os("TEST_TOOLS_PATH").map(|path| ("PATH", path)));
     strace.args([
         "-f",
         "-y",

@@ -10,7 +10,6 @@ import { promisify } from 'node:util';
 import { Client, Device } from 'rollcall-gateway';
 
 import { scratch, startDevice } from './enrol_node.js';
-import { open } from './page.js';
 
 const { ROLLCALL_API: api, ROLLCALL_DEVICES: devices, ROLLCALL_CERTIFICATES: certificates, ROLLCALL_CLI: binary, ROLLCALL_RUNTIME: runtime } = process.env;
 
@@ -66,6 +65,9 @@ if (runtime === 'node') {
 }
 
 if (runtime === 'browser') {
+  // Imported here, because it needs a package that the tests for Node.js do not.
+  const { open } = await import('./page.js');
+
   test('a page enrols, keeps its key across a reload with a wrong clock, and stops when revoked', async (t) => {
     const next = await open(t, `
       const isReloaded = !!sessionStorage.reloaded;

@@ -16,7 +16,7 @@ use rollcall_agent::{Access, AccessFiles};
 use rollcall_proto::{api::InvokeRequest, client::Client};
 use tokio::{io::AsyncReadExt, process::Child, time::timeout};
 
-use crate::{Api, Cli, HEAL_TIMEOUT, Node, call, refusal};
+use crate::{Api, Cli, HEAL_TIMEOUT, Node, call, refusal, require, tool};
 
 /// A way to read a streamed reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +34,11 @@ pub enum StreamCaller {
 }
 
 impl StreamCaller {
-    pub const ALL: [Self; 5] = [Self::Library, Self::Grpc, Self::Cli, Self::CurlHttp1, Self::CurlHttp2];
+    /// Returns the callers that this machine has. Reports NOT RUN for the others.
+    pub fn available() -> Vec<Self> {
+        let with_curl = require("curl").into_iter().flat_map(|_| [Self::CurlHttp1, Self::CurlHttp2]);
+        [Self::Library, Self::Grpc, Self::Cli].into_iter().chain(with_curl).collect()
+    }
 
     /// Calls a device through `node`, which must not use TLS. The call is given as group, action
     /// and payload.
@@ -76,7 +80,7 @@ impl StreamCaller {
             }
             Self::CurlHttp1 | Self::CurlHttp2 => {
                 let version = if self == Self::CurlHttp1 { "--http1.1" } else { "--http2-prior-knowledge" };
-                let mut command = Command::new("curl");
+                let mut command = Command::new(tool("curl").context("curl is missing")?);
                 command.args(["-sSN", "--fail-with-body", version, "--data-binary", payload]);
                 command.arg(format!("{url}/v1/groups/{group}/actions/{action}?stream=true"));
                 if let Some(token) = token {

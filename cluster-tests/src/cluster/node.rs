@@ -170,7 +170,8 @@ impl Node {
                 let program = program.display().to_string();
                 let arguments = ["netns".to_owned(), "exec".to_owned(), namespace.clone(), program];
                 let arguments = [&arguments[..], &flags].concat();
-                Process::spawn_with(&self.name, Path::new("ip"), &arguments, &log, &self.variables())?
+                let ip = crate::tool("ip").context("ip is missing")?;
+                Process::spawn_with(&self.name, &ip, &arguments, &log, &self.variables())?
             }
         };
         *running = Some((process, Wanted::Running));

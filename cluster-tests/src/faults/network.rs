@@ -13,7 +13,11 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 
-use crate::{cluster::slot::try_lock, host::reaper, limits};
+use crate::{
+    cluster::slot::try_lock,
+    host::{reaper, tools},
+    limits,
+};
 
 /// A bridge and its namespaces, removed on drop or process exit.
 #[derive(Debug)]
@@ -187,7 +191,7 @@ fn run(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
 
 /// Runs a command and returns its standard output.
 fn run_for_output(program: &str, arguments: &[&str]) -> anyhow::Result<String> {
-    let ran = Command::new(program).args(arguments).output();
+    let ran = Command::new(program).env("PATH", tools::search_path()).args(arguments).output();
     let Output { status, stdout, stderr } = ran.with_context(|| format!("cannot run {program}"))?;
     let error_output = String::from_utf8_lossy(&stderr);
     ensure!(status.success(), "{program} {arguments:?}: {status}: {error_output}");

@@ -84,6 +84,9 @@ fn send_command(line: &str) {
 fn start() -> Option<Mutex<ChildStdin>> {
     let mut command = Command::new("sh");
     command.args(["-c", SCRIPT]).process_group(0);
+    // The script needs `ip` only after a test has found it.
+    let path = [std::env::var_os("PATH").unwrap_or_default(), super::tools::search_path()];
+    command.env("PATH", path.join(":".as_ref()));
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
     command.spawn().ok().and_then(|mut shell| shell.stdin.take()).map(Mutex::new)
 }

@@ -3,7 +3,7 @@
 
 use std::{ffi::OsString, path::Path};
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use futures::FutureExt;
 use rollcall_registry::faults::Failpoint;
 use rustix::process::Signal;
@@ -14,7 +14,7 @@ use crate::{
     history::SyncRecord,
     invariants,
     scenarios::{RunReport, Validity},
-    wait_until,
+    tool, wait_until,
 };
 
 pub(super) const MUTATION: Mutation = Mutation {
@@ -60,7 +60,7 @@ async fn trace(node: &Node, folder: &Path) -> anyhow::Result<Process> {
             .map(OsString::from)
             .into();
     arguments.extend([out.into_os_string(), "-p".into(), node.pid()?.to_string().into()]);
-    let tracer = Process::spawn("strace", Path::new("strace"), &arguments, &log)?;
+    let tracer = Process::spawn("strace", &tool("strace").context("strace is missing")?, &arguments, &log)?;
     wait_until(&format!("{} is traced", node.name), SPREAD_TIMEOUT, async || {
         ensure!(tracer.output().contains("attached"), "{}", tracer.output());
         Ok(())
@@ -71,6 +71,7 @@ async fn trace(node: &Node, folder: &Path) -> anyhow::Result<Process> {
 
 /// Returns whether `strace` is installed and permitted.
 pub(super) fn is_permitted() -> bool {
-    let traced = std::process::Command::new("strace").args(["-qq", "-e", "trace=none", "true"]).output();
+    let Some(strace) = tool("strace") else { return false };
+    let traced = std::process::Command::new(strace).args(["-qq", "-e", "trace=none", "true"]).output();
     traced.is_ok_and(|output| output.status.success())
 }

@@ -11,7 +11,7 @@ use anyhow::ensure;
 use rollcall_cluster_tests::{
     Cluster, DeviceBuilder, HEAL_TIMEOUT, Process, Proxy, ProxyMode, Scratch, TestDevice,
     cluster::secured_cluster::{SHOP, SecuredCluster},
-    not_run, wait_until,
+    not_run, tool, wait_until,
 };
 
 use crate::{
@@ -42,7 +42,7 @@ async fn go_example_reports_outcomes_and_retries_safely() -> anyhow::Result<()> 
 #[tokio::test(flavor = "multi_thread")]
 async fn java_example_reports_outcomes_and_retries_safely() -> anyhow::Result<()> {
     check("java", |folder| Example {
-        program: "java".into(),
+        program: tool("java").unwrap_or_default(),
         arguments: vec!["-cp".into(), folder.join("classes").display().to_string(), "Calling".into()],
         scheme: "http://",
         idempotent_flag: "-Didempotent=true",

@@ -4,20 +4,20 @@ use std::{
     collections::BTreeMap,
     fs::{self, File},
     os::unix::fs::{PermissionsExt, symlink},
-    path::{Path, PathBuf},
+    path::Path,
     time::Duration,
 };
 
 use anyhow::{Context, ensure};
-use rollcall_cluster_tests::{binaries, not_run};
+use rollcall_cluster_tests::{binaries, not_run, path_with, python_with, require_node_js, tool};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::Command;
 
 use crate::{ROOT, blocks::Block};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// Where `.ci/run` installs Python and grpcurl.
-const INSTALLED: &str = "target/ci/python/bin";
+/// Programs that blocks of any kind may use, although a base system lacks them.
+const OPTIONAL_PROGRAMS: [&str; 2] = ["curl", "openssl"];
 /// The subdirectory for scripts that stand in for tools, or wrap them.
 const STAND_INS_DIR: &str = "played";
 /// Stands in for `kubectl` and `helm`: runs the command after `--` locally, and ignores all others.
@@ -40,13 +40,14 @@ fn substitute(text: &str, meaning: &Meaning) -> String {
 }
 
 /// Runs a block with the binaries under test on `PATH`, then kills any processes that it left behind.
-/// Prompts receive "yes". The block's output is written to `folder/output`.
-pub(crate) async fn run(block: &Block, how: &str, meaning: &Meaning, folder: &Path) -> anyhow::Result<()> {
+/// Prompts receive "yes". The block's output is written to `folder/output`. Returns false if the
+/// block was skipped because a tool is missing.
+pub(crate) async fn run(block: &Block, how: &str, meaning: &Meaning, folder: &Path) -> anyhow::Result<bool> {
     let (place, text) = (&block.place, substitute(&block.text, meaning));
     let path = path(folder).await?;
-    if let Some(missing) = set_up_tools(how, folder).await? {
+    if let Some(missing) = set_up_tools(how, folder).await?.or(set_up_programs(&text, folder).await?) {
         not_run(format!("{place} requires {missing}"));
-        return Ok(());
+        return Ok(false);
     }
     let mut command = Command::new("bash");
     command.args(["-euo", "pipefail", "-c", &text]);
@@ -74,24 +75,38 @@ pub(crate) async fn run(block: &Block, how: &str, meaning: &Meaning, folder: &Pa
     let status = ended.with_context(|| format!("{place} timed out:\n{text}\n{printed}"))??;
     ensure!(status.success(), "{place} failed with {status}:\n{text}\n{printed}");
     println!("{place}: ran");
-    Ok(())
+    Ok(true)
 }
 
 /// Makes the tools for the marker `how` available in `folder`. Returns the name of a missing tool.
 pub(crate) async fn set_up_tools(how: &str, folder: &Path) -> anyhow::Result<Option<&'static str>> {
-    let path = path(folder).await?;
+    fs::create_dir_all(folder.join(STAND_INS_DIR))?;
     Ok(match how.split(' ').next().unwrap_or_default() {
         "python" if !with_python(folder).await? => Some("python with grpcio, grpcio-status and grpcio-tools"),
-        "grpcurl" if !has("grpcurl", &path).await => Some("grpcurl"),
-        "node" if !with_packages(folder, &path).await? => Some("Node.js 20"),
-        "go" if !with_go(folder).await? => Some("Go with protoc and Debian's gRPC packages (see .ci/run)"),
+        "grpcurl" if !link_tools(folder, &["grpcurl"])? => Some("grpcurl"),
+        "node" if !with_packages(folder)? => Some("Node.js 20"),
+        "go" if !with_go(folder)? => Some("Go with protoc and Debian's gRPC packages (see .ci/run)"),
         "java" if !with_java(folder).await? => Some("JDK 17"),
         _ => None,
     })
 }
 
-/// Returns a `PATH` with the binaries under test, the stand-ins, the system's directories, and the
-/// tools that `.ci/run` installs, in that order.
+/// Makes the optional programs that `text` uses available in `folder`. Returns the name of a missing
+/// one.
+async fn set_up_programs(text: &str, folder: &Path) -> anyhow::Result<Option<&'static str>> {
+    let uses = |name: &&str| text.split(|letter: char| !letter.is_alphanumeric()).any(|word| word == *name);
+    for name in OPTIONAL_PROGRAMS.into_iter().filter(uses) {
+        if !link_tools(folder, &[name])? {
+            return Ok(Some(name));
+        }
+    }
+    let needs_json = uses(&"curl") && text.contains("--json");
+    let is_old = needs_json && !succeeds("curl", &["--json", "", "--version"]).await;
+    Ok(is_old.then_some("curl 7.82"))
+}
+
+/// Returns a `PATH` with the binaries under test, the stand-ins and the system's directories, in
+/// that order.
 async fn path(folder: &Path) -> anyhow::Result<String> {
     let stand_ins = folder.join(STAND_INS_DIR);
     fs::create_dir_all(&stand_ins)?;
@@ -101,7 +116,7 @@ async fn path(folder: &Path) -> anyhow::Result<String> {
     let programs =
         binaries().await?.rollcall.parent().context("binary path should have a parent directory")?;
     let system_path = std::env::var("PATH").unwrap_or_default();
-    Ok(format!("{}:{}:{system_path}:{ROOT}/{INSTALLED}", programs.display(), stand_ins.display()))
+    Ok(format!("{}:{}:{system_path}", programs.display(), stand_ins.display()))
 }
 
 fn write_script(folder: &Path, name: &str, script: &str) -> anyhow::Result<()> {
@@ -119,45 +134,43 @@ fn link_source(folder: &Path, name: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn has(program: &str, path: &str) -> bool {
-    let ran = Command::new(program).arg("--version").env("PATH", path).output().await;
-    ran.is_ok_and(|ran| ran.status.success())
+/// Puts tools on the `PATH` of the blocks that run in `folder`. Returns false if one is missing.
+fn link_tools(folder: &Path, names: &[&str]) -> anyhow::Result<bool> {
+    let Some(tools) = names.iter().map(|name| tool(name)).collect::<Option<Vec<_>>>() else {
+        return Ok(false);
+    };
+    path_with(&folder.join(STAND_INS_DIR), &tools)?;
+    Ok(true)
+}
+
+async fn succeeds(name: &str, arguments: &[&str]) -> bool {
+    let Some(program) = tool(name) else { return false };
+    Command::new(program).args(arguments).output().await.is_ok_and(|ran| ran.status.success())
 }
 
 /// Links the JavaScript package into `folder`. Returns false without Node.js 20 or later.
-async fn with_packages(folder: &Path, path: &str) -> anyhow::Result<bool> {
-    const IS_NEW: &str = "process.exit(Number(process.versions.node.split('.')[0] < 20))";
-    let ran = Command::new("node").args(["-e", IS_NEW]).env("PATH", path).output().await;
+fn with_packages(folder: &Path) -> anyhow::Result<bool> {
     link_source(folder, "agent")?;
-    Ok(ran.is_ok_and(|ran| ran.status.success()))
+    Ok(require_node_js().is_some() && link_tools(folder, &["node"])?)
 }
 
 /// Puts a Python with grpcio on `PATH`, and links the protos and examples into `folder`. Returns
 /// false if there is no such Python.
 async fn with_python(folder: &Path) -> anyhow::Result<bool> {
-    let named = std::env::var_os("ROLLCALL_PYTHON").map(PathBuf::from);
-    let installed = PathBuf::from(format!("{ROOT}/{INSTALLED}/python"));
-    for python in named.into_iter().chain([installed]) {
-        let needed = "import grpc, grpc_status, grpc_tools";
-        if !Command::new(&python).args(["-c", needed]).output().await.is_ok_and(|ran| ran.status.success()) {
-            continue;
-        }
-        write_script(folder, "python", &format!("#!/bin/sh\nexec '{}' \"$@\"\n", python.display()))?;
-        link_source(folder, "proto")?;
-        return Ok(true);
-    }
-    Ok(false)
+    let Some(python) = python_with("import grpc, grpc_status, grpc_tools").await else { return Ok(false) };
+    write_script(folder, "python", &format!("#!/bin/sh\nexec '{}' \"$@\"\n", python.display()))?;
+    link_source(folder, "proto")?;
+    Ok(true)
 }
 
 /// Wraps `go` so that it builds without the network: `go mod` does nothing, and imports resolve
 /// through `GOPATH` to `folder` and to Debian's packages. Returns false if a tool is missing.
-async fn with_go(folder: &Path) -> anyhow::Result<bool> {
-    const FIND: &str = "hash protoc protoc-gen-go protoc-gen-go-grpc && command -v go";
-    let found = Command::new("bash").args(["-c", FIND]).output().await?;
-    if !found.status.success() || !Path::new(GO_LIBRARIES).join("src/google.golang.org/grpc").exists() {
+fn with_go(folder: &Path) -> anyhow::Result<bool> {
+    let has_libraries = Path::new(GO_LIBRARIES).join("src/google.golang.org/grpc").exists();
+    let Some(go) = tool("go").filter(|_| has_libraries) else { return Ok(false) };
+    if !link_tools(folder, &["protoc", "protoc-gen-go", "protoc-gen-go-grpc"])? {
         return Ok(false);
     }
-    let go = String::from_utf8(found.stdout)?;
     let gopath = folder.join("gopath");
     if !gopath.exists() {
         fs::create_dir_all(gopath.join("src"))?;
@@ -169,7 +182,7 @@ async fn with_go(folder: &Path) -> anyhow::Result<bool> {
          export GO111MODULE=off GOPATH='{}:{GO_LIBRARIES}' GOCACHE='{ROOT}/target/ci/go/cache'\n\
          exec '{}' \"$@\"\n",
         gopath.display(),
-        go.trim(),
+        go.display(),
     );
     write_script(folder, "go", &script)?;
     link_source(folder, "proto")?;
@@ -179,6 +192,5 @@ async fn with_go(folder: &Path) -> anyhow::Result<bool> {
 /// Links the examples into `folder`. Returns false without JDK 17 or later.
 async fn with_java(folder: &Path) -> anyhow::Result<bool> {
     link_source(folder, "proto")?;
-    let ran = Command::new("javac").args(["--release", "17", "--version"]).output().await;
-    Ok(ran.is_ok_and(|ran| ran.status.success()))
+    Ok(succeeds("javac", &["--release", "17", "--version"]).await && link_tools(folder, &["java", "javac"])?)
 }

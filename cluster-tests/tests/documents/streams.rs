@@ -22,7 +22,9 @@ async fn documented_callers_read_a_stream() -> anyhow::Result<()> {
     );
     let cluster = Cluster::start(1).await?;
     let folder = cluster.scratch().folder("reader")?;
-    run(&Block { text, ..callers.clone() }, MARKER, &addresses_of(&cluster), &folder).await?;
+    if !run(&Block { text, ..callers.clone() }, MARKER, &addresses_of(&cluster), &folder).await? {
+        return cluster.finish().await;
+    }
     let replies = fs::read_to_string(folder.join("replies"))?;
     ensure!(replies == "1\n2\n3\n".repeat(2), "the callers printed {replies:?}");
     cluster.finish().await

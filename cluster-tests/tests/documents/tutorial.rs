@@ -32,7 +32,9 @@ async fn tutorial_steps_produce_documented_output() -> anyhow::Result<()> {
     dev.signal(Signal::INT)?;
     dev.wait(STOP_TIMEOUT).await?;
     reservation.finish().await?;
-    ran?;
+    if !ran? {
+        return scratch.discard();
+    }
 
     // The `text` blocks show excerpts of the output, with "…" in place of the omitted parts.
     let output = fs::read_to_string(folder.join("output"))?;

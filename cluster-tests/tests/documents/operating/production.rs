@@ -89,7 +89,8 @@ async fn unit_file_passes_systemd_analyze() -> anyhow::Result<()> {
 }
 
 async fn has_openssl_3() -> bool {
-    let output = Command::new("openssl").arg("version").output().await;
+    let Some(openssl) = tool("openssl") else { return false };
+    let output = Command::new(openssl).arg("version").output().await;
     output.is_ok_and(|output| output.stdout.starts_with(b"OpenSSL 3"))
 }
 

@@ -73,7 +73,7 @@ impl Guarded {
     async fn open_streams(&self) -> anyhow::Result<Vec<OpenStream>> {
         let (node, token) = (&self.cluster.nodes[0], self.file("reader"));
         let mut streams = Vec::new();
-        for caller in StreamCaller::ALL {
+        for caller in StreamCaller::available() {
             let name = format!("{caller:?}");
             let mut device = StreamingDevice::attach(&name, "boxes", &[node.device_url()]).await?;
             let mut reader = caller.open_as(Some(&token), node, ["boxes", "feed", "one"]).await?;

@@ -8,7 +8,7 @@ use http_body_util::BodyExt;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rollcall_cluster_tests::{
     AgentProcess, Cli, Cluster, ClusterPlan, CommandClient, HEAL_TIMEOUT, Node, SPREAD_TIMEOUT, Series,
-    SharedCluster, StreamCaller, StreamingDevice, call, command_to, pattern, refusal, wait_until,
+    SharedCluster, StreamCaller, StreamingDevice, call, command_to, pattern, refusal, require, wait_until,
 };
 use rollcall_proto::{
     api::{BroadcastRequest, GetDeviceStatusRequest, InvokeRequest, SendCommandRequest},
@@ -68,7 +68,7 @@ pub(super) async fn accept_request(listener: &TcpListener) -> anyhow::Result<Tcp
 async fn pieces_arrive_while_the_handler_runs() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let mut device = attach(&cluster, "pieces").await?;
-    for caller in StreamCaller::ALL {
+    for caller in StreamCaller::available() {
         let mut reader = caller.open(&cluster.nodes[0], ["pieces", "feed", "one"]).await?;
         let feed = device.next_feed().await?;
         reader.expect("one").await?;
@@ -106,7 +106,7 @@ async fn either_end_can_do_without_streaming() -> anyhow::Result<()> {
     }
     ensure!(received == pattern(5 * MIB), "the reply by gRPC differs");
 
-    for caller in StreamCaller::ALL {
+    for caller in StreamCaller::available() {
         assert_eq!(caller.open(node, ["whole", "echo", "hello"]).await?.rest().await?, "hello", "{caller:?}");
     }
     cluster.finish().await
@@ -117,7 +117,7 @@ async fn reply_above_the_payload_limit_arrives_intact() -> anyhow::Result<()> {
     const BYTES: usize = 17 * MIB + 1;
     let cluster = CLUSTER.acquire().await?;
     let _device = attach(&cluster, "large").await?;
-    for caller in StreamCaller::ALL {
+    for caller in StreamCaller::available() {
         let reader = caller.open(&cluster.nodes[0], ["large", "pattern", &BYTES.to_string()]).await?;
         ensure!(reader.rest().await? == pattern(BYTES), "{caller:?} read different bytes");
     }
@@ -175,13 +175,13 @@ async fn silent_process_outlasts_the_timeout() -> anyhow::Result<()> {
 async fn failure_after_output_follows_the_bytes_and_never_looks_complete() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let mut device = attach(&cluster, "failing").await?;
-    for (caller, expected) in [
-        (StreamCaller::Library, ["DEVICE_ERROR EXECUTED", "no paper"]),
-        (StreamCaller::Grpc, ["DEVICE_ERROR EXECUTED", "no paper"]),
-        (StreamCaller::Cli, ["exit status: 1:", "no paper"]),
-        (StreamCaller::CurlHttp1, ["exit status: 18:", "transfer closed"]),
-        (StreamCaller::CurlHttp2, ["exit status: 92:", "not closed cleanly"]),
-    ] {
+    for caller in StreamCaller::available() {
+        let expected = match caller {
+            StreamCaller::Library | StreamCaller::Grpc => ["DEVICE_ERROR EXECUTED", "no paper"],
+            StreamCaller::Cli => ["exit status: 1:", "no paper"],
+            StreamCaller::CurlHttp1 => ["exit status: 18:", "transfer closed"],
+            StreamCaller::CurlHttp2 => ["exit status: 92:", "not closed cleanly"],
+        };
         let mut reader = caller.open(&cluster.nodes[0], ["failing", "feed", "one"]).await?;
         let feed = device.next_feed().await?;
         reader.expect("one").await?;
@@ -250,9 +250,11 @@ async fn requests_that_cannot_stream_are_refused() -> anyhow::Result<()> {
     let device = attach(&cluster, "refused").await?;
     let node = &cluster.nodes[0];
     let url = format!("{}/v1/groups/refused/actions/pattern?stream=true", node.api_url());
-    let curl = Command::new("curl").args(["-sSi", "--http1.0", "--data", "1", &url]).output().await?;
-    let response = String::from_utf8_lossy(&curl.stdout);
-    ensure!(response.contains(" 400 ") && response.contains("needs HTTP/1.1"), "{response}");
+    if let Some(curl) = require("curl") {
+        let curl = Command::new(curl).args(["-sSi", "--http1.0", "--data", "1", &url]).output().await?;
+        let response = String::from_utf8_lossy(&curl.stdout);
+        ensure!(response.contains(" 400 ") && response.contains("needs HTTP/1.1"), "{response}");
+    }
 
     let mut invoke = node.api()?.invoke;
     let metadata = HashMap::from([("rollcall-stream".to_owned(), "open".to_owned())]);
@@ -306,7 +308,7 @@ async fn cancelling_stops_the_handler() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let mut device = attach(&cluster, "cancelled").await?;
     let node = &cluster.nodes[0];
-    for caller in StreamCaller::ALL {
+    for caller in StreamCaller::available() {
         let mut reader = caller.open(node, ["cancelled", "feed", "one"]).await?;
         let feed = device.next_feed().await?;
         reader.expect("one").await?;
@@ -377,7 +379,7 @@ async fn caller_limits_and_call_metrics_see_only_the_opening_call() -> anyhow::R
     let node = &cluster.nodes[0];
     let mut device = StreamingDevice::attach("box", "boxes", &cluster.device_urls()).await?;
     let _other = StreamingDevice::attach("other", "others", &cluster.device_urls()).await?;
-    for caller in StreamCaller::ALL {
+    for caller in StreamCaller::available() {
         let mut reader = caller.open(node, ["boxes", "feed", "one"]).await?;
         let feed = device.next_feed().await?;
         feed.send("two");
@@ -388,7 +390,7 @@ async fn caller_limits_and_call_metrics_see_only_the_opening_call() -> anyhow::R
         ensure!(reader.rest().await? == pattern(MIB), "{caller:?} read different bytes");
     }
     let page = node.metrics().await?;
-    let streams = StreamCaller::ALL.len() as f64;
+    let streams = StreamCaller::available().len() as f64;
     assert_eq!(Series::sum(&page, "rollcall_calls_total"), 2.0 * streams);
     assert_eq!(Series::sum(&page, "rollcall_calls_rate_limited_total"), 0.0);
     assert!(Series::sum(&page, r#"rollcall_stream_requests_total{result="ok"}"#) >= 2.0 * streams);

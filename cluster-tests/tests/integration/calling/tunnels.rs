@@ -382,7 +382,7 @@ impl Transfer {
 async fn sshd_command(sshd: &Path, directory: &Path) -> anyhow::Result<Option<Command>> {
     const SET_UP: &str =
         "mount --bind passwd /etc/passwd && mount -t tmpfs tmpfs /run && mkdir -m 755 /run/sshd";
-    let mut keygen = Command::new("ssh-keygen");
+    let mut keygen = Command::new(tool("ssh-keygen").context("ssh-keygen is missing")?);
     keygen.args(["-q", "-t", "ed25519", "-N", "", "-f", "key"]).current_dir(directory);
     ensure!(keygen.status().await?.success(), "{keygen:?} failed");
     let key = directory.join("key");
@@ -430,8 +430,8 @@ async fn start_ssh(cluster: &Cluster, directory: &Path, target: SocketAddr) -> a
 
 #[tokio::test(flavor = "multi_thread")]
 async fn openssh_and_curl_transfer_data_during_a_rolling_restart() -> anyhow::Result<()> {
-    let (Some(sshd), Some(_)) = (tool("sshd"), tool("ssh")) else {
-        not_run("requires OpenSSH's server and client");
+    let (Some(sshd), Some(_), Some(curl)) = (tool("sshd"), tool("ssh"), tool("curl")) else {
+        not_run("requires OpenSSH's server and client, and curl");
         return Ok(());
     };
     let files = Scratch::new("openssh")?;
@@ -450,7 +450,7 @@ async fn openssh_and_curl_transfer_data_during_a_rolling_restart() -> anyhow::Re
     drop(sshd);
 
     let web = Forwarded::start(&cluster, "web", &api_urls(&cluster)).await?;
-    let mut curl = Command::new("curl");
+    let mut curl = Command::new(curl);
     curl.args(["-sSN", &format!("http://{}/", web.local)]);
     let mut curl = curl.stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
     let mut response = accept_request(&web.server).await?;

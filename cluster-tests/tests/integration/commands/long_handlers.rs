@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::ensure;
 use rollcall_cluster_tests::{
     Cluster, ClusterPlan, CommandClient, DeviceBuilder, HEAL_TIMEOUT, Process, SPREAD_TIMEOUT, SharedCluster,
-    command_to, not_run, python_with, refusal, sleep_for, wait_until,
+    command_to, not_run, python_for_package, refusal, require_node_js, sleep_for, wait_until,
 };
 use rollcall_proto::api::{
     Command, CommandState, GroupPolicy, Reason, SendCommandRequest, command::Result as StoredResult,
@@ -130,8 +130,8 @@ async fn check_handler_starts_once(name: &str, program: &Path, arguments: &[&str
 
 #[tokio::test(flavor = "multi_thread")]
 async fn next_attempt_joins_running_python_handler() -> anyhow::Result<()> {
-    let Some(python) = python_with("import websockets").await else {
-        not_run("requires Python with websockets");
+    let Some(python) = python_for_package("asyncio").await else {
+        not_run("requires Python with websockets 15");
         return Ok(());
     };
     let program = r#"
@@ -152,12 +152,7 @@ asyncio.run(device.serve(sys.argv[2]))
 
 #[tokio::test(flavor = "multi_thread")]
 async fn next_attempt_joins_running_javascript_handler() -> anyhow::Result<()> {
-    let is_new = "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)";
-    let ran = tokio::process::Command::new("node").args(["--eval", is_new]).output().await;
-    if !ran.is_ok_and(|ran| ran.status.success()) {
-        not_run("requires Node.js 20 or newer");
-        return Ok(());
-    }
+    let Some(node) = require_node_js() else { return Ok(()) };
     let program = r"
 const { Device } = await import(`${process.argv[1]}/js/node.js`);
 let starts = 0;
@@ -168,12 +163,7 @@ const sleep = async () => {
 };
 new Device(process.argv[2], { id: 'javascript', group: 'long', actions: { sleep } });
 ";
-    check_handler_starts_once(
-        "javascript",
-        Path::new("node"),
-        &["--input-type=module", "--eval", program, AGENTS],
-    )
-    .await
+    check_handler_starts_once("javascript", &node, &["--input-type=module", "--eval", program, AGENTS]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

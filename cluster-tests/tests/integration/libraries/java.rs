@@ -12,7 +12,7 @@ use anyhow::{Context, ensure};
 use bytes::Bytes;
 use rollcall_cluster_tests::{
     Cluster, ClusterPlan, CommandClient, HEAL_TIMEOUT, Process, STOP_TIMEOUT, Subscriber, call, command_to,
-    not_run, pattern, refusal, wait_until,
+    not_run, path_with, pattern, refusal, tool, wait_until,
 };
 use rollcall_proto::{
     api::{CommandState, InvokeRequest},
@@ -249,7 +249,12 @@ impl JavaDevice {
         let logs = cluster.scratch().folder("java")?;
         let log = logs.join(format!("{}.log", fs::read_dir(&logs)?.count()));
         let options = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classes];
-        let process = Process::spawn("java", Path::new("java"), &[&options, arguments].concat(), &log)?;
+        let process = Process::spawn(
+            "java",
+            &tool("java").context("java is missing")?,
+            &[&options, arguments].concat(),
+            &log,
+        )?;
         Ok(Self { process })
     }
 
@@ -280,22 +285,25 @@ impl JavaDevice {
 /// without a JDK.
 async fn classes() -> anyhow::Result<Option<&'static str>> {
     static CLASSES: OnceCell<String> = OnceCell::const_new();
-    if run(Command::new("javac").args(["--release", "8", "--version"])).await.is_err() {
-        not_run("requires JDK 9 or newer");
-        return Ok(None);
+    if let (Some(javac), Some(jar)) = (tool("javac"), tool("jar"))
+        && run(Command::new(&javac).args(["--release", "8", "--version"])).await.is_ok()
+    {
+        return Ok(Some(CLASSES.get_or_try_init(|| build(javac, jar)).await?));
     }
-    Ok(Some(CLASSES.get_or_try_init(build).await?))
+    not_run("requires JDK 9 or newer");
+    Ok(None)
 }
 
-async fn build() -> anyhow::Result<String> {
+async fn build(javac: PathBuf, jar: PathBuf) -> anyhow::Result<String> {
     let out = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("java-device");
-    run(Command::new(format!("{ROOT}/agent/java/build")).arg(&out)).await?;
+    let path = path_with(&out.join("bin"), &[javac.clone(), jar])?;
+    run(Command::new(format!("{ROOT}/agent/java/build")).arg(&out).env("PATH", path)).await?;
     let classes = format!("{0}:{0}/rollcall-device-{1}.jar", out.display(), env!("CARGO_PKG_VERSION"));
 
     let page = fs::read_to_string(format!("{ROOT}/docs/devices/java.md"))?;
     let example = page.split_once("```java\n").and_then(|(_, rest)| rest.split_once("```"));
     fs::write(out.join("Board.java"), example.context("the page has no example")?.0)?;
-    let mut javac = Command::new("javac");
+    let mut javac = Command::new(javac);
     javac.args(["-J-XX:TieredStopAtLevel=1", "--release", "8", "-cp", &classes, "-d"]).arg(&out);
     javac.arg(out.join("Board.java"));
     run(javac.arg(format!("{ROOT}/agent/java/src/test/java/rollcall/device/ClusterDevice.java"))).await?;

@@ -3,10 +3,13 @@
 //!
 //! The tests report NOT RUN without Node.js 20 or later.
 
-use std::{process::Stdio, time::Duration};
+use std::{path::Path, process::Stdio, time::Duration};
 
 use anyhow::{Context, ensure};
-use rollcall_cluster_tests::{Cluster, ClusterPlan, HEAL_TIMEOUT, SPREAD_TIMEOUT, binaries, not_run};
+use rollcall_cluster_tests::{
+    Cluster, ClusterPlan, HEAL_TIMEOUT, SPREAD_TIMEOUT, binaries, not_run, npm_packages, path_with,
+    require_node_js, tool,
+};
 use tokio::{process::Command, time::timeout};
 
 use super::rules;
@@ -32,20 +35,22 @@ async fn javascript_package_authenticates_with_tokens() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn javascript_devices_enrol_in_node_js() -> anyhow::Result<()> {
-    enrol("node").await
+    enrol("node", &[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn javascript_devices_enrol_in_chromium() -> anyhow::Result<()> {
-    if Command::new("chromium").arg("--version").output().await.is_err() {
-        not_run("requires Chromium");
+    let (Some(chromium), Some(packages)) = (tool("chromium"), npm_packages("@mdn/browser-compat-data"))
+    else {
+        not_run("requires Chromium and the npm package @mdn/browser-compat-data");
         return Ok(());
-    }
-    enrol("browser").await
+    };
+    let path = path_with(&Path::new(env!("CARGO_TARGET_TMPDIR")).join("chromium"), &[chromium])?;
+    enrol("browser", &[("PATH", &path.to_string_lossy()), ("NODE_PATH", &packages.to_string_lossy())]).await
 }
 
 /// Runs the enrolment tests for `runtime`, which create and revoke tokens with the CLI.
-async fn enrol(runtime: &str) -> anyhow::Result<()> {
+async fn enrol(runtime: &str, variables: &[(&str, &str)]) -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).secured().access(&rules(), &[]).start().await?;
     let certificates = cluster.certificates()?.folder().display().to_string();
     let ca = format!("{certificates}/ca.pem");
@@ -56,19 +61,16 @@ async fn enrol(runtime: &str) -> anyhow::Result<()> {
         ("ROLLCALL_CLI", &cli),
         ("ROLLCALL_RUNTIME", runtime),
     ];
-    run(&cluster, "cluster_enrolment.test.js", &more).await?;
+    run(&cluster, "cluster_enrolment.test.js", &[&more, variables].concat()).await?;
     cluster.finish().await
 }
 
 /// Runs one of the package's test files against `cluster`.
 async fn run(cluster: &Cluster, tests: &str, more: &[(&str, &str)]) -> anyhow::Result<()> {
-    if !has_node_js().await {
-        not_run("requires Node.js 20 or newer");
-        return Ok(());
-    }
+    let Some(node) = require_node_js() else { return Ok(()) };
     let api: Vec<_> = cluster.nodes.iter().map(|node| node.api_url()).collect();
     let devices: Vec<_> = cluster.device_urls().iter().map(|url| url.replacen("http", "ws", 1)).collect();
-    let mut node = Command::new("node");
+    let mut node = Command::new(node);
     node.args(["--test", "--test-reporter=tap"])
         .arg(format!("tests/{tests}"))
         .current_dir(PACKAGE)
@@ -82,10 +84,4 @@ async fn run(cluster: &Cluster, tests: &str, more: &[(&str, &str)]) -> anyhow::R
     ensure!(output.status.success(), "{report}\n{}", String::from_utf8_lossy(&output.stderr));
     ensure!(report.contains("\n# skipped 0\n") && !report.contains("\n# pass 0\n"), "{report}");
     Ok(())
-}
-
-async fn has_node_js() -> bool {
-    let is_new = "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)";
-    let ran = Command::new("node").args(["--eval", is_new]).output().await;
-    ran.is_ok_and(|ran| ran.status.success())
 }

@@ -2,13 +2,13 @@
 //! Python examples in `docs/calling` and `docs/devices`.
 //!
 //! The tests report NOT RUN without a Python that has `websockets` and `pytest`. See
-//! [`python_with`].
+//! [`python_for_package`].
 
 use std::{process::Stdio, time::Duration};
 
 use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{
-    Cluster, ClusterPlan, HEAL_TIMEOUT, SPREAD_TIMEOUT, binaries, not_run, python_with, tool,
+    Cluster, ClusterPlan, HEAL_TIMEOUT, SPREAD_TIMEOUT, binaries, not_run, python_for_package, require,
 };
 use tokio::{process::Command, time::timeout};
 
@@ -18,7 +18,7 @@ const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../agent/python");
 async fn python_devices_and_callers_work_against_cluster() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
-    run(&cluster, "test_cluster.py", &[]).await?;
+    run(&cluster, "test_cluster.py", "pytest", &[]).await?;
     cluster.finish().await
 }
 
@@ -26,39 +26,33 @@ async fn python_devices_and_callers_work_against_cluster() -> anyhow::Result<()>
 async fn python_package_authenticates_with_tokens_and_certificates() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).secured().access(&super::rules(), &[]).start().await?;
     let certificates = cluster.certificates()?.folder().display().to_string();
-    run(&cluster, "test_credentials.py", &[("ROLLCALL_CERTIFICATES", &certificates)]).await?;
+    run(&cluster, "test_credentials.py", "pytest", &[("ROLLCALL_CERTIFICATES", &certificates)]).await?;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn python_devices_enrol() -> anyhow::Result<()> {
-    if python_with("import cryptography, websockets, pytest").await.is_none() {
-        not_run("requires Python with cryptography, websockets and pytest");
-        return Ok(());
-    }
     let cluster = ClusterPlan::of(1).secured().access(&super::rules(), &[]).start().await?;
     let certificates = cluster.certificates()?.folder().display().to_string();
     let cli = binaries().await?.rollcall.display().to_string();
     let more = [("ROLLCALL_CERTIFICATES", certificates.as_str()), ("ROLLCALL_CLI", &cli)];
-    run(&cluster, "test_own_keys.py", &more).await?;
+    run(&cluster, "test_own_keys.py", "pytest, cryptography", &more).await?;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn device_events_are_forwarded_to_nats() -> anyhow::Result<()> {
-    let (Some(server), Some(_)) = (tool("nats-server"), python_with("import nats").await) else {
-        not_run("requires nats-server and Python with the NATS client");
-        return Ok(());
-    };
+    let Some(server) = require("nats-server") else { return Ok(()) };
     let cluster = Cluster::start(2).await?;
-    run(&cluster, "test_nats.py", &[("ROLLCALL_NATS_SERVER", &server.display().to_string())]).await?;
+    run(&cluster, "test_nats.py", "pytest, nats", &[("ROLLCALL_NATS_SERVER", &server.display().to_string())])
+        .await?;
     cluster.finish().await
 }
 
-/// Runs one of the package's test files against `cluster`.
-async fn run(cluster: &Cluster, tests: &str, more: &[(&str, &str)]) -> anyhow::Result<()> {
-    let Some(python) = python_with("import websockets, pytest").await else {
-        not_run("requires Python with websockets and pytest");
+/// Runs one of the package's test files against `cluster`, with a Python that has `modules`.
+async fn run(cluster: &Cluster, tests: &str, modules: &str, more: &[(&str, &str)]) -> anyhow::Result<()> {
+    let Some(python) = python_for_package(modules).await else {
+        not_run(format!("{tests} requires Python with websockets 15, {modules}"));
         return Ok(());
     };
     let api: Vec<_> = cluster.nodes.iter().map(|node| node.api_url()).collect();

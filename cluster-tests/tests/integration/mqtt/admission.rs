@@ -1,8 +1,8 @@
 //! Tests which MQTT clients are admitted, and how the others are refused.
 
-use std::{fs, net::SocketAddr, path::PathBuf};
+use std::{fs, net::SocketAddr};
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{
     HEAL_TIMEOUT, MqttConnect, MqttDevice, Process, SPREAD_TIMEOUT, Scratch, Subscriber,
     cluster::secured_cluster::{SecuredCluster, claims_with, rules},
@@ -101,7 +101,12 @@ impl Mosquitto {
         let port = self.address.port().to_string();
         let common = ["-h", "127.0.0.1", "-p", &port, "--cafile", &ca, "--tls-alpn", "mqtt"];
         let log = self.secured.cluster.scratch().path().join(format!("{program}.log"));
-        Process::spawn(program, &PathBuf::from(program), &[&common, arguments].concat(), &log)
+        Process::spawn(
+            program,
+            &tool(program).with_context(|| format!("{program} is missing"))?,
+            &[&common, arguments].concat(),
+            &log,
+        )
     }
 
     /// Publishes an event. Returns the exit code, which is the CONNACK code of a refusal.

@@ -8,7 +8,8 @@ use std::{
 
 use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{
-    Cluster, HEAL_TIMEOUT, Process, Subscriber, not_run, npm_packages, python_with, refusal, tool, wait_until,
+    Cluster, HEAL_TIMEOUT, Process, Subscriber, not_run, npm_packages, python_with, refusal, require_node_js,
+    tool, wait_until,
 };
 use rollcall_proto::api::InvokeRequest;
 
@@ -98,7 +99,7 @@ fn example(heading: &str, address: SocketAddr) -> anyhow::Result<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mqtt_js_is_a_device() -> anyhow::Result<()> {
-    let (Some(node), Some(packages)) = (tool("node"), npm_packages("mqtt")) else {
+    let (Some(node), Some(packages)) = (require_node_js(), npm_packages("mqtt")) else {
         not_run("requires Node.js and the package mqtt");
         return Ok(());
     };

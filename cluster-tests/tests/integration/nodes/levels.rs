@@ -186,7 +186,7 @@ async fn below_the_level_of_streams_replies_are_whole_and_tunnels_are_refused() 
     let cluster = ClusterPlan::of(1).flag("max-feature-level", "8").start().await?;
     let node = &cluster.nodes[0];
     let _device = StreamingDevice::attach("box", "boxes", &cluster.device_urls()).await?;
-    for caller in StreamCaller::ALL {
+    for caller in StreamCaller::available() {
         let reply = caller.open(node, ["boxes", "pattern", "1000000"]).await?.rest().await?;
         ensure!(reply == pattern(1_000_000), "{caller:?} read different bytes");
     }

@@ -13,14 +13,18 @@ use rollcall_agent::CloseCode;
 use rollcall_cluster_tests::{
     Cluster, ClusterPlan, DeviceBuilder, SPREAD_TIMEOUT, call,
     cluster::secured_cluster::{is_refused, rules_with_warden},
-    wait_until,
+    require, tool, wait_until,
 };
 use rollcall_transport::{Access, AccessFiles};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-async fn start(plan: ClusterPlan) -> anyhow::Result<Cluster> {
-    plan.secured().access(&rules_with_warden(), &[]).start().await
+/// Returns `None` without curl, which [`request`] needs.
+async fn start(plan: ClusterPlan) -> anyhow::Result<Option<Cluster>> {
+    if require("curl").is_none() {
+        return Ok(None);
+    }
+    plan.secured().access(&rules_with_warden(), &[]).start().await.map(Some)
 }
 
 /// Issues a token for the group `sign`. Returns the secret and the token's name.
@@ -33,7 +37,7 @@ async fn issue(cluster: &Cluster, device: &str, uses: &str) -> anyhow::Result<(S
 
 /// Sends a request to `/v1/enrol` of a node. Returns the status and the whole response.
 async fn request(cluster: &Cluster, node: usize, flags: &[&str]) -> anyhow::Result<(u16, String)> {
-    let mut curl = Command::new("curl");
+    let mut curl = Command::new(tool("curl").context("curl is missing")?);
     curl.args(["--silent", "--show-error", "--include", "--cacert"]);
     curl.arg(cluster.certificates()?.file("ca.pem")).args(flags);
     let output = curl.arg(format!("{}/v1/enrol", cluster.device_urls()[node])).output().await?;
@@ -89,7 +93,7 @@ impl P256Key {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_devices_get_exactly_the_allowed_uses() -> anyhow::Result<()> {
-    let cluster = start(ClusterPlan::of(3)).await?;
+    let Some(cluster) = start(ClusterPlan::of(3)).await? else { return Ok(()) };
     let (token, name) = issue(&cluster, "pi-*", "5").await?;
     let attempt = async |number: u8| {
         enrol(&cluster, usize::from(number % 3), &token, &format!("pi-{number}"), &[number; 32]).await
@@ -116,7 +120,7 @@ async fn concurrent_devices_get_exactly_the_allowed_uses() -> anyhow::Result<()>
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reusable_token_cannot_replace_or_restore_a_key() -> anyhow::Result<()> {
-    let cluster = start(ClusterPlan::of(1)).await?;
+    let Some(cluster) = start(ClusterPlan::of(1)).await? else { return Ok(()) };
     let (node, urls) = (&cluster.nodes[0], cluster.device_urls());
     let (token, _) = issue(&cluster, "pi-*", "50").await?;
     let (key, other_key) = (P256Key::new()?, P256Key::new()?);
@@ -146,7 +150,7 @@ async fn reusable_token_cannot_replace_or_restore_a_key() -> anyhow::Result<()> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_requests_name_the_cause_and_pages_can_read_it() -> anyhow::Result<()> {
-    let cluster = start(ClusterPlan::of(1)).await?;
+    let Some(cluster) = start(ClusterPlan::of(1)).await? else { return Ok(()) };
     for (device, uses, cause) in [
         ("pi-1", "2", "must end with `*`"),
         ("pi-*", "0", "--uses"),
@@ -179,7 +183,9 @@ async fn invalid_requests_name_the_cause_and_pages_can_read_it() -> anyhow::Resu
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reusable_tokens_and_p256_keys_wait_for_feature_level() -> anyhow::Result<()> {
-    let cluster = start(ClusterPlan::of(1).flag("max-feature-level", "7")).await?;
+    let Some(cluster) = start(ClusterPlan::of(1).flag("max-feature-level", "7")).await? else {
+        return Ok(());
+    };
     let (token, _) = issue(&cluster, "pi-*", "1").await?;
     let key = P256Key::new()?;
     let (reusable, p256) = tokio::try_join!(

@@ -11,8 +11,8 @@ use std::{
 use anyhow::{Context, ensure};
 use rollcall_agent::{Access, AccessFiles, Agent, handlers::Echo};
 use rollcall_cluster_tests::{
-    Api, Certificates, DeviceBuilder, HEAL_TIMEOUT, Process, SPREAD_TIMEOUT, Scratch, not_run,
-    retry_if_stalled, tool, wait_until,
+    Api, Certificates, DeviceBuilder, HEAL_TIMEOUT, Process, SPREAD_TIMEOUT, Scratch, require,
+    require_node_js, retry_if_stalled, wait_until,
 };
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
@@ -20,7 +20,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{CLUSTER, PACKAGE, curl};
+use super::{CLUSTER, PACKAGE, curl::Curl};
 
 const INSTALL: &str = include_str!("../../../../docs/operating/install.md");
 /// Above nginx's default limit for request bodies.
@@ -32,8 +32,8 @@ async fn documented_nginx_config_proxies_callers_and_devices() -> anyhow::Result
 }
 
 async fn call_through_nginx() -> anyhow::Result<()> {
-    let (Some(nginx), Some(node_js), Some(_)) = (tool("nginx"), tool("node"), tool("curl")) else {
-        not_run("nginx, Node.js or curl is not installed");
+    let (Some(nginx), Some(node_js), Some(curl)) = (require("nginx"), require_node_js(), Curl::require())
+    else {
         return Ok(());
     };
     let (cluster, scratch) = (CLUSTER.acquire().await?, Scratch::new("nginx")?);
@@ -72,7 +72,7 @@ async fn call_through_nginx() -> anyhow::Result<()> {
     let trusted = ["--cacert", &ca.display().to_string()];
     let length = LENGTH.to_string();
     let long = [&trusted[..], &["--data", &length]].concat();
-    let answer = curl::call(&outside, "behind/blob?device_id=grpc-behind", &long).await?;
+    let answer = curl.call(&outside, "behind/blob?device_id=grpc-behind", &long).await?;
     ensure!(answer.status == 200 && answer.body.len() == LENGTH, "{} {}", answer.status, answer.body.len());
 
     let program = format!(
@@ -93,7 +93,7 @@ async fn call_through_nginx() -> anyhow::Result<()> {
     ];
     let web = Process::spawn("node", "env".as_ref(), &arguments, &log)?;
     wait_until("the WebSocket device replies", HEAL_TIMEOUT, async || {
-        let answer = curl::call(&outside, "behind/name?device_id=web-behind", &trusted).await?;
+        let answer = curl.call(&outside, "behind/name?device_id=web-behind", &trusted).await?;
         ensure!(answer.status == 200, "{}; {}", answer.text(), web.log_tail());
         Ok(())
     })
@@ -102,20 +102,20 @@ async fn call_through_nginx() -> anyhow::Result<()> {
     let headers =
         ["-H", "rollcall-meta-a_b: 1", "-H", "rollcall-meta-c.d: 1", "-H", "rollcall-meta-%c3%b6: 1"];
     let names =
-        curl::call(&outside, "behind/names?device_id=web-behind", &[&trusted[..], &headers].concat()).await?;
+        curl.call(&outside, "behind/names?device_id=web-behind", &[&trusted[..], &headers].concat()).await?;
     ensure!(names.text() == r#""a_b,c.d,ö""#, "handler received unexpected metadata: {}", names.text());
     let echo = Agent::builder([cluster.nodes[0].device_url()]).device("echo-behind").group("behind");
     let echo = echo.action("echo", Echo).start();
     let note = format!("rollcall-meta-note: {}", "x".repeat(8_000));
     let path = "behind/echo?device_id=echo-behind&connect_wait=20s";
-    let long = curl::call(&outside, path, &[&trusted[..], &["-H", &note]].concat()).await?;
+    let long = curl.call(&outside, path, &[&trusted[..], &["-H", &note]].concat()).await?;
     ensure!(
         long.header("rollcall-meta-note").len() == 8_000,
         "long metadata was not echoed (status {})",
         long.status
     );
     echo.shutdown().await;
-    works_with_default_settings(&format!("http://127.0.0.1:{plain_port}")).await?;
+    works_with_default_settings(&curl, &format!("http://127.0.0.1:{plain_port}")).await?;
 
     device.shutdown().await;
     scratch.discard()?;
@@ -123,16 +123,16 @@ async fn call_through_nginx() -> anyhow::Result<()> {
 }
 
 /// Checks metadata and streams behind an nginx server that is configured with only `proxy_pass`.
-async fn works_with_default_settings(url: &str) -> anyhow::Result<()> {
+async fn works_with_default_settings(curl: &Curl, url: &str) -> anyhow::Result<()> {
     let list = ["-H", "rollcall-metadata: a_b=1,c.d=1,userId=1,%C3%B6=1"];
-    let names = curl::call(url, "behind/names?device_id=web-behind", &list).await?;
+    let names = curl.call(url, "behind/names?device_id=web-behind", &list).await?;
     ensure!(
         names.text() == r#""a_b,c.d,userId,ö""#,
         "handler received unexpected metadata: {}",
         names.text()
     );
 
-    let mut watch = Command::new("curl");
+    let mut watch = Command::new(&curl.0);
     watch.args([
         "--silent",
         "--no-buffer",

@@ -1,16 +1,13 @@
 //! Tests callers that use plain HTTP.
 
 use anyhow::ensure;
-use rollcall_cluster_tests::{DeviceBuilder, SPREAD_TIMEOUT, not_run, tool, wait_until};
+use rollcall_cluster_tests::{DeviceBuilder, SPREAD_TIMEOUT, wait_until};
 
-use super::{CLUSTER, curl};
+use super::{CLUSTER, curl::Curl};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn http_caller_disconnect_cancels_call_on_device() -> anyhow::Result<()> {
-    if tool("curl").is_none() {
-        not_run("curl is not installed");
-        return Ok(());
-    }
+    let Some(curl) = Curl::require() else { return Ok(()) };
     let cluster = CLUSTER.acquire().await?;
     let device =
         DeviceBuilder::new("long-sleeper", "sleepers").attach(&[cluster.nodes[0].device_url()]).await?;
@@ -18,7 +15,7 @@ async fn http_caller_disconnect_cancels_call_on_device() -> anyhow::Result<()> {
     // Call through the holder, then through another node.
     for (node, cancelled) in cluster.nodes.iter().zip(1..=2) {
         let mut waiting =
-            curl::command(&node.api_url(), "sleepers/sleep?timeout=60s", &["--data", "60000"]).spawn()?;
+            curl.command(&node.api_url(), "sleepers/sleep?timeout=60s", &["--data", "60000"]).spawn()?;
         device.runs(1).await?;
         waiting.kill().await?;
         wait_until("the device has cancelled the handler", SPREAD_TIMEOUT, async || {

@@ -5,7 +5,7 @@ use std::{fs, path::Path, process::Stdio};
 use anyhow::ensure;
 use rollcall_cluster_tests::{
     Browser, DeviceBuilder, HEAL_TIMEOUT, SPREAD_TIMEOUT, Scratch, WebSite, not_run, npm_packages,
-    python_with, wait_until,
+    python_with, require_node_js, wait_until,
 };
 use rollcall_proto::FILE_DESCRIPTOR_SET;
 use serde_json::{Value, json};
@@ -25,6 +25,7 @@ async fn stock_connect_clients_handle_calls_errors_and_streams() -> anyhow::Resu
         not_run("the @connectrpc npm packages are not installed");
         return Ok(());
     };
+    let Some(node) = require_node_js() else { return Ok(()) };
     let (cluster, scratch) = (CLUSTER.acquire().await?, Scratch::new("connect")?);
     let descriptors = [FILE_DESCRIPTOR_SET, pb::FILE_DESCRIPTOR_SET].concat();
     fs::write(scratch.path().join(DESCRIPTORS), descriptors)?;
@@ -34,7 +35,7 @@ async fn stock_connect_clients_handle_calls_errors_and_streams() -> anyhow::Resu
     let url = cluster.nodes[1].api_url();
 
     for version in ["1.1", "2"] {
-        let seen = in_node_js(&packages, scratch.path(), &url, version).await?;
+        let seen = in_node_js(&node, &packages, scratch.path(), &url, version).await?;
         ensure!(seen == expected(), "unexpected results over HTTP/{version}: {seen}");
     }
     match Browser::start().await? {
@@ -85,6 +86,7 @@ async fn grpc_js_works_with_and_without_gzip() -> anyhow::Result<()> {
         not_run("the @grpc/grpc-js npm package is not installed");
         return Ok(());
     };
+    let Some(node) = require_node_js() else { return Ok(()) };
     let expected = json!({
         "reply": "hello",
         "error": {"code": "UNKNOWN", "reason": "DEVICE_ERROR", "outcome": "EXECUTED"},
@@ -92,7 +94,7 @@ async fn grpc_js_works_with_and_without_gzip() -> anyhow::Result<()> {
     });
     with_device("grpc-js", async |url, descriptors| {
         for compression in ["0", "2"] {
-            let mut node = Command::new("node");
+            let mut node = Command::new(&node);
             node.args(["--input-type=module", "--eval", include_str!("grpc_js.mjs")]).current_dir(&packages);
             node.arg(url.trim_start_matches("http://")).arg(descriptors).arg(compression);
             let seen = json_output(&mut node).await?;
@@ -135,7 +137,13 @@ fn expected() -> Value {
 }
 
 /// Runs the client in Node.js and returns its results.
-async fn in_node_js(packages: &Path, descriptors: &Path, url: &str, version: &str) -> anyhow::Result<Value> {
+async fn in_node_js(
+    node: &Path,
+    packages: &Path,
+    descriptors: &Path,
+    url: &str,
+    version: &str,
+) -> anyhow::Result<Value> {
     let descriptors = descriptors.join(DESCRIPTORS);
     let program = format!(
         "{PLAY}
@@ -146,6 +154,6 @@ async fn in_node_js(packages: &Path, descriptors: &Path, url: &str, version: &st
         descriptors.display()
     );
     // An `--eval` script resolves packages from its working directory.
-    let mut node = Command::new("node");
+    let mut node = Command::new(node);
     json_output(node.args(["--input-type=module", "--eval", &program]).current_dir(packages)).await
 }

@@ -1,8 +1,12 @@
 //! Helpers that make calls with `curl`, as the documentation does.
 
-use std::process::{Output, Stdio};
+use std::{
+    path::PathBuf,
+    process::{Output, Stdio},
+};
 
 use anyhow::{Context, ensure};
+use rollcall_cluster_tests::require;
 use tokio::process::Command;
 
 /// A response, as `curl --include` prints it.
@@ -27,19 +31,29 @@ impl CurlResponse {
     }
 }
 
-/// Builds a `curl` command for the node at the URL `node`. `action` is `GROUP/ACTION` with an
-/// optional query.
-pub(super) fn command(node: &str, action: &str, more: &[&str]) -> Command {
-    let url = format!("{node}/v1/groups/{}", action.replacen('/', "/actions/", 1));
-    let mut command = Command::new("curl");
-    command.args(["--silent", "--show-error", "--include", "--request", "POST", &url]).args(more);
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
-    command
-}
+/// The path of `curl`.
+pub(super) struct Curl(pub(super) PathBuf);
 
-/// Makes a call and waits for the response.
-pub(super) async fn call(node: &str, action: &str, more: &[&str]) -> anyhow::Result<CurlResponse> {
-    answer(command(node, action, more).output().await?)
+impl Curl {
+    /// Finds `curl`, or reports NOT RUN.
+    pub(super) fn require() -> Option<Self> {
+        require("curl").map(Self)
+    }
+
+    /// Builds a command for the node at the URL `node`. `action` is `GROUP/ACTION` with an optional
+    /// query.
+    pub(super) fn command(&self, node: &str, action: &str, more: &[&str]) -> Command {
+        let url = format!("{node}/v1/groups/{}", action.replacen('/', "/actions/", 1));
+        let mut command = Command::new(&self.0);
+        command.args(["--silent", "--show-error", "--include", "--request", "POST", &url]).args(more);
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+        command
+    }
+
+    /// Makes a call and waits for the response.
+    pub(super) async fn call(&self, node: &str, action: &str, more: &[&str]) -> anyhow::Result<CurlResponse> {
+        answer(self.command(node, action, more).output().await?)
+    }
 }
 
 /// Parses the response from the output of `curl`.

@@ -6,7 +6,7 @@ use anyhow::ensure;
 use rollcall_cluster_tests::retry_if_stalled;
 use tokio::time::sleep;
 
-use super::{Web, curl, was_never_lost};
+use super::{Web, was_never_lost};
 
 /// Longer than the node's timeout for a silent device, so only heartbeats keep the tab connected.
 const PAUSE: Duration = Duration::from_secs(15);
@@ -31,7 +31,7 @@ async fn stays_callable(device_id: &str, pauses: u32) -> anyhow::Result<()> {
     for _ in 0..pauses {
         sleep(PAUSE).await;
         let action = format!("pages/visibility?device_id={device_id}");
-        let answer = curl::call(&web.cluster.nodes[1].api_url(), &action, &[]).await?;
+        let answer = web.curl.call(&web.cluster.nodes[1].api_url(), &action, &[]).await?;
         ensure!(answer.status == 200, "{} {}; {}", answer.status, answer.text(), page.log());
         ensure!(answer.text() == r#""hidden""#, "tab should be hidden, but is {}", answer.text());
         was_never_lost(&page).await?;

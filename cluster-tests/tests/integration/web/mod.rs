@@ -39,18 +39,20 @@ struct Web {
     cluster: SharedClusterGuard,
     browser: Browser,
     site: WebSite,
+    curl: curl::Curl,
 }
 
 impl Web {
-    /// Returns `None` if no browser is installed.
+    /// Returns `None` if the browser or curl is not installed.
     async fn open() -> anyhow::Result<Option<Self>> {
+        let Some(curl) = curl::Curl::require() else { return Ok(None) };
         let Some(browser) = Browser::start().await? else {
             not_run("Chromium is not installed");
             return Ok(None);
         };
         let site =
             WebSite::serve(&[("pages", PAGES.as_ref()), ("rollcall-gateway", PACKAGE.as_ref())]).await?;
-        Ok(Some(Self { cluster: CLUSTER.acquire().await?, browser, site }))
+        Ok(Some(Self { cluster: CLUSTER.acquire().await?, browser, site, curl }))
     }
 
     /// Opens a page that connects to `url` as `device_id`, without waiting for it to attach.

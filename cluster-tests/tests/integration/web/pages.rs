@@ -22,7 +22,7 @@ async fn call_and_reload_a_page() -> anyhow::Result<()> {
     let title = page.eval("document.title").await?;
     let title_of_page = "pages/title?device_id=tab-1";
 
-    let answer = curl::call(&other.api_url(), title_of_page, &[]).await?;
+    let answer = web.curl.call(&other.api_url(), title_of_page, &[]).await?;
     ensure!(answer.status == 200 && serde_json::from_slice::<Value>(&answer.body)? == title, "{answer:?}");
     ensure!(answer.header("rollcall-device-id") == "tab-1", "{answer:?}");
     match tool("grpcurl") {
@@ -41,7 +41,7 @@ async fn call_and_reload_a_page() -> anyhow::Result<()> {
     }
 
     let in_flight =
-        curl::command(&other.api_url(), "pages/never?device_id=tab-1&timeout=60s", &[]).spawn()?;
+        web.curl.command(&other.api_url(), "pages/never?device_id=tab-1&timeout=60s", &[]).spawn()?;
     wait_until("the handler has started", SPREAD_TIMEOUT, async || {
         ensure!(page.eval("window.started").await? == 1, "handler has not started");
         Ok(())
@@ -53,7 +53,7 @@ async fn call_and_reload_a_page() -> anyhow::Result<()> {
     ensure!(answer.status == 424 && answer.header("rollcall-outcome") == "UNKNOWN", "{answer:?}");
     ensure!(serde_json::from_slice::<Value>(&answer.body)?["outcome"] == "UNKNOWN", "{}", answer.text());
     wait_until("the reloaded page is callable", HEAL_TIMEOUT, async || {
-        let answer = curl::call(&other.api_url(), title_of_page, &[]).await?;
+        let answer = web.curl.call(&other.api_url(), title_of_page, &[]).await?;
         ensure!(answer.status == 200, "{} {}", answer.status, answer.text());
         Ok(())
     })

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use rollcall_cluster_tests::{Proxy, ProxyMode, retry_if_stalled};
 
-use super::{Web, curl, was_never_lost};
+use super::{Web, was_never_lost};
 
 const LENGTH: usize = 16 * 1024 * 1024;
 /// The delay per 64 KiB. The reply takes about 20 seconds, twice the node's timeout for a silent
@@ -26,7 +26,7 @@ async fn reply_over_a_slow_line() -> anyhow::Result<()> {
     let page = web.device("slow-tab", &line.url()).await?;
     line.set(ProxyMode::Delay(DELAY));
     let json = ["--header", "content-type: application/json", "--data", &LENGTH.to_string()];
-    let answer = curl::call(&other.api_url(), "pages/blob?device_id=slow-tab&timeout=120s", &json).await?;
+    let answer = web.curl.call(&other.api_url(), "pages/blob?device_id=slow-tab&timeout=120s", &json).await?;
     ensure!(answer.status == 200, "{} {}; {}", answer.status, answer.text(), page.log());
     ensure!(answer.body.len() == LENGTH, "received {} of {LENGTH} bytes", answer.body.len());
     was_never_lost(&page).await?;

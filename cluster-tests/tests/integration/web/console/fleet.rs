@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::ensure;
-use rollcall_cluster_tests::{AgentProcess, ClusterPlan, DeviceBuilder, not_run, tool};
+use rollcall_cluster_tests::{AgentProcess, ClusterPlan, DeviceBuilder, path_with, require};
 use serde_json::json;
 use tokio::process::Command;
 
@@ -83,14 +83,13 @@ async fn operator_finds_and_calls_a_device() -> anyhow::Result<()> {
 
 /// Runs the `curl` command that the call page shows, in a directory that contains the token.
 async fn run_curl_snippet(fixture: &Fixture) -> anyhow::Result<()> {
-    if tool("curl").is_none() {
-        not_run("curl is not installed");
-        return Ok(());
-    }
+    let Some(curl) = require("curl") else { return Ok(()) };
     let directory = fixture.scratch.path();
     fs::write(directory.join("my.token"), token("operator"))?;
     let command = fixture.tab.text_of(".code pre").await?;
-    let output = Command::new("sh").args(["-c", &command]).current_dir(directory).output().await?;
+    let path = path_with(&directory.join("bin"), &[curl])?;
+    let output =
+        Command::new("sh").args(["-c", &command]).env("PATH", path).current_dir(directory).output().await?;
     ensure!(output.stdout == PAYLOAD.as_bytes(), "{command}\n{output:?}");
     Ok(())
 }
