@@ -240,17 +240,15 @@ async fn redeem(servers: &[String], access: &Access, request: EnrolRequest) -> R
     let (count, mut servers) = (urls.len(), Servers::new(urls));
     for failures in 1.. {
         let server = servers.next(rand::random());
-        let answered = timeout(limits::ENROL_TIMEOUT, ask(&server, access, request.clone())).await;
-        let problem = match answered {
-            Ok(Ok(())) => break,
-            Ok(Err(status)) if status.code() == Code::InvalidArgument => {
+        let problem = match ask(&server, access, request.clone()).await {
+            Ok(()) => break,
+            Err(status) if status.code() == Code::InvalidArgument => {
                 return Err(EnrolError::Invalid(status.message().to_owned()));
             }
-            Ok(Err(status)) if is_refusal(status.code()) => {
+            Err(status) if is_refusal(status.code()) => {
                 return Err(EnrolError::Refused(status.message().to_owned()));
             }
-            Ok(Err(status)) => status.message().to_owned(),
-            Err(_) => "timed out".to_owned(),
+            Err(status) => status.message().to_owned(),
         };
         let wait = pause(failures, count, rand::random());
         tracing::warn!(server, problem, ?wait, "enrolment attempt failed; retrying");
@@ -262,9 +260,11 @@ async fn redeem(servers: &[String], access: &Access, request: EnrolRequest) -> R
 async fn ask(server: &str, access: &Access, request: EnrolRequest) -> Result<(), Status> {
     let endpoint =
         Endpoint::from_shared(server.to_owned()).map_err(|error| Status::from_error(error.into()))?;
-    let channel = endpoint.connect_with_connector(access.connector()).await;
+    let channel =
+        endpoint.connect_with_connector(access.connector().until_stalled(limits::DIAL_TIMEOUT)).await;
     let channel = channel.map_err(|error| Status::unavailable(root(&error)))?;
-    DeviceServiceClient::new(channel).enrol(request).await.map(drop)
+    let answered = timeout(limits::ENROL_TIMEOUT, DeviceServiceClient::new(channel).enrol(request)).await;
+    answered.map_err(|_elapsed| Status::deadline_exceeded("the enrolment request timed out"))?.map(drop)
 }
 
 fn is_refusal(code: Code) -> bool {

@@ -63,13 +63,14 @@ pub const LONG_HANDLER: Duration = Duration::from_micros(50);
 /// tend to come in bursts.
 pub const HANDLERS_APART: u32 = 1_000;
 
-/// The timeout for connecting to a node, including the acceptance of the `Attach` RPC.
+/// How long connecting to a node may make no progress, and the timeout for the acceptance of the
+/// `Attach` RPC.
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Replaces [`DIAL_TIMEOUT`] for a server that missed its heartbeats, if other servers are known.
 /// Its host may be down, and the agent must reach another node within the resume window, after
 /// which callers stop waiting.
 pub const SUSPECT_DIAL_TIMEOUT: Duration = Duration::from_secs(1);
-/// The timeout for one enrolment attempt, which covers connecting and the node's Raft commit.
+/// The timeout for the response to an enrolment request, which covers the node's Raft commit.
 pub const ENROL_TIMEOUT: Duration = Duration::from_secs(15);
 /// The timeout for the node's response to `Hello`.
 pub const WELCOME_TIMEOUT: Duration = Duration::from_secs(10);

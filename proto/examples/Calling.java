@@ -41,7 +41,8 @@ import javax.net.ssl.TrustManagerFactory;
 public final class Calling {
     private static final int MAX_ATTEMPTS = 4;
     private static final long INITIAL_BACKOFF_MILLIS = 50;
-    private static final Duration CONNECT_TIMEOUT = Duration.ofSeconds(3);
+    /** Includes the TLS handshake, which takes several seconds on a poor mobile network. */
+    private static final Duration CONNECT_TIMEOUT = Duration.ofSeconds(10);
     /** Extra time to receive the node's DEADLINE error, which is more precise than a local timeout. */
     private static final long TIMEOUT_MARGIN_MILLIS = 1000;
     /** Extracts a JSON field without a dependency. In a real service, use a JSON library. */

@@ -12,7 +12,7 @@ use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use rollcall_proto::device::{AttachRequest, CloseCode, Credentials, Hello, attach_request::Frame};
 use rollcall_transport::{Access, KEY_REVOKED, limits::TCP_KEEPALIVE};
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::timeout};
 use tonic::{Code, Status, body::Body};
 
 use super::{frame_reader::FrameReader, shell::Dialled};
@@ -75,12 +75,7 @@ pub(super) async fn run(
     outbox: Arc<Outbox>,
     dialled: mpsc::UnboundedSender<Dialled>,
 ) {
-    let tunnel = server.parse().map_or(Duration::ZERO, |uri| access.connector().tunnel_timeout(&uri));
-    let timeout = limits::DIAL_TIMEOUT + tunnel;
-    let opened = tokio::time::timeout(timeout, open(&server, &access, heartbeat, outbox)).await;
-    let opened = opened.unwrap_or_else(|_elapsed| {
-        Err(Fault::transient(format!("{server} did not respond within {timeout:?}")))
-    });
+    let opened = open(&server, &access, heartbeat, outbox).await;
     // The receiver is only dropped when the agent has stopped.
     let _ = dialled.send(Dialled(connection, opened));
 }
@@ -94,7 +89,13 @@ async fn open(
     let unreachable = |error: BoxError| Fault::transient(format!("{server}: {}", root(&*error)));
     let uri = attach_uri(server).map_err(unreachable)?;
     let mut requests = connect(&uri, access, heartbeat).await.map_err(unreachable)?;
-    let response = requests.send_request(request(uri, outbox, access.authorization().await)).await;
+    let responded = async { requests.send_request(request(uri, outbox, access.authorization().await)).await };
+    let response = timeout(limits::DIAL_TIMEOUT, responded).await.map_err(|_elapsed| {
+        Fault::transient(format!(
+            "{server} did not respond to the Attach request within {:?}",
+            limits::DIAL_TIMEOUT
+        ))
+    })?;
     let response = response.map_err(|error| fault(server, &Status::from_error(error.into())))?;
     let status = Status::from_header_map(response.headers()).or_else(|| http_status(response.status()));
     match status.filter(|status| status.code() != Code::Ok) {
@@ -119,7 +120,8 @@ async fn connect(
     // Send keepalives only after heartbeats have stopped, so that they do not wake a mobile
     // device's radio between heartbeats.
     let quiet = heartbeat.unwrap_or_default() * limits::SILENT_INTERVALS;
-    let connector = access.connector().with_unsent_bytes(limits::UNSENT_BYTES);
+    let connector =
+        access.connector().until_stalled(limits::DIAL_TIMEOUT).with_unsent_bytes(limits::UNSENT_BYTES);
     let connection = connector.with_keepalive(quiet.max(TCP_KEEPALIVE)).open(uri).await?;
     let (requests, connection) = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())

@@ -157,7 +157,7 @@ impl Nodes {
 /// # Errors
 /// Fails if the address is invalid or the node is unreachable.
 async fn connect(address: &str, access: &Access) -> Result<AuthorizedChannel, CliError> {
-    let connector = access.connector().within(CLIENT_CONNECT);
+    let connector = access.connector().until_stalled(CLIENT_CONNECT);
     let url = connector.url(address);
     let endpoint = Endpoint::from_shared(url)
         .map_err(|error| CliError::Usage(format!("--addr: `{address}` is not a URL: {error}")))?

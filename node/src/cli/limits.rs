@@ -31,7 +31,7 @@ pub(super) const SHRINK_TIMEOUT: Duration = Duration::from_secs(30);
 /// `rollcall doctor` reports free disk space below this percentage. A node needs headroom, because
 /// its Raft log keeps growing until the next snapshot.
 pub(super) const MIN_DISK_FREE_PERCENT: u64 = 10;
-/// The timeout for connecting to one node.
+/// How long connecting to one node may make no progress.
 pub(super) const CLIENT_CONNECT: Duration = Duration::from_secs(3);
 /// The maximum number of characters of a reply shown in a table.
 pub(super) const TABLE_ANSWER_CHARS: usize = 60;

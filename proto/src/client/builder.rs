@@ -100,7 +100,7 @@ impl ClientBuilder {
     pub fn build(self) -> Result<Client, BuildError> {
         let mut nodes = Vec::with_capacity(self.nodes.len());
         for address in &self.nodes {
-            let connector = self.access.connector().within(limits::CONNECT_TIMEOUT);
+            let connector = self.access.connector().until_stalled(limits::CONNECT_TIMEOUT);
             let url = connector.url(address);
             let endpoint = Endpoint::from_shared(url)
                 .map_err(|problem| BuildError::Address { address: address.clone(), problem })?;

@@ -22,7 +22,7 @@ pub const CONNECT_MIN: Duration = Duration::from_millis(500);
 /// The cap on the timeout of a call or broadcast, which keeps deadlines from overflowing. Nodes
 /// wait for at most an hour regardless.
 pub const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
-/// The timeout for connecting to a node, including the exchange of HTTP/2 settings.
+/// How long connecting to a node may make no progress, up to the exchange of HTTP/2 settings.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The interval between HTTP/2 keepalive pings, which detect dead nodes if the network reports no
 /// error.

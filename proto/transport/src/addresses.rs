@@ -21,7 +21,10 @@ pub(crate) struct Addresses {
 impl Addresses {
     /// Resolves `host`, which may be a name or an IP address.
     pub(crate) async fn resolve(host: &str, port: u16) -> io::Result<Self> {
-        Ok(Self::new(lookup_host((host, port)).await?.collect()))
+        let found = lookup_host((host, port)).await.map_err(|error| {
+            io::Error::new(error.kind(), format!("the DNS lookup of {host} failed: {error}"))
+        })?;
+        Ok(Self::new(found.collect()))
     }
 
     pub(crate) fn new(found: Vec<SocketAddr>) -> Self {

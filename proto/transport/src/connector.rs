@@ -27,20 +27,23 @@ use tower::Service;
 
 use crate::{
     ClientConnection, ClientFiles, ClientTls, Connection, HttpProxies, HttpProxy, Network, Protocols,
-    Reloaded, TlsError, addresses::Addresses, http_proxy::host_and_port, limits, unsent::limit_unsent,
+    Reloaded, TlsError, addresses::Addresses, http_proxy::host_and_port, limits, stall::unless_stalled,
+    unsent::limit_unsent,
 };
 
 /// A connector for `http://` (plaintext) and `https://` (TLS) URLs.
 ///
-/// A connection counts as established once the server has sent its first frame. One timeout covers
-/// all addresses of a host. Do not also set `connect_timeout` on the endpoint: when that timeout
-/// fires, the error does not show whether a connection was opened.
+/// A connection counts as established once the server has sent its first frame. The connector has
+/// its own timeout, whose error names the step that did not finish. Do not also set
+/// `connect_timeout` on the endpoint: when that timeout fires, the error does not show whether a
+/// connection was opened.
 #[derive(Clone)]
 pub struct Connector {
     tls: Option<Arc<Tls>>,
     scheme: &'static str,
     protocols: Protocols,
     timeout: Duration,
+    timeout_kind: TimeoutKind,
     /// The limit on unsent bytes per socket, or `None` for the system default.
     unsent_bytes: Option<u32>,
     /// The idle time before TCP keepalive probes.
@@ -48,6 +51,51 @@ pub struct Connector {
     /// The simulated network, if any.
     network: Option<Network>,
     proxies: Option<Arc<HttpProxies>>,
+}
+
+/// What a connector's timeout limits.
+#[derive(Debug, Clone, Copy)]
+enum TimeoutKind {
+    /// The whole attempt.
+    Total,
+    /// The time without progress, after the DNS lookup.
+    Stall,
+}
+
+/// The steps of a connection attempt, in order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Step {
+    Dns,
+    Tcp,
+    Tls,
+    FirstFrame,
+}
+
+/// The furthest step that an attempt has reached on any address.
+struct Reached(Mutex<Step>);
+
+impl Reached {
+    fn new() -> Self {
+        Self(Mutex::new(Step::Dns))
+    }
+
+    fn advance(&self, step: Step) {
+        let mut reached = self.0.lock();
+        *reached = step.max(*reached);
+    }
+
+    fn timed_out(&self, after: Duration) -> io::Error {
+        let step = match *self.0.lock() {
+            Step::Dns => "the DNS lookup",
+            Step::Tcp => "the TCP connection",
+            Step::Tls => "the TLS handshake",
+            Step::FirstFrame => "the HTTP/2 handshake",
+        };
+        io::Error::new(
+            io::ErrorKind::TimedOut,
+            format!("{step} timed out after {:.1} s", after.as_secs_f64()),
+        )
+    }
 }
 
 /// The TLS configuration for outgoing connections.
@@ -67,6 +115,7 @@ impl Connector {
             scheme: "http",
             protocols: Protocols::Grpc,
             timeout: limits::CONNECT_TIMEOUT,
+            timeout_kind: TimeoutKind::Total,
             unsent_bytes: None,
             keepalive: limits::TCP_KEEPALIVE,
             network: None,
@@ -108,7 +157,15 @@ impl Connector {
     /// addresses. Defaults to [`limits::CONNECT_TIMEOUT`].
     #[must_use]
     pub fn within(self, timeout: Duration) -> Self {
-        Self { timeout, ..self }
+        Self { timeout, timeout_kind: TimeoutKind::Total, ..self }
+    }
+
+    /// Gives up only after `timeout` without progress, so that a slow network is not mistaken for a
+    /// dead server. The DNS lookup has [`limits::DNS_TIMEOUT`], and the other steps together have
+    /// [`limits::CONNECT_MAX`].
+    #[must_use]
+    pub fn until_stalled(self, timeout: Duration) -> Self {
+        Self { timeout, timeout_kind: TimeoutKind::Stall, ..self }
     }
 
     /// Limits each socket to `bytes` unsent bytes.
@@ -226,15 +283,21 @@ impl Connector {
             return Ok(self.open_through(proxy, uri).await?.until(loss));
         }
         let (host, port) = host_and_port(uri);
-        let mut problem = None;
-        let opening = async {
-            let addresses = Addresses::resolve(host, port).await?;
-            Ok::<_, io::Error>(self.try_all(uri, host, addresses, &mut problem).await)
+        let (start, reached) = (Instant::now(), Reached::new());
+        let dns_timeout = match self.timeout_kind {
+            TimeoutKind::Total => self.timeout,
+            TimeoutKind::Stall => limits::DNS_TIMEOUT,
         };
-        match timeout(self.timeout, opening).await {
-            Ok(Ok(Some(opened))) => Ok(opened.until(loss)),
-            Ok(Err(unresolved)) => Err(unresolved),
-            Ok(Ok(None)) | Err(_) => Err(problem.unwrap_or_else(|| no_answer(self.timeout))),
+        let resolved = timeout(dns_timeout, Addresses::resolve(host, port)).await;
+        let addresses = resolved.map_err(|_elapsed| reached.timed_out(dns_timeout))??;
+        let mut problem = None;
+        let opening = self.try_all(uri, host, addresses, &reached, &mut problem);
+        match self.in_time(start, &reached, opening).await {
+            Ok(Some(opened)) => Ok(opened.until(loss)),
+            Ok(None) => {
+                Err(problem.unwrap_or_else(|| io::Error::other("the host name resolved to no addresses")))
+            }
+            Err(timed_out) => Err(problem.unwrap_or(timed_out)),
         }
     }
 
@@ -248,8 +311,25 @@ impl Connector {
 
     async fn open_through(&self, proxy: &HttpProxy, uri: &Uri) -> io::Result<ClientConnection> {
         let (host, port) = host_and_port(uri);
-        let opening = self.open_on(uri, host, proxy.tunnel(host, port).await?);
-        timeout(self.timeout, opening).await.unwrap_or_else(|_elapsed| Err(no_answer(self.timeout)))
+        let (tunnel, reached) = (proxy.tunnel(host, port).await?, Reached::new());
+        let opening = self.open_on(uri, host, tunnel, &reached);
+        self.in_time(Instant::now(), &reached, opening).await?
+    }
+
+    /// Applies the timeout to the steps after the DNS lookup, in an attempt that began at `start`.
+    async fn in_time<T>(
+        &self,
+        start: Instant,
+        reached: &Reached,
+        steps: impl Future<Output = T>,
+    ) -> io::Result<T> {
+        let output = match self.timeout_kind {
+            TimeoutKind::Total => timeout(self.timeout.saturating_sub(start.elapsed()), steps).await.ok(),
+            TimeoutKind::Stall => {
+                timeout(limits::CONNECT_MAX, unless_stalled(self.timeout, steps)).await.ok().flatten()
+            }
+        };
+        output.ok_or_else(|| reached.timed_out(start.elapsed()))
     }
 
     /// Returns the first connection that completes its handshake. If none does, returns `None` and
@@ -259,8 +339,10 @@ impl Connector {
         uri: &Uri,
         host: &str,
         mut addresses: Addresses,
+        reached: &Reached,
         problem: &mut Option<io::Error>,
     ) -> Option<ClientConnection> {
+        reached.advance(Step::Tcp);
         let end = Instant::now() + self.timeout;
         let mut handshakes = FuturesUnordered::new();
         while addresses.remaining() > 0 || !handshakes.is_empty() {
@@ -278,26 +360,33 @@ impl Connector {
                     Err(error) => *problem = Some(error),
                 },
                 Some(connected) = after(share, addresses.next()), if addresses.remaining() > 0 => match connected {
-                    Ok(tcp) => handshakes.push(self.open_on(uri, host, tcp)),
+                    Ok(tcp) => handshakes.push(self.open_on(uri, host, tcp, reached)),
                     // Keep an earlier handshake error, which is more informative.
                     Err(error) => drop(problem.get_or_insert(error)),
                 },
                 else => break,
             }
         }
-        problem.get_or_insert_with(|| io::Error::other("the host name resolved to no addresses"));
         None
     }
 
-    async fn open_on(&self, uri: &Uri, host: &str, tcp: TcpStream) -> io::Result<ClientConnection> {
+    async fn open_on(
+        &self,
+        uri: &Uri,
+        host: &str,
+        tcp: TcpStream,
+        reached: &Reached,
+    ) -> io::Result<ClientConnection> {
         SockRef::from(&tcp).set_tcp_keepalive(&TcpKeepalive::new().with_time(self.keepalive))?;
         if let Some(bytes) = self.unsent_bytes {
             limit_unsent(&tcp, bytes);
         }
+        reached.advance(Step::Tls);
         let connection = match uri.scheme_str() {
             Some("https") => self.tls_handshake(uri, host, tcp).await?,
             _ => Connection::plain(tcp),
         };
+        reached.advance(Step::FirstFrame);
         match self.protocols {
             Protocols::Grpc => ClientConnection::after_first_frame(connection).await,
             Protocols::Web => Ok(ClientConnection::at_once(connection)),
@@ -320,8 +409,12 @@ impl Connector {
     }
 }
 
-/// Replaces the "invalid message" error of rustls with a hint that the server uses plaintext.
+/// Names the step in an error of the operating system, and replaces the "invalid message" error of
+/// rustls with a hint that the server uses plaintext.
 fn explained(error: io::Error) -> io::Error {
+    if error.raw_os_error().is_some() {
+        return io::Error::new(error.kind(), format!("the TLS handshake failed: {error}"));
+    }
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
     if !matches!(cause, Some(rustls::Error::InvalidMessage(_))) {
         return error;
@@ -335,13 +428,6 @@ fn explained(error: io::Error) -> io::Error {
 async fn after<T>(pause: Duration, then: impl Future<Output = T>) -> T {
     sleep(pause).await;
     then.await
-}
-
-fn no_answer(within: Duration) -> io::Error {
-    io::Error::new(
-        io::ErrorKind::TimedOut,
-        format!("connection timed out after {:.1} s", within.as_secs_f64()),
-    )
 }
 
 type OpenFuture = Pin<Box<dyn Future<Output = io::Result<TokioIo<ClientConnection>>> + Send>>;

@@ -46,6 +46,7 @@ mod refusals;
 mod reloading;
 mod send_tracker;
 mod server;
+mod stall;
 #[cfg(test)]
 mod test_files;
 mod text;

@@ -24,6 +24,11 @@ pub const CLOCK_OFF: Duration = Duration::from_secs(30);
 /// The default connect timeout. It must exceed [`QUEUE_WAIT`], for which a node may queue a
 /// connection.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for a DNS lookup. By default, the resolver tries up to three servers twice, for 5
+/// seconds each.
+pub const DNS_TIMEOUT: Duration = Duration::from_secs(30);
+/// The limit for a connection attempt that keeps making progress.
+pub const CONNECT_MAX: Duration = Duration::from_secs(60);
 /// The timeout for opening a tunnel through an HTTP proxy, in addition to the connect timeout. It
 /// allows for a proxy whose first DNS server does not answer.
 pub const TUNNEL_TIMEOUT: Duration = Duration::from_secs(10);

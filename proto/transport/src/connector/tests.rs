@@ -6,7 +6,7 @@ use http_body_util::Empty;
 use hyper::client::conn::http2::handshake;
 use hyper_util::rt::TokioExecutor;
 use tokio::{
-    io::AsyncReadExt,
+    io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpSocket},
 };
 
@@ -90,17 +90,42 @@ async fn all_resolved_addresses_are_tried() {
     let addresses = [dark.local_addr().unwrap(), hung.local_addr().unwrap(), live];
     let connector = Connector::system().within(SHORT);
     let mut problem = None;
-    let opened = connector.try_all(&uri(live), "", Addresses::new(addresses.into()), &mut problem).await;
+    let opened = connector
+        .try_all(&uri(live), "", Addresses::new(addresses.into()), &Reached::new(), &mut problem)
+        .await;
     assert!(opened.is_some(), "{problem:?}");
     full.iter().for_each(tokio::task::JoinHandle::abort);
 }
 
 #[tokio::test]
-async fn server_that_hangs_after_accept_times_out() {
+async fn timeout_names_the_step_in_which_the_server_hangs() {
     let hung = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let connector = Connector::system().within(Duration::from_millis(100));
-    let problem = problem(&connector, &format!("http://{}", hung.local_addr().unwrap())).await;
-    assert!(problem.contains("timed out after"), "{problem}");
+    let files = TestFiles::new();
+    let trust = Trust::Authorities(files.identity("node", -1, 1).certificate);
+    let connector = Connector::with_tls(ClientFiles { trust, identity: None }).unwrap();
+    for connector in [connector.clone().within(SHORT / 4), connector.until_stalled(SHORT / 4)] {
+        for (scheme, step) in [("http", "the HTTP/2 handshake"), ("https", "the TLS handshake")] {
+            let problem = problem(&connector, &format!("{scheme}://{}", hung.local_addr().unwrap())).await;
+            assert!(problem.starts_with(&format!("{step} timed out after")), "{problem}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn slow_handshake_outlasts_the_stall_timeout() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let uri = uri(listener.local_addr().unwrap());
+    let connector = Connector::system().until_stalled(SHORT);
+    let trickle = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        // An empty SETTINGS frame.
+        for byte in [0, 0, 0, 4, 0, 0, 0, 0, 0] {
+            sleep(SHORT / 6).await;
+            stream.write_all(&[byte]).await.unwrap();
+        }
+        stream
+    };
+    tokio::join!(connector.open(&uri), trickle).0.unwrap();
 }
 
 #[tokio::test]
