@@ -12,7 +12,7 @@ use rollcall_proto::{
     },
     client::Client,
 };
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, runtime::Builder};
 use tokio_stream::{Stream, wrappers::TcpListenerStream};
 use tonic::{Request, Response, Status, Streaming, transport::Server};
 
@@ -99,5 +99,28 @@ async fn maximum_timeout_does_not_overflow() {
     let ages = prost_types::Duration { seconds: i64::MAX, nanos: 999_999_999 };
     for timeout in [None, Some(ages)] {
         assert!(client.invoke(InvokeRequest { timeout, ..call() }).await.is_ok());
+    }
+}
+
+#[test]
+fn call_after_a_pause_of_the_runtime_avoids_a_closed_connection() {
+    let node_runtime = || Builder::new_multi_thread().worker_threads(1).enable_all().build();
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("failed to bind a port");
+    listener.set_nonblocking(true).expect("failed to configure the listener");
+    let url = format!("http://{}", listener.local_addr().expect("failed to get the local address"));
+    let caller = Builder::new_current_thread().enable_all().build().expect("failed to build a runtime");
+    let client =
+        caller.block_on(async { Client::builder([url]).build() }).expect("failed to build the client");
+    for _ in 0..3 {
+        // Dropping the runtime closes the node's connections, but the port stays open.
+        let node = node_runtime().expect("failed to build a runtime");
+        let listener = listener.try_clone().expect("failed to duplicate the listener");
+        node.spawn(async {
+            let incoming = TcpListenerStream::new(TcpListener::from_std(listener).expect("invalid listener"));
+            Server::builder().add_service(InvokeServiceServer::new(Node)).serve_with_incoming(incoming).await
+        });
+        assert_eq!(caller.block_on(client.invoke(call())).expect("call should reconnect").node, "living");
+        drop(node);
+        std::thread::sleep(Duration::from_millis(50));
     }
 }

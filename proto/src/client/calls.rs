@@ -22,7 +22,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tonic::{Request, Status};
 
 use super::{
-    BroadcastStream, CallError, CallStream, ClientBuilder, RetryBudget, RetryDecision, compression, judge,
+    BroadcastStream, CallError, CallStream, ClientBuilder, RetryBudget, RetryDecision,
+    catch_up::CatchUp,
+    compression, judge,
     limits::{
         ANSWER_TIMEOUT, BACKOFF_MAX, BACKOFF_MIN, BROADCAST_TIMEOUT, CONNECT_MIN, CONNECT_TIMEOUT,
         STREAM_CREDITS_MAX, TIMEOUT_MAX, UNSENT_RETRIES,
@@ -46,6 +48,7 @@ const BACKOFF: Backoff = Backoff { min: BACKOFF_MIN, max: BACKOFF_MAX, jitter: B
 pub struct Client {
     nodes: Nodes,
     budget: Arc<RetryBudget>,
+    pub(super) catch_up: Arc<CatchUp>,
     timeout: Duration,
     attempts: u32,
     /// The maximum message size.
@@ -72,7 +75,15 @@ impl Client {
 
     pub(super) fn new(nodes: Nodes, settings: ClientBuilder, budget: RetryBudget) -> Self {
         let ClientBuilder { timeout, attempts, message_bytes, compression, .. } = settings;
-        Self { nodes, budget: Arc::new(budget), timeout, attempts, message_bytes, compression }
+        Self {
+            nodes,
+            budget: Arc::new(budget),
+            catch_up: Arc::new(CatchUp::new()),
+            timeout,
+            attempts,
+            message_bytes,
+            compression,
+        }
     }
 
     /// Calls one device and returns its reply.
@@ -120,6 +131,7 @@ impl Client {
         mut request: InvokeRequest,
         timeout: Duration,
     ) -> Result<InvokeResponse, CallError> {
+        self.catch_up.after_pause().await;
         let (mut calls, sending) = (self.nodes.get(index).calls.clone(), SendTracker::default());
         request.timeout = timeout.try_into().ok();
         let attempt = pin!(calls.invoke(within(request, timeout, sending.clone())));
@@ -188,6 +200,7 @@ impl Client {
         terms: Terms,
         attempt: impl Fn(&Node, SendTracker) -> F,
     ) -> Result<T, CallError> {
+        self.catch_up.after_pause().await;
         let (mut former, mut uncertain) = (None, None);
         let (mut number, mut unsent, mut untried) = (1, 0, self.nodes.count());
         loop {

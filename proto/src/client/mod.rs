@@ -17,6 +17,7 @@ mod builder;
 mod call_frames;
 mod call_table;
 mod calls;
+mod catch_up;
 mod compression;
 mod deprecated;
 mod error;

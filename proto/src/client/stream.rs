@@ -81,6 +81,7 @@ impl CallStream {
             },
         };
         request.accept_gzip |= shared.client.compression;
+        shared.client.catch_up.after_pause().await;
         let mut renewed = 0;
         let decompressed = loop {
             let node_stream = Arc::clone(&shared.node_stream.lock());
