@@ -30,7 +30,7 @@ use self::lines::Lines;
 use crate::{
     agent::{Agent, AgentHandle},
     core::url,
-    enrolment::{Enrolment, enrol_again},
+    enrolment::{EnrolError, Enrolment, enrol_again},
     handlers::{self, Chosen},
     limits,
     state::StopReason,
@@ -57,7 +57,8 @@ Proxies:
 Exit codes:
   0  stopped by SIGTERM, SIGINT or Ctrl-C
   1  internal error
-  2  invalid command line, environment, configuration file or device configuration
+  2  invalid command line, environment, configuration file or device configuration, or a file
+     that cannot be read or written
   3  permanently refused: the node rejected the device as malformed (INVALID)
   4  permanently refused: no common protocol version (VERSION); upgrade the agent or the cluster
   5  permanently refused: the device key was revoked
@@ -216,6 +217,21 @@ impl Options {
         Ok(proxies)
     }
 
+    /// Logs the actions whose programs cannot be run. Returns false if that leaves the agent with
+    /// nothing to do.
+    fn check_programs(&self) -> bool {
+        let mut has_work = self.emit_lines.is_some() || self.action.is_empty();
+        for (action, handler) in &self.action {
+            match &handler.unavailable {
+                Some(error) => {
+                    tracing::error!(action, %error, "calls of this action fail until its program can be run")
+                }
+                None => has_work = true,
+            }
+        }
+        has_work
+    }
+
     /// Returns the enrolment settings if `--key-dir` is set.
     fn enrolment(&self) -> Option<Enrolment> {
         Some(Enrolment {
@@ -294,6 +310,10 @@ pub async fn run(options: Options, signal: impl Future<Output = &'static str>) -
 
 async fn run_until(options: Options, signal: impl Future<Output = &'static str>) -> anyhow::Result<ExitCode> {
     let grace = Duration::from_secs(options.grace_s);
+    if !options.check_programs() {
+        tracing::error!("exiting because no action has a program that can be run");
+        return Ok(ExitCode::from(2));
+    }
     let proxies = match options.proxies() {
         Ok(proxies) => proxies,
         Err(error) => {
@@ -363,7 +383,9 @@ async fn run_until(options: Options, signal: impl Future<Output = &'static str>)
             _ = &mut signal => return Ok(ExitCode::SUCCESS),
             enrolled = enrol_again(&options.server, &plain, enrolment) => if let Err(error) = enrolled {
                 tracing::error!(%error, "the device key was revoked and re-enrolment failed");
-                return Ok(exit_code(&reason));
+                // The new key could not be stored, so a restart may succeed with the same token.
+                let is_temporary = matches!(error, EnrolError::File(TlsError::Unusable { .. }));
+                return Ok(if is_temporary { ExitCode::from(2) } else { exit_code(&reason) });
             },
         }
     }
@@ -393,6 +415,6 @@ fn pair(text: &str) -> Result<(String, String), String> {
 
 fn action(text: &str) -> Result<(String, Chosen), String> {
     let (name, handler) = text.split_once('=').ok_or("must be NAME=HANDLER")?;
-    let handler = handlers::parse(handler).map_err(|error| error.to_string())?;
+    let handler = handlers::parse_allowing_unavailable(handler).map_err(|error| error.to_string())?;
     Ok((name.to_owned(), handler))
 }

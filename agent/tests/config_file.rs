@@ -113,7 +113,7 @@ async fn invalid_file_is_explained_and_exits_with_2() {
         ("key_dir = '~/key'", "is not expanded"),
         ("ca = ''", "`ca`: the value is empty"),
         ("device_id = 'pi-{serail}'", "has a placeholder other than"),
-        ("[action]\nrun = 'exec:/no/such'", "\"/no/such\" cannot be found"),
+        ("[action]\nrun = 'exec:'", "the command is empty"),
         ("[label]\nsite = 'a'\nheartbeat = '5m'", "`heartbeat` is an option"),
         ("[label]\nexample.com = 'a'", "contains dots"),
         ("token_file = 'a'\nkey_dir = 'b'", "cannot be used with"),
@@ -128,7 +128,21 @@ async fn invalid_file_is_explained_and_exits_with_2() {
     assert!(message.contains("/no/such.toml: No such file"), "{message}");
 }
 
-/// With any other exit code, systemd would restart the agent indefinitely.
+#[tokio::test]
+async fn unit_restarts_the_agent_until_a_late_file_has_appeared() {
+    let mut node = Node::start("n1").await;
+    let (mut command, directory) = configured(format!("token_file = 'late.token'\n{}", example(&node)));
+    assert!(configuration_error(&mut command).await.contains("late.token"));
+    let unit = include_str!("../deploy/rollcall-agent.service");
+    let final_codes = unit.lines().find_map(|line| line.strip_prefix("RestartPreventExitStatus=")).unwrap();
+    assert!(!final_codes.split(' ').any(|code| code == "2"), "{final_codes}");
+    assert!(!unit.contains("\nCondition"), "systemd does not evaluate a failed condition again");
+
+    fs::write(directory.path().join("late.token"), "secret").unwrap();
+    let _child = command.spawn().unwrap();
+    node.attach(1).await;
+}
+
 #[tokio::test]
 async fn invalid_log_level_exits_with_2() {
     let node = Node::start("n1").await;

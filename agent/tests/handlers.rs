@@ -223,6 +223,26 @@ async fn unreachable_http_server_is_device_error() {
 }
 
 #[tokio::test]
+async fn missing_program_fails_only_its_own_action_until_it_is_installed() {
+    let directory = tempfile::tempdir().unwrap();
+    let program = directory.path().join("late");
+    let mut node = Node::start("n1").await;
+    let late = format!("late=exec:{}", program.display());
+    let mut child = binary(&node, &["--action", &late, "--action", "do=echo"]);
+    let log = crate::process::log_until(child.stderr.as_mut().unwrap(), "cannot be found").await;
+    assert!(log.contains("calls of this action fail"), "{log}");
+    let (mut connection, _) = node.attach(1).await;
+    connection.call(1, "do", Bytes::from_static(b"hello")).await;
+    assert_eq!(&connection.result().await.payload[..], b"hello");
+    connection.call(2, "late", Bytes::new()).await;
+    assert!(error_of(&mut connection).await.contains("late: cannot start"));
+
+    std::os::unix::fs::symlink("/bin/sh", &program).unwrap();
+    connection.call(3, "late", Bytes::from_static(b"printf installed")).await;
+    assert_eq!(&connection.result().await.payload[..], b"installed");
+}
+
+#[tokio::test]
 async fn sigterm_detaches_and_exits_with_0() {
     let (mut connection, mut child, _node) = with_action("echo").await;
     connection.call(1, "do", Bytes::from_static(b"hello")).await;

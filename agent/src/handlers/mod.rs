@@ -22,11 +22,13 @@ pub struct Chosen {
     pub(crate) handler: Arc<dyn DynHandler>,
     /// Whether the handler may block its thread.
     pub(crate) blocks: bool,
+    /// Why the handler's program could not be run when the handler was selected.
+    pub(crate) unavailable: Option<InvalidHandler>,
 }
 
 impl Chosen {
     fn non_blocking(handler: impl Handler) -> Self {
-        Self { handler: Arc::new(handler), blocks: false }
+        Self { handler: Arc::new(handler), blocks: false, unavailable: None }
     }
 }
 
@@ -53,23 +55,29 @@ pub enum InvalidHandler {
 /// # Errors
 /// Fails if the handler is unknown, its command or URL is invalid, or its program cannot be run.
 pub fn parse(text: &str) -> Result<Chosen, InvalidHandler> {
+    let chosen = parse_allowing_unavailable(text)?;
+    chosen.unavailable.clone().map_or(Ok(chosen), Err)
+}
+
+/// Like [`parse`], but accepts a program that cannot be run, because it may be installed later.
+pub(crate) fn parse_allowing_unavailable(text: &str) -> Result<Chosen, InvalidHandler> {
     if text == "echo" {
         return Ok(Chosen::non_blocking(Echo));
     }
     if text == "block" {
-        return Ok(Chosen { handler: Arc::new(Block), blocks: true });
+        return Ok(Chosen { handler: Arc::new(Block), blocks: true, unavailable: None });
     }
     if let Some(command) = text.strip_prefix("exec:") {
         let exec = Exec::parse(command)?;
-        exec.check()?;
+        let unavailable = exec.check().err();
         // Starting a process blocks until its program has been loaded from disk.
-        return Ok(Chosen { handler: Arc::new(exec), blocks: true });
+        return Ok(Chosen { handler: Arc::new(exec), blocks: true, unavailable });
     }
     if text.starts_with("http://") {
         return Ok(Chosen::non_blocking(Http::parse(text)?));
     }
     if let Some(address) = text.strip_prefix("tcp:") {
-        return Ok(Chosen { handler: Arc::new(tcp::Tcp::parse(address)?), blocks: false });
+        return Ok(Chosen { handler: Arc::new(tcp::Tcp::parse(address)?), blocks: false, unavailable: None });
     }
     Err(InvalidHandler::Unknown(text.to_owned()))
 }
