@@ -1,6 +1,7 @@
 """Tests enrolment and key storage against a mock node."""
 
 import asyncio
+import errno
 import json
 import os
 import subprocess
@@ -184,6 +185,24 @@ def test_problem_that_retry_cannot_fix_raises(tmp_path, files, message) -> None:
 
     run(scenario)
     assert {name: (tmp_path / name).read_text() for name in files} == files
+
+
+def test_device_enrols_once_a_full_disk_has_space(caplog) -> None:
+    class FullOnce(MemoryStore):
+        is_full = True
+
+        def save(self, text) -> None:
+            if self.is_full:
+                self.is_full = False
+                raise OSError(errno.ENOSPC, "No space left on device")
+            super().save(text)
+
+    async def scenario(node) -> None:
+        async with serving(node.url, token=TOKEN, store=FullOnce()):
+            verified(await node.peer(), node.requests[0]["public_key"])
+
+    run(scenario)
+    assert "No space left" in caplog.text
 
 
 def test_custom_store_keeps_key_and_broken_store_uses_no_token() -> None:

@@ -313,7 +313,7 @@ def test_unreachable_node_costs_one_connection_attempt(monkeypatch) -> None:
         await asyncio.Event().wait()
 
     async def script(_, client):
-        monkeypatch.setattr(asyncio.get_running_loop(), "create_connection", never_connects)
+        monkeypatch.setattr(asyncio.get_running_loop(), "sock_connect", never_connects)
         with pytest.raises(NotExecuted, match="failed to connect"):
             await start(client)
         assert len(attempts) == 1

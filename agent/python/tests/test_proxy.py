@@ -39,11 +39,15 @@ def test_environment_selects_proxy_and_timeout(host, variables, is_proxied, monk
     async def dial(_url, **options):
         return bool(options["proxy"]), options["open_timeout"]
 
+    async def dial_directly(_url, _dial):
+        return False, None
+
     monkeypatch.setattr(connect, "connect", dial)
+    monkeypatch.setattr(connect, "_open_directly", dial_directly)
     for name, value in variables.items():
         monkeypatch.setenv(name, value)
     dialled = asyncio.run(connect.open_connection(f"ws://{host}:7401", "/", None))
-    assert dialled == (is_proxied, 15 if is_proxied else 5)
+    assert dialled == (is_proxied, 15 if is_proxied else None)
 
 
 def test_enrolment_and_connection_have_extra_time_for_proxy(tmp_path, monkeypatch) -> None:

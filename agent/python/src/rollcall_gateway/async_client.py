@@ -18,6 +18,7 @@ from ._caller.call import Answer, CallRequest, Invocation
 from ._caller.call_stream import CallStream
 from ._caller.caller import Caller
 from ._caller.commands import CancelledCommands, Command, CommandCounts, Commands, SentCommands
+from ._caller.connect import connect_to
 from ._caller.decompression import decompressed_async, is_compressed
 from ._caller.events import DeviceEvent
 from ._caller.http1 import BadResponse, Response, ResponseReader
@@ -289,8 +290,7 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent], 
     async def _connect(self, exchange: Exchange) -> Streams | Broken:
         node = self._nodes[exchange.node]
         try:
-            context = self._tls.context() if node.is_secure else None
-            connecting = asyncio.open_connection(node.host, node.port, ssl=context)
+            connecting = connect_to(node, self._tls, asyncio.open_connection)
             return await asyncio.wait_for(connecting, exchange.connect_timeout)
         except (OSError, asyncio.TimeoutError) as error:
             return Broken(f"failed to connect to {node.authority}: {reason(error)}", was_sent=False)

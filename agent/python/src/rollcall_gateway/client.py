@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import selectors
 import socket
 import threading
 import time
@@ -26,6 +25,7 @@ from ._caller.request import Request
 from ._caller.streams import ItemSteps
 from ._credentials import File, Tls, TokenSource
 from ._exceptions import reason
+from ._network import connect_blocking, is_silent
 from .reply_stream import ReplyStream, close_streams
 from .stream import Stream
 
@@ -182,23 +182,9 @@ class Client(Caller[Answer, Stream[DeviceEvent], ReplyStream]):
                 connection.close()
 
 
-def _connect(node: Node, tls: Tls, timeout: float) -> socket.socket:
-    connection = socket.create_connection((node.host, node.port), timeout)
-    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    if not node.is_secure:
-        return connection
-    try:
-        return tls.context().wrap_socket(connection, server_hostname=node.host)
-    except BaseException:
-        connection.close()
-        raise
-
-
-def _is_silent(connection: socket.socket) -> bool:
-    """Returns True if an idle connection has received neither EOF nor unexpected data."""
-    with selectors.DefaultSelector() as selector:
-        selector.register(connection, selectors.EVENT_READ)
-        return not selector.select(0)
+def _connect(node: Node, tls: Tls, limit: float) -> socket.socket:
+    context = tls.context() if node.is_secure else None
+    return connect_blocking(node.host, node.port, context, limits.CONNECT_TIMEOUT, limit)
 
 
 class _Pool:
@@ -219,7 +205,7 @@ class _Pool:
                 if found is None:
                     return None
                 self._idle.remove(found)
-            if found[0] > oldest and _is_silent(found[2]):
+            if found[0] > oldest and is_silent(found[2]):
                 return found[2]
             found[2].close()
 

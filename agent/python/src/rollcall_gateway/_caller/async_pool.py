@@ -8,6 +8,7 @@ import time
 from collections.abc import AsyncGenerator, Callable
 from contextlib import suppress
 
+from .._network import is_silent
 from . import limits
 from .caller import Node
 from .multiplexer import Multiplexer
@@ -34,7 +35,8 @@ class Pool:
             used_at, to, (reader, writer) = entry
             if to == node:
                 self._idle.remove(entry)
-                if used_at > oldest and not reader.at_eof() and not writer.is_closing():
+                is_open = not reader.at_eof() and not writer.is_closing()
+                if used_at > oldest and is_open and is_silent(writer.get_extra_info("socket")):
                     return reader, writer
                 writer.close()
         return None

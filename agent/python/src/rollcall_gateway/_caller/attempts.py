@@ -38,7 +38,7 @@ class Exchange(NamedTuple):
     request: Request[Any]
     #: Index into the client's list of nodes.
     node: int
-    #: Timeout for connecting, in seconds.
+    #: The limit for a connection attempt that keeps making progress, in seconds.
     connect_timeout: float
     #: Timeout for the response, in seconds.
     timeout: float
@@ -135,8 +135,7 @@ class Nodes:
         while True:
             left = deadline - time.monotonic()
             # Divide the remaining time among the untried nodes, so that one cannot use it all.
-            share = max(left / max(untried, 1), limits.CONNECT_MIN)
-            connect_timeout = min(share, limits.CONNECT_TIMEOUT)
+            connect_timeout = max(left / max(untried, 1), limits.CONNECT_MIN)
             # Any node can serve a stream, so give up early on one that hangs.
             timeout = min(left, limits.BEGIN_TIMEOUT) if request.is_endless else left
             response = yield Exchange(request, node, connect_timeout, timeout)

@@ -11,6 +11,7 @@ import asyncio
 import math
 import time
 
+from .._network import is_silent
 from .._session.codec import MalformedFrame
 from .._websocket.frames import BINARY, TEXT
 from .._websocket.protocol import WebSocket
@@ -55,6 +56,8 @@ class CallStream(WebSocket):
         self._batch_bytes = 0
         self._is_flush_scheduled = False
         self._timer: asyncio.TimerHandle | None = None
+        #: When `_timer` is due.
+        self._check_at = math.inf
         self._is_idle = True
         #: The time since which nothing has been received; None if data has arrived since the last
         #: check.
@@ -67,6 +70,8 @@ class CallStream(WebSocket):
         """Sends a call with the tag `last_tag`. Returns None if the call must go by HTTP instead."""
         pending = self._pending
         if not (self.is_open and self.is_writable) or len(pending) >= limits.STREAM_CALLS:
+            return None
+        if self._may_be_dead():
             return None
         # The result would have to wait behind a message that is arriving slowly.
         if self._incomplete_since is not None and time.monotonic() - self._incomplete_since > limits.CONGESTED_AFTER:
@@ -95,6 +100,16 @@ class CallStream(WebSocket):
             self._silent_since = None
             self._schedule_check(limits.STREAM_CHECK_INTERVAL)
         return future
+
+    def _may_be_dead(self) -> bool:
+        """Returns True if the stream may have ended while the event loop was not running."""
+        is_overdue = time.monotonic() > self._check_at + limits.STREAM_CHECK_INTERVAL
+        if self._pending and not is_overdue:
+            return False
+        # A middlebox may have dropped a connection that has outlived the idle timeout.
+        if is_overdue and self._is_idle:
+            return True
+        return not (self._transport and is_silent(self._transport.get_extra_info("socket")))
 
     def cancel(self, tag: int) -> None:
         """Cancels a call on the device, unless it has ended."""
@@ -206,6 +221,7 @@ class CallStream(WebSocket):
         if self._timer:
             self._timer.cancel()
         self._timer = self._loop.call_later(delay, self._check)
+        self._check_at = time.monotonic() + delay
 
     def _check(self) -> None:
         if self._is_idle:

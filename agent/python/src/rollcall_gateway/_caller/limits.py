@@ -5,7 +5,7 @@ TIMEOUT = 30.0
 #: Extra time after the deadline to receive the node's response, which reports the stage that timed
 #: out.
 ANSWER_TIMEOUT = 1.0
-#: Maximum timeout for connecting to a node.
+#: How long connecting to a node may make no progress.
 CONNECT_TIMEOUT = 3.0
 #: Minimum timeout for connecting before failing over: enough for TCP and TLS handshakes on a slow
 #: network.

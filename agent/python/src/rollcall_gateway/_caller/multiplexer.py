@@ -14,6 +14,7 @@ import math
 import os
 import time
 from contextlib import suppress
+from functools import partial
 
 from .._credentials import Tls
 from .._exceptions import reason
@@ -22,6 +23,7 @@ from . import limits
 from .attempts import Broken
 from .call_stream import CallStream
 from .caller import Node
+from .connect import connect_to
 from .failure import json_object
 from .http1 import BadResponse, Response, parse_head
 
@@ -186,11 +188,8 @@ class Multiplexer:
         node = self._node
         stream = opening.stream
         try:
-            context = self._tls.context() if node.is_secure else None
-            connecting = asyncio.get_running_loop().create_connection(
-                lambda: _Handshake(node, stream), node.host, node.port, ssl=context
-            )
-            transport, handshake = await asyncio.wait_for(connecting, limits.CONNECT_TIMEOUT)
+            wrap = partial(asyncio.get_running_loop().create_connection, lambda: _Handshake(node, stream))
+            transport, handshake = await connect_to(node, self._tls, wrap)
         except (OSError, asyncio.TimeoutError) as error:
             self._opening = None
             opening.connected.set_result(self._unreachable(error))

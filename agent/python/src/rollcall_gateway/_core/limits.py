@@ -15,7 +15,7 @@ SIGNED_TOKEN_LIFE = 600.0
 CLOCK_SKEW = 30.0
 #: A `Reauth` within this time of the previous one means that the renewed token was not accepted.
 RENEWAL_REPEAT = 60.0
-#: Timeout for opening a connection.
+#: How long opening a connection may make no progress.
 DIAL_TIMEOUT = 5.0
 #: Extends `DIAL_TIMEOUT` and `ENROL_TIMEOUT` for a proxy, which may wait for a DNS timeout before
 #: it responds to `CONNECT`.

@@ -17,6 +17,7 @@ for that.
 from __future__ import annotations
 
 import asyncio
+import errno
 import math
 import time
 from collections.abc import Callable
@@ -49,6 +50,10 @@ class _Verdict(Enum):
     PENDING = auto()
     REJECTED = auto()
     REVOKED = auto()
+
+
+#: Storage errors that pass, for example when a file system is resized or remounted at the first boot.
+_TEMPORARY_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EIO, errno.EMFILE)
 
 
 class DeviceKey:
@@ -255,10 +260,12 @@ class DeviceKey:
             # not stored must not use up an enrolment token.
             return Record.decode(store.load(), self._device)
         except BaseException as error:
-            raise self._store_failure(reason(error)) from error
+            is_temporary = isinstance(error, OSError) and error.errno in _TEMPORARY_ERRORS
+            code = CloseCode.UNSPECIFIED if is_temporary else CloseCode.INVALID
+            raise self._store_failure(reason(error), code) from error
 
-    def _store_failure(self, why: str) -> NoCredentials:
-        return NoCredentials(f"cannot keep the device's key in {self._store_name}: {why}", CloseCode.INVALID)
+    def _store_failure(self, why: str, code: CloseCode = CloseCode.INVALID) -> NoCredentials:
+        return NoCredentials(f"cannot keep the device's key in {self._store_name}: {why}", code)
 
 
 def _revoked(detail: str = "") -> NoCredentials:

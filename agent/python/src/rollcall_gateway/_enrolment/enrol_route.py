@@ -106,8 +106,7 @@ class EnrolRoute:
 
     async def _send(self, server: str, body: bytes) -> Response:
         try:
-            timeout = limits.ENROL_TIMEOUT + (limits.PROXY_TIMEOUT if uses_proxy(server) else 0)
-            response = await asyncio.wait_for(self._exchange(server, body), timeout)
+            response = await self._exchange(server, body)
         except Exception as error:
             raise NoCredentials(f"failed to enrol at {server}: {redacted(error)}") from error
         self.set_clock(response.headers.get("date", ""))
@@ -126,7 +125,8 @@ class EnrolRoute:
         exchange = cast(_Exchange, await open_connection(server, _PATH, self._tls, create_connection=_Exchange))
         try:
             exchange.transport.write(request)
-            result = await exchange.result
+            timeout = limits.ENROL_TIMEOUT + (limits.PROXY_TIMEOUT if uses_proxy(server) else 0)
+            result = await asyncio.wait_for(exchange.result, timeout)
         finally:
             exchange.transport.abort()
         if isinstance(result, BadResponse):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from ipaddress import ip_address, ip_network
@@ -16,6 +17,7 @@ from websockets.exceptions import InvalidProxy
 from .._core import limits
 from .._credentials import Tls
 from .._exceptions import reason
+from .._network import connect_tcp, unless_stalled
 from .._session.messages import CloseCode
 from .._version import __version__
 
@@ -76,16 +78,33 @@ async def open_connection(server: str, path: str, tls: Tls, **options: Any) -> C
         url,
         user_agent_header=f"rollcall-python/{__version__}",
         ssl=tls.context() if url.startswith("wss:") else None,
-        open_timeout=limits.DIAL_TIMEOUT + (limits.PROXY_TIMEOUT if is_proxied else 0),
+        open_timeout=limits.DIAL_TIMEOUT + limits.PROXY_TIMEOUT,
         # The protocol has its own heartbeats and compression.
         ping_interval=None,
         compression=None,
         **options,
     )
+    if not is_proxied:
+        return await _open_directly(url, dial)
     try:
-        return await dial(proxy=True if is_proxied else None)
+        return await dial(proxy=True)
     except InvalidProxy as error:
         if "://" in error.proxy:
             raise
         # Accept `https_proxy=HOST:PORT` without a scheme, as curl and pip do.
         return await dial(proxy=f"http://{error.proxy}")
+
+
+async def _open_directly(url: str, dial: Callable[..., Awaitable[ClientConnection]]) -> ClientConnection:
+    parts = urlsplit(url)
+    is_secure = parts.scheme == "wss"
+    connection = await connect_tcp(parts.hostname or "", parts.port or (443 if is_secure else 80), limits.DIAL_TIMEOUT)
+    step = "the TLS or WebSocket handshake" if is_secure else "the WebSocket handshake"
+    try:
+        with unless_stalled(connection, step, limits.DIAL_TIMEOUT):
+            return await dial(sock=connection, proxy=None, open_timeout=None)
+    except ValueError as error:
+        # `websockets` follows redirects only on connections that it has opened itself.
+        if "cannot follow redirect" not in str(error):
+            raise
+    return await dial(proxy=None)
