@@ -141,6 +141,16 @@ export const RENEWAL_REPEAT = 60_000;
 /** Timeout for opening a connection: enough for a TLS handshake on a mobile network. */
 export const DIAL_TIMEOUT = 10_000;
 /**
+ * A WebSocket does not report the progress of its handshake, so `DIAL_TIMEOUT` doubles up to this
+ * limit while all servers keep timing out.
+ */
+export const DIAL_TIMEOUT_MAX = 60_000;
+/**
+ * How long Node.js waits for one of a host's addresses before it abandons that attempt. Its default
+ * of 250 ms is less than a round trip on a poor network.
+ */
+export const ADDRESS_TIMEOUT = 2_500;
+/**
  * Replaces `DIAL_TIMEOUT` for a node that missed its heartbeats, if there are other nodes. That
  * node may be down, and the device must reach another one within the resume window.
  */
@@ -258,6 +268,9 @@ export const STREAM_IDLE = 30_000;
  * for each call does not accumulate connections.
  */
 export const FIRST_STREAM_IDLE = 2_000;
+
+/** A request that starts this long after the previous one first lets the event loop poll. */
+export const LOOP_PAUSE = 10;
 
 /** Maximum number of warnings that are remembered, so that each is printed only once. */
 export const WARNED_OPTIONS = 256;

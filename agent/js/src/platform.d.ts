@@ -11,6 +11,8 @@ export interface Socket extends InstanceType<WebSocketConstructor> {
    * `Infinity` between messages.
    */
   readonly incompleteSince?: number;
+  /** The step that the handshake has reached, such as `the DNS lookup`, if it is known. */
+  readonly step?: string;
   /** The headers of the handshake response, with lower-case names. */
   readonly responseHeaders?: Record<string, unknown>;
   /** Called when a full send buffer has emptied. */
@@ -47,6 +49,8 @@ export interface ClientPlatform {
    * Runs `flush` at the end of this event loop iteration, or as early as possible if `isUrgent`.
    */
   schedule: (flush: () => void, isUrgent: boolean) => void;
+  /** Returns a promise if the event loop must read its sockets before a request is written. */
+  catchUp?: () => Promise<void> | undefined;
   gunzip?: Gunzip;
   /** The `fetch` implementation for streaming responses. */
   endlessFetch?: typeof fetch;

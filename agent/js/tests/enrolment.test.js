@@ -128,6 +128,16 @@ describe('enrolment', { concurrency: true }, () => {
     assert.throws(() => start(t, node, {}, { token }), /either token or enrolment/);
   });
 
+  test('a device enrols once a full disk has space', async (t) => {
+    const node = await enrolNode(t);
+    const texts = [];
+    const store = { load: () => texts.at(-1), save: () => Promise.reject(Object.assign(new Error('no space left'), { code: 'ENOSPC' })) };
+    const device = start(t, node, { token, store });
+    assert.match((await device.reaches('waiting')).why, /no space left/);
+    store.save = (text) => texts.push(text);
+    verified(await node.accept(), node.requests[0].public_key);
+  });
+
   test('a custom store and fetch replace the file and the transport', async (t) => {
     const node = await enrolNode(t);
     const [texts, fetched] = [[], []];

@@ -61,7 +61,8 @@ const HEAD_TOO_LARGE = [414, 431];
 export function fromTransportError(url, error) {
   const cause = NO_TUNNEL.test(error?.cause?.cause?.message) ? error.cause.cause : error?.cause;
   const codes = [cause?.code, ...(cause?.errors ?? []).map((/** @type {any} */ one) => one.code)];
-  const isUnreachable = codes.some((code) => NEVER_SENT.test(code)) || NO_TUNNEL.test(cause?.message);
+  const failedToConnect = (cause?.errors ?? [cause]).some((/** @type {any} */ one) => one?.syscall === 'connect');
+  const isUnreachable = failedToConnect || codes.some((code) => NEVER_SENT.test(code)) || NO_TUNNEL.test(cause?.message);
   const hint = globalThis.location ? '; the node may be down, or its allowed_origins setting may not include the origin of this page' : '';
   return new CallError({
     message: `no response from ${url}: ${cause?.message || cause?.code || error?.message || describe(error)}${hint}`,

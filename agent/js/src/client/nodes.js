@@ -69,6 +69,7 @@ export class Nodes {
   #timeout;
   #fetch;
   #endlessFetch;
+  #catchUp;
   /** @type {Node[]} */
   #nodes;
   #turn;
@@ -84,6 +85,7 @@ export class Nodes {
     this.#options = options;
     this.#compression = compression;
     this.#gunzip = platform.gunzip;
+    this.#catchUp = platform.catchUp;
     const token = checkTokenOption(options.token);
     this.#constantToken = token !== undefined && !BEYOND_LATIN_1.test(token) ? token : undefined;
     this.#timeout = optional(number, 'timeout', options.timeout) ?? CALL_TIMEOUT;
@@ -253,6 +255,7 @@ export class Nodes {
    * @returns {Promise<T | CallError>}
    */
   async #post(node, { path, query, headers, body, limit, isStreaming, read }, token, deadline, signal) {
+    await this.#catchUp?.();
     if (signal?.aborted) return cancelledError(signal, false);
     const left = deadline - performance.now();
     if (left <= 0) return deadlineError('NOT_EXECUTED');

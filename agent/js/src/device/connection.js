@@ -26,8 +26,8 @@ const TO_BE_RESUMED = 4_000;
 
 /**
  * Why a connection ended: a message, the node's close code and requested delay, whether the
- * heartbeat timed out, and whether the device must stop regardless of the code.
- * @typedef {{ message: string, code?: number, wait?: number, isSilent?: boolean, isFinal?: boolean }} Fault
+ * heartbeat or the dial timed out, and whether the device must stop regardless of the code.
+ * @typedef {{ message: string, code?: number, wait?: number, isSilent?: boolean, isSlow?: boolean, isFinal?: boolean }} Fault
  */
 
 /**
@@ -116,7 +116,8 @@ export class Connection {
       return this.drop({ message: unreachable(describe(error)) });
     }
     this.#socket = socket;
-    this.expect(timeout, unreachable('timed out'));
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(() => this.drop({ message: unreachable(socket.step ? `${socket.step} timed out` : 'timed out'), isSlow: true }), timeout);
     socket.binaryType = 'arraybuffer';
     socket.onopen = () => {
       isOpen = true;

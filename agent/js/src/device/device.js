@@ -416,6 +416,7 @@ export class Device {
     const { code = 0, message: why, wait, isSilent, isFinal } = this.#key && this.#isKeyRejected(connection, fault.code) ? this.#key.rejected(fault, connection.isKeyRevoked) : fault;
     this.#calls.lost(connection);
     if (isSilent) this.#servers.heartbeatTimedOut(connection.url);
+    if (fault.isSlow) this.#servers.dialTimedOut();
     if (!wasOlder) this.#current = undefined;
     if (this.state.name === 'stopped') return;
     if (this.#closing) {

@@ -2,7 +2,7 @@
 // the node of the last successful attach, then the others from a random offset. Only the first
 // round keeps the configured order.
 import { ATTACH_PATH, baseUrls, parseUrl } from '../addresses.js';
-import { DIAL_TIMEOUT, LEARNED_SERVERS, SUSPECT_DIAL_TIMEOUT } from '../limits.js';
+import { DIAL_TIMEOUT, DIAL_TIMEOUT_MAX, LEARNED_SERVERS, SUSPECT_DIAL_TIMEOUT } from '../limits.js';
 
 /** The configured and learned device ports, as WebSocket URLs. */
 export class Servers {
@@ -17,6 +17,8 @@ export class Servers {
   #good = '';
   #avoided = '';
   #silent = '';
+  /** The number of dials that have timed out since the last attach. */
+  #timeouts = 0;
 
   /**
    * @param {unknown} urls
@@ -47,6 +49,7 @@ export class Servers {
    */
   good(url) {
     this.#good = url;
+    this.#timeouts = 0;
     this.#avoided = this.#silent = '';
     this.#round = [];
   }
@@ -60,6 +63,11 @@ export class Servers {
     this.#silent = url;
   }
 
+  /** Records a dial that timed out. */
+  dialTimedOut() {
+    this.#timeouts += 1;
+  }
+
   /**
    * Returns the timeout for the next dial, which is short if `url` may be down and there are
    * alternatives. It is short only once per heartbeat timeout, because `url` may be the only
@@ -67,7 +75,8 @@ export class Servers {
    * @param {string} url
    */
   timeout(url) {
-    if (url !== this.#silent) return DIAL_TIMEOUT;
+    // The network is to blame only once every server has timed out.
+    if (url !== this.#silent) return Math.min(DIAL_TIMEOUT * 2 ** Math.floor(this.#timeouts / this.size), DIAL_TIMEOUT_MAX);
     this.#silent = '';
     return this.size > 1 ? SUSPECT_DIAL_TIMEOUT : DIAL_TIMEOUT;
   }

@@ -28,6 +28,8 @@ import { checkRecord } from './record.js';
 const REVOKED = "the device's key was revoked";
 /** The names of the errors with which IndexedDB reports a temporary failure. */
 const TRANSIENT = ['AbortError', 'UnknownError'];
+/** File errors that pass, for example when a file system is resized or remounted at the first boot. */
+const TRANSIENT_CODES = ['ENOSPC', 'EDQUOT', 'EROFS', 'EIO', 'EMFILE'];
 
 export class DeviceKey {
   #namespace;
@@ -239,7 +241,8 @@ export class DeviceKey {
 
   /** @param {any} error */
   #storeError(error) {
-    return new EnrolError(`cannot keep the device's key in ${this.#options.store.name}: ${messageOf(error)}`, TRANSIENT.includes(error?.name) ? 0 : INVALID);
+    const isTransient = TRANSIENT.includes(error?.name) || TRANSIENT_CODES.includes(error?.code);
+    return new EnrolError(`cannot keep the device's key in ${this.#options.store.name}: ${messageOf(error)}`, isTransient ? 0 : INVALID);
   }
 }
 

@@ -3,6 +3,7 @@ import { nextTick } from 'node:process';
 import { setImmediate } from 'node:timers';
 
 import { REPLY_MESSAGE_BYTES } from '../limits.js';
+import { catchUp } from './catch_up.js';
 import { endlessFetch } from './endless_fetch.js';
 import { gunzip } from './gzip.js';
 import { NodeWebSocket } from './websocket.js';
@@ -14,7 +15,12 @@ export const clientPlatform = {
     maxBytes: REPLY_MESSAGE_BYTES,
     replacesFetch: true,
   }),
-  schedule: (flush, isUrgent) => void (isUrgent ? nextTick(flush) : setImmediate(flush)),
+  schedule(flush, isUrgent) {
+    const flushOnLiveSocket = () => void (catchUp()?.then(flush) ?? flush());
+    if (isUrgent) nextTick(flushOnLiveSocket);
+    else setImmediate(flushOnLiveSocket);
+  },
+  catchUp,
   gunzip,
   endlessFetch,
 };

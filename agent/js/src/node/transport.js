@@ -6,10 +6,10 @@
 // through that dispatcher. Otherwise they use the global agents of `node:http` and `node:https`.
 import { request as plain } from 'node:http';
 import { request as secure } from 'node:https';
-import { Socket } from 'node:net';
+import { isIP, Socket } from 'node:net';
 import { Readable } from 'node:stream';
 
-import { KEEPALIVE_INTERVAL } from '../limits.js';
+import { ADDRESS_TIMEOUT, KEEPALIVE_INTERVAL } from '../limits.js';
 
 /**
  * The key under which all copies of undici share the global dispatcher. The suffix is the version
@@ -25,6 +25,8 @@ const GLOBAL_DISPATCHER = Symbol.for('undici.globalDispatcher.1');
  * @property {string} [upgrade] the protocol to switch to
  * @property {boolean} [replacesFetch] the request replaces `fetch` requests, so it needs the same
  *   TLS settings, and does not keep the process alive
+ * @property {(step: string) => void} [onStep] receives the name of each step of connecting, unless a
+ *   dispatcher hides them
  * @property {AbortSignal} signal the signal that aborts the request and its response body
  */
 
@@ -49,11 +51,13 @@ export function send(url, request) {
  * @param {Outgoing} request
  * @returns {Promise<Incoming>}
  */
-function byAgent(url, { method, headers, body, upgrade, replacesFetch, signal }) {
+function byAgent(url, { method, headers, body, upgrade, replacesFetch, onStep, signal }) {
   return new Promise((resolve, reject) => {
     const open = url.startsWith('https:') ? secure : plain;
     // Pass `timeout: 0` to disable the idle timeout that the global agents set.
-    const request = open(url, { method, headers: { ...headers, ...(upgrade ? { connection: 'Upgrade', upgrade } : { connection: 'close' }) }, signal, timeout: 0 });
+    const options = { method, signal, timeout: 0, autoSelectFamilyAttemptTimeout: ADDRESS_TIMEOUT };
+    const request = open(url, { ...options, headers: { ...headers, ...(upgrade ? { connection: 'Upgrade', upgrade } : { connection: 'close' }) } });
+    if (onStep) request.on('socket', (socket) => reportSteps(socket, new URL(url), onStep));
     // Enable TCP keepalive to detect a node that disappears without closing the connection.
     request.on('socket', (socket) => socket instanceof Socket && socket.setKeepAlive(true, KEEPALIVE_INTERVAL));
     if (replacesFetch) request.on('socket', (socket) => socket.unref?.());
@@ -65,6 +69,20 @@ function byAgent(url, { method, headers, body, upgrade, replacesFetch, signal })
     });
     request.end(body);
   });
+}
+
+/**
+ * @param {Socket} socket
+ * @param {URL} url
+ * @param {(step: string) => void} onStep
+ */
+function reportSteps(socket, { protocol, hostname }, onStep) {
+  const request = 'the HTTP request';
+  if (!socket.connecting) return onStep(request);
+  onStep(isIP(hostname.replace(/^\[|\]$/g, '')) ? 'the TCP connection' : 'the DNS lookup');
+  socket.once('lookup', () => onStep('the TCP connection'));
+  socket.once('connect', () => onStep(protocol === 'https:' ? 'the TLS handshake' : request));
+  socket.once('secureConnect', () => onStep(request));
 }
 
 /**

@@ -24,6 +24,7 @@ export class NodeWebSocket {
   binaryType = 'arraybuffer';
   bytesReceived = 0;
   incompleteSince = Infinity;
+  step = '';
   /** @type {Record<string, unknown> | undefined} */
   responseHeaders;
   /** @type {(() => void) | null} */
@@ -59,7 +60,8 @@ export class NodeWebSocket {
       'sec-websocket-key': key,
       'sec-websocket-protocol': protocols.join(', '),
     };
-    const request = { method: 'GET', headers, upgrade: 'websocket', signal: this.#handshake.signal, replacesFetch };
+    const onStep = (/** @type {string} */ step) => void (this.step = step);
+    const request = { method: 'GET', headers, upgrade: 'websocket', signal: this.#handshake.signal, replacesFetch, onStep };
     send(url.replace(/^ws/, 'http'), request).then(({ status, headers: answer, body, socket }) => {
       if (this.readyState !== 0) return void (socket ?? body)?.destroy();
       if (!socket) return this.#fail(`the server responded with HTTP ${status}`);

@@ -1,0 +1,61 @@
+// Tests connecting over slow networks, and calls after a pause of the event loop.
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer } from 'node:net';
+import test from 'node:test';
+import { setImmediate as settled } from 'node:timers/promises';
+
+import { Client, Device } from 'rollcall-gateway';
+
+import { fromTransportError } from '../src/client/call_error.js';
+import { DIAL_TIMEOUT, LOOP_PAUSE } from '../src/limits.js';
+import { serve } from './http_node.js';
+import { Inbox } from './mock_node.js';
+import { replying, serveStreams } from './stream_node.js';
+
+const blockLoop = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5 * LOOP_PAUSE);
+
+test('a dial that times out names its step, and the next one gets more time', async (t) => {
+  const [accepted, states] = [new Inbox(), []];
+  const hung = createServer((socket) => socket.on('error', () => {}).once('data', () => accepted.push(socket))).listen(0, '127.0.0.1');
+  await once(hung, 'listening');
+  const timers = t.mock.method(globalThis, 'setTimeout');
+  const dialTimer = (delay) => timers.mock.calls.find((call) => call.arguments[1] === delay)?.arguments[0];
+  const device = new Device(`wss://127.0.0.1:${hung.address().port}`, { id: 'd1', group: 'g', actions: {}, onState: (state) => states.push(state) });
+  t.after(() => device.close({ grace: 0 }).then(() => hung.close()));
+  await accepted.next('a TLS handshake');
+  dialTimer(DIAL_TIMEOUT)();
+  await settled();
+  assert.match(states[0].why, /the TLS handshake timed out/);
+  await accepted.next('another TLS handshake');
+  assert.ok(dialTimer(2 * DIAL_TIMEOUT));
+});
+
+test('a call avoids a stream that closed while the event loop was blocked', async (t) => {
+  const node = await serveStreams(t, replying);
+  const client = new Client(node.url);
+  t.after(() => client.close());
+  while ((await client.call('g', 'a')).value !== 'stream');
+  node.streams[0].tcp.destroy();
+  blockLoop();
+  assert.match((await client.call('g', 'a')).value, /^(stream|http)$/);
+});
+
+test('a call avoids an HTTP connection that closed while the event loop was blocked', async (t) => {
+  const node = await serve(t, (response) => response.writeHead(200, { 'rollcall-request-id': 'r' }).end());
+  const client = new Client(node.url, { multiplex: false });
+  for (let call = 0; call < 4; call += 1) {
+    await client.call('g', 'a');
+    await settled();
+    node.server.closeAllConnections();
+    blockLoop();
+  }
+  assert.equal(node.requests.length, 4);
+});
+
+test('a call whose addresses all timed out was not executed', () => {
+  const timedOut = Object.assign(new Error('connect ETIMEDOUT'), { code: 'ETIMEDOUT', syscall: 'connect' });
+  const outcome = (cause) => fromTransportError('http://n1', new TypeError('fetch failed', { cause })).outcome;
+  assert.equal(outcome(new AggregateError([timedOut, timedOut])), 'NOT_EXECUTED');
+  assert.equal(outcome({ code: 'ETIMEDOUT', syscall: 'read' }), 'UNKNOWN');
+});
