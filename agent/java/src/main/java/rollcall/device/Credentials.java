@@ -19,7 +19,7 @@ import rollcall.device.internal.wire.FromNode;
  */
 final class Credentials {
     private static final int TIMEOUT_SECONDS = 60;
-    /** Short, because the wait counts towards {@link Link#DIAL_TIMEOUT}. */
+    /** Short, because the wait counts towards the timeout of the WebSocket handshake. */
     private static final int REVOCATION_TIMEOUT_SECONDS = 3;
     private static final int MAX_THREADS = 4;
 

@@ -28,11 +28,6 @@ import rollcall.device.internal.wire.ToNode;
  * Neither runs the application's handlers, so pings are answered even while all handlers block.
  */
 final class Link {
-    /** Covers DNS, TCP, TLS and the WebSocket handshake, but not obtaining the token. */
-    static final long DIAL_TIMEOUT = 10 * Limits.SECOND;
-    /** A proxy may wait for a DNS timeout before it responds. */
-    private static final long PROXIED_DIAL_TIMEOUT = DIAL_TIMEOUT + 10 * Limits.SECOND;
-
     /** Bytes of call chunks that a node may send without waiting for credit. */
     private static final int WINDOW_BYTES = 4 * Limits.MIB;
     /** Bounds a write, because a new frame, however urgent, has to wait behind it. */
@@ -45,6 +40,8 @@ final class Link {
     // The worker's lock guards the fields in this group.
     final SendQueue queue = new SendQueue(Limits.CHUNK_BYTES);
     long dialDeadline = Limits.NEVER;
+    /** The step to which {@link #dialDeadline} applies. */
+    Connector.Step dialStep;
     /** The charge for the events in {@link #queue}. */
     int eventBytes;
     /** True while the writer has results that no longer count as calls, but have not been written. */
@@ -146,13 +143,18 @@ final class Link {
         Socket socket = null;
         String context = "failed to connect to ";
         try {
+            worker.checkCleartext(connector.address);
             String token = worker.credentials.token(connector);
-            // Selecting a proxy can block, so it needs a deadline too.
-            worker.dialling(this, DIAL_TIMEOUT);
-            if (connector.usesProxy()) {
-                worker.dialling(this, PROXIED_DIAL_TIMEOUT);
-            }
-            socket = connector.open();
+            Connector.Steps steps = new Connector.Steps() {
+                @Override
+                public void begin(Connector.Step step) {
+                    worker.dialling(Link.this, step);
+                }
+            };
+            // Selecting a proxy can block on a lookup, so it needs a deadline too.
+            steps.begin(Connector.Step.DNS);
+            socket = connector.open(steps);
+            steps.begin(Connector.Step.WEBSOCKET);
             checkHandshake(WebSocket.handshake(socket, connector.address, Device.AGENT, token));
             context = "lost the connection to ";
             worker.connected(this);

@@ -13,10 +13,10 @@ public interface Platform {
     /** Returns a monotonic time in nanoseconds that also advances while the system sleeps. */
     long nanoTime();
 
-    /** Keeps the system awake. A device calls this when it goes from having no calls to having some. */
+    /** Keeps the system awake. A device does so while it has calls, and during its first attempts to connect. */
     void acquireWakeLock();
 
-    /** Undoes one {@link #acquireWakeLock}, after the result of the last call has been written. */
+    /** Undoes one {@link #acquireWakeLock}. */
     void releaseWakeLock();
 
     /**

@@ -1,6 +1,7 @@
 package rollcall.device;
 
 import java.io.Closeable;
+import java.io.IOException;
 import java.security.SecureRandom;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -45,6 +46,10 @@ import rollcall.device.internal.wire.ToNode;
 final class Worker {
     /** A timed wait does not advance while the system sleeps, so the clock is checked this often. */
     private static final long MAX_WAIT = 5 * Limits.SECOND;
+    /** How long a device keeps the system awake to connect. Timers do not fire while it sleeps. */
+    private static final long CONNECT_AWAKE = 30 * Limits.SECOND;
+    /** A longer backoff means that the first attempts have failed, and lets the system sleep. */
+    private static final long MAX_AWAKE_BACKOFF = 5 * Limits.SECOND;
     private static final long RESTART_DELAY_MILLIS = 1_000;
     /** Beyond this many queued frames, the node is not reading and the connection is dropped. */
     private static final int MAX_QUEUED_FRAMES = 131_072;
@@ -83,6 +88,8 @@ final class Worker {
     /** When the worker's thread wakes next. */
     private long timerAt;
     private boolean holdsWakeLock;
+    /** The time until which attempts to connect hold the wake lock. */
+    private long connectAwakeUntil = CONNECT_AWAKE;
     private volatile boolean isDone;
 
     Worker(Device.Builder settings, List<String> servers) {
@@ -180,11 +187,21 @@ final class Worker {
 
     // Called by links and handlers.
 
-    void dialling(final Link link, final long timeout) {
+    /** Fails if the platform forbids connecting to {@code address} without TLS. */
+    void checkCleartext(Address address) throws IOException {
+        boolean isRestricted = !address.usesTls && platform instanceof CleartextPolicy;
+        if (isRestricted && !((CleartextPolicy) platform).permitsCleartext(address.host)) {
+            throw new IOException("the app's network security policy forbids cleartext traffic to " + address.host
+                    + "; use a wss:// address, or permit this host in the network security configuration");
+        }
+    }
+
+    void dialling(final Link link, final Connector.Step step) {
         new Input(link) {
             @Override
             void apply() {
-                link.dialDeadline = clock.now() + timeout;
+                link.dialStep = step;
+                link.dialDeadline = clock.now() + step.timeoutSeconds * Limits.SECOND;
             }
         }.process();
     }
@@ -362,11 +379,13 @@ final class Worker {
                 }
                 if (pendingNetwork != null) {
                     core.networkChanged(pendingNetwork);
+                    connectAwakeUntil = pendingNetwork ? now + CONNECT_AWAKE : 0;
                     pendingNetwork = null;
                 }
                 for (Link link : new ArrayList<>(links.values())) {
                     if (link.dialDeadline <= now) {
-                        dropLink(link, new Loss("timed out connecting to " + link.server));
+                        String step = link.dialStep.description;
+                        dropLink(link, new Loss("timed out connecting to " + link.server + " during " + step));
                     }
                 }
                 handlers.abortOverdue(now);
@@ -397,6 +416,7 @@ final class Worker {
     private void updateWakeLock() {
         // An aborted handler may be stuck in I/O indefinitely, and nobody waits for its result.
         boolean isBusy = !isDone && core.callCount() > handlers.abortedCount();
+        isBusy |= !isDone && state.kind() != DeviceState.Kind.ATTACHED && clock.now() < connectAwakeUntil;
         for (Link link : links.values()) {
             isBusy |= link.isWritingResults;
         }
@@ -420,9 +440,18 @@ final class Worker {
     }
 
     private void report(DeviceState.Kind kind, CloseCode code, String node, String description) {
+        if (state.kind() == DeviceState.Kind.ATTACHED && kind != DeviceState.Kind.ATTACHED) {
+            connectAwakeUntil = clock.now() + CONNECT_AWAKE;
+        }
         state = new DeviceState(kind, code, node, Arguments.printable(description));
         stateChanged.signalAll();
         notifier.publish(state);
+    }
+
+    private void allowSleepIfLong(long retryIn) {
+        if (retryIn > MAX_AWAKE_BACKOFF) {
+            connectAwakeUntil = 0;
+        }
     }
 
     private void abandonAll() {
@@ -563,12 +592,14 @@ final class Worker {
         @Override
         public void reportWaiting(String reason, long retryIn) {
             report(DeviceState.Kind.WAITING, null, null, "not connected: " + reason + retrying(retryIn));
+            allowSleepIfLong(retryIn);
         }
 
         @Override
         public void reportRefused(CloseCode code, String message, long retryIn) {
             String reason = code == CloseCode.UNAUTHENTICATED ? credentials.rejected(message) : message;
             report(DeviceState.Kind.REFUSED, code, null, "refused: " + code + ": " + reason + retrying(retryIn));
+            allowSleepIfLong(retryIn);
         }
 
         @Override

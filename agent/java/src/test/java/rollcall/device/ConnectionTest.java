@@ -141,7 +141,7 @@ public class ConnectionTest extends DeviceFixture {
         useMockNodeAsProxy();
         device = builder.platform(platform).connect("ws://node.invalid:7401");
         MockNode.Peer slow = node.accept().readRequest();
-        platform.slept.addAndGet(Link.DIAL_TIMEOUT);
+        platform.slept.addAndGet(TimeUnit.SECONDS.toNanos(10));
         device.addAction("wakes the timer", call -> null);
         slow.write("HTTP/1.0 200 Connection established\r\n\r\n");
         assertEchoes(slow.welcome().confirm());
@@ -155,13 +155,53 @@ public class ConnectionTest extends DeviceFixture {
         platform.slept.addAndGet(TimeUnit.HOURS.toNanos(1));
         device.addAction("wakes the timer", call -> null);
         stalled.awaitClosed();
-        assertContains("timed out connecting", awaitState(DeviceState.Kind.WAITING));
+        assertContains("during the proxy's handshake", awaitState(DeviceState.Kind.WAITING));
 
         MockNode.Peer peer = acceptTunnel().welcome().confirm();
         platform.slept.addAndGet(TimeUnit.HOURS.toNanos(1));
         device.addAction("wakes it again", call -> null);
         peer.awaitClosed();
         assertContains("heartbeat timeout", awaitState(DeviceState.Kind.WAITING));
+    }
+
+    @Test
+    public void eachStepOfDialHasItsOwnTimeout() throws Exception {
+        useMockNodeAsProxy();
+        device = builder.platform(platform).connect("ws://node.invalid:7401");
+        MockNode.Peer slow = node.accept().readRequest();
+        platform.slept.addAndGet(TimeUnit.SECONDS.toNanos(15));
+        slow.write("HTTP/1.0 200 Connection established\r\n\r\n");
+        slow.readRequest();
+        platform.slept.addAndGet(TimeUnit.SECONDS.toNanos(10));
+        device.addAction("wakes the timer", call -> null);
+        assertContains("during the WebSocket handshake", awaitState(DeviceState.Kind.WAITING));
+    }
+
+    @Test
+    public void firstAttemptsToReconnectHoldWakeLock() throws Exception {
+        builder.platform(platform);
+        MockNode.Peer peer = attach();
+        until(() -> platform.wakeLocks.get() == 0);
+        peer.socket.close();
+        peer = node.accept().welcome();
+        assertEquals(1, platform.wakeLocks.get());
+        peer.confirm();
+        until(() -> platform.wakeLocks.get() == 0);
+
+        peer.socket.close();
+        node.accept();
+        platform.slept.addAndGet(TimeUnit.SECONDS.toNanos(30));
+        device.addAction("wakes the timer", call -> null);
+        until(() -> platform.wakeLocks.get() == 0);
+    }
+
+    @Test
+    public void forbiddenCleartextIsNotDialled() throws Exception {
+        platform.permitsCleartext = false;
+        device = builder.platform(platform).connect(node.url());
+        assertContains("forbids cleartext traffic to 127.0.0.1", awaitState(DeviceState.Kind.WAITING));
+        platform.permitsCleartext = true;
+        assertEchoes(node.accept().welcome().confirm());
     }
 
     @Test
@@ -203,7 +243,7 @@ public class ConnectionTest extends DeviceFixture {
             return Reply.text("wake locks: " + platform.wakeLocks);
         }).connect("ws://node.invalid:7401");
         MockNode.Peer old = acceptTunnel().welcome().confirm();
-        assertEquals(0, platform.wakeLocks.get());
+        until(() -> platform.wakeLocks.get() == 0);
         old.call(1, "wait");
         until(gate::hasQueuedThreads);
 
@@ -241,7 +281,7 @@ public class ConnectionTest extends DeviceFixture {
         assertContains("OutOfMemoryError", awaitState(DeviceState.Kind.WAITING));
         MockNode.Peer next = node.accept().welcome().confirm();
         assertNotEquals(old.attach.number(3), next.attach.number(3));
-        assertEquals(0, platform.wakeLocks.get());
+        until(() -> platform.wakeLocks.get() == 0);
         gate.release();
         assertEchoes(next);
     }
@@ -274,7 +314,8 @@ public class ConnectionTest extends DeviceFixture {
         });
     }
 
-    static final class FakePlatform implements Platform {
+    static final class FakePlatform implements Platform, CleartextPolicy {
+        volatile boolean permitsCleartext = true;
         final AtomicLong slept = new AtomicLong(Long.MIN_VALUE);
         final AtomicInteger wakeLocks = new AtomicInteger();
         final AtomicBoolean isOutOfMemory = new AtomicBoolean();
@@ -286,6 +327,11 @@ public class ConnectionTest extends DeviceFixture {
                 throw new OutOfMemoryError();
             }
             return System.nanoTime() + slept.get();
+        }
+
+        @Override
+        public boolean permitsCleartext(String host) {
+            return permitsCleartext;
         }
 
         @Override

@@ -4,17 +4,20 @@ import android.content.Context;
 import android.content.pm.PackageManager;
 import android.os.PowerManager;
 import android.os.SystemClock;
+import android.security.NetworkSecurityPolicy;
 import java.io.Closeable;
+import rollcall.device.CleartextPolicy;
 import rollcall.device.Platform;
 
 /**
  * Makes a device reconnect when Android's default network changes, hold a partial wake lock while
- * calls run, and use a clock that counts during sleep. Several devices can share one instance.
+ * calls run and while it reconnects, honour the app's cleartext policy, and use a clock that counts
+ * during sleep. Several devices can share one instance.
  *
  * <p>The app needs the permissions {@code INTERNET}, {@code ACCESS_NETWORK_STATE} and
  * {@code WAKE_LOCK}.
  */
-public final class AndroidPlatform implements Platform {
+public final class AndroidPlatform implements Platform, CleartextPolicy {
     private static final String[] PERMISSIONS = {"INTERNET", "ACCESS_NETWORK_STATE", "WAKE_LOCK"};
 
     private final Context context;
@@ -51,6 +54,18 @@ public final class AndroidPlatform implements Platform {
     @Override
     public void releaseWakeLock() {
         wakeLock.release();
+    }
+
+    @Override
+    public boolean permitsCleartext(String host) {
+        NetworkSecurityPolicy policy = NetworkSecurityPolicy.getInstance();
+        try {
+            return (Boolean) policy.getClass().getMethod("isCleartextTrafficPermitted", String.class)
+                    .invoke(policy, host);
+        } catch (ReflectiveOperationException e) {
+            // Android 6 has one policy for all hosts.
+            return policy.isCleartextTrafficPermitted();
+        }
     }
 
     @Override

@@ -1,6 +1,7 @@
 package rollcall.device.android;
 
 import static org.junit.Assert.assertEquals;
+import static org.junit.Assert.assertFalse;
 import static org.junit.Assert.assertNull;
 import static org.junit.Assert.assertSame;
 import static org.junit.Assert.assertThrows;
@@ -13,6 +14,7 @@ import android.content.IntentFilter;
 import android.net.ConnectivityManager;
 import android.net.Network;
 import android.os.PowerManager;
+import android.security.NetworkSecurityPolicy;
 import java.io.Closeable;
 import java.io.File;
 import java.io.IOException;
@@ -75,6 +77,21 @@ public class AndroidTest {
     }
 
     @Test
+    public void followsTheCleartextPolicyOfAndroid6AndLater() {
+        AndroidPlatform platform = new AndroidPlatform(context);
+        try {
+            assertTrue(platform.permitsCleartext("node.example"));
+            NetworkSecurityPolicy.instance = new Android6Policy();
+            assertFalse(platform.permitsCleartext("lab.example"));
+            NetworkSecurityPolicy.instance = new Android7Policy();
+            assertTrue(platform.permitsCleartext("lab.example"));
+            assertFalse(platform.permitsCleartext("node.example"));
+        } finally {
+            NetworkSecurityPolicy.instance = new NetworkSecurityPolicy();
+        }
+    }
+
+    @Test
     public void namesMissingPermission() {
         context.denied = "android.permission.WAKE_LOCK";
         String message = assertThrows(IllegalStateException.class, () -> new AndroidPlatform(context)).getMessage();
@@ -116,6 +133,21 @@ public class AndroidTest {
             assertEquals(Collections.emptyMap(), FakeKeyStoreProvider.KEYS);
         } finally {
             Security.removeProvider("AndroidKeyStore");
+        }
+    }
+
+    /** Forbids all cleartext traffic. */
+    public static class Android6Policy extends NetworkSecurityPolicy {
+        @Override
+        public boolean isCleartextTrafficPermitted() {
+            return false;
+        }
+    }
+
+    /** Adds an exception for one host, with the method that the library finds by reflection. */
+    public static final class Android7Policy extends Android6Policy {
+        public boolean isCleartextTrafficPermitted(String host) {
+            return host.equals("lab.example");
         }
     }
 

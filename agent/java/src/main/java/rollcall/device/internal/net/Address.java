@@ -18,7 +18,7 @@ public final class Address {
 
     public final boolean usesTls;
     /** In lower-case ASCII, and without brackets. */
-    final String host;
+    public final String host;
     final int port;
     /** The path under which a reverse proxy serves the node, or an empty string. */
     final String prefix;

@@ -23,6 +23,37 @@ public final class Connector {
     /** Limits each read of a proxy's response or a TLS handshake. A proxy may wait for a DNS timeout. */
     private static final int HANDSHAKE_TIMEOUT_MILLIS = 20_000;
 
+    /** Receives the start of each step of {@link #open}. */
+    public interface Steps {
+        void begin(Step step);
+    }
+
+    /** A step of opening a connection. */
+    public enum Step {
+        /** By default, the resolver tries up to three servers twice, for 5 s each. */
+        DNS("the DNS lookup", 30),
+        /** Applies to each address. */
+        TCP("the TCP connection", 10),
+        /** A proxy may wait for a DNS timeout before it responds. */
+        PROXY("the proxy's handshake", 20),
+        TLS("the TLS handshake", 10),
+        WEBSOCKET("the WebSocket handshake", 10);
+
+        public final String description;
+        public final int timeoutSeconds;
+
+        Step(String description, int timeoutSeconds) {
+            this.description = description;
+            this.timeoutSeconds = timeoutSeconds;
+        }
+    }
+
+    private static final Steps UNOBSERVED = new Steps() {
+        @Override
+        public void begin(Step step) {
+        }
+    };
+
     public final Address address;
     private final Callable<SSLSocketFactory> tls;
     private final int attempt;
@@ -44,17 +75,23 @@ public final class Connector {
 
     /** Connects, through the system's proxy if there is one, and performs the TLS handshake. */
     public Socket open() throws IOException {
+        return open(UNOBSERVED);
+    }
+
+    /** Like {@link #open()}. The caller can enforce the timeout of each step with {@link #abort}. */
+    public Socket open(Steps steps) throws IOException {
         SSLSocketFactory factory;
         try {
             factory = address.usesTls ? tls.call() : null;
         } catch (Exception e) {
             throw new IOException("cannot load the TLS settings: " + e.getMessage(), e);
         }
-        Socket socket = connect();
+        Socket socket = connect(steps);
         boolean isReady = false;
         try {
             socket.setTcpNoDelay(true);
             if (factory != null) {
+                steps.begin(Step.TLS);
                 socket = factory.createSocket(socket, address.tlsName(), address.port, true);
                 Tls.handshake((SSLSocket) socket, address);
             }
@@ -66,11 +103,6 @@ public final class Connector {
                 release(socket);
             }
         }
-    }
-
-    /** Returns true if the system has a proxy for this node. */
-    public boolean usesProxy() {
-        return selectProxy().type() != Proxy.Type.DIRECT;
     }
 
     /** Closes a socket that {@link #open} returned, without waiting for the peer. */
@@ -88,18 +120,20 @@ public final class Connector {
         closeTcp();
     }
 
-    private Socket connect() throws IOException {
+    private Socket connect(Steps steps) throws IOException {
         Proxy proxy = selectProxy();
         if (proxy.type() == Proxy.Type.DIRECT) {
-            return connectDirectly(address.host, address.port);
+            return connectDirectly(address.host, address.port, steps);
         }
         if (proxy.type() == Proxy.Type.SOCKS) {
+            steps.begin(Step.PROXY);
             return connectTo(new Socket(proxy), InetSocketAddress.createUnresolved(address.host, address.port),
                     SOCKS_TIMEOUT_MILLIS);
         }
         InetSocketAddress proxyAddress = (InetSocketAddress) proxy.address();
         try {
-            Socket socket = connectDirectly(proxyAddress.getHostString(), proxyAddress.getPort());
+            Socket socket = connectDirectly(proxyAddress.getHostString(), proxyAddress.getPort(), steps);
+            steps.begin(Step.PROXY);
             Http.tunnel(socket, address);
             return socket;
         } catch (IOException e) {
@@ -118,12 +152,14 @@ public final class Connector {
         return proxies.isEmpty() ? Proxy.NO_PROXY : proxies.get(0);
     }
 
-    private Socket connectDirectly(String host, int port) throws IOException {
+    private Socket connectDirectly(String host, int port, Steps steps) throws IOException {
+        steps.begin(Step.DNS);
         InetAddress[] candidates = InetAddress.getAllByName(host);
         int timeout = candidates.length == 1 ? CONNECT_TIMEOUT_MILLIS : FALLBACK_TIMEOUT_MILLIS;
         IOException failure = null;
         for (int i = 0; i < candidates.length; i++) {
             InetAddress candidate = candidates[(attempt % candidates.length + i) % candidates.length];
+            steps.begin(Step.TCP);
             try {
                 return connectTo(new Socket(Proxy.NO_PROXY), new InetSocketAddress(candidate, port), timeout);
             } catch (IOException e) {
