@@ -16,6 +16,8 @@ pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub const LAST_LET_IN: Duration = Duration::from_millis(10);
 /// The minimum interval between a client's checks for changed files, which new connections trigger.
 pub const CLIENT_REREAD: Duration = Duration::from_secs(1);
+/// The minimum interval between reads of a token file. It spares a busy client a read per request.
+pub const TOKEN_REREAD: Duration = Duration::from_millis(10);
 /// The lifetime of a token that a device signs with its key. The token is used immediately and is
 /// renewed before it expires.
 pub const PROOF_LIFE: Duration = Duration::from_secs(600);

@@ -5,7 +5,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Instant,
 };
@@ -24,6 +24,8 @@ pub(crate) struct Token {
     since: Instant,
     /// When the file was last checked, in milliseconds after `since`.
     last_read_ms: AtomicU64,
+    /// Whether the last check failed, so that a missing file is logged once.
+    is_failing: AtomicBool,
 }
 
 impl Token {
@@ -32,23 +34,19 @@ impl Token {
             file: Reloading::load(TokenFile(path))?,
             since: Instant::now(),
             last_read_ms: AtomicU64::new(0),
+            is_failing: AtomicBool::new(false),
         })
     }
 
-    /// Returns the cached `authorization` header, and starts a background reload at most once per
-    /// `CLIENT_REREAD`.
-    pub(crate) fn header(self: &Arc<Self>) -> HeaderValue {
+    /// Returns the `authorization` header, after reading the file unless that happened within
+    /// `TOKEN_REREAD`. The read blocks, because a request after an idle period must not carry a
+    /// token that has been replaced meanwhile.
+    pub(crate) fn header(&self) -> HeaderValue {
         let now_ms = u64::try_from(self.since.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let last_read_ms = self.last_read_ms.load(Ordering::Relaxed);
-        let due = u128::from(now_ms.saturating_sub(last_read_ms)) >= limits::CLIENT_REREAD.as_millis();
-        let mine = || {
-            self.last_read_ms
-                .compare_exchange(last_read_ms, now_ms, Ordering::Relaxed, Ordering::Relaxed)
-                .is_ok()
-        };
-        if due && mine() {
-            let token = Arc::clone(self);
-            tokio::task::spawn_blocking(move || token.refresh());
+        let age_ms = now_ms.saturating_sub(self.last_read_ms.load(Ordering::Acquire));
+        if u128::from(age_ms) >= limits::TOKEN_REREAD.as_millis() {
+            self.refresh();
+            self.last_read_ms.store(now_ms, Ordering::Release);
         }
         HeaderValue::clone(&self.file.current())
     }
@@ -62,9 +60,12 @@ impl Token {
     }
 
     fn refresh(&self) {
-        match self.file.refresh() {
+        let refreshed = self.file.refresh();
+        let was_failing = self.is_failing.swap(refreshed.is_err(), Ordering::Relaxed);
+        match refreshed {
             Ok(Reloaded::Unchanged) => {}
             Ok(Reloaded::Changed) => tracing::debug!("reloaded the token"),
+            Err(_) if was_failing => {}
             Err(error) => tracing::warn!(%error, "failed to reload the token; keeping the previous one"),
         }
     }
@@ -93,5 +94,20 @@ impl ReloadSource for TokenFile {
 
     fn unreadable(path: PathBuf, cause: io::Error) -> TlsError {
         TlsError::Unreadable { path, cause }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_files::TestFiles;
+
+    #[test]
+    fn first_request_after_a_renewal_carries_the_new_token() {
+        let files = TestFiles::new();
+        let token = Token::load(files.write("token", "old")).unwrap();
+        files.write("token", "new");
+        std::thread::sleep(2 * limits::TOKEN_REREAD);
+        assert_eq!(token.header(), "Bearer new");
     }
 }
