@@ -6,26 +6,27 @@ use prost_reflect::{DynamicMessage, MessageDescriptor};
 use serde_json::Deserializer;
 
 pub(super) use crate::api::grpc::framing::{COMPRESSED, END, Frames, frame};
-use crate::{
-    descriptors,
-    field_limit::{FieldLimitError, MAX_FIELDS},
-    limits::JSON_AT_ONCE_BYTES,
-};
+use crate::{descriptors, field_limit, limits::JSON_AT_ONCE_BYTES};
 
-/// Converts a JSON message to protobuf. Empty input is treated as an empty message.
+/// Returns an upper bound on the memory that [`to_proto`] needs for the structure of `json`.
 ///
 /// # Errors
-/// Fails if the input is not JSON, or has too many fields, an unknown field or an invalid value.
+/// Fails if the input is too deep or has too many fields.
+pub(super) async fn structure_bytes(json: Bytes) -> Result<usize, String> {
+    offload_if_large(json.len(), move || field_limit::check_json(&json).map_err(|error| error.to_string()))
+        .await
+}
+
+/// Converts a JSON message that has passed [`structure_bytes`] to protobuf. Empty input is treated as
+/// an empty message.
+///
+/// # Errors
+/// Fails if the input is not JSON, or has an unknown field or an invalid value.
 pub(super) async fn to_proto(message: MessageDescriptor, json: Bytes) -> Result<Vec<u8>, String> {
     if json.is_empty() {
         return Ok(Vec::new());
     }
     offload_if_large(json.len(), move || {
-        // Estimate the number of fields by counting commas. They separate all fields and list
-        // elements, and never occur in base64 payloads.
-        if json.len() > MAX_FIELDS && json.iter().filter(|byte| **byte == b',').count() >= MAX_FIELDS {
-            return Err(FieldLimitError::TooManyFields.to_string());
-        }
         // Windows editors start a file with a byte-order mark, which RFC 8259 allows parsers to
         // ignore.
         let mut reader = Deserializer::from_slice(json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&json));
@@ -70,6 +71,8 @@ async fn offload_if_large<T: Send + 'static>(
 mod tests {
     use futures::executor::block_on;
 
+    use proptest::prelude::*;
+
     use super::*;
     use crate::{descriptors::API, scaling::assert_linear};
 
@@ -89,9 +92,37 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn list_with_too_many_elements_is_refused() {
-        let json = format!(r#"{{"frames":[{}{{}}]}}"#, "{},".repeat(MAX_FIELDS));
-        let error = to_proto(message("rollcall.v1.FramePacket"), json.into()).await.unwrap_err();
-        assert!(error.contains("list elements"), "{error}");
+    async fn deeply_nested_packets_are_refused() {
+        let json = format!("{}{{}}{}", r#"{"packet":{"frames":["#.repeat(30), "]}}".repeat(30));
+        let error = structure_bytes(json.into()).await.unwrap_err();
+        assert!(error.contains("levels deep"), "{error}");
+    }
+
+    /// Generates `InvokeStreamRequest`s of the shapes that take the most memory per byte.
+    fn stream_request() -> impl Strategy<Value = String> {
+        let metadata = (0..200_usize).prop_map(|count| {
+            let entries: Vec<_> = (0..count).map(|n| format!(r#""{n}":"""#)).collect();
+            format!(r#"{{"call":{{"timeout":"1s","metadata":{{{}}}}}}}"#, entries.join(","))
+        });
+        let frames =
+            [r"{}", r#"{"tag":1}"#, r#"{"cancel":{}}"#, r#"{"call":{"connectWait":"1s","timeout":"1s"}}"#];
+        let leaf = prop_oneof![prop::sample::select(frames.to_vec()).prop_map(str::to_owned), metadata];
+        leaf.prop_recursive(8, 32, 2, |frame| {
+            (frame, 1..40_usize).prop_map(|(frame, count)| {
+                let count = count.min(JSON_AT_ONCE_BYTES / 2 / frame.len()).max(1);
+                format!(r#"{{"packet":{{"frames":[{}]}}}}"#, vec![frame; count].join(","))
+            })
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn conversion_allocates_no_more_than_is_charged(json in stream_request()) {
+            let (json, descriptor) = (Bytes::from(json), message("rollcall.v1.InvokeStreamRequest"));
+            let charged = field_limit::check_json(&json).unwrap() + 2 * json.len();
+            let convert = || drop(block_on(to_proto(descriptor.clone(), json.clone())).unwrap());
+            let allocated = allocation_counter::measure(convert).bytes_max;
+            prop_assert!(allocated <= charged as u64, "{allocated} bytes for {} bytes of JSON", json.len());
+        }
     }
 }

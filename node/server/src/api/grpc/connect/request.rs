@@ -13,7 +13,7 @@ use rollcall_router::{Failure, Reason};
 use rollcall_transport::ConnectionBudget;
 use tonic::{Status, body::Body};
 
-use super::codec::{COMPRESSED, Frames, frame, to_proto};
+use super::codec::{COMPRESSED, Frames, frame, structure_bytes, to_proto};
 use crate::{
     api::error::{Refusal, status},
     gzip::Coding,
@@ -48,10 +48,19 @@ impl MessageReader {
         Ok(message)
     }
 
-    async fn frame(&self, message: Bytes) -> Result<Frame<Bytes>, Status> {
+    /// Translates a message. The structure of decoded JSON is charged to the connection through
+    /// `body`, together with the message and the `buffered` bytes that follow it.
+    async fn frame(
+        &self,
+        message: Bytes,
+        buffered: usize,
+        body: &mut RequestBody,
+    ) -> Result<Frame<Bytes>, Status> {
         let message = match &self.encoding {
             Encoding::Proto => frame(0, &message),
             Encoding::Json(known) => {
+                let structure = structure_bytes(message.clone()).await.map_err(|error| invalid(&error))?;
+                body.keep(message.len() + structure + buffered).map_err(refused)?;
                 frame(0, &to_proto(known.clone(), message).await.map_err(|error| invalid(&error))?)
             }
         };
@@ -66,7 +75,7 @@ pub(super) fn of_message(mut body: RequestBody, reader: MessageReader) -> Body {
         if reader.coding != Coding::Identity {
             message = reader.decompress(&message, &mut body).await?;
         }
-        let frame = reader.frame(message).await;
+        let frame = reader.frame(message, 0, &mut body).await;
         // Keep the body charged to the connection until here: translation uses memory and may have
         // to wait for the blocking pool.
         drop(body);
@@ -88,7 +97,7 @@ pub(super) fn of_messages(body: RequestBody, reader: MessageReader) -> Body {
                         COMPRESSED => message = reader.decompress(&message, &mut body).await?,
                         _ => return Err(invalid(&format!("invalid message flags {flags:#04x}"))),
                     }
-                    let frame = reader.frame(message).await?;
+                    let frame = reader.frame(message, frames.len(), &mut body).await?;
                     body.keep(frames.len()).map_err(refused)?;
                     return Ok(Some((frame, (body, frames, reader))));
                 }
