@@ -427,7 +427,8 @@ for (const [name, gunzip] of [['zlib', clientPlatform.gunzip], ['DecompressionSt
     const node = await serveStreams(t, { onCall, messageBytes: 500_000 });
     t.mock.method(performance, 'now', () => 0);
     const client = new AnyClient(node.url, {}, { ...clientPlatform, gunzip });
-    for (const bad of [Buffer.from('not gzip'), gzipSync('cut short').subarray(0, -4), gzipSync(Buffer.alloc(600_000)), gzipSync(Buffer.alloc(9_000_000))]) {
+    const beyondTrailer = Buffer.concat([gzipSync(Buffer.alloc(9_000)), gzipSync('small')]);
+    for (const bad of [beyondTrailer, Buffer.from('not gzip'), gzipSync('cut short').subarray(0, -4), gzipSync(Buffer.alloc(600_000)), gzipSync(Buffer.alloc(9_000_000))]) {
       await assert.rejects(client.call('g', 'a', bad), { outcome: 'EXECUTED', message: /failed to decompress the reply/ });
     }
     for (const text of ['short', [...Array(50_000).keys()].join()]) {

@@ -108,10 +108,11 @@ def test_caller_can_turn_compression_off(call) -> None:
     [
         (gzip.compress(bytes(10_001)), "PAYLOAD_TOO_LARGE"),
         (gzip.compress(TEXT)[:-1], "REPLY_LOST"),
+        (gzip.compress(bytes(9_000)) + gzip.compress(b"small"), "REPLY_LOST"),
         (TEXT, "REPLY_LOST"),
         (b"", "REPLY_LOST"),
     ],
-    ids=["too large", "truncated", "not gzip", "empty"],
+    ids=["too large", "truncated", "beyond its trailer", "not gzip", "empty"],
 )
 def test_corrupt_or_oversized_reply_fails_as_executed(call, body, reason, monkeypatch) -> None:
     monkeypatch.setattr(limits, "DECOMPRESSED_BYTES", 10_000)

@@ -34,8 +34,13 @@ async fn device(node: &TestNode, group: &str) -> AgentHandle {
         Ok(Reply::from(json(items)).content_type("application/json").metadata("unit", "items"))
     };
     let corrupt = |_: Call| async { Ok(Reply::from("not gzip").metadata(MARKER, "gzip")) };
+    // Compresses the reply by itself, and so evades the agent's check of the size.
+    let packed = |_: Call| async {
+        let compressed = rollcall_session::compression::compress(&json(1_000)).unwrap_or_default();
+        Ok(Reply::from(compressed).metadata(MARKER, "gzip"))
+    };
     let agent = Agent::builder([format!("http://{}", node.device_addr())]).device(group).group(group);
-    let agent = agent.action("report", report).action("corrupt", corrupt).start();
+    let agent = agent.action("report", report).action("corrupt", corrupt).action("packed", packed).start();
     agent.attached().await.expect("the device should attach");
     agent
 }
@@ -161,4 +166,8 @@ async fn payload_limit_applies_before_compression() {
     let error =
         client(&node).invoke(report("hatches", 1_000)).await.expect_err("the reply should be too large");
     assert_eq!((error.reason, error.outcome), (Reason::PayloadTooLarge, Outcome::Executed));
+
+    let packed = InvokeRequest { action: "packed".into(), ..report("hatches", 0) };
+    let error = client(&node).invoke(packed).await.expect_err("the reply should expand too far");
+    assert!(error.reason == Reason::ReplyLost && error.message.contains("`max_payload`"), "{error}");
 }

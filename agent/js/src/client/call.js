@@ -72,7 +72,9 @@ function pathSegment(what, value) {
 export function answerOf(reply, gunzip, maxBytes, isRaw) {
   if (!gunzip || reply.metadata[CONTENT_ENCODING] !== 'gzip') return decodeReply(reply, isRaw);
   delete reply.metadata[CONTENT_ENCODING];
-  return gunzip(reply.payload, maxBytes).then((payload) => decodeReply({ ...reply, payload }, isRaw), (cause) => {
+  // The node has checked the size in the gzip trailer against its `max_payload`.
+  const declared = reply.payload.subarray(-4).reduceRight((size, byte) => size * 256 + byte, 0);
+  return gunzip(reply.payload, Math.min(maxBytes, Math.max(declared, 1))).then((payload) => decodeReply({ ...reply, payload }, isRaw), (cause) => {
     const message = `failed to decompress the reply: ${describe(cause)}`;
     throw new CallError({ message, reason: 'REPLY_LOST', outcome: 'EXECUTED', deviceId: reply.deviceId, cause });
   });

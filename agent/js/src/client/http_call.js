@@ -63,7 +63,7 @@ async function readReply(response, url) {
   // produced by a policy rule has none.
   if (!headers.has('rollcall-request-id')) throw new CallError({ message: `${url} is not a Rollcall node: the response has no request id`, outcome: 'UNKNOWN' });
   const isDecompressed = headers.has('content-encoding');
-  const reading = isDecompressed && body?.getReader ? readAll(body, REPLY_BYTES) : response.arrayBuffer().then((buffer) => new Uint8Array(buffer));
+  const reading = isDecompressed && body?.getReader ? readAll(body, Math.min(Number(header('uncompressed-bytes') || Infinity), REPLY_BYTES)) : response.arrayBuffer().then((buffer) => new Uint8Array(buffer));
   const payload = await reading.then((bytes) => checkLength(bytes, header('uncompressed-bytes'))).catch((cause) => {
     const message = `the reply was truncated${isDecompressed ? ' or cannot be decompressed' : ''}: ${describe(cause)}`;
     throw new CallError({ message, reason: 'REPLY_LOST', outcome: 'EXECUTED', deviceId, cause });

@@ -38,12 +38,14 @@ def decompress(payload: bytes, limit: int) -> bytes | None:
     """Decompresses `payload`. Returns None as soon as the result exceeds `limit` bytes.
 
     Raises:
-        ValueError: `payload` is not valid gzip data.
+        ValueError: `payload` is not valid gzip data, or expands beyond the size in its trailer. A node
+            checks that size against its `max_payload`.
     """
     if not payload:
         raise ValueError("the payload is empty")
     blocks = []
-    left = limit + 1
+    declared = int.from_bytes(payload[-4:], "little")
+    left = min(limit, declared) + 1
     try:
         with gzip.GzipFile(fileobj=BytesIO(payload)) as file:
             while left and (block := file.read(min(left, _BLOCK_BYTES))):
@@ -51,4 +53,6 @@ def decompress(payload: bytes, limit: int) -> bytes | None:
                 left -= len(block)
     except (OSError, EOFError, zlib.error) as error:
         raise ValueError(str(error)) from None
+    if not left and declared <= limit:
+        raise ValueError(f"it expands beyond the {declared} bytes that its trailer declares")
     return b"".join(blocks) if left else None

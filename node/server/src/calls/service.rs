@@ -438,6 +438,11 @@ impl CallService {
         connection: &ConnectionBudget,
     ) -> Result<CallReply, Failure> {
         let reply_bytes = result.as_ref().map_or(0, |reply| reply.payload.len());
+        if let Ok(reply) = &result
+            && let Err(failure) = compression::check_declared_size(reply, self.inner.limits.max_payload_bytes)
+        {
+            result = Err(failure);
+        }
         if call.must_decompress
             && let Ok(reply) = &mut result
             && let Err(failure) = compression::undo(reply, self.inner.limits.max_payload_bytes)
