@@ -1,6 +1,6 @@
 //! `rollcall invoke`: calls a device, with a payload from an argument, a file or stdin.
 
-use std::{io::Write, time::Duration};
+use std::{io::IsTerminal, time::Duration};
 
 use clap::Args;
 use rollcall_proto::{
@@ -14,6 +14,7 @@ use super::{
     output::{self, Format, Output},
     payload_args::PayloadArgs,
     pipes,
+    terminal::ReplyWriter,
 };
 
 /// Examples shown in `--help`.
@@ -158,15 +159,14 @@ impl Failed {
     }
 }
 
-/// Writes the payload to stdout unchanged. On a terminal, adds a final newline if there is none.
+/// Writes the payload to stdout. On a terminal, adds a final newline if there is none.
 fn write_payload(payload: &[u8]) -> std::io::Result<()> {
-    use std::io::IsTerminal;
-    let mut out = std::io::stdout().lock();
-    out.write_all(payload)?;
-    if out.is_terminal() && !payload.ends_with(b"\n") {
-        out.write_all(b"\n")?;
+    let mut out = ReplyWriter::new(std::io::stdout().lock());
+    out.write(payload)?;
+    if std::io::stdout().is_terminal() && !payload.ends_with(b"\n") {
+        out.write(b"\n")?;
     }
-    out.flush()
+    out.finish()
 }
 
 fn summary(response: &InvokeResponse) -> String {

@@ -62,6 +62,7 @@ mod shrink;
 mod snapshot;
 mod spelling;
 mod target;
+mod terminal;
 mod tls;
 mod token;
 mod top;

@@ -5,7 +5,7 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Read, Write},
+    io::{self, Read},
     net::Shutdown,
     os::fd::AsFd,
     task::Poll,
@@ -20,7 +20,7 @@ use tokio::{
     sync::{mpsc, oneshot},
 };
 
-use super::{CliError, Exit, output};
+use super::{CliError, Exit, output, terminal::ReplyWriter};
 
 /// The size of one read from standard input.
 const READ_BYTES: usize = 256 * 1024;
@@ -58,13 +58,13 @@ pub(super) enum Printed {
 /// # Errors
 /// Fails if the stream fails, after writing the bytes before the failure, or if a write fails.
 pub(super) async fn print(stream: &mut ReplyStream) -> Result<Printed, CliError> {
-    let mut out = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    let mut out = ReplyWriter::new(File::from(io::stdout().as_fd().try_clone_to_owned()?));
     let (pieces, mut receiver) = mpsc::channel::<Bytes>(1);
     let (done, written) = oneshot::channel();
     thread::spawn(move || {
-        let result =
-            std::iter::from_fn(|| receiver.blocking_recv()).try_for_each(|piece| out.write_all(&piece));
-        drop((out, receiver));
+        let result = std::iter::from_fn(|| receiver.blocking_recv()).try_for_each(|piece| out.write(&piece));
+        let result = result.and(out.finish());
+        drop(receiver);
         drop(done.send(result));
     });
     let copying = async {
