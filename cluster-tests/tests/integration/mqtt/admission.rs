@@ -81,7 +81,7 @@ async fn device_that_stops_reading_still_loses_its_permissions() -> anyhow::Resu
     let result = node.start_call(request("stalled", "echo", vec![0; 15_000_000]))?;
     device.readable().await?;
 
-    fs::write(&file, rules(r#""read", "administer", "invoke", "attach", "watch""#))?;
+    fs::write(&file, rules(r#""read", "administer", "invoke""#))?;
     node.hang_up()?;
     counted(node, r#"rollcall_mqtt_disconnects_total{why="not authorized"}"#, HEAL_TIMEOUT).await?;
     assert_eq!(refusal(result.await?)?.reason, "DEVICE_LOST");

@@ -60,6 +60,44 @@ async fn revoked_permissions_take_effect_on_reload() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn rule_changes_end_only_connections_that_lose_a_permission() -> anyhow::Result<()> {
+    /// Longer than the node takes to review its streams after a reload.
+    const REVIEW: Duration = Duration::from_secs(7);
+    let secured = SecuredCluster::open().await?;
+    let node = &secured.cluster.nodes[0];
+    let device = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
+    let session = device.attached(SPREAD_TIMEOUT).await?;
+    let mut api = secured.api(&secured.token("shop", SHOP)?)?;
+    let request = WatchDevicesRequest { group: "sign".into(), ..WatchDevicesRequest::default() };
+    let mut watch = api.registry.watch_devices(request).await?.into_inner();
+    let mut watch_end = async || loop {
+        if let Err(status) = watch.message().await {
+            return status;
+        }
+    };
+
+    // The caller and the device each gain a group. The device also loses the other device IDs, which
+    // it does not use.
+    let wider = rules("shop").replace(r#"groups = ["sign"]"#, r#"groups = ["sign", "lamps"]"#);
+    for rules in [wider.replace("{name}", "phone-*"), wider] {
+        secured.replace_rules(&rules)?;
+        node.hang_up()?;
+        let ended = timeout(REVIEW, watch_end()).await;
+        ensure!(ended.is_err(), "the caller's stream ended: {ended:?}");
+        ensure!(device.attached(SPREAD_TIMEOUT).await? == session, "the device lost its session");
+    }
+
+    // The caller loses the group that it has gained.
+    secured.replace_rules(&rules("shop"))?;
+    node.hang_up()?;
+    let status = timeout(HEAL_TIMEOUT, watch_end()).await?;
+    ensure!(status.message().contains("lost a permission"), "{status}");
+    ensure!(device.attached(SPREAD_TIMEOUT).await? == session, "the device lost its session");
+    device.shutdown().await;
+    secured.cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn revoking_one_credential_keeps_the_others() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let stolen = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;

@@ -6,6 +6,7 @@ use std::{fmt::Debug, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::{FutureExt, future::BoxFuture};
 use http::{HeaderValue, Request, Uri, Version, header::AUTHORIZATION};
+use rollcall_router::CredentialEnd;
 use rollcall_transport::{ConnectionBudget, IdentityLimiter, Peer, UnauthenticatedRequest};
 use thiserror::Error;
 
@@ -97,18 +98,22 @@ pub enum AccessDenied {
     /// The caller exceeded `caller_rate`, and may retry after the given delay.
     #[error("rate limit exceeded: this caller sends more API requests per second than `caller_rate` allows")]
     TooFast(Duration),
-    /// The credential expired, was revoked or had its permissions changed during a streaming
-    /// response.
-    #[error("{}", CREDENTIAL_ENDED)]
-    CredentialEnded,
+    /// The credential expired, was revoked or lost a permission during a streaming response.
+    #[error("{}", describe_end(*.0))]
+    CredentialEnded(CredentialEnd),
     /// Like `CredentialEnded`, but for a device, which is expected to attach again.
-    #[error("{}", CREDENTIAL_ENDED)]
-    DeviceCredentialEnded,
+    #[error("{}", describe_end(*.0))]
+    DeviceCredentialEnded(CredentialEnd),
 }
 
-/// The message that callers and devices receive when their credential stops being valid.
-pub(super) const CREDENTIAL_ENDED: &str =
-    "the credentials have expired or their permissions have changed: reconnect";
+/// Returns the message that callers and devices receive when their credential stops being valid.
+fn describe_end(end: CredentialEnd) -> &'static str {
+    match end {
+        CredentialEnd::Expired => "the credentials have expired: reconnect with new ones",
+        CredentialEnd::Revoked => "the credentials were revoked or are no longer accepted",
+        CredentialEnd::PermissionsChanged => "the credentials have lost a permission: check the access rules",
+    }
+}
 
 /// The parts of a request that admission depends on.
 #[derive(Clone, Copy)]

@@ -12,7 +12,7 @@ use rollcall_proto::device::{AttachResponse, CloseCode, GoAway, attach_response:
 use rollcall_router::CredentialEnd;
 use tokio::time::{Sleep, sleep};
 
-use super::{AccessDenied, admission::CREDENTIAL_ENDED, session_credential::SessionCredential};
+use super::AccessDenied;
 use crate::limits::CREDENTIAL_END_GRACE;
 
 /// Monitors the credential of a device connection.
@@ -22,12 +22,18 @@ enum State {
     /// Waiting for the credential to expire or change.
     Watching(Pin<Box<dyn Future<Output = CredentialEnd> + Send>>),
     /// `GoAway` has been sent. The connection ends when the timer fires.
-    Leaving(Pin<Box<Sleep>>),
+    Leaving(Pin<Box<Sleep>>, CredentialEnd),
 }
 
 impl CredentialExpiry {
-    pub fn new(credential: SessionCredential) -> Self {
-        Self(State::Watching(Box::pin(credential.ended())))
+    pub(super) fn new(ended: impl Future<Output = CredentialEnd> + Send + 'static) -> Self {
+        Self(State::Watching(Box::pin(ended)))
+    }
+
+    /// Returns whether `go_away` is a frame that [`Self::poll_next`] has yielded.
+    pub fn has_sent(go_away: &GoAway) -> bool {
+        let ends = [CredentialEnd::Expired, CredentialEnd::Revoked, CredentialEnd::PermissionsChanged];
+        ends.into_iter().any(|end| go_away.message == AccessDenied::DeviceCredentialEnded(end).to_string())
     }
 
     /// Yields a `GoAway` frame when the credential ends and, after the grace period, the error that
@@ -39,15 +45,20 @@ impl CredentialExpiry {
     ) -> Poll<Result<AttachResponse, AccessDenied>> {
         match &mut self.0 {
             State::Watching(ended) => {
-                on_end(ready!(ended.as_mut().poll(cx)));
-                self.0 = State::Leaving(Box::pin(sleep(CREDENTIAL_END_GRACE)));
+                let end = ready!(ended.as_mut().poll(cx));
+                on_end(end);
+                self.0 = State::Leaving(Box::pin(sleep(CREDENTIAL_END_GRACE)), end);
                 let code = CloseCode::GoingAway.into();
-                let go_away = GoAway { code, message: CREDENTIAL_ENDED.to_owned(), ..GoAway::default() };
+                let go_away = GoAway {
+                    code,
+                    message: AccessDenied::DeviceCredentialEnded(end).to_string(),
+                    ..GoAway::default()
+                };
                 Poll::Ready(Ok(AttachResponse { slot: 0, frame: Some(Frame::GoAway(go_away)) }))
             }
-            State::Leaving(grace) => {
+            State::Leaving(grace, end) => {
                 ready!(grace.as_mut().poll(cx));
-                Poll::Ready(Err(AccessDenied::DeviceCredentialEnded))
+                Poll::Ready(Err(AccessDenied::DeviceCredentialEnded(*end)))
             }
         }
     }

@@ -1,8 +1,9 @@
 //! Authorizes the devices on a connection. The ID and groups that a device claims are accepted only
 //! if the connection's credential allows them.
 
-use std::{collections::HashMap, net::SocketAddr, time::Duration};
+use std::{collections::HashMap, net::SocketAddr, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use rollcall_proto::device::{
     AttachRefused, AttachRequest, AttachResponse, CloseCode, Profile, Reauth, attach_request, attach_response,
 };
@@ -11,7 +12,8 @@ use rollcall_router::attach_refused;
 
 use super::{
     audit::{self, Refused},
-    identity::Identity,
+    credential_expiry::CredentialExpiry,
+    identity::{Identity, Verb},
     session_credential::SessionCredential,
 };
 use crate::limits::{REAUTH_AGAIN, REAUTH_BEFORE, TOKEN_BYTES};
@@ -20,13 +22,34 @@ use crate::limits::{REAUTH_AGAIN, REAUTH_BEFORE, TOKEN_BYTES};
 pub struct DeviceAccess {
     credential: SessionCredential,
     address: Option<SocketAddr>,
-    /// The authorized devices, by slot (a device's number on the connection).
-    devices: HashMap<u32, AttachedDevice>,
+    /// Shared with the connection's [`CredentialExpiry`]. A device is checked and recorded under
+    /// this lock, so a concurrent change of the rules applies either to the check or to the record.
+    devices: Arc<Mutex<Devices>>,
     /// The maximum number of devices on the connection.
     max_devices: usize,
 }
 
+/// The devices that a connection has been authorized for.
+#[derive(Default)]
+struct Devices {
+    /// Keyed by slot (a device's number on the connection).
+    slots: HashMap<u32, AttachedDevice>,
+    /// Set once the router may hold a device or a group that `slots` does not show, because it can
+    /// refuse a frame that has passed this check.
+    may_be_incomplete: bool,
+}
+
+impl Devices {
+    /// Returns whether the connection may stay open after its permissions have changed.
+    fn may_stay(&self, earlier: &Identity, now: &Identity) -> bool {
+        let are_known = !self.may_be_incomplete && !self.slots.is_empty();
+        now.keeps(Verb::Attach, earlier)
+            || (are_known && self.slots.values().all(|device| device.is_allowed(now)))
+    }
+}
+
 /// The identity and groups that a device was authorized with.
+#[derive(PartialEq)]
 struct AttachedDevice {
     device: DeviceKey,
     groups: Box<[Box<str>]>,
@@ -48,7 +71,15 @@ pub enum FrameDecision {
 impl DeviceAccess {
     /// Creates the check for a connection that may carry up to `max_devices` devices.
     pub fn new(credential: SessionCredential, address: Option<SocketAddr>, max_devices: u32) -> Self {
-        Self { credential, address, devices: HashMap::new(), max_devices: max_devices as usize }
+        Self { credential, address, devices: Arc::default(), max_devices: max_devices as usize }
+    }
+
+    /// Returns the monitor that ends the connection when its credential expires, is revoked, or no
+    /// longer allows one of its devices.
+    pub fn expiry(&self) -> CredentialExpiry {
+        let devices = Arc::clone(&self.devices);
+        let suffices = move |earlier: &Identity, now: &Identity| devices.lock().may_stay(earlier, now);
+        CredentialExpiry::new(self.credential.clone().ended_unless(suffices))
     }
 
     /// Returns the delay before [`Self::reauth`] should be called, or `None` if the connection does
@@ -74,6 +105,7 @@ impl DeviceAccess {
                     device: DeviceKey::new(&attach.namespace, &attach.device_id),
                     groups: groups(attach.profile.as_ref()),
                 };
+                let mut devices = self.devices.lock();
                 let identity = self.credential.current_identity();
                 if !device.is_permitted(&identity, &self.credential) {
                     device.record_refusal(&identity, self.address);
@@ -82,16 +114,21 @@ impl DeviceAccess {
                 }
                 // Slots beyond the limit need no entry: the router refuses them, and an update for
                 // an unknown slot closes the connection.
-                if self.devices.len() < self.max_devices {
-                    self.devices.insert(request.slot, device);
+                let has_room = devices.slots.len() < self.max_devices;
+                devices.may_be_incomplete |=
+                    devices.slots.get(&request.slot).map_or(!has_room, |old| *old != device);
+                if has_room {
+                    devices.slots.insert(request.slot, device);
                 }
                 FrameDecision::Pass
             }
             Some(attach_request::Frame::Update(update)) => {
-                let Some(device) = self.devices.get_mut(&request.slot) else {
+                let Devices { slots, may_be_incomplete } = &mut *self.devices.lock();
+                let Some(device) = slots.get_mut(&request.slot) else {
                     return FrameDecision::Disconnect;
                 };
-                device.groups = groups(update.profile.as_ref());
+                let previous = std::mem::replace(&mut device.groups, groups(update.profile.as_ref()));
+                *may_be_incomplete |= previous != device.groups;
                 let identity = self.credential.current_identity();
                 if device.is_permitted(&identity, &self.credential) {
                     return FrameDecision::Pass;
@@ -100,7 +137,7 @@ impl DeviceAccess {
                 FrameDecision::Disconnect
             }
             Some(attach_request::Frame::Detach(_)) => {
-                self.devices.remove(&request.slot);
+                self.devices.lock().slots.remove(&request.slot);
                 FrameDecision::Pass
             }
             Some(attach_request::Frame::Credentials(credentials)) => {
@@ -119,7 +156,7 @@ impl DeviceAccess {
             return;
         }
         let Some(identity) = self.credential.identity_of(token) else { return };
-        if self.devices.values().all(|device| device.is_permitted(&identity, &self.credential)) {
+        if self.devices.lock().slots.values().all(|device| device.is_permitted(&identity, &self.credential)) {
             self.credential.renew(token, identity);
         }
     }
@@ -127,8 +164,15 @@ impl DeviceAccess {
 
 impl AttachedDevice {
     fn is_permitted(&self, identity: &Identity, credential: &SessionCredential) -> bool {
-        let (device, groups) = (&self.device, self.groups.iter().map(AsRef::as_ref));
-        identity.may_attach(&device.namespace, &device.device, groups) && credential.may_be(identity, device)
+        self.is_allowed(identity) && credential.may_be(identity, &self.device)
+    }
+
+    fn is_allowed(&self, identity: &Identity) -> bool {
+        identity.may_attach(
+            &self.device.namespace,
+            &self.device.device,
+            self.groups.iter().map(AsRef::as_ref),
+        )
     }
 
     fn record_refusal(&self, identity: &Identity, from: Option<SocketAddr>) {

@@ -148,6 +148,29 @@ impl Identity {
         })
     }
 
+    /// Returns whether `other` is the same principal with the same credential, whatever its rules.
+    pub(super) fn is_same_principal(&self, other: &Self) -> bool {
+        (&self.name, &self.own, self.expires, &self.proof)
+            == (&other.name, &other.own, other.expires, &other.proof)
+    }
+
+    /// Returns whether each rule that grants `verb` to `earlier` is contained in a rule of this
+    /// identity.
+    pub(super) fn keeps(&self, verb: Verb, earlier: &Self) -> bool {
+        let covers = |wider: &[Pattern], patterns: &[Pattern]| {
+            patterns.iter().all(|pattern| wider.iter().any(|wide| wide.covers(pattern, &self.own)))
+        };
+        let grants = |rule: &&Rule| rule.may.contains(&verb);
+        earlier.every_rule().filter(grants).all(|old| {
+            self.every_rule().filter(grants).any(|new| {
+                covers(&new.namespaces, &old.namespaces)
+                    && covers(&new.groups, &old.groups)
+                    && (verb != Verb::Invoke || covers(&new.actions, &old.actions))
+                    && (verb != Verb::Attach || covers(&new.devices, &old.devices))
+            })
+        })
+    }
+
     fn is_in(&self, patterns: &[Pattern], name: &str) -> bool {
         patterns.iter().any(|pattern| pattern.matches(name, &self.own))
     }
@@ -156,6 +179,49 @@ impl Identity {
         match group {
             Some(group) => self.is_in(&rule.groups, group),
             None => rule.groups.contains(&Pattern::Any),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*, sample::select};
+
+    use super::*;
+
+    const NAMES: [&str; 5] = ["a", "ab", "abc", "b", "me"];
+
+    fn identity(rules: Vec<Rule>) -> Identity {
+        Identity { own: "me".to_owned(), rules: vec![rules.into()], ..Identity::everybody() }
+    }
+
+    fn rules() -> impl Strategy<Value = Vec<Rule>> {
+        let pattern = select(vec!["*", "a*", "ab*", "a", "ab", "b", "me", "{name}"]);
+        let patterns = || vec(pattern.clone().prop_map(|text| Pattern::read(text).unwrap()), 0..3);
+        let may = vec(select(vec![Verb::Invoke, Verb::Attach]), 1..3);
+        let rule = (may, patterns(), patterns(), patterns()).prop_map(|(may, groups, actions, devices)| {
+            Rule { may, namespaces: vec![Pattern::Any], groups, actions, devices }
+        });
+        vec(rule, 0..3)
+    }
+
+    proptest! {
+        #[test]
+        fn added_rules_keep_every_permission(old in rules(), added in rules()) {
+            let new = identity([added, old.clone()].concat());
+            let old = identity(old);
+            prop_assert!(new.keeps(Verb::Invoke, &old) && new.keeps(Verb::Attach, &old));
+        }
+
+        #[test]
+        fn lost_permission_is_never_reported_as_kept(old in rules(), new in rules()) {
+            let (old, new) = (identity(old), identity(new));
+            for (group, name) in NAMES.into_iter().flat_map(|group| NAMES.map(|name| (group, name))) {
+                let invokes = |identity: &Identity| identity.may_invoke("n", Some(group), name);
+                let attaches = |identity: &Identity| identity.may_attach("n", name, [group, "a"].into_iter());
+                prop_assert!(!(new.keeps(Verb::Invoke, &old) && invokes(&old)) || invokes(&new));
+                prop_assert!(!(new.keeps(Verb::Attach, &old) && attaches(&old)) || attaches(&new));
+            }
         }
     }
 }

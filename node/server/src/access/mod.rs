@@ -12,7 +12,7 @@
 //!
 //! Streams can outlive the credential that opened them, so they keep a [`SessionCredential`], which
 //! is verified again whenever the rules change. A stream ends when its credential expires, is
-//! revoked or yields different permissions. Devices can renew a token without reconnecting.
+//! revoked or loses a permission. Devices can renew a token without reconnecting.
 //!
 //! The node's own certificates are managed in `security`. This module does not depend on the call
 //! path or on any particular API front end.

@@ -39,6 +39,17 @@ impl Pattern {
         }
     }
 
+    /// Returns whether this pattern matches every name that `other` matches.
+    pub(super) fn covers(&self, other: &Self, own: &str) -> bool {
+        match (self, other) {
+            (Self::Any, _) | (Self::OwnName, Self::OwnName) => true,
+            (Self::Beginning(prefix), Self::Beginning(longer)) => longer.starts_with(prefix),
+            (_, Self::Any | Self::Beginning(_)) => false,
+            (_, Self::Exactly(name)) => self.matches(name, own),
+            (_, Self::OwnName) => self.matches(own, own),
+        }
+    }
+
     /// Returns whether `name` matches, where `own` is the caller's name, which `{name}` expands to.
     pub(super) fn matches(&self, name: &str, own: &str) -> bool {
         match self {

@@ -38,7 +38,7 @@ impl SessionCredential {
         Self { control, current: Arc::new(watch::Sender::new(Checked { credential, identity })) }
     }
 
-    /// Returns the identity as of admission or the last renewal.
+    /// Returns the identity as of admission, the last renewal or the last change of the rules.
     pub fn identity(&self) -> Arc<Identity> {
         Arc::clone(&self.current.borrow().identity)
     }
@@ -103,15 +103,22 @@ impl SessionCredential {
         self.current.send_replace(Checked { credential, identity });
     }
 
-    /// Waits until the credential expires, or resolves to a different identity or permissions.
+    /// Waits until a caller's credential expires or is revoked, or loses a permission of callers.
     pub(crate) async fn ended(self) -> CredentialEnd {
+        const VERBS: [Verb; 4] = [Verb::Invoke, Verb::Read, Verb::Watch, Verb::Administer];
+        self.ended_unless(|earlier, now| VERBS.into_iter().all(|verb| now.keeps(verb, earlier))).await
+    }
+
+    /// Waits until the credential expires or is revoked, or until its permissions change and
+    /// `suffices` returns false for the identities before and after the change.
+    pub(super) async fn ended_unless(self, suffices: impl Fn(&Identity, &Identity) -> bool) -> CredentialEnd {
         let mut versions = self.control.versions();
         let mut renewed = self.current.subscribe();
         loop {
             // Check before waiting, because the rules may have changed since the credential was
             // admitted or renewed.
             renewed.mark_unchanged();
-            if let Err(end) = self.verify() {
+            if let Err(end) = self.verify(&suffices) {
                 return end;
             }
             loop {
@@ -142,9 +149,9 @@ impl SessionCredential {
         }
     }
 
-    /// Checks that the credential still has the same identity, and audits it if it has become
+    /// Checks that the credential still has the permissions that it needs, and audits it if it has become
     /// invalid. A token that was deleted from the rules can be named only here.
-    fn verify(&self) -> Result<(), CredentialEnd> {
+    fn verify(&self, suffices: impl Fn(&Identity, &Identity) -> bool) -> Result<(), CredentialEnd> {
         let current = self.current.borrow().clone();
         let identity = self.control.identify(current.credential.shown()).inspect_err(|error| {
             let who = &current.identity.name;
@@ -152,6 +159,17 @@ impl SessionCredential {
         });
         match identity {
             Ok(now) if now == current.identity => Ok(()),
+            Ok(now) if now.is_same_principal(&current.identity) && suffices(&current.identity, &now) => {
+                // The stream may use the new permissions, so the next change is compared with them.
+                self.current.send_if_modified(|checked| {
+                    // A renewal in the meantime has brought its own identity.
+                    if Arc::ptr_eq(&checked.identity, &current.identity) {
+                        checked.identity = now;
+                    }
+                    false
+                });
+                Ok(())
+            }
             Ok(_) => Err(CredentialEnd::PermissionsChanged),
             Err(CredentialError::Expired) => Err(CredentialEnd::Expired),
             // An expired JWT is merely invalid to the verifier.

@@ -22,7 +22,7 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::{
-    access::{Identity, SessionCredential, StreamCaller},
+    access::{AccessDenied, Identity, SessionCredential, StreamCaller},
     calls::{Arrival, CallContext, CallError, CallReply, CallRequest, CallService, InvalidField, OpenStream},
     limits::STREAM_OPENING_GRACE,
     messages,
@@ -151,9 +151,9 @@ fn cut(
             }
         };
         let (reason, message) = tokio::select! {
-            _ = revoked => (Reason::Unauthenticated, "the credentials have expired or their permissions have changed"),
-            () = stream.until_cut() => (Reason::ShuttingDown, "the node that reads the stream is shutting down"),
-            () = expired => (Reason::Deadline, "the deadline passed before the stream ended"),
+            end = revoked => (Reason::Unauthenticated, AccessDenied::CredentialEnded(end).to_string()),
+            () = stream.until_cut() => (Reason::ShuttingDown, "the node that reads the stream is shutting down".to_owned()),
+            () = expired => (Reason::Deadline, "the deadline passed before the stream ended".to_owned()),
         };
         Failure::new(reason, Outcome::Executed, message)
     })

@@ -12,7 +12,7 @@ use rollcall_router::{OutgoingFrame, OutgoingFrames};
 use tokio::sync::mpsc;
 use tokio_util::sync::DropGuard;
 
-use crate::access::{AccessDenied, CredentialExpiry, SessionCredential};
+use crate::access::{AccessDenied, CredentialExpiry};
 
 /// The stream of frames to write to a device. It ends with the connection, yielding an error if the
 /// cause is an invalid credential. Dropping it also stops the reading half.
@@ -29,10 +29,10 @@ impl DeviceFrames {
     pub(super) fn new(
         frames: OutgoingFrames,
         answers: Option<mpsc::Receiver<Box<AttachResponse>>>,
-        credential: Option<SessionCredential>,
+        expiry: Option<CredentialExpiry>,
         gone: DropGuard,
     ) -> Self {
-        Self { frames, answers, expiry: credential.map(CredentialExpiry::new), _gone: gone }
+        Self { frames, answers, expiry, _gone: gone }
     }
 
     /// Passes ready frames to `write` until it returns `Break`. Returns `Pending` if no frame is

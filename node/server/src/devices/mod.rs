@@ -73,11 +73,10 @@ impl DeviceBridge {
         };
         let (connection, frames) = self.router.connect_over(&remote_addr, transport);
         let gone = CancellationToken::new();
-        let (access, answers) = credential
-            .clone()
-            .map(|credential| reader::AccessCheck::new(credential, address, self.devices))
-            .unzip();
-        let frames = DeviceFrames::new(frames, answers, credential, gone.clone().drop_guard());
+        let (access, answers) =
+            credential.map(|credential| reader::AccessCheck::new(credential, address, self.devices)).unzip();
+        let expiry = access.as_ref().map(|access| access.expiry());
+        let frames = DeviceFrames::new(frames, answers, expiry, gone.clone().drop_guard());
         (DeviceReader::new(connection, access, gone), frames)
     }
 }

@@ -19,7 +19,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    access::{DeviceAccess, FrameDecision, SessionCredential},
+    access::{CredentialExpiry, DeviceAccess, FrameDecision, SessionCredential},
     limits::{DEVICE_FRAMES, DEVICE_REFUSALS_QUEUED},
 };
 
@@ -60,6 +60,10 @@ impl AccessCheck {
         let (answers, receiver) = mpsc::channel(DEVICE_REFUSALS_QUEUED);
         let reauth = access.reauth_in().map(|wait| Box::pin(sleep(wait)));
         (Box::new(Self { access, answers, reauth }), receiver)
+    }
+
+    pub(super) fn expiry(&self) -> CredentialExpiry {
+        self.access.expiry()
     }
 
     /// Appends `frame` to `frames` if it is permitted. Otherwise, a refusal may be queued for the

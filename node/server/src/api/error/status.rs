@@ -284,8 +284,8 @@ pub(crate) fn reason_of_denial(denied: AccessDenied) -> Reason {
     match denied {
         AccessDenied::Unauthenticated
         | AccessDenied::KeyRevoked
-        | AccessDenied::CredentialEnded
-        | AccessDenied::DeviceCredentialEnded => Reason::Unauthenticated,
+        | AccessDenied::CredentialEnded(_)
+        | AccessDenied::DeviceCredentialEnded(_) => Reason::Unauthenticated,
         AccessDenied::NotPermitted | AccessDenied::ForeignPage | AccessDenied::UnknownHost => {
             Reason::PermissionDenied
         }
@@ -301,8 +301,8 @@ impl From<AccessDenied> for Refusal {
         match denied {
             AccessDenied::TooFast(pause) => Self::not_executed(reason, message).retry_after(pause),
             // The request may have been executed before the credential expired.
-            AccessDenied::CredentialEnded => Self::of_reason(reason, Outcome::Unknown, message),
-            AccessDenied::DeviceCredentialEnded => Self::new(kind::DEVICE_CREDENTIAL_ENDED, message),
+            AccessDenied::CredentialEnded(_) => Self::of_reason(reason, Outcome::Unknown, message),
+            AccessDenied::DeviceCredentialEnded(_) => Self::new(kind::DEVICE_CREDENTIAL_ENDED, message),
             _ => Self::not_executed(reason, message),
         }
     }

@@ -45,7 +45,7 @@ use super::{
     topics::Subscriptions,
 };
 use crate::{
-    access::AccessDenied,
+    access::CredentialExpiry,
     limits::{MQTT_ATTACH_RETRIES, MQTT_KEEP_ALIVE_SLACK, MQTT_PROBE_TIMEOUT, MQTT_SUBSCRIBE_WAIT},
 };
 
@@ -435,7 +435,7 @@ impl Session {
         }
         let at = now + go_away.reconnect_after.and_then(duration::from_proto).unwrap_or_default();
         // Access control uses the same code, because an agent reconnects in both cases.
-        let has_credential_ended = go_away.message == AccessDenied::DeviceCredentialEnded.to_string();
+        let has_credential_ended = CredentialExpiry::has_sent(&go_away);
         let cause =
             if has_credential_ended { DisconnectCause::NotAuthorized } else { DisconnectCause::SentAway };
         if self.departure.as_ref().is_none_or(|departure| at < departure.at) {

@@ -114,8 +114,8 @@ impl From<AccessDenied> for GoAway {
         let (code, pause) = match denied {
             AccessDenied::Unauthenticated
             | AccessDenied::KeyRevoked
-            | AccessDenied::CredentialEnded
-            | AccessDenied::DeviceCredentialEnded => (CloseCode::Unauthenticated, None),
+            | AccessDenied::CredentialEnded(_)
+            | AccessDenied::DeviceCredentialEnded(_) => (CloseCode::Unauthenticated, None),
             AccessDenied::NotPermitted | AccessDenied::ForeignPage | AccessDenied::UnknownHost => {
                 (CloseCode::Forbidden, None)
             }

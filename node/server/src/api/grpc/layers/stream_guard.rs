@@ -1,4 +1,4 @@
-//! Ends a streaming response when the caller's credential expires or its permissions change.
+//! Ends a streaming response when the caller's credential expires or loses a permission.
 
 use std::{
     future::Future,
@@ -36,12 +36,12 @@ impl HttpBody for StreamGuard {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let Some(ended) = &mut self.credential_ended else { return Poll::Ready(None) };
-        if ended.as_mut().poll(cx).is_ready() {
+        if let Poll::Ready(end) = ended.as_mut().poll(cx) {
             self.credential_ended = None;
             // Dropping the inner body cancels the service's remaining work for this caller.
             self.inner = Body::empty();
             let mut trailers = HeaderMap::new();
-            Status::from(AccessDenied::CredentialEnded).add_header(&mut trailers)?;
+            Status::from(AccessDenied::CredentialEnded(end)).add_header(&mut trailers)?;
             return Poll::Ready(Some(Ok(Frame::trailers(trailers))));
         }
         Pin::new(&mut self.inner).poll_frame(cx)

@@ -108,7 +108,7 @@ impl From<AccessDenied> for Reply {
             AccessDenied::Unauthenticated | AccessDenied::KeyRevoked => {
                 (UNAUTHENTICATED, Reason::Unauthenticated)
             }
-            AccessDenied::CredentialEnded | AccessDenied::DeviceCredentialEnded => {
+            AccessDenied::CredentialEnded(_) | AccessDenied::DeviceCredentialEnded(_) => {
                 (CREDENTIAL_EXPIRED, Reason::Unauthenticated)
             }
             AccessDenied::NotPermitted | AccessDenied::ForeignPage | AccessDenied::UnknownHost => {
