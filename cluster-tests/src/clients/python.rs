@@ -48,6 +48,7 @@ pub async fn python_with(program: &str) -> Option<PathBuf> {
 }
 
 /// Returns a view of the virtual environment of `python` with only the packages that `program` needs.
+#[allow(clippy::panic, reason = "a broken installation must fail the test instead of skipping it")]
 async fn restricted(python: &Path, program: &str) -> PathBuf {
     const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/python/restrict.py");
     const VIEWS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/tmp/python");
