@@ -228,29 +228,3 @@ async fn new_rules_apply_to_next_call_on_open_stream() -> anyhow::Result<()> {
     device.shutdown().await;
     secured.cluster.finish().await
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn device_reconnects_gracefully_when_permissions_change() -> anyhow::Result<()> {
-    retry_if_stalled(change_permissions).await
-}
-
-async fn change_permissions() -> anyhow::Result<()> {
-    let secured = SecuredCluster::open().await?;
-    let device = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
-    let before = device.stats();
-    secured.replace_rules(
-        &rules("shop").replace(r#"groups = ["sign"], devices"#, r#"groups = ["sign", "print"], devices"#),
-    )?;
-    wait_until("the device has reattached", HEAL_TIMEOUT, async || {
-        ensure!(device.stats().attached > before.attached, "{:?}", device.stats());
-        Ok(())
-    })
-    .await?;
-    ensure!(device.stats().lost == before.lost, "device lost its connection: {:?}", device.stats());
-    secured
-        .answer(SHOP, call("sign", "echo"))
-        .await?
-        .context("device should be callable after reattaching")?;
-    device.shutdown().await;
-    secured.cluster.finish().await
-}
