@@ -1,7 +1,7 @@
 //! Tests that a node's responses conform to the OpenAPI description that it serves.
 
 use anyhow::ensure;
-use rollcall_cluster_tests::{ClusterPlan, DeviceBuilder, Scratch, not_run, python_with};
+use rollcall_cluster_tests::{ClusterPlan, DeviceBuilder, HEAL_TIMEOUT, Scratch, not_run, python_with};
 use tokio::process::Command;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -21,6 +21,8 @@ async fn responses_conform_to_the_openapi_description() -> anyhow::Result<()> {
     check.arg(program).arg(node.api_url()).current_dir(scratch.path()).kill_on_drop(true);
     let output = check.output().await?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    // The last request drains the node, which then exits.
+    node.ended(HEAL_TIMEOUT).await?;
     scratch.discard()?;
     cluster.finish().await
 }
