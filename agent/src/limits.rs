@@ -122,6 +122,9 @@ pub const REPLAY_BYTES: u64 = 64 * 1024 * 1024;
 pub const REPLAY_FOR: Duration = Duration::from_secs(60);
 /// The maximum number of sent results retained in case their connection was already dead.
 pub const SENT_RESULTS: usize = 256;
+/// The largest result that is retained after its acknowledgement, in case the node fails before it
+/// has forwarded the result. Sending larger ones again after each reconnect would occupy a slow link.
+pub const ACKNOWLEDGED_RESULT_BYTES: usize = 1_024;
 /// The number of heartbeat intervals within which a node detects a dead connection: two without a
 /// frame, plus one for the node's periodic check. A sent result is retained for this long plus the
 /// resume window, because its caller may wait that long.

@@ -121,6 +121,11 @@ impl Outbox {
         Ok(None)
     }
 
+    /// Adds an `AckRequest` behind all results so far.
+    pub(crate) fn request_ack(&self) {
+        self.lock().queue.request_ack();
+    }
+
     /// Sets the maximum chunk size.
     pub(crate) fn set_chunk_bytes(&self, bytes: usize) {
         let mut state = self.lock();

@@ -257,8 +257,17 @@ pub const PICKED_AFTER: Duration = Duration::from_millis(100);
 /// interval, because the next heartbeat may restore the lease.
 pub const LAPSED_RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How long a drain waits after the last scheduled move before it closes the remaining idle
-/// connections.
+/// connections, if there is no other node to move to.
 pub const DRAIN_SETTLE: Duration = Duration::from_secs(1);
+/// How long a drain waits for a device after the last connection has left, in addition to
+/// [`MOVE_ROUND_TRIPS`]. It covers the agent's backoff, a DNS lookup and the commit of the session.
+pub const MOVE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The round trips that a drain allows for a move. DNS, TCP, TLS, HTTP, `Hello` and `Attach` take up
+/// to seven, and the first node that the agent tries may be down.
+pub const MOVE_ROUND_TRIPS: u32 = 16;
+/// The bytes per sweep that show that part of a large frame has arrived. This is less than one TCP
+/// segment, and more than an HTTP/2 or WebSocket ping.
+pub const PROGRESS_BYTES: u32 = 400;
 /// Maximum number of sessions re-announced concurrently after a lease loss, equal to one registry
 /// batch.
 pub const ANNOUNCED_AT_ONCE: usize = 1_000;
@@ -374,6 +383,9 @@ pub const IDEMPOTENT_CALLS: usize = 65_536;
 
 /// How long a call waits for the local registry replica to catch up with a newer route.
 pub const ROUTE_TIMEOUT: Duration = Duration::from_millis(100);
+/// How long a call waits for the replica to show the new session of a device that it names. Such a call
+/// has no alternative, and devices move during a drain, when a change of leader can delay the replica.
+pub const FOLLOW_TIMEOUT: Duration = Duration::from_secs(1);
 /// A call that takes this long wakes its task once. The caller can defer work that only long calls
 /// need until that wakeup. See [`crate::Router::invoke`].
 pub const LONG_CALL: Duration = Duration::from_secs(1);

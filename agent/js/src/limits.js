@@ -73,6 +73,11 @@ export const KEPT_RESULTS = 4_096;
 export const KEPT_BYTES = 16 * 1024 * 1024;
 /** Minimum retention time of a buffered result. */
 export const KEPT_FOR = 60_000;
+/**
+ * The largest result that is retained after its acknowledgement, in case the node fails before it
+ * has forwarded the result. Sending larger ones again after each reconnect would occupy a slow link.
+ */
+export const ACKNOWLEDGED_RESULT_BYTES = 1_024;
 /** A result of this size may be in transit for longer than the record of its call lasts. */
 export const LARGE_RESULT_BYTES = 64 * 1024;
 /** How many large results are tracked per connection. Covers a full replay and the socket's send buffer. */

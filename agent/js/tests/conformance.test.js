@@ -50,6 +50,7 @@ test('ResultQueue matches the golden script', () => {
       const result = { tag: Number(tag), payload: new Uint8Array(Number(bytes)) };
       queue.pushResult(result, result.tag ? () => {} : undefined);
     },
+    'ack-request': () => queue.requestAck(),
     'on-credit': () => queue.configure(10, true),
     window: (bytes) => queue.setWindow(Number(bytes)),
     credit: (slot, tag, bytes) => queue.addCredit(Number(tag), Number(bytes)),
@@ -57,7 +58,7 @@ test('ResultQueue matches the golden script', () => {
       const sent = [];
       for (let next; (next = queue.pop()); ) {
         const { result, chunk } = next.frame;
-        const name = result ? `r${result.tag}` : chunk ? `${chunk.last ? 'l' : 'c'}${chunk.tag}` : 'p';
+        const name = result ? `r${result.tag}` : chunk ? `${chunk.last ? 'l' : 'c'}${chunk.tag}` : next.frame.ackRequest ? 'a' : 'p';
         sent.push(name + (next.done ? '!' : ''));
       }
       return sent.join(' ');
@@ -205,11 +206,13 @@ test('frame encoding matches the released golden frames', () => {
       Credentials: { token: 'secret' },
       Started: { tag: 5 },
       Streams: { open: 2 },
+      AckRequest: {},
+      Stopping: {},
     },
     node: {
       Welcome: {
         protocol: 1, node: 'n1', clusterId: 'k', heartbeatInterval: duration, maxPayloadBytes: 2 ** 34, chunkBytes: 65_536, maxSlots: 1_024,
-        deviceAddrs: ['n1:7401', 'n2:7401'], resumeWindow: duration, credit: true, events: false, streams: false,
+        deviceAddrs: ['n1:7401', 'n2:7401'], resumeWindow: duration, credit: true, events: false, streams: false, acks: false,
       },
       Attached: { clusterId: 'k', epoch: 1n << 40n, resumeToken: text('resume'), resumed: true, replay: true },
       AttachRefused: { code: 7, message: 'full', retryAfter: duration, tryAddrs: ['n2:7401'] },
@@ -228,6 +231,7 @@ test('frame encoding matches the released golden frames', () => {
       Closed: { code: 13, message: 'does not read', retryAfter: duration },
       Updated: { updateNumber: 4 },
       Window: { bytes: 70_000 },
+      Ack: {},
     },
   };
   const released = readFileSync(new URL('proto/session/released/frames.txt', project), 'utf8').trim().split('\n');

@@ -46,6 +46,8 @@ const FRAMES = {
   welcome: (node, credit, events, maxPayload = 100) => ({
     welcome: { node, clusterId: 'k', heartbeatInterval: wait(5), chunkBytes: 10, credit: credit === 'credit', events: events === 'events', maxPayloadBytes: Number(maxPayload) },
   }),
+  'welcome-acks': (...words) => ({ welcome: { ...FRAMES.welcome(...words).welcome, acks: true } }),
+  ack: () => ({ ack: {} }),
   attached: (epoch, tail) => ({ attached: { clusterId: 'k', epoch: BigInt(epoch), resumed: tail === 'resumed', replay: tail === 'replay' } }),
   refused: (name, after, tryAddrs) => ({ attachRefused: { code: code(name), message: 'no', retryAfter: wait(after), tryAddrs: addrs(tryAddrs) } }),
   closed: (name, after) => ({ closed: { code: code(name), message: 'no', retryAfter: wait(after) } }),
@@ -73,6 +75,7 @@ function describe({ attach, refused, cancelled, credit, started, pong, ...other 
   if (cancelled) return `cancelled tag ${cancelled.tag ?? 0} executed ${cancelled.executed}${cancelled.token ? ` token ${text(cancelled.token)}` : ''}`;
   if (credit) return `credit tag ${credit.tag} bytes ${credit.bytes}`;
   if (started) return `started tag ${started.tag}`;
+  if (other.ackRequest) return 'ack request';
   if (pong) return `pong ${pong.number}`;
   return Object.keys(other).find((name) => name !== 'slot');
 }

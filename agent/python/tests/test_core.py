@@ -39,6 +39,10 @@ def frame(command: str, words: list[str]) -> wire.FromNode:
     match command, words:
         case "welcome", [node, *credit]:
             return wire.Welcome(1, node, "k", 5.0, 100, 10, 3, credit=credit == ["credit"])
+        case "welcome-acks", [node, *rest]:
+            return wire.Welcome(1, node, "k", 5.0, int(rest[2]) if rest else 100, 10, 3, acks=True)
+        case "ack", []:
+            return wire.Ack()
         case "attached", [epoch, *tail]:
             return wire.Attached("k", int(epoch), b"", tail == ["resumed"], tail == ["replay"])
         case "refused", [name, *rest]:
@@ -145,6 +149,10 @@ def sent(body: wire.FromDevice) -> str:
             return f"credit tag {body.tag} bytes {body.amount}"
         case wire.Pong():
             return f"pong {body.number}"
+        case wire.AckRequest():
+            return "ack request"
+        case wire.Stopping():
+            return "stopping"
         case wire.Detach():
             return "detach"
     raise AssertionError(body)

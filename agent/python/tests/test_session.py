@@ -63,6 +63,8 @@ def test_result_queue_matches_golden_script() -> None:
             body, done = frame.body, "" if frame.call is None else "!"
             if isinstance(body, wire.Pong):
                 sent.append("p")
+            elif isinstance(body, wire.AckRequest):
+                sent.append("a")
             elif isinstance(body, wire.Result):
                 sent.append(f"r{body.tag}{done}")
             else:
@@ -78,6 +80,8 @@ def test_result_queue_matches_golden_script() -> None:
             case ["result", slot, tag, size]:
                 result = wire.Result(tag=int(tag), payload=bytes(int(size)), payload_bytes=int(size))
                 queue.push_result(int(slot), int(tag) or None, result)
+            case ["ack-request"]:
+                queue.request_ack()
             case ["on-credit"]:
                 queue.agree(10, on_credit=True)
             case ["window", size]:
@@ -284,6 +288,9 @@ FRAMES = [
     wire.GoAway(wire.CloseCode.GOING_AWAY, 70_000.5, ["n2:7401"], "drain"),
     wire.Closed(wire.CloseCode.TOO_SLOW, "does not read", 70_000.5),
     wire.Updated(4),
+    wire.AckRequest(),
+    wire.Ack(),
+    wire.Stopping(),
     wire.Window(70_000),
     wire.Chunk(5, b"part", True),
     wire.Credit(5, 70_000, 1),

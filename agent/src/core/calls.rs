@@ -8,12 +8,16 @@
 //! Within a connection a call is identified by its `Route`; across connections, by the token that
 //! the node assigned to it. Losing the connection clears the route but does not stop the handler.
 
+mod acks;
 mod idempotent;
 mod receiving;
 mod reconnect;
 mod streams;
 
-use std::{collections::HashSet, time::Duration};
+use std::{
+    collections::{BTreeMap, HashSet},
+    time::Duration,
+};
 
 use hashbrown::HashMap;
 use rollcall_proto::{
@@ -39,6 +43,7 @@ use super::{
     input::{CallId, ConnectionId, HandlerOutcome},
     replay_buffer::ReplayBuffer,
     token::Token,
+    unacknowledged::Unacknowledged,
 };
 
 /// Identifies a call on a connection, and thereby where to send its result.
@@ -121,6 +126,8 @@ pub(crate) struct Calls {
     stream_requests: HashMap<usize, u32>,
     streams: Streams,
     pub(crate) replay_buffer: ReplayBuffer,
+    /// Has an entry for each connection whose node acknowledges results.
+    unacknowledged: BTreeMap<ConnectionId, Unacknowledged>,
     ended_calls: EndedCalls,
     /// The device and token of each large result that was replayed since that device's last attach.
     /// Its upload may outlast its entries in the replay buffer and in `ended_calls`.
@@ -335,13 +342,13 @@ impl Calls {
 
     /// Releases a call's permit once the transport has taken its result.
     pub(crate) fn written(&mut self, id: CallId, now: Duration) {
-        if let Some((device, result)) = self.end_reply(id, now) {
-            self.replay_buffer.sent(device, result, now + self.awaited_for);
+        if let Some((route, device, result)) = self.end_reply(id, now) {
+            self.keep_sent(route.connection, device, result, now);
         }
     }
 
-    /// Removes a call in the `Replying` stage and returns its device and result.
-    fn end_reply(&mut self, id: CallId, now: Duration) -> Option<(usize, CallResult)> {
+    /// Removes a call in the `Replying` stage and returns its route, device and result.
+    fn end_reply(&mut self, id: CallId, now: Duration) -> Option<(Route, usize, CallResult)> {
         if !matches!(self.table.get(&id)?.stage, Stage::Replying(_)) {
             return None;
         }
@@ -356,7 +363,7 @@ impl Calls {
         if body.len() > CHUNK_BYTES {
             self.ended_calls.add(device, asked.token.clone(), now + self.awaited_for);
         }
-        Some((device, asked.result(body)))
+        Some((asked.route?, device, asked.result(body)))
     }
 
     /// Handles the loss of a connection, or of one slot on it. Handlers keep running, queued
@@ -365,6 +372,7 @@ impl Calls {
         for (device, token) in &self.large_replays {
             self.ended_calls.add(*device, token.clone(), now + self.awaited_for);
         }
+        self.recover_unacknowledged(connection, slot, now);
         let gone =
             |route: &Route| route.connection == connection && slot.is_none_or(|slot| slot == route.slot);
         self.streams.forget_routes(gone);
@@ -381,7 +389,7 @@ impl Calls {
                     }
                 }
                 Stage::Replying(_) => {
-                    if let Some((device, result)) = self.end_reply(id, now) {
+                    if let Some((_, device, result)) = self.end_reply(id, now) {
                         self.replay_buffer.unsent(device, result, now);
                     }
                 }

@@ -36,6 +36,19 @@ pub(crate) enum Replays {
     Unwanted,
 }
 
+/// The state of a connection's exchange of `AckRequest` and `Ack`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Acks {
+    /// The node is too old, or has not sent `Welcome` yet.
+    Unsupported,
+    Idle,
+    Requested,
+    /// The pending request follows everything that the connection has to deliver.
+    RequestedLast,
+    /// The node has received everything, so the connection can be closed.
+    Complete,
+}
+
 /// The state of a device's slot on a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Slot {
@@ -70,6 +83,7 @@ pub(crate) struct Connection {
     pub(crate) takes_events: bool,
     /// Whether the node supports streams.
     pub(crate) takes_streams: bool,
+    pub(crate) acks: Acks,
     /// Indexed by device.
     pub(crate) slots: Vec<Slot>,
     /// The maximum number of devices that the node accepts on this connection.
@@ -90,6 +104,7 @@ impl Connection {
             flow: Flow::Free,
             takes_events: false,
             takes_streams: false,
+            acks: Acks::Unsupported,
             slots: vec![Slot::Free; devices],
             max_slots: devices,
         }
@@ -113,6 +128,9 @@ impl Connection {
         }
         self.takes_events = welcome.events;
         self.takes_streams = welcome.streams;
+        if welcome.acks {
+            self.acks = Acks::Idle;
+        }
         if welcome.max_slots > 0 {
             self.max_slots = welcome.max_slots as usize;
         }
@@ -156,6 +174,10 @@ impl Connection {
                 until.map(|until| (until, "the node is still unresponsive after a heartbeat timeout"))
             }
             Phase::Greeting { until } => Some((until, "timed out waiting for the node's Welcome frame")),
+            // The node has confirmed the move, and will acknowledge the last result.
+            Phase::Retiring { .. } if self.acks != Acks::Unsupported && !self.in_use() => {
+                Some((silent, SILENT))
+            }
             Phase::Retiring { until } => {
                 [(until, "its devices have moved"), (silent, SILENT)].into_iter().min()
             }

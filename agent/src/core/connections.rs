@@ -10,6 +10,7 @@ use super::{
     connection::{Connection, Phase, SILENT},
     effect::{ConnectionEvent, Effect},
     input::{ConnectionId, Fault},
+    replay_buffer::Replay,
     slot_of,
 };
 use crate::{
@@ -96,14 +97,16 @@ impl Core {
             Phase::Open => !soon && !connection.in_use() && !self.calls.owed_on(*id),
             Phase::Dialling { .. } | Phase::Greeting { .. } | Phase::Leaving | Phase::Ending { .. } => false,
         };
-        let ids: Vec<ConnectionId> = self
+        let ids: Vec<(ConnectionId, Phase)> = self
             .connections
             .iter()
             .filter(|(id, connection)| idle(id, connection))
-            .map(|(id, _)| *id)
+            .map(|(id, connection)| (*id, connection.phase))
             .collect();
-        for id in ids {
-            self.end(id, now, out);
+        for (id, phase) in ids {
+            if phase == Phase::Open || self.confirm_close(id, out) {
+                self.end(id, now, out);
+            }
         }
     }
 
@@ -167,6 +170,7 @@ impl Core {
             }
         }
         let had_role = self.forget_role(id);
+        (0..self.sessions.len()).for_each(|device| self.resend_unsent(device, at.now, out));
         if !had_role || self.stopping.is_some() {
             return;
         }
@@ -195,6 +199,17 @@ impl Core {
             self.dial_at = at.now + advice.unwrap_or(pause);
         }
         self.report_wait(fault, at.now, out);
+    }
+
+    /// Sends the results that a lost connection or slot has left, if `device` is already attached
+    /// elsewhere.
+    pub(super) fn resend_unsent(&mut self, device: usize, now: Duration, out: &mut Vec<Effect>) {
+        let takes = |id: &ConnectionId| self.connections.get(id).is_some_and(|it| it.takes_replays(device));
+        if let Some(id) = self.primary.filter(takes) {
+            for result in self.calls.replay(device, id, Replay::Unsent, now) {
+                out.push(Effect::Reply(id, slot_of(device), None, result));
+            }
+        }
     }
 
     /// Reports the failure and the retry delay as the state of each device that has no session.

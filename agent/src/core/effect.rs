@@ -32,6 +32,8 @@ pub(crate) enum Effect {
     /// Send a result on a slot, in chunks if needed. If a call id is given, report `Input::Written`
     /// once the transport has taken the result.
     Reply(ConnectionId, u32, Option<CallId>, CallResult),
+    /// Send an `AckRequest` behind all queued results.
+    RequestAck(ConnectionId),
     /// Send the device's current token, if it has one.
     Renew(ConnectionId),
     /// Flush queued frames, then close the connection.

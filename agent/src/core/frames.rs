@@ -13,6 +13,7 @@ use super::{
     effect::{ConnectionEvent, Effect},
     incoming_call::IncomingCall,
     input::{ConnectionId, Fault},
+    replay_buffer::Replay,
     slot_of,
 };
 use crate::{limits, state::AgentState};
@@ -68,8 +69,10 @@ impl Core {
             (Frame::Ping(ping), _) => {
                 let pong = wire::Pong { number: ping.number };
                 out.push(Effect::send(id, 0, attach_request::Frame::Pong(pong)));
+                self.request_ack_for_results(id, out);
                 return false;
             }
+            (Frame::Ack(_), _) => self.acknowledged(id, at.now),
             (Frame::Welcome(welcome), _) => self.welcome(id, &welcome, at.now, out),
             (Frame::Attached(attached), Some(device)) => self.attached(id, device, attached, at, out),
             (Frame::AttachRefused(refused), Some(device)) => {
@@ -169,6 +172,9 @@ impl Core {
             return;
         }
         connection.welcome(welcome);
+        if welcome.acks {
+            self.calls.expect_acks(id);
+        }
         self.refusals = 0;
         let window = welcome.resume_window.map_or(limits::RESUME_WINDOW, duration);
         self.calls.remember_for(connection.heartbeat, window);
@@ -218,12 +224,15 @@ impl Core {
         self.servers.good(&connection.server);
         self.sessions[device].attached(attached);
         out.push(Effect::State(device, state));
+        if self.stopping.is_some() {
+            self.announce_stop(id, device, out);
+        }
         if self.calls.stream_count(device) > 0 {
             self.report_streams(device, out);
         }
         // Replay results of previous sessions only if the node will forward them.
         let results = match replays {
-            Replays::Wanted => self.calls.replay(device, at.now),
+            Replays::Wanted => self.calls.replay(device, id, Replay::All, at.now),
             Replays::Unwanted => Vec::new(),
         };
         let away = self.sessions[device].lost_at.take().map(|lost| at.now.saturating_sub(lost));
@@ -283,7 +292,7 @@ impl Core {
             if let Some(connection) = self.connections.get_mut(&id) {
                 connection.slots[device] = Slot::Superseded;
             }
-            return;
+            return self.resend_unsent(device, at.now, out);
         }
         let reconnect = Reconnect::from(refusal.code);
         let session = &mut self.sessions[device];

@@ -7,6 +7,7 @@
 //! - `same` is an idempotent call. Its arguments are the connection, slot, tag, epoch, request id
 //!   and payload.
 //! - A trailing `reports` on `call` or `same` sets `report_start`.
+//! - `welcome-acks` is a `welcome` from a node that supports `AckRequest` and `Stopping`.
 //! - `event` prints the connection and slot on which a device's event would be sent.
 
 use std::{fmt::Write as _, fs, path::Path, time::Duration};
@@ -74,7 +75,9 @@ fn input(line: &str) -> Input {
     }
     let slot = number(word()) as u32;
     let frame = match command {
-        "welcome" => Frame::Welcome(wire::Welcome {
+        "ack" => Frame::Ack(wire::Ack {}),
+        "welcome" | "welcome-acks" => Frame::Welcome(wire::Welcome {
+            acks: command == "welcome-acks",
             node: word().expect("missing node name").into(),
             cluster_id: "k".into(),
             heartbeat_interval: wait(Some("5")),
@@ -212,6 +215,7 @@ fn sent(frame: attach_request::Frame) -> String {
         Sent::Credit(credit) => format!("credit tag {} bytes {}", credit.tag, credit.bytes),
         Sent::Started(started) => format!("started tag {}", started.tag),
         Sent::Pong(pong) => format!("pong {}", pong.number),
+        Sent::Stopping(_) => "stopping".into(),
         Sent::Detach(_) => "detach".into(),
         other => format!("{other:?}"),
     }
@@ -248,6 +252,7 @@ fn effect(effect: Effect) -> String {
                 if call.is_some() { "" } else { " again" }
             )
         }
+        Effect::RequestAck(connection) => format!("send {}/0 ack request", connection.0),
         Effect::Renew(connection) => format!("renew {}", connection.0),
         Effect::End(connection) => format!("end {}", connection.0),
         Effect::Drop(connection) => format!("drop {}", connection.0),

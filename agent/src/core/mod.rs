@@ -13,16 +13,17 @@
 //! 1. It opens a *next* connection to another node and attaches the devices there, while the
 //!    primary keeps serving calls.
 //! 2. Once the next connection holds every device, it becomes the primary.
-//! 3. The old connection *retires*: it stays open until it has delivered its results and its node
-//!    has learned of the move.
+//! 3. The old connection *retires*: it stays open until its node has learned of the move and has
+//!    acknowledged the last result.
 //!
 //! If the primary is lost instead, handlers keep running and their results go to the replay buffer.
 //! The agent redials with backoff, lists its calls in each `Attach`, and replays the results if the
 //! node can still deliver them.
 //!
-//! `frames` handles incoming frames, `connections` opens and closes connections, and [`calls`]
-//! tracks calls.
+//! `frames` handles incoming frames, `connections` opens and closes connections, `acks` confirms
+//! that frames have arrived, and [`calls`] tracks calls.
 
+mod acks;
 mod backoff;
 mod call_result;
 mod calls;
@@ -41,6 +42,7 @@ mod replay_buffer;
 mod servers;
 mod session;
 mod token;
+mod unacknowledged;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -100,7 +102,8 @@ pub(crate) struct Core {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stopping {
-    /// Waiting for running handlers until the grace period ends.
+    /// Waiting for running handlers and for the acknowledgement of their results, until the grace
+    /// period ends.
     Handlers {
         until: Duration,
     },
@@ -185,7 +188,7 @@ impl Core {
                     return;
                 }
             }
-            Input::Stop(grace) => self.stop(at.now + grace),
+            Input::Stop(grace) => self.stop(at.now + grace, out),
         }
         self.settle(at, out);
     }
@@ -242,7 +245,7 @@ impl Core {
         self.end_idle(at.now, out);
         self.dial(at, out);
         if self.sessions.iter().all(|session| session.stopped) {
-            self.stop(at.now);
+            self.stop(at.now, out);
             self.settle_stop(at.now, out);
         }
     }
@@ -284,17 +287,20 @@ impl Core {
         }
     }
 
-    fn stop(&mut self, until: Duration) {
+    fn stop(&mut self, until: Duration, out: &mut Vec<Effect>) {
         if self.stopping.is_none() {
             self.stopping = Some(Stopping::Handlers { until });
+            for id in self.connections.keys() {
+                (0..self.sessions.len()).for_each(|device| self.announce_stop(*id, device, out));
+            }
         }
     }
 
-    /// Advances shutdown: waits for handlers, sends `Detach`, then waits for all connections to
-    /// close.
+    /// Advances shutdown: waits for handlers and acknowledgements, sends `Detach`, then waits for all
+    /// connections to close.
     fn settle_stop(&mut self, now: Duration, out: &mut Vec<Effect>) {
         if let Some(Stopping::Handlers { until }) = self.stopping {
-            if self.calls.len() > 0 && now < until {
+            if now < until && (self.calls.len() > 0 || !self.confirm_close_of_all(out)) {
                 return;
             }
             self.stopping = Some(Stopping::Detaching);

@@ -31,6 +31,7 @@ enum Step {
     Cancel(u8, u8, u64),
     FinishHandler(u8, u8),
     ResultWritten(u8),
+    Ack(u8),
     Stop,
 }
 
@@ -52,6 +53,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (which.clone(), slot.clone(), 1..6u64).prop_map(|(l, s, t)| Step::Chunk(l, s, t)),
         3 => (which.clone(), slot, 1..6u64).prop_map(|(l, s, t)| Step::Cancel(l, s, t)),
         6 => (which.clone(), 0..3u8).prop_map(|(c, how)| Step::FinishHandler(c, how)),
+        4 => any::<u8>().prop_map(Step::Ack),
         6 => which.prop_map(Step::ResultWritten),
         1 => Just(Step::Stop),
     ]
@@ -92,9 +94,12 @@ impl World {
                 self.connections.retain(|connection| *connection != gone);
                 Some(Input::Lost(gone, Fault::transient("gone")))
             }
-            Step::Welcome(which) => {
-                frame(which, 0, Frame::Welcome(wire::Welcome { chunk_bytes: 10, ..Default::default() }))
-            }
+            Step::Welcome(which) => frame(
+                which,
+                0,
+                Frame::Welcome(wire::Welcome { chunk_bytes: 10, acks: which % 4 < 2, ..Default::default() }),
+            ),
+            Step::Ack(which) => frame(which, 0, Frame::Ack(wire::Ack {})),
             Step::Attached(which, slot, resumed) => {
                 self.epoch += 1;
                 let slot_there = (connection(which)?, slot.into());
@@ -200,6 +205,7 @@ impl World {
             Effect::Done => self.done = true,
             Effect::ChunkBytes(..)
             | Effect::Renew(..)
+            | Effect::RequestAck(_)
             | Effect::WaitForCredit(_)
             | Effect::Window(..)
             | Effect::Credit(..)

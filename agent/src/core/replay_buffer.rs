@@ -22,6 +22,14 @@ impl Entry {
     }
 }
 
+/// Which of a device's results to replay.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Replay {
+    All,
+    /// Those that have not been sent, or whose connection was lost before their acknowledgement.
+    Unsent,
+}
+
 /// The results of all devices, oldest first. The oldest are evicted when a limit is exceeded.
 #[derive(Debug, Default)]
 pub(crate) struct ReplayBuffer {
@@ -66,20 +74,13 @@ impl ReplayBuffer {
         self.entries.iter().filter(move |entry| entry.device == device).map(|entry| &entry.result.token)
     }
 
-    /// Returns a device's results for replay. Unsent ones are marked as sent and retained until
-    /// `until`.
-    pub(crate) fn replay(&mut self, device: usize, until: Duration) -> Vec<CallResult> {
-        let mut results = Vec::new();
-        for entry in self.entries.iter_mut().filter(|entry| entry.device == device) {
-            results.push(entry.result.clone());
-            if !entry.sent {
-                entry.sent = true;
-                entry.until = until;
-                self.sent += 1;
-                self.sent_bytes += entry.bytes();
-            }
-        }
-        results
+    /// Removes and returns a device's results for replay.
+    pub(crate) fn take(&mut self, device: usize, which: Replay) -> Vec<CallResult> {
+        let is_chosen = |entry: &Entry| entry.device == device && (which == Replay::All || !entry.sent);
+        let chosen: VecDeque<Entry>;
+        (chosen, self.entries) = self.entries.drain(..).partition(is_chosen);
+        chosen.iter().for_each(|entry| self.uncount(entry));
+        chosen.into_iter().map(|entry| entry.result).collect()
     }
 
     fn push(&mut self, mut entry: Entry) {
@@ -101,11 +102,15 @@ impl ReplayBuffer {
 
     fn remove(&mut self, index: usize) {
         if let Some(entry) = self.entries.remove(index) {
-            let bytes = entry.bytes();
-            self.bytes -= bytes;
-            self.sent -= usize::from(entry.sent);
-            self.sent_bytes -= if entry.sent { bytes } else { 0 };
+            self.uncount(&entry);
         }
+    }
+
+    fn uncount(&mut self, entry: &Entry) {
+        let bytes = entry.bytes();
+        self.bytes -= bytes;
+        self.sent -= usize::from(entry.sent);
+        self.sent_bytes -= if entry.sent { bytes } else { 0 };
     }
 }
 
@@ -127,7 +132,8 @@ mod tests {
         kept.unsent(0, result(1, 3), Duration::ZERO);
         kept.sent(1, result(2, 3), Duration::from_secs(15));
         assert_eq!(kept.tokens(0).count(), 1);
-        let replayed = kept.replay(0, Duration::from_secs(16));
+        let replayed = kept.take(0, Replay::All);
+        kept.sent(0, replayed[0].clone(), Duration::from_secs(16));
         assert_eq!(replayed.iter().map(|result| result.tag).collect::<Vec<_>>(), [0]);
         kept.expire(Duration::from_secs(15));
         assert_eq!((kept.tokens(0).count(), kept.tokens(1).count()), (1, 0));

@@ -218,6 +218,7 @@ impl Worker {
                     None => {}
                 }
             }
+            Effect::RequestAck(connection) => self.with_outbox(connection, Outbox::request_ack),
             Effect::Renew(connection) => self.renew(connection),
             Effect::End(connection) => self.with_outbox(connection, Outbox::end),
             Effect::Drop(connection) => self.connections.retain(|open| open.id != connection),
@@ -363,6 +364,7 @@ fn wakes_a_task(effect: &Effect) -> bool {
         | Effect::Discard(..)
         | Effect::Send(..)
         | Effect::Reply(..)
+        | Effect::RequestAck(_)
         | Effect::Start(..)
         | Effect::Done => false,
     }

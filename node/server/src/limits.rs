@@ -466,6 +466,9 @@ pub const MQTT_KEEP_ALIVE_SLACK: Duration = Duration::from_secs(2);
 /// Clients wait at least ten seconds for CONNACK, part of which they may have spent in the accept
 /// queue.
 pub const MQTT_ATTACH_RETRIES: Duration = Duration::from_secs(5);
+/// How long calls wait for an MQTT device that the node has disconnected in order to move it. Client
+/// libraries wait up to ten seconds before they reconnect, and a poor network adds several more.
+pub const MQTT_RECONNECT_WAIT: Duration = Duration::from_secs(15);
 /// The delay before a refusal that a retry cannot fix. It paces firmware that reconnects in a loop.
 pub const MQTT_REFUSAL_DELAY: Duration = Duration::from_millis(500);
 /// How long an MQTT client may take to read the last packets of its connection.

@@ -112,6 +112,11 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
         self.small.len()
     }
 
+    /// Returns the keys of the large payloads, including blocked ones.
+    pub fn payloads(&self) -> impl Iterator<Item = K> {
+        self.large.iter().map(|large| large.key).chain(self.blocked.keys().copied())
+    }
+
     /// Returns the queued small frame if it is the only frame that is ready to send.
     pub fn only_small(&self) -> Option<&S> {
         self.small

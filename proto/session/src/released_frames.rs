@@ -87,6 +87,8 @@ fn up_frames() -> Vec<up::Frame> {
         Frame::Credentials(Credentials { token: "secret".into() }),
         Frame::Started(Started { tag: 5 }),
         Frame::Streams(Streams { open: 2 }),
+        Frame::AckRequest(AckRequest {}),
+        Frame::Stopping(Stopping {}),
     ]
 }
 
@@ -108,6 +110,7 @@ fn down_frames() -> Vec<down::Frame> {
             // These fields were added after the frame was recorded, so they must keep their defaults.
             events: false,
             streams: false,
+            acks: false,
         }),
         Frame::Attached(Attached {
             cluster_id: "k".into(),
@@ -158,6 +161,7 @@ fn down_frames() -> Vec<down::Frame> {
             retry_after: duration(),
         }),
         Frame::Updated(Updated { update_number: 4 }),
+        Frame::Ack(Ack {}),
     ]
 }
 
@@ -178,6 +182,8 @@ fn up_name(frame: &up::Frame) -> &'static str {
         up::Frame::Credentials(_) => "agent Credentials",
         up::Frame::Started(_) => "agent Started",
         up::Frame::Streams(_) => "agent Streams",
+        up::Frame::AckRequest(_) => "agent AckRequest",
+        up::Frame::Stopping(_) => "agent Stopping",
     }
 }
 
@@ -197,6 +203,7 @@ fn down_name(frame: &down::Frame) -> &'static str {
         down::Frame::Closed(_) => "node Closed",
         down::Frame::Updated(_) => "node Updated",
         down::Frame::Window(_) => "node Window",
+        down::Frame::Ack(_) => "node Ack",
     }
 }
 

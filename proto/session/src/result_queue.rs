@@ -3,12 +3,12 @@
 
 use std::{collections::VecDeque, convert::Infallible};
 
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 
 use crate::{
     Flow, FrameScheduler, Next,
     limits::CHUNK_BYTES,
-    messages::{self, AttachRequest, Chunk, attach_request::Frame},
+    messages::{self, AckRequest, AttachRequest, Chunk, attach_request::Frame},
 };
 
 /// The slot and tag of a chunked result.
@@ -26,6 +26,8 @@ pub struct ResultQueue<C> {
     replays: VecDeque<(u32, Box<messages::Result>)>,
     /// The slot of the replay that is being sent.
     replaying: Option<u32>,
+    /// The chunked results that a pending `AckRequest` is waiting for, other than `replays`.
+    before_ack_request: Option<HashSet<Key>>,
 }
 
 impl<C> Default for ResultQueue<C> {
@@ -35,6 +37,7 @@ impl<C> Default for ResultQueue<C> {
             calls: HashMap::new(),
             replays: VecDeque::new(),
             replaying: None,
+            before_ack_request: None,
         }
     }
 }
@@ -90,6 +93,19 @@ impl<C> ResultQueue<C> {
         self.push_long(slot, result);
     }
 
+    /// Queues an `AckRequest` behind all results that are queued now. The previous request must have
+    /// been sent.
+    pub fn request_ack(&mut self) {
+        self.before_ack_request = Some(self.frames.payloads().collect());
+        self.release_ack_request();
+    }
+
+    fn release_ack_request(&mut self) {
+        if self.before_ack_request.take_if(|keys| keys.is_empty() && self.replaying.is_none()).is_some() {
+            self.push(frame(0, Frame::AckRequest(AckRequest {})));
+        }
+    }
+
     /// Applies a `Credit` frame from the node.
     pub fn add_credit(&mut self, slot: u32, tag: u64, bytes: u64) {
         self.frames.add_credit((slot, tag), bytes);
@@ -103,6 +119,10 @@ impl<C> ResultQueue<C> {
         self.replays.retain(|(of, _)| *of != slot);
         self.replaying.take_if(|of| *of == slot);
         self.next_replay();
+        if let Some(keys) = &mut self.before_ack_request {
+            keys.retain(|(of, _)| *of != slot);
+            self.release_ack_request();
+        }
     }
 
     /// Removes and returns the next frame, along with the call whose result it completes, if any.
@@ -115,6 +135,10 @@ impl<C> ResultQueue<C> {
                 if last && tag == 0 {
                     self.replaying = None;
                     self.next_replay();
+                }
+                if last && let Some(keys) = &mut self.before_ack_request {
+                    keys.remove(&(slot, tag));
+                    self.release_ack_request();
                 }
                 Some((frame(slot, Frame::Chunk(Chunk { tag, data, last })), call))
             }

@@ -354,7 +354,20 @@ impl Connection {
         prefer: &[String],
         message: &str,
     ) {
-        self.step(|state, _, _| state.go_away(code, reconnect_after, prefer.to_vec(), message.to_owned()));
+        self.step(|state, now, _| {
+            state.go_away(code, reconnect_after, prefer.to_vec(), message.to_owned());
+            state.measure_round_trip(now);
+        });
+    }
+
+    /// See [`State::moves_as_new_instance`].
+    pub(crate) fn moves_as_new_instance(&self) -> bool {
+        self.state.lock().moves_as_new_instance()
+    }
+
+    /// See [`State::may_be_moving`].
+    pub(crate) fn may_be_moving(&self, stalled: Duration) -> bool {
+        self.state.lock().may_be_moving(stalled)
     }
 
     /// Returns `true` if the agent has been sent a `GoAway` asking it to move.

@@ -12,12 +12,14 @@
 //! - Each call's waiter is returned exactly once.
 //! - The outcome `NotExecuted` is reported only if the device never received the call.
 //!
-//! `detached` covers connection loss and resumption, and `streams` the capacity that streams use.
+//! `detached` covers connection loss and resumption, `leaving` planned departures, and `streams` the
+//! capacity that streams use.
 
 pub(crate) mod calls;
 mod detached;
 #[cfg(test)]
 mod golden;
+mod leaving;
 #[cfg(test)]
 mod properties;
 mod queue;
@@ -72,6 +74,11 @@ pub(crate) enum SessionMode {
     Serving,
     /// The device failed a health probe. Sent calls continue, and new ones are refused.
     Ejected,
+    /// The agent is stopping. Sent calls and streams continue, and new calls are refused.
+    Stopping,
+    /// The device is about to reconnect as a new session. Sent calls continue, and new ones are
+    /// queued until that session supersedes this one.
+    Moving,
     /// A newer session of the same agent process has taken over. Only results are accepted.
     Retiring,
     /// The connection is lost, and the session may be resumed.
@@ -105,6 +112,8 @@ pub(crate) enum Refusal {
     QueueFull,
     /// The device failed a health probe.
     Ejected,
+    /// The agent is stopping.
+    Stopping,
     /// A newer session has taken over.
     Superseded,
     /// The device's connection is lost.
@@ -192,6 +201,10 @@ impl<W, C> Device<W, C> {
         u32::try_from(self.slow_start.of(self.capacity as usize, now)).unwrap_or(u32::MAX)
     }
 
+    fn has_room(&self, now: Instant) -> bool {
+        self.occupied < self.limit(now) && self.mode != SessionMode::Moving
+    }
+
     /// Returns the current slow start weight in percent.
     pub(crate) fn percent(&self, now: Instant) -> u32 {
         self.slow_start.percent(now)
@@ -258,12 +271,13 @@ impl<W, C> Device<W, C> {
     /// Returns how [`Self::admit`] would treat a call.
     pub(crate) fn admission(&self, queueing: Queueing, now: Instant) -> Result<Start, Refusal> {
         match self.mode {
-            SessionMode::Serving => {}
+            SessionMode::Serving | SessionMode::Moving => {}
             SessionMode::Ejected => return Err(Refusal::Ejected),
+            SessionMode::Stopping => return Err(Refusal::Stopping),
             SessionMode::Retiring => return Err(Refusal::Superseded),
             SessionMode::Detached => return Err(Refusal::Detached),
         }
-        if self.occupied < self.limit(now) && self.queue.len() == 0 {
+        if self.has_room(now) && self.queue.len() == 0 {
             return Ok(Start::Immediately);
         }
         if queueing != Queueing::Reserved {
@@ -284,7 +298,7 @@ impl<W, C> Device<W, C> {
     ///
     /// After any input that may have freed capacity, call this until it returns `None`.
     pub(crate) fn promote(&mut self, now: Instant, ended: &mut Vec<EndedCall<W>>) -> Option<Tag> {
-        while self.occupied < self.limit(now) {
+        while self.has_room(now) {
             match self.queue.pop(now)? {
                 QueuedCall::Late(tag) => self.end_late(tag, ended),
                 QueuedCall::Due(tag) => {

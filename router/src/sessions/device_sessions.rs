@@ -168,6 +168,10 @@ impl<R: Registrar> Host for DeviceSessions<R> {
         self.table.registry.lease_held()
     }
 
+    fn has_destination(&self) -> bool {
+        !self.table.context.is_draining() || self.destinations().next().is_some()
+    }
+
     fn serves(&self, origin: NodeId, silence: Duration) -> bool {
         self.local_calls.serves(origin, silence)
     }

@@ -73,6 +73,7 @@ pub(crate) fn not_admitted(refusal: Refusal, backlog: Option<Duration>) -> Failu
             Failure::not_executed(Reason::QueueFull, "the device is at capacity and its call queue is full")
         }
         Refusal::Ejected => ejected(),
+        Refusal::Stopping => stopping(),
         Refusal::Superseded => {
             Failure::not_executed(Reason::StaleRoute, "a newer session of the device took over")
         }
@@ -81,16 +82,18 @@ pub(crate) fn not_admitted(refusal: Refusal, backlog: Option<Duration>) -> Failu
     let advice = backlog.map(|wait| wait.clamp(limits::MIN_RETRY_AFTER, limits::MAX_RETRY_AFTER));
     match (refusal, advice) {
         (Refusal::Busy | Refusal::QueueFull, Some(wait)) => failure.retry_after(wait),
-        (
-            Refusal::Busy | Refusal::QueueFull | Refusal::Ejected | Refusal::Superseded | Refusal::Detached,
-            _,
-        ) => failure,
+        _ => failure,
     }
 }
 
 /// Returns the failure for a call that is refused because the holder has lost its lease.
 pub(crate) fn fenced() -> Failure {
     Failure::not_executed(Reason::HolderFenced, "the device's node has lost contact with its cluster")
+}
+
+/// Returns the failure for a call that is not sent because the agent is stopping.
+pub(crate) fn stopping() -> Failure {
+    Failure::not_executed(Reason::NotConnected, "the agent is stopping")
 }
 
 /// Returns the failure for a new call to a detached session.

@@ -77,11 +77,22 @@ impl<R: Registrar> DeviceSessions<R> {
         Some(view.addresses.device.clone()).filter(|addr| !addr.is_empty())
     }
 
-    /// Returns the device addresses of the other nodes that are up and not draining.
+    /// Returns the device addresses that [`Self::destinations`] advertise.
     fn addrs_to_go_to(&self) -> Vec<String> {
+        self.destinations().filter_map(|node| self.addr_of(node)).collect()
+    }
+
+    /// Returns the other nodes that are up and not draining.
+    pub(super) fn destinations(&self) -> impl Iterator<Item = NodeId> {
         let me = self.table.registry.node();
-        let others = self.table.registry.view().nodes().into_iter();
-        let others = others.filter(|node| node.id != me && node.up && !node.draining);
-        others.map(|node| node.addresses.device.clone()).filter(|addr| !addr.is_empty()).collect()
+        let nodes = self.table.registry.view().nodes().into_iter();
+        nodes.filter(move |node| node.id != me && node.up && !node.draining).map(|node| node.id)
+    }
+
+    /// Returns `true` if a drain should keep waiting for devices to move. `stalled` is the time since
+    /// the last scheduled move was due or a connection left, whichever is shorter.
+    pub(crate) fn awaits_moves(&self, stalled: Duration) -> bool {
+        self.destinations().next().is_some()
+            && self.connections.all().iter().any(|connection| connection.may_be_moving(stalled))
     }
 }

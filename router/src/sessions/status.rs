@@ -8,6 +8,7 @@ use std::sync::{
 use parking_lot::RwLock;
 use rollcall_proto::device::CloseCode;
 
+use super::device::SessionMode;
 use crate::{
     history::device_log::CredentialEnd,
     model::call_filter::{CallFilter, CallSize, Mismatch},
@@ -24,6 +25,8 @@ pub(crate) struct SessionStatus {
     suspect: AtomicBool,
     silent: AtomicBool,
     unsubscribed: AtomicBool,
+    stopping: AtomicBool,
+    moving: AtomicBool,
     /// Whether `filter` is set. Most sessions have none, and then skip its lock.
     has_filter: AtomicBool,
     filter: RwLock<Option<Arc<dyn CallFilter>>>,
@@ -44,6 +47,8 @@ impl Default for SessionStatus {
             suspect: false.into(),
             silent: false.into(),
             unsubscribed: false.into(),
+            stopping: false.into(),
+            moving: false.into(),
             has_filter: false.into(),
             filter: None.into(),
             left: false.into(),
@@ -100,6 +105,20 @@ impl SessionStatus {
         self.unsubscribed.load(Ordering::Relaxed)
     }
 
+    /// Records whether the device is stopping or moving, which keeps group calls away from it.
+    pub(crate) fn set_mode(&self, mode: SessionMode) {
+        self.stopping.store(mode == SessionMode::Stopping, Ordering::Relaxed);
+        self.moving.store(mode == SessionMode::Moving, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_moving(&self) -> bool {
+        self.moving.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn set_filter(&self, filter: Option<Arc<dyn CallFilter>>) {
         let mut current = self.filter.write();
         self.has_filter.store(filter.is_some(), Ordering::Relaxed);
@@ -145,11 +164,17 @@ impl SessionStatus {
 
     /// Returns the current load of a device with the given `capacity`.
     pub(crate) fn load(&self, capacity: u32) -> Load {
+        // A moving device counts as full, so that a group call waits for it only as a last resort.
+        let unusable = if self.is_moving() { capacity.max(1) } else { 0 };
         Load {
-            calls: self.calls.load(Ordering::Relaxed),
+            calls: self.calls.load(Ordering::Relaxed).saturating_add(unusable),
             capacity: capacity.min(self.limit.load(Ordering::Relaxed)).max(1),
             percent: self.percent.load(Ordering::Relaxed),
-            intake: if self.out.load(Ordering::Relaxed) || self.is_suspect() || self.is_silent() {
+            intake: if self.out.load(Ordering::Relaxed)
+                || self.is_suspect()
+                || self.is_silent()
+                || self.is_stopping()
+            {
                 Intake::Nothing
             } else {
                 Intake::Calls

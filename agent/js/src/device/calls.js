@@ -21,7 +21,7 @@
 /** @import { Write } from './pieces.js' */
 /** @import { ReplyStream } from './reply_streams.js' */
 import {
-  BATCH_DELAY, COMMAND_RESULT_BYTES, COMMANDS_KNOWN_FOR, DEADLINE_SLACK, DURATION_MAX, HEARTBEAT_INTERVAL, IDEMPOTENT_BYTES,
+  ACKNOWLEDGED_RESULT_BYTES, BATCH_DELAY, COMMAND_RESULT_BYTES, COMMANDS_KNOWN_FOR, DEADLINE_SLACK, DURATION_MAX, HEARTBEAT_INTERVAL, IDEMPOTENT_BYTES,
   IDEMPOTENT_CALLS, IDEMPOTENT_FOR, JOINED_CALLS, KEPT_FOR, LARGE_RESULT_BYTES, LARGE_RESULTS, NOTICED_INTERVALS, PAYLOAD_BYTES,
   RECEIVE_CREDIT_BYTES, REPLY_FIRST_BYTES, RESUME_WINDOW,
 } from '../limits.js';
@@ -196,13 +196,15 @@ export class Calls {
   }
 
   /**
-   * Handles a lost connection. Its handlers keep running, and its unsent results are kept.
+   * Handles a lost connection. Its handlers keep running, and the results that may not have arrived
+   * are sent on the current connection or kept for the next.
    * @param {Connection} connection
    */
   lost(connection) {
+    const results = connection.acks?.removeAll() ?? [];
     for (const pending of [...connection.calls.values()]) {
-      if (pending.result) this.#sent(pending);
-      else if (pending.arriving) this.#release(pending);
+      if (pending.result && pending.run) results.push(pending.result);
+      if (pending.result || pending.arriving) this.#release(pending);
       else {
         pending.connection = undefined;
         this.#orphans.set(String(pending.token), pending);
@@ -210,19 +212,62 @@ export class Calls {
     }
     connection.calls.clear();
     this.streams.lost(connection);
+    const current = this.#replayConnection();
+    for (const result of results) this.#resend(current === connection ? undefined : current, { ...result, tag: 0 });
     // The records of these calls may have expired while their results were in transit.
     for (const token of this.#largeResults.get(connection)?.splice(0) ?? []) this.#ended.add(token, now(), this.awaitedFor);
   }
 
-  /** Returns the lists of running and finished calls for an `Attach`. */
-  lists() {
+  /**
+   * Releases the results that an `Ack` covers, except those that are cheap to send again.
+   * @param {Connection} connection
+   */
+  acknowledged(connection) {
+    for (const result of connection.acks?.acknowledge() ?? []) {
+      this.#ended.add(result.token ?? EMPTY, now(), this.awaitedFor, result.payload.length <= ACKNOWLEDGED_RESULT_BYTES ? result : undefined);
+    }
+    connection.endIfIdle();
+  }
+
+  /**
+   * Returns the lists of running and finished calls for an `Attach`.
+   * @param {Connection[]} [older] the connections that the device is leaving
+   */
+  lists(older = []) {
     const running = [...this.#calls].filter((call) => !call.arriving && call.token.length).map((call) => call.token);
-    return { running, ...this.#ended.lists(now()) };
+    const inTransit = older.flatMap(({ acks }) => acks?.results ?? []).map(({ token = EMPTY }) => token);
+    return { running, ...this.#ended.lists(now(), inTransit) };
   }
 
   /** Replays the buffered results on a new connection. @param {Connection} connection */
   replay(connection) {
-    for (const result of this.#ended.results(now() + this.awaitedFor)) this.#reply(connection, result);
+    if (connection.acks) for (const result of this.#ended.takeResults()) this.#resend(connection, result);
+    else for (const result of this.#ended.results(now() + this.awaitedFor)) this.#reply(connection, result);
+  }
+
+  /**
+   * Keeps the result of a call from an earlier connection, and sends it if there is a `connection`.
+   * @param {Connection | undefined} connection
+   * @param {import('./result_queue.js').WholeResult} result
+   */
+  #resend(connection, result) {
+    if (connection) this.#reply(connection, result);
+    this.#keep(connection, result, false);
+  }
+
+  /**
+   * Keeps a result until its acknowledgement, or for a limited time if none is to be expected. Sent
+   * results are kept because a dead connection accepts frames without an error.
+   * @param {Connection | undefined} connection
+   * @param {import('./result_queue.js').WholeResult} result
+   * @param {boolean} ownsPayload no queue or cache refers to the result's payload
+   */
+  #keep(connection, result, ownsPayload) {
+    const acks = connection?.acks;
+    acks?.add(result, ownsPayload);
+    // Keep the record while the caller may be waiting, because a node treats a call that `Attach`
+    // does not list as never started.
+    this.#ended.add(result.token ?? EMPTY, now(), Math.max(this.awaitedFor, KEPT_FOR), acks ? undefined : result, ownsPayload);
   }
 
   /**
@@ -438,10 +483,10 @@ export class Calls {
     pending.result = result;
     // The result of an idempotent call is also cached, and shared with its duplicates.
     const isUnshared = !!pending.run && pending.run.key === undefined;
-    if (connection) return this.#reply(connection, result, () => this.#sent(pending, isUnshared));
+    if (connection) return this.#reply(connection, result, () => this.#sent(pending, connection, isUnshared));
     const current = this.#replayConnection();
     if (current) this.#reply(current, result);
-    this.#sent(pending);
+    this.#sent(pending, current, false);
   }
 
   /**
@@ -459,16 +504,14 @@ export class Calls {
   }
 
   /**
-   * Ends a call and buffers its result. Sent results are buffered too, because a dead connection
-   * accepts frames without an error.
+   * Ends a call and keeps its result.
    * @param {PendingCall} pending
-   * @param {boolean} [ownsPayload] no queue or cache refers to the result's payload
+   * @param {Connection | undefined} connection the connection on which the result was sent
+   * @param {boolean} ownsPayload no queue or cache refers to the result's payload
    */
-  #sent(pending, ownsPayload) {
-    const { token, result } = pending;
-    // Keep the record while the caller may be waiting, because a node treats a call that `Attach`
-    // does not list as never started. That is true of a call that got a cached result.
-    if (pending.run) this.#ended.add(token, now(), Math.max(this.awaitedFor, KEPT_FOR), result, ownsPayload);
+  #sent(pending, connection, ownsPayload) {
+    // A call that got a cached result never started, so `Attach` need not list it.
+    if (pending.run && pending.result) this.#keep(connection, pending.result, ownsPayload);
     this.#release(pending);
   }
 

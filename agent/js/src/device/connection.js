@@ -15,6 +15,7 @@ import { subprotocols } from '../token.js';
 import { VERSION } from '../version.js';
 import { millis, toDuration } from '../wire/duration.js';
 import { decodeFrame, encodeFrame } from '../wire/frame_codec.js';
+import { Acks } from './acks.js';
 import { usualCauses } from './causes.js';
 import { ResultQueue, SLOT } from './result_queue.js';
 
@@ -52,6 +53,8 @@ export class Connection {
   takesEvents = false;
   /** True if the node accepts `Streams` frames. An older node ends the session on receiving one. */
   takesStreams = false;
+  /** Unset if the node is too old to send acknowledgements. @type {Acks | undefined} */
+  acks;
   heartbeat = HEARTBEAT_INTERVAL;
   resumeWindow = RESUME_WINDOW;
   /** When the device attached, or 0 if it has not. */
@@ -76,6 +79,9 @@ export class Connection {
   #isLivenessSent = false;
   #isHeartbeatOverdue = false;
   #isClosed = false;
+  #isAttaching = false;
+  /** True once the node has closed the session, and would discard its results. */
+  #hasSessionEnded = false;
   /** The payload bytes of all results so far. */
   #resultBytes = 0;
   /** The time until which results may drain from the send buffer after `end()`. */
@@ -233,6 +239,7 @@ export class Connection {
     this.onCredit = welcome.credit;
     this.takesEvents = welcome.events;
     this.takesStreams = welcome.streams;
+    if (welcome.acks) this.acks = new Acks(() => this.#requestAck());
     this.maxPayload = welcome.maxPayloadBytes || this.maxPayload;
     this.heartbeat = millis(welcome.heartbeatInterval) || this.heartbeat;
     this.resumeWindow = millis(welcome.resumeWindow) ?? this.resumeWindow;
@@ -242,23 +249,27 @@ export class Connection {
 
   /** Sends `Attach` and starts its timeout. @param {NonNullable<UpFrame['attach']>} attach */
   attach(attach) {
+    this.#isAttaching = true;
     this.expect(ATTACH_TIMEOUT, 'the node did not answer Attach');
     this.send({ slot: SLOT, attach });
   }
 
   /** Records that the node has refused the `Attach`. The device may send another one. */
   refused() {
+    this.#isAttaching = false;
     clearTimeout(this.#timer);
   }
 
   /** Records that the node has closed the session, and discards the frames queued for it. */
   endSession() {
+    this.#hasSessionEnded = true;
     this.isSuperseded = true;
     this.queue = new ResultQueue();
   }
 
   /** Records the attach. @param {boolean} takesReplays */
   attached(takesReplays) {
+    this.#isAttaching = false;
     this.attachedAt = performance.now();
     this.takesReplays = takesReplays;
     clearTimeout(this.#timer);
@@ -266,10 +277,10 @@ export class Connection {
 
   /**
    * Gives this connection `RETIRE_GRACE` to deliver its results after the device has attached on a
-   * newer connection.
+   * newer connection. The limit is lifted if the node confirms the move and sends acknowledgements.
    */
   retire() {
-    this.expect(RETIRE_GRACE, 'the device has moved');
+    if (!(this.acks && this.isSuperseded)) this.expect(RETIRE_GRACE, 'the device has moved');
     this.endIfIdle();
   }
 
@@ -278,6 +289,7 @@ export class Connection {
    * calls.
    */
   superseded() {
+    if (this.acks) clearTimeout(this.#timer);
     this.isSuperseded = true;
     this.endIfIdle();
   }
@@ -288,9 +300,26 @@ export class Connection {
     this.endIfIdle();
   }
 
-  /** Closes a superseded connection once it has no in-flight calls. */
+  /** Closes a superseded connection once its node has received the last result. */
   endIfIdle() {
-    if (this.isSuperseded && !this.calls.size && !this.streamRequests.size) this.end();
+    if (this.isSuperseded && !this.calls.size && !this.streamRequests.size && this.confirmClose()) this.end();
+  }
+
+  /** Returns true if closing the connection, which has no calls, would lose nothing. Otherwise requests the proof. */
+  confirmClose() {
+    if (!this.acks || this.#isClosed || this.#hasSessionEnded || this.#flushUntil < Infinity) return true;
+    // Calls may follow `Attached`, so the last request has to come after that.
+    return !this.#isAttaching && this.acks.confirmClose();
+  }
+
+  /** Asks the node to send the device no more calls. */
+  announceStop() {
+    if (this.acks && this.attachedAt && !this.isSuperseded) this.send({ slot: SLOT, stopping: {} });
+  }
+
+  #requestAck() {
+    this.queue.requestAck();
+    this.#pump();
   }
 
   /**
@@ -303,11 +332,11 @@ export class Connection {
     if (this.#isClosed) return;
     if (this.attachedAt && !this.isSuperseded) this.queue.push({ slot: SLOT, detach: { reason: 'the device is stopping' } });
     this.#pump(Infinity);
-    // The kernel does not report how much it has yet to send. The node closes the connection once it
-    // has read everything, so wait for that if the results were large.
+    // The kernel does not report how much it has yet to send. A node that sends no acknowledgements
+    // closes the connection once it has read everything, so wait for that if the results were large.
     const now = performance.now();
     this.#flushUntil = Math.min(this.#flushUntil, flushUntil, now + RETIRE_GRACE);
-    const timeout = Math.max(CLOSE_TIMEOUT, this.#resultBytes < SLOW_FLUSH_BYTES ? 0 : this.#flushUntil - now);
+    const timeout = Math.max(CLOSE_TIMEOUT, this.acks || this.#resultBytes < SLOW_FLUSH_BYTES ? 0 : this.#flushUntil - now);
     clearTimeout(this.#watching);
     this.expect(timeout, 'timed out closing the connection');
     this.#useSocket(() => {

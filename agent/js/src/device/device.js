@@ -78,6 +78,8 @@ export class Device {
   };
   /** @type {Promise<void> | undefined} */
   #closing;
+  /** Called after each frame and lost connection while `close()` waits for acknowledgements. @type {(() => unknown) | undefined} */
+  #onProgress;
 
   /**
    * @param {import('../../index.js').Addresses} urls
@@ -95,7 +97,7 @@ export class Device {
     // advertise.
     this.#servers = new Servers(urls, !globalThis.location);
     const replayConnection = () => (this.#current?.takesReplays ? this.#current : undefined);
-    const connections = () => [...this.#older, ...(this.#current ? [this.#current] : [])].filter((one) => one.attachedAt && !one.isSuperseded);
+    const connections = () => this.#connections().filter((one) => one.attachedAt && !one.isSuperseded);
     this.#calls = new Calls(actions, capacity, replayConnection, { scope, onError, gzip: compression ? gzip : undefined, connections });
     // Reconnect promptly when a frozen page resumes or the network changes.
     globalThis.document?.addEventListener('visibilitychange', this.#onVisibilityChange);
@@ -165,13 +167,38 @@ export class Device {
   async #close(grace) {
     clearTimeout(this.#retry);
     const graceEnd = performance.now() + grace;
+    for (const connection of this.#connections()) connection.announceStop();
     await this.#calls.stop(grace);
+    await this.#confirmClose(graceEnd - performance.now());
     for (const connection of this.#older) connection.end(graceEnd);
     this.#current?.end(graceEnd);
     if (!this.#current && !this.#older.size) this.#stop();
     await this.#states.reaches('stopped');
     // Programs usually exit next, which would cut the handlers' `finally` blocks short.
     await this.#calls.cleanedUp();
+  }
+
+  #connections() {
+    return this.#current ? [...this.#older, this.#current] : [...this.#older];
+  }
+
+  /**
+   * Resolves when the nodes have acknowledged all frames, or after `timeout`.
+   * @param {number} timeout
+   * @returns {Promise<void>}
+   */
+  #confirmClose(timeout) {
+    const isConfirmed = () => !this.#connections().filter((connection) => !connection.confirmClose()).length;
+    return new Promise((resolve) => {
+      if (timeout <= 0 || isConfirmed()) return resolve();
+      const done = () => {
+        clearTimeout(timer);
+        this.#onProgress = undefined;
+        resolve();
+      };
+      const timer = setTimeout(done, Math.min(timeout, DURATION_MAX));
+      this.#onProgress = () => isConfirmed() && done();
+    });
   }
 
   /** Attaches again if the connection stayed open after a refusal, and otherwise opens one. */
@@ -210,6 +237,7 @@ export class Device {
     else if (frame.credit) connection.addCredit(frame.credit.tag, frame.credit.bytes);
     else if (frame.window) connection.queue.setWindow(frame.window.bytes);
     else if (frame.ping) this.#heartbeat(connection, frame.ping);
+    else if (frame.ack) this.#calls.acknowledged(connection);
     else if (frame.welcome) this.#welcome(connection, frame.welcome);
     else if (frame.attached) this.#attached(connection, frame.attached);
     else if (frame.updated) this.#profileConfirmed(connection);
@@ -218,6 +246,7 @@ export class Device {
     else if (frame.goAway) this.#goAway(connection, frame.goAway);
     else if (frame.attachRefused) this.#refused(connection, frame.attachRefused);
     else if (frame.closed) this.#refused(connection, { ...frame.closed, tryAddrs: [] });
+    this.#onProgress?.();
   }
 
   /**
@@ -235,7 +264,7 @@ export class Device {
   /** @param {Connection} connection */
   #attach(connection) {
     const { id, namespace } = this.#options;
-    const lists = this.#calls.lists();
+    const lists = this.#calls.lists([...this.#older]);
     // The lists are incomplete while calls can still arrive on an older connection.
     const listsAll = lists.listsAll && !this.#older.size;
     this.#attaches += 1;
@@ -258,6 +287,7 @@ export class Device {
     // An attached device receives `Attached` again, with a new epoch, if its node re-registers.
     if (!connection.attachedAt) {
       connection.attached(resumed || replay);
+      if (this.#closing) connection.announceStop();
       this.#servers.good(connection.url);
       this.#unreported = undefined;
       for (const older of this.#older) older.retire();
@@ -273,6 +303,7 @@ export class Device {
    */
   #heartbeat(connection, ping) {
     connection.sendFirst({ pong: ping });
+    connection.acks?.requestForResults();
     this.#actions.rescan();
     this.#updateProfile();
   }
@@ -420,6 +451,7 @@ export class Device {
     if (!wasOlder) this.#current = undefined;
     if (this.state.name === 'stopped') return;
     if (this.#closing) {
+      this.#onProgress?.();
       if (!this.#current && !this.#older.size) this.#stop();
       return;
     }

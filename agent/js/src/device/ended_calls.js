@@ -41,10 +41,14 @@ export class EndedCalls {
     if (this.#calls.length > ENDED_CALLS) this.#incompleteUntil = Math.max(this.#incompleteUntil, this.#forgetOldest().until);
   }
 
-  /** Returns the lists of finished calls for an `Attach`. @param {number} now */
-  lists(now) {
+  /**
+   * Returns the lists of finished calls for an `Attach`.
+   * @param {number} now
+   * @param {Uint8Array[]} [inTransit] the tokens of results that wait for an acknowledgement
+   */
+  lists(now, inTransit = []) {
     this.#expire(now);
-    const finished = this.#kept.items().map((call) => call.token);
+    const finished = [...this.#kept.items().map((call) => call.token), ...inTransit];
     // A call with a large result may have been recorded more than once.
     const gone = new Map(this.#calls.items().map(({ token }) => [token.join(), token]));
     for (const token of finished) gone.delete(token.join());
@@ -60,6 +64,16 @@ export class EndedCalls {
       call.until = until;
       call.ownsPayload = false;
       return { .../** @type {WholeResult} */ (call.result), tag: 0 };
+    });
+  }
+
+  /** Removes the buffered results and returns them with tag 0. The records of their calls remain. */
+  takeResults() {
+    return this.#kept.items().map((call) => {
+      const result = { .../** @type {WholeResult} */ (call.result), tag: 0 };
+      call.ownsPayload = false;
+      this.#evictResult();
+      return result;
     });
   }
 

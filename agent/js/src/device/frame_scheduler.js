@@ -43,6 +43,11 @@ export class FrameScheduler {
     return this.#control.length + this.#small.length + this.#unfinished.size;
   }
 
+  /** Returns the keys of the unfinished payloads. */
+  payloads() {
+    return new Set(this.#unfinished.keys());
+  }
+
   /** Queues a frame ahead of all small frames and chunks. @param {Frame} frame */
   pushControl(frame) {
     this.#control.push(frame);

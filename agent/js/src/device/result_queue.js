@@ -30,6 +30,11 @@ export class ResultQueue {
    */
   #replays = [];
   #isReplaying = false;
+  /**
+   * The tags of the chunked results that a pending `AckRequest` is waiting for, other than `#replays`.
+   * @type {Set<number> | undefined}
+   */
+  #beforeAckRequest;
 
   /** The number of waiting frames and results. */
   get length() {
@@ -78,6 +83,18 @@ export class ResultQueue {
     }
   }
 
+  /** Queues an `AckRequest` behind all results that are queued now. */
+  requestAck() {
+    this.#beforeAckRequest = this.#frames.payloads();
+    this.#releaseAckRequest();
+  }
+
+  #releaseAckRequest() {
+    if (this.#beforeAckRequest?.size !== 0 || this.#isReplaying) return;
+    this.#beforeAckRequest = undefined;
+    this.push({ ackRequest: {} });
+  }
+
   /**
    * Adds credit that the node has granted for a result.
    * @param {number} tag
@@ -97,6 +114,10 @@ export class ResultQueue {
     if (last && !tag) {
       this.#isReplaying = false;
       this.#nextReplay();
+    }
+    if (last && this.#beforeAckRequest) {
+      this.#beforeAckRequest.delete(tag);
+      this.#releaseAckRequest();
     }
     return { frame: { slot: SLOT, chunk: { tag, data, last } }, done };
   }

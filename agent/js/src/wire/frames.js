@@ -55,6 +55,8 @@ export const AttachRequest = table({
   credentials: [13, table({ token: [1, 'text'] })],
   started: [14, table({ tag: [1, 'uint'] })],
   streams: [15, table({ open: [1, 'uint'] })],
+  ackRequest: [16, table({})],
+  stopping: [17, table({})],
 });
 
 /** A frame from a node to a device. */
@@ -73,6 +75,7 @@ export const AttachResponse = table({
     credit: [10, 'bool'],
     events: [11, 'bool'],
     streams: [12, 'bool'],
+    acks: [13, 'bool'],
   })],
   attached: [3, table({
     clusterId: [1, 'text'],
@@ -108,6 +111,7 @@ export const AttachResponse = table({
   closed: [13, table({ code: [1, 'uint'], message: [2, 'text'], retryAfter: [3, Duration] })],
   updated: [14, table({ updateNumber: [1, 'uint'] })],
   window: [15, table({ bytes: [1, 'uint'] })],
+  ack: [16, table({})],
 });
 
 /** @typedef {NonNullable<typeof AttachRequest.fields>} UpFields */

@@ -13,7 +13,7 @@ use crate::{
         call_result::{CallResult, ResultEncoder},
         ended_calls::EndedCalls,
         input::CallId,
-        replay_buffer::ReplayBuffer,
+        replay_buffer::{Replay, ReplayBuffer},
     },
     limits,
 };
@@ -28,6 +28,7 @@ impl Default for Calls {
             stream_requests: Default::default(),
             streams: Default::default(),
             replay_buffer: ReplayBuffer::default(),
+            unacknowledged: Default::default(),
             ended_calls: EndedCalls::default(),
             large_replays: Vec::new(),
             results: ResultEncoder::default(),
@@ -53,7 +54,9 @@ impl Calls {
         self.expire(now);
         self.large_replays.retain(|(owner, _)| *owner != device);
         attach.running = self.running(device);
-        attach.finished = self.replay_buffer.tokens(device).map(Bytes::from).collect();
+        let in_transit = self.unacknowledged.values().flat_map(|results| results.iter());
+        let in_transit = in_transit.filter(|(of, _)| *of == device).map(|(_, result)| &result.token);
+        attach.finished = self.replay_buffer.tokens(device).chain(in_transit).map(Bytes::from).collect();
         let mut named: HashSet<&[u8]> =
             attach.running.iter().chain(&attach.finished).map(|token| &token[..]).collect();
         let gone = self.ended_calls.tokens(device).filter(|token| named.insert(&token[..]));
@@ -61,9 +64,16 @@ impl Calls {
         attach.lists_all = self.ended_calls.is_complete(now);
     }
 
-    /// Returns the buffered results to resend after `device` has attached.
-    pub(crate) fn replay(&mut self, device: usize, now: Duration) -> Vec<CallResult> {
-        let results = self.replay_buffer.replay(device, now + self.awaited_for);
+    /// Returns the buffered results of `device` to resend on `connection`, and keeps them as sent.
+    pub(crate) fn replay(
+        &mut self,
+        device: usize,
+        connection: ConnectionId,
+        which: Replay,
+        now: Duration,
+    ) -> Vec<CallResult> {
+        let results = self.replay_buffer.take(device, which);
+        results.iter().for_each(|result| self.keep_sent(connection, device, result.clone(), now));
         let large = results.iter().filter(|result| result.body.len() > CHUNK_BYTES);
         self.large_replays.extend(large.map(|result| (device, result.token.clone())));
         results

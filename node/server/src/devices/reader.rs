@@ -138,6 +138,11 @@ impl DeviceReader {
         self.connection.set_unsubscribed(unsubscribed);
     }
 
+    /// See [`DeviceConnection::hold_calls`].
+    pub fn hold_calls(&mut self) -> bool {
+        self.connection.hold_calls()
+    }
+
     /// Ends the connection's sessions immediately, and records `end` as the reason.
     pub fn close(mut self, end: TransportEnd) {
         self.connection.closed_by_transport(end);

@@ -17,6 +17,7 @@ fn send_all(queue: &mut ResultQueue<u64>) -> String {
         let done = if done.is_some() { "!" } else { "" };
         sent.push(match frame.frame {
             Some(Frame::Pong(_)) => "p".to_owned(),
+            Some(Frame::AckRequest(_)) => "a".to_owned(),
             Some(Frame::Result(result)) => format!("r{}{done}", result.tag),
             Some(Frame::Chunk(chunk)) => format!("{}{}{done}", if chunk.last { 'l' } else { 'c' }, chunk.tag),
             other => panic!("{other:?}"),
@@ -39,6 +40,7 @@ fn frame_order_matches_golden_script() {
                 let call = (result.tag != 0).then_some(result.tag);
                 queue.push_result(script::number(slot), call, result);
             }
+            ["ack-request"] => queue.request_ack(),
             ["on-credit"] => queue.wait_for_credit(),
             ["window", bytes] => queue.set_window(script::number(bytes)),
             ["credit", slot, tag, bytes] => {

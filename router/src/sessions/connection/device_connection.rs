@@ -43,6 +43,16 @@ impl DeviceConnection {
         self.connection.set_filter(filter);
     }
 
+    /// Makes new calls wait for the next sessions of the attached devices, for a transport that has to
+    /// disconnect a device in order to move it. The transport keeps the connection until it receives
+    /// `Superseded` or stops waiting.
+    ///
+    /// Returns `false` if no node would accept the devices, so that waiting is pointless.
+    pub fn hold_calls(&mut self) -> bool {
+        self.connection.step(|state, now, _| state.hold_calls(now));
+        self.connection.host.has_destination()
+    }
+
     /// Ends all sessions of the connection immediately, and records `end` as the reason.
     pub fn closed_by_transport(&mut self, end: TransportEnd) {
         self.connection.closed_by_transport(end);

@@ -71,7 +71,7 @@ pub(crate) struct OpenSlot {
     pub(crate) context: Arc<RouterContext>,
     pub(crate) health: Health,
     /// Set once a newer session of the same agent process has superseded this one. Results are
-    /// still accepted until this time.
+    /// still accepted until this time, and afterwards for as long as a caller is waiting.
     pub(crate) retiring_until: Option<Instant>,
     /// Set while the session is detached.
     pub(crate) detachment: Option<Detachment>,
@@ -282,6 +282,14 @@ impl OpenSlot {
         self.report(ended, outbox, effects, |ended| {
             failures::session_ended(EndCause::Superseded, ended.outcome)
         });
+    }
+
+    /// Stops routing calls to a device whose agent is stopping, and fails its unsent calls.
+    pub(crate) fn stop(&mut self, now: Instant, outbox: &mut Outbox, effects: &mut Effects) {
+        let mut ended = Vec::new();
+        self.device.stop(&mut ended);
+        self.show(now);
+        self.report(ended, outbox, effects, |_| failures::stopping());
     }
 
     /// Stops routing calls to a device that has sent nothing for the duration `silence`, and fails

@@ -14,6 +14,7 @@ mod ending;
 mod events;
 mod filter;
 mod flow;
+mod leaving;
 mod receiving;
 mod renewal;
 mod report;
@@ -186,7 +187,10 @@ impl State {
 
     fn free_if_retired(&mut self, slot: u32, now: Instant, effects: &mut Effects) {
         let Some(Slot::Open(open)) = self.slots.get(&slot) else { return };
-        if open.retiring_until.is_some_and(|until| open.is_idle() || until <= now) {
+        if open
+            .retiring_until
+            .is_some_and(|until| open.is_idle() || until <= now && !open.device.is_awaited())
+        {
             self.close_slot(slot, EndCause::Superseded, CloseCode::Superseded, effects);
         }
     }

@@ -26,7 +26,7 @@ impl<W, C> Device<W, C> {
     /// Detaches the session. Unsent calls end, as do sent calls with `OnLoss::End`. All others wait
     /// for the device to reconnect.
     pub(crate) fn suspend(&mut self, ended: &mut Vec<EndedCall<W>>) {
-        if self.mode == SessionMode::Serving {
+        if matches!(self.mode, SessionMode::Serving | SessionMode::Stopping) {
             self.mode = SessionMode::Detached;
         }
         self.end_unsent(ended);

@@ -27,9 +27,9 @@ impl<W, C> Device<W, C> {
         now: Instant,
     ) -> Result<AcceptedCall, (W, Refusal)> {
         match self.mode {
-            // Streams continue during an ejection, like other calls that have started.
-            SessionMode::Serving | SessionMode::Ejected => {}
-            SessionMode::Retiring => return Err((waiter, Refusal::Superseded)),
+            // Streams continue during an ejection or a stop, like other calls that have started.
+            SessionMode::Serving | SessionMode::Ejected | SessionMode::Stopping => {}
+            SessionMode::Retiring | SessionMode::Moving => return Err((waiter, Refusal::Superseded)),
             SessionMode::Detached => return Err((waiter, Refusal::Detached)),
         }
         if self.stream_requests >= self.capacity.saturating_mul(STREAM_REQUESTS).min(CAPACITY) {

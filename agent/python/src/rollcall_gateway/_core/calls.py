@@ -39,7 +39,7 @@ from . import limits
 from .admission import HEALTH_ACTION, SLOT, Admission, Route, refusal_of
 from .entry import Caller, Entry, Stage, cancelled, refused, started
 from .events import Abort, Effect, Failed, Reply, Send, SendResult, Start, result_of
-from .results import EndedCalls, ReplayBuffer
+from .results import EndedCalls, ReplayBuffer, Unacknowledged
 from .streams import StreamTable
 
 
@@ -51,6 +51,8 @@ class Calls:
         self._table: dict[int, Entry] = {}
         self._routes: dict[Route, int] = {}
         self._replay_buffer = ReplayBuffer()
+        #: Has an entry for each connection whose node acknowledges results.
+        self.unacknowledged: dict[int, Unacknowledged] = {}
         self._ended = EndedCalls()
         #: The tokens of each connection's latest large results, which may still be in transit.
         self._large_results: dict[int, deque[bytes]] = {}
@@ -104,9 +106,20 @@ class Calls:
         self._ended.add(token, until)
         return until
 
-    def keep_sent(self, result: Result, until: float) -> None:
-        """Keeps the sent result of a plain call for replay."""
-        self._replay_buffer.keep_sent(result, until)
+    def keep_sent(self, connection: int, result: Result, until: float) -> None:
+        """Keeps a sent result until its acknowledgement, or until `until` if the node sends none."""
+        if connection in self.unacknowledged:
+            self.unacknowledged[connection].add(result)
+        else:
+            self._replay_buffer.keep_sent(result, until)
+
+    def acknowledged(self, connection: int, now: float) -> None:
+        """Releases the results that an `Ack` covers, except those that are cheap to send again."""
+        for result in self.unacknowledged[connection].acknowledge():
+            if result.size <= limits.ACKNOWLEDGED_RESULT_BYTES:
+                self._replay_buffer.keep_sent(result, now + self._caller_wait)
+            else:
+                self._ended.add(result.token, now + self._caller_wait)
 
     def call(self, route: Route, call: Call, admission: Admission, now: float) -> Iterator[Effect]:
         """Handles a `Call` frame: refuses it, de-duplicates it, starts its handler or waits for its chunks."""
@@ -251,10 +264,10 @@ class Calls:
     def written(self, call_id: int, now: float) -> None:
         """Releases a call's capacity after its result was handed to the transport."""
         entry = self._table.get(call_id)
-        if entry and entry.result:
+        if entry and entry.result and (route := entry.execution.waiters[0].route):
             # Until now the call was listed as running, however long its upload took.
             self._ended.add(entry.result.token, now + self._caller_wait)
-            self._replay_buffer.keep_sent(entry.result, now + self._caller_wait)
+            self.keep_sent(route.connection, entry.result, now + self._caller_wait)
             self._remove(call_id)
 
     def connection_lost(self, connection: int, now: float) -> None:
@@ -263,6 +276,10 @@ class Calls:
         # The records of these calls may have expired while their results were in transit.
         for token in self._large_results.pop(connection, ()):
             self._ended.add(token, now + self._caller_wait)
+        if connection in self.unacknowledged:
+            for result in self.unacknowledged[connection].take_all():
+                self._ended.add(result.token, now + self._caller_wait)
+                self._replay_buffer.keep_unsent(result, now + self._unsent_retention)
         for route, call_id in list(self._routes.items()):
             if route.connection != connection:
                 continue
@@ -291,13 +308,23 @@ class Calls:
         self.expire(now)
         begun = (entry for entry in self._table.values() if entry.stage is not Stage.RECEIVING)
         attach.running = [waiter.token for entry in begun for waiter in entry.execution.waiters if waiter.token]
-        attach.finished = self._replay_buffer.tokens()
+        in_transit = (result for sent in self.unacknowledged.values() for result, _, _ in sent.results)
+        attach.finished = self._replay_buffer.tokens() + [result.token for result in in_transit]
         attach.gone = self._ended.tokens(beside=(*attach.running, *attach.finished))
         attach.lists_all = self._ended.is_complete(now)
 
     def replay(self, connection: int, now: float) -> Iterator[Effect]:
         """Sends the buffered results after an attach."""
-        for result in self._replay_buffer.replay(now + self._caller_wait):
+        yield from self._resend(connection, self._replay_buffer.take_sent(), now)
+        yield from self.replay_unsent(connection, now)
+
+    def replay_unsent(self, connection: int, now: float) -> Iterator[Effect]:
+        """Sends the results that a lost connection has left."""
+        return self._resend(connection, self._replay_buffer.take_unsent(), now)
+
+    def _resend(self, connection: int, results: list[Result], now: float) -> Iterator[Effect]:
+        for result in results:
+            self.keep_sent(connection, result, now + self._caller_wait)
             yield self._send(connection, None, result)
 
     def give_credit(self) -> Iterator[Effect]:
@@ -363,7 +390,7 @@ class Calls:
             self._replay_buffer.keep_unsent(answer, now + self._unsent_retention)
             return
         yield self._send(connection, None, answer)
-        self._replay_buffer.keep_sent(answer, now + self._caller_wait)
+        self.keep_sent(connection, answer, now + self._caller_wait)
 
     def _send(self, connection: int, call_id: int | None, result: Result) -> Effect:
         if len(result.payload) >= limits.LARGE_RESULT_BYTES:

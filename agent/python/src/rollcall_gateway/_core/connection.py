@@ -42,6 +42,19 @@ class Slot(Enum):
     OVER = auto()
 
 
+class Acks(Enum):
+    """The state of a connection's exchange of `AckRequest` and `Ack`."""
+
+    #: The node is too old, or has not sent `Welcome` yet.
+    UNSUPPORTED = auto()
+    IDLE = auto()
+    REQUESTED = auto()
+    #: The pending request follows everything that the connection has to deliver.
+    REQUESTED_LAST = auto()
+    #: The node has received everything, so the connection can be closed.
+    COMPLETE = auto()
+
+
 #: The reason for dropping a silent connection.
 SILENT = "heartbeat timeout: no frame received for two heartbeat intervals"
 
@@ -72,6 +85,7 @@ class Connection:
     takes_events: bool = False
     #: True if the node accepts `Streams` frames, which an older node treats as a protocol error.
     takes_streams: bool = False
+    acks: Acks = Acks.UNSUPPORTED
     slot: Slot = Slot.FREE
     #: When `slot` last changed.
     since: float = 0.0
@@ -92,6 +106,7 @@ class Connection:
         self.on_credit = welcome.credit
         self.takes_events = welcome.events
         self.takes_streams = welcome.streams
+        self.acks = Acks.IDLE if welcome.acks else Acks.UNSUPPORTED
 
     @property
     def is_attached(self) -> bool:
@@ -115,7 +130,9 @@ class Connection:
     def timeout(self) -> tuple[float, str] | None:
         """Returns the earliest deadline at which the connection is dropped, and the reason to report."""
         timeouts = []
-        if self.until is not None:
+        # Once the node has confirmed the move, its acknowledgement of the last result ends the wait.
+        awaits_ack = self.phase is Phase.RETIRING and self.acks is not Acks.UNSUPPORTED and not self.in_use
+        if self.until is not None and not awaits_ack:
             timeouts.append((self.until, _TIMEOUT_REASONS[self.phase]))
         if self.phase in (Phase.OPEN, Phase.LEAVING, Phase.RETIRING):
             timeouts.append((self.last_received + self.heartbeat * SILENT_INTERVALS, SILENT))

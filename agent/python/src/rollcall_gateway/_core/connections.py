@@ -2,8 +2,8 @@
 
 At most one connection is the *primary*, which receives calls. When a node drains, a *next*
 connection is opened alongside it and promoted once the device has attached there. The previous
-primary then *retires*: it delivers its remaining results until its node confirms the move. Failed
-connections are retried with jittered exponential backoff, as `RECONNECT` specifies for each close
+primary then *retires*: it stays open until its node has confirmed the move and acknowledged the last
+result. Failed connections are retried with jittered exponential backoff, as `RECONNECT` specifies for each close
 code.
 """
 
@@ -16,7 +16,7 @@ from .._session.backoff import EQUAL_JITTER, Backoff
 from .._session.close import RECONNECT, Reconnect
 from .._session.limits import RETIRE_GRACE
 from .._session.messages import Attach, Attached, CloseCode, Detach, Profile, Streams
-from . import limits
+from . import acks, limits
 from .admission import SLOT
 from .calls import Calls
 from .connection import SILENT, Connection, Phase, Slot
@@ -181,7 +181,9 @@ class Connections:
         soon = not self.session.is_over and self.session.retry_at <= now + limits.UNATTACHED_KEEP_OPEN
         for connection_id, connection in list(self._open.items()):
             may_end = connection.phase is Phase.RETIRING or (connection.phase is Phase.OPEN and not soon)
-            if may_end and not connection.in_use and not self.calls.owed_on(connection_id):
+            if not may_end or connection.in_use or self.calls.owed_on(connection_id):
+                continue
+            if connection.phase is Phase.OPEN or (yield from acks.confirm_close(connection_id, connection, self.calls)):
                 yield self._end(connection_id, now)
 
     def _leave(self, connection_id: int, now: float) -> Iterator[Effect]:
@@ -216,7 +218,10 @@ class Connections:
         if connection is None:
             return
         self.calls.connection_lost(lost.connection, now)
-        if not self._forget_role(lost.connection) or self._is_stopping:
+        self.calls.unacknowledged.pop(lost.connection, None)
+        had_role = self._forget_role(lost.connection)
+        yield from self._resend_unsent(now)
+        if not had_role or self._is_stopping:
             return
         failures = self._failures
         self._failures += 1
@@ -237,6 +242,16 @@ class Connections:
         if connection.phase is not Phase.LEAVING or self._dial_at <= now:
             self._dial_at = now + (pause if advice is None else advice)
         yield from self._report_wait(lost.code, lost.message, now)
+
+    def _replay_connection(self) -> int | None:
+        """Returns the connection for the results of calls from earlier connections, if there is one."""
+        primary = self._open.get(self._primary or 0)
+        return self._primary if primary and primary.is_attached and primary.takes_replays else None
+
+    def _resend_unsent(self, now: float) -> Iterator[Effect]:
+        """Sends the results that a lost connection or session has left, if the device is attached elsewhere."""
+        if home := self._replay_connection():
+            yield from self.calls.replay_unsent(home, now)
 
     def _report_wait(self, code: CloseCode, message: str, now: float) -> Iterator[Effect]:
         """Reports that the device is waiting to reconnect, unless it is still attached."""

@@ -7,7 +7,7 @@ The driver may bypass both steps for the calls that `PlainCalls` accepts.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from dataclasses import replace
 from enum import Enum, auto
 from typing import NamedTuple
@@ -16,6 +16,7 @@ from .._session.backoff import advised
 from .._session.close import RECONNECT, Reconnect
 from .._session.limits import PAYLOAD_BYTES, RESUME_WINDOW
 from .._session.messages import (
+    Ack,
     Attached,
     AttachRefused,
     Call,
@@ -35,7 +36,7 @@ from .._session.messages import (
     Window,
     known,
 )
-from . import limits
+from . import acks, limits
 from .admission import SLOT, Admission, Route
 from .connection import Connection, Phase, Slot
 from .connections import REFUSED, Connections, Session, dial_pause, minute
@@ -65,6 +66,7 @@ from .events import (
     Written,
 )
 from .plain_calls import PlainCalls
+from .results import Unacknowledged
 
 
 class _Stopping(Enum):
@@ -134,8 +136,7 @@ class Core(Connections):
         elif isinstance(event, Received):
             yield from self._received(event, now, random)
         elif isinstance(event, (Finished, Produced)):
-            primary = self._open.get(self._primary or 0)
-            home = self._primary if primary and primary.is_attached and primary.takes_replays else None
+            home = self._replay_connection()
             if isinstance(event, Finished):
                 yield from self.calls.finished(event.call, event.outcome, self.max_payload, home, now)
             else:
@@ -146,7 +147,7 @@ class Core(Connections):
             if event.actions != self.session.profile.actions:
                 self.session.profile = replace(self.session.profile, actions=event.actions)
         else:
-            self._stop(event, now)
+            yield from self._stop(event, now)
 
     def _settle(self, now: float, random: float) -> Iterator[Effect]:
         """Performs the work that is due in the current state. Runs after every input."""
@@ -158,7 +159,7 @@ class Core(Connections):
             yield from self._end_idle(now)
             yield from self._dial(now, random)
             if self.session.is_over:
-                self._stop(Stop(0), now)
+                yield from self._stop(Stop(0), now)
         if self._stopping is not None:
             yield from self._settle_stop(now)
 
@@ -192,14 +193,24 @@ class Core(Connections):
                 connection.profile, connection.pending_update = self.session.profile, self._update_number
                 yield Send(connection_id, SLOT, Update(self._update_number, self.session.profile))
 
-    def _stop(self, stop: Stop, now: float) -> None:
+    def _stop(self, stop: Stop, now: float) -> Iterator[Effect]:
         if self._stopping is None:
             self._is_stopping = True
             self._stopping, self._stop_at = _Stopping.HANDLERS, now + stop.grace
+            for connection_id, connection in self._open.items():
+                yield from acks.announce_stop(connection_id, connection)
+
+    def _confirm_close_of_all(self) -> Generator[Effect, None, bool]:
+        is_confirmed = True
+        for connection_id, connection in self._open.items():
+            is_confirmed &= yield from acks.confirm_close(connection_id, connection, self.calls)
+        return is_confirmed
 
     def _settle_stop(self, now: float) -> Iterator[Effect]:
-        """Advances shutdown: waits for handlers, sends `Detach`, then waits for the connections to close."""
-        if self._stopping is _Stopping.HANDLERS and (not len(self.calls) or now >= self._stop_at):
+        """Advances shutdown: waits for handlers and acknowledgements, sends `Detach`, and waits for the close."""
+        if self._stopping is _Stopping.HANDLERS and (
+            now >= self._stop_at or (not len(self.calls) and (yield from self._confirm_close_of_all()))
+        ):
             self._stopping = _Stopping.DETACHING
             yield from self.calls.abort_all()
             yield from self._detach(now)
@@ -219,6 +230,9 @@ class Core(Connections):
         connection.last_received = now
         if isinstance(body, Ping):
             yield Send(connection_id, 0, Pong(body.number))
+            yield from acks.request_for_results(connection_id, connection, self.calls)
+        elif isinstance(body, Ack):
+            acks.acknowledged(connection_id, connection, self.calls, now)
         elif isinstance(body, Welcome):
             yield from self._welcome(connection_id, connection, body)
         elif isinstance(body, GoAway):
@@ -270,6 +284,8 @@ class Core(Connections):
         if connection.phase not in (Phase.DIALLING, Phase.GREETING):
             return
         connection.welcome(welcome)
+        if welcome.acks:
+            self.calls.unacknowledged[connection_id] = Unacknowledged()
         self.max_payload = connection.max_payload
         self._refusals = 0
         window = RESUME_WINDOW if welcome.resume_window is None else welcome.resume_window
@@ -285,6 +301,8 @@ class Core(Connections):
         yield Report(AttachedTo(connection.node, attached.epoch))
         if not was_attached:
             self._take_slot(connection, Slot.ATTACHED, now)
+            if self._is_stopping:
+                yield from acks.announce_stop(connection_id, connection)
         if self.calls.streams.count:
             yield from self._report_streams(self.calls.streams.count)
         if was_attached:
@@ -320,6 +338,7 @@ class Core(Connections):
         if was_open and any(other.in_use for other in self._other_connections(connection_id)):
             # The device has moved to another connection, so this close was expected.
             connection.slot = Slot.OVER
+            yield from self._resend_unsent(now)
             return
         reconnect = RECONNECT[refusal.code]
         if reconnect is Reconnect.NEVER:

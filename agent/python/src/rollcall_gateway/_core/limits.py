@@ -89,6 +89,9 @@ REPLAY_RETENTION = 60.0
 SENT_RESULTS = 256
 #: Maximum total size of the retained sent results.
 SENT_BYTES = 16 * 1024 * 1024
+#: The largest result that is retained after its acknowledgement, in case the node fails before it
+#: has forwarded the result. Sending larger ones again after each reconnect would occupy a slow link.
+ACKNOWLEDGED_RESULT_BYTES = 1_024
 #: The number of heartbeat intervals that a node needs to detect a dead connection: two without any
 #: frame, plus one until its next periodic check.
 DETECTION_INTERVALS = 3

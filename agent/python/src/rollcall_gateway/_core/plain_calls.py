@@ -59,7 +59,8 @@ class PlainCalls:
             self._calls.adopt(call_id, Route(self.connection_id, call.tag), call, arrived)
         self._running.clear()
         for token, epoch, payload, content_type, until in self._sent:
-            self._calls.keep_sent(Result(0, token, epoch, payload, len(payload), content_type), until)
+            result = Result(0, token, epoch, payload, len(payload), content_type)
+            self._calls.keep_sent(self.connection_id, result, until)
         self._sent.clear()
         self.connection_id = 0
 

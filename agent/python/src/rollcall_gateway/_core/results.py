@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import math
 from collections import deque
 from collections.abc import Iterable
 
@@ -37,6 +38,9 @@ class _ExpiringQueue:
         self._bytes -= size
         return result
 
+    def take_all(self) -> list[Result]:
+        return [self.pop() for _ in range(len(self.results))]
+
     def expire(self, now: float) -> None:
         while self.results and self.results[0][1] <= now:
             self.pop()
@@ -66,12 +70,36 @@ class ReplayBuffer:
         """Returns the call tokens of the buffered results."""
         return [result.token for result, _, _ in (*self._sent.results, *self._unsent.results)]
 
-    def replay(self, until: float) -> list[Result]:
-        """Returns all buffered results for replay. Unsent ones move to the sent queue and expire at `until`."""
-        results = [result for result, _, _ in (*self._sent.results, *self._unsent.results)]
-        while self._unsent.results:
-            self._sent.push(self._unsent.pop(), until)
-        return results
+    def take_sent(self) -> list[Result]:
+        """Removes and returns the results that were sent."""
+        return self._sent.take_all()
+
+    def take_unsent(self) -> list[Result]:
+        """Removes and returns the results that were not sent, or were lost before their acknowledgement."""
+        return self._unsent.take_all()
+
+
+class Unacknowledged(_ExpiringQueue):
+    """The results that were sent on one connection. They are kept until its node acknowledges them."""
+
+    def __init__(self) -> None:
+        super().__init__(limits.SENT_RESULTS, limits.SENT_BYTES)
+        #: The number of results that were added after the pending `AckRequest`.
+        self._unrequested = 0
+
+    def add(self, result: Result) -> None:
+        """Keeps a result that was sent."""
+        if result.token:
+            self.push(result, math.inf)
+            self._unrequested += 1
+
+    def request(self) -> None:
+        """Records that an `AckRequest` follows all results so far."""
+        self._unrequested = 0
+
+    def acknowledge(self) -> list[Result]:
+        """Removes and returns the results that an `Ack` covers."""
+        return [self.pop() for _ in range(len(self.results) - self._unrequested)]
 
 
 class EndedCalls:

@@ -64,6 +64,10 @@ class FrameScheduler(Generic[F, K]):
         """Returns the number of queued frames and large payloads, including blocked ones."""
         return len(self._control) + len(self._small) + len(self._large) + len(self._blocked)
 
+    def payloads(self) -> set[K]:
+        """Returns the keys of the large payloads, including blocked ones."""
+        return {large.key for large in self._large} | self._blocked.keys()
+
     def push_control(self, frame: F) -> None:
         """Queues a frame ahead of all small frames and chunks."""
         self._control.append(frame)

@@ -98,6 +98,7 @@ class Welcome:
     credit: bool = flag(10)
     events: bool = flag(11)
     streams: bool = flag(12)
+    acks: bool = flag(13)
 
 
 @dataclass
@@ -344,6 +345,21 @@ class Streams:
 
 
 @dataclass
+class Stopping:
+    """Asks the node to send the device no more calls."""
+
+
+@dataclass
+class AckRequest:
+    """Asks the node to acknowledge all earlier frames."""
+
+
+@dataclass
+class Ack:
+    """The node has processed all frames that preceded an `AckRequest`."""
+
+
+@dataclass
 class GoAway:
     """The node is about to close the connection."""
 
@@ -368,6 +384,8 @@ FromDevice = (
     | Credentials
     | Started
     | Streams
+    | AckRequest
+    | Stopping
 )
 FromNode = (
     Welcome
@@ -384,6 +402,7 @@ FromNode = (
     | Closed
     | Updated
     | Window
+    | Ack
 )
 
 #: The frame bodies that a device sends, in field number order starting at 2.
@@ -402,6 +421,8 @@ FROM_DEVICE: tuple[type, ...] = (
     Credentials,
     Started,
     Streams,
+    AckRequest,
+    Stopping,
 )
 #: The frame bodies that a node sends, in field number order starting at 2.
 FROM_NODE: tuple[type, ...] = (
@@ -419,6 +440,7 @@ FROM_NODE: tuple[type, ...] = (
     Closed,
     Updated,
     Window,
+    Ack,
 )
 
 

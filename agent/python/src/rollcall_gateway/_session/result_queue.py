@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from .frame_scheduler import FrameScheduler, Part
 from .limits import CHUNK_BYTES
-from .messages import Chunk, FromDevice, Result
+from .messages import AckRequest, Chunk, FromDevice, Result
 
 
 class Outgoing(NamedTuple):
@@ -30,6 +30,8 @@ class ResultQueue:
         self._replays: deque[tuple[int, Result]] = deque()
         #: The slot of the replayed result that is in transit.
         self._replaying: int | None = None
+        #: The chunked results that a pending `AckRequest` is waiting for, other than `_replays`.
+        self._before_ack_request: set[tuple[int, int]] | None = None
 
     def __len__(self) -> int:
         """Returns the number of queued frames and large results."""
@@ -64,6 +66,11 @@ class ResultQueue:
                 self._calls[slot, result.tag] = call
             self._push_long(slot, result)
 
+    def request_ack(self) -> None:
+        """Queues an `AckRequest` behind all results that are queued now."""
+        self._before_ack_request = self._frames.payloads()
+        self._release_ack_request()
+
     def add_credit(self, slot: int, tag: int, amount: int) -> None:
         """Adds credit that the node has granted for a result."""
         self._frames.add_credit((slot, tag), amount)
@@ -76,6 +83,9 @@ class ResultQueue:
         if self._replaying == slot:
             self._replaying = None
         self._next_replay()
+        if self._before_ack_request is not None:
+            self._before_ack_request = {key for key in self._before_ack_request if key[0] != slot}
+            self._release_ack_request()
 
     def pop(self) -> Outgoing | None:
         """Removes and returns the next frame, or None if nothing can be sent."""
@@ -87,7 +97,15 @@ class ResultQueue:
         if frame.last and tag == 0:
             self._replaying = None
             self._next_replay()
+        if frame.last and self._before_ack_request is not None:
+            self._before_ack_request.discard(frame.key)
+            self._release_ack_request()
         return Outgoing(slot, Chunk(tag, frame.data, frame.last), call)
+
+    def _release_ack_request(self) -> None:
+        if not self._before_ack_request and self._replaying is None:
+            self._before_ack_request = None
+            self.push(0, AckRequest())
 
     def _next_replay(self) -> None:
         if self._replaying is None and self._replays:

@@ -52,7 +52,18 @@ from .._random import RANDOM
 from .._session.call_codec import decode_call, encode_reply
 from .._session.codec import MalformedFrame
 from .._session.limits import WINDOW_BYTES
-from .._session.messages import FROM_NODE, Call, CloseCode, Credentials, Event, FromNode, Hello, Pong, decode_frame
+from .._session.messages import (
+    FROM_NODE,
+    AckRequest,
+    Call,
+    CloseCode,
+    Credentials,
+    Event,
+    FromNode,
+    Hello,
+    Pong,
+    decode_frame,
+)
 from .._version import __version__
 from .._websocket.frames import BINARY
 from .dial import Dialler
@@ -304,6 +315,8 @@ class Worker:
             link.queue.push_result(SLOT, effect.call, effect.result)
         elif isinstance(effect, End):
             link.end()
+        elif isinstance(effect.body, AckRequest):
+            link.queue.request_ack()
         elif isinstance(effect.body, Pong):
             link.queue.push_first(effect.slot, effect.body)
         else:

@@ -3,6 +3,10 @@
 //!
 //! Most devices are idle, so a connection is one task without channels, and holds buffers only
 //! while data is in transit.
+//!
+//! An MQTT client cannot connect to another node before it leaves this one. When it is sent away, its
+//! session therefore outlives the socket. New calls wait in that session's queue, and follow the
+//! device once it has reconnected.
 
 use std::{
     future::poll_fn,
@@ -13,7 +17,9 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use futures::StreamExt;
 use metrics::gauge;
+use rollcall_proto::device::attach_response::Frame as NodeFrame;
 use rollcall_router::{IncomingFrame, TransportEnd};
 use rollcall_transport::Connection;
 use tokio::{
@@ -28,7 +34,7 @@ use super::{
 };
 use crate::{
     devices::{DeviceFrames, DeviceReader},
-    limits::{MQTT_BATCH_BYTES, MQTT_CLOSE_TIMEOUT, MQTT_REFUSAL_DELAY},
+    limits::{MQTT_BATCH_BYTES, MQTT_CLOSE_TIMEOUT, MQTT_RECONNECT_WAIT, MQTT_REFUSAL_DELAY},
     telemetry::metric_names::MQTT_CONNECTIONS,
 };
 
@@ -48,6 +54,8 @@ pub(super) struct Device {
     is_blocked: bool,
     /// Whether the router has been told to prefer other devices for group calls.
     is_unsubscribed: bool,
+    /// Whether the router holds calls for the device's next session.
+    is_expected_back: bool,
     timer: Option<Pin<Box<Sleep>>>,
     /// Set once the device has attached.
     counted: Option<CountedConnection>,
@@ -89,6 +97,7 @@ impl Device {
             acknowledgement_bytes: 0,
             is_blocked: false,
             is_unsubscribed: false,
+            is_expected_back: false,
             timer: None,
             counted: None,
         }
@@ -102,7 +111,15 @@ impl Device {
     }
 
     async fn finish(self: Box<Self>, end: End) {
-        let Self { socket, reader, frames, client, effects, written, counted, .. } = *self;
+        let Self { socket, reader, mut frames, client, effects, written, counted, is_expected_back, .. } =
+            *self;
+        if is_expected_back && matches!(end, End::Disconnected(DisconnectCause::SentAway, _)) {
+            drop(counted);
+            client.ended(&end);
+            let returned = timeout(MQTT_RECONNECT_WAIT, session_ended(&mut frames));
+            let _ = tokio::join!(close(socket, &effects.output[written..], &end), returned);
+            return reader.close(TransportEnd::SentAway);
+        }
         reader.close(match &end {
             End::Refused(_) => TransportEnd::Left,
             End::Disconnected(cause, _) => cause.transport_end(),
@@ -119,7 +136,7 @@ impl Device {
             let has_read = self.read(now, cx);
             self.apply_effects();
             let has_frames = self.take_frames(now, cx);
-            let has_ticked = self.tick(now, cx);
+            let has_ticked = self.tick(cx);
             self.apply_effects();
             if let Some(end) = self.effects.end.take() {
                 return Poll::Ready(end);
@@ -141,6 +158,9 @@ impl Device {
         }
         if mem::take(&mut self.effects.has_new_filter) {
             self.reader.set_filter(self.session.call_filter().as_ref());
+        }
+        if mem::take(&mut self.effects.starts_moving) {
+            self.is_expected_back = self.reader.hold_calls();
         }
         if self.is_unsubscribed != self.session.is_unsubscribed() {
             self.is_unsubscribed = !self.is_unsubscribed;
@@ -200,8 +220,8 @@ impl Device {
 
     /// Runs the session's timers if they are due. Every packet postpones the session's deadline, so
     /// the timer is left to fire early rather than reset each time.
-    fn tick(&mut self, now: Instant, cx: &mut Context<'_>) -> bool {
-        let Some(deadline) = self.session.deadline(now) else { return false };
+    fn tick(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some(deadline) = self.session.deadline() else { return false };
         let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline)));
         if deadline < timer.deadline() {
             timer.as_mut().reset(deadline);
@@ -250,6 +270,15 @@ impl Device {
             self.session.disconnect(DisconnectCause::Lost, message, &mut self.effects);
         }
         error
+    }
+}
+
+/// Waits until the router has ended the session, normally because the device has a newer one.
+async fn session_ended(frames: &mut DeviceFrames) {
+    while let Some(Ok(frame)) = frames.next().await {
+        if matches!(frame.into_message().frame, Some(NodeFrame::Superseded(_) | NodeFrame::Closed(_))) {
+            return;
+        }
     }
 }
 

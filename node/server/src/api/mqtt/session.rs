@@ -73,6 +73,8 @@ pub(super) struct Effects {
     pub(super) ignored: Vec<(Ignored, String)>,
     /// Whether [`Session::call_filter`] may have changed.
     pub(super) has_new_filter: bool,
+    /// Whether the router must start to hold new calls for the device's next session.
+    pub(super) starts_moving: bool,
     /// Set when the connection must be closed, after the other effects.
     pub(super) end: Option<End>,
 }
@@ -121,8 +123,17 @@ struct Attaching {
 struct Departure {
     /// When the device stops receiving calls. It is disconnected once its calls have ended.
     at: Instant,
+    has_begun: bool,
     cause: DisconnectCause,
     message: String,
+}
+
+impl Departure {
+    /// Returns when the device is disconnected even if it is running calls. A move has no such limit,
+    /// because the calls have deadlines.
+    fn cut_off(&self) -> Option<Instant> {
+        (self.cause != DisconnectCause::SentAway).then(|| self.at + RETIRE_GRACE)
+    }
 }
 
 /// The state of one MQTT device's connection.
@@ -304,6 +315,7 @@ impl Session {
             NodeFrame::Welcome(_)
             | NodeFrame::Credit(_)
             | NodeFrame::Window(_)
+            | NodeFrame::Ack(_)
             | NodeFrame::Reauth(_)
             | NodeFrame::Updated(_) => {}
         }
@@ -323,15 +335,15 @@ impl Session {
     }
 
     /// Returns when [`Self::tick`] must be called next. The time may be in the past.
-    pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
+    pub(super) fn deadline(&self) -> Option<Instant> {
         match &self.phase {
             Phase::Attaching(attaching) => attaching.retry_at,
             Phase::Ended => None,
             Phase::Attached => {
-                let departure = self.departure.as_ref().map(|departure| {
-                    match departure.at > now || !self.has_awaited_calls() {
-                        true => departure.at,
-                        false => departure.at + RETIRE_GRACE,
+                let departure = self.departure.as_ref().and_then(|departure| {
+                    match departure.has_begun && self.has_awaited_calls() {
+                        true => departure.cut_off(),
+                        false => Some(departure.at),
                     }
                 });
                 [
@@ -438,19 +450,25 @@ impl Session {
         let has_credential_ended = CredentialExpiry::has_sent(&go_away);
         let cause =
             if has_credential_ended { DisconnectCause::NotAuthorized } else { DisconnectCause::SentAway };
-        if self.departure.as_ref().is_none_or(|departure| at < departure.at) {
-            self.departure = Some(Box::new(Departure { at, cause, message: go_away.message }));
+        if self.departure.as_ref().is_none_or(|departure| at < departure.at || has_credential_ended) {
+            self.departure =
+                Some(Box::new(Departure { at, has_begun: false, cause, message: go_away.message }));
         }
     }
 
-    fn is_departing(&self, now: Instant) -> bool {
-        self.departure.as_ref().is_some_and(|departure| departure.at <= now)
+    /// Returns whether the device may receive no more calls because its credential has ended. During a
+    /// move, the router holds the calls instead.
+    fn refuses_calls(&self) -> bool {
+        self.departure.as_ref().is_some_and(|departure| departure.cause != DisconnectCause::SentAway)
     }
 
     /// Disconnects a departing device once no caller is waiting for it.
     fn depart_if_due(&mut self, now: Instant, effects: &mut Effects) {
-        let grace = if self.has_awaited_calls() { RETIRE_GRACE } else { Duration::ZERO };
-        if let Some(departure) = self.departure.take_if(|departure| departure.at + grace <= now) {
+        let Some(departure) = self.departure.as_mut().filter(|departure| departure.at <= now) else { return };
+        let begins = !std::mem::replace(&mut departure.has_begun, true);
+        effects.starts_moving |= begins && departure.cause == DisconnectCause::SentAway;
+        let is_over = departure.cut_off().is_some_and(|at| at <= now) || !self.has_awaited_calls();
+        if let Some(departure) = self.departure.take_if(|_| is_over) {
             self.disconnect(departure.cause, departure.message, effects);
         }
     }

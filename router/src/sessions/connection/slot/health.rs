@@ -135,6 +135,7 @@ impl OpenSlot {
     pub(crate) fn show(&self, now: Instant) {
         let ejected = self.health.state() == HealthState::Ejected;
         self.live.status.set(self.device.limit(now), self.device.percent(now), ejected);
+        self.live.status.set_mode(self.device.mode());
     }
 
     /// Removes the session from the gauge of ejected devices.

@@ -104,6 +104,10 @@ impl State {
                 }
                 self.close_slot(slot, EndCause::Lost, CloseCode::Unspecified, effects)
             }
+            (Phase::Talking, In::Stopping(_)) => self.stopping(slot, now, effects),
+            (Phase::Talking, In::AckRequest(_)) => {
+                self.outbox.push_control(super::frame(0, Frame::Ack(device::Ack {})))
+            }
             (Phase::Talking, In::Result(result)) => {
                 self.result(DeviceResult::new(slot, *result), now, effects)
             }
@@ -168,6 +172,7 @@ impl State {
         let welcome = Welcome {
             credit: hello.credit,
             streams: hello.streams,
+            acks: true,
             heartbeat_interval: heartbeat.try_into().ok(),
             resume_window: config.resume_window_at(heartbeat).try_into().ok(),
             ..welcome

@@ -21,6 +21,8 @@ impl State {
         let state = match (open.detachment, open.live.load().intake) {
             (Some(_), _) => SessionState::Detached,
             (None, _) if self.liveness.is_silent() => SessionState::Silent,
+            (None, _) if open.live.status.is_moving() => SessionState::Detached,
+            (None, _) if open.live.status.is_stopping() => SessionState::Ready,
             (None, Intake::Nothing) => SessionState::Ejected,
             (None, Intake::Calls) if open.live.status.is_unsubscribed() => SessionState::Unsubscribed,
             (None, Intake::Calls) => SessionState::Ready,

@@ -81,8 +81,8 @@ fn is_health_probe(call: &Call) -> bool {
 impl Session {
     /// Handles a `Call` frame. The rest of a large payload follows in chunks.
     pub(super) fn called(&mut self, mut call: Box<Call>, now: Instant, effects: &mut Effects) {
-        if self.is_departing(now) {
-            return effects.refuse(call.tag, RefusedReason::Stopping, "the device is moving to another node");
+        if self.refuses_calls() {
+            return effects.refuse(call.tag, RefusedReason::Stopping, "the device's credential has ended");
         }
         // Most firmware ignores unknown actions, and would be ejected for ignoring the probe.
         if is_health_probe(&call) && !self.has_health_action {

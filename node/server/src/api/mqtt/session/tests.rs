@@ -119,10 +119,10 @@ impl Script {
     /// Advances the time, and runs each timer when it is due.
     fn wait(&mut self, time: Duration) {
         let end = self.now + time;
-        while let Some(deadline) = self.session.deadline(self.now).filter(|deadline| *deadline <= end) {
+        while let Some(deadline) = self.session.deadline().filter(|deadline| *deadline <= end) {
             self.now = self.now.max(deadline);
             self.session.tick(self.now, &mut self.effects);
-            assert!(self.session.deadline(self.now).is_none_or(|next| next > self.now), "timer would spin");
+            assert!(self.session.deadline().is_none_or(|next| next > self.now), "timer would spin");
         }
         self.now = end;
     }
@@ -575,12 +575,11 @@ fn device_that_is_sent_away_finishes_its_calls_first() {
         }));
         let id = script.deliver(call(1, "slow", b""));
         script.wait(seconds(3));
-        script.frame(NodeFrame::Call(call(2, "slow", b"")));
-        assert_eq!(script.frames(), ["2 refused: Stopping"]);
+        assert!(script.effects.starts_moving);
         assert_eq!(script.cause(), None);
         match replies {
             true => script.publish(&format!("reply/{id}"), b""),
-            false => script.wait(RETIRE_GRACE),
+            false => script.cancel(1),
         }
         assert_eq!(
             (script.cause(), script.frames().len()),

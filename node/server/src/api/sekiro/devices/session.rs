@@ -231,6 +231,7 @@ impl Session {
                 NodeFrame::Welcome(_)
                 | NodeFrame::Credit(_)
                 | NodeFrame::Window(_)
+                | NodeFrame::Ack(_)
                 | NodeFrame::Reauth(_)
                 | NodeFrame::Updated(_),
             )

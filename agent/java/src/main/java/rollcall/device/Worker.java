@@ -542,6 +542,8 @@ final class Worker {
         public void send(int connection, int slot, ToNode frame) {
             if (frame instanceof ToNode.Pong) {
                 queueOf(connection).pushFirst(slot, frame);
+            } else if (frame instanceof ToNode.AckRequest) {
+                queueOf(connection).requestAck();
             } else {
                 queueOf(connection).push(slot, frame);
             }

@@ -225,13 +225,19 @@ final class Calls {
         } else if (execution.stage == Execution.Stage.REPLYING) {
             // Until now the call was listed as running, however long its upload took.
             finishedCalls.recordEnded(execution.result.token, now);
-            finishedCalls.keepSent(execution.result, now);
+            finishedCalls.keepSent(execution.callers.get(0).connection, execution.result, now);
             remove(execution);
         }
     }
 
     /** Handles the loss of a connection or its session. Handlers keep running, and unsent results are kept. */
     void connectionLost(Connection connection, long now) {
+        if (connection.acks != null) {
+            for (ToNode.Result result : connection.acks.removeAll()) {
+                finishedCalls.recordEnded(result.token, now);
+                finishedCalls.keepUnsent(result, now);
+            }
+        }
         for (Execution execution : new LinkedHashSet<>(connection.calls.values())) {
             if (execution.stage == Execution.Stage.REPLYING) {
                 finishedCalls.recordEnded(execution.result.token, now);
@@ -369,7 +375,7 @@ final class Calls {
             finishedCalls.keepUnsent(result, now);
         } else {
             connection.sendResult(effects, SendQueue.NO_CALL, result);
-            finishedCalls.keepSent(result, now);
+            finishedCalls.keepSent(connection, result, now);
         }
     }
 

@@ -60,6 +60,8 @@ final class Connection {
     boolean acceptsEvents;
     /** Older nodes treat a {@code Streams} frame as a protocol error. */
     boolean acceptsStreams;
+    /** Null if the node is too old to send acknowledgements, or has not sent {@code Welcome} yet. */
+    Acks acks;
 
     Slot slot = Slot.FREE;
     /** When the slot became {@code ATTACHING} or {@code ATTACHED}. */
@@ -108,6 +110,19 @@ final class Connection {
         effects.sendResult(id, request, result);
     }
 
+    /** Asks the node to send the device no more calls. */
+    void announceStop(Effects effects) {
+        if (acks != null && isAttached() && phase != Phase.ENDING) {
+            effects.send(id, Core.SLOT, new ToNode.Stopping());
+        }
+    }
+
+    /** Returns true if closing the connection, which has no calls, would lose nothing. Otherwise requests the proof. */
+    boolean confirmClose() {
+        // Calls may follow Attached, so the last request has to come after that.
+        return acks == null || phase == Phase.ENDING || slot != Slot.ATTACHING && acks.confirmClose();
+    }
+
     boolean hasResultsDue() {
         return !calls.isEmpty() || !streamRequests.isEmpty();
     }
@@ -131,10 +146,14 @@ final class Connection {
 
     /** Returns the time at which the connection is dropped unless something arrives. */
     long deadline() {
-        if (phase == Phase.ENDING && resultBytes >= Limits.SLOW_FLUSH_BYTES) {
-            // Java cannot tell how much the kernel has yet to send. The node closes the connection
+        if (phase == Phase.ENDING && acks == null && resultBytes >= Limits.SLOW_FLUSH_BYTES) {
+            // Java cannot tell how much the kernel has yet to send. An older node closes the connection
             // once it has read everything, so wait for that as long as it keeps sending pings.
             return Math.max(phaseDeadline, Math.min(flushDeadline, lastReceived + heartbeat * Limits.SILENT_INTERVALS));
+        }
+        if (phase == Phase.RETIRING && acks != null && !isInUse()) {
+            // The node has confirmed the move, and will acknowledge the last result.
+            return heartbeatDeadline();
         }
         return Math.min(phaseDeadline, Math.min(heartbeatDeadline(), attachDeadline()));
     }

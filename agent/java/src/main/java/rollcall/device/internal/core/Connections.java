@@ -10,8 +10,8 @@ import rollcall.device.internal.wire.ToNode;
  *
  * <p>At most one connection is the <em>primary</em>, which receives calls. When a node drains, a
  * <em>replacement</em> is opened beside it, and promoted once the device has attached there. The
- * previous primary then retires: it delivers its remaining results until its node confirms the
- * move. Failed connections are retried with jittered exponential backoff.
+ * previous primary then retires: it stays open until its node has confirmed the move and
+ * acknowledged the last result. Failed connections are retried with jittered exponential backoff.
  */
 final class Connections {
     final Servers servers;
@@ -131,7 +131,8 @@ final class Connections {
         for (Connection connection : all) {
             boolean mayEnd = connection.phase == Connection.Phase.RETIRING
                     || connection.phase == Connection.Phase.OPEN && !attachesSoon;
-            if (mayEnd && !connection.isInUse() && !connection.hasResultsDue()) {
+            if (mayEnd && !connection.isInUse() && !connection.hasResultsDue()
+                    && (connection.phase == Connection.Phase.OPEN || connection.confirmClose())) {
                 end(connection, now);
             }
         }
@@ -190,7 +191,9 @@ final class Connections {
     void lost(Connection connection, Loss loss, long now, double random) {
         all.remove(connection);
         calls.connectionLost(connection, now);
-        if (!clearRole(connection) || isStopping) {
+        boolean hadRole = clearRole(connection);
+        resendUnsent(now);
+        if (!hadRole || isStopping) {
             return;
         }
         hasNetwork |= connection.phase != Connection.Phase.DIALLING;
@@ -216,6 +219,38 @@ final class Connections {
             dialAt = now + (loss.advisedDelay > 0 ? loss.advisedDelay : delay);
         }
         reportWait(loss.code, loss.message, now);
+    }
+
+    /** Returns the connection for the results of calls from earlier connections, or null. */
+    Connection forReplays() {
+        return primary != null && primary.isAttached() && primary.acceptsReplays ? primary : null;
+    }
+
+    /** Sends the results that a lost connection or session has left, if the device is attached elsewhere. */
+    void resendUnsent(long now) {
+        if (forReplays() != null) {
+            calls.finishedCalls.replayUnsent(effects, primary, now);
+        }
+    }
+
+    /** Adds the results that wait for an acknowledgement to {@code attach}. */
+    void listUnacknowledged(ToNode.Attach attach) {
+        for (Connection connection : all) {
+            if (connection.acks != null) {
+                for (ToNode.Result result : connection.acks.results) {
+                    attach.finished.add(result.token);
+                }
+            }
+        }
+    }
+
+    /** Applies {@link Connection#confirmClose} to every connection. */
+    boolean confirmClose() {
+        boolean isConfirmed = true;
+        for (Connection connection : all) {
+            isConfirmed &= connection.confirmClose();
+        }
+        return isConfirmed;
     }
 
     /** Reports that the device is waiting to reconnect, unless it is still attached. */

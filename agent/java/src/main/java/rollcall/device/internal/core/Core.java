@@ -3,7 +3,6 @@ package rollcall.device.internal.core;
 import java.net.ProtocolException;
 import java.util.Collection;
 import java.util.List;
-import rollcall.device.internal.session.SendQueue;
 import rollcall.device.internal.wire.CloseCode;
 import rollcall.device.internal.wire.FromNode;
 import rollcall.device.internal.wire.Outcome;
@@ -86,12 +85,12 @@ public final class Core {
 
     /** Input: a handler has written to its {@code OutputQueue}, which asked for a notification. */
     public void produced(long call, String contentType) {
-        calls.produced(call, contentType, maxPayload(), replayConnection(), now);
+        calls.produced(call, contentType, maxPayload(), connections.forReplays(), now);
     }
 
     /** Input: a handler has ended. {@code outcome} is null if it was aborted. */
     public void finished(long call, Outcome outcome) {
-        calls.finished(call, outcome == null ? null : outcome.limitedTo(maxPayload()), replayConnection(), now);
+        calls.finished(call, outcome == null ? null : outcome.limitedTo(maxPayload()), connections.forReplays(), now);
     }
 
     /** Input: the last part of a result was handed to the transport. */
@@ -110,6 +109,9 @@ public final class Core {
             stage = Stage.AWAITING_HANDLERS;
             stopAt = now + grace;
             connections.isStopping = true;
+            for (Connection connection : connections.all) {
+                connection.announceStop(effects);
+            }
         }
     }
 
@@ -126,6 +128,11 @@ public final class Core {
         }
         if (frame instanceof FromNode.Ping) {
             effects.send(id, 0, new ToNode.Pong(((FromNode.Ping) frame).number));
+            if (connection.acks != null) {
+                connection.acks.requestForResults();
+            }
+        } else if (frame instanceof FromNode.Ack && connection.acks != null) {
+            calls.finishedCalls.acknowledged(connection.acks, now);
         } else if (frame instanceof FromNode.Welcome) {
             welcome(connection, (FromNode.Welcome) frame);
         } else if (frame instanceof FromNode.GoAway) {
@@ -153,7 +160,7 @@ public final class Core {
                 stop(0);
             }
         }
-        if (stage == Stage.AWAITING_HANDLERS && (calls.size() == 0 || now >= stopAt)) {
+        if (stage == Stage.AWAITING_HANDLERS && (now >= stopAt || calls.size() == 0 && connections.confirmClose())) {
             stage = Stage.DETACHING;
             calls.abortAll();
             connections.detach(now, stopAt);
@@ -199,12 +206,6 @@ public final class Core {
         return connection != null && connection.acceptsEvents ? connection.id : 0;
     }
 
-    /** Returns the connection for the results of calls from earlier connections, or null. */
-    private Connection replayConnection() {
-        Connection primary = connections.primary;
-        return primary != null && primary.isAttached() && primary.acceptsReplays ? primary : null;
-    }
-
     private void receivedInSlot(Connection connection, FromNode frame) {
         if (frame instanceof FromNode.Call) {
             calls.call(connection, (FromNode.Call) frame, connections.isStopping, now);
@@ -245,6 +246,7 @@ public final class Core {
         connection.profile = session.profile;
         connection.pendingUpdate = 0;
         ToNode.Attach attach = session.nextAttach();
+        connections.listUnacknowledged(attach);
         calls.listIn(attach, now);
         attach.listsAll &= !connections.hasOtherSession(connection);
         effects.send(connection.id, SLOT, attach);
@@ -267,6 +269,7 @@ public final class Core {
             return;
         }
         connection.welcome(welcome);
+        connection.acks = welcome.acks ? new Acks(effects, connection.id) : null;
         maxPayload = connection.maxPayload;
         connections.refusals = 0;
         connections.servers.learn(welcome.deviceAddrs);
@@ -296,11 +299,12 @@ public final class Core {
         connection.slotSince = now;
         connection.acceptsReplays = attached.resumed || attached.replay;
         connections.servers.markGood(connection.server);
+        if (connections.isStopping) {
+            connection.announceStop(effects);
+        }
         calls.streams.attached(connection);
         if (connection.acceptsReplays) {
-            for (ToNode.Result result : calls.finishedCalls.replay(now)) {
-                connection.sendResult(effects, SendQueue.NO_CALL, result);
-            }
+            calls.finishedCalls.replay(effects, connection, now);
         }
     }
 
@@ -324,6 +328,7 @@ public final class Core {
         if (hadSession && connections.isOtherInUse(connection)) {
             // The device has moved to another connection, so this was expected.
             connection.slot = Connection.Slot.SUPERSEDED;
+            connections.resendUnsent(now);
             return;
         }
         if (closed.code.reconnect == CloseCode.Reconnect.NEVER) {

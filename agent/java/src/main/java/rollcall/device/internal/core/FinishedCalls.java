@@ -7,6 +7,7 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Queue;
 import java.util.Set;
+import rollcall.device.internal.session.SendQueue;
 import rollcall.device.internal.wire.ToNode;
 
 /**
@@ -35,9 +36,24 @@ final class FinishedCalls {
         ended.add(new Item(token, null, now + callerWait));
     }
 
-    /** Keeps a result that was sent on a connection which may have been dead already. */
-    void keepSent(ToNode.Result result, long now) {
-        sent.add(new Item(result.token, result, now + callerWait));
+    /** Keeps a sent result until its acknowledgement, or for a limited time if the node sends none. */
+    void keepSent(Connection connection, ToNode.Result result, long now) {
+        if (connection.acks != null) {
+            connection.acks.add(result);
+        } else {
+            sent.add(new Item(result.token, result, now + callerWait));
+        }
+    }
+
+    /** Releases the results that an {@code Ack} covers, except those that are cheap to send again. */
+    void acknowledged(Acks acks, long now) {
+        for (ToNode.Result result : acks.acknowledge()) {
+            if (result.outcome.size() <= Limits.ACKNOWLEDGED_RESULT_BYTES) {
+                sent.add(new Item(result.token, result, now + callerWait));
+            } else {
+                recordEnded(result.token, now);
+            }
+        }
     }
 
     void keepUnsent(ToNode.Result result, long now) {
@@ -56,6 +72,9 @@ final class FinishedCalls {
         for (byte[] token : attach.running) {
             listed.add(ByteBuffer.wrap(token));
         }
+        for (byte[] token : attach.finished) {
+            listed.add(ByteBuffer.wrap(token));
+        }
         for (Item item : results()) {
             attach.finished.add(item.token);
             listed.add(ByteBuffer.wrap(item.token));
@@ -68,16 +87,24 @@ final class FinishedCalls {
         attach.listsAll = ended.incompleteUntil <= now;
     }
 
-    /** Returns all results with tag 0, and from then on treats them as sent. */
-    List<ToNode.Result> replay(long now) {
-        List<ToNode.Result> replayed = new ArrayList<>();
-        for (Item item : results()) {
-            replayed.add(new ToNode.Result(0, item.token, item.result.epoch, item.result.outcome));
+    /** Sends all results on a connection on which the device has just attached. */
+    void replay(Effects effects, Connection connection, long now) {
+        resend(sent, effects, connection, now);
+        replayUnsent(effects, connection, now);
+    }
+
+    /** Sends the results that a lost connection has left. */
+    void replayUnsent(Effects effects, Connection connection, long now) {
+        resend(unsent, effects, connection, now);
+    }
+
+    private void resend(Expiring from, Effects effects, Connection connection, long now) {
+        for (int left = from.items.size(); left > 0 && !from.items.isEmpty(); left--) {
+            ToNode.Result original = from.removeOldest().result;
+            ToNode.Result result = new ToNode.Result(0, original.token, original.epoch, original.outcome);
+            connection.sendResult(effects, SendQueue.NO_CALL, result);
+            keepSent(connection, result, now);
         }
-        while (!unsent.items.isEmpty()) {
-            keepSent(unsent.removeOldest().result, now);
-        }
-        return replayed;
     }
 
     private List<Item> results() {

@@ -46,6 +46,11 @@ public final class Limits {
     /** Bounds on the sent results that are kept in case the connection was already dead. */
     static final int SENT_RESULTS = 256;
     static final int SENT_BYTES = 16 * MIB;
+    /**
+     * The largest result that is retained after its acknowledgement, in case the node fails before it
+     * has forwarded the result. Sending larger ones again after each reconnect would occupy a slow link.
+     */
+    static final int ACKNOWLEDGED_RESULT_BYTES = 1_024;
     /** How many tokens of finished calls are remembered while their callers may be waiting. */
     static final int ENDED_CALLS = 65_536;
     /** A result of this size may be in transit for longer than the record of its call lasts. */

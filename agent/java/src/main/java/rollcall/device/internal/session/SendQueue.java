@@ -1,8 +1,10 @@
 package rollcall.device.internal.session;
 
 import java.util.ArrayDeque;
+import java.util.HashSet;
 import java.util.Iterator;
 import java.util.Queue;
+import java.util.Set;
 import rollcall.device.internal.wire.ToNode;
 
 /** The frames that are queued for one connection. Splits large results and applies flow control. */
@@ -15,6 +17,8 @@ public final class SendQueue {
     private final Queue<Outgoing> replays = new ArrayDeque<>();
     /** The replayed result that is in transit, or null. */
     private Outgoing replaying;
+    /** The chunked results that a pending {@code AckRequest} waits for, other than {@link #replays}, or null. */
+    private Set<Key> beforeAckRequest;
 
     public SendQueue(int chunkBytes) {
         frames = new FrameScheduler<>(chunkBytes);
@@ -54,6 +58,12 @@ public final class SendQueue {
         }
     }
 
+    /** Queues an {@code AckRequest} behind all results that are queued now. */
+    public void requestAck() {
+        beforeAckRequest = new HashSet<>(frames.largeKeys());
+        releaseAckRequest();
+    }
+
     public void addCredit(int slot, long tag, int bytes) {
         frames.addCredit(new Key(slot, tag), bytes);
     }
@@ -63,6 +73,7 @@ public final class SendQueue {
         for (Key key : frames.largeKeys()) {
             if (key.slot == slot) {
                 frames.drop(key);
+                transferEnded(key);
             }
         }
         for (Iterator<Outgoing> each = replays.iterator(); each.hasNext();) {
@@ -74,6 +85,7 @@ public final class SendQueue {
             replaying = null;
         }
         startReplay();
+        releaseAckRequest();
     }
 
     /** Removes and returns the next frame, or null if nothing can be sent. */
@@ -85,8 +97,25 @@ public final class SendQueue {
                 replaying = null;
                 startReplay();
             }
+            if (chunk.last) {
+                transferEnded(new Key(next.slot, chunk.tag));
+                releaseAckRequest();
+            }
         }
         return next;
+    }
+
+    private void transferEnded(Key key) {
+        if (beforeAckRequest != null) {
+            beforeAckRequest.remove(key);
+        }
+    }
+
+    private void releaseAckRequest() {
+        if (beforeAckRequest != null && beforeAckRequest.isEmpty() && replaying == null) {
+            beforeAckRequest = null;
+            push(0, new ToNode.AckRequest());
+        }
     }
 
     private void startReplay() {

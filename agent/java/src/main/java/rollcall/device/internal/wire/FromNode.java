@@ -54,6 +54,7 @@ public abstract class FromNode {
             case 13: return new Closed();
             case 14: return new Updated();
             case 15: return new Window();
+            case 16: return new Ack();
             default: return null;
         }
     }
@@ -72,6 +73,7 @@ public abstract class FromNode {
         public boolean credit;
         public boolean events;
         public boolean streams;
+        public boolean acks;
 
         @Override
         void read(ProtoReader in) throws ProtocolException {
@@ -85,6 +87,7 @@ public abstract class FromNode {
                 case 10: credit = in.flag(); break;
                 case 11: events = in.flag(); break;
                 case 12: streams = in.flag(); break;
+                case 13: acks = in.flag(); break;
                 default: break;
             }
         }
@@ -248,6 +251,14 @@ public abstract class FromNode {
         @Override
         void read(ProtoReader in) {
             // The device responds immediately, so it does not need the deadline.
+        }
+    }
+
+    /** Confirms that the node has processed all frames that preceded an {@code AckRequest}. */
+    public static final class Ack extends FromNode {
+        @Override
+        void read(ProtoReader in) {
+            // The frame has no fields.
         }
     }
 

@@ -348,4 +348,28 @@ public abstract class ToNode {
             out.number(1, open);
         }
     }
+
+    /** Asks the node to acknowledge all earlier frames. */
+    public static final class AckRequest extends ToNode {
+        public AckRequest() {
+            super(16);
+        }
+
+        @Override
+        void write(ProtoWriter out) {
+            // The frame has no fields.
+        }
+    }
+
+    /** Asks the node to send the device no more calls. */
+    public static final class Stopping extends ToNode {
+        public Stopping() {
+            super(17);
+        }
+
+        @Override
+        void write(ProtoWriter out) {
+            // The frame has no fields.
+        }
+    }
 }

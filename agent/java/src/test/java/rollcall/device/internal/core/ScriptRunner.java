@@ -79,6 +79,13 @@ final class ScriptRunner implements Effects {
 
     private FromNode sessionFrame(String command) {
         switch (command) {
+            case "ack":
+                return new FromNode.Ack();
+            case "welcome-acks":
+                FromNode.Welcome acknowledging = (FromNode.Welcome) sessionFrame("welcome");
+                acknowledging.acks = true;
+                acknowledging.maxPayloadBytes = 5_000;
+                return acknowledging;
             case "welcome":
                 FromNode.Welcome welcome = new FromNode.Welcome();
                 welcome.node = words.remove();
@@ -314,6 +321,10 @@ final class ScriptRunner implements Effects {
             ToNode.Cancelled cancelled = (ToNode.Cancelled) frame;
             return "cancelled tag " + cancelled.tag + " executed " + cancelled.executed
                     + (cancelled.token.length == 0 ? "" : " token " + text(cancelled.token));
+        } else if (frame instanceof ToNode.AckRequest) {
+            return "ack request";
+        } else if (frame instanceof ToNode.Stopping) {
+            return "stopping";
         } else if (frame instanceof ToNode.Started) {
             return "started tag " + ((ToNode.Started) frame).tag;
         } else if (frame instanceof ToNode.Credit) {

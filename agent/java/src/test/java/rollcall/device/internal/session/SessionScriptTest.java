@@ -67,6 +67,7 @@ public class SessionScriptTest {
                     int tag = number(words[2]);
                     queue.pushResult(number(words[1]), tag, new ToNode.Result(tag, new byte[0], 1, reply));
                     break;
+                case "ack-request": queue.requestAck(); break;
                 case "on-credit": queue.configure(10, true); break;
                 case "window": queue.setWindow(number(words[1])); break;
                 case "credit": queue.addCredit(number(words[1]), number(words[2]), number(words[3])); break;
@@ -154,6 +155,9 @@ public class SessionScriptTest {
     private static String describe(ToNode frame) {
         if (frame instanceof ToNode.Chunk) {
             return (((ToNode.Chunk) frame).last ? "l" : "c") + ((ToNode.Chunk) frame).tag;
+        }
+        if (frame instanceof ToNode.AckRequest) {
+            return "a";
         }
         return frame instanceof ToNode.Result ? "r" + ((ToNode.Result) frame).tag : "p";
     }

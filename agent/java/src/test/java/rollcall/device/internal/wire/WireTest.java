@@ -48,7 +48,7 @@ public class WireTest {
                 new ToNode.Result(5, bytes("call"), 6, outcome), new ToNode.Cancelled(5, true, bytes("call")),
                 new ToNode.Refused(5, RefusedReason.REPLY_LOST, "given up"), new ToNode.Pong(7), new ToNode.Started(5),
                 new ToNode.Event("door", bytes("open"), ""), new ToNode.Credentials("secret"),
-                new ToNode.Chunk(5, bytes("a part"), 2, 4));
+                new ToNode.Chunk(5, bytes("a part"), 2, 4), new ToNode.AckRequest(), new ToNode.Stopping());
         for (ToNode frame : frames) {
             ProtoWriter out = new ProtoWriter();
             frame.encode(SLOT, out);
