@@ -254,7 +254,7 @@ impl AsyncRead for Connection {
             if ahead.is_empty() {
                 this.ahead = None;
             }
-            this.peer.budget.note_received();
+            this.peer.budget.note_received(buf.filled().len());
             return Poll::Ready(Ok(()));
         }
         let before = buf.filled().len();
@@ -267,7 +267,7 @@ impl AsyncRead for Connection {
         }
         let received = buf.filled().len() - before;
         if received > 0 {
-            this.peer.budget.note_received();
+            this.peer.budget.note_received(received);
         }
         let Some(first_request) = &mut this.first_request else { return read };
         this.has_preface |= buf.filled().starts_with(b"PRI");

@@ -36,7 +36,7 @@ struct Shared {
     has_received: AtomicBool,
     has_streamed: AtomicBool,
     kept: OnceLock<Box<dyn Any + Send + Sync>>,
-    /// The number of reads from the socket that returned data. It wraps around.
+    /// The number of bytes read from the socket. It wraps around.
     reads: AtomicU32,
     identity: OnceLock<IdentityPermit>,
     /// The memory limit in bytes.
@@ -105,15 +105,15 @@ impl ConnectionBudget {
     }
 
     /// Records that bytes have arrived.
-    pub(crate) fn note_received(&self) {
+    pub(crate) fn note_received(&self, bytes: usize) {
         if let Some(shared) = &self.0 {
             shared.has_received.store(true, Relaxed);
             // Only the task that reads the socket writes this, so no atomic addition is needed.
-            shared.reads.store(shared.reads.load(Relaxed).wrapping_add(1), Relaxed);
+            shared.reads.store(shared.reads.load(Relaxed).wrapping_add(bytes as u32), Relaxed);
         }
     }
 
-    /// Returns a counter that changes whenever bytes arrive.
+    /// Returns the number of bytes that have arrived. It wraps around.
     pub fn reads(&self) -> u32 {
         self.0.as_ref().map_or(0, |shared| shared.reads.load(Relaxed))
     }

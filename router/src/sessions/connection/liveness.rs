@@ -33,6 +33,8 @@ pub(crate) struct Liveness {
     small_bytes: u32,
     /// The socket's read counter at the previous check.
     reads: u32,
+    /// The socket's read counter at the previous call of [`Self::is_receiving_payload`].
+    swept_reads: u32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,6 +65,7 @@ impl Liveness {
             last_large: (0, Tag(0)),
             small_bytes: 0,
             reads: 0,
+            swept_reads: 0,
         }
     }
 
@@ -86,6 +89,12 @@ impl Liveness {
     /// Returns `true` if large payloads may still be on their way to the device, ahead of any ping.
     pub(crate) fn is_delivering(&self, now: Instant) -> bool {
         now < self.delivered_by
+    }
+
+    /// Returns `true` if more bytes have arrived since the previous call than the transport's own
+    /// pings can explain. `reads` is the socket's read counter.
+    pub(crate) fn is_receiving_payload(&mut self, reads: u32) -> bool {
+        reads.wrapping_sub(std::mem::replace(&mut self.swept_reads, reads)) >= limits::PROGRESS_BYTES
     }
 
     /// Records that the result of `call` has begun to arrive, which proves that its payload and

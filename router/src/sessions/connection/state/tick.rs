@@ -14,6 +14,10 @@ impl State {
         if self.is_ending() {
             return;
         }
+        // On a slow link, a single chunk can take longer than two intervals to arrive.
+        if self.liveness.is_receiving_payload(self.socket.reads()) && self.silence(now) >= interval {
+            self.last_heard = now;
+        }
         let has_heartbeats = self.transport.has_heartbeats();
         let may_time_out = has_heartbeats && sweep == Sweep::Strict;
         // On a slow link, pings wait behind large payloads.
