@@ -300,6 +300,7 @@ fn check_pick(live: &LiveSession, readiness: Readiness, queueing: Queueing) -> R
             "all matching devices of the group on this node are at capacity",
         )),
         Readiness::Ready | Readiness::Busy => Ok(()),
+        Readiness::Ejected if live.status.is_stopping() => Err(failures::stopping()),
         Readiness::Ejected if live.status.is_suspect() => Err(failures::site_lost()),
         Readiness::Ejected if live.status.is_silent() => Err(failures::silent(live.connection.silence())),
         Readiness::Ejected => Err(failures::ejected()),
