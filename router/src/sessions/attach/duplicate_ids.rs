@@ -50,6 +50,10 @@ impl<R: Registrar> Attaches<R> {
         replaced: &SessionRef,
         from: &str,
     ) {
+        // An MQTT device that a draining node has sent away returns as a new instance.
+        if self.table.registry.view().is_draining(replaced.node) {
+            return;
+        }
         let was_open_here = replaced.node == self.table.registry.node()
             && self.table.entries.session(replaced.epoch).is_some();
         let flap = self.duplicate_ids.with(|duplicate_ids, now| {

@@ -65,7 +65,9 @@ impl<R: Registrar> Attaches<R> {
         // the agent instance that has the session.
         let process = self.table.registry.view().device(&attach.key);
         let process = process.map(|device| device.session.map(|session| session.instance));
-        let came_back = process.is_some_and(|process| process != Some(attach.instance));
+        // A slow start would refuse the calls that have waited for the device during a move.
+        let has_moved = process.flatten().is_some() && connection.moves_as_new_instance();
+        let came_back = !has_moved && process.is_some_and(|process| process != Some(attach.instance));
         if process.flatten().is_some_and(|process| process != attach.instance) {
             // A different agent process holds the session, and this one may have copied its resume
             // token. Ignore the claimed previous session and its report on the device's calls.
