@@ -138,7 +138,7 @@ impl<R: Registrar> Engine<R> {
         }
     }
 
-    /// Handles [`Next::AwaitMove`], waiting for at most `limits::ROUTE_TIMEOUT`.
+    /// Handles [`Next::AwaitMove`].
     pub(super) async fn await_move(
         &self,
         active: &mut ActiveCall,
@@ -153,7 +153,9 @@ impl<R: Registrar> Engine<R> {
         // have become usable.
         let has_opened = |epoch| target.session.is_some() && table.entries.live(epoch).is_some();
         let has_moved = || current().is_none_or(|it| Some(it.epoch) > stale || has_opened(it.epoch));
-        let until = call.deadline.min(Instant::now() + limits::ROUTE_TIMEOUT);
+        // A call that names its device has no alternative.
+        let timeout = if call.device_id.is_some() { limits::FOLLOW_TIMEOUT } else { limits::ROUTE_TIMEOUT };
+        let until = call.deadline.min(Instant::now() + timeout);
         if table.arrivals.wait_for(until, has_moved).await || target.session.is_none() {
             return Next::Attempt;
         }
