@@ -293,8 +293,9 @@ impl<R: Registrar> Router<R> {
 
     /// Drains the node before shutdown.
     ///
-    /// Asks all devices to move within the first half of `grace`, keeps serving calls until the
-    /// node is idle or `grace` expires, and then closes the remaining connections.
+    /// Asks all devices to move within the first half of `grace`, and keeps serving calls until the
+    /// node is idle and its devices have moved or stopped moving. Then, or when `grace` expires, it
+    /// closes the remaining connections.
     ///
     /// # Cancel safety
     /// If the future is dropped early, the devices have already been asked to move and new ones are
@@ -309,10 +310,18 @@ impl<R: Registrar> Router<R> {
         let (started, sessions) = (Instant::now(), &self.inner.sessions);
         let asked = sessions.start_draining(grace / 2);
         let settled = asked.over + limits::DRAIN_SETTLE;
+        let (mut connections, mut progressed) = (sessions.connections.len(), asked.over);
         while started.elapsed() < grace {
+            if sessions.connections.len() < connections {
+                connections = sessions.connections.len();
+                progressed = progressed.max(started.elapsed());
+            }
             let device_calls = sessions.table.context.device_calls.load(Ordering::Relaxed);
             let idle = device_calls == 0 && self.calls_in_flight() == 0 && is_idle();
-            if idle && (self.device_count() == 0 || started.elapsed() >= settled) {
+            if idle
+                && (self.device_count() == 0 || started.elapsed() >= settled)
+                && !sessions.awaits_moves(started.elapsed().saturating_sub(progressed))
+            {
                 break;
             }
             sleep(DRAIN_CHECK.min(grace)).await;

@@ -21,6 +21,7 @@ mod held_calls;
 mod hostile;
 mod idempotent;
 mod lease_loss;
+mod leaving;
 mod links;
 mod mass_disconnects;
 mod mixed_groups;

@@ -100,6 +100,11 @@ impl Agent {
         }
     }
 
+    /// See [`DeviceConnection::hold_calls`].
+    pub(crate) fn hold_calls(&mut self) -> bool {
+        self.connection.hold_calls()
+    }
+
     /// Sends a frame.
     pub(crate) async fn say(&mut self, slot: u32, frame: Up) -> ControlFlow<()> {
         let request = AttachRequest { slot, frame: Some(frame) };
