@@ -103,6 +103,8 @@ export const REPLY_IDLE = 60_000;
 export const REPLY_KEEP_INTERVAL = 15_000;
 /** Timeout for one `read` or `keep` request. */
 export const REPLY_REQUEST_TIMEOUT = 20_000;
+/** Replaces that timeout for a `read` whose part has proved too large for the device's current network. */
+export const REPLY_SLOW_READ_TIMEOUT = 300_000;
 /** How long a streaming handler may produce pieces before the event loop gets to run. */
 export const PRODUCER_SLICE = 5;
 

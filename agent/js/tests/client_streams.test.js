@@ -53,6 +53,12 @@ test('reads are repeated after wait and after failures, and the stream is closed
   assert.throws(() => reply.lines(), /only once/);
 });
 
+test('a part that is late on a slow network gets more time', async (t) => {
+  const { client, requests } = await serveStream(t, [{ reason: 'DEADLINE', stage: 'device' }, ['data', 'a'], ['last', 'b']]);
+  assert.equal(String(Buffer.concat(await collect(await client.streamReply('g', 'a')))), 'ab');
+  assert.deepEqual(requests.slice(1, 4).map(({ query }) => parseInt(query.timeout, 10) > 60_000), [false, true, false]);
+});
+
 test('lines do not depend on where the parts end', async (t) => {
   const script = [];
   const { client } = await serveStream(t, script);

@@ -145,6 +145,17 @@ def test_reader_gives_up_on_unreachable_device(read, monkeypatch) -> None:
         read([node.url], [])
 
 
+@both
+def test_part_that_is_late_on_a_slow_network_gets_more_time(read, monkeypatch) -> None:
+    monkeypatch.setattr(reply_reader, "STREAM_IDLE", 0)
+    late = failure(504, "UNKNOWN", reason="DEADLINE", code="deadline_exceeded", stage="device")
+    items = []
+    with streaming(late, reply("last", b"part")) as node:
+        read([node.url], items)
+    timeouts = [parse_qs(urlsplit(request.path).query)["timeout"] for request in node.requests[1:3]]
+    assert (items, timeouts) == ([b"part"], [["20000ms"], ["300000ms"]])
+
+
 def test_stream_requests_do_not_use_retry_budget(monkeypatch) -> None:
     monkeypatch.setattr(reply_reader, "BACKOFF", reply_reader.BACKOFF._replace(max=0))
     absent = failure(503, "NOT_EXECUTED", reason="NOT_CONNECTED", code="unavailable")

@@ -150,7 +150,7 @@ impl Core {
         match input {
             Input::Tick => {
                 self.calls.expire(at.now);
-                self.calls.tick_streams(at.now, out);
+                self.calls.tick_streams(self.is_steady(), at.now, out);
             }
             Input::Connected(connection) => self.connected(connection, at.now),
             Input::Lost(connection, fault) => self.lost(connection, &fault, at, out),

@@ -66,6 +66,9 @@ pub enum Operation {
     /// Delivers the payload as the part of a tunnel's input with this number. An empty part ends
     /// the input.
     Write(u64),
+    /// Waits until a read would not have to wait, and keeps the stream from expiring meanwhile. It
+    /// returns no output, because it is held for too long to reflect changes of the access rules.
+    Watch,
     /// Keeps the stream from expiring while the caller has no other request to make.
     Keep,
     /// Ends the stream, and stops its handler if it is still running.
@@ -182,6 +185,7 @@ impl FromStr for Request {
                 (id, Operation::Read(read))
             }
             ["write", id, part] => (id, Operation::Write(number(part)?)),
+            ["watch", id] => (id, Operation::Watch),
             ["keep", id] => (id, Operation::Keep),
             ["close", id] => (id, Operation::Close),
             _ => return Err(Malformed),
@@ -198,6 +202,7 @@ impl fmt::Display for Request {
                 write!(f, "read {id} {part} {received} {max_bytes}")
             }
             Operation::Write(part) => write!(f, "write {id} {part}"),
+            Operation::Watch => write!(f, "watch {id}"),
             Operation::Keep => write!(f, "keep {id}"),
             Operation::Close => write!(f, "close {id}"),
         }

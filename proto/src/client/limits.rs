@@ -79,13 +79,16 @@ pub const PACKET_FRAMES: usize = 128;
 pub const PACKET_BYTES: usize = 32 * 1024;
 
 /// The timeout of a streamed reply's reads and a tunnel's writes. It is long because parts that were
-/// sized for a fast network may have to cross a slow one. Keepalives detect lost nodes sooner.
-pub const PART_TIMEOUT: Duration = Duration::from_secs(60);
+/// sized for a fast network may have to cross a slow one. A node fails a request as soon as its device's
+/// connection makes no progress, and keepalives detect lost nodes.
+pub const PART_TIMEOUT: Duration = Duration::from_secs(300);
 /// The maximum number of reads, and of writes, that a stream has in flight.
 pub const PARTS_IN_FLIGHT: usize = 8;
-/// The interval between the requests that keep a stream open, and their timeout. Three in a row can
-/// fail before the device gives the stream up.
+/// The interval between the requests that keep a stream open.
 pub const KEEP_INTERVAL: Duration = Duration::from_secs(12);
+/// The timeout of those requests, whose replies may wait behind parts. Together with the interval, it
+/// is less than the time after which the device gives the stream up.
+pub const KEEP_TIMEOUT: Duration = Duration::from_secs(40);
 /// How long a client tries to close a stream. After that, the device closes it when it expires.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -8,7 +8,7 @@
 import { CALL, pause } from '../backoff.js';
 import {
   ATTEMPTS, CLOSE_TIMEOUT, REPLY_FIRST_BYTES, REPLY_IDLE, REPLY_KEEP_INTERVAL, REPLY_MIN_PART_BYTES, REPLY_PART_BYTES, REPLY_PART_TIME,
-  REPLY_REQUEST_TIMEOUT,
+  REPLY_REQUEST_TIMEOUT, REPLY_SLOW_READ_TIMEOUT,
 } from '../limits.js';
 import { parseMore, STREAM_KEY } from '../stream_control.js';
 import { EMPTY } from '../wire/codec.js';
@@ -36,7 +36,11 @@ export class ReplyReader {
   /** The number of failed requests since the device's last reply, and when the first was sent. */
   #failures = 0;
   #failingSince = 0;
-  /** The timer of the next `keep`. Unset while reading. @type {ReturnType<typeof setTimeout> | undefined} */
+  /** The latest time at which the device is known to have been connected. */
+  #aliveAt = 0;
+  /** True if a reply was late during the current read, although the device is connected. */
+  #isCongested = false;
+  /** The timer of the next `keep`. Unset while reading, unless the part is late. @type {ReturnType<typeof setTimeout> | undefined} */
   #keepTimer;
   /** @type {Promise<void> | undefined} */
   #closing;
@@ -86,9 +90,13 @@ export class ReplyReader {
   async read() {
     clearTimeout(this.#keepTimer);
     this.#keepTimer = undefined;
+    this.#isCongested = false;
     while (!this.failure) {
       const sentAt = performance.now();
-      const reply = await this.#request(`read ${this.#id} ${this.#received} ${this.#received} ${this.#partBytes}`, ['data', 'last', 'wait']);
+      // The device would give the stream up while a slow part is in transit.
+      if (this.#isCongested && !this.#keepTimer) this.#scheduleKeep(REPLY_KEEP_INTERVAL);
+      const timeout = this.#isCongested ? REPLY_SLOW_READ_TIMEOUT : REPLY_REQUEST_TIMEOUT;
+      const reply = await this.#request(`read ${this.#id} ${this.#received} ${this.#received} ${this.#partBytes}`, ['data', 'last', 'wait'], timeout);
       if (!reply) await sleep(pause(CALL, this.#failures - 1), this.#abort.signal);
       if (!reply || reply.status === 'wait') continue;
       this.#received += 1;
@@ -131,14 +139,16 @@ export class ReplyReader {
    * Sends one request. Returns `undefined` if it failed, and sets `failure` if that is final.
    * @param {string} control
    * @param {string[]} expected the valid statuses of the reply
+   * @param {number} [timeout]
    * @returns {Promise<{ status: string, payload: Uint8Array } | undefined>}
    */
-  async #request(control, expected) {
+  async #request(control, expected, timeout = REPLY_REQUEST_TIMEOUT) {
     const sentAt = performance.now();
-    const result = await this.#nodes.callOnce(this.#withControl(control), sentAt + REPLY_REQUEST_TIMEOUT, this.#abort.signal);
+    const result = await this.#nodes.callOnce(this.#withControl(control), sentAt + timeout, this.#abort.signal);
     if (this.#closing) return undefined;
     if (result instanceof CallError) return this.#failed(result, sentAt);
     this.#failures = 0;
+    this.#aliveAt = performance.now();
     const status = result.metadata[STREAM_KEY];
     if (expected.includes(status)) return { status, payload: result.value };
     if (status !== 'gone') return this.#lose(`the reply to a stream request has the unexpected status ${JSON.stringify(status ?? '')}`);
@@ -154,7 +164,13 @@ export class ReplyReader {
     if (!this.#failures++) this.#failingSince = sentAt;
     // Only errors from a node have a `code`. A token function that has failed may recover.
     if (error.code && FINAL.includes(error.reason)) return this.#cut(withOutcome(error, 'EXECUTED'));
-    if (performance.now() - this.#failingSince < REPLY_IDLE) return undefined;
+    // A node accepts a request only while bytes from the device keep arriving.
+    if (error.reason === 'DEADLINE' && (error.stage === 'write' || error.stage === 'device')) {
+      this.#aliveAt = Math.max(this.#aliveAt, sentAt);
+      this.#isCongested = true;
+      return undefined;
+    }
+    if (performance.now() - Math.max(this.#failingSince, this.#aliveAt) < REPLY_IDLE) return undefined;
     return this.#lose(`the device has been unreachable for ${REPLY_IDLE / 1_000} s`, error);
   }
 
@@ -176,6 +192,7 @@ export class ReplyReader {
   /** Keeps the stream open while it is not read. @param {number} delay */
   #scheduleKeep(delay) {
     if (this.#closing) return;
+    clearTimeout(this.#keepTimer);
     const timer = setTimeout(async () => {
       const reply = await this.#request(`keep ${this.#id}`, ['done']);
       if (this.#keepTimer === timer) this.#scheduleKeep(reply ? REPLY_KEEP_INTERVAL : pause(CALL, this.#failures));

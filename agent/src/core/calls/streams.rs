@@ -9,6 +9,7 @@
 mod input;
 #[cfg(test)]
 mod tests;
+mod watch;
 
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ use rollcall_session::{
     },
 };
 
-use self::input::TunnelInput;
+use self::{input::TunnelInput, watch::Watch};
 use super::{CallId, Calls, Effect, HandlerOutcome, IncomingCall, Route, Stage};
 use crate::{
     call::Reply,
@@ -59,6 +60,7 @@ struct Stream {
     output: StreamBuffer<CallId>,
     /// Present in a tunnel.
     input: Option<TunnelInput>,
+    watch: Option<Watch>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -89,7 +91,7 @@ impl Stream {
             Phase::Requested { deadline } => deadline,
             Phase::Open { expires, .. } => {
                 let held = [self.output.wake_at(), self.input.as_ref().and_then(TunnelInput::wake_at)];
-                held.into_iter().flatten().chain([expires]).min()
+                held.into_iter().flatten().chain(self.watch.map(Watch::wake_at)).chain([expires]).min()
             }
             Phase::Closed => None,
         }
@@ -164,6 +166,7 @@ impl Calls {
             max_bytes: STREAM_PART_BYTES.min(usize::try_from(call.max_payload).unwrap_or(usize::MAX)),
             output: StreamBuffer::new(STREAM_WINDOW_BYTES),
             input: (opening.kind == StreamKind::Tunnel).then(TunnelInput::default),
+            watch: None,
         };
         self.streams.records.insert(id, stream);
         self.streams.wake_by(deadline);
@@ -290,6 +293,10 @@ impl Calls {
                 input.write(request, part, call.payload, now + stream::wait_for(remaining))
             }
             (Operation::Write(_), None) => Some((request, Err("the stream takes no input".to_owned()))),
+            (Operation::Watch, _) => {
+                let earlier = stream.watch.replace(Watch::new(request, remaining, now));
+                earlier.map(|earlier| (earlier.request, status(Status::Wait)))
+            }
             (Operation::Keep, Some(input)) => Some((request, input.keep())),
             (Operation::Keep, None) => Some((request, status(Status::Done))),
             (Operation::Close, _) => {
@@ -315,6 +322,9 @@ impl Calls {
         if let Some(input) = &mut stream.input {
             out.extend(std::iter::from_fn(|| input.next_part()).map(|part| Effect::Input(id, part)));
             responses.extend(std::iter::from_fn(|| input.next_response(now)));
+        }
+        if !stream.output.is_idle() {
+            responses.extend(stream.watch.take().map(|watch| (watch.request, status(Status::Done))));
         }
         if stream.handler == HandlerState::Paused && stream.output.has_room() {
             stream.handler = HandlerState::Running;
@@ -381,6 +391,7 @@ impl Calls {
         }
         let mut held = std::mem::replace(&mut stream.output, StreamBuffer::new(0)).remove_reads(|_| true);
         held.extend(stream.input.take().into_iter().flat_map(TunnelInput::into_requests));
+        held.extend(stream.watch.take().map(|watch| watch.request));
         match stream.handler {
             HandlerState::Ended => self.release_stream(id),
             HandlerState::Running | HandlerState::Paused => out.push(Effect::Abort(id)),
@@ -397,8 +408,8 @@ impl Calls {
     }
 
     /// Ends the waits of held requests, closes idle streams, and aborts handlers that have produced
-    /// nothing by their deadline.
-    pub(crate) fn tick_streams(&mut self, now: Duration, out: &mut Vec<Effect>) {
+    /// nothing by their deadline. `is_steady` is false while the agent is moving or stopping.
+    pub(crate) fn tick_streams(&mut self, is_steady: bool, now: Duration, out: &mut Vec<Effect>) {
         if self.streams.due.is_none_or(|due| due > now) {
             return;
         }
@@ -408,7 +419,10 @@ impl Calls {
             match phase {
                 Phase::Requested { .. } => self.abort_silent_handler(id, out),
                 Phase::Open { expires, .. } if expires <= now => self.close_stream(id, out),
-                Phase::Open { .. } | Phase::Closed => self.advance_stream(id, now, out),
+                Phase::Open { .. } | Phase::Closed => {
+                    self.check_watch(id, is_steady, now, out);
+                    self.advance_stream(id, now, out);
+                }
             }
         }
         let next = self.streams.records.values().filter_map(Stream::wake_at).min();

@@ -1,13 +1,7 @@
 //! Tracks the streamed replies that this node reads on behalf of its callers. A drain waits for them,
 //! because they cannot move to another node.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -22,7 +16,7 @@ pub struct OpenStreams(Arc<Shared>);
 struct Shared {
     /// Each open stream holds a clone.
     cut: Arc<CancellationToken>,
-    is_draining: AtomicBool,
+    draining: CancellationToken,
 }
 
 /// Counts a stream as open until it is dropped.
@@ -38,7 +32,12 @@ impl OpenStreams {
     }
 
     pub(crate) fn is_draining(&self) -> bool {
-        self.0.is_draining.load(Relaxed)
+        self.0.draining.is_cancelled()
+    }
+
+    /// Resolves when a drain begins.
+    pub(crate) async fn until_draining(&self) {
+        self.0.draining.cancelled().await;
     }
 
     /// Ends all streams, including those that are opened later.
@@ -49,7 +48,7 @@ impl OpenStreams {
     /// Begins a drain, and ends all streams shortly before `grace` has passed, while the node can still
     /// reach their devices.
     pub(crate) async fn cut_within(&self, grace: Duration) {
-        self.0.is_draining.store(true, Relaxed);
+        self.0.draining.cancel();
         sleep(grace.saturating_sub(STREAM_CLOSE_RESERVE).max(grace / 2)).await;
         self.cut();
     }

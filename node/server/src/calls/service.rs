@@ -149,7 +149,12 @@ impl CallService {
                     device_id: call.device_id.clone().unwrap_or_default(),
                     has_ended: false,
                 };
-                (pending, self.inner.router.invoke(call).boxed(), trace, ruled)
+                let routed = if streams::is_watch(&call) {
+                    streams::unless_draining(self.inner.router.invoke(call), &self.inner.streams).boxed()
+                } else {
+                    self.inner.router.invoke(call).boxed()
+                };
+                (pending, routed, trace, ruled)
             });
         async move {
             let _until_its_end = in_flight;

@@ -3,13 +3,13 @@
 
 use metrics::{Counter, counter};
 use rollcall_registry::model::feature_level::FeatureLevel;
-use rollcall_router::{Call, CallKind, CallMetadata, Failure, Reason, Reply};
+use rollcall_router::{Call, CallKind, CallMetadata, Failure, Outcome, Reason, Reply};
 use rollcall_session::{
     limits::STREAM_PART_BYTES,
     stream::{self, Malformed, Opening, Operation, Request, Status, StreamId, StreamKind},
 };
 
-use super::{CallError, CallRequest, Headers, InvalidField, error::PAYLOAD, validate};
+use super::{CallError, CallRequest, Headers, InvalidField, OpenStreams, error::PAYLOAD, validate};
 use crate::{
     access::audit,
     telemetry::{
@@ -87,6 +87,27 @@ pub(super) fn to_request(call: &mut Call) {
     call.headers = Headers::new(String::new(), metadata.into());
     call.accept_gzip = false;
     call.kind = CallKind::StreamRequest;
+}
+
+/// Returns whether `call` is a `watch` request, which a device may hold for minutes.
+pub(super) fn is_watch(call: &Call) -> bool {
+    call.kind == CallKind::StreamRequest
+        && matches!(
+            call.headers.get(stream::KEY).map(str::parse),
+            Some(Ok(Request { operation: Operation::Watch, .. }))
+        )
+}
+
+/// Ends a `watch` request when the node begins to drain, so that its caller continues on another node.
+pub(super) async fn unless_draining(
+    routed: impl Future<Output = Result<Reply, Failure>>,
+    streams: &OpenStreams,
+) -> Result<Reply, Failure> {
+    tokio::select! {
+        biased;
+        () = streams.until_draining() => Err(Failure::new(Reason::ShuttingDown, Outcome::Unknown, "the node is draining")),
+        result = routed => result,
+    }
 }
 
 /// Writes an audit entry if `reply` has opened a tunnel. No bytes can flow before this, because the

@@ -81,6 +81,11 @@ impl<R> StreamBuffer<R> {
         self.uncut_bytes + self.part_bytes < self.window
     }
 
+    /// Returns whether the caller has acknowledged all output, and more may follow.
+    pub fn is_idle(&self) -> bool {
+        self.uncut_bytes == 0 && self.parts.is_empty() && self.end.is_none()
+    }
+
     /// Appends output, even if the buffer has no room. Ignored after [`Self::end`].
     pub fn push(&mut self, bytes: Bytes) {
         if self.end.is_some() {

@@ -1,13 +1,14 @@
 //! Decides how many bytes a stream has in flight, and in how many parts.
 //!
 //! The window starts small and doubles in each round trip, as in TCP's slow start, while parts are
-//! full and arrive quickly. It shrinks while they are slow, so that requests on a slow network do
-//! not time out behind each other.
+//! full and arrive quickly. A slow part reduces it to what the network can carry in a few seconds,
+//! and it starts again after a failure, because the device may have changed its network.
 
 use std::time::Duration;
 
 use rollcall_session::limits::STREAM_WINDOW_BYTES;
 
+use super::requests::Completed;
 use crate::client::limits::PARTS_IN_FLIGHT;
 
 /// The initial window. The device's other calls wait behind it, for 4 s at 64 kbit/s.
@@ -36,9 +37,14 @@ impl Pace {
         self.window
     }
 
+    /// Returns whether another part may be requested beside `parts` parts of `bytes` in total.
+    pub(super) fn has_room(&self, parts: usize, bytes: usize) -> bool {
+        parts < self.parts() && bytes < self.window
+    }
+
     /// Returns the number of reads to keep in flight. With two or more, one is waiting at the device
     /// while the reply to another is in transit.
-    pub(super) fn parts(&self) -> usize {
+    fn parts(&self) -> usize {
         (self.window / SMALL_PART_BYTES).clamp(2, PARTS_IN_FLIGHT)
     }
 
@@ -46,8 +52,12 @@ impl Pace {
         self.window / self.parts()
     }
 
-    /// Records that a part of `bytes`, for which `allowed` were available, took `elapsed`.
-    pub(super) fn completed(&mut self, bytes: usize, allowed: usize, elapsed: Duration) {
+    /// Records that a part of `bytes`, for which `allowed` were available, has arrived.
+    pub(super) fn completed(&mut self, bytes: usize, allowed: usize, completed: &Completed) {
+        let elapsed = completed.elapsed;
+        if completed.was_repeated {
+            self.restart();
+        }
         // A small part shows the speed of its source, not that of the network.
         if bytes < allowed / 2 {
             return;
@@ -55,12 +65,14 @@ impl Pace {
         if elapsed < FAST {
             self.window = (self.window + bytes).min(STREAM_WINDOW_BYTES);
         } else if elapsed > SLOW {
-            self.window = (self.window - self.window / 4).max(MIN_BYTES);
+            // The network has carried at most `PARTS_IN_FLIGHT` such parts in that time.
+            let carried = (bytes * PARTS_IN_FLIGHT) as f64 * SLOW.div_duration_f64(elapsed);
+            self.window = (self.window - self.window / 4).min(carried as usize).max(MIN_BYTES);
         }
     }
 
-    /// Records that the stream is idle. The network may have changed by the time it continues.
-    pub(super) fn idle(&mut self) {
+    /// Returns to the initial window after a failure or an idle period, during which the network may have changed.
+    pub(super) fn restart(&mut self) {
         self.window = self.window.min(START_BYTES);
     }
 }

@@ -7,12 +7,14 @@ use std::{
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use rollcall_session::{
     Backoff,
     limits::STREAM_IDLE,
     stream::{Operation, Request, Status, StreamId},
 };
 use tokio::{
+    sync::oneshot,
     task::JoinHandle,
     time::{Instant, sleep},
 };
@@ -20,7 +22,7 @@ use tonic::Code;
 
 use crate::{
     api::{Outcome, Reason},
-    client::CallError,
+    client::{CallError, limits::PART_TIMEOUT},
 };
 
 /// The delay between attempts. It is short, because the stream stalls in the meantime.
@@ -61,6 +63,7 @@ pub(super) struct Completed {
     pub(super) payload: Bytes,
     /// The duration of the successful attempt.
     pub(super) elapsed: Duration,
+    pub(super) was_repeated: bool,
 }
 
 /// The means to send requests about one stream. Cheap to clone.
@@ -69,6 +72,8 @@ pub(super) struct Requests {
     channel: Arc<dyn StreamChannel>,
     id: StreamId,
     first_error: Arc<OnceLock<CallError>>,
+    /// The latest time at which the device is known to have been connected.
+    alive_at: Arc<Mutex<Instant>>,
 }
 
 impl fmt::Debug for Requests {
@@ -80,7 +85,7 @@ impl fmt::Debug for Requests {
 
 impl Requests {
     pub(super) fn new(channel: Arc<dyn StreamChannel>, id: StreamId) -> Self {
-        Self { channel, id, first_error: Arc::default() }
+        Self { channel, id, first_error: Arc::default(), alive_at: Arc::new(Mutex::new(Instant::now())) }
     }
 
     /// Returns the first error that [`Self::send`] has returned for this stream.
@@ -91,35 +96,54 @@ impl Requests {
     /// Sends a request until the device replies. `timeout` applies to each attempt.
     ///
     /// # Errors
-    /// Fails if repeating the request cannot help, or if it has been failing for [`STREAM_IDLE`].
+    /// Fails if repeating the request cannot help, or if the device has shown no sign of life for
+    /// [`STREAM_IDLE`].
     pub(super) async fn send(
         &self,
         operation: Operation,
         payload: Bytes,
         timeout: Duration,
     ) -> Result<Completed, CallError> {
-        self.repeat(Request { id: self.id, operation }, payload, timeout).await.inspect_err(|error| {
+        self.send_after(Predecessor::default(), operation, payload, timeout).await
+    }
+
+    /// Like [`Self::send`], but repeats the request only once `predecessor` has ended. A failure may
+    /// mean that the device now has a slower network, on which concurrent parts would all be late.
+    pub(super) async fn send_after(
+        &self,
+        predecessor: Predecessor,
+        operation: Operation,
+        payload: Bytes,
+        timeout: Duration,
+    ) -> Result<Completed, CallError> {
+        self.repeat(predecessor, operation, payload, timeout).await.inspect_err(|error| {
             self.first_error.get_or_init(|| error.clone());
         })
     }
 
     async fn repeat(
         &self,
-        request: Request,
+        mut predecessor: Predecessor,
+        operation: Operation,
         payload: Bytes,
         timeout: Duration,
     ) -> Result<Completed, CallError> {
-        let (mut failures, mut failing_since) = (0, None);
+        let (first_sent, mut failures) = (Instant::now(), 0);
         loop {
             let began = Instant::now();
-            let error = match self.channel.send(request, payload.clone(), timeout).await {
+            let error = match self.attempt(operation, payload.clone(), timeout).await {
                 Ok(StreamResponse { status: Some(Status::Gone), .. }) => {
                     let message = "the device has ended the stream: its agent has stopped, or had no contact with this \
                                    caller for too long";
                     return Err(cut(Reason::DeviceLost, message));
                 }
                 Ok(StreamResponse { status: Some(status), payload }) => {
-                    return Ok(Completed { status, payload, elapsed: began.elapsed() });
+                    return Ok(Completed {
+                        status,
+                        payload,
+                        elapsed: began.elapsed(),
+                        was_repeated: failures > 0,
+                    });
                 }
                 Ok(StreamResponse { status: None, .. }) => return Err(unexpected_reply()),
                 Err(error) => error,
@@ -127,7 +151,8 @@ impl Requests {
             if is_final(&error) {
                 return Err(CallError { outcome: Outcome::Executed, ..error });
             }
-            if failing_since.get_or_insert_with(Instant::now).elapsed() >= STREAM_IDLE {
+            predecessor.ended().await;
+            if !is_congestion(&error) && first_sent.max(*self.alive_at.lock()).elapsed() >= STREAM_IDLE {
                 let message = format!("the device was unreachable for {} s: {error}", STREAM_IDLE.as_secs());
                 return Err(CallError { device_id: error.device_id, ..cut(Reason::DeviceLost, message) });
             }
@@ -135,6 +160,50 @@ impl Requests {
             failures += 1;
         }
     }
+
+    /// Sends a `watch` request, which ends when the stream has output or after some minutes.
+    pub(super) async fn watch(&self) -> Watched {
+        match self.attempt(Operation::Watch, Bytes::new(), PART_TIMEOUT).await {
+            Ok(StreamResponse { status: Some(Status::Wait), .. }) => Watched::StillIdle,
+            Err(error) if is_final(&error) => Watched::Unsupported,
+            Ok(_) | Err(_) => Watched::Ended,
+        }
+    }
+
+    /// Sends a request once, and records any sign that the device is alive.
+    async fn attempt(
+        &self,
+        operation: Operation,
+        payload: Bytes,
+        timeout: Duration,
+    ) -> Result<StreamResponse, CallError> {
+        let began = Instant::now();
+        let result = self.channel.send(Request { id: self.id, operation }, payload, timeout).await;
+        let mut alive_at = self.alive_at.lock();
+        match &result {
+            Ok(_) => *alive_at = Instant::now(),
+            Err(error) if is_congestion(error) => *alive_at = began.max(*alive_at),
+            Err(_) => {}
+        }
+        result
+    }
+}
+
+/// How a `watch` request ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Watched {
+    StillIdle,
+    /// There is output or a failure, which a read will report.
+    Ended,
+    /// The device or the node is too old for the request.
+    Unsupported,
+}
+
+/// Returns whether the device's node accepted a request, but the reply is late. A node does that only
+/// while bytes from the device keep arriving.
+fn is_congestion(error: &CallError) -> bool {
+    error.reason == Reason::DeviceBusy
+        || error.reason == Reason::Deadline && matches!(error.stage.as_deref(), Some("write" | "device"))
 }
 
 fn is_final(error: &CallError) -> bool {
@@ -163,16 +232,36 @@ pub(super) fn unexpected_reply() -> CallError {
     cut(Reason::DeviceError, "the device's reply to a stream request is invalid")
 }
 
+/// The request for the previous part in the same direction, if there is one.
+#[derive(Debug, Default)]
+pub(super) struct Predecessor(Option<oneshot::Receiver<()>>);
+
+impl Predecessor {
+    async fn ended(&mut self) {
+        if let Some(running) = self.0.take() {
+            // The sender is only ever dropped.
+            let _ = running.await;
+        }
+    }
+}
+
 /// A request that runs in its own task, so that it progresses while nobody awaits it. Dropping it
 /// cancels the request.
 #[derive(Debug)]
 pub(super) struct InFlight(JoinHandle<Result<Completed, CallError>>);
 
 impl InFlight {
-    pub(super) fn spawn(
-        request: impl Future<Output = Result<Completed, CallError>> + Send + 'static,
-    ) -> Self {
-        Self(tokio::spawn(request))
+    /// Starts `request` with the predecessor `latest`, and replaces `latest` with this request.
+    pub(super) fn spawn<F>(latest: &mut Predecessor, request: impl FnOnce(Predecessor) -> F) -> Self
+    where
+        F: Future<Output = Result<Completed, CallError>> + Send + 'static,
+    {
+        let (running, ended) = oneshot::channel();
+        let request = request(std::mem::replace(latest, Predecessor(Some(ended))));
+        Self(tokio::spawn(async move {
+            let _running: oneshot::Sender<()> = running;
+            request.await
+        }))
     }
 
     pub(super) fn is_finished(&self) -> bool {

@@ -5,14 +5,19 @@ use rollcall_session::{
     limits::{STREAM_IDLE, STREAM_WINDOW_BYTES},
     stream::{Operation, ReadReply, Status, StreamBuffer},
 };
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, sleep_until, timeout},
+};
 
 use super::*;
 
 /// A device whose handler has already produced all its output.
 struct Device {
     buffer: Mutex<StreamBuffer<()>>,
-    bytes_per_second: f64,
+    bytes_per_second: Mutex<f64>,
+    /// The number of times that the device has reconnected, which fails the requests in flight.
+    reconnects: watch::Sender<u32>,
     link_free_at: Mutex<Instant>,
     /// Whether the reply to the request with this number is lost.
     is_lost: fn(usize) -> bool,
@@ -35,7 +40,8 @@ fn device(
     let link_free_at = Mutex::new(Instant::now());
     Arc::new(Device {
         buffer: Mutex::new(buffer),
-        bytes_per_second,
+        bytes_per_second: Mutex::new(bytes_per_second),
+        reconnects: watch::Sender::new(0),
         link_free_at,
         is_lost,
         requests: Mutex::default(),
@@ -69,11 +75,16 @@ impl StreamChannel for Device {
         let arrival = {
             let mut free_at = self.link_free_at.lock();
             *free_at = Instant::now().max(*free_at)
-                + Duration::from_secs_f64(payload.len() as f64 / self.bytes_per_second);
+                + Duration::from_secs_f64(payload.len() as f64 / *self.bytes_per_second.lock());
             *free_at + Duration::from_millis(50)
         };
-        timeout(limit, sleep_until(arrival)).await.map_err(|_| CallError::deadline(Outcome::Unknown))?;
-        if (self.is_lost)(number) {
+        let mut reconnects = self.reconnects.subscribe();
+        let late = |_| CallError { stage: Some("device".into()), ..CallError::deadline(Outcome::Unknown) };
+        let is_lost = tokio::select! {
+            arrived = timeout(limit, sleep_until(arrival)) => arrived.map(|()| (self.is_lost)(number)).map_err(late)?,
+            _ = reconnects.changed() => true,
+        };
+        if is_lost {
             return Err(CallError::local(
                 Code::Unavailable,
                 Reason::NotConnected,
@@ -157,4 +168,66 @@ async fn stalled_reader_keeps_stream_open_without_reading_on() {
     drop(stream);
     sleep(Duration::from_secs(1)).await;
     assert_eq!(last_operation(&device), Operation::Close);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stream_continues_when_a_fast_network_becomes_slow() {
+    for reconnects in [true, false] {
+        let output = output(30_000_000);
+        let device = device(output.clone(), Ok(()), 1e7, |_| false);
+        let (mut stream, mut bytes) = (follow(&device), Vec::new());
+        while bytes.len() < 20_000_000 {
+            bytes.extend_from_slice(&stream.next_piece().await.unwrap().unwrap());
+        }
+        *device.bytes_per_second.lock() = if reconnects { 4e3 } else { 32e3 };
+        if reconnects {
+            *device.link_free_at.lock() = Instant::now();
+            device.reconnects.send_replace(1);
+        }
+        let mut last_piece = 0;
+        while let Some(piece) = stream.next_piece().await.unwrap() {
+            bytes.extend_from_slice(&piece);
+            last_piece = piece.len();
+        }
+        assert!(bytes == output && last_piece <= 32 * 1024, "{} bytes, the last {last_piece}", bytes.len());
+    }
+}
+
+/// A device with a tunnel that has no output.
+struct IdleDevice {
+    supports_watch: bool,
+    requests: Mutex<Vec<Operation>>,
+}
+
+#[tonic::async_trait]
+impl StreamChannel for IdleDevice {
+    async fn send(&self, request: Request, _: Bytes, limit: Duration) -> Result<StreamResponse, CallError> {
+        self.requests.lock().push(request.operation);
+        let (status, held) = match request.operation {
+            Operation::Watch if !self.supports_watch => {
+                return Err(requests::cut(Reason::DeviceError, "malformed"));
+            }
+            Operation::Watch => (Status::Wait, limit / 2),
+            Operation::Read(_) => (Status::Wait, stream::wait_for(Some(limit))),
+            _ => (Status::Done, Duration::ZERO),
+        };
+        sleep(held).await;
+        Ok(StreamResponse::new(Some(&status.to_string()), Bytes::new()))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_tunnel_polls_only_if_the_device_cannot_watch() {
+    for (supports_watch, watches, others) in [(true, 24, 0..20), (false, 1, 720..1_100)] {
+        let device = Arc::new(IdleDevice { supports_watch, requests: Mutex::default() });
+        let requests = Requests::new(Arc::clone(&device) as _, StreamId(1));
+        let mut stream = ReplyStream::new(InvokeResponse::default(), Some((requests, StreamKind::Tunnel)));
+        assert!(
+            timeout(Duration::from_secs(3_600), stream.next_piece()).await.is_err(),
+            "the tunnel has ended"
+        );
+        let requests = device.requests.lock().clone();
+        assert_eq!(requests.iter().filter(|operation| **operation == Operation::Watch).count(), watches);
+        assert!(others.contains(&(requests.len() - watches)), "{} requests", requests.len());
+    }
 }

@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 use super::{
     pace::Pace,
-    requests::{Completed, InFlight, Requests, cut, unexpected_reply},
+    requests::{Completed, InFlight, Predecessor, Requests, cut, unexpected_reply},
 };
 use crate::{
     api::Reason,
@@ -31,6 +31,7 @@ pub struct TunnelWriter {
     next_part: u64,
     /// The unconfirmed writes in order, each with its size and the size that it could have had.
     writes: VecDeque<(InFlight, usize, usize)>,
+    latest: Predecessor,
     error: Option<CallError>,
     /// Keeps the stream open, and is closed when the stream's task ends.
     task: Option<mpsc::Sender<()>>,
@@ -44,6 +45,7 @@ impl TunnelWriter {
             pace: Pace::default(),
             next_part: 0,
             writes: VecDeque::new(),
+            latest: Predecessor::default(),
             error: None,
             task: close,
         }
@@ -123,7 +125,7 @@ impl TunnelWriter {
         let Some((oldest, bytes, allowed)) = self.writes.front_mut() else { return Ok(()) };
         match oldest.result().await {
             Ok(completed) => {
-                self.pace.completed(*bytes, *allowed, completed.elapsed);
+                self.pace.completed(*bytes, *allowed, &completed);
                 self.writes.pop_front();
                 Ok(())
             }
@@ -136,25 +138,29 @@ impl TunnelWriter {
 
     fn start(&mut self, part: Bytes, allowed: usize) {
         let bytes = part.len();
-        self.writes.push_back((
-            InFlight::spawn(write(self.requests.clone(), self.next_part, part)),
-            bytes,
-            allowed,
-        ));
+        let request = |predecessor| write(self.requests.clone(), predecessor, self.next_part, part);
+        self.writes.push_back((InFlight::spawn(&mut self.latest, request), bytes, allowed));
         self.next_part += 1;
     }
 }
 
 /// Sends one part, and waits until the device has written it.
-async fn write(requests: Requests, number: u64, mut part: Bytes) -> Result<Completed, CallError> {
-    let mut waited = std::time::Duration::ZERO;
+async fn write(
+    requests: Requests,
+    mut predecessor: Predecessor,
+    number: u64,
+    mut part: Bytes,
+) -> Result<Completed, CallError> {
+    let (mut waited, mut was_repeated) = (std::time::Duration::ZERO, false);
     loop {
         // After `wait`, the device has stored the part, so the repeats omit it.
+        let (predecessor, part) = (std::mem::take(&mut predecessor), std::mem::take(&mut part));
         let completed =
-            requests.send(Operation::Write(number), std::mem::take(&mut part), PART_TIMEOUT).await?;
+            requests.send_after(predecessor, Operation::Write(number), part, PART_TIMEOUT).await?;
+        was_repeated |= completed.was_repeated;
         waited += completed.elapsed;
         match completed.status {
-            Status::Done => return Ok(Completed { elapsed: waited, ..completed }),
+            Status::Done => return Ok(Completed { elapsed: waited, was_repeated, ..completed }),
             Status::Wait => {}
             Status::More(..) | Status::Data | Status::Last | Status::Gone => return Err(unexpected_reply()),
         }

@@ -59,10 +59,14 @@ REPLY_PART_BYTES = 64 * 1024
 REPLY_PART_BYTES_MIN = 4 * 1024
 #: Timeout for one attempt to read a part. The device holds a read for up to 5 s.
 REPLY_READ_TIMEOUT = 20.0
+#: Replaces that timeout once a part has proved too large for the device's current network.
+REPLY_SLOW_READ_TIMEOUT = 300.0
 #: The interval between `keep` requests while the program is not reading.
 REPLY_KEEP_INTERVAL = 15.0
 #: Timeout for one attempt to send `keep`.
 REPLY_KEEP_TIMEOUT = 10.0
+#: Replaces that timeout while the reply has to wait behind a part.
+REPLY_SLOW_KEEP_TIMEOUT = 40.0
 #: How long closing a streamed reply waits for the device's confirmation.
 REPLY_CLOSE_TIMEOUT = 2.0
 

@@ -44,6 +44,8 @@ class ReplyReader:
         self._received = 0
         self._part_bytes = limits.REPLY_PART_BYTES
         self._last_request = 0.0
+        #: The latest time at which the device is known to have been connected.
+        self._alive_at = 0.0
         self._is_reading = False
         self._is_complete = False
         #: Raised after the bytes that have arrived, unless they are the complete reply.
@@ -122,7 +124,9 @@ class ReplyReader:
         """Keeps the stream open if no request was made recently. A failure is raised by the next read."""
         if self.keep_delay() == 0:
             with suppress(CallError):
-                yield from self._send(f"keep {self.stream_id}", limits.REPLY_KEEP_TIMEOUT)
+                yield from self._send(
+                    f"keep {self.stream_id}", limits.REPLY_KEEP_TIMEOUT, limits.REPLY_SLOW_KEEP_TIMEOUT
+                )
 
     def close(self) -> Steps[None]:
         """Closes the stream at the device. If that fails, the device lets the stream expire."""
@@ -148,7 +152,7 @@ class ReplyReader:
         started = time.monotonic()
         try:
             control = f"read {self.stream_id} {self._received} {self._received} {self._part_bytes}"
-            answer = yield from self._send(control, limits.REPLY_READ_TIMEOUT)
+            answer = yield from self._send(control, limits.REPLY_READ_TIMEOUT, limits.REPLY_SLOW_READ_TIMEOUT)
         finally:
             self._is_reading = False
         status = answer.metadata.get(STREAM_KEY)
@@ -167,25 +171,31 @@ class ReplyReader:
             target = min(int(size / max(seconds, 0.25)), STREAM_PART_BYTES)
             self._part_bytes = max(target, limits.REPLY_PART_BYTES_MIN)
 
-    def _send(self, control: str, timeout: float) -> Steps[Answer]:
-        """Repeats a stream request until the device replies.
+    def _send(self, control: str, timeout: float, slow_timeout: float) -> Steps[Answer]:
+        """Repeats a stream request until the device replies, with `slow_timeout` if its network is congested.
 
         Raises:
             Executed: The stream was cut or cancelled.
         """
-        deadline = time.monotonic() + STREAM_IDLE
+        first_sent = time.monotonic()
         failures = 0
         while self._error is None:
+            sent = time.monotonic()
             result = yield from self._attempt(control, timeout)
             if self._error:
                 break
             if isinstance(result, Answer):
+                self._alive_at = time.monotonic()
                 if result.metadata.get(STREAM_KEY) != "gone":
                     return result
                 self._error = self._cut("the device has stopped, restarted or closed the stream")
             elif result.reason in _FINAL_REASONS:
                 self._error = self._cut(result.message, result.reason, result.code, result.node)
-            elif time.monotonic() >= deadline:
+            elif result.reason == "DEADLINE" and result.stage in ("write", "device"):
+                # A node accepts a request only while bytes from the device keep arriving.
+                self._alive_at = max(self._alive_at, sent)
+                timeout = slow_timeout
+            elif time.monotonic() >= max(first_sent, self._alive_at) + STREAM_IDLE:
                 self._error = self._cut(f"the device was unreachable for {STREAM_IDLE:g} s: {result}")
             else:
                 yield Pause(BACKOFF.pause(failures, RANDOM.random()))

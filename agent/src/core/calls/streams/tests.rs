@@ -93,12 +93,13 @@ impl Device {
 
     fn send(&mut self, action: &str, metadata: &[(&str, &str)], payload: &'static str) -> Vec<String> {
         self.tag += 1;
+        let is_watch = metadata.iter().any(|(_, value)| value.starts_with("watch"));
         self.frame(Frame::Call(Box::new(wire::Call {
             tag: self.tag,
             token: self.tag.to_string().into(),
             epoch: 1,
             action: action.to_owned(),
-            remaining: Duration::from_secs(30).try_into().ok(),
+            remaining: Duration::from_secs(if is_watch { 300 } else { 30 }).try_into().ok(),
             metadata: metadata
                 .iter()
                 .map(|(key, value)| ((*key).to_owned(), value.replace("ID", ID)))
@@ -266,4 +267,35 @@ fn stopping_agent_serves_streams_until_its_grace_period_ends() {
     assert_eq!(device.input(Input::Stop(Duration::from_secs(3))), NOTHING);
     assert_eq!(device.request("log", "read ID 0 0 9", ""), NOTHING);
     assert_eq!(device.pass(4), ["abort", "2: gone []", "detach"]);
+}
+
+#[test]
+fn watch_keeps_an_idle_tunnel_open_until_it_has_output() {
+    let mut device = Device::streaming("ssh", "tunnel");
+    assert_eq!(device.request("ssh", "watch ID", ""), NOTHING);
+    assert_eq!(device.pass(149), NOTHING);
+    assert_eq!(device.pass(1), ["2: wait []"]);
+    assert_eq!(device.request("ssh", "watch ID", ""), NOTHING);
+    assert_eq!(device.output("a"), ["resume", "3: done []"]);
+    assert_eq!(device.request("ssh", "watch ID", ""), ["4: done []"]);
+    assert_eq!(device.request("ssh", "read ID 0 0 9", ""), ["5: data [a]"]);
+}
+
+#[test]
+fn tunnel_expires_after_its_watch_was_cancelled() {
+    let mut device = Device::streaming("ssh", "tunnel");
+    device.request("ssh", "watch ID", "");
+    device.pass(100);
+    device.frame(Frame::Cancel(wire::Cancel { tag: 2, ..Default::default() }));
+    assert_eq!(device.pass(59), NOTHING);
+    assert_eq!(device.pass(1), ["abort"]);
+}
+
+#[test]
+fn watch_does_not_delay_a_drain() {
+    let mut device = Device::streaming("ssh", "tunnel");
+    device.request("ssh", "watch ID", "");
+    let code = wire::CloseCode::GoingAway.into();
+    device.frame(Frame::GoAway(wire::GoAway { code, ..Default::default() }));
+    assert_eq!(device.pass(5), ["2: wait []"]);
 }
