@@ -77,6 +77,12 @@ pub const WELCOME_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for the node's response to `Attach`. The node waits up to 10 seconds for its Raft
 /// commit.
 pub const ATTACH_TIMEOUT: Duration = Duration::from_secs(15);
+/// The bytes that count as progress of a frame that is still arriving. Pings do not add up to this
+/// within a heartbeat timeout, and 32 kbit/s carry it in half a second.
+pub const RECEIVING_BYTES: usize = 2 * 1024;
+/// How long bytes may keep arriving without any frame from the agent, before it sends a `Pong` to show
+/// that it is alive. A node considers a device silent after three seconds.
+pub const RECEIVING_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval of HTTP/2 keepalive pings, which detect a dead network path even when no heartbeat
 /// is due. An agent that requests a heartbeat interval uses at least twice that interval.
 /// It exceeds the default heartbeat intervals of nodes, so that it normally causes no traffic.

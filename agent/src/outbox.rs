@@ -22,7 +22,10 @@ use rollcall_proto::{
     grpc_messages::MessageWriter,
 };
 use rollcall_session::ResultQueue;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::{
+    sync::{OwnedSemaphorePermit, mpsc},
+    time::Instant,
+};
 
 use crate::{
     core::{CallId, CallResult},
@@ -49,6 +52,10 @@ struct State {
     /// Set while the transport is waiting for data.
     transport: Option<Waker>,
     has_ended: bool,
+    /// The latest report of arriving bytes.
+    received_at: Option<Instant>,
+    /// The first such report since the transport last took a frame.
+    unanswered_since: Option<Instant>,
 }
 
 /// What to do when a frame leaves the queue.
@@ -73,6 +80,8 @@ impl Outbox {
             chunk_bytes: limits::CHUNK_BYTES,
             transport: None,
             has_ended: false,
+            received_at: None,
+            unanswered_since: None,
         };
         Self { state: Mutex::new(state), written }
     }
@@ -124,6 +133,26 @@ impl Outbox {
     /// Adds an `AckRequest` behind all results so far.
     pub(crate) fn request_ack(&self) {
         self.lock().queue.request_ack();
+    }
+
+    /// Records that bytes are arriving. Sends a `Pong` if they have done so for a while without any frame
+    /// from the agent, because the node's `Ping` may be waiting behind them.
+    pub(crate) fn report_receiving(&self, now: Instant) {
+        let mut state = self.lock();
+        state.received_at = Some(now);
+        if now >= *state.unanswered_since.get_or_insert(now) + limits::RECEIVING_INTERVAL {
+            state.unanswered_since = None;
+            drop(state);
+            let pong = attach_request::Frame::Pong(wire::Pong { number: 0 });
+            // A full outbox has other frames to send.
+            let _ = self.push(AttachRequest { slot: 0, frame: Some(pong) }, None);
+            self.flush();
+        }
+    }
+
+    /// Returns the time of the latest [`Self::report_receiving`], unless it was already returned.
+    pub(crate) fn take_received_at(&self) -> Option<Instant> {
+        self.lock().received_at.take()
     }
 
     /// Sets the maximum chunk size.
@@ -251,7 +280,10 @@ impl Body for OutboxBody {
             self.0.fill(&mut state);
         }
         match state.ready.take() {
-            Some(piece) => Poll::Ready(Some(Ok(Frame::data(piece)))),
+            Some(piece) => {
+                state.unanswered_since = None;
+                Poll::Ready(Some(Ok(Frame::data(piece))))
+            }
             None if state.has_ended => Poll::Ready(None),
             None => {
                 state.transport = Some(cx.waker().clone());

@@ -17,6 +17,8 @@ export interface Socket extends InstanceType<WebSocketConstructor> {
   readonly responseHeaders?: Record<string, unknown>;
   /** Called when a full send buffer has emptied. */
   ondrain?: (() => void) | null;
+  /** Called after a read that leaves a message incomplete, with the time at which that message began. */
+  onpartial?: ((since: number) => void) | null;
   /** Writes the messages that were sent in this tick immediately. */
   flush?(): void;
   /** Replaces the timeout of the closing handshake, after `close()`. */

@@ -125,6 +125,13 @@ impl Core {
         connection.map(|connection| connection.heard = now).is_some()
     }
 
+    /// Records that part of a frame arrived on `id` at the time `at`, which counts as a heartbeat.
+    pub(crate) fn bytes_received(&mut self, id: ConnectionId, at: Duration) {
+        if let Some(connection) = self.connections.get_mut(&id) {
+            connection.heard = connection.heard.max(at);
+        }
+    }
+
     /// Returns the largest payload that all open connections accept.
     pub(crate) fn max_payload(&self) -> u64 {
         self.connections.values().map(|connection| connection.max_payload).min().unwrap_or(0)

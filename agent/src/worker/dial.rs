@@ -15,7 +15,7 @@ use rollcall_transport::{Access, KEY_REVOKED, limits::TCP_KEEPALIVE};
 use tokio::{sync::mpsc, time::timeout};
 use tonic::{Code, Status, body::Body};
 
-use super::{frame_reader::FrameReader, shell::Dialled};
+use super::{frame_reader::FrameReader, receive_watch::ReceiveWatch, shell::Dialled};
 use crate::{
     core::{ConnectionId, Fault},
     limits,
@@ -88,7 +88,7 @@ async fn open(
 ) -> Result<FrameReader, Fault> {
     let unreachable = |error: BoxError| Fault::transient(format!("{server}: {}", root(&*error)));
     let uri = attach_uri(server).map_err(unreachable)?;
-    let mut requests = connect(&uri, access, heartbeat).await.map_err(unreachable)?;
+    let mut requests = connect(&uri, access, heartbeat, &outbox).await.map_err(unreachable)?;
     let responded = async { requests.send_request(request(uri, outbox, access.authorization().await)).await };
     let response = timeout(limits::DIAL_TIMEOUT, responded).await.map_err(|_elapsed| {
         Fault::transient(format!(
@@ -116,6 +116,7 @@ async fn connect(
     uri: &Uri,
     access: &Access,
     heartbeat: Option<Duration>,
+    outbox: &Arc<Outbox>,
 ) -> Result<http2::SendRequest<OutboxBody>, BoxError> {
     // Send keepalives only after heartbeats have stopped, so that they do not wake a mobile
     // device's radio between heartbeats.
@@ -132,7 +133,7 @@ async fn connect(
         .initial_connection_window_size(limits::HTTP2_WINDOW_BYTES)
         .max_frame_size(limits::HTTP2_FRAME_BYTES)
         .max_send_buf_size(limits::UNSENT_BYTES as usize)
-        .handshake(TokioIo::new(connection))
+        .handshake(TokioIo::new(ReceiveWatch::new(connection, Arc::clone(outbox))))
         .await?;
     // A connection error also fails the request, and is reported there.
     tokio::spawn(connection);

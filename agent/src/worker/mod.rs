@@ -14,6 +14,7 @@ mod dial;
 mod driver;
 mod frame_reader;
 mod handler_table;
+mod receive_watch;
 mod shell;
 #[cfg(test)]
 mod tests;

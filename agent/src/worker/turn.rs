@@ -37,6 +37,11 @@ impl Worker {
     pub(super) fn begin_turn(&mut self, cx: &mut Context<'_>) {
         self.read_clock();
         self.frames_left = limits::FRAMES_A_TURN;
+        for open in &self.connections {
+            if let Some(at) = open.outbox.take_received_at() {
+                self.core.bytes_received(open.id, at.saturating_duration_since(self.started));
+            }
+        }
         if std::mem::take(&mut self.is_new) {
             self.input(Input::Tick);
         }

@@ -132,6 +132,7 @@ export class Connection {
       this.send({ hello: { protocolMin: 1, protocolMax: 1, agent: `rollcall-js/${VERSION}`, credit: true, windowBytes: WINDOW_BYTES, heartbeatInterval, streams: true } });
     };
     socket.ondrain = () => this.#pump();
+    socket.onpartial = (since) => this.#receiving(since);
     socket.onmessage = ({ data }) => this.#receive(data);
     socket.onerror = (event) => {
       // Chromium sends no close event if the Content-Security-Policy forbids the connection.
@@ -391,6 +392,18 @@ export class Connection {
     const bytes = encodeFrame(frame);
     // The encoder reuses its buffer, and only the package's own socket is known to copy the bytes.
     return this.#useSocket(() => socket.send(socket.flush ? bytes : bytes.slice()));
+  }
+
+  /**
+   * Shows that the device is alive while a large frame arrives slowly, ahead of the node's ping.
+   * @param {number} since when the frame began to arrive
+   */
+  #receiving(since) {
+    this.#lastReceivedAt = performance.now();
+    this.#isHeartbeatOverdue = false;
+    if (this.#lastReceivedAt - Math.max(since, this.#livenessSentAt) < ALIVE_INTERVAL) return;
+    this.#livenessSentAt = this.#lastReceivedAt;
+    this.probe();
   }
 
   /** @param {ArrayBuffer | Uint8Array | string} data */

@@ -37,6 +37,8 @@ export class NodeWebSocket {
   onclose = null;
   /** @type {(() => void) | null} */
   ondrain = null;
+  /** @type {((since: number) => void) | null} */
+  onpartial = null;
   #handshake = new AbortController();
   /** @type {import('node:stream').Duplex | undefined} */
   #socket;
@@ -161,6 +163,7 @@ export class NodeWebSocket {
       }
       if (!reader.isMidMessage) this.incompleteSince = Infinity;
       else if (this.incompleteSince === Infinity) this.incompleteSince = performance.now();
+      else this.onpartial?.(this.incompleteSince);
       this.#flushDue();
     });
     socket.resume();

@@ -102,7 +102,13 @@ impl Liveness {
     pub(crate) fn result_received(&mut self, call: PayloadKey, now: Instant) {
         if self.last_large == call {
             self.delivered_by = now;
+            self.last_large = (0, Tag(0));
         }
+    }
+
+    /// Returns `true` if the most recent large frame belongs to a call without a result.
+    pub(crate) fn has_unanswered_payload(&self) -> bool {
+        self.last_large != (0, Tag(0))
     }
 
     /// Records that a frame of about `bytes` was written for `call`.

@@ -55,6 +55,9 @@ SLOW_ACTION_TTL = 60.0
 #: A connection that has received nothing for this long is idle. On an idle connection, the device
 #: sends a `Pong` before it starts a handler, even if the action is not slow.
 IDLE_THRESHOLD = 1.0
+#: The interval between the `Pong` frames that show that a large frame is still arriving. The node's
+#: ping waits behind that frame, and a node considers a device silent after three seconds.
+RECEIVING_INTERVAL = 1.0
 #: Replies above this size are compressed in a thread, so that they do not block the event loop.
 #: Compressing this many bytes takes about a millisecond.
 INLINE_COMPRESSION_BYTES = 64 * 1024

@@ -55,6 +55,8 @@ class Link(WebSocket):
         self._is_flush_scheduled = False
         #: True if an unprompted `Pong` was sent since the last read.
         self._has_shown_life = False
+        #: Since when reads have completed no frame, or when that was last reported.
+        self._incomplete_since: float | None = None
         self._dialling = asyncio.create_task(self._dial(dialler))
 
     def wake(self) -> None:
@@ -112,6 +114,13 @@ class Link(WebSocket):
     def messages_received(self, messages: list[tuple[int, bytes]]) -> None:
         """Passes frames to the worker."""
         self._has_shown_life = False
+        if messages:
+            self._incomplete_since = None
+        elif self._incomplete_since is None:
+            self._incomplete_since = self._loop.time()
+        elif self._loop.time() >= self._incomplete_since + limits.RECEIVING_INTERVAL:
+            self._incomplete_since = self._loop.time()
+            self.show_life()
         self._deliver(self, messages)
 
     def resume_writing(self) -> None:

@@ -31,8 +31,12 @@ impl State {
         }
     }
 
-    /// Updates the round-trip time if the pong's `number` matches the latest ping.
+    /// Updates the round-trip time if the pong's `number` matches the latest ping. An unprompted pong
+    /// after a large payload shows that the agent is reading it, however slowly.
     pub(super) fn pong_received(&mut self, number: u64, now: Instant) {
+        if number == 0 && self.liveness.has_unanswered_payload() {
+            self.stuck_since = self.stuck_since.map(|_| now);
+        }
         if number != 0 && number == self.pings {
             // Let the estimate at most double, so that one pause of the device does not inflate it.
             let limit = (self.round_trip.unwrap_or_default() * 2)

@@ -33,6 +33,11 @@ final class Link {
     /** Bounds a write, because a new frame, however urgent, has to wait behind it. */
     private static final int BATCH_BYTES = 32 * 1024;
     private static final int FRAME_OVERHEAD_BYTES = 64;
+    /**
+     * The interval between the {@code Pong} frames that show that a large frame is still arriving. The
+     * node's ping waits behind that frame, and a node considers a device silent after three seconds.
+     */
+    private static final long RECEIVING_INTERVAL = Limits.SECOND;
 
     final int id;
     final String server;
@@ -190,6 +195,8 @@ final class Link {
     /** Passes the frames of each read to the worker together. Ends with an exception. */
     private void read(WebSocketReader in) throws IOException {
         List<FromNode> frames = new ArrayList<>();
+        boolean isIncomplete = false;
+        long incompleteSince = 0;
         while (true) {
             in.fill();
             try {
@@ -200,9 +207,26 @@ final class Link {
                 // A GoAway that explains a close frame arrives just before it.
                 if (!frames.isEmpty()) {
                     worker.received(this, frames);
-                    frames.clear();
                 }
             }
+            if (frames.isEmpty() && !isIncomplete) {
+                incompleteSince = System.nanoTime();
+            } else if (frames.isEmpty() && System.nanoTime() - incompleteSince >= RECEIVING_INTERVAL) {
+                incompleteSince = System.nanoTime();
+                showLife();
+            }
+            isIncomplete = frames.isEmpty();
+            frames.clear();
+        }
+    }
+
+    private void showLife() {
+        worker.lock.lock();
+        try {
+            queue.pushFirst(0, new ToNode.Pong(0));
+            wake();
+        } finally {
+            worker.lock.unlock();
         }
     }
 
