@@ -16,6 +16,7 @@ const CONNACK: u8 = 0x20;
 const PUBLISH: u8 = 0x30;
 const SUBSCRIBE: u8 = 0x82;
 const SUBACK: u8 = 0x90;
+const UNSUBACK: u8 = 0xb0;
 const PINGREQ: u8 = 0xc0;
 const PINGRESP: u8 = 0xd0;
 
@@ -135,6 +136,19 @@ impl MqttDevice {
         let call = topic.strip_prefix("call/").and_then(|rest| rest.split_once('/'));
         let (id, action) = call.with_context(|| format!("unexpected topic {topic}"))?;
         Ok(MqttCall { id: id.to_owned(), action: action.to_owned(), payload: payload.to_vec() })
+    }
+
+    /// Waits up to `max_wait` for the next call. Returns `None` if UNSUBACK arrives instead.
+    pub async fn called_unless_unsubscribed(
+        &mut self,
+        max_wait: std::time::Duration,
+    ) -> anyhow::Result<Option<MqttCall>> {
+        let mut first_byte = [0];
+        timeout(max_wait, self.stream.peek(&mut first_byte)).await.context("nothing arrived")??;
+        if first_byte == [UNSUBACK] {
+            return self.expect(UNSUBACK).await.map(|_| None);
+        }
+        self.called().await.map(Some)
     }
 
     /// Waits until the node sends something, without reading it.

@@ -1,6 +1,7 @@
 //! Test tools that several crates share.
 //!
 //! - [`proxy`]: a TCP proxy that delays, throttles, stalls or resets connections.
+//! - [`link`]: a proxy that emulates the network of a mobile device.
 //! - [`device`]: a device that sends exactly the frames a test gives it, over gRPC or WebSocket.
 //! - [`load`]: closed-loop and open-loop load generators.
 //! - [`websocket`] and [`grpc_message`]: framing helpers for tests that use a socket directly.
@@ -9,6 +10,7 @@
 //! all tests.
 
 pub mod device;
+pub mod link;
 pub mod load;
 pub mod proxy;
 pub mod websocket;

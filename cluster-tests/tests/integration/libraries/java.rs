@@ -283,7 +283,7 @@ impl JavaDevice {
 
 /// Returns the class path of the jar and the test programs, which are built once. Returns `None`
 /// without a JDK.
-async fn classes() -> anyhow::Result<Option<&'static str>> {
+pub(super) async fn classes() -> anyhow::Result<Option<&'static str>> {
     static CLASSES: OnceCell<String> = OnceCell::const_new();
     if let (Some(javac), Some(jar)) = (tool("javac"), tool("jar"))
         && run(Command::new(&javac).args(["--release", "8", "--version"])).await.is_ok()

@@ -2,6 +2,7 @@
 
 mod java;
 mod javascript;
+mod link_matrix;
 mod python;
 
 use rollcall_cluster_tests::{cluster::secured_cluster::OPERATOR_ROLE, tokens::sha256};

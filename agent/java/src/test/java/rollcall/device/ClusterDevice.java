@@ -5,6 +5,7 @@ import java.io.IOException;
 import java.io.OutputStream;
 import java.util.Arrays;
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import rollcall.device.internal.util.TextFiles;
 
@@ -47,6 +48,7 @@ public final class ClusterDevice {
             String value = setting.split("=", 2)[1];
             switch (setting.split("=", 2)[0]) {
                 case "ca": builder.ca(new File(value)); break;
+                case "grace": builder.grace(Long.parseLong(value), TimeUnit.SECONDS); break;
                 case "token": builder.token(value); break;
                 case "key": builder.keyFile(new File(value)); break;
                 case "enrol": builder.enrolmentToken(TextFiles.read(new File(value))); break;

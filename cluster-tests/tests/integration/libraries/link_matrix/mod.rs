@@ -1,0 +1,227 @@
+//! The link matrix: every kind of device, on three networks, through four changes. Small calls, large
+//! replies and streams are in flight throughout, and none of them may fail.
+//!
+//! The caller uses the first of three nodes and does not retry. The device reaches the other two through
+//! an emulated [`Link`]. A sample runs by default, and `--ignored` runs the whole matrix.
+
+mod devices;
+mod workload;
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use anyhow::{Context, ensure};
+use rollcall_cluster_tests::{
+    Cluster, ClusterPlan, HEAL_TIMEOUT, Node, RawDevice, RawProfile, SPREAD_TIMEOUT, wait_until,
+};
+use rollcall_proto::{api::RebalanceNodeRequest, client::Client};
+use rollcall_testkit::link::{Link, LinkProfile};
+use tokio::{sync::watch, time::sleep};
+
+use self::{
+    devices::{Device, Library},
+    workload::{Job, Workload, request},
+};
+
+const DEVICE: &str = "far-1";
+const GROUP: &str = "far";
+/// The grace period of the nodes and the device. It covers all replies in flight on the poorest link.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Change {
+    RollingRestart,
+    Rebalance,
+    DeviceRestart,
+    NewAddress,
+}
+
+struct Testbed {
+    cluster: Cluster,
+    client: Client,
+    library: Library,
+    profile: LinkProfile,
+    link: Link,
+    routes: watch::Sender<Vec<SocketAddr>>,
+}
+
+impl Testbed {
+    async fn start(library: Library, profile: LinkProfile) -> anyhow::Result<Self> {
+        let plan = ClusterPlan::of(3).flag("drain-grace", &format!("{}s", PATIENCE.as_secs()));
+        let cluster = plan.flag("mqtt-addr", "127.0.0.1:0").start().await?;
+        let client = Client::builder([cluster.nodes[0].api_url()]).attempts(1).build()?;
+        let routes = watch::Sender::new(Vec::new());
+        let testbed = Self { cluster, client, library, profile, link: Link::new(profile), routes };
+        testbed.update_routes().await?;
+        Ok(testbed)
+    }
+
+    /// Tells an MQTT device the nodes' ports, which change with each restart.
+    async fn update_routes(&self) -> anyhow::Result<()> {
+        let mut routes = Vec::new();
+        for node in &self.cluster.nodes[1..] {
+            let is_mqtt = self.library == Library::Mqtt;
+            routes.push(self.link.route(if is_mqtt {
+                node.mqtt_socket().await?
+            } else {
+                node.device_socket()
+            })?);
+        }
+        self.routes.send_replace(routes);
+        Ok(())
+    }
+
+    /// The size of large replies and streams: more than one chunk, and on a mobile link several seconds.
+    fn large_bytes(&self) -> usize {
+        (self.profile.bits_per_second as usize / 8 * 4).clamp(70_000, 1_000_000)
+    }
+
+    async fn start_device(&self) -> anyhow::Result<Option<Device>> {
+        let device =
+            Device::start(self.library, &self.cluster, self.routes.subscribe(), self.large_bytes()).await?;
+        if device.is_some() {
+            self.client
+                .invoke(request("echo", "", Some(PATIENCE)))
+                .await
+                .context("the device did not attach")?;
+        }
+        Ok(device)
+    }
+
+    async fn holder(&self) -> anyhow::Result<Arc<Node>> {
+        let device = self.cluster.nodes[0].api()?.device(DEVICE).await?;
+        self.cluster.node(&device.session.context("the device has no session")?.node)
+    }
+
+    async fn run(&self, change: Change, device: &mut Device) -> anyhow::Result<()> {
+        let mut jobs = vec![Job::NamedCall, Job::GroupCall, Job::LargeReply(self.large_bytes())];
+        if self.library != Library::Mqtt {
+            jobs.push(Job::Stream(self.large_bytes()));
+        } else if change == Change::NewAddress {
+            // MQTT cannot resume a session, so only calls that begin after the change can succeed.
+            self.link.change_address();
+            let before = self.holder().await?;
+            self.has_left(&before).await?;
+            return Workload::start(&self.client, &jobs, None).progresses().await;
+        }
+        // Calls have to wait while the device is stopped or has no network.
+        let connect_wait =
+            matches!(change, Change::DeviceRestart | Change::NewAddress).then_some(2 * PATIENCE);
+        let mut workload = Workload::start(&self.client, &jobs, connect_wait);
+        // By then, the large replies have begun.
+        sleep(2 * self.profile.round_trip + Duration::from_millis(500)).await;
+        match change {
+            Change::RollingRestart => {
+                for _ in &self.cluster.nodes[1..] {
+                    let holder = self.holder().await?;
+                    ensure!(
+                        holder.stop_within(2 * PATIENCE).await?.success(),
+                        "{} failed to stop",
+                        holder.name
+                    );
+                    holder.start()?;
+                    self.cluster.settled(HEAL_TIMEOUT).await?;
+                    self.update_routes().await?;
+                    workload.progresses().await?;
+                }
+            }
+            Change::Rebalance => self.rebalance().await?,
+            Change::DeviceRestart => {
+                device.stop().await?;
+                *device = self.start_device().await?.context("the device's runtime has vanished")?;
+            }
+            Change::NewAddress => self.link.change_address(),
+        }
+        workload.progresses().await?;
+        workload.finish().await
+    }
+
+    /// Overloads the device's node with devices that never move, and rebalances until it has moved.
+    async fn rebalance(&self) -> anyhow::Result<()> {
+        let holder = self.holder().await?;
+        let mut ballast = Vec::new();
+        for id in ["ballast-1", "ballast-2"] {
+            ballast.push(RawDevice::attached(&holder.device_url(), &RawProfile::new(id, "ballast")).await?);
+        }
+        self.cluster.caught_up(SPREAD_TIMEOUT).await?;
+        // Each request asks two of the three devices, and none twice.
+        for _ in 0..2 {
+            holder.api()?.cluster.rebalance_node(RebalanceNodeRequest::default()).await?;
+        }
+        self.has_left(&holder).await
+    }
+
+    async fn has_left(&self, node: &Node) -> anyhow::Result<()> {
+        wait_until("the device has moved", PATIENCE, async || {
+            ensure!(self.holder().await?.name != node.name, "the device is still on {}", node.name);
+            Ok(())
+        })
+        .await
+    }
+}
+
+async fn check(library: Library, profile: LinkProfile, changes: &[Change]) -> anyhow::Result<()> {
+    let testbed = Testbed::start(library, profile).await?;
+    if let Some(mut device) = testbed.start_device().await? {
+        for &change in changes {
+            testbed.run(change, &mut device).await.with_context(|| format!("during {change:?}"))?;
+        }
+    }
+    testbed.cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rust_agent_survives_a_rolling_restart_on_a_mobile_link() -> anyhow::Result<()> {
+    check(Library::Rust, LinkProfile::MOBILE, &[Change::RollingRestart]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn python_device_restarts_on_a_mobile_link() -> anyhow::Result<()> {
+    check(Library::Python, LinkProfile::MOBILE, &[Change::DeviceRestart]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mqtt_device_is_rebalanced_on_a_mobile_link() -> anyhow::Result<()> {
+    check(Library::Mqtt, LinkProfile::MOBILE, &[Change::Rebalance]).await
+}
+
+/// A chunk of the call takes longer than the heartbeat timeout of gRPC, and small calls follow it.
+async fn check_large_call(library: Library) -> anyhow::Result<()> {
+    let testbed = Testbed::start(library, LinkProfile::POOR).await?;
+    if let Some(_device) = testbed.start_device().await? {
+        let payload = vec![7; 140_000];
+        let large =
+            async { anyhow::Ok(testbed.client.invoke(request("echo", payload.clone(), None)).await?) };
+        let small = async {
+            sleep(Duration::from_secs(14)).await;
+            anyhow::Ok(testbed.client.invoke(request("echo", "", None)).await?)
+        };
+        ensure!(tokio::try_join!(large, small)?.0.payload == payload, "the reply differs from the call");
+    }
+    testbed.cluster.finish().await
+}
+
+macro_rules! matrix {
+    ($($module:ident: $library:ident),*) => {$(
+        mod $module {
+            use super::*;
+
+            matrix!(@links $library, lan: LAN, mobile: MOBILE, poor: POOR);
+
+            #[tokio::test(flavor = "multi_thread")]
+            #[ignore = "takes more than a minute"]
+            async fn large_call_on_a_poor_link() -> anyhow::Result<()> {
+                check_large_call(Library::$library).await
+            }
+        }
+    )*};
+    (@links $library:ident, $($test:ident: $profile:ident),*) => {$(
+        #[tokio::test(flavor = "multi_thread")]
+        #[ignore = "takes up to several minutes"]
+        async fn $test() -> anyhow::Result<()> {
+            use Change::{DeviceRestart, NewAddress, Rebalance, RollingRestart};
+            check(Library::$library, LinkProfile::$profile, &[RollingRestart, Rebalance, DeviceRestart, NewAddress]).await
+        }
+    )*};
+}
+
+matrix!(rust: Rust, python: Python, javascript: JavaScript, java: Java, mqtt: Mqtt);
