@@ -1,17 +1,47 @@
-//! Time sources: a monotonic clock for leases that keeps running during suspend, and the wall
-//! clock.
+//! Time sources: a monotonic clock for leases that keeps running during suspend, the machine's wall
+//! clock, and the cluster's time, which a single wrong wall clock cannot change.
+
+mod agreement;
 
 use std::{
     ops::Add,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use parking_lot::RwLock;
 use rustix::time::{ClockId, clock_gettime};
 
+use self::agreement::Agreement;
 use crate::{faults, model::ids::UnixMillis};
 
-/// Returns the wall-clock time for timestamps in log entries. These timestamps only affect expiry.
+/// The latest comparison with the other voters. It belongs to the process, like the wall clock that
+/// it corrects.
+static AGREEMENT: RwLock<Option<Agreement>> = RwLock::new(None);
+
+/// Returns the cluster's time, for timestamps in log entries and for everything that expires by
+/// them. It is this machine's wall clock, unless the other voters outvote that clock.
 pub fn unix_now() -> UnixMillis {
+    let own = machine_now();
+    AGREEMENT.read().map_or(own, |agreement| agreement.time(own, BootInstant::now()))
+}
+
+/// Updates the cluster's time from the `clocks` of the other voters at `now`. Returns the seconds by
+/// which this machine's clock is ahead of the median.
+pub(crate) fn compare_with(clocks: Vec<UnixMillis>, now: BootInstant) -> f64 {
+    // Simulated nodes share a process.
+    #[cfg(feature = "simulation")]
+    if crate::simulation::is_on() {
+        return 0.0;
+    }
+    let own = machine_now();
+    let mut agreement = AGREEMENT.write();
+    let median = |agreement: Option<Agreement>| agreement.map_or(own, |it| it.median(own, now));
+    *agreement = Agreement::of(clocks, median(*agreement), now);
+    (own.0 as f64 - median(*agreement).0 as f64) / 1e3
+}
+
+/// Returns this machine's wall clock.
+pub(crate) fn machine_now() -> UnixMillis {
     #[cfg(feature = "simulation")]
     if let Some(now) = crate::simulation::now() {
         return UnixMillis(now.as_millis());
@@ -20,9 +50,9 @@ pub fn unix_now() -> UnixMillis {
     UnixMillis(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// Returns [`unix_now`] as a [`SystemTime`].
+/// Returns this machine's wall clock, uncorrected.
 pub fn wall_clock() -> SystemTime {
-    UNIX_EPOCH + Duration::from_millis(unix_now().0)
+    UNIX_EPOCH + Duration::from_millis(machine_now().0)
 }
 
 /// An instant on `CLOCK_BOOTTIME`, which counts from boot and includes time spent suspended.

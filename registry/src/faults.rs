@@ -20,6 +20,8 @@ pub(crate) use switches::released;
 
 /// The delay added to each sync by [`Failpoint::SyncsSlow`].
 const SLOW_SYNC: Duration = Duration::from_millis(500);
+/// The delay added to each sync by [`Failpoint::SyncsThrottled`].
+const THROTTLED_SYNC: Duration = Duration::from_secs(3);
 /// The delay added by [`Failpoint::AppliesSlow`]. It is random, so that any of several slow
 /// followers may be the last to apply an entry.
 const SLOW_APPLY: Range<Duration> = Duration::from_millis(50)..Duration::from_millis(150);
@@ -33,6 +35,8 @@ const CHECK_EVERY: Duration = Duration::from_millis(5);
 pub enum Failpoint {
     /// Syncs of the log and of the node's disk probe take 500 ms.
     SyncsSlow,
+    /// Syncs of the log and of the node's disk probe take 3 s.
+    SyncsThrottled,
     /// Syncs of the log block.
     SyncsStuck,
     /// Syncs of the log fail with `EIO`.
@@ -41,7 +45,7 @@ pub enum Failpoint {
     RaftCut,
     /// Cuts the links to other nodes, so that no calls are forwarded. Raft keeps working.
     LinksCut,
-    /// The wall clock used for log entries is one hour ahead.
+    /// The machine's wall clock is one hour ahead.
     ClockAhead,
     /// The clock that times leases loses one second in every nine. The safety margin of a lease
     /// covers this drift.
@@ -70,8 +74,9 @@ pub enum Failpoint {
 }
 
 impl Failpoint {
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::SyncsSlow,
+        Self::SyncsThrottled,
         Self::SyncsStuck,
         Self::SyncsFail,
         Self::RaftCut,
@@ -94,6 +99,7 @@ impl Failpoint {
     pub const fn word(self) -> &'static str {
         match self {
             Self::SyncsSlow => "syncs-slow",
+            Self::SyncsThrottled => "syncs-throttled",
             Self::SyncsStuck => "syncs-stuck",
             Self::SyncsFail => "syncs-fail",
             Self::RaftCut => "raft-cut",
@@ -118,6 +124,7 @@ impl Failpoint {
     pub const fn is_protection_off(self) -> bool {
         match self {
             Self::SyncsSlow
+            | Self::SyncsThrottled
             | Self::SyncsStuck
             | Self::SyncsFail
             | Self::RaftCut
@@ -164,6 +171,9 @@ pub(crate) async fn before_apply() {
 pub fn before_sync() -> io::Result<()> {
     if is_on(Failpoint::SyncsSlow) {
         thread::sleep(SLOW_SYNC);
+    }
+    if is_on(Failpoint::SyncsThrottled) {
+        thread::sleep(THROTTLED_SYNC);
     }
     while is_on(Failpoint::SyncsStuck) {
         thread::sleep(CHECK_EVERY);

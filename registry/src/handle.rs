@@ -6,6 +6,7 @@ use thiserror::Error;
 
 use crate::{
     commands::OpenSession,
+    health::Standing,
     model::{
         event::Event,
         ids::{DeviceKey, Epoch, Incarnation, LogIndex, NodeId},
@@ -127,6 +128,12 @@ pub trait Registrar: Send + Sync + 'static {
     /// Returns whether this node holds a valid lease. Without one, it accepts no forwarded calls
     /// and no new devices.
     fn lease_held(&self) -> bool;
+
+    /// Returns whether this node can serve its devices, compared with the other nodes. The default
+    /// suits a registrar that has no information about them.
+    fn standing(&self) -> Standing {
+        if self.lease_held() { Standing::Serving } else { Standing::NoQuorum }
+    }
 
     /// Waits until this node has applied `index`.
     ///

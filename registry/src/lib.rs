@@ -20,7 +20,8 @@
 //!
 //! # Node failure
 //! A node registers an *incarnation* when it starts and keeps it alive with [`leases`]. Every
-//! session belongs to an incarnation, so a single log entry ends all sessions of a failed node.
+//! session belongs to an incarnation, so a single log entry ends all sessions of a failed node. A
+//! node that has failed only in part gives up its lease and its leadership by itself (`health`).
 //!
 //! # Layout
 //! [`membership`] decides how nodes bootstrap, join, vote and leave. [`raft`] contains the
@@ -38,6 +39,7 @@ pub mod compact_bytes;
 mod fatal;
 pub mod faults;
 pub mod handle;
+mod health;
 pub mod leases;
 mod leaving;
 pub mod limits;
@@ -59,6 +61,7 @@ mod zone;
 pub use administration::AdminError;
 pub use fatal::FatalReason;
 pub use handle::{ApplyObserver, ChangeError, Opened, ReadError, Registrar};
+pub use health::{Impairment, Standing};
 pub use membership::change::{MembershipChange, MembershipChanged, MembershipError, Refusal};
 pub use observers::{Cursor, Watch, WatchError, WatchItem};
 pub use raft::LogBounds;

@@ -153,6 +153,14 @@ pub const LOG_CACHE_BYTES: u64 = 32 * 1024 * 1024;
 /// (measured with 1,024 clients: 131,000 writes/s, compared with 84,000 with one).
 pub const LOG_APPENDS_IN_FLIGHT: usize = 2;
 
+/// An append waits this long for one of the [`LOG_APPENDS_IN_FLIGHT`] before it joins the backlog.
+/// Raft sends and processes no heartbeat meanwhile, so this is well below the heartbeat interval.
+pub const LOG_APPEND_WAIT: Duration = Duration::from_millis(50);
+/// Maximum size of the appends that queue for a slow disk, beyond which Raft blocks. Holds several
+/// seconds of changes at the maximum rate.
+pub const LOG_BACKLOG_BYTES: u32 = 64 * 1024 * 1024;
+/// Minimum number of bytes that an append counts towards [`LOG_BACKLOG_BYTES`], for its bookkeeping.
+pub const LOG_BACKLOG_APPEND_BYTES: u32 = 1024;
 /// Maximum number of votes, truncations and purges queued for the log writer. Further requests wait
 /// for a slot.
 pub const LOG_CONTROLS_QUEUED: usize = 64;
@@ -257,6 +265,8 @@ pub const PEER_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 pub const PEER_MESSAGE_BYTES: usize = 16 * 1024 * 1024;
 /// An append stream is closed if a response takes longer than this.
 pub const APPEND_PROGRESS: Duration = Duration::from_secs(2);
+/// Replaces [`APPEND_PROGRESS`] while the follower reports a slow disk.
+pub const APPEND_PROGRESS_SLOW_DISK: Duration = Duration::from_secs(30);
 /// Timeout for transferring a whole snapshot.
 pub const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(300);
 /// How long a receiver waits for the next part of a snapshot. Allows for a slow disk on the sender.
@@ -273,6 +283,19 @@ pub const LEADER_READY_EVERY: Duration = Duration::from_millis(5);
 pub const RAFT_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between the leader's Raft heartbeats.
 pub const RAFT_HEARTBEAT: Duration = Duration::from_millis(100);
+/// Timeout for the response to a Raft heartbeat. Covers the round trip to a learner in another
+/// region. Only one heartbeat per follower is in flight, so it must be far below an election.
+pub const RAFT_HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(400);
+/// A follower acknowledges a heartbeat ahead of its unfinished writes after this long.
+pub const RAFT_HEARTBEAT_DISK_WAIT: Duration = Duration::from_millis(20);
+/// Timeout for the response to a vote request, which the voter must first write to its disk. A
+/// pending request does not delay the next election.
+pub const RAFT_VOTE_TIMEOUT: Duration = Duration::from_secs(30);
+/// After writing a vote, a node takes part in no new election for this many times the duration of
+/// the write. The election needs up to three more writes, on other nodes.
+pub const ELECTION_HOLD_FACTOR: u32 = 4;
+/// Upper bound for that time, which would otherwise be minutes after a disk has hung.
+pub const ELECTION_HOLD_MAX: Duration = Duration::from_secs(12);
 /// Minimum election timeout.
 ///
 /// openraft adds the timeout to the leader lease, which lasts [`RAFT_ELECTION_MAX`], so a follower
@@ -371,3 +394,41 @@ const _: () = assert!(LEASE_TICK.as_millis() * 2 < LEASE_TICK_LATE.as_millis());
 const _: () = assert!(ROW_SHARDS == 256, "a row's number keeps its shard in the low 8 bits");
 const _: () = assert!(BATCH_BYTES <= SNAPSHOT_RECORD_BYTES / 2);
 const _: () = assert!(ACCESS_RULES_BYTES < BATCH_BYTES / 2);
+
+/// Interval at which a node probes each other member.
+pub const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+/// Timeout of a probe. Covers a TLS connection to another region.
+pub const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Number of probes of which the fastest gives the round-trip time. The slower ones include
+/// connecting or queueing.
+pub const PROBE_ROUND_TRIPS_KEPT: usize = 8;
+/// A connection counts as broken after this long without a probe or its response. It also exceeds
+/// [`LEASE_HEARTBEAT`], because a version without probes sends only heartbeats.
+pub const PEER_SILENT: Duration = Duration::from_millis(1_500);
+/// How long a peer's report that it is serving counts as proof of a quorum.
+pub const PEER_REPORT_FRESH: Duration = Duration::from_secs(1);
+/// A node reports that it is serving only while this much of its lease remains, which means that it
+/// has not missed a renewal.
+pub const LEASE_FRESH: Duration = Duration::from_secs(2);
+/// A node is impaired after this long without a message from a leader, if its peers are serving.
+/// Longer than an election and than [`RAFT_QUIET`].
+pub const LEADER_SILENT: Duration = Duration::from_secs(3);
+/// A node is impaired if a write has waited this long, while a majority has healthy disks.
+pub const DISK_STALLED: Duration = Duration::from_secs(5);
+/// A disk is healthy if its writes take less than this. The gap to [`DISK_STALLED`] keeps equally
+/// slow nodes from each finding the others healthy.
+pub const DISK_HEALTHY: Duration = Duration::from_millis(500);
+/// How long a majority must have been unable to reach the leader, beyond [`PEER_SILENT`], before it
+/// steps down. Allows for one more probe, and still precedes the lapse of their leases.
+pub const STEP_DOWN_AFTER: Duration = Duration::from_millis(500);
+/// Replaces [`STEP_DOWN_AFTER`] for a leader that a majority can still use.
+pub const STEP_DOWN_OPTIONAL_AFTER: Duration = Duration::from_secs(3);
+/// Interval at which a node checks that its data directory still exists.
+pub const DATA_DIR_CHECK: Duration = Duration::from_secs(1);
+/// How long the last clock reading of an unreachable voter still counts towards the cluster's time.
+pub const CLOCK_SAMPLE_KEPT: Duration = Duration::from_secs(60);
+/// A node uses its own wall clock while that is this close to the median of the voters' clocks.
+pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(1);
+
+const _: () = assert!(LEASE_HEARTBEAT.as_millis() < PEER_SILENT.as_millis());
+const _: () = assert!(RAFT_QUIET.as_millis() < LEADER_SILENT.as_millis());

@@ -30,6 +30,12 @@ declare_metrics! {
     Counter SNAPSHOTS_INSTALLED = "rollcall_snapshots_installed_total";
     /// Leases of other nodes that expired while this node was the leader
     Counter LEASES_LAPSED = "rollcall_leases_lapsed_total";
+    /// Times that this node gave up leadership because its storage had failed or other voters could
+    /// not reach it
+    Counter LEADER_STEP_DOWNS = "rollcall_raft_step_downs_total";
+    /// How far this node's wall clock is ahead of the median of the voters' clocks; negative if it
+    /// is behind
+    Gauge CLOCK_OFFSET = "rollcall_clock_offset_seconds";
 }
 
 /// The entry was committed, but the state machine refused it.

@@ -16,6 +16,7 @@ use crate::{
     commands::{ChangeKind, OpenSession, SessionChange},
     fatal::{FatalReason, FatalSender},
     handle::{ApplyObserver, ChangeError, Opened, ReadError, Registrar},
+    health::{Health, Impairment, Standing},
     leases::node_lease::NodeLease,
     limits::{BACKUPS_AT_ONCE, VOTERS},
     membership::{
@@ -111,6 +112,10 @@ pub struct ClusterStatus {
     pub log_bytes: u64,
     /// How long the log write in progress has been running, or zero if there is none.
     pub writing_for: Duration,
+    /// Whether another voter reports a slow disk.
+    pub is_another_disk_slow: bool,
+    /// The fault for which this node gives up its lease, if any.
+    pub impairment: Option<Impairment>,
 }
 
 /// A node's handle to the replicated registry. Cheap to clone.
@@ -129,6 +134,7 @@ pub(crate) struct Inner {
     pub(crate) observers: Observers,
     pub(crate) history: WatchHistory,
     pub(crate) lease: Arc<NodeLease>,
+    pub(crate) health: Health,
     pub(crate) changed: Arc<Notify>,
     pub(crate) fatal: FatalSender,
     pub(crate) log: NodeLog,
@@ -162,6 +168,7 @@ impl Registry {
             // `wait_applied`.
             opened.observers.snapshot_installed(restored);
         }
+        let lease = Arc::<NodeLease>::default();
         let registry = Self {
             inner: Arc::new(Inner {
                 config,
@@ -169,7 +176,8 @@ impl Registry {
                 view: opened.machine.view(),
                 observers: opened.observers,
                 history,
-                lease: Arc::default(),
+                health: Health::new(opened.log.writes(), Arc::clone(&lease)),
+                lease,
                 changed: Arc::default(),
                 fatal,
                 log: opened.log.backend().clone(),
@@ -214,6 +222,12 @@ impl Registry {
     /// Returns how long this node's lease stays valid without renewal, or zero if it has expired.
     pub fn lease_remaining(&self) -> Duration {
         self.inner.lease.remaining(BootInstant::now())
+    }
+
+    /// Returns the lowest recent round-trip time to the peer port of `node`, or `None` if that does
+    /// not respond.
+    pub fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        self.inner.health.with_peers(|peers, now| peers.round_trip(node, now))
     }
 
     /// Watches device changes after the cursor `after`, or from now on if it is `None`.
@@ -323,6 +337,10 @@ impl Registrar for Registry {
         self.inner.lease.held(BootInstant::now())
     }
 
+    fn standing(&self) -> Standing {
+        self.inner.health.standing()
+    }
+
     async fn wait_applied(&self, index: LogIndex, timeout: Duration) -> Result<(), ReadError> {
         self.inner.observers.wait_applied(index, timeout).await
     }
@@ -418,6 +436,8 @@ impl Inner {
             feature_level: self.view.feature_level(),
             log_bytes: self.log.bytes_between(0, u64::MAX),
             writing_for: self.log.writing_for(),
+            is_another_disk_slow: self.health.with_peers(|peers, now| peers.is_another_disk_slow(now)),
+            impairment: self.health.impairment(),
             ..ClusterStatus::default()
         };
         match self.raft_node.get() {

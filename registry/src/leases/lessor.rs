@@ -18,8 +18,17 @@ use crate::{
     view::RegistryView,
 };
 
-/// Returns the current term if this node may grant leases. See `Consensus::granting_term`.
-pub(crate) type GrantingTerm = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
+/// The state of a leader that keeps the lease table.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Leadership {
+    pub(crate) term: u64,
+    /// Whether a quorum has acknowledged the leader recently enough to grant a lease. Between
+    /// distant voters this is briefly false at times, which must not restart all leases.
+    pub(crate) is_confirmed: bool,
+}
+
+/// See `Consensus::leadership`.
+pub(crate) type CurrentLeadership = Arc<dyn Fn() -> Option<Leadership> + Send + Sync>;
 /// Proposes a `NodeDown` entry for an incarnation.
 pub(crate) type ReportDown =
     Arc<dyn Fn(NodeId, Incarnation) -> futures::future::BoxFuture<'static, ()> + Send + Sync>;
@@ -45,7 +54,7 @@ impl LessorHandle {
 /// Spawns the lessor task. It exits when all handles have been dropped.
 pub(crate) fn spawn(
     view: RegistryView,
-    granting_term: GrantingTerm,
+    leadership: CurrentLeadership,
     report_down: ReportDown,
 ) -> (LessorHandle, AbortHandle) {
     let (renewals, received) = mpsc::channel(LEASE_HEARTBEAT_QUEUE);
@@ -53,7 +62,7 @@ pub(crate) fn spawn(
         table: LeaseTable::default(),
         term: 0,
         view,
-        granting_term,
+        leadership,
         report_down,
         reporting: HashSet::new(),
         reports: JoinSet::new(),
@@ -67,7 +76,7 @@ struct Lessor {
     /// The term in which the leases in `table` were granted.
     term: u64,
     view: RegistryView,
-    granting_term: GrantingTerm,
+    leadership: CurrentLeadership,
     report_down: ReportDown,
     /// The lapses for which a `NodeDown` proposal is in flight, at most one per node.
     reporting: HashSet<(NodeId, Incarnation)>,
@@ -99,7 +108,7 @@ impl Lessor {
     }
 
     fn renew(&mut self, node: NodeId, incarnation: Incarnation) -> Option<LeaseRenewal> {
-        if !self.may_grant() {
+        if !self.leadership()?.is_confirmed {
             return None;
         }
         let current = self.view.node(node).filter(|view| view.up).map(|view| view.incarnation);
@@ -115,20 +124,18 @@ impl Lessor {
         self.table.renew(node, incarnation, current, BootInstant::now())
     }
 
-    /// Returns whether this node may grant leases, and resets the table when the term changes.
-    fn may_grant(&mut self) -> bool {
-        let Some(term) = (self.granting_term)() else {
-            return false;
-        };
-        if term != self.term {
-            self.term = term;
+    /// Returns this node's leadership, and resets the table when the term changes.
+    fn leadership(&mut self) -> Option<Leadership> {
+        let leadership = (self.leadership)()?;
+        if leadership.term != self.term {
+            self.term = leadership.term;
             self.table.begin_term();
         }
-        true
+        Some(leadership)
     }
 
     fn tick(&mut self) {
-        if !self.may_grant() {
+        if self.leadership().is_none() {
             self.table.pause(BootInstant::now());
             return;
         }

@@ -4,6 +4,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use openraft::{
@@ -24,6 +25,8 @@ use super::{
 };
 use crate::{
     commands::{Command, NodeDown},
+    health::Health,
+    leases::lessor::Leadership,
     limits::{
         LEADER_READY_EVERY, RAFT_ELECTION_MAX, RAFT_ELECTION_MIN, RAFT_HEARTBEAT, RAFT_QUIET,
         RAFT_STOP_TIMEOUT, SNAPSHOT_DEADLINE,
@@ -83,6 +86,7 @@ pub(crate) struct Consensus {
     pub(super) raft: Raft<TypeConfig, StateMachine>,
     member_id: MemberId,
     view: RegistryView,
+    pub(super) health: Health,
 }
 
 impl Consensus {
@@ -96,11 +100,12 @@ impl Consensus {
         L: openraft::storage::RaftLogStorage<TypeConfig>,
     {
         let (member_id, view) = (network.member_id, network.view.clone());
+        let health = network.health.clone();
         let config = config().map_err(|error| LeaderError::Stopped(error.to_string()))?;
         let raft = Raft::new(member_id.node.0, Arc::new(config), network, log, machine)
             .await
             .map_err(|fatal| LeaderError::Stopped(fatal.to_string()))?;
-        Ok(Self { raft, member_id, view })
+        Ok(Self { raft, member_id, view, health })
     }
 
     /// Returns the cluster id and this node's id.
@@ -137,25 +142,30 @@ impl Consensus {
         member.map(|(_, member)| member.peer_addr.clone())
     }
 
-    /// Returns whether this node is the leader and a quorum has acknowledged it within the minimum
-    /// election timeout.
+    /// Returns whether this node is the leader and a quorum has acknowledged it within the maximum
+    /// election timeout, which is when openraft accepts writes.
     pub(crate) fn leads_with_quorum(&self) -> bool {
-        let metrics = self.metrics();
+        self.was_acknowledged_within(&self.metrics(), RAFT_ELECTION_MAX)
+    }
+
+    fn was_acknowledged_within(&self, metrics: &Metrics, period: Duration) -> bool {
         // openraft does not track `last_quorum_acked` for a single voter.
         let alone = metrics.membership_config.voter_ids().eq([self.member_id.node.0]);
         metrics.current_leader == Some(self.member_id.node.0)
-            && (alone || metrics.last_quorum_acked.is_some_and(|acked| acked.elapsed() < RAFT_ELECTION_MIN))
+            && (alone || metrics.last_quorum_acked.is_some_and(|acked| acked.elapsed() < period))
     }
 
-    /// Returns the current term if this node may grant leases.
+    /// Returns this node's leadership if it may keep the lease table.
     ///
     /// It must be the leader, have a quorum, and have applied an entry from its own term. The last
     /// condition guarantees that it has applied every `NodeDown` committed by earlier leaders.
-    pub(crate) fn granting_term(&self) -> Option<u64> {
+    pub(crate) fn leadership(&self) -> Option<Leadership> {
         let metrics = self.metrics();
         let term = metrics.current_term;
         let caught_up = metrics.last_applied.is_some_and(|applied| applied.leader_id.term == term);
-        (caught_up && self.leads_with_quorum()).then_some(term)
+        let is_confirmed = self.was_acknowledged_within(&metrics, RAFT_ELECTION_MIN);
+        (caught_up && self.was_acknowledged_within(&metrics, RAFT_ELECTION_MAX))
+            .then_some(Leadership { term, is_confirmed })
     }
 
     /// Initializes a new cluster with all of `members` as voters. Does nothing if the log is
@@ -336,7 +346,7 @@ fn is_lease_expired(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>)
 }
 
 fn config() -> Result<Config, openraft::ConfigError> {
-    let millis = |duration: std::time::Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     Config {
         cluster_name: "rollcall".to_owned(),
         heartbeat_interval: millis(RAFT_HEARTBEAT),

@@ -8,6 +8,7 @@
 //! - `network` sends and serves the Raft RPCs, on connections that carry no calls.
 //! - `leader` forwards proposals, heartbeats and reads to the leader, and runs its periodic tasks.
 //! - `membership` founds and joins clusters, registers the node, and changes the voters.
+//! - `monitor` probes the other members, and makes a leader step down for a better one.
 //!
 //! `consensus` wraps the openraft handle, and `node` starts Raft and its background tasks once the
 //! node belongs to a cluster. A restarted node does not participate in Raft until its peers have
@@ -17,8 +18,10 @@ pub(crate) mod consensus;
 mod leader;
 pub mod log;
 mod membership;
+mod monitor;
 mod network;
 mod node;
+pub mod rpc_timeouts;
 #[cfg(feature = "simulation")]
 pub mod seeded_runtime;
 pub mod snapshot;

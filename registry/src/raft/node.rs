@@ -19,6 +19,7 @@ use super::{
         removal::RemovalHandler,
         rollback_check::{Participation, RollbackCheck},
     },
+    monitor,
     network::{channels::Channels, client::NetworkFactory},
 };
 use crate::{
@@ -91,6 +92,7 @@ async fn start(inner: &Arc<Inner>) -> Result<RaftNode, StartError> {
         channels: channels.clone(),
         view: view.clone(),
         removal: removal.clone(),
+        health: inner.health.clone(),
     };
 
     // Start the batcher before Raft replays the log, so that it observes every entry. Its proposals
@@ -122,6 +124,7 @@ async fn start(inner: &Arc<Inner>) -> Result<RaftNode, StartError> {
         lessor,
         membership: membership.clone(),
         removal,
+        health: inner.health.clone(),
         never_votes: inner.config.never_votes,
     };
     leader_known.send_replace(Some(leader.clone()));
@@ -160,7 +163,8 @@ async fn start(inner: &Arc<Inner>) -> Result<RaftNode, StartError> {
     };
     let compacting = tokio::spawn(critical_task(compactor.clone().run()));
     let watching = tokio::spawn(critical_task(report_end(consensus, inner.fatal.clone())));
-    let tasks = [leading, compacting, watching, checking].map(|task| task.abort_handle());
+    let monitoring = tokio::spawn(critical_task(monitor::run(leader.clone(), inner.folder.dir().clone())));
+    let tasks = [leading, compacting, watching, checking, monitoring].map(|task| task.abort_handle());
     let other_tasks = tasks.into_iter().chain([batching, granting]).collect();
     Ok(RaftNode { leader, batcher, registration, participation, compactor, other_tasks })
 }
@@ -205,7 +209,7 @@ fn start_lessor(consensus: &Consensus, view: &RegistryView) -> (LessorHandle, Ab
     let reporting = consensus.clone();
     lessor::spawn(
         view.clone(),
-        Arc::new(move || granting.granting_term()),
+        Arc::new(move || granting.leadership()),
         Arc::new(move |node, incarnation| {
             let consensus = reporting.clone();
             let reason = NodeDownReason::LeaseLapsed;

@@ -45,8 +45,9 @@ pub trait LogBackend: Clone + Send + Sync + 'static {
     /// Appends entries, which must directly follow the last one. The first append to a new log may
     /// start at any index.
     ///
-    /// The entries are readable when this returns, and durable when `done` is called. Waits while
-    /// [`crate::limits::LOG_APPENDS_IN_FLIGHT`] appends are pending.
+    /// The entries are readable when this returns, and durable when `done` is called. Waits briefly
+    /// while [`crate::limits::LOG_APPENDS_IN_FLIGHT`] appends are pending, and for as long as
+    /// [`crate::limits::LOG_BACKLOG_BYTES`] are.
     ///
     /// # Errors
     /// Fails if the store is poisoned or rejects the entries, in which case `done` is dropped

@@ -3,7 +3,7 @@
 use std::{
     fs::{self, DirBuilder, File, OpenOptions, Permissions},
     io,
-    os::unix::fs::{DirBuilderExt, PermissionsExt},
+    os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -85,6 +85,17 @@ impl DataDir {
 
     pub fn snapshots_path(&self) -> PathBuf {
         self.inner.path.join("snapshots")
+    }
+
+    /// Returns a value that changes if the identity file or the log is deleted, or if the log is
+    /// replaced by a copy. The identity file's inode is not used, because every update replaces it.
+    pub(crate) fn fingerprint(&self) -> io::Result<(bool, Option<u64>)> {
+        let log = match fs::metadata(self.log_path().join("db")) {
+            Ok(log) => Some(log.ino()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(error) => return Err(error),
+        };
+        Ok((self.identity_path().try_exists()?, log))
     }
 
     /// Builds the error for a corrupt `part` of the directory.

@@ -8,6 +8,7 @@ use std::{
 
 use crate::{
     commands::Command,
+    health::Health,
     leases::{lessor::LessorHandle, table::LeaseRenewal},
     limits::{BATCH_RETRY, LEADER_TIMEOUT, LEASE_HEARTBEAT, MEMBERSHIP_TIMEOUT},
     membership::change::{MembershipChange, MembershipChanged, MembershipError},
@@ -44,6 +45,7 @@ pub(crate) struct LeaderClient {
     pub(crate) lessor: LessorHandle,
     pub(crate) membership: MembershipChanger,
     pub(crate) removal: RemovalHandler,
+    pub(crate) health: Health,
     /// Whether this node is configured to remain a learner. Sent with each heartbeat.
     pub(crate) never_votes: bool,
 }

@@ -4,10 +4,11 @@ use rollcall_proto::peer::{
     self, beat_response, compare_response, membership_service_client::MembershipServiceClient,
     propose_response, read_index_response,
 };
-use tonic::{Request, Status};
+use tonic::{Code, Request, Status};
 
 use super::client::{LeaderClient, ProposalResult};
 use crate::{
+    health::peers::Report,
     leases::table::LeaseRenewal,
     limits::PEER_MESSAGE_BYTES,
     membership::change::{MembershipChange, MembershipChanged},
@@ -71,7 +72,7 @@ impl LeaderClient {
     ) -> Result<Option<LeaseRenewal>, LeaderError> {
         let (node_id, never_votes) = (node.0, self.never_votes);
         let request = peer::BeatRequest { node_id, incarnation: incarnation.0, never_votes };
-        let response = self.client(leader)?.beat(self.request(leader, request)).await;
+        let response = self.urgent_client(leader)?.beat(self.request(leader, request)).await;
         Ok(match response.map_err(|status| self.unknown(&status))?.into_inner().result {
             Some(beat_response::Result::Granted(ttl)) => ttl.try_into().ok().map(LeaseRenewal::Granted),
             Some(beat_response::Result::Lapsed(_)) => Some(LeaseRenewal::Lapsed),
@@ -111,9 +112,19 @@ impl LeaderClient {
         address: &str,
         claim: peer::CompareRequest,
     ) -> Result<compare_response::Result, LeaderError> {
-        let response = self.client_at(peer, address)?.compare(self.request(peer, claim)).await;
+        let response =
+            self.client_at(peer, address, Purpose::Leader)?.compare(self.request(peer, claim)).await;
         let response = response.map_err(|status| self.unknown(&status))?;
         response.into_inner().result.ok_or_else(empty_response)
+    }
+
+    /// Probes a member. Returns `None` if it responds, but its version has no probes.
+    pub(crate) async fn probe_at(&self, node: NodeId) -> Result<Option<Report>, LeaderError> {
+        match self.urgent_client(node)?.probe(self.request(node, peer::ProbeRequest {})).await {
+            Ok(response) => Ok(Some(wire::report_from_proto(response.into_inner()))),
+            Err(status) if status.code() == Code::Unimplemented => Ok(None),
+            Err(status) => Err(LeaderError::Unknown(status.message().to_owned())),
+        }
     }
 
     /// Returns a node's registered address, falling back to the one that it joined with.
@@ -123,15 +134,22 @@ impl LeaderClient {
 
     fn client(&self, leader: NodeId) -> Result<MembershipServiceClient<PeerChannel>, LeaderError> {
         let address = self.address_of(leader).ok_or(LeaderError::NotLeader(None))?;
-        self.client_at(leader, &address)
+        self.client_at(leader, &address, Purpose::Leader)
+    }
+
+    /// Returns a client whose requests do not queue behind proposals.
+    fn urgent_client(&self, node: NodeId) -> Result<MembershipServiceClient<PeerChannel>, LeaderError> {
+        let address = self.address_of(node).ok_or(LeaderError::NotLeader(None))?;
+        self.client_at(node, &address, Purpose::Heartbeat)
     }
 
     fn client_at(
         &self,
         node: NodeId,
         address: &str,
+        purpose: Purpose,
     ) -> Result<MembershipServiceClient<PeerChannel>, LeaderError> {
-        let channel = self.channels.get(node, address, Purpose::Leader);
+        let channel = self.channels.get(node, address, purpose);
         let channel = channel.map_err(|error| LeaderError::Unknown(error.to_string()))?;
         Ok(MembershipServiceClient::new(channel).max_encoding_message_size(PEER_MESSAGE_BYTES))
     }

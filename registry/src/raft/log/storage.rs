@@ -14,13 +14,15 @@ use openraft::{
     storage::{IOFlushed, RaftLogStorage},
     vote::leader_id_adv::LeaderId,
 };
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use super::{
     entry_codec::{decode_entry, encode_entry},
     recent_entries::RecentEntries,
 };
 use crate::{
+    clock::BootInstant,
+    health::writes::{Ballot, Writes},
     limits,
     raft::type_config::{Entry, LogId, TypeConfig, Vote},
     storage::{LogBackend, StoredEntry, StoredLogId, StoredVote},
@@ -31,11 +33,18 @@ use crate::{
 pub struct RaftLog<B> {
     backend: B,
     recent: Arc<RwLock<RecentEntries>>,
+    writes: Arc<Mutex<Writes>>,
 }
 
 impl<B: LogBackend> RaftLog<B> {
     pub fn new(backend: B) -> Self {
-        Self { backend, recent: Arc::default() }
+        let writes = Writes::new(backend.vote().map(|stored| ballot(&vote(stored))));
+        Self { backend, recent: Arc::default(), writes: Arc::new(Mutex::new(writes)) }
+    }
+
+    /// Returns the progress of the log's writes.
+    pub(crate) fn writes(&self) -> Arc<Mutex<Writes>> {
+        Arc::clone(&self.writes)
     }
 
     pub fn backend(&self) -> &B {
@@ -117,7 +126,10 @@ impl<B: LogBackend> RaftLogStorage<TypeConfig> for RaftLog<B> {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        Ok(self.backend.save_vote(stored_vote(vote)).await?)
+        self.writes.lock().vote_submitted(ballot(vote), BootInstant::now());
+        self.backend.save_vote(stored_vote(vote)).await?;
+        self.writes.lock().vote_completed(BootInstant::now());
+        Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
@@ -136,7 +148,12 @@ impl<B: LogBackend> RaftLogStorage<TypeConfig> for RaftLog<B> {
         let entries: Vec<Entry> = entries.into_iter().collect();
         let stored: Vec<StoredEntry> = entries.iter().map(stored_entry).collect();
         let sizes: Vec<usize> = stored.iter().map(|entry| entry.bytes.len()).collect();
-        let done = Box::new(|result: Result<(), _>| callback.io_completed(result.map_err(io::Error::from)));
+        let writes = self.writes();
+        writes.lock().submitted(BootInstant::now());
+        let done = Box::new(move |result: Result<(), _>| {
+            writes.lock().completed(BootInstant::now());
+            callback.io_completed(result.map_err(io::Error::from));
+        });
         self.backend.append(stored, done).await?;
         let mut recent = self.recent.write();
         entries.into_iter().zip(sizes).for_each(|(entry, bytes)| recent.push(entry, bytes));
@@ -164,6 +181,10 @@ fn stored_log_id(log_id: &LogId) -> StoredLogId {
 
 fn log_id(stored: StoredLogId) -> LogId {
     LogId { leader_id: LeaderId { term: stored.term, node_id: stored.leader }, index: stored.index }
+}
+
+pub(crate) fn ballot(vote: &Vote) -> Ballot {
+    (vote.leader_id.term, vote.leader_id.node_id)
 }
 
 fn stored_vote(vote: &Vote) -> StoredVote {

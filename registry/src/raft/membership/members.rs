@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, time::Duration};
 use openraft::{ChangeMembers, Instant};
 
 use crate::{
-    limits::{HAND_OVER_RETRY, RAFT_ELECTION_MAX, REACHABLE_WITHIN},
+    limits::{HAND_OVER_RETRY, LEADER_TIMEOUT, RAFT_ELECTION_MAX, REACHABLE_WITHIN},
     membership::promotion::caught_up,
     model::{
         ids::{LogIndex, NodeId},
@@ -49,7 +49,7 @@ impl Consensus {
         self.metrics().committed_membership_config.nodes().map(|(id, _)| *id).collect()
     }
 
-    /// Returns whether `node` is this node or has recently responded to it.
+    /// Returns whether `node` is this node or has recently responded to it with a working disk.
     pub(super) fn reaches(&self, node: NodeId) -> bool {
         self.last_response_at(node).is_some_and(|at| at.elapsed() < REACHABLE_WITHIN)
             || node == self.member_id().node
@@ -60,7 +60,12 @@ impl Consensus {
         self.last_response_at(node).is_some_and(|at| at >= since) || node == self.member_id().node
     }
 
+    /// Ignores a node with a stalled disk, which responds to heartbeats but cannot commit entries.
     fn last_response_at(&self, node: NodeId) -> Option<tokio::time::Instant> {
+        let pending = self.health.with_peers(|peers, now| Some(peers.report(node, now)?.write_pending));
+        if pending > Some(LEADER_TIMEOUT) {
+            return None;
+        }
         let heartbeats = self.metrics().heartbeat?;
         tokio::time::Instant::now().checked_sub(heartbeats.get(&node.0)?.as_ref()?.elapsed())
     }
@@ -92,7 +97,7 @@ impl Consensus {
     }
 
     /// Returns whether `node` is this leader or has replicated nearly all of its log.
-    pub(super) fn is_caught_up(&self, node: NodeId) -> bool {
+    pub(crate) fn is_caught_up(&self, node: NodeId) -> bool {
         node == self.member_id().node || is_replication_caught_up(&self.metrics(), node)
     }
 
@@ -108,7 +113,7 @@ impl Consensus {
     /// This leader stops accepting writes with the first request, so wait until the successor
     /// [catches up](Self::catches_up) before calling this. openraft sends the idempotent transfer
     /// request only once, so it is repeated here until another node is the leader.
-    pub(super) async fn hand_over_to(&self, successor: NodeId, timeout: Duration) -> Option<NodeId> {
+    pub(crate) async fn hand_over_to(&self, successor: NodeId, timeout: Duration) -> Option<NodeId> {
         let handed = async {
             loop {
                 if let Err(error) = self.raft.trigger().transfer_leader(successor.0).await {

@@ -10,6 +10,7 @@ use crate::{
     clock::{BootInstant, unix_now},
     commands::{Command, NodeUp},
     fatal::{FatalReason, FatalSender},
+    health::Impairment,
     leases::{node_lease::NodeLease, table::LeaseRenewal},
     limits::LEASE_HEARTBEAT,
     model::{
@@ -84,7 +85,12 @@ impl RegistrationTask {
                 registration.0 += 1;
             }
             registered_as = incarnation;
-            let delay = if incarnation != Incarnation(0) {
+            let impairment = self.leader.health.impairment();
+            let delay = if impairment.is_some_and(|it| it != Impairment::Unreachable || incarnation.0 != 0) {
+                // Let the lease lapse. An unreachable node may still register, because it may be
+                // unreachable only until the leader has its new address.
+                RETRY
+            } else if incarnation != Incarnation(0) {
                 self.renew_lease(incarnation).await
             } else if self.leader.view.cluster_id().is_none() {
                 // The cluster's first command has not been applied yet.

@@ -10,6 +10,7 @@ use super::{changes::MembershipChangeError, rollback_check, wire};
 use crate::{
     codec,
     commands::{AdmitNode, Command},
+    faults::{self, Failpoint},
     leases::table::LeaseRenewal,
     membership::{change::MembershipChange, founding::founding_from_proto},
     model::{
@@ -37,6 +38,7 @@ impl MembershipServer {
         let leader = self.context.leader()?;
         let source = leader.consensus.member_id().check_headers(request.metadata())?;
         self.context.refuse_removed(source)?;
+        leader.health.with_peers(|peers, now| peers.requested(source, now));
         Ok((leader, source))
     }
 }
@@ -180,6 +182,17 @@ impl MembershipService for MembershipServer {
         let (leader, source) = self.accept(&request)?;
         let result = rollback_check::compare(source, request.get_ref(), &leader.view, &leader.consensus);
         Ok(Response::new(peer::CompareResponse { result: Some(result) }))
+    }
+
+    async fn probe(
+        &self,
+        request: Request<peer::ProbeRequest>,
+    ) -> Result<Response<peer::ProbeResponse>, Status> {
+        if faults::is_on(Failpoint::RaftCut) {
+            return Err(Status::unavailable("cut off by fault injection"));
+        }
+        let (leader, _) = self.accept(&request)?;
+        Ok(Response::new(wire::report_to_proto(&leader.health.report())))
     }
 }
 

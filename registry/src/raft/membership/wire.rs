@@ -1,5 +1,7 @@
 //! Converts membership changes, their results and record refusals to and from `rollcall.peer.v1`.
 
+use std::time::Duration;
+
 use rollcall_proto::peer::{
     self, MembershipRefusal, change_membership_request as request, change_membership_response as response,
     record_refusal,
@@ -7,9 +9,10 @@ use rollcall_proto::peer::{
 
 use super::changes::MembershipChangeError;
 use crate::{
+    health::peers::Report,
     membership::change::{MembershipChange, MembershipChanged, MembershipError, Refusal},
     model::{
-        ids::{Etag, LogIndex, NodeId},
+        ids::{Etag, LogIndex, NodeId, UnixMillis},
         refusal::RecordRefusal,
     },
     raft::consensus::LeaderError,
@@ -136,6 +139,28 @@ fn refusal(reason: MembershipRefusal) -> Option<Refusal> {
         MembershipRefusal::NotReachable => Refusal::NotReachable,
         MembershipRefusal::NoOtherVoter => Refusal::NoOtherVoter,
     })
+}
+
+pub(crate) fn report_to_proto(report: &Report) -> peer::ProbeResponse {
+    peer::ProbeResponse {
+        clock_unix_ms: report.clock.0,
+        disk_latency_ms: u64::try_from(report.disk_latency.as_millis()).unwrap_or(u64::MAX),
+        write_pending_ms: u64::try_from(report.write_pending.as_millis()).unwrap_or(u64::MAX),
+        serving: report.is_serving,
+        connected: report.connected.iter().map(|node| node.0).collect(),
+        data_lost: report.is_data_lost,
+    }
+}
+
+pub(crate) fn report_from_proto(report: peer::ProbeResponse) -> Report {
+    Report {
+        clock: UnixMillis(report.clock_unix_ms),
+        disk_latency: Duration::from_millis(report.disk_latency_ms),
+        write_pending: Duration::from_millis(report.write_pending_ms),
+        is_serving: report.serving,
+        connected: report.connected.into_iter().map(NodeId).collect(),
+        is_data_lost: report.data_lost,
+    }
 }
 
 #[cfg(test)]

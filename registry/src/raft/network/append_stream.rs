@@ -15,6 +15,7 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, Waker},
+    time::Duration,
 };
 
 use futures::{Stream, StreamExt, stream};
@@ -27,8 +28,10 @@ use super::{
     wire,
 };
 use crate::{
-    limits::APPEND_PROGRESS,
+    health::Health,
+    limits::{APPEND_PROGRESS, APPEND_PROGRESS_SLOW_DISK, DISK_HEALTHY},
     metrics::RAFT_HEARTBEATS_FAILED,
+    model::ids::NodeId,
     raft::{
         log::purge_floor::PurgeFloor,
         type_config::{LogId, TypeConfig},
@@ -146,7 +149,23 @@ impl Drop for Heartbeat {
     }
 }
 
+/// The receiver of an append stream.
+pub(super) struct Follower {
+    pub(super) node: NodeId,
+    pub(super) health: Health,
+}
+
+impl Follower {
+    /// Returns how long to wait for a response. Reopening the stream does not help a follower with
+    /// a slow disk, because its next response would wait for an even later write.
+    fn progress_timeout(&self) -> Duration {
+        let latency = self.health.with_peers(|peers, now| Some(peers.report(self.node, now)?.disk_latency));
+        if latency >= Some(DISK_HEALTHY) { APPEND_PROGRESS_SLOW_DISK } else { APPEND_PROGRESS }
+    }
+}
+
 struct Responses {
+    follower: Follower,
     stream: tonic::Streaming<peer::AppendResponse>,
     unanswered: UnansweredAppends,
     floor: PurgeFloor,
@@ -181,8 +200,9 @@ impl Responses {
         self.received > 1 && self.floor.is_above(matching)
     }
 
-    /// Receives the next response. Fails if a request gets no response within [`APPEND_PROGRESS`].
+    /// Receives the next response. Fails if a request gets no response in time.
     async fn receive(&mut self) -> Result<Option<peer::AppendResponse>, RpcError> {
+        let mut waited = Duration::ZERO;
         loop {
             // Count the unanswered requests before waiting. A request that is sent during the wait
             // must not be failed by this timeout, because it has not been pending for the full
@@ -191,7 +211,10 @@ impl Responses {
             match tokio::time::timeout(APPEND_PROGRESS, self.stream.message()).await {
                 Ok(next) => return next.map_err(|status| failed(&status)),
                 Err(_) if unanswered > 0 => {
-                    return Err(unreachable_because("timed out waiting for an append response"));
+                    waited += APPEND_PROGRESS;
+                    if waited >= self.follower.progress_timeout() {
+                        return Err(unreachable_because("timed out waiting for an append response"));
+                    }
                 }
                 Err(_) => {}
             }
@@ -205,8 +228,9 @@ pub(super) fn responses_for_raft(
     unanswered: UnansweredAppends,
     floor: PurgeFloor,
     heartbeat: Option<Heartbeat>,
+    follower: Follower,
 ) -> impl Stream<Item = Appended> + Send {
-    let responses = Responses { stream, unanswered, floor, received: 0, heartbeat };
+    let responses = Responses { follower, stream, unanswered, floor, received: 0, heartbeat };
     stream::unfold(StreamState::Open(Box::new(responses)), next_response)
 }
 

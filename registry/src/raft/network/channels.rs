@@ -15,13 +15,14 @@ use crate::{
     view::RegistryView,
 };
 
-/// An address with no listener, used by the `RaftCut` failpoint.
-const UNREACHABLE: &str = "127.0.0.1:9";
+/// An address that cannot have a listener, used by the `RaftCut` failpoint.
+const UNREACHABLE: &str = "127.0.0.1:0";
 
 /// The kind of traffic on a channel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Purpose {
-    /// Votes, leadership transfers and heartbeats, which must not queue behind large messages.
+    /// Votes, leadership transfers, heartbeats and probes, which must not queue behind large
+    /// messages. The probes keep it connected, so a failover does not wait for a handshake.
     Heartbeat,
     /// Log replication.
     Append,

@@ -18,16 +18,18 @@ use openraft::{
     },
 };
 use rollcall_proto::peer::{self, raft_service_client::RaftServiceClient};
-use tonic::{Request, Status};
+use tonic::{Request, Status, metadata::MetadataValue};
 
 use super::{
-    append_stream::{Appended, Heartbeat, UnansweredAppends, responses_for_raft},
+    append_stream::{Appended, Follower, Heartbeat, UnansweredAppends, responses_for_raft},
     channels::{Channels, Purpose},
     peer_channel::PeerChannel,
     snapshot_transfer, wire,
 };
 use crate::{
-    limits::{APPEND_PROGRESS, PEER_MESSAGE_BYTES, SNAPSHOT_DEADLINE},
+    clock::BootInstant,
+    health::Health,
+    limits::{APPEND_PROGRESS, PEER_MESSAGE_BYTES, RAFT_VOTE_TIMEOUT, SNAPSHOT_DEADLINE},
     model::ids::NodeId,
     raft::{
         log::{entry_codec::EntryCodecError, purge_floor::PurgeFloor},
@@ -40,6 +42,10 @@ use crate::{
 
 pub(crate) type RpcError = RPCError<TypeConfig>;
 
+/// The metadata key that marks an append stream as a single heartbeat, whose response the leader
+/// does not take as proof that any entry is durable.
+pub(super) const HEARTBEAT: &str = "rollcall-heartbeat";
+
 /// Creates the client for each peer and purpose.
 #[derive(Clone)]
 pub(crate) struct NetworkFactory {
@@ -48,6 +54,7 @@ pub(crate) struct NetworkFactory {
     pub(crate) view: RegistryView,
     pub(crate) removal: RemovalHandler,
     pub(crate) floor: PurgeFloor,
+    pub(crate) health: Health,
 }
 
 impl NetworkFactory {
@@ -119,7 +126,11 @@ impl Network {
         timeout: Duration,
     ) -> Result<tonic::Streaming<peer::AppendResponse>, RpcError> {
         let mut client = self.client()?;
-        let opened = self.within(timeout, client.append(self.request(requests))).await?;
+        let mut request = self.request(requests);
+        if self.purpose == Purpose::Heartbeat {
+            request.metadata_mut().insert(HEARTBEAT, MetadataValue::from_static("1"));
+        }
+        let opened = self.within(timeout, client.append(request)).await?;
         Ok(opened.into_inner())
     }
 }
@@ -182,7 +193,8 @@ impl RaftNetworkV2<TypeConfig> for Network {
             let requests = unanswered.requests(first, input);
             let responses = self.open_append(requests, option.hard_ttl().max(APPEND_PROGRESS)).await?;
             let floor = self.factory.floor.clone();
-            Ok(Box::pin(responses_for_raft(responses, unanswered, floor, heartbeat))
+            let follower = Follower { node: self.target, health: self.factory.health.clone() };
+            Ok(Box::pin(responses_for_raft(responses, unanswered, floor, heartbeat, follower))
                 as BoxStream<'s, Appended>)
         })
     }
@@ -190,11 +202,11 @@ impl RaftNetworkV2<TypeConfig> for Network {
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let mut client = self.urgent_client()?;
         let request = self.request(wire::vote_request_to_proto(&rpc));
-        let response = self.within(option.hard_ttl(), client.vote(request)).await?;
+        let response = self.within(RAFT_VOTE_TIMEOUT, client.vote(request)).await?;
         wire::vote_response_from_proto(response.into_inner()).map_err(malformed)
     }
 
@@ -203,6 +215,12 @@ impl RaftNetworkV2<TypeConfig> for Network {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        if self.factory.health.writes().is_election_in_progress(BootInstant::now()) {
+            return Err(unreachable_because("the previous election is still waiting for disks"));
+        }
+        if self.factory.health.is_data_lost() {
+            return Err(unreachable_because("this node has lost its data directory"));
+        }
         let mut client = self.urgent_client()?;
         let request = peer::PreVoteRequest { request: Some(wire::vote_request_to_proto(&rpc)) };
         let response = self.within(option.hard_ttl(), client.pre_vote(self.request(request))).await?;

@@ -3,6 +3,7 @@
 mod append_stream;
 pub(super) mod channels;
 pub(super) mod client;
+mod heartbeat;
 pub(super) mod peer_channel;
 pub(super) mod peer_context;
 mod service;

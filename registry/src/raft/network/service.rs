@@ -7,9 +7,11 @@ use openraft::raft::TransferLeaderRequest;
 use rollcall_proto::peer::{self, raft_service_server::RaftService};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{peer_context::PeerContext, snapshot_transfer, wire};
+use super::{client::HEARTBEAT, heartbeat, peer_context::PeerContext, snapshot_transfer, wire};
 use crate::{
+    clock::BootInstant,
     faults::{self, Failpoint},
+    health::Impairment,
     model::ids::NodeId,
     raft::{consensus::Consensus, log::entry_codec::EntryCodecError},
 };
@@ -31,6 +33,9 @@ impl RaftServer {
         let source = consensus.member_id().check_headers(request.metadata())?;
         self.context.refuse_removed(source)?;
         self.context.refuse_unless_checked()?;
+        if self.context.inner.health.is_data_lost() {
+            return Err(Status::unavailable(Impairment::DataLost.to_string()));
+        }
         Ok((consensus, source))
     }
 }
@@ -56,6 +61,9 @@ impl RaftService for RaftServer {
         request: Request<peer::PreVoteRequest>,
     ) -> Result<Response<peer::PreVoteResponse>, Status> {
         let (consensus, _) = self.accept(&request)?;
+        if self.context.inner.health.writes().is_election_in_progress(BootInstant::now()) {
+            return Err(Status::unavailable("the previous election is still waiting for disks"));
+        }
         let request = request.into_inner().request.ok_or(EntryCodecError::Missing("request"));
         let request = wire::vote_request_from_proto(request.map_err(malformed)?).map_err(malformed)?;
         let response = consensus.raft.pre_vote(request).await.map_err(stopped)?;
@@ -69,19 +77,28 @@ impl RaftService for RaftServer {
         request: Request<Streaming<peer::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         let (consensus, source) = self.accept(&request)?;
+        let health = self.context.inner.health.clone();
+        let is_heartbeat = request.metadata().contains_key(HEARTBEAT);
         // If the stream fails, the leader opens a new one and probes for where to resume.
-        let requests = futures::stream::unfold(request.into_inner(), move |mut requests| async move {
+        let state = (request.into_inner(), health.clone());
+        let requests = futures::stream::unfold(state, move |(mut requests, health)| async move {
             let request = requests.message().await;
-            if faults::is_on(Failpoint::RaftCut) {
+            if faults::is_on(Failpoint::RaftCut) || health.is_data_lost() {
                 return None;
             }
             let request =
                 request.inspect_err(|error| tracing::debug!(%source, %error, "append stream failed"));
             let request = wire::append_request_from_proto(request.ok()??);
             let request = request.inspect_err(|error| tracing::error!(%source, %error, "malformed append"));
-            Some((request.ok()?, requests))
+            health.record_leader_contact();
+            Some((request.ok()?, (requests, health)))
         });
-        let responses = consensus.raft.stream_append(requests);
+        let responses = if is_heartbeat {
+            let respond = move |request| heartbeat::respond(consensus.clone(), health.clone(), request);
+            requests.filter_map(respond).boxed()
+        } else {
+            consensus.raft.stream_append(requests).boxed()
+        };
         let responses = responses.map(|result| match result {
             Ok(result) => Ok(wire::append_result_to_proto(&result)),
             Err(fatal) => Err(stopped(fatal)),

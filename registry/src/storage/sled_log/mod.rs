@@ -62,6 +62,8 @@ pub struct SledLog {
     shared: Arc<Shared>,
     sender: mpsc::Sender<Request>,
     appends: Arc<Semaphore>,
+    /// The bytes of appends that may queue in addition to `appends` while the disk is slow.
+    backlog: Arc<Semaphore>,
     controls: Arc<Semaphore>,
 }
 
@@ -92,6 +94,7 @@ impl SledLog {
             shared,
             sender,
             appends: Arc::new(Semaphore::new(limits::LOG_APPENDS_IN_FLIGHT)),
+            backlog: Arc::new(Semaphore::new(limits::LOG_BACKLOG_BYTES as usize)),
             controls: Arc::new(Semaphore::new(limits::LOG_CONTROLS_QUEUED)),
         }
     }
@@ -119,6 +122,28 @@ impl SledLog {
     /// Returns how long the write in progress has been running, or zero if there is none.
     pub(crate) fn writing_for(&self) -> Duration {
         self.shared.writing_since.lock().map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Waits until `entries` may be queued.
+    ///
+    /// A short wait for a fast disk makes Raft coalesce its appends. A slow disk must not block
+    /// Raft, which would then miss its heartbeats, so the append joins the backlog instead.
+    async fn append_permit(&self, entries: &[StoredEntry]) -> Result<OwnedSemaphorePermit, StorageError> {
+        let backlog = async {
+            let wait = limits::LOG_APPEND_WAIT.saturating_sub(self.writing_for());
+            if !wait.is_zero() {
+                tokio::time::sleep(wait).await;
+            }
+            let bytes: usize = entries.iter().map(|entry| entry.bytes.len()).sum();
+            let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+            let charged = bytes.clamp(limits::LOG_BACKLOG_APPEND_BYTES, limits::LOG_BACKLOG_BYTES);
+            Arc::clone(&self.backlog).acquire_many_owned(charged).await.map_err(|_| StorageError::Closed)
+        };
+        tokio::select! {
+            biased;
+            permit = permit(&self.appends) => permit,
+            permit = backlog => permit,
+        }
     }
 
     /// Queues a write other than an append, and waits for its result.
@@ -175,7 +200,7 @@ impl LogBackend for SledLog {
                 limit: limits::LOG_ENTRY_BYTES,
             });
         }
-        let permit = permit(&self.appends).await?;
+        let permit = self.append_permit(&entries).await?;
         self.shared.fault.check()?;
         // Send while holding the lock, so that the window and the queue have the same order.
         let mut window = self.shared.window.write();

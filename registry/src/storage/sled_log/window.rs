@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use crate::storage::{LogState, StorageError, StoredEntry, StoredLogId, log_size::LogSizeIndex};
 
-/// Holds only unsynced entries, so its size is bounded by the number of appends in flight.
+/// Holds only unsynced entries, so its size is bounded by the appends in flight and the backlog.
 #[derive(Debug)]
 pub(super) struct Window {
     state: LogState,

@@ -1,0 +1,160 @@
+//! Detects partial failures, in which a node keeps running but is of no use to its cluster.
+//!
+//! Raft only needs the leader's outbound connections, and judges a follower only by its log. Every
+//! node therefore also *probes* every other member, which responds from memory with a report on its
+//! disk, its lease and its connections. A node compares itself with those reports:
+//!
+//! - It is *impaired* if it has a fault that a majority does not share. It then stops renewing its
+//!   lease, so the cluster treats it like a node that is down.
+//! - As the leader, it transfers leadership to a voter that would serve the cluster better.
+//! - Without a lease, its [`Standing`] tells the router whether devices would be better off on
+//!   another node.
+//!
+//! These decisions only affect availability. Safety rests on Raft and the leases alone.
+//!
+//! `writes` and `peers` hold the decision logic, and `raft::monitor` drives it.
+
+pub(crate) mod peers;
+pub(crate) mod writes;
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use parking_lot::{Mutex, MutexGuard};
+
+use self::{
+    peers::{Peers, Report},
+    writes::Writes,
+};
+use crate::{
+    clock::{BootInstant, machine_now},
+    leases::node_lease::NodeLease,
+    limits::{DISK_STALLED, LEADER_SILENT, LEASE_FRESH},
+    model::ids::NodeId,
+};
+
+/// A fault of this node that makes it give up its lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Impairment {
+    /// The identity file or the log was deleted, so no write is durable.
+    DataLost,
+    /// A write has been waiting for the disk, while a majority of the voters has healthy disks.
+    DiskStalled,
+    /// The cluster has a leader, but its messages do not arrive.
+    Unreachable,
+}
+
+impl fmt::Display for Impairment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::DataLost => "the data directory was deleted or replaced while the node was running",
+            Self::DiskStalled => "the disk is stalled, while the disks of the other voters are healthy",
+            Self::Unreachable => "the leader cannot reach this node's peer port",
+        })
+    }
+}
+
+/// Whether this node can serve its devices, compared with the other nodes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Standing {
+    /// The node holds its lease and is not impaired.
+    Serving,
+    /// The node cannot serve, but these members can.
+    LeftBehind(Vec<NodeId>),
+    /// The node has no report from a majority of the voters. They may be down, or working without
+    /// this node.
+    Isolated,
+    /// The node cannot serve, and neither can the others.
+    NoQuorum,
+}
+
+#[derive(Debug)]
+struct State {
+    peers: Peers,
+    /// When a leader's message last arrived, or this node last led a quorum.
+    leader_contact: BootInstant,
+    is_data_lost: bool,
+}
+
+impl State {
+    fn impairment(&self, write_pending: Duration, now: BootInstant) -> Option<Impairment> {
+        if self.is_data_lost {
+            Some(Impairment::DataLost)
+        } else if write_pending > DISK_STALLED && self.peers.has_healthy_majority(now) {
+            Some(Impairment::DiskStalled)
+        } else if now.since(self.leader_contact) > LEADER_SILENT && !self.peers.serving(now).is_empty() {
+            Some(Impairment::Unreachable)
+        } else {
+            None
+        }
+    }
+}
+
+/// This node's observations of itself and its peers. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(crate) struct Health {
+    state: Arc<Mutex<State>>,
+    writes: Arc<Mutex<Writes>>,
+    lease: Arc<NodeLease>,
+}
+
+impl Health {
+    pub(crate) fn new(writes: Arc<Mutex<Writes>>, lease: Arc<NodeLease>) -> Self {
+        let state =
+            State { peers: Peers::default(), leader_contact: BootInstant::now(), is_data_lost: false };
+        Self { state: Arc::new(Mutex::new(state)), writes, lease }
+    }
+
+    pub(crate) fn writes(&self) -> MutexGuard<'_, Writes> {
+        self.writes.lock()
+    }
+
+    /// Calls `use_peers` with the peer table and the current time.
+    pub(crate) fn with_peers<T>(&self, use_peers: impl FnOnce(&mut Peers, BootInstant) -> T) -> T {
+        use_peers(&mut self.state.lock().peers, BootInstant::now())
+    }
+
+    pub(crate) fn record_leader_contact(&self) {
+        self.state.lock().leader_contact = BootInstant::now();
+    }
+
+    pub(crate) fn set_data_lost(&self, is_data_lost: bool) {
+        self.state.lock().is_data_lost = is_data_lost;
+    }
+
+    pub(crate) fn is_data_lost(&self) -> bool {
+        self.state.lock().is_data_lost
+    }
+
+    pub(crate) fn impairment(&self) -> Option<Impairment> {
+        let now = BootInstant::now();
+        let write_pending = self.writes().pending_for(now);
+        self.state.lock().impairment(write_pending, now)
+    }
+
+    /// Returns whether this node is impaired by its disk or its data directory.
+    pub(crate) fn has_storage_failed(&self) -> bool {
+        matches!(self.impairment(), Some(Impairment::DataLost | Impairment::DiskStalled))
+    }
+
+    pub(crate) fn standing(&self) -> Standing {
+        if self.lease.held(BootInstant::now()) && self.impairment().is_none() {
+            return Standing::Serving;
+        }
+        self.with_peers(|peers, now| peers.standing_without_lease(now))
+    }
+
+    /// Returns the response to a probe.
+    pub(crate) fn report(&self) -> Report {
+        let now = BootInstant::now();
+        let disk_latency = self.writes().latency(now);
+        let write_pending = self.writes().pending_for(now);
+        Report {
+            clock: machine_now(),
+            disk_latency,
+            write_pending,
+            is_serving: self.lease.remaining(now) > LEASE_FRESH && self.impairment().is_none(),
+            connected: self.with_peers(|peers, now| peers.connected(now)),
+            is_data_lost: self.is_data_lost(),
+        }
+    }
+}

@@ -1,0 +1,305 @@
+//! The results of this node's probes and the decisions that depend on them, free of I/O.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    time::Duration,
+};
+
+use super::Standing;
+use crate::{
+    clock::BootInstant,
+    limits::{CLOCK_SAMPLE_KEPT, DISK_HEALTHY, PEER_REPORT_FRESH, PEER_SILENT, PROBE_ROUND_TRIPS_KEPT},
+    model::ids::{NodeId, UnixMillis},
+};
+
+/// A member's report on its own health. See `ProbeResponse` for the fields.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Report {
+    pub(crate) clock: UnixMillis,
+    pub(crate) disk_latency: Duration,
+    pub(crate) write_pending: Duration,
+    pub(crate) is_serving: bool,
+    pub(crate) connected: BTreeSet<NodeId>,
+    pub(crate) is_data_lost: bool,
+}
+
+impl Report {
+    fn has_healthy_disk(&self) -> bool {
+        self.disk_latency < DISK_HEALTHY && !self.is_data_lost
+    }
+}
+
+#[derive(Debug, Default)]
+struct Peer {
+    /// When the peer last responded to a probe.
+    responded: Option<BootInstant>,
+    /// When this node last received a request from the peer.
+    requested: Option<BootInstant>,
+    /// The last response. `None` if the peer's version has no probes.
+    report: Option<Report>,
+    round_trips: VecDeque<Duration>,
+}
+
+impl Peer {
+    fn is_reachable(&self, now: BootInstant) -> bool {
+        is_within(self.responded, PEER_SILENT, now)
+    }
+
+    fn is_connected(&self, now: BootInstant) -> bool {
+        self.is_reachable(now) && is_within(self.requested, PEER_SILENT, now)
+    }
+
+    fn recent_report(&self, now: BootInstant) -> Option<&Report> {
+        self.report.as_ref().filter(|_| self.is_reachable(now))
+    }
+}
+
+fn is_within(at: Option<BootInstant>, period: Duration, now: BootInstant) -> bool {
+    at.is_some_and(|at| now.since(at) < period)
+}
+
+/// A voter that should take over as the leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Successor {
+    pub(crate) node: NodeId,
+    pub(crate) cause: StepDownCause,
+}
+
+/// Why a leader steps down.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StepDownCause {
+    /// Its disk is stalled, or its data directory was deleted.
+    Storage,
+    /// Too few voters can reach it to form a majority.
+    Unreachable,
+    /// A majority can use it, but more voters could use the successor.
+    FewerConnections,
+}
+
+/// What this node has observed about the other members.
+#[derive(Debug, Default)]
+pub(crate) struct Peers {
+    me: NodeId,
+    voters: BTreeSet<NodeId>,
+    peers: BTreeMap<NodeId, Peer>,
+}
+
+impl Peers {
+    /// Updates the membership, and forgets the nodes that have left it.
+    pub(crate) fn set_members(&mut self, me: NodeId, members: &[NodeId], voters: BTreeSet<NodeId>) {
+        self.me = me;
+        self.voters = voters;
+        self.peers.retain(|node, _| members.contains(node));
+        for node in members.iter().filter(|node| **node != me) {
+            self.peers.entry(*node).or_default();
+        }
+    }
+
+    /// Records the response to a probe.
+    pub(crate) fn responded(
+        &mut self,
+        node: NodeId,
+        report: Option<Report>,
+        round_trip: Duration,
+        now: BootInstant,
+    ) {
+        let Some(peer) = self.peers.get_mut(&node) else { return };
+        peer.responded = Some(now);
+        peer.report = report;
+        if peer.round_trips.len() == PROBE_ROUND_TRIPS_KEPT {
+            peer.round_trips.pop_front();
+        }
+        peer.round_trips.push_back(round_trip);
+    }
+
+    /// Records that `node` has reached this node's peer port.
+    pub(crate) fn requested(&mut self, node: NodeId, now: BootInstant) {
+        if let Some(peer) = self.peers.get_mut(&node) {
+            peer.requested = Some(now);
+        }
+    }
+
+    /// Returns the lowest recent round-trip time to `node`, or `None` if it is not reachable.
+    pub(crate) fn round_trip(&self, node: NodeId, now: BootInstant) -> Option<Duration> {
+        let peer = self.peers.get(&node).filter(|peer| peer.is_reachable(now))?;
+        peer.round_trips.iter().min().copied()
+    }
+
+    /// Returns the latest report of `node`, if it is reachable.
+    pub(crate) fn report(&self, node: NodeId, now: BootInstant) -> Option<&Report> {
+        self.peers.get(&node)?.recent_report(now)
+    }
+
+    /// Returns the members with which this node has connections in both directions.
+    pub(crate) fn connected(&self, now: BootInstant) -> BTreeSet<NodeId> {
+        self.peers.iter().filter(|(_, peer)| peer.is_connected(now)).map(|(node, _)| *node).collect()
+    }
+
+    /// Returns the members that have just reported a fresh lease, which proves that a quorum exists.
+    pub(crate) fn serving(&self, now: BootInstant) -> Vec<NodeId> {
+        let is_serving = |peer: &Peer| {
+            is_within(peer.responded, PEER_REPORT_FRESH, now)
+                && peer.report.as_ref().is_some_and(|report| report.is_serving)
+        };
+        self.peers.iter().filter(|(_, peer)| is_serving(peer)).map(|(node, _)| *node).collect()
+    }
+
+    /// Returns the standing of this node while it cannot serve.
+    pub(crate) fn standing_without_lease(&self, now: BootInstant) -> Standing {
+        let serving = self.serving(now);
+        if !serving.is_empty() {
+            return Standing::LeftBehind(serving);
+        }
+        let unknown = self.other_voters().filter(|(_, peer)| peer.recent_report(now).is_none());
+        if self.is_majority(unknown.count()) { Standing::Isolated } else { Standing::NoQuorum }
+    }
+
+    /// Returns whether the other voters with healthy disks form a majority.
+    pub(crate) fn has_healthy_majority(&self, now: BootInstant) -> bool {
+        // A voter whose version sends no report is assumed to be healthy.
+        let healthy = self.other_voters().filter(|(_, peer)| {
+            peer.is_reachable(now) && peer.report.as_ref().is_none_or(Report::has_healthy_disk)
+        });
+        self.is_majority(healthy.count())
+    }
+
+    /// Returns whether another voter reports a slow disk.
+    pub(crate) fn is_another_disk_slow(&self, now: BootInstant) -> bool {
+        let mut reports = self.other_voters().filter_map(|(_, peer)| peer.recent_report(now));
+        reports.any(|report| report.disk_latency >= DISK_HEALTHY)
+    }
+
+    /// Returns the voter to which this node, as the leader, should transfer leadership, if any.
+    ///
+    /// Each voter is rated by the number of voters that could use it as their leader. A successor
+    /// needs a majority, and a higher rating than this node unless this node's storage has failed.
+    pub(crate) fn successor(&self, has_storage_failed: bool, now: BootInstant) -> Option<Successor> {
+        let own_rating = 1 + self.other_voters().filter(|(_, peer)| peer.is_connected(now)).count();
+        let (cause, to_exceed) = if has_storage_failed {
+            (StepDownCause::Storage, 0)
+        } else if self.is_majority(own_rating) {
+            (StepDownCause::FewerConnections, own_rating)
+        } else {
+            (StepDownCause::Unreachable, own_rating)
+        };
+        let (rating, node) = self
+            .other_voters()
+            .filter_map(|(node, peer)| Some((self.rating(peer, cause, now)?, node)))
+            .max()?;
+        (rating > to_exceed && self.is_majority(rating)).then_some(Successor { node, cause })
+    }
+
+    /// Returns the number of voters that could use `peer` as their leader, or `None` if it is not a
+    /// candidate.
+    fn rating(&self, peer: &Peer, cause: StepDownCause, now: BootInstant) -> Option<usize> {
+        if !peer.is_reachable(now) {
+            return None;
+        }
+        match &peer.report {
+            Some(report) => {
+                // A slow leader is better than one that nobody can use.
+                let is_eligible = report.has_healthy_disk()
+                    || (cause == StepDownCause::Unreachable && !report.is_data_lost);
+                is_eligible.then(|| 1 + report.connected.intersection(&self.voters).count())
+            }
+            // Without a report, assume that the voters that this node reaches can reach each other.
+            None => Some(self.other_voters().filter(|(_, peer)| peer.is_reachable(now)).count())
+                .filter(|_| cause != StepDownCause::FewerConnections),
+        }
+    }
+
+    /// Returns what the wall clocks of the other voters read at `now`.
+    pub(crate) fn voter_clocks(&self, now: BootInstant) -> Vec<UnixMillis> {
+        let clock = |peer: &Peer| {
+            let age = Some(now.since(peer.responded?)).filter(|age| *age < CLOCK_SAMPLE_KEPT)?;
+            let elapsed = age + *peer.round_trips.iter().min()? / 2;
+            Some(UnixMillis(peer.report.as_ref()?.clock.0.saturating_add(elapsed.as_millis() as u64)))
+        };
+        self.other_voters().filter_map(|(_, peer)| clock(peer)).collect()
+    }
+
+    fn other_voters(&self) -> impl Iterator<Item = (NodeId, &Peer)> {
+        self.peers.iter().filter(|(node, _)| self.voters.contains(node)).map(|(node, peer)| (*node, peer))
+    }
+
+    fn is_majority(&self, voters: usize) -> bool {
+        voters > self.voters.len() / 2
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: BootInstant = BootInstant::from_millis(10_000);
+
+    /// Returns the table of node 1 in a cluster of three voters.
+    fn of_three() -> Peers {
+        let members = [1, 2, 3].map(NodeId);
+        let mut peers = Peers::default();
+        peers.set_members(NodeId(1), &members, members.into());
+        peers
+    }
+
+    fn connected_to(nodes: &[u64]) -> Report {
+        Report { connected: nodes.iter().copied().map(NodeId).collect(), ..Report::default() }
+    }
+
+    fn respond(peers: &mut Peers, node: u64, report: Option<Report>) {
+        peers.responded(NodeId(node), report, Duration::from_millis(2), NOW);
+    }
+
+    fn cause(peers: &Peers, has_storage_failed: bool) -> Option<StepDownCause> {
+        peers.successor(has_storage_failed, NOW).map(|successor| successor.cause)
+    }
+
+    #[test]
+    fn leader_that_receives_no_requests_steps_down() {
+        for reports in [[Some(connected_to(&[3])), Some(connected_to(&[2]))], [None, None]] {
+            let mut peers = of_three();
+            for (node, report) in [2, 3].into_iter().zip(reports) {
+                respond(&mut peers, node, report);
+            }
+            assert_eq!(cause(&peers, false), Some(StepDownCause::Unreachable));
+            peers.requested(NodeId(2), NOW);
+            assert_eq!(cause(&peers, false), None);
+        }
+    }
+
+    #[test]
+    fn leader_yields_to_voter_with_more_connections_but_not_to_an_equal() {
+        let mut peers = of_three();
+        peers.requested(NodeId(2), NOW);
+        respond(&mut peers, 2, Some(connected_to(&[1])));
+        assert_eq!(cause(&peers, false), None, "node 3 is down for everyone");
+        respond(&mut peers, 2, Some(connected_to(&[1, 3])));
+        let successor = Successor { node: NodeId(2), cause: StepDownCause::FewerConnections };
+        assert_eq!(peers.successor(false, NOW), Some(successor));
+    }
+
+    #[test]
+    fn slow_disks_elsewhere_are_no_alternative() {
+        let mut peers = of_three();
+        let slow = Report { disk_latency: DISK_HEALTHY, ..connected_to(&[1, 2, 3]) };
+        respond(&mut peers, 2, Some(slow.clone()));
+        respond(&mut peers, 3, Some(slow));
+        assert_eq!(cause(&peers, true), None);
+        respond(&mut peers, 2, Some(connected_to(&[1, 3])));
+        assert!(!peers.has_healthy_majority(NOW));
+        respond(&mut peers, 3, Some(connected_to(&[1, 2])));
+        assert!(peers.has_healthy_majority(NOW));
+        assert_eq!(cause(&peers, true), Some(StepDownCause::Storage));
+    }
+
+    #[test]
+    fn standing_distinguishes_quorum_loss_from_isolation() {
+        let mut peers = of_three();
+        assert_eq!(peers.standing_without_lease(NOW), Standing::Isolated);
+        respond(&mut peers, 2, Some(Report::default()));
+        assert_eq!(peers.standing_without_lease(NOW), Standing::NoQuorum);
+        respond(&mut peers, 2, Some(Report { is_serving: true, ..Report::default() }));
+        assert_eq!(peers.standing_without_lease(NOW), Standing::LeftBehind(vec![NodeId(2)]));
+        assert_eq!(peers.standing_without_lease(NOW + PEER_REPORT_FRESH), Standing::NoQuorum);
+        assert_eq!(peers.standing_without_lease(NOW + PEER_SILENT), Standing::Isolated);
+    }
+}

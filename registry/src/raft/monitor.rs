@@ -1,0 +1,138 @@
+//! The task that probes the other members and checks the data directory, and that makes a leader
+//! step down for a better one. See [`crate::health`] for the decisions.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use futures::{StreamExt, stream::FuturesUnordered};
+use tokio::time::{Instant, Interval, MissedTickBehavior, timeout};
+
+use super::leader::client::LeaderClient;
+use crate::{
+    clock::{self, BootInstant},
+    health::{
+        Health,
+        peers::{Report, StepDownCause, Successor},
+    },
+    limits::{
+        DATA_DIR_CHECK, HAND_OVER_TIMEOUT, LEADER_TASKS_EVERY, PROBE_INTERVAL, PROBE_TIMEOUT,
+        STEP_DOWN_AFTER, STEP_DOWN_OPTIONAL_AFTER,
+    },
+    metrics::{CLOCK_OFFSET, LEADER_STEP_DOWNS},
+    model::ids::NodeId,
+    runtime,
+    storage::DataDir,
+};
+
+/// Runs until the task is aborted.
+pub(super) async fn run(client: LeaderClient, dir: DataDir) {
+    futures::future::join3(probe_members(&client), supervise(&client), check_data_dir(&client.health, dir))
+        .await;
+}
+
+fn ticks(period: Duration) -> Interval {
+    let mut ticks = tokio::time::interval(period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
+}
+
+/// Probes each other member periodically, with at most one probe in flight per member.
+async fn probe_members(client: &LeaderClient) {
+    let me = client.consensus.member_id().node;
+    let mut ticks = ticks(PROBE_INTERVAL);
+    let mut probes = FuturesUnordered::new();
+    let mut in_flight = BTreeSet::new();
+    loop {
+        tokio::select! {
+            biased;
+            Some((node, response)) = probes.next() => {
+                in_flight.remove(&node);
+                if let Some((report, round_trip)) = response {
+                    client.health.with_peers(|peers, now| peers.responded(node, report, round_trip, now));
+                    compare_clocks(&client.health);
+                }
+            }
+            _ = ticks.tick() => {
+                let membership = client.consensus.metrics().membership_config;
+                let members: Vec<NodeId> = membership.nodes().map(|(id, _)| NodeId(*id)).collect();
+                let voters = membership.voter_ids().map(NodeId).collect();
+                client.health.with_peers(|peers, _| peers.set_members(me, &members, voters));
+                compare_clocks(&client.health);
+                for node in members {
+                    if node != me && in_flight.insert(node) {
+                        probes.push(async move { (node, probe(client, node).await) });
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Returns the report of `node` and the round-trip time, or `None` if it did not respond.
+async fn probe(client: &LeaderClient, node: NodeId) -> Option<(Option<Report>, Duration)> {
+    let sent = Instant::now();
+    let report = timeout(PROBE_TIMEOUT, client.probe_at(node)).await.ok()?.ok()?;
+    Some((report, sent.elapsed()))
+}
+
+fn compare_clocks(health: &Health) {
+    let offset = health.with_peers(|peers, now| clock::compare_with(peers.voter_clocks(now), now));
+    metrics::gauge!(CLOCK_OFFSET).set(offset);
+}
+
+/// Logs changes of this node's impairment, and transfers leadership once a better leader has been
+/// available for long enough.
+async fn supervise(client: &LeaderClient) {
+    let LeaderClient { consensus, health, .. } = client;
+    let mut ticks = ticks(LEADER_TASKS_EVERY);
+    let mut impairment = None;
+    let mut successor_since = None;
+    loop {
+        ticks.tick().await;
+        let is_leader = consensus.leads_with_quorum();
+        if is_leader {
+            health.record_leader_contact();
+        }
+        let current = health.impairment();
+        if current != impairment {
+            match current {
+                Some(cause) => tracing::warn!(%cause, "this node is impaired and gives up its lease"),
+                None => tracing::info!("this node is no longer impaired"),
+            }
+            impairment = current;
+        }
+        let has_storage_failed = health.has_storage_failed();
+        let successor = health.with_peers(|peers, now| peers.successor(has_storage_failed, now));
+        let Some(Successor { node, cause }) = successor.filter(|_| is_leader) else {
+            successor_since = None;
+            continue;
+        };
+        let (patience, reason) = match cause {
+            StepDownCause::Storage => (Duration::ZERO, "its storage has failed"),
+            StepDownCause::Unreachable => (STEP_DOWN_AFTER, "the other voters cannot reach its peer port"),
+            StepDownCause::FewerConnections => {
+                (STEP_DOWN_OPTIONAL_AFTER, "another voter is connected to more voters")
+            }
+        };
+        let now = BootInstant::now();
+        if now.since(*successor_since.get_or_insert(now)) >= patience && consensus.is_caught_up(node) {
+            tracing::warn!(successor = %node, reason, "this node steps down as the leader");
+            metrics::counter!(LEADER_STEP_DOWNS).increment(1);
+            consensus.hand_over_to(node, HAND_OVER_TIMEOUT).await;
+            successor_since = None;
+        }
+    }
+}
+
+/// Periodically checks that the files which this process opened are still in the data directory.
+async fn check_data_dir(health: &Health, dir: DataDir) {
+    let mut ticks = ticks(DATA_DIR_CHECK);
+    let mut original = None;
+    loop {
+        ticks.tick().await;
+        let checked = dir.clone();
+        // An I/O error proves nothing. If the disk has failed, the next write stops the node.
+        if let Ok(Ok(found)) = runtime::spawn_blocking(move || checked.fingerprint()).await {
+            health.set_data_lost(*original.get_or_insert(found) != found);
+        }
+    }
+}

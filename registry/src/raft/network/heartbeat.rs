@@ -1,0 +1,42 @@
+//! Responds to Raft heartbeats without waiting for the disk.
+//!
+//! openraft responds to a heartbeat only after all earlier writes are durable. With slow disks, the
+//! leader would lose its quorum whenever it replicates an entry, and could renew no lease.
+
+use std::pin::pin;
+
+use futures::{StreamExt, stream};
+use openraft::{
+    errors::Fatal,
+    raft::{AppendEntriesRequest, StreamAppendResult},
+};
+
+use crate::{
+    health::Health,
+    limits::RAFT_HEARTBEAT_DISK_WAIT,
+    raft::{consensus::Consensus, log::storage::ballot, type_config::TypeConfig},
+};
+
+/// Passes a heartbeat to Raft and returns its response, or acknowledges the heartbeat earlier if
+/// Raft is waiting for the disk.
+pub(super) async fn respond(
+    consensus: Consensus,
+    health: Health,
+    request: AppendEntriesRequest<TypeConfig>,
+) -> Option<Result<StreamAppendResult<TypeConfig>, Fatal<TypeConfig>>> {
+    let leader = ballot(&request.vote);
+    let matching = request.prev_log_id;
+    let is_empty = request.entries.is_empty();
+    let mut responses = pin!(consensus.raft.stream_append(stream::iter([request])));
+    loop {
+        if let Ok(response) = tokio::time::timeout(RAFT_HEARTBEAT_DISK_WAIT, responses.next()).await {
+            if matches!(response, Some(Ok(Ok(_)))) {
+                health.writes().leader_established();
+            }
+            return response;
+        }
+        if is_empty && health.writes().may_acknowledge_early(leader) {
+            return Some(Ok(Ok(matching)));
+        }
+    }
+}
