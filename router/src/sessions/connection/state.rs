@@ -18,6 +18,7 @@ mod leaving;
 mod receiving;
 mod renewal;
 mod report;
+mod scouting;
 mod silence;
 mod tick;
 mod writing;

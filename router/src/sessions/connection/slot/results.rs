@@ -237,6 +237,9 @@ impl OpenSlot {
     /// Handles a `Refused` frame, which reports that the agent did not start a call.
     pub(crate) fn refused(&mut self, refused: device::Refused, inbox: FrameContext<'_>) -> FrameStatus {
         if is_probe(Tag(refused.tag)) {
+            if refused.reason() == device::RefusedReason::StaleEpoch {
+                self.live.status.leave();
+            }
             let end = Self::refused_probe(refused.reason());
             return self.probed(end, inbox.now, inbox.outbox, inbox.effects);
         }
