@@ -331,6 +331,16 @@ pub const LINK_FRAME_BYTES: u32 = 256 * 1024;
 /// Maximum combined size of a reply's content type and metadata. They are never chunked, so they
 /// must fit into a 4 MiB link message.
 pub const REPLY_HEADERS_BYTES: usize = 1024 * 1024;
+/// Interval at which a node checks whether it should send its devices to other nodes.
+pub const EVACUATION_CHECK: Duration = Duration::from_millis(500);
+/// How long a node must have been worse off than its peers before it sends devices away. After an
+/// election or a pause, a node regains its lease well within this time.
+pub const EVACUATE_AFTER: Duration = Duration::from_secs(2);
+/// The time over which those moves are spread, if `connects_per_second` would need longer.
+pub const EVACUATE_WITHIN: Duration = Duration::from_secs(3);
+/// Number of agent connections that an isolated node asks to look for a better node. Each dials
+/// about once a second while the cluster has no quorum.
+pub const SCOUTS: usize = 4;
 /// Interval between link heartbeats.
 pub const LINK_HEARTBEAT: Duration = Duration::from_millis(200);
 /// A link that has received nothing for this long stops accepting new calls.
@@ -340,6 +350,11 @@ pub const LINK_SILENT: Duration = Duration::from_millis(750);
 pub const LINK_DEAD: Duration = Duration::from_secs(3);
 /// Timeout for dialling a peer.
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout doubles up to this value while dials time out. Opening a link with TLS takes four
+/// round trips, which exceeds [`DIAL_TIMEOUT`] for a peer in another region.
+pub const DIAL_TIMEOUT_MAX: Duration = Duration::from_secs(4);
+/// A link that cannot be opened for this long is logged as a warning. A restart takes less.
+pub const LINK_DOWN_WARNING: Duration = Duration::from_secs(10);
 /// Initial backoff between dials. It doubles after each failure.
 pub const DIAL_BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// Maximum backoff between dials.

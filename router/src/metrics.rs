@@ -71,6 +71,8 @@ declare_metrics! {
     Counter SUSPECT = "rollcall_device_suspicions_total";
     /// Health calls sent to this node's suspect and ejected devices
     Counter HEALTH_CALLS = "rollcall_device_health_calls_total";
+    /// Devices that this node asked to move because it had lost its cluster
+    Counter EVACUATED = "rollcall_devices_evacuated_total";
     /// Times that one of this node's devices was ejected after a failed health call
     Counter EJECTED = "rollcall_device_ejections_total";
     /// Devices of this node that are currently ejected
@@ -198,6 +200,7 @@ pub(crate) struct Metrics {
     pub(crate) attaches_admitted: Counter,
     pub(crate) suspect: Counter,
     pub(crate) health_calls: Counter,
+    pub(crate) evacuated: Counter,
     pub(crate) ejected: Counter,
     pub(crate) ejected_now: Gauge,
     pub(crate) silences: Counter,
@@ -240,6 +243,7 @@ impl Metrics {
             attaches_admitted: counter!(ATTACHES_ADMITTED),
             suspect: counter!(SUSPECT),
             health_calls: counter!(HEALTH_CALLS),
+            evacuated: counter!(EVACUATED),
             ejected: counter!(EJECTED),
             silences: counter!(SILENCES),
             reply_memory: gauge!(REPLY_MEMORY),

@@ -5,7 +5,10 @@ mod diagnosis;
 mod tests;
 
 use std::{
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -47,7 +50,7 @@ use crate::{
             device_connection::DeviceConnection, outgoing::OutgoingFrames, transport::DeviceTransport,
         },
         device_sessions::DeviceSessions,
-        moving::DeviceMoves,
+        moving::{DeviceMoves, evacuation},
         other_nodes::OtherNodes,
         sweeper,
         table::SessionTable,
@@ -66,6 +69,7 @@ struct Inner<R> {
     peers: Arc<Peers<R>>,
     late_answers: Arc<LateResults<R>>,
     nodes: Arc<Notify>,
+    is_evacuating: Arc<AtomicBool>,
 }
 
 /// Routes calls and manages the device sessions and peer links of one node. Cloning is cheap.
@@ -93,7 +97,12 @@ impl<R: Registrar> Router<R> {
         let lapsed = Arc::clone(&sessions.table.lapsed);
         let announcing = announce::announce(Arc::downgrade(&sessions.attaches), lapsed);
         let sampling = sample(Arc::downgrade(&sessions), Arc::downgrade(&late_answers));
+        let is_evacuating = Arc::<AtomicBool>::default();
         let tasks = [
+            tokio::spawn(critical_task(evacuation::run(
+                Arc::downgrade(&sessions),
+                Arc::clone(&is_evacuating),
+            ))),
             tokio::spawn(critical_task(sweeper::sweep(Arc::downgrade(&sessions)))),
             tokio::spawn(critical_task(sweeper::watch_for_silence(Arc::downgrade(&sessions)))),
             tokio::spawn(critical_task(audit(Arc::downgrade(&sessions)))),
@@ -103,7 +112,7 @@ impl<R: Registrar> Router<R> {
         ];
         let tasks = tasks.iter().map(|task| task.abort_handle()).collect();
         let engine = Arc::new(Engine::new(Arc::clone(&sessions), Arc::clone(&peers), tasks));
-        Self { inner: Arc::new(Inner { engine, sessions, peers, late_answers, nodes }) }
+        Self { inner: Arc::new(Inner { engine, sessions, peers, late_answers, nodes, is_evacuating }) }
     }
 
     /// Returns an observer that must be registered with the registry before the first device
@@ -289,6 +298,12 @@ impl<R: Registrar> Router<R> {
             per_second,
             "rebalancing: this node has more than its share of the devices",
         )
+    }
+
+    /// Returns whether this node is sending its devices away, because it has lost its cluster and
+    /// another node is serving.
+    pub fn is_evacuating(&self) -> bool {
+        self.inner.is_evacuating.load(Ordering::Relaxed)
     }
 
     /// Drains the node before shutdown.

@@ -3,6 +3,7 @@
 //! Each connection gets a `GoAway` frame with a delay, which spreads the moves over time. An agent
 //! attaches to its new node before it leaves this one.
 
+pub(crate) mod evacuation;
 mod schedule;
 
 use std::time::Duration;
