@@ -4,9 +4,10 @@
 //! redials with jittered exponential backoff. A change to a node in the registry resets the
 //! backoff.
 
-use std::{future::poll_fn, sync::Arc};
+use std::{future::poll_fn, sync::Arc, time::Duration};
 
 use compact_str::CompactString;
+use parking_lot::Mutex;
 use rollcall_registry::{
     Registrar,
     faults::{self, Failpoint},
@@ -56,20 +57,37 @@ pub(crate) struct Dialer<R> {
 impl<R: Registrar> Dialer<R> {
     /// Dials and serves the link in a loop until the task is aborted.
     pub(crate) async fn run(self) {
-        keep_dialling(&self.redial, || self.dial_and_serve()).await;
+        let outage = Mutex::new(Outage::after(Duration::ZERO));
+        keep_dialling(&self.redial, || self.dial_and_serve(&outage)).await;
     }
 
-    async fn dial_and_serve(&self) -> Attempt {
-        match tokio::time::timeout(limits::DIAL_TIMEOUT, self.dial()).await {
-            Ok(Ok(answers)) => {
+    async fn dial_and_serve(&self, outage: &Mutex<Outage>) -> Attempt {
+        let began = Instant::now();
+        let timeout = outage.lock().dial_timeout;
+        let error = match tokio::time::timeout(timeout, self.dial()).await.unwrap_or(Err(DialError::TimedOut))
+        {
+            Ok(answers) => {
+                let dial_time = began.elapsed();
                 let reason = self.serve_link(answers).await;
                 self.link.broken(Instant::now() + self.context.config.resume_window);
                 self.context.metrics.link_broke(&self.target.name);
                 tracing::info!(peer = %self.target.name, reason, "lost link to peer; reconnecting");
+                *outage.lock() = Outage::after(dial_time);
                 return Attempt::Served;
             }
-            Ok(Err(error)) => tracing::debug!(peer = %self.target.name, %error, "failed to connect to peer"),
-            Err(_elapsed) => tracing::debug!(peer = %self.target.name, "timed out connecting to peer"),
+            Err(error) => error,
+        };
+        let mut outage = outage.lock();
+        if matches!(error, DialError::TimedOut) {
+            outage.dial_timeout = (timeout * 2).min(limits::DIAL_TIMEOUT_MAX);
+        }
+        if outage.warn_at.take_if(|at| *at <= Instant::now()).is_some() {
+            tracing::warn!(
+                peer = %self.target.name, address = self.target.address, ?error,
+                "the link to a peer stays down, so no calls can be forwarded to it"
+            );
+        } else {
+            tracing::debug!(peer = %self.target.name, %error, "failed to connect to peer");
         }
         Attempt::Failed
     }
@@ -146,6 +164,22 @@ impl<R: Registrar> Dialer<R> {
     }
 }
 
+/// The state of a period in which the link is down.
+struct Outage {
+    /// Grows with each dial that times out, because the peer may be distant.
+    dial_timeout: Duration,
+    /// When to warn about the outage, unless that has been done.
+    warn_at: Option<Instant>,
+}
+
+impl Outage {
+    /// Starts an outage of a link whose last successful dial took `dial_time`.
+    fn after(dial_time: Duration) -> Self {
+        let dial_timeout = (dial_time * 2).clamp(limits::DIAL_TIMEOUT, limits::DIAL_TIMEOUT_MAX);
+        Self { dial_timeout, warn_at: Some(Instant::now() + limits::LINK_DOWN_WARNING) }
+    }
+}
+
 /// How one dial ended.
 enum Attempt {
     /// The link was open until it broke.
@@ -176,6 +210,8 @@ async fn keep_dialling<F: Future<Output = Attempt>>(redial: &Notify, attempt: im
 enum DialError {
     #[error("{}", CUT_OFF)]
     CutOff,
+    #[error("timed out")]
+    TimedOut,
     #[error("this node has not joined a cluster yet")]
     NoCluster,
     #[error(transparent)]
