@@ -546,6 +546,19 @@ pub const MAX_WRITE_TIME: Duration = Duration::from_secs(3);
 pub const READINESS_INTERVAL: Duration = Duration::from_millis(250);
 /// The timeout of a status request to a peer.
 pub const PEER_QUESTION: Duration = Duration::from_millis(500);
+/// Round trips that are added to the timeout of a request to a peer: three to connect with TLS, and
+/// one for the request.
+pub const PEER_REQUEST_ROUND_TRIPS: u32 = 4;
+/// The longest supported round trip between two voters.
+pub const MAX_VOTER_ROUND_TRIP: Duration = Duration::from_millis(150);
+/// The longest supported round trip between a learner and a voter.
+pub const MAX_LEARNER_ROUND_TRIP: Duration = Duration::from_millis(300);
+/// How long `ExamineNode` waits for connections to peers that are up. They may have just started.
+pub const EXAMINE_PEERS_WAIT: Duration = Duration::from_millis(1_500);
+/// The disk measurement starts no further fsync after this long.
+pub const EXAMINE_DISK_BUDGET: Duration = Duration::from_secs(1);
+/// How long `ExamineNode` waits for the disk measurement, so that it can report a hung disk.
+pub const EXAMINE_DISK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How often a node that is waiting to stop polls the other voters.
 pub const QUORUM_CHECK_INTERVAL: Duration = Duration::from_millis(500);

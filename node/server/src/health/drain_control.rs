@@ -160,7 +160,8 @@ impl DrainControl {
         let others = status.voters.iter().filter(|id| **id != status.node);
         let others: Vec<_> = others.filter_map(|id| self.cluster.view().node(*id)).collect();
         let incarnations = others.iter().map(|node| (node.id, node.incarnation)).collect();
-        let seen = join_all(others.iter().map(|node| other_voter(&self.connector, node))).await;
+        let seen =
+            join_all(others.iter().map(|node| other_voter(&self.cluster, &self.connector, node))).await;
         let mut voters_least = self.voters_least;
         // With `LeaveOnStop::Always`, nodes leave the cluster when they stop, so no votes need to
         // be released. Just stop waiting for the pods that were removed.
@@ -198,8 +199,8 @@ impl DrainControl {
     }
 }
 
-async fn other_voter(connector: &Connector, node: &NodeView) -> OtherVoter {
-    let answer = if node.up { peers::ask(connector, &node.addresses.peer).await } else { None };
+async fn other_voter(cluster: &Registry, connector: &Connector, node: &NodeView) -> OtherVoter {
+    let answer = if node.up { peers::ask(cluster, connector, node).await } else { None };
     OtherVoter {
         name: node.name.to_string(),
         up: node.up,

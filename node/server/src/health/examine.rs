@@ -15,12 +15,12 @@ use rustix::{
 };
 use tokio::{net::lookup_host, time::timeout};
 
-use crate::limits::{FSYNC_BYTES, FSYNC_TRIES, NAME_TIMEOUT};
+use crate::limits::{EXAMINE_DISK_BUDGET, FSYNC_BYTES, FSYNC_TRIES, NAME_TIMEOUT};
 
 /// Measurements of the file system that holds the data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Disk {
-    /// The median time of [`FSYNC_TRIES`] small synchronous writes.
+    /// The median time of up to [`FSYNC_TRIES`] small synchronous writes.
     pub fsync: Duration,
     pub free_bytes: u64,
     /// The total size of the file system.
@@ -58,7 +58,7 @@ pub async fn disk(folder: PathBuf) -> io::Result<Disk> {
 fn measure(folder: &Path) -> io::Result<Disk> {
     let mut file = tempfile::tempfile_in(folder)?;
     let mut times = Vec::with_capacity(FSYNC_TRIES);
-    for _ in 0..FSYNC_TRIES {
+    while times.len() < FSYNC_TRIES && times.iter().sum::<Duration>() < EXAMINE_DISK_BUDGET {
         let began = Instant::now();
         file.write_all(&[0; FSYNC_BYTES])?;
         faults::before_sync()?;
@@ -68,7 +68,7 @@ fn measure(folder: &Path) -> io::Result<Disk> {
     times.sort_unstable();
     let space = statvfs(folder)?;
     Ok(Disk {
-        fsync: times[FSYNC_TRIES / 2],
+        fsync: times[times.len() / 2],
         free_bytes: space.f_bavail.saturating_mul(space.f_frsize),
         bytes: space.f_blocks.saturating_mul(space.f_frsize),
     })

@@ -8,9 +8,10 @@
 //! should receive no traffic. If no peer has one, the cluster has lost its quorum. The node then
 //! stays ready in a degraded state, because routing calls does not need a quorum.
 
-use std::{fmt, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
-use rollcall_registry::{Registrar, Registry, RegistryView};
+use rollcall_registry::{Impairment, Registrar, Registry, RegistryView, view::NodeView};
+use rollcall_router::Router;
 use rollcall_transport::Connector;
 use tokio::{
     sync::watch,
@@ -85,7 +86,12 @@ pub struct Observation {
     pub apply_lag: u64,
     /// How long the current log write has been in progress.
     pub writing_for: Duration,
-    /// A peer has a leader. Only queried when this node has none.
+    /// Another voter has a slow disk too, so a stalled write is no reason to prefer other nodes.
+    pub is_another_disk_slow: bool,
+    /// The fault for which the node gives up its lease, if any.
+    pub impairment: Option<Impairment>,
+    /// A peer has a leader, or has accepted one of this node's devices. Only queried when this node
+    /// has no leader.
     pub peer_has_leader: bool,
     /// The feature level is about to rise. Until then, the cluster may refuse to store policies and
     /// device commands.
@@ -111,13 +117,14 @@ pub fn judge(before: &Readiness, seen: &Observation) -> Readiness {
     add(seen.joined && !seen.lease_held, "the node has no valid lease".into());
     add(seen.apply_lag > MAX_APPLY_LAG, format!("{} log entries are not applied yet", seen.apply_lag));
     add(seen.level_pending && !before.may_degrade(), "the cluster's feature level is about to rise".into());
-    let stuck = seen.writing_for > MAX_WRITE_TIME;
+    let stuck = seen.writing_for > MAX_WRITE_TIME && !seen.is_another_disk_slow;
     add(stuck, format!("a disk write has been stalled for {} s", seen.writing_for.as_secs()));
+    reasons.extend(seen.impairment.map(|impairment| impairment.to_string()));
     if reasons.is_empty() {
         return Readiness::Ready;
     }
     let leaderless = seen.joined && !seen.draining && !seen.has_quorum && seen.apply_lag <= MAX_APPLY_LAG;
-    match (before.may_degrade() && leaderless, seen.peer_has_leader) {
+    match (before.may_degrade() && leaderless, seen.peer_has_leader || seen.impairment.is_some()) {
         (true, false) => Readiness::Degraded(reasons),
         (true, true) => Readiness::CutOff(reasons),
         (false, _) => Readiness::NotReady(reasons),
@@ -135,6 +142,7 @@ pub(crate) struct Progress {
 /// is cancelled.
 pub(crate) async fn keep_judging(
     cluster: Registry,
+    router: Router<Registry>,
     connector: Connector,
     mut progress: watch::Receiver<Progress>,
     readiness: watch::Sender<Readiness>,
@@ -152,6 +160,7 @@ pub(crate) async fn keep_judging(
         let now = *progress.borrow_and_update();
         let may_degrade = readiness.borrow().may_degrade();
         let mut seen = observe(&cluster, &connector, now, may_degrade).await;
+        seen.peer_has_leader |= router.is_evacuating();
         seen.level_pending = now.joined
             && joined_at.get_or_insert_with(Instant::now).elapsed() < LEVEL_WAIT
             && level_may_rise(cluster.view());
@@ -183,6 +192,8 @@ async fn observe(
         lease_held: status.lease_held,
         apply_lag: status.last_log.0.saturating_sub(status.applied.0),
         writing_for: status.writing_for,
+        is_another_disk_slow: status.is_another_disk_slow,
+        impairment: status.impairment,
         peer_has_leader: alone && a_peer_has_leader(cluster, connector).await,
         level_pending: false,
     }
@@ -201,8 +212,7 @@ async fn a_peer_has_leader(cluster: &Registry, connector: &Connector) -> bool {
     use futures::{StreamExt, stream::FuturesUnordered};
     let this = cluster.node();
     let others = cluster.view().nodes().into_iter().filter(|node| node.id != this);
-    let mut answers: FuturesUnordered<_> =
-        others.map(|node| has_leader(connector, node.addresses.peer.to_string())).collect();
+    let mut answers: FuturesUnordered<_> = others.map(|node| has_leader(cluster, connector, node)).collect();
     while let Some(has_leader) = answers.next().await {
         if has_leader {
             return true;
@@ -211,8 +221,8 @@ async fn a_peer_has_leader(cluster: &Registry, connector: &Connector) -> bool {
     false
 }
 
-async fn has_leader(connector: &Connector, peer_addr: String) -> bool {
-    peers::ask(connector, &peer_addr).await.is_some_and(|answer| answer.has_quorum)
+async fn has_leader(cluster: &Registry, connector: &Connector, node: Arc<NodeView>) -> bool {
+    peers::ask(cluster, connector, &node).await.is_some_and(|answer| answer.has_quorum)
 }
 
 fn update_metrics(readiness: &Readiness) {
@@ -279,6 +289,19 @@ mod tests {
         let stuck = Observation { writing_for: Duration::from_secs(7), ..healthy() };
         let next_state = judge(&Readiness::Ready, &stuck);
         assert_eq!(next_state, Readiness::NotReady(vec!["a disk write has been stalled for 7 s".into()]));
+    }
+
+    #[test]
+    fn node_stays_ready_while_all_disks_are_slow() {
+        let slow = Observation { writing_for: MAX_WRITE_TIME * 2, is_another_disk_slow: true, ..healthy() };
+        assert_eq!(judge(&Readiness::Ready, &slow), Readiness::Ready);
+    }
+
+    #[test]
+    fn impaired_node_is_never_ready() {
+        let impaired = Observation { impairment: Some(Impairment::DataLost), ..healthy() };
+        assert!(!judge(&Readiness::Ready, &impaired).is_ready());
+        assert!(!judge(&Readiness::Ready, &Observation { has_quorum: false, ..impaired }).is_ready());
     }
 
     #[test]

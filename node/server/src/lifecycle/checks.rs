@@ -63,7 +63,7 @@ pub(super) async fn warn_of_clocks(cluster: &Registry, connector: &Connector) {
     let this = cluster.node();
     let others: Vec<_> =
         cluster.view().nodes().into_iter().filter(|node| node.id != this && node.up).collect();
-    let answers = join_all(others.iter().map(|node| peers::ask(connector, &node.addresses.peer))).await;
+    let answers = join_all(others.iter().map(|node| peers::ask(cluster, connector, node))).await;
     for (node, answer) in others.iter().zip(answers) {
         let theirs =
             answer.and_then(|answer| answer.clock).and_then(|clock| SystemTime::try_from(clock).ok());

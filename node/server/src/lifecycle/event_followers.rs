@@ -35,6 +35,7 @@ use crate::{
         Acknowledged, Claim, EventHub, InterestId, WantedEvents,
         presence::{Presence, another_node_serves},
     },
+    health::peers::with_distance,
     limits::{
         KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, RELAY_BACKOFF_MAX, RELAY_BACKOFF_MIN, RELAY_DIAL_TIMEOUT,
         RELAY_OLD_NODE_PAUSE, RELAY_REVIEW,
@@ -198,7 +199,8 @@ impl Follower {
         let lists = lists(wanted).take_until(self.gone.clone().cancelled_owned());
         let request = request_to_peer(&self.cluster, lists);
         let mut client = EventRelayServiceClient::new(channel);
-        let opened = timeout(RELAY_DIAL_TIMEOUT, client.relay(request)).await;
+        let within = with_distance(RELAY_DIAL_TIMEOUT, &self.cluster, self.node.id);
+        let opened = timeout(within, client.relay(request)).await;
         let mut responses = opened
             .map_err(|_| Status::deadline_exceeded("timed out opening the event stream"))??
             .into_inner();

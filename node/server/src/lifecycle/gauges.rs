@@ -1,19 +1,21 @@
 //! Background tasks that periodically sample the node's state into gauges.
 
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf};
 
+use compact_str::CompactString;
 use rollcall_registry::{Registrar, Registry};
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::{
     health::tolerance::failure_tolerance,
     limits::{PROCESS_SHOWN, READINESS_INTERVAL},
-    telemetry::{ClusterGauges, RegistryFigures, show_process, show_process_start},
+    telemetry::{ClusterGauges, RegistryFigures, metric_names, show_process, show_process_start},
 };
 
 /// Updates the cluster gauges until the task is aborted.
 pub(super) async fn keep_gauges_of_cluster(cluster: Registry) {
     let mut gauges = ClusterGauges::default();
+    let mut peers = Vec::new();
     let mut ticks = interval(READINESS_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -28,7 +30,22 @@ pub(super) async fn keep_gauges_of_cluster(cluster: Registry) {
             commands: cluster.view().device_command_counts(),
         };
         gauges.show(&status, figures);
+        peers = show_round_trips(&cluster, peers);
     }
+}
+
+/// Sets the round-trip time to each peer, and to NaN for those of the `previous` peers that have been
+/// removed. Returns the names of the current peers.
+fn show_round_trips(cluster: &Registry, previous: Vec<CompactString>) -> Vec<CompactString> {
+    let mut peers = cluster.view().nodes();
+    peers.retain(|node| node.id != cluster.node() && cluster.node().0 != 0);
+    let mut round_trips: BTreeMap<_, _> = previous.into_iter().map(|name| (name, None)).collect();
+    round_trips.extend(peers.iter().map(|node| (node.name.clone(), cluster.round_trip(node.id))));
+    for (name, round_trip) in round_trips {
+        let seconds = round_trip.map_or(f64::NAN, |time| time.as_secs_f64());
+        metrics::gauge!(metric_names::PEER_ROUND_TRIP, "peer" => name.to_string()).set(seconds);
+    }
+    peers.iter().map(|node| node.name.clone()).collect()
 }
 
 /// Updates the process and disk gauges until the task is aborted.

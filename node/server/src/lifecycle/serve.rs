@@ -186,6 +186,7 @@ impl Node {
         let close_rest = CancellationToken::new();
         tokio::spawn(critical_task(keep_judging(
             cluster.clone(),
+            router.clone(),
             certificates.connector.clone(),
             progressed,
             readiness_sender,

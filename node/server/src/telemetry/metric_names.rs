@@ -127,6 +127,8 @@ declare_metrics! {
     Gauge FAILURE_TOLERANCE = "rollcall_failure_tolerance";
     /// Time until this node's lease expires unless it is renewed
     Gauge LEASE_REMAINING = "rollcall_lease_remaining_seconds";
+    /// Lowest recent round-trip time to each other member's peer port; NaN while it does not respond
+    Gauge PEER_ROUND_TRIP = "rollcall_peer_round_trip_seconds", peer;
     /// The cluster's feature level, which all members support and which never decreases
     Gauge FEATURE_LEVEL = "rollcall_feature_level";
     /// Devices in the registry

@@ -6,11 +6,11 @@ use std::{borrow::Cow, collections::BTreeMap, time::SystemTime};
 use rollcall_proto::api::{ExamineNodeResponse, GetClusterResponse, Node, NodeRole};
 use rollcall_server::{
     access::AccessDenied,
-    health::{Expiry, ends_soon},
-    limits::{FSYNC_SLOW, MAX_APPLY_LAG, MAX_CLOCK_SKEW, MIN_OPEN_FILES, NAME_SLOW},
+    health::{Expiry, Readiness, ends_soon},
+    limits::{FSYNC_SLOW, MAX_APPLY_LAG, MAX_CLOCK_SKEW, MAX_WRITE_TIME, MIN_OPEN_FILES, NAME_SLOW},
 };
 
-use super::seconds;
+use super::{network, seconds};
 use crate::cli::limits::MIN_DISK_FREE_PERCENT;
 
 const RAISE_OPEN_FILES: &str = "raise the limit (ulimit -n, LimitNOFILE=): each connection uses one file";
@@ -59,30 +59,48 @@ pub(super) struct Finding {
 
 /// Returns all findings, most severe first.
 pub(super) fn find(cluster: &GetClusterResponse, reports: &[NodeReport<'_>]) -> Vec<Finding> {
-    let mut findings = about_cluster(cluster);
+    let mut findings = about_cluster(cluster, reports);
+    findings.extend(network::find(reports));
     findings.extend(reports.iter().flat_map(about_node));
     findings.extend(differences(reports));
     findings.sort_by_key(|finding| finding.severity);
     findings
 }
 
-fn about_cluster(cluster: &GetClusterResponse) -> Vec<Finding> {
+/// Returns whether nothing shows that the node of `report` is running.
+fn is_gone(report: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> bool {
+    report.examined.is_err_and(|problem| !is_denied(problem)) && !network::is_reached(report, reports)
+}
+
+fn is_denied(problem: &str) -> bool {
+    problem.contains(&AccessDenied::NotPermitted.to_string())
+}
+
+fn about_cluster(cluster: &GetClusterResponse, reports: &[NodeReport<'_>]) -> Vec<Finding> {
     let mut found = Vec::new();
     let mut add = |severity, what: String, todo: &'static str| {
         found.push(Finding { severity, about: "cluster".into(), what, todo: todo.into() })
     };
-    if !cluster.has_quorum {
-        add(
-            Severity::Bad,
-            "no leader with a quorum".into(),
-            "restart the voters that are down, or see `rollcall cluster recover --help`",
-        );
-    } else if cluster.failure_tolerance == 0 && cluster.voters > 1 {
-        add(
-            Severity::Bad,
-            "losing one more voter would lose the quorum".into(),
-            "restart the voter that is down, or remove it permanently",
-        );
+    let voters = reports.iter().filter(|report| report.node.role() != NodeRole::Learner);
+    let gone = voters.filter(|report| is_gone(report, reports)).count();
+    // `cluster` is the view of one node, which may be the one that has failed.
+    let is_another_serving = reports.iter().filter_map(|report| report.examined.ok()).any(|examined| {
+        examined.answer.node != cluster.node && examined.answer.readiness == Readiness::Ready.to_string()
+    });
+    if !cluster.has_quorum && !is_another_serving {
+        let todo = if gone * 2 >= cluster.voters as usize {
+            "restart the voters that are down, or see `rollcall cluster recover --help`"
+        } else {
+            "a majority of the voters is running: fix the problems of their network or disks"
+        };
+        add(Severity::Bad, "no leader with a quorum".into(), todo);
+    } else if cluster.has_quorum && cluster.failure_tolerance == 0 && cluster.voters > 1 {
+        let todo = if gone > 0 {
+            "restart the voter that is down, or remove it permanently"
+        } else {
+            "all voters are running: fix the one that is not ready"
+        };
+        add(Severity::Bad, "losing one more voter would lose the quorum".into(), todo);
     }
     if cluster.voters == 1 {
         add(Severity::Warning, "only one voter: the cluster tolerates no failure".into(), "run three nodes");
@@ -107,7 +125,7 @@ fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
             let learner = report.node.role() == NodeRole::Learner;
             let severity = if learner { Severity::Warning } else { Severity::Bad };
             let what = format!("cannot be queried: {}", problem.replace('\n', " "));
-            let todo = if problem.contains(&AccessDenied::NotPermitted.to_string()) {
+            let todo = if is_denied(problem) {
                 "examining a node requires the `administer` permission for the whole cluster"
             } else {
                 "start the node, or run `rollcall nodes remove` if it is permanently lost"
@@ -116,6 +134,25 @@ fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
             return found;
         }
     };
+    let write_pending = seconds(answer.write_pending);
+    if answer.data_lost {
+        add(
+            Severity::Bad,
+            "the data directory was deleted or replaced, so the node neither votes nor can start again"
+                .into(),
+            "find what deleted it, run `rollcall nodes remove`, and restart the node with an empty data directory",
+        );
+    } else if !answer.disk_error.is_empty() || write_pending > MAX_WRITE_TIME.as_secs_f64() {
+        let detail = match answer.disk_error.as_str() {
+            "" => format!("a write has been waiting for {write_pending:.0} s"),
+            error => error.to_owned(),
+        };
+        add(
+            Severity::Bad,
+            format!("the disk is stalled: {detail}"),
+            "check the volume and its throttling limits; the node recovers when the disk does",
+        );
+    }
     if !answer.ready {
         add(
             Severity::Bad,
@@ -132,7 +169,7 @@ fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
         );
     }
     let free = answer.disk_free_bytes.saturating_mul(100) / answer.disk_bytes.max(1);
-    if free < MIN_DISK_FREE_PERCENT {
+    if free < MIN_DISK_FREE_PERCENT && answer.disk_error.is_empty() {
         add(
             Severity::Bad,
             format!("only {free}% of the disk is free"),
@@ -221,6 +258,14 @@ fn differences(reports: &[NodeReport<'_>]) -> Vec<Finding> {
     let skew = ahead.clone().fold(f64::MIN, f64::max) - ahead.fold(f64::MAX, f64::min);
     if skew > MAX_CLOCK_SKEW.as_secs_f64() {
         add(Severity::Bad, format!("clocks are {skew:.1} s apart"), "run NTP on all machines");
+    }
+    let is_apart = |one: f64, other: f64| (one - other).abs() > MAX_CLOCK_SKEW.as_secs_f64();
+    for (node, examined) in &healthy {
+        let others = healthy.iter().filter(|(_, other)| is_apart(examined.ahead_s, other.ahead_s)).count();
+        if others * 2 > healthy.len() {
+            let what = format!("the clock of {} differs from those of most other nodes", node.name);
+            add(Severity::Bad, what, "correct that clock; until then, the node uses the time of the others");
+        }
     }
     let mut versions: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     let mut settings: BTreeMap<&str, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
@@ -361,6 +406,31 @@ mod tests {
             change(&mut second);
             assert_eq!(found(&cluster(), Ok(&second)), [(severity, what.to_owned())]);
         }
+    }
+
+    #[test]
+    fn recovery_is_suggested_only_if_a_majority_of_voters_is_gone() {
+        let node = |name: &str| Node { name: name.into(), role: NodeRole::Voter as i32, ..Node::default() };
+        let nodes = ["n1", "n2", "n3"].map(node);
+        let leaderless = GetClusterResponse { has_quorum: false, ..cluster() };
+        let running = healthy();
+        let silent = "timed out".to_owned();
+        let suggests_recovery = |examined: [Result<&Examination, &String>; 3]| {
+            let reports: Vec<_> =
+                nodes.iter().zip(examined).map(|(node, examined)| NodeReport { node, examined }).collect();
+            find(&leaderless, &reports).iter().any(|finding| finding.todo.contains("cluster recover"))
+        };
+        assert!(!suggests_recovery([Ok(&running), Ok(&running), Ok(&running)]));
+        assert!(!suggests_recovery([Ok(&running), Ok(&running), Err(&silent)]));
+        assert!(suggests_recovery([Ok(&running), Err(&silent), Err(&silent)]));
+
+        let mut reaching = healthy();
+        reaching.answer.peers = vec![rollcall_proto::api::PeerConnection {
+            node: "n2".into(),
+            reachable: true,
+            ..Default::default()
+        }];
+        assert!(!suggests_recovery([Ok(&reaching), Err(&silent), Err(&silent)]), "only n2's API is blocked");
     }
 
     #[test]

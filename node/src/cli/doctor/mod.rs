@@ -1,6 +1,7 @@
 //! `rollcall doctor`: examines every node and prints the problems found, with suggested fixes.
 
 mod findings;
+mod network;
 mod problems;
 mod zones;
 
@@ -120,7 +121,9 @@ fn in_words(reports: &[NodeReport<'_>], findings: &[Finding]) -> String {
                 answer.version.clone(),
                 // Adding 0.0 turns a negative zero into a positive one, which avoids "-0.000".
                 format!("{:+.3} s", (ahead_s * 1e3).round() / 1e3 + 0.0),
-                format!("{:.1} ms", seconds(answer.fsync) * 1e3),
+                answer
+                    .fsync
+                    .map_or_else(String::new, |fsync| format!("{:.1} ms", seconds(Some(fsync)) * 1e3)),
                 answer.last_log_index.saturating_sub(answer.applied_index).to_string(),
                 format!("{:.1} s", seconds(answer.lease_remaining)),
             ]
@@ -182,9 +185,18 @@ fn node_json(report: &NodeReport<'_>) -> Value {
         "open_files": answer.open_files,
         "open_files_limit": answer.open_files_limit,
         "names": names(answer),
+        "peers": peers(answer),
         "sessions": answer.sessions,
         "calls_in_flight": answer.calls_in_flight,
     })
+}
+
+fn peers(answer: &ExamineNodeResponse) -> Vec<Value> {
+    let peer = |peer: &rollcall_proto::api::PeerConnection| {
+        let round_trip = peer.reachable.then(|| seconds(peer.round_trip));
+        json!({ "node": peer.node, "reachable": peer.reachable, "round_trip_s": round_trip, "link_up": peer.link_up })
+    };
+    answer.peers.iter().map(peer).collect()
 }
 
 fn names(answer: &ExamineNodeResponse) -> Vec<Value> {

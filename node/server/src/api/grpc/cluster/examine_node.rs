@@ -1,19 +1,27 @@
-//! `ExamineNode`: checks this node's disk, open files, DNS resolution, clock and configuration.
+//! `ExamineNode`: checks this node's disk, open files, DNS resolution, clock, configuration and
+//! connections to its peers.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
-use rollcall_proto::api::{ExamineNodeResponse, NameFound};
-use rollcall_registry::{Registrar, Registry, clock::wall_clock};
+use rollcall_proto::api::{ExamineNodeResponse, NameFound, PeerConnection};
+use rollcall_registry::{Impairment, Registrar, Registry, clock::wall_clock, view::NodeView};
 use rollcall_router::Router;
-use tokio::task::spawn_blocking;
+use tokio::{
+    task::spawn_blocking,
+    time::{sleep, timeout},
+};
 use tracing::subscriber::{NoSubscriber, with_default};
 
 use crate::{
     api::error::{Refusal, status::kind},
     config::{self, AccessSource, Settings},
     health::{NextStart, Readiness, examine, without_effect},
+    limits::{EXAMINE_DISK_TIMEOUT, EXAMINE_PEERS_WAIT},
     telemetry::CallStats,
 };
+
+/// Interval at which the connections to peers are polled while one is missing.
+const PEERS_POLL: Duration = Duration::from_millis(50);
 
 /// Runs the checks and returns their results.
 ///
@@ -26,10 +34,18 @@ pub(super) async fn examine(
     settings: &Settings,
     readiness: Readiness,
 ) -> Result<ExamineNodeResponse, Refusal> {
-    let disk = examine::disk(settings.data_dir.clone()).await.map_err(|error| {
-        let message = format!("data directory {} is not writable: {error}", settings.data_dir.display());
-        Refusal::new(kind::DATA_DIR, message)
-    })?;
+    let disk = timeout(EXAMINE_DISK_TIMEOUT, examine::disk(settings.data_dir.clone()));
+    let (disk, peers) = tokio::join!(disk, peers(cluster, router));
+    let data_lost = cluster.status().impairment == Some(Impairment::DataLost);
+    let (disk, disk_error) = match disk {
+        Ok(Ok(disk)) => (Some(disk), String::new()),
+        Ok(Err(error)) if data_lost => (None, error.to_string()),
+        Ok(Err(error)) => {
+            let message = format!("data directory {} is not writable: {error}", settings.data_dir.display());
+            return Err(Refusal::new(kind::DATA_DIR, message));
+        }
+        Err(_) => (None, format!("an fsync did not complete within {} s", EXAMINE_DISK_TIMEOUT.as_secs())),
+    };
     let files = examine::open_files();
     let names = examine::names(names(cluster, settings)).await;
     let mut next_start = next_start(settings.clone()).await;
@@ -49,9 +65,9 @@ pub(super) async fn examine(
         lease_remaining: cluster.lease_remaining().try_into().ok(),
         applied_index: status.applied.0,
         last_log_index: status.last_log.0,
-        fsync: disk.fsync.try_into().ok(),
-        disk_free_bytes: disk.free_bytes,
-        disk_bytes: disk.bytes,
+        fsync: disk.and_then(|disk| disk.fsync.try_into().ok()),
+        disk_free_bytes: disk.map_or(0, |disk| disk.free_bytes),
+        disk_bytes: disk.map_or(0, |disk| disk.bytes),
         open_files: files.open,
         open_files_limit: files.limit.unwrap_or_default(),
         names: names.into_iter().map(name).collect(),
@@ -63,8 +79,36 @@ pub(super) async fn examine(
         ],
         start_problems: next_start.problems,
         start_warnings: next_start.warnings,
+        peers,
+        write_pending: status.writing_for.try_into().ok(),
+        disk_error,
+        data_lost,
         session_repairs: router.session_audit().repairs,
     })
+}
+
+/// Returns the state of the connections to the other members that have registered.
+async fn peers(cluster: &Registry, router: &Router<Registry>) -> Vec<PeerConnection> {
+    let mut nodes = cluster.view().nodes();
+    nodes.retain(|node| node.id != cluster.node() && node.incarnation.0 != 0);
+    let connection = |node: &NodeView| {
+        let round_trip = cluster.round_trip(node.id);
+        PeerConnection {
+            node: node.name.to_string(),
+            reachable: round_trip.is_some(),
+            round_trip: round_trip.and_then(|time| time.try_into().ok()),
+            link_up: router.link(node.id).is_some_and(|link| link.up),
+        }
+    };
+    let is_missing = |connection: PeerConnection| !connection.reachable || !connection.link_up;
+    let connected = async {
+        while nodes.iter().any(|node| node.up && is_missing(connection(node))) {
+            sleep(PEERS_POLL).await;
+        }
+    };
+    // A connection that is still missing after the wait is reported as such.
+    let _ = timeout(EXAMINE_PEERS_WAIT, connected).await;
+    nodes.iter().map(|node| connection(node)).collect()
 }
 
 /// Returns the problems that this node would have if it restarted now.

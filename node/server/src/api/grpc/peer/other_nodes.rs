@@ -16,6 +16,7 @@ use tonic::{
 };
 
 use crate::{
+    health::peers::with_distance,
     limits::{PEER_QUESTION, PEER_SCAN_TIMEOUT},
     security::request_to_peer,
 };
@@ -63,7 +64,8 @@ impl OtherNodes {
         Self { cluster, connector, channels: Arc::default() }
     }
 
-    /// Sends `question` to every other node, and waits at most [`PEER_QUESTION`] for the responses.
+    /// Sends `question` to every other node, and waits at most [`PEER_QUESTION`] for the responses,
+    /// or longer for a distant node.
     pub(crate) async fn ask<Q, A, F>(
         &self,
         question: &Q,
@@ -143,7 +145,12 @@ impl OtherNodes {
         let silent = NoResponse::Unavailable(format!("{} did not respond", node.name));
         let Ok(channel) = self.channel(node) else { return Err(silent) };
         let question = request_to_peer(&self.cluster, question);
-        match timeout(within, ask(StatusServiceClient::new(channel), question)).await {
+        match timeout(
+            with_distance(within, &self.cluster, node.id),
+            ask(StatusServiceClient::new(channel), question),
+        )
+        .await
+        {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
             Ok(Err(status)) if status.code() == Code::Unimplemented => Err(NoResponse::Unsupported(format!(
                 "{} runs version {}, which does not support this request",
@@ -171,7 +178,8 @@ impl OtherNodes {
             return Ok(channel.clone());
         }
         let endpoint = Endpoint::from_shared(self.connector.url(address))?;
-        let channel = endpoint.connect_with_connector_lazy(self.connector.clone().within(PEER_QUESTION));
+        let connect_timeout = with_distance(PEER_QUESTION, &self.cluster, node.id);
+        let channel = endpoint.connect_with_connector_lazy(self.connector.clone().within(connect_timeout));
         channels.retain(|node, _| self.cluster.view().node(*node).is_some());
         channels.insert(node.id, (address.clone(), channel.clone()));
         Ok(channel)

@@ -1,0 +1,162 @@
+//! Findings about the connections between nodes: blocked peer ports, links that are down and long
+//! round trips. This module performs no I/O.
+
+use rollcall_proto::api::{NodeRole, PeerConnection};
+use rollcall_server::limits::{MAX_LEARNER_ROUND_TRIP, MAX_VOTER_ROUND_TRIP};
+
+use super::{
+    findings::{Finding, NodeReport, Severity},
+    seconds,
+};
+
+/// A round trip is reported if it exceeds its limit by this factor, because it includes the time
+/// that the nodes take to respond.
+const ROUND_TRIP_TOLERANCE: f64 = 1.1;
+
+/// Returns the findings about the nodes that are running.
+pub(super) fn find(reports: &[NodeReport<'_>]) -> Vec<Finding> {
+    let running: Vec<_> = reports.iter().filter(|report| report.examined.is_ok()).copied().collect();
+    let about =
+        |target| [unreachable(target, &running), link_down(target, &running), distant(target, &running)];
+    running.iter().flat_map(about).flatten().collect()
+}
+
+/// Returns whether any node reaches the peer port of `target`.
+pub(super) fn is_reached(target: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> bool {
+    connections_to(target, reports).any(|(_, connection)| connection.reachable)
+}
+
+/// Returns the state of the connections from `source` to `target`. An older version reports none.
+fn connection<'a>(source: &NodeReport<'a>, target: &NodeReport<'_>) -> Option<&'a PeerConnection> {
+    source.examined.ok()?.answer.peers.iter().find(|peer| peer.node == target.node.name)
+}
+
+fn connections_to<'a>(
+    target: &NodeReport<'_>,
+    sources: &[NodeReport<'a>],
+) -> impl Iterator<Item = (NodeReport<'a>, &'a PeerConnection)> {
+    sources.iter().filter_map(|source| Some((*source, connection(source, target)?)))
+}
+
+fn is_cut_off(node: &NodeReport<'_>, running: &[NodeReport<'_>]) -> bool {
+    let outbound: Vec<_> = running.iter().filter_map(|target| connection(node, target)).collect();
+    outbound.len() > 1 && outbound.iter().all(|connection| !connection.reachable)
+}
+
+fn names<'a>(sources: impl Iterator<Item = (NodeReport<'a>, &'a PeerConnection)>) -> Option<String> {
+    let names: Vec<_> = sources.map(|(source, _)| source.node.name.as_str()).collect();
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+fn finding(severity: Severity, node: &NodeReport<'_>, what: String, todo: &'static str) -> Finding {
+    Finding { severity, about: node.node.name.clone(), what, todo: todo.into() }
+}
+
+fn unreachable(target: &NodeReport<'_>, running: &[NodeReport<'_>]) -> Option<Finding> {
+    let what = if is_cut_off(target, running) {
+        "the node is running, but cut off from its peers: it cannot reach their peer ports".to_owned()
+    } else {
+        // A source that is cut off has its own finding.
+        let failing = connections_to(target, running)
+            .filter(|(source, connection)| !connection.reachable && !is_cut_off(source, running));
+        let address = &target.node.peer_addr;
+        format!("the node is running, but its peer port {address} cannot be reached from {}", names(failing)?)
+    };
+    let todo = "check firewalls, network policies, the peer certificates and `advertise_peer_addr`";
+    Some(finding(Severity::Bad, target, what, todo))
+}
+
+fn link_down(target: &NodeReport<'_>, running: &[NodeReport<'_>]) -> Option<Finding> {
+    let failing = connections_to(target, running).filter(|(_, it)| it.reachable && !it.link_up);
+    let what = format!("calls cannot be forwarded to it from {}: the link is down", names(failing)?);
+    Some(finding(Severity::Bad, target, what, "the log of the forwarding node names the cause"))
+}
+
+/// Reports a node whose round trip to a voter exceeds the limit.
+fn distant(node: &NodeReport<'_>, running: &[NodeReport<'_>]) -> Option<Finding> {
+    let is_learner = |report: &NodeReport<'_>| report.node.role() == NodeRole::Learner;
+    let voters = running.iter().filter(|report| !is_learner(report));
+    // Report each pair of voters once.
+    let (voter, round_trip) = voters
+        .filter(|voter| is_learner(node) || voter.node.name < node.node.name)
+        .filter_map(|voter| Some((voter, seconds(connection(node, voter)?.round_trip))))
+        .max_by(|(_, one), (_, other)| one.total_cmp(other))?;
+    let (limit, between, todo) = if is_learner(node) {
+        (
+            MAX_LEARNER_ROUND_TRIP,
+            "for a learner",
+            "move the node closer to the voters, or give its region a cluster",
+        )
+    } else {
+        (MAX_VOTER_ROUND_TRIP, "between voters", "demote the distant voter, and set `never_votes` on it")
+    };
+    (round_trip > limit.as_secs_f64() * ROUND_TRIP_TOLERANCE).then(|| {
+        let what = format!(
+            "the round trip to {} takes {:.0} ms, but the limit {between} is {} ms",
+            voter.node.name,
+            round_trip * 1e3,
+            limit.as_millis()
+        );
+        finding(Severity::Warning, node, what, todo)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use rollcall_proto::api::{ExamineNodeResponse, Node};
+
+    use super::{super::findings::Examination, *};
+
+    /// Returns the findings for the voters n1 to n3 and the learner n4. `round_trip` returns the
+    /// milliseconds from one node to another, or `None` if the peer port is unreachable.
+    fn found(round_trip: impl Fn(u32, u32) -> Option<u64>) -> Vec<String> {
+        let node = |number| Node {
+            name: format!("n{number}"),
+            peer_addr: format!("host{number}:7"),
+            role: if number == 4 { NodeRole::Learner } else { NodeRole::Voter } as i32,
+            ..Node::default()
+        };
+        let examination = |from| {
+            let peers = (1..=4).filter(|to| *to != from).map(|to| PeerConnection {
+                node: format!("n{to}"),
+                reachable: round_trip(from, to).is_some(),
+                link_up: round_trip(from, to).is_some(),
+                round_trip: round_trip(from, to).and_then(|ms| Duration::from_millis(ms).try_into().ok()),
+            });
+            Examination {
+                answer: ExamineNodeResponse { peers: peers.collect(), ..Default::default() },
+                ahead_s: 0.0,
+            }
+        };
+        let nodes: Vec<_> = (1..=4).map(|number| (node(number), examination(number))).collect();
+        let reports: Vec<_> = nodes.iter().map(|(node, it)| NodeReport { node, examined: Ok(it) }).collect();
+        find(&reports).into_iter().map(|finding| format!("{}: {}", finding.about, finding.what)).collect()
+    }
+
+    #[test]
+    fn blocked_port_and_isolation_are_blamed_on_the_right_node() {
+        assert_eq!(
+            found(|_, to| (to != 2).then_some(1)),
+            ["n2: the node is running, but its peer port host2:7 cannot be reached from n1, n3, n4"]
+        );
+        assert_eq!(
+            found(|from, to| (from != 2 && to != 2).then_some(1)),
+            ["n2: the node is running, but cut off from its peers: it cannot reach their peer ports"]
+        );
+    }
+
+    #[test]
+    fn round_trips_are_reported_only_beyond_their_limits() {
+        assert_eq!(found(|from, to| Some(if from == 4 || to == 4 { 303 } else { 152 })), [""; 0]);
+        assert_eq!(
+            found(|from, to| Some(if from.max(to) == 3 { 200 } else { 1 })),
+            ["n3: the round trip to n2 takes 200 ms, but the limit between voters is 150 ms"]
+        );
+        assert_eq!(
+            found(|from, to| Some(if from.max(to) == 4 { 400 } else { 1 })),
+            ["n4: the round trip to n3 takes 400 ms, but the limit for a learner is 300 ms"]
+        );
+    }
+}
