@@ -52,12 +52,14 @@ pub(crate) struct Callers {
     again: Vec<(Duration, usize, Request)>,
     /// The `(machine, device)` pairs for which a probe call has succeeded.
     reached: Arc<Mutex<BTreeSet<(usize, usize)>>>,
+    /// The probe calls that have failed, each with the time at which it was sent.
+    failed: Arc<Mutex<Vec<(Duration, String)>>>,
 }
 
 impl Callers {
     pub(crate) fn new(rng: SeededRng, journal: Arc<Journal>, trace: Trace) -> Self {
         let (again, reached) = (Vec::new(), Arc::default());
-        Self { journal, trace, rng, next: Duration::ZERO, count: 0, again, reached }
+        Self { journal, trace, rng, next: Duration::ZERO, count: 0, again, reached, failed: Arc::default() }
     }
 
     /// Sends the calls that are due. The random choices do not depend on the cluster's state.
@@ -108,14 +110,22 @@ impl Callers {
         };
         let (journal, trace) = (Arc::clone(&self.journal), self.trace.clone());
         let reached = Arc::clone(&self.reached);
+        let failed = Arc::clone(&self.failed);
+        let sent = journal.now();
         drop(machines[machine].spawn(move |node| async move {
-            if call(node, name_of(machine), request, journal, trace)
-                .await
-                .is_some_and(|ending| ending.is_reply())
-            {
+            let ending = call(node, name_of(machine), request, journal, trace).await;
+            if ending.as_ref().is_some_and(Ending::is_reply) {
                 reached.lock().insert((machine, device));
+            } else {
+                failed.lock().push((sent, format!("device {device} through machine {machine}: {ending:?}")));
             }
         }));
+    }
+
+    /// Forgets the results of the probe calls so far, and returns those that failed.
+    pub(crate) fn reset_probes(&mut self) -> Vec<(Duration, String)> {
+        self.reached.lock().clear();
+        std::mem::take(&mut self.failed.lock())
     }
 
     /// Returns `true` if a probe of `device` through `machine` has succeeded.

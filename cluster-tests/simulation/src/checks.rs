@@ -19,7 +19,7 @@ use crate::{
     limits::{CAPACITY, CONNECTED, DEVICES, MACHINES},
     node::name_of,
     outcome::Coverage,
-    scenario::Scenario,
+    scenario::{FaultMode, Scenario},
 };
 
 /// Returns all violations found in the run.
@@ -68,7 +68,8 @@ fn fenced(cluster: &Cluster, scenario: &Scenario) -> Vec<FencedNode> {
     let between = cluster.applied_log.between_incarnations();
     let between = between.into_iter().filter_map(|(node, from, to)| Some((machine(node)?, from, to)));
     let (since, isolated) = (cluster.faults_since, LongIsolation::of(scenario.seed).without_lease());
-    let isolated = isolated.into_iter().map(|(machine, from, to)| (machine, since + from, since + to));
+    let isolated = isolated.into_iter().filter(|_| scenario.faults == FaultMode::Random);
+    let isolated = isolated.map(|(machine, from, to)| (machine, since + from, since + to));
     let fenced = |(machine, from, to)| FencedNode { node: name_of(machine), from, to, serves_own: true };
     between.chain(isolated).map(fenced).collect()
 }

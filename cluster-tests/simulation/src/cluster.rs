@@ -96,7 +96,7 @@ impl Cluster {
             network,
             applied_log,
             clients,
-            devices: Devices::new(seed, Arc::clone(&journal), trace.clone()),
+            devices: Devices::new(scenario, Arc::clone(&journal), trace.clone()),
             callers: Callers::new(SeededRng::of(seed, 9), Arc::clone(&journal), trace.clone()),
             journal,
             clock,
@@ -191,7 +191,7 @@ impl Cluster {
                 machine.paused_until = machine.paused_until.max(self.now + lasts);
                 self.coverage.pauses += 1;
             }
-            Fault::Disk(machine, takes) => self.machines[machine].disk_takes = takes,
+            Fault::Disk(machine, takes) => self.machines[machine].set_disk_delay(takes, self.now),
             Fault::Device(device, fault) => self.devices.inject(device, fault, self.now),
             Fault::Compact(machine) => drop(self.machines[machine].spawn(|node| async move {
                 // Compaction may fail because of other faults.

@@ -12,7 +12,12 @@ use self::{
     device::{Device, DeviceContext},
 };
 use crate::{
-    faults::DeviceFault, limits::CONNECTED, machine::Machine, network::CrashKind, rng::SeededRng,
+    faults::DeviceFault,
+    limits::CONNECTED,
+    machine::Machine,
+    network::CrashKind,
+    rng::SeededRng,
+    scenario::{FaultMode, Mutation, Scenario},
     trace::Trace,
 };
 
@@ -41,9 +46,13 @@ pub(crate) struct Devices {
 }
 
 impl Devices {
-    pub(crate) fn new(seed: u64, journal: Arc<Journal>, trace: Trace) -> Self {
+    pub(crate) fn new(scenario: &Scenario, journal: Arc<Journal>, trace: Trace) -> Self {
+        let seed = scenario.seed;
+        // Under random faults, devices stay on a node without a lease, so that its fencing is tested.
+        let follows_advice =
+            scenario.faults == FaultMode::Partial && scenario.mutation != Mutation::DevicesStay;
         Self {
-            devices: (0..CONNECTED).map(Device::new).collect(),
+            devices: (0..CONNECTED).map(|number| Device::new(number, follows_advice)).collect(),
             connections: Connections::new(SeededRng::of(seed, 7)),
             journal,
             rng: SeededRng::of(seed, 8),

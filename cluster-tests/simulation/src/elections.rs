@@ -76,7 +76,7 @@ pub fn lost_leadership_transfer(seed: u64) -> Result<Duration> {
     Ok(elected(&mut cluster, &[successor], |new| new == successor)? + (Duration::from_millis(50)))
 }
 
-fn leader_of(cluster: &Cluster) -> Result<usize> {
+pub(crate) fn leader_of(cluster: &Cluster) -> Result<usize> {
     let leads =
         |machine: &usize| cluster.status(*machine).is_some_and(|status| status.leader == Some(status.node));
     (0..cluster.machines.len()).find(leads).context("the cluster has no leader")

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use crate::{
     isolation::LongIsolation,
-    limits::{CONNECTED, DEVICE_FAULT_PAUSE, DISK_DELAY, FAULTS_LAST, MACHINES, SLOW_DISK_DELAY},
+    limits::{
+        CONNECTED, DEVICE_FAULT_PAUSE, DISK_DELAY, FAULTS_LAST, HUNG_DISK_DELAY, LONG_LINK_LATENCY, MACHINES,
+        SLOW_DISK_DELAY, THROTTLED_DISK_DELAY,
+    },
     network::{CrashKind, Cut, LinkState},
     rng::SeededRng,
 };
@@ -52,11 +55,42 @@ pub(crate) fn plan(seed: u64) -> Vec<(Duration, Fault)> {
         random_fault(&mut rng, at, lasts, &mut plan);
         at += rng.duration(Duration::from_millis(100), Duration::from_millis(2_500));
     }
+    partial_faults(&mut SeededRng::of(seed, 20), &mut plan);
     plan.retain(|(at, fault)| !isolation.forbids(*at, fault));
     plan.extend(isolation.faults());
     device_faults(&mut SeededRng::of(seed, 6), &mut plan);
     plan.sort_by_key(|(at, _)| *at);
     plan
+}
+
+/// Adds up to two partial failures, which overlap with the other faults.
+fn partial_faults(rng: &mut SeededRng, plan: &mut Vec<(Duration, Fault)>) {
+    for _ in 0..rng.below(3) {
+        let at = rng.duration(Duration::ZERO, FAULTS_LAST);
+        let until = at + rng.duration(Duration::from_secs(2), Duration::from_secs(12));
+        let machine = rng.below(MACHINES);
+        let others = (0..MACHINES).filter(|other| *other != machine);
+        let port = LinkState { cut: Cut::Port, ..LinkState::default() };
+        let long =
+            LinkState { latency: rng.duration(DISK_DELAY, LONG_LINK_LATENCY * 2), ..LinkState::default() };
+        let faults: Vec<Fault> = match rng.below(5) {
+            0 => others.map(|other| Fault::Link(other, machine, port)).collect(),
+            1 => others.map(|other| Fault::Link(machine, other, port)).collect(),
+            2 => others
+                .flat_map(|other| [Fault::Link(machine, other, long), Fault::Link(other, machine, long)])
+                .collect(),
+            3 => vec![Fault::Disk(machine, HUNG_DISK_DELAY)],
+            _ => (0..MACHINES).map(|each| Fault::Disk(each, THROTTLED_DISK_DELAY)).collect(),
+        };
+        for fault in faults {
+            plan.push((at, fault));
+            match fault {
+                Fault::Link(from, to, _) => plan.push((until, Fault::Link(from, to, LinkState::default()))),
+                Fault::Disk(machine, _) => plan.push((until, Fault::Disk(machine, DISK_DELAY))),
+                _ => {}
+            }
+        }
+    }
 }
 
 fn device_faults(rng: &mut SeededRng, plan: &mut Vec<(Duration, Fault)>) {

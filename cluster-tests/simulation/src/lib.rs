@@ -9,7 +9,8 @@
 //!
 //! 1. The cluster bootstraps without faults.
 //! 2. Registry clients, callers and devices run while partitions, crashes, pauses and slow disks
-//!    are injected.
+//!    are injected. With [`FaultMode::Partial`], one partial failure lasts instead, and the devices
+//!    must become callable in spite of it.
 //! 3. All faults end, and the cluster must recover within a time limit.
 //! 4. The recorded history is checked against the invariants.
 //!
@@ -32,11 +33,13 @@ mod machine;
 mod network;
 mod node;
 mod outcome;
+mod partial;
 mod rng;
 mod run;
 mod scenario;
 mod trace;
 
 pub use outcome::{Coverage, Outcome};
+pub use partial::PartialFailure;
 pub use run::run;
-pub use scenario::{Mutation, Scenario, TraceMode};
+pub use scenario::{FaultMode, Mutation, Scenario, TraceMode};

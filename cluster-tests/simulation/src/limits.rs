@@ -61,6 +61,17 @@ pub const DISK_DELAY: Duration = Duration::from_millis(4);
 /// The maximum latency of a write to a slow disk.
 pub const SLOW_DISK_DELAY: Duration = Duration::from_millis(600);
 
+/// The maximum latency of a write to a throttled cloud volume.
+pub const THROTTLED_DISK_DELAY: Duration = Duration::from_secs(5);
+/// The latency of a write to a hung disk, which is longer than any run.
+pub const HUNG_DISK_DELAY: Duration = Duration::from_secs(3_600);
+/// The maximum one-way latency between regions: half of the supported round trip between voters.
+pub const LONG_LINK_LATENCY: Duration = Duration::from_millis(75);
+/// The time after a partial failure from which every device must be callable again.
+pub const CALLABLE_WITHIN: Duration = Duration::from_secs(15);
+/// How long a partial failure lasts.
+pub const PARTIAL_FAULT_LASTS: Duration = Duration::from_secs(22);
+
 /// The log size that triggers a snapshot. The registry clients write this much in a few seconds.
 pub const SNAPSHOT_EVERY_BYTES: u64 = 3 * 1024;
 /// The log bytes retained after a snapshot. The value is small so that a node that was down needs

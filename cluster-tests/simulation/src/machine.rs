@@ -26,7 +26,7 @@ use tokio::{
 
 use crate::{
     environment::NodeEnvironment,
-    limits::{DISK_DELAY, STEP},
+    limits::{DISK_DELAY, STEP, STEPS_AT_ONCE},
     network::CrashKind,
     node::{End, Node, NodeSetup},
     rng::SeededRng,
@@ -57,7 +57,7 @@ pub(crate) struct Machine {
     /// The clock rate relative to simulated time.
     pub(crate) rate: f64,
     /// The maximum latency of a disk sync.
-    pub(crate) disk_takes: Duration,
+    disk_takes: Duration,
     /// The time until which the machine is paused.
     pub(crate) paused_until: Duration,
     setup: NodeSetup,
@@ -84,6 +84,12 @@ impl Machine {
         }
     }
 
+    /// Sets the maximum latency of a disk sync, which also bounds the sync in progress.
+    pub(crate) fn set_disk_delay(&mut self, takes: Duration, now: Duration) {
+        self.disk_takes = takes;
+        self.syncs_at = self.syncs_at.map(|at| at.min(now + takes));
+    }
+
     /// Returns `true` if the node's process exists, whether running or paused.
     pub(crate) fn has_node(&self) -> bool {
         self.process.is_some()
@@ -99,9 +105,11 @@ impl Machine {
         self.process.is_some() && self.paused_until <= now
     }
 
-    /// Returns `true` if the node has new tasks or unsynced writes.
+    /// Returns `true` if the node has new tasks, or unsynced writes that may complete soon.
     pub(crate) fn is_busy(&self, now: Duration) -> bool {
-        self.is_running(now) && (self.has_new_work.get() || self.disk.unsynced() > 0)
+        let may_sync =
+            self.disk.unsynced() > 0 && self.syncs_at.is_none_or(|at| at <= now + STEP * STEPS_AT_ONCE);
+        self.is_running(now) && (self.has_new_work.get() || may_sync)
     }
 
     /// Starts the node.

@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Result, anyhow};
 use clap::Parser;
 use parking_lot::Mutex;
-use rollcall_simulation::{Coverage, Mutation, Outcome, Scenario, TraceMode, run};
+use rollcall_simulation::{Coverage, FaultMode, Mutation, Outcome, PartialFailure, Scenario, TraceMode, run};
 
 /// Simulate a three-node cluster under faults for a range of seeds.
 #[derive(Debug, Parser)]
@@ -31,6 +31,9 @@ struct Arguments {
     /// Print the trace of this seed instead of running a range.
     #[arg(long)]
     replay: Option<u64>,
+    /// The kind of faults to inject.
+    #[arg(long, value_enum, default_value = "random")]
+    faults: FaultMode,
     /// Enable a mutation: a deliberate bug that the simulation must detect.
     #[arg(long, alias = "planted", value_enum, default_value = "nothing")]
     mutation: Mutation,
@@ -38,7 +41,8 @@ struct Arguments {
 
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
-    let scenario = |seed, trace| Scenario { seed, mutation: arguments.mutation, trace };
+    let scenario =
+        |seed, trace| Scenario { seed, faults: arguments.faults, mutation: arguments.mutation, trace };
     if let Some(seed) = arguments.replay {
         let outcome = run(&scenario(seed, TraceMode::Lines))?;
         outcome.trace.iter().for_each(|line| println!("{line}"));
@@ -88,6 +92,9 @@ fn code(passed: bool) -> ExitCode {
 /// Prints the outcome of a seed. Returns `true` if there were no violations.
 fn report(seed: u64, outcome: &Outcome) -> bool {
     println!("seed {seed}: trace hash {:016x}, {} lines", outcome.trace_hash, outcome.trace_lines);
+    if let Some(recovery) = outcome.recovery {
+        println!("  {:?}: last failed call after {recovery:.1?}", PartialFailure::of(seed));
+    }
     for violation in &outcome.violations {
         println!("  VIOLATED {violation}");
     }

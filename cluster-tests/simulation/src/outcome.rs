@@ -1,6 +1,6 @@
 //! The outcome of a run.
 
-use std::fmt;
+use std::{fmt, time::Duration};
 
 use rollcall_cluster_tests::invariants::Violation;
 
@@ -108,6 +108,8 @@ pub struct Outcome {
     pub violations: Vec<Violation>,
     /// The event counts.
     pub coverage: Coverage,
+    /// After a partial failure, the time until the last call that failed.
+    pub recovery: Option<Duration>,
     /// The hash of the trace, which is the same for the same seed.
     pub trace_hash: u64,
     /// The number of lines of the trace.

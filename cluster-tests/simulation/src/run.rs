@@ -9,7 +9,8 @@ use crate::{
     convergence, faults,
     limits::{BOOTSTRAP_TIMEOUT, FAULTS_LAST, MACHINES},
     outcome::Outcome,
-    scenario::{Scenario, TraceMode},
+    partial,
+    scenario::{FaultMode, Scenario, TraceMode},
     trace::Trace,
 };
 
@@ -22,14 +23,23 @@ pub fn run(scenario: &Scenario) -> Result<Outcome> {
     let trace = Trace::new((scenario.trace == TraceMode::Lines).then(Vec::new));
     let mut cluster = Cluster::new(scenario, MACHINES, trace.clone())?;
     bootstrap(&mut cluster)?;
-    run_faults(&mut cluster, scenario.seed);
+    let (not_routed_around, recovery) = match scenario.faults {
+        FaultMode::Random => {
+            run_faults(&mut cluster, scenario.seed);
+            (Vec::new(), None)
+        }
+        FaultMode::Partial => {
+            let (violations, recovery) = partial::run(&mut cluster, scenario.seed)?;
+            (violations, Some(recovery))
+        }
+    };
     trace.record(cluster.now, format_args!("all faults have ended"));
     cluster.heal();
     let problem = convergence::check(&mut cluster);
-    let violations = [problem, checks::check(&cluster, scenario)].concat();
+    let violations = [not_routed_around, problem, checks::check(&cluster, scenario)].concat();
     let coverage = checks::coverage(&cluster);
     let (trace_hash, trace_lines) = trace.hash();
-    Ok(Outcome { violations, coverage, trace_hash, trace_lines, trace: trace.take() })
+    Ok(Outcome { violations, coverage, recovery, trace_hash, trace_lines, trace: trace.take() })
 }
 
 /// Starts all machines, and waits until each node has its lease.

@@ -32,15 +32,30 @@ pub enum Mutation {
     ClosesUnconditional,
     /// A node never detects that its lease has expired.
     LeaseUnwatched,
+    /// Devices stay on a node that asks them to move.
+    DevicesStay,
+}
+
+/// The kind of faults that a run injects.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum FaultMode {
+    /// Many overlapping faults, after which the cluster must recover.
+    #[default]
+    Random,
+    /// One lasting partial failure, which the cluster must route around.
+    Partial,
 }
 
 impl Mutation {
     /// Returns the failpoint that this mutation enables in all nodes.
     pub(crate) fn failpoint(self) -> Option<Failpoint> {
         match self {
-            Self::Nothing | Self::DisksClaim | Self::ClockCrawls | Self::ClockDawdles | Self::ServesAll => {
-                None
-            }
+            Self::Nothing
+            | Self::DisksClaim
+            | Self::ClockCrawls
+            | Self::ClockDawdles
+            | Self::ServesAll
+            | Self::DevicesStay => None,
             Self::MarginOff => Some(Failpoint::MarginOff),
             Self::Repeats => Some(Failpoint::Repeats),
             Self::UnknownRetried => Some(Failpoint::UnknownRetried),
@@ -64,6 +79,7 @@ impl Mutation {
             | Self::PendingLeaked
             | Self::EpochUnchecked
             | Self::ClosesUnconditional
+            | Self::DevicesStay
             | Self::LeaseUnwatched => None,
         }
     }
@@ -74,6 +90,8 @@ impl Mutation {
 pub struct Scenario {
     /// The seed, which determines every event of the run.
     pub seed: u64,
+    /// The kind of faults to inject.
+    pub faults: FaultMode,
     /// The bug to inject, if any.
     pub mutation: Mutation,
     /// How much of the trace to keep.
@@ -92,6 +110,6 @@ pub enum TraceMode {
 impl Scenario {
     /// Returns the scenario for `seed`, without a mutation.
     pub fn of(seed: u64) -> Self {
-        Self { seed, mutation: Mutation::Nothing, trace: TraceMode::Hash }
+        Self { seed, faults: FaultMode::Random, mutation: Mutation::Nothing, trace: TraceMode::Hash }
     }
 }

@@ -4,7 +4,9 @@
 use std::{thread, time::Duration};
 
 use anyhow::anyhow;
-use rollcall_simulation::{Coverage, Mutation, Scenario, TraceMode, elections, run};
+use rollcall_simulation::{
+    Coverage, FaultMode, Mutation, PartialFailure, Scenario, TraceMode, elections, run,
+};
 
 /// The first few seeds, and regression seeds with a description of the bug that each found.
 const CORPUS: &[(u64, &str)] = &[
@@ -123,5 +125,36 @@ fn lost_leadership_transfer_is_retried_before_election() -> anyhow::Result<()> {
         let took = elections::lost_leadership_transfer(seed)?;
         assert!(took < Duration::from_millis(500), "seed {seed}: the transfer took {took:?}");
     }
+    Ok(())
+}
+
+fn partial(seed: u64) -> Scenario {
+    Scenario { faults: FaultMode::Partial, ..Scenario::of(seed) }
+}
+
+fn routes_around(seeds: std::ops::Range<u64>) -> anyhow::Result<()> {
+    for seed in seeds {
+        let replay = format!("cargo run -p rollcall-simulation -- --faults partial --replay {seed}");
+        assert_eq!(run(&partial(seed))?.violations, [], "seed {seed} failed: {replay}");
+    }
+    Ok(())
+}
+
+#[test]
+fn cluster_routes_around_each_kind_of_partial_failure() -> anyhow::Result<()> {
+    routes_around(0..PartialFailure::ALL.len() as u64)
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn cluster_routes_around_partial_failures_of_many_seeds() -> anyhow::Result<()> {
+    routes_around(0..20 * PartialFailure::ALL.len() as u64)
+}
+
+#[test]
+fn device_that_stays_on_a_failed_node_is_detected() -> anyhow::Result<()> {
+    let violations = run(&Scenario { mutation: Mutation::DevicesStay, ..partial(0) })?.violations;
+    let invariants: Vec<_> = violations.iter().map(|violation| violation.invariant).collect();
+    assert_eq!(invariants, ["callable_despite_partial_failure"]);
     Ok(())
 }

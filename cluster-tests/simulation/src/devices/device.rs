@@ -6,7 +6,7 @@ use std::{fmt, time::Duration};
 
 use rollcall_cluster_tests::history::{Journal, Observation};
 use rollcall_proto::device::{
-    Attach, Attached, Call, Cancel, Cancelled, Detach, Hello, Pong, Profile, Result as CallResult,
+    Attach, Attached, Call, Cancel, Cancelled, CloseCode, Detach, Hello, Pong, Profile, Result as CallResult,
     attach_request::Frame as Up, attach_response::Frame as Down,
 };
 use rollcall_router::RouterConfig;
@@ -64,6 +64,10 @@ pub(super) struct Device {
     connection: Option<CurrentConnection>,
     /// The machine that the device last attached to.
     last: usize,
+    /// Whether the device moves when its node asks it to, and avoids a node that has refused it.
+    follows_advice: bool,
+    /// The machine to dial next, if the device is avoiding another one.
+    next: Option<usize>,
     connects_at: Duration,
     running: Vec<RunningCall>,
     /// Calls whose handlers have completed or were cancelled.
@@ -121,7 +125,7 @@ impl ReceivedCall {
 }
 
 impl Device {
-    pub(super) fn new(number: usize) -> Self {
+    pub(super) fn new(number: usize, follows_advice: bool) -> Self {
         Self {
             name: name(number),
             instance: 0,
@@ -129,6 +133,8 @@ impl Device {
             newest: None,
             connection: None,
             last: number % MACHINES,
+            follows_advice,
+            next: None,
             connects_at: Duration::ZERO,
             running: Vec::new(),
             finished: Vec::new(),
@@ -169,9 +175,11 @@ impl Device {
 
     fn connect(&mut self, machines: &[Machine], context: &mut DeviceContext<'_>) {
         let (other, comes_back) = (context.rng.below(MACHINES), context.rng.random_bool(0.5));
-        let machine = if comes_back { self.last } else { other };
+        let machine = self.next.take().unwrap_or(if comes_back { self.last } else { other });
         self.connects_at = context.now + context.rng.duration(DIAL_PAUSE / 4, DIAL_PAUSE);
-        let Some(connection) = context.connections.connect(machine, &machines[machine]) else { return };
+        let Some(connection) = context.connections.connect(machine, &machines[machine]) else {
+            return self.avoid(machine);
+        };
         if self.instance == 0 {
             self.instance = context.journal.process();
         }
@@ -188,6 +196,10 @@ impl Device {
             0,
             Up::Hello(Hello { protocol_min: 1, protocol_max: 1, ..Hello::default() }),
         );
+    }
+
+    fn avoid(&mut self, machine: usize) {
+        self.next = self.follows_advice.then_some((machine + 1) % MACHINES);
     }
 
     /// Abandons the connection and schedules a reconnect after a random delay.
@@ -229,6 +241,7 @@ impl Device {
         let Some(connected) = &mut self.connection else { return };
         connected.received_at = context.now;
         let connection = connected.id;
+        let machine = connected.machine;
         match frame {
             Down::Welcome(_) => self.attach(context),
             Down::Attached(attached) => self.attached(attached, context),
@@ -239,9 +252,16 @@ impl Device {
             }
             Down::AttachRefused(refused) => {
                 context.trace(&self.name, format_args!("attach refused: {}", refused.message));
+                self.avoid(machine);
                 self.hang_up(HangUp::Reset, context);
                 let after = refused.retry_after.and_then(|after| Duration::try_from(after).ok());
                 self.connects_at = self.connects_at.max(context.now + after.unwrap_or_default());
+            }
+            Down::GoAway(go_away) if go_away.code() == CloseCode::GoingAway => {
+                if self.follows_advice {
+                    self.avoid(machine);
+                    self.hang_up(HangUp::Reset, context);
+                }
             }
             Down::Closed(_) | Down::GoAway(_) | Down::Superseded(_) => self.hang_up(HangUp::Reset, context),
             Down::Chunk(_) | Down::Credit(_) | Down::Window(_) | Down::Reauth(_) | Down::Updated(_) => {}

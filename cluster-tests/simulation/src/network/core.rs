@@ -52,6 +52,9 @@ pub(crate) enum Cut {
     AllButCalls,
     /// Requests to transfer leadership.
     HandOvers,
+    /// Both directions of the connections that the link's source opens, as if a firewall blocked the
+    /// destination's peer port. Connections that the destination opens work.
+    Port,
     /// All traffic.
     All,
 }
@@ -75,8 +78,11 @@ impl Purpose {
 }
 
 impl Cut {
-    fn blocks(self, purpose: Purpose) -> bool {
+    /// Returns whether this cut, on a link from the machine `from`, blocks `stream`.
+    fn blocks(self, stream: &Stream, from: usize) -> bool {
+        let purpose = stream.purpose;
         match self {
+            Self::Port => stream.client == from,
             Self::Nothing => false,
             Self::AllButCalls => purpose != Purpose::Calls,
             Self::HandOvers => purpose == Purpose::HandOver,
@@ -89,7 +95,9 @@ impl Cut {
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct LinkState {
     pub(crate) cut: Cut,
-    /// The maximum additional latency.
+    /// The latency of every message, due to distance.
+    pub(crate) latency: Duration,
+    /// The maximum additional latency, which is random.
     pub(crate) delay: Duration,
     /// The probability that a message is lost and retransmitted.
     pub(crate) loss: f64,
@@ -206,10 +214,13 @@ impl Core {
         };
         let (from, to) = match packet.direction {
             Direction::ToServer => (stream.client, stream.server),
+            Direction::ToClient if self.links[stream.client][stream.server].cut == Cut::Port => {
+                (stream.client, stream.server)
+            }
             Direction::ToClient => (stream.server, stream.client),
         };
         let link = self.links[from][to];
-        if !link.cut.blocks(stream.purpose) {
+        if !link.cut.blocks(stream, from) {
             return self.schedule(packet, link, LINK_DELAY);
         }
         self.cut_messages += 1;
@@ -230,7 +241,7 @@ impl Core {
 
     /// Delivers a packet after a random delay.
     fn schedule(&mut self, packet: Packet, link: LinkState, max_delay: Duration) {
-        let mut delay = self.rng.duration(Duration::from_micros(100), max_delay + link.delay);
+        let mut delay = link.latency + self.rng.duration(Duration::from_micros(100), max_delay + link.delay);
         for attempt in 1..4 {
             if link.loss > 0.0 && self.rng.random_bool(link.loss) {
                 delay += RESEND_AFTER * attempt;
@@ -251,7 +262,7 @@ impl Core {
         self.links[from][to] = link;
         for packet in std::mem::take(&mut self.blocked[from][to]) {
             let stream = self.streams.get(&packet.stream);
-            if stream.is_some_and(|stream| link.cut.blocks(stream.purpose)) {
+            if stream.is_some_and(|stream| link.cut.blocks(stream, from)) {
                 self.blocked[from][to].push(packet);
             } else {
                 self.schedule(packet, link, RESEND_AFTER * 4);

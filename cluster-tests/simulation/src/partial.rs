@@ -1,0 +1,177 @@
+//! A run with one lasting partial failure, which checks that the cluster routes around it.
+//!
+//! Every device is called through every healthy node twice a second. The liveness invariant
+//! `callable_despite_partial_failure` requires all of these calls to succeed from [`CALLABLE_WITHIN`]
+//! after the fault until it ends. Slow disks and long links must not fail any call.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use rollcall_cluster_tests::invariants::Violation;
+
+use crate::{
+    cluster::Cluster,
+    convergence,
+    elections::leader_of,
+    faults::Fault,
+    limits::{
+        CALLABLE_WITHIN, CONNECTED, HUNG_DISK_DELAY, LONG_LINK_LATENCY, MACHINES, PARTIAL_FAULT_LASTS,
+        THROTTLED_DISK_DELAY,
+    },
+    network::{CrashKind, Cut, LinkState},
+    rng::SeededRng,
+};
+
+/// Interval between the calls to each device through each node.
+const CALL_INTERVAL: Duration = Duration::from_millis(500);
+/// The maximum fsync latency at which an election and a reconnect fit into [`CALLABLE_WITHIN`].
+const ELECTION_DISK_DELAY: Duration = Duration::from_millis(900);
+
+/// The kind of a partial failure. Consecutive seeds cycle through all kinds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PartialFailure {
+    /// One node exchanges no packets with its peers.
+    CutOff,
+    /// One node's packets to its peers are lost.
+    CannotSend,
+    /// Packets to one node are lost.
+    CannotReceive,
+    /// The peers cannot connect to one node, whose own connections work.
+    PeerPortBlocked,
+    /// One node cannot connect to its peers, whose connections to it work.
+    CannotConnect,
+    /// Two nodes exchange no packets, and the third reaches both.
+    LinkBroken,
+    /// One node's fsyncs never complete.
+    DiskHung,
+    /// All fsyncs take up to several seconds.
+    DisksThrottled,
+    /// All nodes are far apart.
+    LongLinks,
+    /// One node is cut off while all nodes are far apart.
+    CutOffOnLongLinks,
+    /// One node crashes while all fsyncs take longer than an election timeout.
+    CrashOnSlowDisks,
+}
+
+impl PartialFailure {
+    pub const ALL: [Self; 11] = [
+        Self::CutOff,
+        Self::CannotSend,
+        Self::CannotReceive,
+        Self::PeerPortBlocked,
+        Self::CannotConnect,
+        Self::LinkBroken,
+        Self::DiskHung,
+        Self::DisksThrottled,
+        Self::LongLinks,
+        Self::CutOffOnLongLinks,
+        Self::CrashOnSlowDisks,
+    ];
+
+    /// Returns the failure that `seed` injects.
+    pub fn of(seed: u64) -> Self {
+        Self::ALL[(seed % Self::ALL.len() as u64) as usize]
+    }
+
+    /// Returns whether no call may fail at any time.
+    fn is_harmless(self) -> bool {
+        matches!(self, Self::DisksThrottled | Self::LongLinks)
+    }
+
+    /// Returns the faults that make `victim` fail, and the machines that stay fully usable.
+    fn plan(self, victim: usize, rng: &mut SeededRng) -> (Vec<Fault>, Vec<usize>) {
+        let all: Vec<usize> = (0..MACHINES).collect();
+        let others: Vec<usize> = (1..MACHINES).map(|offset| (victim + offset) % MACHINES).collect();
+        let links = |from: &[usize], to: &[usize], link: LinkState| -> Vec<Fault> {
+            from.iter().flat_map(|from| to.iter().map(move |to| Fault::Link(*from, *to, link))).collect()
+        };
+        let cut = |cut| LinkState { cut, ..LinkState::default() };
+        let outbound = |kind| links(&[victim], &others, cut(kind));
+        let inbound = |kind| links(&others, &[victim], cut(kind));
+        let disks = |takes| all.iter().map(|machine| Fault::Disk(*machine, takes)).collect::<Vec<_>>();
+        let latency = rng.duration(LONG_LINK_LATENCY / 2, LONG_LINK_LATENCY);
+        let long_links = links(&all, &all, LinkState { latency, ..LinkState::default() });
+        let faults = match self {
+            Self::CutOff => [outbound(Cut::All), inbound(Cut::All)].concat(),
+            Self::CannotSend => outbound(Cut::All),
+            Self::CannotReceive => inbound(Cut::All),
+            Self::PeerPortBlocked => inbound(Cut::Port),
+            Self::CannotConnect => outbound(Cut::Port),
+            Self::LinkBroken => {
+                let ends = [victim, others[0]];
+                return (links(&ends, &ends, cut(Cut::All)), vec![others[1]]);
+            }
+            Self::DiskHung => vec![Fault::Disk(victim, HUNG_DISK_DELAY)],
+            Self::DisksThrottled => disks(rng.duration(ELECTION_DISK_DELAY, THROTTLED_DISK_DELAY)),
+            Self::LongLinks => long_links,
+            Self::CutOffOnLongLinks => [long_links, outbound(Cut::All), inbound(Cut::All)].concat(),
+            Self::CrashOnSlowDisks => {
+                [disks(ELECTION_DISK_DELAY), vec![Fault::Crash(victim, CrashKind::Process)]].concat()
+            }
+        };
+        (faults, if self.is_harmless() { all } else { others })
+    }
+}
+
+/// Injects the failure of `seed` and leaves it in place. Returns the violations, and the time from
+/// the fault to the last failed call.
+///
+/// # Errors
+/// Fails if the devices are not callable before the fault.
+pub(crate) fn run(cluster: &mut Cluster, seed: u64) -> Result<(Vec<Violation>, Duration)> {
+    let problems = convergence::check(cluster);
+    ensure!(problems.is_empty(), "the cluster is not healthy before the fault: {problems:?}");
+    let failure = PartialFailure::of(seed);
+    let mut rng = SeededRng::of(seed, 21);
+    let leader = leader_of(cluster)?;
+    let victim =
+        if rng.random_bool(0.5) { leader } else { (leader + 1 + rng.below(MACHINES - 1)) % MACHINES };
+    let (faults, healthy) = failure.plan(victim, &mut rng);
+    let term =
+        |cluster: &Cluster| cluster.status(healthy[0]).map(|status| status.term).context("node is down");
+    let term_before = term(cluster)?;
+
+    // Vary the phase of the fault relative to heartbeats and probes.
+    let since = cluster.now + rng.duration(Duration::ZERO, Duration::from_secs(1));
+    run_workload(cluster, &[], since);
+    cluster.callers.reset_probes();
+    cluster
+        .trace
+        .record(cluster.now, format_args!("{failure:?} of machine {victim}; {leader} is the leader"));
+    faults.into_iter().for_each(|fault| cluster.apply(fault));
+    run_workload(cluster, &healthy, since + PARTIAL_FAULT_LASTS);
+
+    let failed = cluster.callers.reset_probes();
+    let recovery = failed.iter().map(|(sent, _)| sent.saturating_sub(since)).max().unwrap_or_default();
+    let mut violations = Vec::new();
+    if let Some((sent, call)) = failed.last().filter(|_| failure.is_harmless() || recovery > CALLABLE_WITHIN)
+    {
+        let after = sent.saturating_sub(since);
+        let what = format!("{after:?} after {failure:?} of machine {victim}: {call}");
+        violations.push(Violation::of("callable_despite_partial_failure", what));
+    }
+    // A throttled disk may be fast by chance, and then takes over from a stalled one.
+    if failure == PartialFailure::LongLinks && term(cluster)? != term_before {
+        violations.push(Violation::of("no_election", format!("the term changed during {failure:?}")));
+    }
+    Ok((violations, recovery))
+}
+
+/// Runs the registry clients, and calls every device through each of `machines`.
+fn run_workload(cluster: &mut Cluster, machines: &[usize], until: Duration) {
+    let mut calls_at = cluster.now;
+    let mut machine = 0;
+    while cluster.now < until {
+        if calls_at <= cluster.now {
+            // Spread the calls, so that they do not queue at a device.
+            calls_at += CALL_INTERVAL / MACHINES as u32;
+            machine = (machine + 1) % MACHINES;
+            for device in (0..CONNECTED).filter(|_| machines.contains(&machine)) {
+                cluster.callers.probe(machine, device, &cluster.machines);
+            }
+        }
+        cluster.step();
+        cluster.clients.step(cluster.now, &cluster.machines);
+    }
+}
