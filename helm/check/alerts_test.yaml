@@ -442,6 +442,16 @@ tests:
         expr: count by (alertname) (ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"})
         exp_samples: [{labels: '{alertname="RollcallVersionSkew"}', value: 1}]
 
+  - name: one node's clock is behind
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_clock_offset_seconds{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '0.02x20'}
+      - {series: 'rollcall_clock_offset_seconds{job="rel-rollcall",namespace="ns",instance="rel-rollcall-1"}', values: '-30x20'}
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"})
+        exp_samples: [{labels: '{alertname="RollcallClockSkew",instance="rel-rollcall-1"}', value: 1}]
+
   - name: log lines are dropped
     interval: 1m
     input_series:

@@ -520,6 +520,7 @@ monitoring:
 ## @param alerts.RollcallNodeNotReady [object] A node is running but not ready.
 ## @param alerts.RollcallPeerLinkDown [object] Two nodes are running, but one cannot forward calls to the other.
 ## @param alerts.RollcallFsyncSlow [object] The 99th percentile of a node's fsync latency exceeds `seconds`.
+## @param alerts.RollcallClockSkew [object] A node's clock differs from the median of the voters' clocks by more than `seconds`.
 ## @param alerts.RollcallDiskFillsIn4h [object] A node's data volume is predicted to be full within four hours.
 ## @param alerts.RollcallClusterFaultBurnRate [object] Call failures caused by the cluster exceed the rate that a 30-day objective of `objectivePercent` allows. Fewer than `leastFailures` failures are ignored.
 ## @param alerts.RollcallCallP99 [object] The 99th percentile of call latency, including time on the device, exceeds `seconds`.
@@ -547,6 +548,7 @@ alerts:
   RollcallNodeNotReady: {enabled: true, for: 5m, severity: warning}
   RollcallPeerLinkDown: {enabled: true, for: 2m, severity: warning}
   RollcallFsyncSlow: {enabled: true, for: 10m, severity: warning, seconds: 0.1}
+  RollcallClockSkew: {enabled: true, for: 5m, severity: warning, seconds: 2}
   RollcallDiskFillsIn4h: {enabled: true, for: 30m, severity: warning}
   RollcallClusterFaultBurnRate: {enabled: true, severity: critical, objectivePercent: 99.9, leastFailures: 10}
   RollcallCallP99: {enabled: false, for: 10m, severity: warning, seconds: 10}

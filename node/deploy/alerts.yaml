@@ -97,6 +97,16 @@ groups:
     for: 10m
     labels:
       severity: warning
+  - alert: RollcallClockSkew
+    annotations:
+      description: The node's clock differs from the median of the voters' clocks by {{ $value | humanizeDuration
+        }}. It may reject valid certificates and tokens, or accept expired ones.
+      runbook: docs/operating/alerts.md#rollcallclockskew
+      summary: The clock of {{ $labels.instance }} is wrong
+    expr: abs(rollcall_clock_offset_seconds{job="rollcall"}) > 2
+    for: 5m
+    labels:
+      severity: warning
   - alert: RollcallDiskFillsIn4h
     annotations:
       description: The prediction is based on the last hour's growth. A node stops when its disk is full.

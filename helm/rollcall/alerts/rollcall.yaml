@@ -60,6 +60,11 @@
     histogram_quantile(0.99, sum by (instance, le) (rate(rollcall_storage_fsync_seconds_bucket{%own%}[5m]))) > %seconds%
   summary: The disk of {{ $labels.instance }} is slow
   description: The 99th percentile of fsync latency is {{ $value | humanizeDuration }}, which delays devices that are connecting.
+- alert: RollcallClockSkew
+  defaults: {enabled: true, for: 5m, severity: warning, seconds: 2}
+  expr: abs(rollcall_clock_offset_seconds{%own%}) > %seconds%
+  summary: The clock of {{ $labels.instance }} is wrong
+  description: The node's clock differs from the median of the voters' clocks by {{ $value | humanizeDuration }}. It may reject valid certificates and tokens, or accept expired ones.
 - alert: RollcallDiskFillsIn4h
   expr: |-
     predict_linear(rollcall_data_dir_free_bytes{%own%}[1h], 4 * 3600) < 0
