@@ -25,6 +25,13 @@ pub fn unix_now() -> UnixMillis {
     AGREEMENT.read().map_or(own, |agreement| agreement.time(own, BootInstant::now()))
 }
 
+/// Returns the time by which to delete expired data. It equals [`unix_now`], except that the earlier
+/// time applies if the clocks are evenly split, as with two voters that disagree.
+pub(crate) fn expiry_now() -> UnixMillis {
+    let own = machine_now();
+    AGREEMENT.read().map_or(own, |agreement| agreement.earlier_on_tie().time(own, BootInstant::now()))
+}
+
 /// Updates the cluster's time from the `clocks` of the other voters at `now`. Returns the seconds by
 /// which this machine's clock is ahead of the median.
 pub(crate) fn compare_with(clocks: Vec<UnixMillis>, now: BootInstant) -> f64 {

@@ -11,8 +11,10 @@ use crate::{limits::CLOCK_TOLERANCE, model::ids::UnixMillis};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Agreement {
     at: BootInstant,
-    earliest: u64,
-    latest: u64,
+    /// The earliest and the latest possible median at `at`.
+    range: (u64, u64),
+    /// The same range if a tie is broken towards the earlier time.
+    earlier_range: (u64, u64),
 }
 
 impl Agreement {
@@ -20,20 +22,21 @@ impl Agreement {
     ///
     /// `previous` is the cluster's time according to the previous agreement. It breaks the tie if
     /// the number of clocks, including this node's, is even.
-    pub(super) fn of(mut clocks: Vec<UnixMillis>, previous: UnixMillis, now: BootInstant) -> Option<Self> {
-        if !clocks.len().is_multiple_of(2) {
-            clocks.push(previous);
-        }
-        clocks.sort_unstable();
-        let middle = clocks.len() / 2;
-        let latest = clocks.get(middle)?.0;
-        Some(Self { at: now, earliest: clocks[middle - 1].0, latest })
+    pub(super) fn of(clocks: Vec<UnixMillis>, previous: UnixMillis, now: BootInstant) -> Option<Self> {
+        let earlier_range = middle_pair(clocks.clone(), UnixMillis(0))?;
+        Some(Self { at: now, range: middle_pair(clocks, previous)?, earlier_range })
+    }
+
+    /// Returns the agreement in which a tie is broken towards the earlier time.
+    pub(super) fn earlier_on_tie(self) -> Self {
+        Self { range: self.earlier_range, ..self }
     }
 
     /// Returns the median of all clocks, given this node's clock `own`.
     pub(super) fn median(&self, own: UnixMillis, now: BootInstant) -> UnixMillis {
         let elapsed = now.since(self.at).as_millis() as u64;
-        UnixMillis(own.0.clamp(self.earliest.saturating_add(elapsed), self.latest.saturating_add(elapsed)))
+        let (earliest, latest) = self.range;
+        UnixMillis(own.0.clamp(earliest.saturating_add(elapsed), latest.saturating_add(elapsed)))
     }
 
     /// Returns `own` if it is close to the median, which is less precise, and otherwise the median.
@@ -41,6 +44,17 @@ impl Agreement {
         let median = self.median(own, now);
         if u128::from(own.0.abs_diff(median.0)) <= CLOCK_TOLERANCE.as_millis() { own } else { median }
     }
+}
+
+/// Returns the two middle values of `clocks`, after adding `tie_breaker` if their number is odd.
+fn middle_pair(mut clocks: Vec<UnixMillis>, tie_breaker: UnixMillis) -> Option<(u64, u64)> {
+    if !clocks.len().is_multiple_of(2) {
+        clocks.push(tie_breaker);
+    }
+    clocks.sort_unstable();
+    let middle = clocks.len() / 2;
+    let latest = clocks.get(middle)?.0;
+    Some((clocks[middle - 1].0, latest))
 }
 
 #[cfg(test)]
@@ -67,6 +81,14 @@ mod tests {
                 assert_eq!(time(&clocks, TRUE_TIME), TRUE_TIME, "another clock, {others} others");
             }
         }
+    }
+
+    #[test]
+    fn node_that_starts_with_a_fast_clock_and_one_peer_expires_nothing_early() {
+        let wrong = UnixMillis(TRUE_TIME + DAYS);
+        let now = BootInstant::default();
+        let agreement = Agreement::of(vec![UnixMillis(TRUE_TIME)], wrong, now).unwrap();
+        assert_eq!(agreement.earlier_on_tie().time(wrong, now), UnixMillis(TRUE_TIME));
     }
 
     #[test]

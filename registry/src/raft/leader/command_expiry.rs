@@ -2,7 +2,7 @@
 //! retention period.
 
 use crate::{
-    clock::unix_now,
+    clock::expiry_now,
     commands::{ChangeDeviceCommands, Command},
     limits::{ENDED_COMMANDS_KEPT, GC_ENTRIES, GC_ROWS},
     model::ids::UnixMillis,
@@ -13,7 +13,7 @@ use crate::{
 /// Writes a bounded number of entries for the commands that are due.
 pub(super) async fn tick(consensus: &Consensus, view: &RegistryView) {
     for _ in 0..GC_ENTRIES {
-        let at = unix_now();
+        let at = expiry_now();
         let ended_before = UnixMillis(at.0.saturating_sub(ENDED_COMMANDS_KEPT.as_millis() as u64));
         let changes = view.overdue_device_commands(at, ended_before, GC_ROWS);
         if changes.is_empty() {

@@ -4,7 +4,7 @@
 //! machine checks each candidate again when it applies the entry, so a stale scan is harmless.
 
 use crate::{
-    clock::{BootInstant, unix_now},
+    clock::{BootInstant, expiry_now},
     commands::{Command, RemoveExpired, Sweep},
     limits::{GC_ENTRIES, GC_FOUND_SHARE, GC_ROWS, GC_SCAN_EVERY},
     model::{
@@ -33,7 +33,7 @@ impl GarbageCollector {
 
     /// Scans the rows if a scan is due, then writes a bounded number of entries for the candidates.
     pub(super) async fn tick(&mut self, consensus: &Consensus, view: &RegistryView) {
-        let (policy, at) = (view.registration_policy(), unix_now());
+        let (policy, at) = (view.registration_policy(), expiry_now());
         let cutoff = cutoff(policy, at);
         if self.found.is_empty() {
             self.scan(view, policy, cutoff).await;
