@@ -251,8 +251,9 @@ const _: () = assert!(COMMANDS_AT_ONCE <= 1 << EPOCH_POSITION_BITS);
 const _: () = assert!(LEASE_HEARTBEAT.as_millis() * 3 <= LEASE_TTL.as_millis());
 const _: () = assert!(LEASE_MARGIN.as_millis() < LEASE_HEARTBEAT.as_millis());
 
-/// Timeout for connecting to another node.
-pub const PEER_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for connecting to another node. With TLS that takes three round trips, which is 900 ms for
+/// the most distant learner.
+pub const PEER_CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Interval of HTTP/2 keepalive pings between nodes, which detect a host that vanished without
 /// closing its connections.
 pub const PEER_KEEPALIVE: Duration = Duration::from_secs(5);

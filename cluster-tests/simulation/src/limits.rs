@@ -49,7 +49,7 @@ pub const DIAL_PAUSE: Duration = Duration::from_millis(400);
 pub const ATTACH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The timeout for connecting to an unreachable machine, matching the registry's.
-pub const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
+pub const DIAL_TIMEOUT: Duration = rollcall_registry::limits::PEER_CONNECT_TIMEOUT;
 /// The time to detect a broken connection, matching the registry's keepalive.
 pub const KEEPALIVE: Duration = Duration::from_secs(8);
 /// The retransmission timeout for a lost packet.

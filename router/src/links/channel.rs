@@ -25,7 +25,7 @@ pub(super) async fn dial(connector: &Connector, address: &str) -> Result<LinkCha
         .initial_stream_window_size(limits::LINK_WINDOW_BYTES)
         .initial_connection_window_size(limits::LINK_WINDOW_BYTES)
         .max_frame_size(limits::LINK_FRAME_BYTES)
-        .connect_with_connector(connector.clone().within(limits::DIAL_TIMEOUT))
+        .connect_with_connector(connector.clone().within(limits::DIAL_TIMEOUT_MAX))
         .await?;
     #[cfg(feature = "simulation")]
     let channel = LinkChannel::Dialled(channel);

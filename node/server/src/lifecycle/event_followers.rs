@@ -13,6 +13,7 @@ use rollcall_proto::peer::{
 };
 use rollcall_registry::{
     Registrar, Registry,
+    limits::PEER_CONNECT_TIMEOUT,
     model::ids::{Incarnation, NodeId},
     view::NodeView,
 };
@@ -172,7 +173,8 @@ impl Follower {
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .keep_alive_while_idle(true);
-        let channel = endpoint.connect_with_connector_lazy(self.connector.clone().within(RELAY_DIAL_TIMEOUT));
+        let channel =
+            endpoint.connect_with_connector_lazy(self.connector.clone().within(PEER_CONNECT_TIMEOUT));
         let (mut wanted, mut failures) = (self.hub.wanted(), 0);
         // `wait_for` cannot fail, because `self` keeps the hub alive.
         while wanted.wait_for(|wanted| !wanted.claims.is_empty()).await.is_ok() && !self.gone.is_cancelled() {
