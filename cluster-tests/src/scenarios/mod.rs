@@ -10,6 +10,7 @@ mod bystanders;
 mod isolated_node;
 mod loss_detection;
 mod outcome;
+mod partial_failure;
 mod records;
 mod runner;
 pub mod scenario;
@@ -45,6 +46,14 @@ mod scenario_29_commands_outlive_their_holder;
 mod scenario_30_subscribers_node_killed;
 mod scenario_31_zone_lost;
 mod scenario_32_mqtt_holder_killed;
+mod scenario_33_cut_off_from_peers;
+mod scenario_34_peer_port_blocked;
+mod scenario_35_disk_hangs;
+mod scenario_36_all_disks_throttled;
+mod scenario_37_distant_nodes;
+mod scenario_38_clock_jumps;
+mod scenario_39_data_directory_emptied;
+mod scenario_40_last_node_keeps_devices;
 mod schedule;
 
 pub use outcome::{Count, RunReport, Sample, Validity};
@@ -86,6 +95,14 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario_30_subscribers_node_killed::SCENARIO,
     scenario_31_zone_lost::SCENARIO,
     scenario_32_mqtt_holder_killed::SCENARIO,
+    scenario_33_cut_off_from_peers::SCENARIO,
+    scenario_34_peer_port_blocked::SCENARIO,
+    scenario_35_disk_hangs::SCENARIO,
+    scenario_36_all_disks_throttled::SCENARIO,
+    scenario_37_distant_nodes::SCENARIO,
+    scenario_38_clock_jumps::SCENARIO,
+    scenario_39_data_directory_emptied::SCENARIO,
+    scenario_40_last_node_keeps_devices::SCENARIO,
 ];
 
 /// Looks up a scenario by number.

@@ -1,4 +1,4 @@
-//! Scenario 26: a node's fsyncs hang. If it was the leader, another node is elected. No
+//! Scenario 26: a node's fsyncs hang. The other nodes must keep committing changes. No
 //! acknowledged change may be lost, and calls to other nodes' devices must succeed. The node must
 //! report that it is not ready, and recover when the disk does.
 
@@ -66,7 +66,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         Ok(())
     })
     .await;
-    let behind = now.applied_index.saturating_sub(stuck.api()?.cluster().await?.applied_index);
+    let written = stuck.api()?.cluster().await?.last_log_index.saturating_sub(before.last_log_index);
     stuck.switch(&[]).await?;
 
     let mut violations = testbed.check(load).await;
@@ -83,8 +83,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
             .push(Violation::of("no_election", format!("term changed from {} to {}", before.term, now.term)));
     }
     let while_stuck = affected.iter().filter(|call| call.sent_at < until).count();
-    let validity = Validity::when(behind > 0 && while_stuck >= 50, || {
-        format!("the node lags by {behind} entries, {while_stuck} calls overlapped the fault")
+    let validity = Validity::when(written > 0 && while_stuck >= 50, || {
+        format!("the node received {written} entries, {while_stuck} calls overlapped the fault")
     });
     Ok(RunReport::new(validity, violations).measured("connect pause", connects))
 }

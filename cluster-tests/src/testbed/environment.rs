@@ -39,17 +39,24 @@ pub enum Environment {
     /// Like [`Environment::Faults`], with one node on a small tmpfs. NOT RUN if that cannot be
     /// mounted.
     SmallDisk,
+    /// Three nodes on 127.0.0.1 with default timings, fault injection and MQTT listeners.
+    Defaults,
+    /// As [`Environment::OwnNetwork`], with default timings.
+    OwnNetworkDefaults,
+    /// Three voters and a learner with default timings. Connections to each node's peer port have
+    /// the longest round trip that is supported for its role.
+    Distant,
 }
 
 impl Environment {
     /// Returns whether the nodes need the fault injection build.
     pub fn has_faults(self) -> bool {
-        matches!(self, Self::Faults | Self::SmallDisk)
+        matches!(self, Self::Faults | Self::SmallDisk | Self::Defaults)
     }
 
     /// Returns whether each node has a network namespace.
     pub(super) fn has_network(self) -> bool {
-        matches!(self, Self::OwnNetwork | Self::OwnNetworkFenced)
+        matches!(self, Self::OwnNetwork | Self::OwnNetworkFenced | Self::OwnNetworkDefaults)
     }
 
     /// Returns flags for the initial start, which a scenario may omit when it restarts a node.
@@ -74,6 +81,9 @@ impl Environment {
             Self::OwnNetwork => plan.own_network(),
             Self::Fenced => plan.flag("isolation", "fence"),
             Self::OwnNetworkFenced => plan.own_network().flag("isolation", "fence"),
+            Self::Defaults => ClusterPlan::of(3).with_faults().flag("mqtt-addr", "127.0.0.1:0"),
+            Self::OwnNetworkDefaults => ClusterPlan::of(3).own_network(),
+            Self::Distant => ClusterPlan::of(3),
         }
     }
 }

@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use super::{BackgroundTraffic, Environment, Load, LoadPlan, pending::nobody_left};
 use crate::{
     Cluster, DeviceBuilder, FORM_TIMEOUT, HEAL_TIMEOUT, Network, Node, SPREAD_TIMEOUT, Scratch, SmallDisk,
-    TestDevice, call, history::Journal, wait_until,
+    TestDevice, call, faults::distance::LongLink, history::Journal, wait_until,
 };
 
 /// The group of all devices.
@@ -24,6 +24,9 @@ const DEVICES_PER_NODE: usize = 2;
 /// The node with the small disk in `Environment::SmallDisk`.
 const SMALL: &str = "n3";
 const SMALL_MEBIBYTES: u32 = 64;
+/// The round trips in `Environment::Distant`.
+const VOTER_ROUND_TRIP: Duration = Duration::from_millis(150);
+const LEARNER_ROUND_TRIP: Duration = Duration::from_millis(300);
 pub(super) const CAPACITY: u32 = 8;
 
 /// A healthy cluster with devices on each node, and the journal of the current run.
@@ -46,6 +49,7 @@ pub struct TestBed {
     /// The registry state after the previous run, or at the start of the first.
     pub(super) former: Mutex<Option<State>>,
     disk: Option<(SmallDisk, Scratch)>,
+    _long_links: Vec<LongLink>,
 }
 
 impl TestBed {
@@ -59,12 +63,17 @@ impl TestBed {
         if let Some((_, scratch)) = &disk {
             plan = plan.data_dir(SMALL, &scratch.path().join("small").join(SMALL));
         }
-        let cluster = plan.prepare().await?;
+        let mut cluster = plan.prepare().await?;
         if environment.has_network() && cluster.network().is_none() {
             cluster.finish().await?;
             return Ok(None);
         }
-        cluster.nodes.iter().try_for_each(|node| node.start_with(environment.flags_at_start()))?;
+        let long_links = if environment == Environment::Distant {
+            start_apart(&mut cluster).await?
+        } else {
+            cluster.nodes.iter().try_for_each(|node| node.start_with(environment.flags_at_start()))?;
+            Vec::new()
+        };
         cluster.settled(FORM_TIMEOUT).await?;
         let (devices, journal, background) = (Vec::new(), Arc::default(), BackgroundTraffic::default());
         let (rng, former) = (StdRng::seed_from_u64(seed), Mutex::default());
@@ -80,6 +89,7 @@ impl TestBed {
             run: 0,
             former,
             disk,
+            _long_links: long_links,
         }))
     }
 
@@ -273,6 +283,23 @@ impl TestBed {
             None => Ok(()),
         }
     }
+}
+
+/// Adds a learner, and starts every node with a long link in front of its peer port.
+async fn start_apart(cluster: &mut Cluster) -> anyhow::Result<Vec<LongLink>> {
+    let learner = cluster.add_node()?;
+    let mut links = Vec::new();
+    for node in &cluster.nodes {
+        let (round_trip, role): (_, &[&str]) = if node.name == learner.name {
+            (LEARNER_ROUND_TRIP, &["--never-votes"])
+        } else {
+            (VOTER_ROUND_TRIP, &[])
+        };
+        let link = LongLink::to(node.peer_addr(), round_trip).await?;
+        node.start_with(&[&["--advertise-peer-addr", &link.address().to_string()], role].concat())?;
+        links.push(link);
+    }
+    Ok(links)
 }
 
 /// Mounts a small tmpfs in a new scratch directory. Returns `None` if that is not permitted.

@@ -255,3 +255,49 @@ async fn zone_loss_keeps_quorum_and_devices_reconnect_elsewhere() -> anyhow::Res
 async fn mqtt_devices_reconnect_after_holder_crash_and_stale_replies_reach_nobody() -> anyhow::Result<()> {
     once(32).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; the simulation covers this fault in every run"]
+async fn node_cut_off_from_its_peers_sends_its_devices_away() -> anyhow::Result<()> {
+    once(33).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_with_blocked_peer_port_gives_up_leadership_and_devices() -> anyhow::Result<()> {
+    once(34).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; the simulation covers this fault in every run"]
+async fn node_with_hung_disk_gives_up_leadership_and_devices() -> anyhow::Result<()> {
+    once(35).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; the simulation covers this fault in every run"]
+async fn throttled_disks_on_all_nodes_fail_no_calls() -> anyhow::Result<()> {
+    once(36).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; the simulation covers this fault in every run"]
+async fn distant_nodes_fail_no_calls_and_keep_their_leader() -> anyhow::Result<()> {
+    once(37).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wrong_leader_clock_neither_expires_nor_strands_commands() -> anyhow::Result<()> {
+    once(38).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn node_with_emptied_data_directory_stops_voting() -> anyhow::Result<()> {
+    once(39).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn last_node_keeps_its_devices_without_a_quorum() -> anyhow::Result<()> {
+    once(40).await
+}
