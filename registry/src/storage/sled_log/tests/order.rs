@@ -1,11 +1,12 @@
 //! Tests that writes are acknowledged in order, only after a sync, and never after an I/O error.
 
-use std::time::Duration;
-
 use tokio::time::timeout;
 
 use super::fixture::*;
-use crate::storage::{LogBackend, SledLog, StorageError, StoredVote};
+use crate::{
+    limits::{LOG_APPEND_WAIT, LOG_BACKLOG_BYTES},
+    storage::{LogBackend, SledLog, StorageError, StoredVote},
+};
 
 const ENOSPC: i32 = 28;
 const EIO: i32 = 5;
@@ -49,18 +50,24 @@ async fn completions_run_in_append_order() {
 }
 
 #[tokio::test]
-async fn third_concurrent_append_waits_for_permit() {
+async fn appends_queue_for_a_blocked_disk_until_the_backlog_is_full() {
     let (folder, sync, completions) = (TestFolder::new(), ControlledSync::new(), Completions::new());
     let log = folder.open_with(&sync);
     sync.set(SyncMode::Block);
-    log.append(entries(1, 0..1), completions.with(drop)).await.unwrap();
-    log.append(entries(1, 1..2), completions.with(drop)).await.unwrap();
-    let third = log.append(entries(1, 2..3), completions.with(drop));
-    assert!(timeout(Duration::from_millis(50), third).await.is_err());
-    assert_eq!(log.state().next_index(), 2, "cancelled append should have no effect");
+    for index in 0..5 {
+        let queued = log.append(entries(1, index..index + 1), completions.with(drop));
+        timeout(TIMEOUT, queued).await.expect("append should not wait for the disk").unwrap();
+    }
+    let rest = u32::try_from(log.backlog.available_permits()).unwrap();
+    assert!(rest < LOG_BACKLOG_BYTES, "queued appends should count towards the backlog");
+    let full = log.backlog.acquire_many(rest).await.unwrap();
+    let excess = log.append(entries(1, 5..6), completions.with(drop));
+    assert!(timeout(LOG_APPEND_WAIT * 2, excess).await.is_err());
+    assert_eq!(log.state().next_index(), 5, "cancelled append should have no effect");
+    drop(full);
     sync.set(SyncMode::Succeed);
-    append(&log, entries(1, 2..3)).await.unwrap();
-    assert_eq!(all(&log).await, entries(1, 0..3));
+    append(&log, entries(1, 5..6)).await.unwrap();
+    assert_eq!(all(&log).await, entries(1, 0..6));
 }
 
 #[tokio::test]
