@@ -92,6 +92,7 @@ impl Devices {
         self.each(now, |devices, context| match fault {
             DeviceFault::Disconnect => devices[device].hang_up(HangUp::Reset, context),
             DeviceFault::Move => devices[device].hang_up(HangUp::Silent, context),
+            DeviceFault::MoveTo(machine) => devices[device].move_to(machine, context),
             DeviceFault::Restart => devices[device].restart(context),
             DeviceFault::Detach => devices[device].detach(context),
         });

@@ -38,6 +38,8 @@ pub(crate) enum DeviceFault {
     Disconnect,
     /// The device reconnects, abandoning its old connection without notifying the node.
     Move,
+    /// The device reconnects to this machine.
+    MoveTo(usize),
     /// The device's process restarts.
     Restart,
     /// The device detaches and attaches again.

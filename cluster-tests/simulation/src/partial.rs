@@ -13,7 +13,7 @@ use crate::{
     cluster::Cluster,
     convergence,
     elections::leader_of,
-    faults::Fault,
+    faults::{DeviceFault, Fault},
     limits::{
         CALLABLE_WITHIN, CONNECTED, HUNG_DISK_DELAY, LONG_LINK_LATENCY, MACHINES, PARTIAL_FAULT_LASTS,
         THROTTLED_DISK_DELAY,
@@ -120,6 +120,10 @@ impl PartialFailure {
 /// # Errors
 /// Fails if the devices are not callable before the fault.
 pub(crate) fn run(cluster: &mut Cluster, seed: u64) -> Result<(Vec<Violation>, Duration)> {
+    // Give every node a device, so that the failure of any node affects one.
+    for device in 0..CONNECTED {
+        cluster.apply(Fault::Device(device, DeviceFault::MoveTo(device % MACHINES)));
+    }
     let problems = convergence::check(cluster);
     ensure!(problems.is_empty(), "the cluster is not healthy before the fault: {problems:?}");
     let failure = PartialFailure::of(seed);

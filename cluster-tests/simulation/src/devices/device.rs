@@ -198,6 +198,11 @@ impl Device {
         );
     }
 
+    pub(super) fn move_to(&mut self, machine: usize, context: &mut DeviceContext<'_>) {
+        self.hang_up(HangUp::Reset, context);
+        self.next = Some(machine);
+    }
+
     fn avoid(&mut self, machine: usize) {
         self.next = self.follows_advice.then_some((machine + 1) % MACHINES);
     }
