@@ -115,6 +115,8 @@ impl MqttDevice {
     /// Echoes every call, until the connection fails or no call arrives in time.
     pub async fn echo_forever(mut self) -> anyhow::Result<()> {
         loop {
+            // A device may be idle for longer than the timeout of `called`.
+            self.stream.peek(&mut [0]).await?;
             let call = self.called().await?;
             self.echo(&call).await?;
         }
