@@ -210,6 +210,10 @@ impl Host for ManualAttaches {
         self.0.has_lease()
     }
 
+    fn has_destination(&self) -> bool {
+        self.0.has_destination()
+    }
+
     fn serves(&self, origin: NodeId, silence: Duration) -> bool {
         self.0.serves(origin, silence)
     }

@@ -78,7 +78,6 @@ pub(crate) trait Host: Send + Sync {
     fn request(&self, connection: &Arc<Connection>, request: Request);
     /// Returns `true` if the node holds its lease and may therefore serve all calls.
     fn has_lease(&self) -> bool;
-
     /// Returns `true` if a device that is sent away can attach somewhere, possibly here.
     fn has_destination(&self) -> bool;
     /// Returns `true` if a call from `origin` may be sent to a device that has been silent for
