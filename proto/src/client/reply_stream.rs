@@ -6,6 +6,7 @@
 
 mod pace;
 mod reader;
+mod recovery;
 mod requests;
 #[cfg(test)]
 mod tests;

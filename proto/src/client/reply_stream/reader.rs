@@ -14,7 +14,8 @@ use tokio::{
 
 use super::{
     pace::Pace,
-    requests::{Completed, InFlight, Predecessor, Requests, Watched, unexpected_reply},
+    recovery::Recovery,
+    requests::{Completed, InFlight, Requests, Watched, unexpected_reply},
 };
 use crate::client::{
     CallError,
@@ -72,7 +73,7 @@ async fn read(
     let mut pace = Pace::default();
     // The reads of the parts from `received` on, each with the size that it allows.
     let mut reads: VecDeque<(InFlight, usize)> = VecDeque::new();
-    let mut latest = Predecessor::default();
+    let recovery = Recovery::default();
     let mut received = 0;
     // The number of consecutive reads that found no output.
     let mut waits = 0;
@@ -84,11 +85,11 @@ async fn read(
             || !is_idle && pace.has_room(reads.len(), reads.iter().map(|(_, bytes)| bytes).sum())
         {
             let read = Read { part: received + reads.len() as u64, received, max_bytes: pace.part_bytes() };
-            let requests = requests.clone();
-            let request = |predecessor| async move {
-                requests.send_after(predecessor, Operation::Read(read), Bytes::new(), PART_TIMEOUT).await
+            let (requests, turn) = (requests.clone(), recovery.turn(read.part));
+            let request = async move {
+                requests.send_in_turn(&turn, Operation::Read(read), Bytes::new(), PART_TIMEOUT).await
             };
-            reads.push_back((InFlight::spawn(&mut latest, request), read.max_bytes));
+            reads.push_back((InFlight::spawn(request), read.max_bytes));
         }
         let Some((mut next, allowed)) = reads.pop_front() else { continue };
         let completed = next.result().await?;

@@ -14,12 +14,12 @@ use rollcall_session::{
     stream::{Operation, Request, Status, StreamId},
 };
 use tokio::{
-    sync::oneshot,
     task::JoinHandle,
     time::{Instant, sleep},
 };
 use tonic::Code;
 
+use super::recovery::Turn;
 use crate::{
     api::{Outcome, Reason},
     client::{CallError, limits::PART_TIMEOUT},
@@ -104,32 +104,32 @@ impl Requests {
         payload: Bytes,
         timeout: Duration,
     ) -> Result<Completed, CallError> {
-        self.send_after(Predecessor::default(), operation, payload, timeout).await
+        self.send_in_turn(&Turn::default(), operation, payload, timeout).await
     }
 
-    /// Like [`Self::send`], but repeats the request only once `predecessor` has ended. A failure may
-    /// mean that the device now has a slower network, on which concurrent parts would all be late.
-    pub(super) async fn send_after(
+    /// Like [`Self::send`], for a part whose attempts wait for their `turn`.
+    pub(super) async fn send_in_turn(
         &self,
-        predecessor: Predecessor,
+        turn: &Turn,
         operation: Operation,
         payload: Bytes,
         timeout: Duration,
     ) -> Result<Completed, CallError> {
-        self.repeat(predecessor, operation, payload, timeout).await.inspect_err(|error| {
+        self.repeat(turn, operation, payload, timeout).await.inspect_err(|error| {
             self.first_error.get_or_init(|| error.clone());
         })
     }
 
     async fn repeat(
         &self,
-        mut predecessor: Predecessor,
+        turn: &Turn,
         operation: Operation,
         payload: Bytes,
         timeout: Duration,
     ) -> Result<Completed, CallError> {
         let (first_sent, mut failures) = (Instant::now(), 0);
         loop {
+            turn.wait().await;
             let began = Instant::now();
             let error = match self.attempt(operation, payload.clone(), timeout).await {
                 Ok(StreamResponse { status: Some(Status::Gone), .. }) => {
@@ -151,7 +151,7 @@ impl Requests {
             if is_final(&error) {
                 return Err(CallError { outcome: Outcome::Executed, ..error });
             }
-            predecessor.ended().await;
+            turn.join();
             if !is_congestion(&error) && first_sent.max(*self.alive_at.lock()).elapsed() >= STREAM_IDLE {
                 let message = format!("the device was unreachable for {} s: {error}", STREAM_IDLE.as_secs());
                 return Err(CallError { device_id: error.device_id, ..cut(Reason::DeviceLost, message) });
@@ -232,36 +232,16 @@ pub(super) fn unexpected_reply() -> CallError {
     cut(Reason::DeviceError, "the device's reply to a stream request is invalid")
 }
 
-/// The request for the previous part in the same direction, if there is one.
-#[derive(Debug, Default)]
-pub(super) struct Predecessor(Option<oneshot::Receiver<()>>);
-
-impl Predecessor {
-    async fn ended(&mut self) {
-        if let Some(running) = self.0.take() {
-            // The sender is only ever dropped.
-            let _ = running.await;
-        }
-    }
-}
-
 /// A request that runs in its own task, so that it progresses while nobody awaits it. Dropping it
 /// cancels the request.
 #[derive(Debug)]
 pub(super) struct InFlight(JoinHandle<Result<Completed, CallError>>);
 
 impl InFlight {
-    /// Starts `request` with the predecessor `latest`, and replaces `latest` with this request.
-    pub(super) fn spawn<F>(latest: &mut Predecessor, request: impl FnOnce(Predecessor) -> F) -> Self
-    where
-        F: Future<Output = Result<Completed, CallError>> + Send + 'static,
-    {
-        let (running, ended) = oneshot::channel();
-        let request = request(std::mem::replace(latest, Predecessor(Some(ended))));
-        Self(tokio::spawn(async move {
-            let _running: oneshot::Sender<()> = running;
-            request.await
-        }))
+    pub(super) fn spawn(
+        request: impl Future<Output = Result<Completed, CallError>> + Send + 'static,
+    ) -> Self {
+        Self(tokio::spawn(request))
     }
 
     pub(super) fn is_finished(&self) -> bool {

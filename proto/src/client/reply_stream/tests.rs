@@ -185,7 +185,9 @@ async fn stream_continues_when_a_fast_network_becomes_slow() {
             device.reconnects.send_replace(1);
         }
         let mut last_piece = 0;
-        while let Some(piece) = stream.next_piece().await.unwrap() {
+        // The largest part takes 131 s on the slower link, and eight take as long on the faster one.
+        while let Some(piece) = timeout(Duration::from_secs(150), stream.next_piece()).await.unwrap().unwrap()
+        {
             bytes.extend_from_slice(&piece);
             last_piece = piece.len();
         }

@@ -8,7 +8,8 @@ use tokio::sync::mpsc;
 
 use super::{
     pace::Pace,
-    requests::{Completed, InFlight, Predecessor, Requests, cut, unexpected_reply},
+    recovery::{Recovery, Turn},
+    requests::{Completed, InFlight, Requests, cut, unexpected_reply},
 };
 use crate::{
     api::Reason,
@@ -31,7 +32,7 @@ pub struct TunnelWriter {
     next_part: u64,
     /// The unconfirmed writes in order, each with its size and the size that it could have had.
     writes: VecDeque<(InFlight, usize, usize)>,
-    latest: Predecessor,
+    recovery: Recovery,
     error: Option<CallError>,
     /// Keeps the stream open, and is closed when the stream's task ends.
     task: Option<mpsc::Sender<()>>,
@@ -45,7 +46,7 @@ impl TunnelWriter {
             pace: Pace::default(),
             next_part: 0,
             writes: VecDeque::new(),
-            latest: Predecessor::default(),
+            recovery: Recovery::default(),
             error: None,
             task: close,
         }
@@ -138,25 +139,19 @@ impl TunnelWriter {
 
     fn start(&mut self, part: Bytes, allowed: usize) {
         let bytes = part.len();
-        let request = |predecessor| write(self.requests.clone(), predecessor, self.next_part, part);
-        self.writes.push_back((InFlight::spawn(&mut self.latest, request), bytes, allowed));
+        let request = write(self.requests.clone(), self.recovery.turn(self.next_part), self.next_part, part);
+        self.writes.push_back((InFlight::spawn(request), bytes, allowed));
         self.next_part += 1;
     }
 }
 
 /// Sends one part, and waits until the device has written it.
-async fn write(
-    requests: Requests,
-    mut predecessor: Predecessor,
-    number: u64,
-    mut part: Bytes,
-) -> Result<Completed, CallError> {
+async fn write(requests: Requests, turn: Turn, number: u64, mut part: Bytes) -> Result<Completed, CallError> {
     let (mut waited, mut was_repeated) = (std::time::Duration::ZERO, false);
     loop {
         // After `wait`, the device has stored the part, so the repeats omit it.
-        let (predecessor, part) = (std::mem::take(&mut predecessor), std::mem::take(&mut part));
-        let completed =
-            requests.send_after(predecessor, Operation::Write(number), part, PART_TIMEOUT).await?;
+        let part = std::mem::take(&mut part);
+        let completed = requests.send_in_turn(&turn, Operation::Write(number), part, PART_TIMEOUT).await?;
         was_repeated |= completed.was_repeated;
         waited += completed.elapsed;
         match completed.status {
