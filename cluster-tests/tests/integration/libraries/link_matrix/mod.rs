@@ -75,9 +75,13 @@ impl Testbed {
         (self.profile.bits_per_second as usize / 8 * 4).clamp(70_000, 1_000_000)
     }
 
+    async fn spawn_device(&self) -> anyhow::Result<Option<Device>> {
+        Device::start(self.library, &self.cluster, self.routes.subscribe(), self.large_bytes()).await
+    }
+
+    /// Starts the device, and waits until it replies.
     async fn start_device(&self) -> anyhow::Result<Option<Device>> {
-        let device =
-            Device::start(self.library, &self.cluster, self.routes.subscribe(), self.large_bytes()).await?;
+        let device = self.spawn_device().await?;
         if device.is_some() {
             self.client
                 .invoke(request("echo", "", Some(PATIENCE)))
@@ -127,7 +131,8 @@ impl Testbed {
             Change::Rebalance => self.rebalance().await?,
             Change::DeviceRestart => {
                 device.stop().await?;
-                *device = self.start_device().await?.context("the device's runtime has vanished")?;
+                // During its slow start, the device accepts no call beyond the workload's four.
+                *device = self.spawn_device().await?.context("the device's runtime has vanished")?;
             }
             Change::NewAddress => self.link.change_address(),
         }

@@ -41,23 +41,23 @@ pub(super) fn request(
 
 impl Job {
     async fn run(self, client: &Client, connect_wait: Option<Duration>) -> anyhow::Result<()> {
-        let text = |action, payload: String| InvokeRequest {
-            content_type: "text/plain".into(),
+        let json = |action, payload: String| InvokeRequest {
+            content_type: "application/json".into(),
             ..request(action, payload, connect_wait)
         };
         let (received, expected) = match self {
             Self::NamedCall => {
-                (client.invoke(text("echo", "a".into())).await?.payload.to_vec(), b"a".to_vec())
+                (client.invoke(json("echo", "1".into())).await?.payload.to_vec(), b"1".to_vec())
             }
             Self::GroupCall => {
-                let request = InvokeRequest { device_id: String::new(), ..text("echo", "b".into()) };
-                (client.invoke(request).await?.payload.to_vec(), b"b".to_vec())
+                let request = InvokeRequest { device_id: String::new(), ..json("echo", "2".into()) };
+                (client.invoke(request).await?.payload.to_vec(), b"2".to_vec())
             }
             Self::LargeReply(bytes) => {
-                (client.invoke(text("zeros", bytes.to_string())).await?.payload.to_vec(), vec![0; bytes])
+                (client.invoke(json("zeros", bytes.to_string())).await?.payload.to_vec(), vec![0; bytes])
             }
             Self::Stream(bytes) => {
-                let mut stream = client.stream_reply(text("pattern", bytes.to_string())).await?;
+                let mut stream = client.stream_reply(json("pattern", bytes.to_string())).await?;
                 let mut received = Vec::new();
                 while let Some(piece) = stream.next_piece().await? {
                     received.extend_from_slice(&piece);
