@@ -114,8 +114,8 @@ pub(crate) struct State {
     is_watched: bool,
     /// The recent round-trip time of pings, or `None` before the first pong.
     round_trip: Option<Duration>,
-    openings: u64,
-    pings: u64,
+    openings: u32,
+    pings: u32,
     last_ping: Instant,
     last_heard: Instant,
     /// Whether the agent has been sent a `GoAway` asking it to move.

@@ -197,9 +197,10 @@ impl State {
                 self.refuse(slot, refusal(CloseCode::Invalid, message))
             }
             Ok(attach) => {
-                self.openings += 1;
-                self.slots.insert(slot, Slot::Opening(self.openings));
-                effects.requests.push(Request::Open { slot, opening: self.openings, attach });
+                self.openings = self.openings.wrapping_add(1);
+                let opening = u64::from(self.openings);
+                self.slots.insert(slot, Slot::Opening(opening));
+                effects.requests.push(Request::Open { slot, opening, attach });
             }
         }
     }

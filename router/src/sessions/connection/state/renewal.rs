@@ -39,8 +39,8 @@ impl State {
     pub(crate) fn probe(&mut self, now: Instant) {
         if self.phase == Phase::Talking {
             self.last_ping = now;
-            self.pings += 1;
-            self.outbox.push_control(frame(0, Frame::Ping(device::Ping { number: self.pings })));
+            self.pings = self.pings.checked_add(1).unwrap_or(1);
+            self.outbox.push_control(frame(0, Frame::Ping(device::Ping { number: self.pings.into() })));
         }
     }
 }

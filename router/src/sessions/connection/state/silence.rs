@@ -37,7 +37,7 @@ impl State {
         if number == 0 && self.liveness.has_unanswered_payload() {
             self.stuck_since = self.stuck_since.map(|_| now);
         }
-        if number != 0 && number == self.pings {
+        if number != 0 && number == u64::from(self.pings) {
             // Let the estimate at most double, so that one pause of the device does not inflate it.
             let limit = (self.round_trip.unwrap_or_default() * 2)
                 .clamp(limits::USUAL_ROUND_TRIP, limits::MAX_ROUND_TRIP);
