@@ -269,7 +269,12 @@ impl Device {
                 }
             }
             Down::Closed(_) | Down::GoAway(_) | Down::Superseded(_) => self.hang_up(HangUp::Reset, context),
-            Down::Chunk(_) | Down::Credit(_) | Down::Window(_) | Down::Reauth(_) | Down::Updated(_) => {}
+            Down::Ack(_)
+            | Down::Chunk(_)
+            | Down::Credit(_)
+            | Down::Window(_)
+            | Down::Reauth(_)
+            | Down::Updated(_) => {}
         }
     }
 
