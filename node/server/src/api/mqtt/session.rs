@@ -299,7 +299,7 @@ impl Session {
     pub(super) fn frame(&mut self, response: AttachResponse, now: Instant, effects: &mut Effects) {
         let Some(frame) = response.frame.filter(|_| !matches!(self.phase, Phase::Ended)) else { return };
         match frame {
-            NodeFrame::Call(call) => self.called(call, now, effects),
+            NodeFrame::Call(call) => self.called(call, effects),
             NodeFrame::Chunk(chunk) => self.continued(chunk, effects),
             NodeFrame::Cancel(cancel) => self.cancelled(cancel.tag, now, effects),
             NodeFrame::Ping(_) => self.probed_at = self.probed_at.or(Some(now)),

@@ -80,7 +80,7 @@ fn is_health_probe(call: &Call) -> bool {
 
 impl Session {
     /// Handles a `Call` frame. The rest of a large payload follows in chunks.
-    pub(super) fn called(&mut self, mut call: Box<Call>, now: Instant, effects: &mut Effects) {
+    pub(super) fn called(&mut self, mut call: Box<Call>, effects: &mut Effects) {
         if self.refuses_calls() {
             return effects.refuse(call.tag, RefusedReason::Stopping, "the device's credential has ended");
         }
