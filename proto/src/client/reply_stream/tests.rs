@@ -56,8 +56,13 @@ impl StreamChannel for Device {
             requests.push((Instant::now(), request.operation));
             requests.len()
         };
+        let lost = || CallError::local(Code::Unavailable, Reason::NotConnected, Outcome::NotExecuted, "lost");
+        let mut reconnects = self.reconnects.subscribe();
         // Requests overtake each other.
-        sleep(Duration::from_millis(50 + number as u64 * 7 % 11)).await;
+        tokio::select! {
+            () = sleep(Duration::from_millis(50 + number as u64 * 7 % 11)) => {}
+            _ = reconnects.changed() => return Err(lost()),
+        }
         let (status, payload) = match request.operation {
             Operation::Read(read) => {
                 let mut buffer = self.buffer.lock();
@@ -78,19 +83,13 @@ impl StreamChannel for Device {
                 + Duration::from_secs_f64(payload.len() as f64 / *self.bytes_per_second.lock());
             *free_at + Duration::from_millis(50)
         };
-        let mut reconnects = self.reconnects.subscribe();
         let late = |_| CallError { stage: Some("device".into()), ..CallError::deadline(Outcome::Unknown) };
         let is_lost = tokio::select! {
             arrived = timeout(limit, sleep_until(arrival)) => arrived.map(|()| (self.is_lost)(number)).map_err(late)?,
             _ = reconnects.changed() => true,
         };
         if is_lost {
-            return Err(CallError::local(
-                Code::Unavailable,
-                Reason::NotConnected,
-                Outcome::NotExecuted,
-                "lost",
-            ));
+            return Err(lost());
         }
         Ok(StreamResponse::new(Some(&status.to_string()), payload))
     }
