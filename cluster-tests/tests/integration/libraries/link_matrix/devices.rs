@@ -87,7 +87,7 @@ impl Device {
             }),
         };
         let Some((program, arguments)) = command else {
-            not_run(&format!("requires the runtime of the {library:?} library"));
+            not_run(format!("requires the runtime of the {library:?} library"));
             return Ok(None);
         };
         let log = directory.join(format!("{}.log", fs::read_dir(&directory)?.count()));
