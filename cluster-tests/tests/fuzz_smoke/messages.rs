@@ -33,6 +33,7 @@ pub(crate) const PEERS: &[MessageDecoder] = messages!("peer.v1" peer:
     ReportUsageRequest ReportUsageResponse RelayRequest RelayResponse
     SearchDevicesRequest SearchDevicesResponse CheckDeliveryRequest CheckDeliveryResponse
     DescribeCallsRequest DescribeCallsResponse DescribeProblemsRequest DescribeProblemsResponse
+    ProbeRequest ProbeResponse
 );
 
 /// Requests and responses of the caller API.
