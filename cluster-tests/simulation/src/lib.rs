@@ -23,6 +23,7 @@ mod clients;
 mod cluster;
 mod convergence;
 mod delivery;
+mod device_registrar;
 mod devices;
 pub mod elections;
 mod environment;

@@ -13,6 +13,7 @@ use rollcall_router::{Isolation, Router, RouterConfig};
 use crate::{
     applied_log::AppliedLog,
     clients::is_opened_by_clients,
+    device_registrar::DeviceRegistrar,
     limits::{HEARTBEAT, KEEP_BYTES, SNAPSHOT_EVERY_BYTES},
     network::Network,
     scenario::Mutation,
@@ -22,7 +23,7 @@ use crate::{
 #[derive(Clone)]
 pub(crate) struct Node {
     pub(crate) registry: Registry,
-    pub(crate) router: Router<Registry>,
+    pub(crate) router: Router<DeviceRegistrar>,
 }
 
 /// The configuration used each time a machine's node starts.
@@ -52,7 +53,7 @@ impl NodeSetup {
     /// Fails if the data directory cannot be opened or belongs to another node.
     pub(crate) async fn start(&self, end: End) -> Result<Node> {
         let registry = Registry::start(self.registry_config()).await?;
-        let router = Router::new(self.router_config(), Arc::new(registry.clone()));
+        let router = Router::new(self.router_config(), Arc::new(DeviceRegistrar(registry.clone())));
         registry.observe(self.applied_log.observer(self.machine));
         registry.observe(Arc::new(DeviceEvents(router.observer())));
         self.network.serve(self.machine, registry.peer_routes().add_service(router.link_service()));

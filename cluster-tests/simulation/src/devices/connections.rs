@@ -5,12 +5,12 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use rollcall_proto::device::{AttachRequest, attach_request, attach_response};
-use rollcall_registry::Registry;
 use rollcall_router::Router;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::{
     delivery::DeliveryQueue,
+    device_registrar::DeviceRegistrar,
     limits::{DEVICE_DELAY, LINK_DELAY},
     machine::Machine,
     network::CrashKind,
@@ -178,7 +178,7 @@ impl Core {
 
 /// Serves a connection as a node's device listener does.
 async fn serve(
-    router: Router<Registry>,
+    router: Router<DeviceRegistrar>,
     connections: Connections,
     id: u64,
     mut messages: UnboundedReceiver<ToNode>,
