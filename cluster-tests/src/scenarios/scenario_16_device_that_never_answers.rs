@@ -161,7 +161,8 @@ async fn read_slowly(mut device: RawDevice, taken: Arc<AtomicUsize>) {
 async fn send_without_reading(device: RawDevice) {
     loop {
         // The node may have closed the stream, which a device that does not read cannot detect.
-        let _ = device.send(0, attach_request::Frame::Pong(Pong::default()));
+        // A pong with the number 0 would claim that the device is receiving a large call.
+        let _ = device.send(0, attach_request::Frame::Pong(Pong { number: 1 }));
         sleep(PONG_INTERVAL).await;
     }
 }
