@@ -213,10 +213,12 @@ proptest! {
         let mut calls = 0;
         for (number, input) in inputs.into_iter().enumerate() {
             calls += usize::from(matches!(input, Input::Call { .. }));
-            model.step(number, input, start + Duration::from_millis(number as u64 * 3));
+            let now = start + Duration::from_millis(number as u64 * 3);
+            model.step(number, input, now);
             prop_assert!(model.on_device.len() <= capacity as usize, "device capacity exceeded");
             prop_assert!(model.device.occupied() <= capacity);
-            prop_assert!(model.device.queued() <= queue, "queue limit exceeded");
+            let withheld_by_slow_start = (capacity - model.device.limit(now)) as usize;
+            prop_assert!(model.device.queued() <= queue + withheld_by_slow_start, "queue limit exceeded");
         }
         let mut ended = Vec::new();
         model.device.end(&mut ended);
