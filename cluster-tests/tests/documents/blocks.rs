@@ -1,5 +1,10 @@
 //! Parses the code blocks of a document. The line before a block may be a marker that tells the
-//! tests what to do with it: `<!-- run: HOW -->` or `<!-- not run: WHY -->`.
+//! tests what to do with it: `<!-- run: HOW -->` or `<!-- not run: WHY -->`. The lines above a
+//! `run` marker may be [`directives`].
+
+use anyhow::Context;
+
+use crate::directives;
 
 /// A code block.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,8 +30,7 @@ pub(crate) enum Fate {
 
 impl Fate {
     fn parse(line: &str) -> Self {
-        let Some(comment) = line.trim().strip_prefix("<!-- ").and_then(|rest| rest.strip_suffix(" -->"))
-        else {
+        let Some(comment) = comment(line) else {
             return Self::Unsaid;
         };
         match comment.split_once("run: ") {
@@ -37,9 +41,14 @@ impl Fate {
     }
 }
 
+fn comment(line: &str) -> Option<&str> {
+    line.trim().strip_prefix("<!-- ")?.strip_suffix(" -->")
+}
+
 /// Returns the code blocks in `text`. An indented code block without a fence is treated as a shell
 /// block that has no marker.
-pub(crate) fn blocks(document: &str, text: &str) -> Vec<Block> {
+pub(crate) fn blocks(document: &str, text: &str) -> anyhow::Result<Vec<Block>> {
+    let mut comments = Vec::new();
     let mut found = Vec::new();
     let (mut before, mut lines) = ("", (1..).zip(text.lines()));
     while let Some((number, line)) = lines.next() {
@@ -49,12 +58,21 @@ pub(crate) fn blocks(document: &str, text: &str) -> Vec<Block> {
             // Remove the fence's indentation from the lines of the block.
             let inside =
                 lines.by_ref().map(|(_, line)| line).take_while(|line| !line.trim_start().starts_with("```"));
-            found.push(Block {
+            let mut block = Block {
                 place: format!("{document}:{number}"),
                 language: language.to_owned(),
                 fate: Fate::parse(before),
                 text: inside.map(|line| format!("{}\n", line.strip_prefix(indent).unwrap_or(line))).collect(),
-            });
+            };
+            if let Fate::Run(_) = block.fate {
+                // The last comment is the marker.
+                comments.pop();
+                for comment in comments.drain(..) {
+                    block.text =
+                        directives::apply(comment, &block.text).with_context(|| block.place.clone())?;
+                }
+            }
+            found.push(block);
         } else if let Some(indented) = line.strip_prefix("    ").filter(|_| before.trim().is_empty()) {
             found.push(Block {
                 place: format!("{document}:{number}"),
@@ -63,18 +81,22 @@ pub(crate) fn blocks(document: &str, text: &str) -> Vec<Block> {
                 text: format!("{indented}\n"),
             });
         }
+        match comment(line) {
+            Some(comment) => comments.push(comment),
+            None => comments.clear(),
+        }
         before = line;
     }
-    found
+    Ok(found)
 }
 
 #[test]
 fn marker_applies_to_next_block() {
-    let text = "a\n```sh\none\n```\n\n    set off\n  <!-- run: sh -->\n  ```sh\n  two\n    three\n  ```\n\
+    let text = "a\n```sh\none\n```\n\n    set off\n<!-- after: end -->\n  <!-- run: sh -->\n  ```sh\n  two\n    three\n  ```\n\
                 <!-- not run: it takes days -->\n```sh\nfour\n```\n";
-    let found = blocks("d", text);
+    let found = blocks("d", text).expect("the document is valid");
     let fates: Vec<_> = found.iter().map(|block| &block.fate).collect();
     let marked = [&Fate::Run("sh".into()), &Fate::Left("it takes days".into())];
     assert_eq!(fates, [&[&Fate::Unsaid; 2][..], &marked].concat());
-    assert_eq!((found[2].text.as_str(), found[2].place.as_str()), ("two\n  three\n", "d:8"));
+    assert_eq!((found[2].text.as_str(), found[2].place.as_str()), ("two\n  three\nend\n", "d:9"));
 }

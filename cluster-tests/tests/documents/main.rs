@@ -4,6 +4,7 @@
 mod attacks;
 mod blocks;
 mod callers;
+mod directives;
 mod links;
 mod operating;
 mod play;
@@ -13,11 +14,13 @@ mod tutorial;
 use std::{
     fs,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use anyhow::{Context, bail, ensure};
 use blocks::{Block, Fate, blocks};
 use play::{Meaning, run};
+use rollcall_agent::{Agent, AgentHandle, Call, Reply};
 use rollcall_cluster_tests::{
     Cluster, DeviceBuilder, SPREAD_TIMEOUT, Scratch, TestDevice,
     cluster::secured_cluster::{SHOP, SecuredCluster},
@@ -44,7 +47,7 @@ fn read(document: &str) -> anyhow::Result<Vec<Block>> {
     let mut found = Vec::new();
     for page in pages {
         let text = fs::read_to_string(&page).with_context(|| page.display().to_string())?;
-        found.extend(blocks(&page.strip_prefix(ROOT)?.display().to_string(), &text));
+        found.extend(blocks(&page.strip_prefix(ROOT)?.display().to_string(), &text)?);
     }
     Ok(found)
 }
@@ -108,9 +111,31 @@ async fn devices(cluster: &Cluster) -> anyhow::Result<Vec<TestDevice>> {
     Ok(devices)
 }
 
+/// Attaches devices with the same profile as those of `rollcall dev`.
+async fn demo_devices(cluster: &Cluster) -> anyhow::Result<Vec<AgentHandle>> {
+    let mut agents = Vec::new();
+    for (number, node) in (1..).zip(&cluster.nodes) {
+        let agent = Agent::builder(vec![node.device_url()])
+            .device(format!("demo-{number}"))
+            .group("demo")
+            .label("kind", "demo")
+            .capacity(8)
+            .action("echo", |call: Call| async move { Ok(Reply::from(call.payload)) })
+            .action("slow", |call: Call| async move {
+                let seconds = String::from_utf8_lossy(&call.payload).trim().parse().unwrap_or(5);
+                tokio::time::sleep(Duration::from_secs(seconds)).await;
+                Ok(Reply::from(format!("{} took {seconds} s", call.device_id)))
+            })
+            .start();
+        tokio::time::timeout(SPREAD_TIMEOUT, agent.attached()).await??;
+        agents.push(agent);
+    }
+    Ok(agents)
+}
+
 async fn play(documents: &[&str]) -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
-    let held = devices(&cluster).await?;
+    let held = (demo_devices(&cluster).await?, devices(&cluster).await?);
     let mut meaning = addresses_of(&cluster);
     // The agent is already built.
     meaning.insert("cargo build -p rollcall-agent".into(), "true".into());
