@@ -1,7 +1,7 @@
 //! Applies directives: comments above a block's marker that keep test code out of the examples.
 //! `cluster-tests/README.md` lists them.
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{bail, ensure};
 
 /// Returns `script` as changed by `comment`, which need not be a directive.
 pub(crate) fn apply(comment: &str, script: &str) -> anyhow::Result<String> {
@@ -12,18 +12,17 @@ pub(crate) fn apply(comment: &str, script: &str) -> anyhow::Result<String> {
         "retry" => wrap(script, argument, |command| format!("until {{\n{command}}}; do sleep 0.3; done\n")),
         "interrupt" => wrap(script, argument, |command| {
             let quoted = command.replace('\'', r"'\''");
-            expect_exit(&format!("timeout 2 bash -euo pipefail -c '{quoted}'\n"), 124)
+            expect_exit(&format!("timeout 2 bash -euo pipefail -c '{quoted}'\n"), "124")
         }),
         _ => {
-            let Some(code) = name.strip_prefix("exit ") else { bail!("unknown directive `{name}`") };
-            let code = code.parse().with_context(|| format!("invalid exit code `{code}`"))?;
-            wrap(script, argument, |command| expect_exit(command, code))
+            let Some(codes) = name.strip_prefix("exit ") else { bail!("unknown directive `{name}`") };
+            wrap(script, argument, |command| expect_exit(command, codes))
         }
     }
 }
 
-fn expect_exit(command: &str, code: u8) -> String {
-    format!("exit_code=0; {{\n{command}}} || exit_code=$?\n[ $exit_code = {code} ]\n")
+fn expect_exit(command: &str, codes: &str) -> String {
+    format!("exit_code=0; {{\n{command}}} || exit_code=$?\n[[ ' {codes} ' = *\" $exit_code \"* ]]\n")
 }
 
 /// Rewrites each command that contains `needle`. A command is a line with its continuation lines.
@@ -45,6 +44,7 @@ fn directives_decide_whether_a_script_passes() -> anyhow::Result<()> {
     for (directive, script, passes) in [
         ("exit 1: false", "false \\\n  continued # comment\ntrue\n", true),
         ("exit 2: false", "false\ntrue\n", false),
+        ("exit 0 or 1: e", "true\nfalse\n", true),
         ("exit 1: true", "true\n", false),
         ("retry: ++n", "n=0\n((++n == 3))\n", true),
         ("interrupt: sleep", "sleep '60' |\n  cat\n", true),
