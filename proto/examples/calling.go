@@ -1,5 +1,5 @@
 // Command calling calls a device through Rollcall's gRPC API and prints the reply. It shows TLS,
-// tokens, timeouts, outcomes and safe retries. docs/calling/go.md explains how to build it.
+// tokens, timeouts, outcomes and safe retries. docs/calling/grpc.md explains how to build it.
 //
 //	calling [flags] TARGET GROUP ACTION PAYLOAD
 //

@@ -83,8 +83,8 @@ def invoke(calls, request, attempts=4):
 
 
 once, idempotent = service(ONCE, *sys.argv[1:]), service(IDEMPOTENT, *sys.argv[1:])
-reply = invoke(once, invoke_pb2.InvokeRequest(group="sign", action="echo", payload=b"hello"))
+reply = invoke(once, invoke_pb2.InvokeRequest(group="demo", action="echo", payload=b"hello"))
 print(reply.device_id, reply.node, reply.payload)
 
-call = invoke_pb2.InvokeRequest(group="sign", action="echo", idempotent=True, request_id=uuid.uuid4().hex)
+call = invoke_pb2.InvokeRequest(group="demo", action="echo", idempotent=True, request_id=uuid.uuid4().hex)
 print(idempotent.Invoke(call, timeout=5).device_id)

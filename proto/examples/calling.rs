@@ -14,7 +14,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     // Make a single call.
     let call = InvokeRequest {
-        group: "sign".into(),
+        group: "demo".into(),
         action: "echo".into(),
         payload: "hello".into(),
         ..Default::default()
@@ -36,7 +36,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
 
     // Broadcast to every device of the group.
-    let all = BroadcastRequest { group: "sign".into(), action: "echo".into(), ..Default::default() };
+    let all = BroadcastRequest { group: "demo".into(), action: "echo".into(), ..Default::default() };
     let mut results = client.broadcast(all).await?;
     println!("{} devices", results.start().targets);
     while let Some(item) = results.next().await? {

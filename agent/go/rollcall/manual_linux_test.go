@@ -28,16 +28,18 @@ func TestManual(t *testing.T) {
 		t.Skip("it downloads and builds modules")
 	}
 	cluster := testcluster.Start(t, 1)
-	cluster.Agent(t, cluster.Servers, "--device-id", "phone-1", "--group", "sign", "--action", "echo=echo")
+	cluster.Agent(t, cluster.Servers, "--device-id", "demo-1", "--group", "demo", "--action", "echo=echo")
 	client := startDevice(t, cluster, cluster.Servers).client
-	check(t, <-startCall(t.Context(), client, Request{Group: "sign", Action: "echo", ConnectWait: patience}))
+	check(t, <-startCall(t.Context(), client, Request{Group: "demo", Action: "echo", ConnectWait: patience}))
 
 	checkout, err := filepath.Abs("../../..")
 	check(t, err)
 	page, err := os.ReadFile(filepath.Join(checkout, "docs/calling/go.md"))
 	check(t, err)
 	text := strings.NewReplacer(
-		"/path/to/rollcall", checkout, "rollcall.example.com:7400", cluster.APIs[0], "ca.pem", cluster.File("ca.pem"),
+		"/path/to/rollcall", checkout,
+		`"http://127.0.0.1:7400"}`,
+		fmt.Sprintf(`"https://%s"}, CAFile: %q, TokenFile: "shop.token"`, cluster.APIs[0], cluster.File("ca.pem")),
 	).Replace(string(page))
 	blocks := map[string][]string{}
 	for _, block := range regexp.MustCompile("(?s)```(\\w+)\n(.*?)```").FindAllStringSubmatch(text, -1) {
@@ -56,7 +58,7 @@ func TestManual(t *testing.T) {
 
 	shell := exec.Command("bash", "-ec", "go mod init shop\n"+blocks["sh"][0]+"go run .")
 	shell.Dir, shell.Env = dir, append(os.Environ(), "GIT_CONFIG_GLOBAL="+filepath.Join(dir, "gitconfig"))
-	if output, err := shell.CombinedOutput(); err != nil || !bytes.HasSuffix(output, []byte("phone-1: hello\n")) {
+	if output, err := shell.CombinedOutput(); err != nil || !bytes.HasSuffix(output, []byte("demo-1: hello\n")) {
 		t.Fatalf("%v:\n%s", err, output)
 	}
 }

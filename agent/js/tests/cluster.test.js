@@ -353,7 +353,7 @@ test("the JavaScript examples in the documentation work", { skip }, async (t) =>
   // cluster_enrolment.test.js runs the examples that enrol.
   const manual = page('devices').replace(/^## Enrolment$.*?(?=^## )/ms, '') + page('calling');
   const [device, generator, caller, reader, command, subscriber] = [...manual.matchAll(/^```js\n(.*?)^```/gms)].map(([, code]) =>
-    code.replaceAll('wss://rollcall.example.com:7401', ports[0]).replaceAll('https://rollcall.example.com:7400', apis.at(-1)),
+    code.replaceAll('ws://127.0.0.1:7401', ports[0]).replaceAll('http://127.0.0.1:7400', apis.at(-1)),
   );
   assert.ok(
     device.trimEnd().split('\n').length <= 12 && caller.trimEnd().split('\n').length <= 5,

@@ -9,9 +9,11 @@ use std::{
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{
-    Cluster, DeviceBuilder, HEAL_TIMEOUT, Process, Proxy, ProxyMode, Scratch, TestDevice,
-    cluster::secured_cluster::{SHOP, SecuredCluster},
-    not_run, tool, wait_until,
+    Cluster, ClusterPlan, DeviceBuilder, HEAL_TIMEOUT, Process, Proxy, ProxyMode, Scratch, TestDevice,
+    cluster::secured_cluster::{SHOP, rules},
+    not_run,
+    tokens::TokenIssuer,
+    tool, wait_until,
 };
 
 use crate::{
@@ -25,7 +27,7 @@ use crate::{
 pub(crate) const MARKERS: [&str; 4] = ["go", "go by TLS", "java", "java by TLS"];
 
 /// An action and payload that keep a handler running until it is cancelled.
-const HANG: [&str; 3] = ["sign", "sleep", "3600000"];
+const HANG: [&str; 3] = ["demo", "sleep", "3600000"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn go_example_reports_outcomes_and_retries_safely() -> anyhow::Result<()> {
@@ -78,7 +80,7 @@ async fn check(language: &str, example_in: impl FnOnce(&Path) -> Example) -> any
     }
 
     let cluster = Cluster::start(1).await?;
-    let device = DeviceBuilder::new("phone-1", "sign").capacity(8).attach(&cluster.device_urls()).await?;
+    let device = DeviceBuilder::new("demo-1", "demo").capacity(8).attach(&cluster.device_urls()).await?;
     for (block, how) in to_run(CALLING, &[language])? {
         run(&block, &how, &addresses_of(&cluster), folder).await?;
     }
@@ -93,18 +95,32 @@ async fn check(language: &str, example_in: impl FnOnce(&Path) -> Example) -> any
     scratch.discard()
 }
 
+/// Starts a node with TLS and the device `demo-2`. Its certificate directory has the credentials that
+/// the documents name.
+pub(crate) async fn secured_demo() -> anyhow::Result<(Cluster, TestDevice)> {
+    let rules = rules("shop").replace("sign", "demo").replace("phone-", "demo-");
+    let keys = TokenIssuer::new()?.key_set();
+    let cluster = ClusterPlan::of(1).secured().access(&rules, &[("keys.json", &keys)]).start().await?;
+    let certificates = cluster.certificates()?;
+    certificates.renew(&[], &["shop", "demo-1", "demo-2"], 30).await?;
+    fs::write(certificates.file("shop.token"), SHOP)?;
+    let builder = DeviceBuilder::new("demo-2", "demo").access(certificates.access(Some("demo-2"))?);
+    let device = builder.attach(&cluster.device_urls()).await?;
+    Ok((cluster, device))
+}
+
 async fn run_tls_blocks(language: &str, folder: &Path) -> anyhow::Result<()> {
-    let secured = SecuredCluster::open().await?;
-    fs::copy(secured.cluster.certificates()?.file("ca.pem"), folder.join("ca.pem"))?;
-    fs::write(folder.join("shop.token"), SHOP)?;
-    let device = secured.device_builder("phone-2", "sign", "phone-2")?.attach(&secured.devices()).await?;
-    let node = api_address(&secured.cluster).to_string();
+    let (cluster, device) = secured_demo().await?;
+    for name in ["ca.pem", "shop.token"] {
+        fs::copy(cluster.certificates()?.file(name), folder.join(name))?;
+    }
+    let node = api_address(&cluster).to_string();
     let meaning = Meaning::from([("rollcall.example.com:7400".to_owned(), node)]);
     for (block, how) in to_run(CALLING, &[&format!("{language} by TLS")])? {
         run(&block, &how, &meaning, folder).await?;
     }
     drop(device);
-    secured.cluster.finish().await
+    cluster.finish().await
 }
 
 fn api_address(cluster: &Cluster) -> SocketAddr {
@@ -114,9 +130,9 @@ fn api_address(cluster: &Cluster) -> SocketAddr {
 
 async fn check_outcomes(example: &Example, node: SocketAddr) -> anyhow::Result<()> {
     for (call, exit_code, expected) in [
-        (["sign", "echo", "hello"], 0, "phone-1: hello"),
+        (["demo", "echo", "hello"], 0, "demo-1: hello"),
         (["nobody", "echo", ""], 1, "outcome=NOT_EXECUTED reason=NO_DEVICE"),
-        (["sign", "fail", "no paper"], 1, "outcome=EXECUTED reason=DEVICE_ERROR"),
+        (["demo", "fail", "no paper"], 1, "outcome=EXECUTED reason=DEVICE_ERROR"),
     ] {
         expect_without_retry(example.start(&[], node, call)?, exit_code, expected).await?;
     }

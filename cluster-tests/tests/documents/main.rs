@@ -21,10 +21,7 @@ use anyhow::{Context, bail, ensure};
 use blocks::{Block, Fate, blocks};
 use play::{Meaning, run};
 use rollcall_agent::{Agent, AgentHandle, Call, Reply};
-use rollcall_cluster_tests::{
-    Cluster, DeviceBuilder, SPREAD_TIMEOUT, Scratch, TestDevice,
-    cluster::secured_cluster::{SHOP, SecuredCluster},
-};
+use rollcall_cluster_tests::{Cluster, DeviceBuilder, SPREAD_TIMEOUT, Scratch, TestDevice};
 use tokio::process::Command;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
@@ -163,12 +160,9 @@ async fn documented_device_commands_succeed() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn documented_commands_with_credentials_succeed() -> anyhow::Result<()> {
-    let place = SecuredCluster::open().await?;
-    let certificates = place.cluster.certificates()?;
-    certificates.renew(&[], &["shop"], 30).await?;
-    fs::write(certificates.file("shop.token"), SHOP)?;
-    let device = place.device_builder("phone-2", "sign", "phone-2")?.attach(&place.devices()).await?;
-    let addresses = place.cluster.nodes[0].addresses;
+    let (cluster, device) = callers::secured_demo().await?;
+    let certificates = cluster.certificates()?;
+    let addresses = cluster.nodes[0].addresses;
     let meaning = [(7400, addresses.api), (7401, addresses.device)]
         .map(|(port, real)| (format!("rollcall.example.com:{port}"), format!("{}:{real}", addresses.host)));
     let meaning = Meaning::from(meaning);
@@ -177,13 +171,14 @@ async fn documented_commands_with_credentials_succeed() -> anyhow::Result<()> {
         run(&block, &how, &meaning, certificates.folder()).await?;
     }
     drop(device);
-    place.cluster.finish().await
+    cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rust_caller_example_works() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
-    let held = devices(&cluster).await?;
+    let held = demo_devices(&cluster).await?;
+    cluster.caught_up(SPREAD_TIMEOUT).await?;
     let nodes = cluster.nodes.iter().map(|node| node.api_url());
     let ran = Command::new(env!("CARGO_BIN_EXE_calling")).args(nodes).kill_on_drop(true).output().await?;
     let printed = String::from_utf8_lossy(&ran.stdout);

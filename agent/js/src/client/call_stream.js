@@ -1,4 +1,4 @@
-// One WebSocket that carries many calls: `GET /v1/calls` in docs/calling/http.md.
+// One WebSocket that carries many calls: `GET /v1/calls` in docs/reference/http-grpc.md.
 //
 // Calls are queued, and written as one batch at the end of the event loop iteration. A retired
 // stream accepts no new calls, and closes when its last call has ended.

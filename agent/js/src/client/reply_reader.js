@@ -1,4 +1,4 @@
-// Reads a streamed reply part by part, as "Writing a reader" in docs/calling/streams.md describes.
+// Reads a streamed reply part by part, as "Writing a reader" in docs/reference/streams.md describes.
 //
 // Each request is one attempt through the next node. The device keeps a part until the following
 // read acknowledges it, so any request can be repeated after a failure.

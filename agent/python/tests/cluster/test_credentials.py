@@ -15,9 +15,10 @@ from rollcall_gateway import AsyncClient, Client, Device, NotExecuted
 PACKAGE = Path(__file__).parents[2]
 CERTIFICATES = Path(os.environ["ROLLCALL_CERTIFICATES"])
 API, DEVICES = os.environ["ROLLCALL_API"], os.environ["ROLLCALL_DEVICES"]
+# The examples are written for `rollcall dev`, so add the credentials that production needs.
 ADDRESSES = {
-    "wss://rollcall.example.com:7401": DEVICES,
-    "https://rollcall.example.com:7400": API,
+    '"ws://127.0.0.1:7401"': f'"{DEVICES}", token_file="board-1.token"',
+    '"http://127.0.0.1:7400"': f'"{API}", token_file="shop.token"',
 }
 
 
@@ -31,7 +32,7 @@ def test_documented_device_and_caller_examples_run(tmp_path: Path) -> None:
         block = examples(section)[0]
         for documented, address in ADDRESSES.items():
             block = block.replace(documented, address)
-        assert "rollcall.example.com" not in block
+        assert "token_file" in block
         (tmp_path / name).write_text(block)
     for name in ("board-1", "shop"):
         (tmp_path / f"{name}.token").write_text(f"the-token-of-{name}\n")

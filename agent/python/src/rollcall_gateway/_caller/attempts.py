@@ -7,7 +7,7 @@ sends back the `Answer` or `CallError` that it has decoded, or `Declined`.
 Requests rotate over the nodes. If a node is unreachable and the request was not sent, the next node
 is tried immediately. Other retries use exponential backoff, and are limited by `limits.ATTEMPTS`,
 the deadline and a `RetryBudget`. A call that may have executed is retried only if it is idempotent.
-The retry rules are shared with the other clients and described in `docs/calling/calls.md`.
+The retry rules are shared with the other clients and described in `docs/reference/calls.md`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Reads a streamed reply, as "Writing a reader" in `docs/calling/streams.md` describes.
+"""Reads a streamed reply, as "Writing a reader" in `docs/reference/streams.md` describes.
 
 Like `Nodes.run`, the methods of `ReplyReader` are generators that perform no I/O. One read is in flight at a time, and
 only when the program asks for more, so the reader buffers one part. Stream requests stay with one node until it fails.

@@ -1,4 +1,5 @@
-//! Serves `InvokeStream` over a WebSocket, for callers without gRPC; see `docs/calling/http.md`.
+//! Serves `InvokeStream` over a WebSocket, for callers without gRPC; see
+//! `docs/reference/http-grpc.md`.
 //!
 //! Like a Connect request, the socket is translated to a gRPC request and passed to the gRPC
 //! services. Access rules, limits, draining and metrics therefore apply exactly as they do to gRPC.
