@@ -12,6 +12,8 @@ import android.os.IBinder;
 import android.os.Looper;
 import android.util.Log;
 import android.widget.Toast;
+import java.io.FileNotFoundException;
+import java.io.IOException;
 import java.util.concurrent.TimeUnit;
 import rollcall.device.Call;
 import rollcall.device.Device;
@@ -69,7 +71,7 @@ public final class DeviceService extends Service {
 
     private Device connect(final SharedPreferences settings) {
         final BatteryManager battery = (BatteryManager) getSystemService(BATTERY_SERVICE);
-        return Device.builder(settings.getString(DEVICE_ID, ""))
+        return withPrivateCa(Device.builder(settings.getString(DEVICE_ID, "")))
                 .group("phones")
                 .platform(new AndroidPlatform(this))
                 .keyStore(new AndroidKeyStore(this, "device"))
@@ -95,6 +97,17 @@ public final class DeviceService extends Service {
                     }
                 })
                 .connect(settings.getString(SERVER, ""));
+    }
+
+    /** Trusts the CA in {@code src/main/assets/ca.pem}, or the system's CAs if the app has no such file. */
+    private Device.Builder withPrivateCa(Device.Builder builder) {
+        try {
+            return builder.ca(getAssets().open("ca.pem"));
+        } catch (FileNotFoundException e) {
+            return builder;
+        } catch (IOException e) {
+            throw new IllegalStateException("cannot read the asset ca.pem", e);
+        }
     }
 
     private void show(final DeviceState state) {
