@@ -15,7 +15,7 @@ commonLabels: {}
 commonAnnotations: {}
 
 ## @section Image
-## No image is published. Build one with the repository's Dockerfile, and push it to a registry that your cluster can pull from.
+## Set `image.repository` to the image that the release notes name, or build one with the repository's Dockerfile and push it to your registry.
 ## @param global.imageRegistry Registry prefix for the images of all charts in the release. It replaces `localhost/` in the default repository.
 ## @param global.imagePullSecrets [array] Names of existing image pull Secrets, for all charts in the release.
 ## @param global.storageClass Storage class for volumes that do not set one, for all charts in the release. An existing StatefulSet keeps its class.
