@@ -33,6 +33,10 @@ pub(super) struct LocalNode {
 }
 
 impl LocalNode {
+    pub(super) fn configured_by(config: PathBuf) -> Self {
+        Self { config: Some(config), http_addr: None }
+    }
+
     /// Sends a request to the HTTP listener and returns the status code and the streaming body.
     ///
     /// # Errors

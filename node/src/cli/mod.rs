@@ -59,13 +59,14 @@ mod recover;
 mod reopen;
 mod route;
 mod serve;
+mod setup;
 mod shrink;
 mod snapshot;
 mod spelling;
 mod target;
 mod terminal;
 mod tls;
-mod token;
+pub(crate) mod token;
 mod top;
 mod usage;
 mod whoami;
@@ -86,6 +87,7 @@ pub static EXAMPLES: LazyLock<Vec<&str>> = LazyLock::new(|| {
     [
         serve::EXAMPLES,
         dev::EXAMPLES,
+        setup::EXAMPLES,
         invoke::EXAMPLES,
         broadcast::EXAMPLES,
         forward::EXAMPLES,
@@ -162,6 +164,9 @@ pub enum Command {
     Serve(serve::Serve),
     /// Run a local three-node cluster with demo devices.
     Dev(DevArgs),
+    /// Set up a secured server, add devices to it, and grow it into a cluster.
+    #[command(subcommand)]
+    Setup(setup::Setup),
     /// Call a device and print its reply.
     Invoke(invoke::Invoke),
     /// Call every device in a group and print the replies as they arrive.
@@ -304,6 +309,9 @@ pub enum Command {
 
 /// Parses the process's arguments, runs the command and prints any error to stderr.
 pub fn run_process() -> ExitCode {
+    if let Some(code) = dev::run_if_agent() {
+        return code;
+    }
     let (cli, subject) = Cli::of_process().unwrap_or_else(|error| error.exit());
     let mut builder = match cli.command {
         // Each part of a tunnel passes through several tasks, and waking another thread for each
@@ -380,6 +388,7 @@ impl Cli {
         let done = match self.command {
             Command::Dev(args) => return dev::run(args).await.map_err(CliError::from),
             Command::Serve(command) => Box::pin(command.run()).await,
+            Command::Setup(command) => Box::pin(command.run()).await,
             Command::Invoke(command) => command.run().await,
             Command::Broadcast(command) => return command.run().await,
             Command::Forward(command) => return Box::pin(command.run()).await,

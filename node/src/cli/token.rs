@@ -36,8 +36,17 @@ pub struct Make {
 /// The prefix of every token, which makes a leaked token easy to recognise.
 const PREFIX: &str = "rollcall_";
 
+pub(crate) fn generate() -> String {
+    format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>()))
+}
+
+/// Formats the entry that declares `token` in the access rules.
+pub(crate) fn entry(name: &str, token: &str) -> String {
+    format!("[[tokens]]\nname = \"{name}\"\nsha256 = \"{:x}\"", Sha256::digest(token))
+}
+
 /// Writes a secret to a new file that only its owner may read.
-pub(super) fn write_secret(path: &Path, secret: &str) -> Result<(), CliError> {
+pub(crate) fn write_secret(path: &Path, secret: &str) -> Result<(), CliError> {
     let opened = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
     let written = opened.and_then(|mut file| writeln!(file, "{secret}"));
     written.map_err(|error| CliError::Io(format!("cannot write {}: {error}", path.display())))
@@ -58,10 +67,9 @@ impl Make {
                 "a token name must consist of letters, digits, `-`, `_` and `.`".to_owned(),
             ));
         }
-        let token = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>()));
+        let token = generate();
         write_secret(&self.out, &token)?;
-        let digest = Sha256::digest(token.as_bytes());
-        print(&format!("[[tokens]]\nname = \"{}\"\nsha256 = \"{digest:x}\"", self.name))?;
+        print(&entry(&self.name, &token))?;
         Ok(())
     }
 }

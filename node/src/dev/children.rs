@@ -15,11 +15,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{
-    layout::{Layout, NodePorts},
-    limits,
-    terminal::Terminal,
-};
+use super::{layout::Layout, limits, programs::quoted, terminal::Terminal};
 
 /// The node processes. Dropping this kills them.
 #[derive(Debug)]
@@ -45,8 +41,20 @@ impl Children {
     /// Starts each node as a child process of the current executable.
     pub(super) fn start(layout: &Layout, home: &Path) -> anyhow::Result<Self> {
         let program = std::env::current_exe().context("cannot find this executable")?;
-        let children = layout.nodes.iter().map(|node| Child::start(&program, layout, node, home));
+        let children = layout.nodes.iter().map(|node| {
+            let log = home.join(format!("{}.log", node.name));
+            // Discard the log of an earlier run.
+            let _ = fs::remove_file(&log);
+            Child::start(&program, node.name.clone(), layout.arguments(node, home), log)
+        });
         Ok(Self { children: children.collect::<anyhow::Result<_>>()?, program })
+    }
+
+    /// Starts a node again after it has exited, and returns its new process id.
+    pub(super) fn restart(&mut self, name: &str) -> anyhow::Result<u32> {
+        let child = self.children.iter_mut().find(|child| child.name == name).context("unknown node")?;
+        *child = Child::start(&self.program, child.name.clone(), child.arguments.clone(), child.log.clone())?;
+        Ok(child.pid)
     }
 
     /// Formats the node names and process ids on one line.
@@ -64,7 +72,7 @@ impl Children {
     /// Returns the shell command that starts a node manually.
     pub(super) fn command(&self, name: &str) -> Option<String> {
         let child = self.children.iter().find(|child| child.name == name)?;
-        Some(format!("{} {}", shown_program(&self.program), child.arguments.join(" ")))
+        Some(format!("{} {}", quoted(&self.program), shell_words::join(&child.arguments)))
     }
 
     /// Waits for a process to exit, and returns its node's name, process id and exit status. Never
@@ -108,10 +116,9 @@ impl Children {
 }
 
 impl Child {
-    fn start(program: &Path, layout: &Layout, node: &NodePorts, home: &Path) -> anyhow::Result<Self> {
-        let log = home.join(format!("{}.log", node.name));
-        let output = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
-        let arguments = layout.arguments(node, home);
+    fn start(program: &Path, name: String, arguments: Vec<String>, log: PathBuf) -> anyhow::Result<Self> {
+        let output = File::options().append(true).create(true).open(&log);
+        let output = output.with_context(|| format!("cannot write {}", log.display()))?;
         let mut command = process::Command::new(program);
         command.args(&arguments).stdin(Stdio::piped()).stdout(output.try_clone()?).stderr(output);
         // Use a separate process group, so that Ctrl-C reaches only this process, which then stops
@@ -122,7 +129,7 @@ impl Child {
         let mut process = command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
         let pid = process.id().context("the node process has no pid")?;
         let _lifeline = process.stdin.take();
-        Ok(Self { name: node.name.clone(), pid, process, arguments, log, ended: false, _lifeline })
+        Ok(Self { name, pid, process, arguments, log, ended: false, _lifeline })
     }
 
     fn ask_to_stop(&mut self) {
@@ -153,15 +160,5 @@ fn remove_settings_from_env(command: &mut process::Command) {
         if name.to_string_lossy().starts_with("ROLLCALL_") {
             command.env_remove(name);
         }
-    }
-}
-
-/// Formats the path of `program`, relative to the working directory if it is inside it.
-pub(super) fn shown_program(program: &Path) -> String {
-    let here = std::env::current_dir().ok();
-    let below = here.and_then(|here| program.strip_prefix(here).ok().map(Path::to_owned));
-    match below {
-        Some(below) => format!("./{}", below.display()),
-        None => program.display().to_string(),
     }
 }

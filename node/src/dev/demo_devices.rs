@@ -1,9 +1,9 @@
 //! The demo devices: in-process agents, each attached to a different node.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 use anyhow::{bail, ensure};
-use rollcall_agent::{Agent, AgentHandle, AgentState, Call, HandlerError, Reply};
+use rollcall_agent::{Access, AccessFiles, Agent, AgentHandle, AgentState, Call, HandlerError, Reply};
 use rollcall_proto::api::{GetDeviceRequest, registry_service_client::RegistryServiceClient};
 
 use super::{
@@ -24,8 +24,14 @@ pub(super) struct DemoDevices {
 
 impl DemoDevices {
     /// Starts one device per node and waits until every node's registry shows all of them.
-    pub(super) async fn attach(layout: &Layout, terminal: &Terminal) -> anyhow::Result<Self> {
-        let agents = (0..layout.nodes.len()).map(|number| start(layout, number)).collect();
+    pub(super) async fn attach(
+        layout: &Layout,
+        token: Option<&Path>,
+        terminal: &Terminal,
+    ) -> anyhow::Result<Self> {
+        let access =
+            Access::load(AccessFiles { token: token.map(Path::to_owned), ..AccessFiles::default() })?;
+        let agents = (0..layout.nodes.len()).map(|number| start(layout, number, access.clone())).collect();
         let devices = Self { agents };
         until("the devices are attached", limits::ATTACH_TIMEOUT, terminal, async || {
             devices.agents.iter().try_for_each(|(name, agent)| match &*agent.state().borrow() {
@@ -75,12 +81,13 @@ impl DemoDevices {
 }
 
 /// Starts a device that prefers the node at index `number`.
-fn start(layout: &Layout, number: usize) -> (String, AgentHandle) {
+fn start(layout: &Layout, number: usize, access: Access) -> (String, AgentHandle) {
     let name = format!("demo-{}", number + 1);
     let mut servers: Vec<_> = layout.nodes.iter().map(super::layout::NodePorts::device_url).collect();
     servers.rotate_left(number);
     let agent = Agent::builder(servers)
         .in_order()
+        .access(access)
         .device(name.clone())
         .group(GROUP)
         .label("kind", "demo")

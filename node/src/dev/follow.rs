@@ -1,8 +1,12 @@
-//! Reports node exits, leader changes and device state changes while the cluster runs.
+//! Reports node exits, leader changes and device state changes while the cluster runs, and
+//! restarts killed nodes. A node that was stopped, drained or removed stays down.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, os::unix::process::ExitStatusExt};
 
+use futures::StreamExt;
+use rustix::process::Signal;
 use tokio::time::{MissedTickBehavior, interval};
+use tokio_util::time::DelayQueue;
 
 use super::{
     children::Children, demo_devices::DemoDevices, layout::Layout, limits, overview, terminal::Terminal,
@@ -18,11 +22,25 @@ pub(super) async fn forever(
     let mut seen = Seen { leader: leader(layout).await, devices: devices.states().into_iter().collect() };
     let mut ticks = interval(limits::LOOK_EVERY * 3);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut restarts = DelayQueue::<String>::new();
     loop {
         tokio::select! {
             (name, pid, status) = children.one_ended() => {
-                terminal.say(format!("{name} (pid {pid}) has exited ({status}). To restart it:"));
-                terminal.show(&format!("    {}\n", children.command(&name).unwrap_or_default()));
+                let exited = format!("{name} (pid {pid}) has exited ({status})");
+                if status.signal() == Some(Signal::KILL.as_raw()) {
+                    terminal.say(format!("{exited}; restarting it in {:?}", limits::RESTART_DELAY));
+                    restarts.insert(name, limits::RESTART_DELAY);
+                } else {
+                    terminal.say(format!("{exited}. To restart it:"));
+                    terminal.show(&format!("    {}\n", children.command(&name).unwrap_or_default()));
+                }
+            }
+            Some(due) = restarts.next() => {
+                let name = due.into_inner();
+                terminal.say(match children.restart(&name) {
+                    Ok(pid) => format!("restarted {name} (pid {pid})"),
+                    Err(error) => format!("cannot restart {name}: {error:#}"),
+                });
             }
             _ = ticks.tick() => seen.look(layout, devices, terminal).await,
         }

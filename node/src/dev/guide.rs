@@ -3,9 +3,11 @@
 use anyhow::Context;
 
 use super::{
-    children::{Children, shown_program},
+    children::Children,
     demo_devices::GROUP,
+    lan::{self, Lan},
     layout::Layout,
+    programs::{Programs, quoted},
     terminal::Terminal,
 };
 
@@ -13,14 +15,25 @@ use super::{
 const HELLO: &str = "aGVsbG8=";
 
 /// Formats the suggested commands, each with a short description.
-pub(super) fn text(layout: &Layout, children: &Children, terminal: &Terminal) -> anyhow::Result<String> {
-    let rollcall = shown_program(&std::env::current_exe()?);
+pub(super) fn text(
+    layout: &Layout,
+    children: &Children,
+    programs: &Programs,
+    lan: Option<&Lan>,
+    terminal: &Terminal,
+) -> anyhow::Result<String> {
+    let rollcall = programs.cli();
+    let token = lan.map(|lan| format!(" --token-file {}", quoted(&lan.token.file))).unwrap_or_default();
     let [first, second, ..] = layout.nodes.as_slice() else { anyhow::bail!("fewer than two nodes") };
     let pid = children.pid(&second.name).context("a node has exited")?;
     let (url, http) = (first.api_url(), first.http);
     let servers: Vec<_> = layout.nodes.iter().map(super::layout::NodePorts::device_url).collect();
     let servers = servers.join(",");
     let steps = [
+        (
+            "Prepare that terminal for the commands in the console and the manual",
+            format!("{} ROLLCALL_ADDR={url}", programs.export()),
+        ),
         (
             "Call a device through n1 (omit --device to call any device in the group)",
             format!("{rollcall} invoke {GROUP} echo hello --device demo-2 --addr {url}"),
@@ -39,13 +52,14 @@ pub(super) fn text(layout: &Layout, children: &Children, terminal: &Terminal) ->
         ),
         ("Call every device in the group", format!("{rollcall} broadcast {GROUP} echo hello --addr {url}")),
         ("List the devices", format!("{rollcall} devices list --addr {url}")),
-        ("Show the metrics", format!("curl -s http://127.0.0.1:{http}/metrics | grep ^rollcall_")),
+        ("Show the metrics", format!("curl -s http://127.0.0.1:{http}/metrics | grep '^rollcall_'")),
         (
             "Attach your own device, then call it",
             format!(
-                "cargo run --release -p rollcall-agent -- --server {servers} --device-id phone-1 --group sign \
-                 --action echo=echo --action upper='exec:tr a-z A-Z'\n    \
-                 {rollcall} invoke sign upper hello --addr {url}"
+                "{} --server {servers}{token} --device-id laptop-1 --group laptops \
+                 --action upper='exec:tr a-z A-Z' &\n    \
+                 {rollcall} invoke laptops upper hello --connect-wait 20s --addr {url}",
+                programs.agent()
             ),
         ),
         (
@@ -54,10 +68,21 @@ pub(super) fn text(layout: &Layout, children: &Children, terminal: &Terminal) ->
         ),
     ];
     let mut text = format!("\n{} {url}/console/\n", terminal.bold("Open the console:"));
-    text += &format!("{} 127.0.0.1:{}\n", terminal.bold("Connect MQTT devices to:"), first.mqtt);
-    text += &format!("\n{}\n", terminal.bold("Try these in another terminal"));
+    text +=
+        &format!("{} {}:{}\n", terminal.bold("Connect MQTT devices to:"), layout.device_host(), first.mqtt);
+    text += &section("Try these in another terminal", &steps, terminal);
+    text += &match lan {
+        Some(lan) => lan::guide::text(lan, layout, programs, terminal)?,
+        None => "\nTo connect a phone, a Raspberry Pi or a board, start again with --lan.\n".to_owned(),
+    };
+    Ok(text + "\nCtrl-C stops everything.\n\n")
+}
+
+/// Formats commands and their descriptions under a title.
+pub(super) fn section(title: &str, steps: &[(&str, String)], terminal: &Terminal) -> String {
+    let mut text = format!("\n{}\n", terminal.bold(title));
     for (what, command) in steps {
         text += &format!("  {}\n    {command}\n", terminal.dim(&format!("# {what}")));
     }
-    Ok(text + "\nCtrl-C stops everything.\n\n")
+    text
 }

@@ -1,6 +1,9 @@
 //! Assigns ports to the nodes and builds their command lines.
 
-use std::{net::TcpListener, path::Path};
+use std::{
+    net::{Ipv4Addr, TcpListener},
+    path::Path,
+};
 
 use anyhow::{bail, ensure};
 use rand::Rng;
@@ -11,6 +14,10 @@ use super::{DevArgs, access_rules, limits, terminal::Terminal};
 #[derive(Debug, Clone)]
 pub(super) struct Layout {
     pub(super) nodes: Vec<NodePorts>,
+    /// With `--lan`, the address at which devices on the local network reach the nodes.
+    pub(super) lan: Option<Ipv4Addr>,
+    /// The port of the page for phones, on the `lan` address.
+    pub(super) page: u16,
 }
 
 /// One node's name and its ports on 127.0.0.1.
@@ -95,7 +102,7 @@ impl Layout {
                 mqtt: first + 4,
             }
         };
-        Self { nodes: (0..3).map(ports_of).collect() }
+        Self { nodes: (0..3).map(ports_of).collect(), lan: None, page: base + 5 }
     }
 
     /// Returns the first port that is already in use.
@@ -103,6 +110,11 @@ impl Layout {
         let ports =
             self.nodes.iter().flat_map(|node| [node.api, node.device, node.peer, node.http, node.mqtt]);
         ports.into_iter().find(|port| !is_free(*port))
+    }
+
+    /// Returns the address that is advertised to devices.
+    pub(super) fn device_host(&self) -> Ipv4Addr {
+        self.lan.unwrap_or(Ipv4Addr::LOCALHOST)
     }
 
     /// Returns the value of `--join`, which is the same for every node.
@@ -114,7 +126,8 @@ impl Layout {
     /// Returns a node's arguments, without the binary's name.
     pub(super) fn arguments(&self, node: &NodePorts, home: &Path) -> Vec<String> {
         let listen = |port: u16| format!("127.0.0.1:{port}");
-        let flags = [
+        let rules = if self.lan.is_some() { access_rules::LAN_FILE } else { access_rules::FILE };
+        let mut flags = vec![
             ("--name", node.name.clone()),
             ("--data-dir", home.join(&node.name).display().to_string()),
             ("--join", self.join()),
@@ -124,11 +137,17 @@ impl Layout {
             ("--peer-addr", listen(node.peer)),
             ("--http-addr", listen(node.http)),
             ("--mqtt-addr", listen(node.mqtt)),
-            ("--advertise-device-addr", listen(node.device)),
-            ("--access", home.join(access_rules::FILE).display().to_string()),
+            ("--advertise-device-addr", format!("{}:{}", self.device_host(), node.device)),
+            ("--access", home.join(rules).display().to_string()),
             ("--drain-grace", limits::DRAIN_GRACE.to_owned()),
             ("--allowed-origins", limits::ALLOWED_ORIGINS.to_owned()),
         ];
+        if let Some(relay) = self.lan {
+            flags.extend(
+                ["--device-trusted-proxies", "--mqtt-trusted-proxies"]
+                    .map(|flag| (flag, format!("{relay}/32"))),
+            );
+        }
         let flags = flags.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]);
         ["serve".to_owned(), "--insecure".to_owned()].into_iter().chain(flags).collect()
     }

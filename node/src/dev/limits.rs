@@ -28,3 +28,12 @@ pub(super) const PORT_TRIES: usize = 200;
 /// The range searched for free ports. It lies below Linux's ephemeral range, so that outgoing
 /// connections cannot take a chosen port.
 pub(super) const FREE_PORTS: Range<u16> = 12_000..20_000;
+/// How long a killed node stays down, which is long enough to watch the cluster work without it.
+pub(super) const RESTART_DELAY: Duration = Duration::from_secs(10);
+/// The connections per port on the local network. This keeps all seven ports together below
+/// the common limit of 1,024 open files.
+pub(super) const LAN_CONNECTIONS: usize = 64;
+/// The idle time after which TCP probes a device on the local network.
+pub(super) const LAN_KEEPALIVE: Duration = Duration::from_secs(60);
+/// The lifetime of a connection to the page for phones, so that idle ones free their slots.
+pub(super) const PAGE_CONNECTION_AGE: Duration = Duration::from_secs(20);

@@ -12,12 +12,15 @@ mod demo_devices;
 mod follow;
 mod formation;
 mod guide;
+mod lan;
 mod layout;
 mod limits;
 mod overview;
+mod programs;
 mod terminal;
 
 use std::{
+    net::Ipv4Addr,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -27,12 +30,20 @@ use clap::Args;
 use rollcall_load::interrupt::Interrupt;
 use tempfile::TempDir;
 
-use self::{children::Children, demo_devices::DemoDevices, layout::Layout, terminal::Terminal};
+pub(crate) use self::programs::run_if_agent;
+use self::{
+    children::Children, demo_devices::DemoDevices, lan::Lan, layout::Layout, programs::Programs,
+    terminal::Terminal,
+};
 use crate::cli::{Exit, tell};
 
 /// Examples shown in `--help`.
-pub(crate) const EXAMPLES: &[&str] =
-    &["rollcall dev", "rollcall dev --check", "rollcall dev --port 9400 --data-dir demo"];
+pub(crate) const EXAMPLES: &[&str] = &[
+    "rollcall dev",
+    "rollcall dev --lan",
+    "rollcall dev --check",
+    "rollcall dev --port 9400 --data-dir demo",
+];
 
 /// Arguments of `rollcall dev`.
 #[derive(Debug, Clone, Default, Args)]
@@ -41,6 +52,10 @@ pub struct DevArgs {
     /// 1 on failure
     #[arg(long)]
     pub check: bool,
+    /// Let devices on the local network connect with a token, and print a QR code that turns a phone
+    /// into a device. Traffic is not encrypted [default ADDRESS: this machine's private IPv4 address]
+    #[arg(long, value_name = "ADDRESS", conflicts_with = "check")]
+    pub lan: Option<Option<Ipv4Addr>>,
     /// Keep the nodes' data in this directory, so that the cluster survives a restart [default: a
     /// temporary directory]
     #[arg(long, value_name = "PATH")]
@@ -61,13 +76,21 @@ pub struct DevArgs {
 /// be started.
 pub async fn run(args: DevArgs) -> anyhow::Result<ExitCode> {
     let terminal = Terminal::of_stdout();
-    let layout = match args.port {
+    let mut layout = match args.port {
         Some(port) => Layout::on_ports_from(port)?,
         None if args.check => Layout::on_free_ports()?,
         None => Layout::on_usual_ports(&args, &terminal)?,
     };
+    layout.lan = args.lan.map(|given| lan::address::choose(given, &terminal)).transpose()?;
+    let programs = Programs::provide()?;
     let home = DataFolder::open(args.data_dir.as_deref())?;
-    access_rules::create(home.path())?;
+    let lan = match layout.lan {
+        Some(address) => Some(Lan::open(address, &layout, home.path(), &terminal).await?),
+        None => {
+            access_rules::create(home.path())?;
+            None
+        }
+    };
     terminal.say(format!("starting three local nodes; data and logs are in {}", home.path().display()));
     // Install the signal handlers before starting any process, so that a signal leaves no orphans.
     let mut interrupt = Interrupt::catch()?;
@@ -75,7 +98,7 @@ pub async fn run(args: DevArgs) -> anyhow::Result<ExitCode> {
     terminal.say(format!("started {}", children.pids()));
 
     let shown = tokio::select! {
-        shown = show(&args, &layout, &mut children, &terminal) => shown.map(Some),
+        shown = show(&args, &layout, &mut children, &programs, lan.as_ref(), &terminal) => shown.map(Some),
         () = interrupt.caught() => Ok(None),
     };
     let ended = match shown {
@@ -109,13 +132,18 @@ async fn show(
     args: &DevArgs,
     layout: &Layout,
     children: &mut Children,
+    programs: &Programs,
+    lan: Option<&Lan>,
     terminal: &Terminal,
 ) -> anyhow::Result<DemoDevices> {
     formation::wait(layout, children, terminal).await?;
     if let Some(first) = layout.nodes.first() {
         terminal.say(format!("the console is at {}", first.console_url()));
     }
-    let devices = DemoDevices::attach(layout, terminal).await?;
+    if let Some(lan) = lan {
+        lan.check_stored_rules(layout).await?;
+    }
+    let devices = DemoDevices::attach(layout, lan.map(|lan| lan.token.file.as_path()), terminal).await?;
     let overview = overview::look(layout).await?;
     terminal.show(&overview::nodes(&overview, layout, children, terminal));
     terminal.show(&overview::devices(&overview, terminal));
@@ -125,7 +153,7 @@ async fn show(
         terminal.show("\n");
         terminal.say("all checks passed".to_owned());
     } else {
-        terminal.show(&guide::text(layout, children, terminal)?);
+        terminal.show(&guide::text(layout, children, programs, lan, terminal)?);
     }
     Ok(devices)
 }

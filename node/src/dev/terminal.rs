@@ -5,7 +5,7 @@ use std::{
     time::Instant,
 };
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Terminal {
     styled: bool,
     begun: Instant,
@@ -38,6 +38,11 @@ impl Terminal {
 
     pub(super) fn dim(&self, text: &str) -> String {
         self.style("2", text)
+    }
+
+    /// Uses colours that do not depend on the terminal's theme.
+    pub(super) fn white_on_black(&self, text: &str) -> String {
+        self.style("38;5;231;48;5;16", text)
     }
 
     fn style(&self, code: &str, text: &str) -> String {

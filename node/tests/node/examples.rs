@@ -25,6 +25,7 @@ use super::commands::{isolated, rollcall};
 const NOT_RUN: &[(&str, &str)] = &[
     ("rollcall serve", "runs a node of a cluster on other machines"),
     ("rollcall dev", "starts another cluster"),
+    ("rollcall setup", "configures the machine; the document tests run it"),
     ("rollcall drain", "stops a node"),
     ("rollcall prestop", "stops a node"),
     ("rollcall nodes remove", "removes a node"),

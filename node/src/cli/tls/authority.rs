@@ -1,4 +1,4 @@
-//! A CA for testing, stored as a certificate file and a key file.
+//! A private CA, stored as a certificate file and a key file.
 
 use std::{
     fs::{self, OpenOptions},
@@ -17,14 +17,25 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// How far certificates are backdated, to tolerate clock skew.
 const BACKDATED: Duration = Duration::from_secs(3_600);
 
-pub(super) struct Authority {
+/// A certificate and its private key, in PEM format.
+pub(in crate::cli) struct Issued {
+    pub(in crate::cli) certificate: String,
+    pub(in crate::cli) key: String,
+}
+
+pub(in crate::cli) struct Authority {
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl Authority {
     /// Loads the CA called `name` from `folder`, creating it if its key does not exist. A new CA
     /// has the common name `title` and is valid for ten times `days`.
-    pub(super) fn open_or_make(folder: &Path, name: &str, title: &str, days: u32) -> anyhow::Result<Self> {
+    pub(in crate::cli) fn open_or_make(
+        folder: &Path,
+        name: &str,
+        title: &str,
+        days: u32,
+    ) -> anyhow::Result<Self> {
         let (certificate, key) = (folder.join(format!("{name}.pem")), folder.join(format!("{name}-key.pem")));
         if !key.exists() {
             let key_pair = KeyPair::generate()?;
@@ -42,12 +53,17 @@ impl Authority {
 
     /// Issues a certificate for `leaf` and writes it and its key to `folder`.
     pub(super) fn issue(&self, folder: &Path, leaf: &Leaf, days: u32) -> anyhow::Result<()> {
+        let issued = self.sign(leaf, days)?;
+        write(&folder.join(format!("{}-key.pem", leaf.name)), issued.key.as_bytes(), 0o600)?;
+        write(&folder.join(format!("{}.pem", leaf.name)), issued.certificate.as_bytes(), 0o644)
+    }
+
+    /// Generates a key, and issues a certificate for it.
+    pub(in crate::cli) fn sign(&self, leaf: &Leaf, days: u32) -> anyhow::Result<Issued> {
         let key = KeyPair::generate()?;
         let mut params = leaf.params().with_context(|| format!("{}: a host name is invalid", leaf.name))?;
         set_validity(&mut params, days);
-        let certificate = params.signed_by(&key, &self.issuer)?;
-        write(&folder.join(format!("{}-key.pem", leaf.name)), key.serialize_pem().as_bytes(), 0o600)?;
-        write(&folder.join(format!("{}.pem", leaf.name)), certificate.pem().as_bytes(), 0o644)
+        Ok(Issued { certificate: params.signed_by(&key, &self.issuer)?.pem(), key: key.serialize_pem() })
     }
 }
 
@@ -72,7 +88,9 @@ fn write(path: &Path, contents: &[u8], mode: u32) -> anyhow::Result<()> {
     let written = || {
         let temporary = path.with_extension("new");
         let _ = fs::remove_file(&temporary);
-        OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?.write_all(contents)?;
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
+        file.write_all(contents)?;
+        file.sync_all()?;
         fs::rename(&temporary, path)
     };
     written().with_context(|| format!("cannot write {}", path.display()))

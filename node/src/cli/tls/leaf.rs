@@ -4,7 +4,7 @@ use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyUsagePurpose}
 
 /// A certificate to issue.
 #[derive(Debug, Clone)]
-pub(super) struct Leaf {
+pub(in crate::cli) struct Leaf {
     /// The common name, which is also the stem of the file names.
     pub(super) name: String,
     hosts: Vec<String>,
@@ -12,7 +12,7 @@ pub(super) struct Leaf {
 }
 
 /// Parses `NAME[=HOST,...]`. The hosts always include the name and the loopback addresses.
-pub(super) fn node(text: &str) -> Result<Leaf, String> {
+pub(in crate::cli) fn node(text: &str) -> Result<Leaf, String> {
     let (name, hosts) = text.split_once('=').unwrap_or((text, ""));
     let given = hosts.split(',').map(str::trim).filter(|host| !host.is_empty());
     let always = [name, "localhost", "127.0.0.1", "::1"].into_iter();
@@ -38,7 +38,7 @@ impl Leaf {
     }
 }
 
-fn file_name(name: &str) -> Result<String, String> {
+pub(in crate::cli) fn file_name(name: &str) -> Result<String, String> {
     let plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     if plain && (1..=64).contains(&name.len()) && !name.starts_with('.') {
         Ok(name.to_owned())

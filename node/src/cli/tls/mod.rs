@@ -1,8 +1,8 @@
-//! `rollcall tls init`: generates certificates for testing. Production clusters should use their
-//! own CA.
+//! `rollcall tls init`: generates certificates for testing. Production clusters use
+//! `rollcall setup` or their own CA.
 
-mod authority;
-mod leaf;
+pub(super) mod authority;
+pub(super) mod leaf;
 
 use std::{collections::BTreeSet, path::PathBuf};
 

@@ -1,0 +1,1 @@
+export { default } from '../console/eslint.config.mjs';

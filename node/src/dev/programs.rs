@@ -1,0 +1,90 @@
+//! Provides `rollcall` and `rollcall-agent` for the commands that a user pastes.
+//!
+//! Neither `cargo run` nor the node's download includes the agent's binary. This executable contains
+//! the agent, however, and runs it when it is started through a link with the agent's name.
+
+use std::{
+    env,
+    os::unix::fs::symlink,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+use anyhow::Context;
+use clap::Parser;
+use rollcall_agent::cli::Options;
+use rollcall_load::interrupt::Interrupt;
+use tempfile::TempDir;
+
+use crate::cli::{Exit, tell};
+
+const CLI: &str = "rollcall";
+const AGENT: &str = "rollcall-agent";
+
+/// A directory that contains both binaries.
+pub(super) struct Programs {
+    executable: PathBuf,
+    directory: PathBuf,
+    _links: Option<TempDir>,
+}
+
+impl Programs {
+    /// Uses the directory of this executable if it has both binaries, and temporary links otherwise.
+    pub(super) fn provide() -> anyhow::Result<Self> {
+        let executable = env::current_exe().context("cannot find this executable")?;
+        let complete = |directory: &&Path| executable.ends_with(CLI) && directory.join(AGENT).is_file();
+        if let Some(directory) = executable.parent().filter(complete).map(Path::to_owned) {
+            return Ok(Self { executable, directory, _links: None });
+        }
+        let links = TempDir::with_prefix("rollcall-bin-").context("cannot create a temporary directory")?;
+        for link in [CLI, AGENT].map(|name| links.path().join(name)) {
+            symlink(&executable, &link).with_context(|| format!("cannot create {}", link.display()))?;
+        }
+        Ok(Self { executable, directory: links.path().to_owned(), _links: Some(links) })
+    }
+
+    /// Returns the shell word that runs the CLI in any directory.
+    pub(super) fn cli(&self) -> String {
+        quoted(&self.executable)
+    }
+
+    /// Returns the shell word that runs the agent in any directory.
+    pub(super) fn agent(&self) -> String {
+        quoted(&self.directory.join(AGENT))
+    }
+
+    /// Returns the shell command that puts both binaries on the `PATH`.
+    pub(super) fn export(&self) -> String {
+        format!("export PATH={}:\"$PATH\"", quoted(&self.directory))
+    }
+}
+
+/// Formats `path` as one shell word.
+pub(super) fn quoted(path: &Path) -> String {
+    shell_words::quote(&path.to_string_lossy()).into_owned()
+}
+
+/// Runs the agent to its end if this process was started under the agent's name.
+pub(crate) fn run_if_agent() -> Option<ExitCode> {
+    Path::new(&env::args_os().next()?).ends_with(AGENT).then(|| {
+        run_agent().unwrap_or_else(|error| {
+            tell(&format!("{AGENT}: {error:#}"));
+            ExitCode::FAILURE
+        })
+    })
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn run_agent() -> anyhow::Result<ExitCode> {
+    let options = Options::parse();
+    if let Err(error) = options.log() {
+        tell(&format!("{AGENT}: invalid log level: {error}"));
+        return Ok(Exit::Usage.into());
+    }
+    let mut interrupt = Interrupt::catch()?;
+    let stop = async move {
+        interrupt.caught().await;
+        "a signal"
+    };
+    Box::pin(rollcall_agent::cli::run(options, stop)).await
+}
