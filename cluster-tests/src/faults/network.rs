@@ -51,7 +51,7 @@ pub enum Loss {
 
 impl Network {
     /// Creates a bridge without hosts. Returns `None` if that is not permitted.
-    pub(crate) fn open() -> anyhow::Result<Option<Self>> {
+    pub fn open() -> anyhow::Result<Option<Self>> {
         let permitted = run("iptables", &["--version"]).is_ok() && run("ip", &["netns", "list"]).is_ok();
         if !permitted || !rustix::process::geteuid().is_root() {
             return Ok(None);
@@ -99,7 +99,7 @@ impl Network {
     }
 
     /// Adds a namespace with its own address, on the bridge.
-    pub(crate) fn add_host(&mut self) -> anyhow::Result<Host> {
+    pub fn add_host(&mut self) -> anyhow::Result<Host> {
         let number = u8::try_from(self.hosts.len())?;
         let (namespace, outside) = (format!("{}n{number}", self.prefix), format!("{}v{number}", self.prefix));
         let address = self.address_of(number);

@@ -6,8 +6,11 @@ mod blocks;
 mod callers;
 mod directives;
 mod links;
+mod local_network;
+mod one_server;
 mod operating;
 mod play;
+mod repository;
 mod streams;
 mod tutorial;
 
@@ -206,9 +209,12 @@ fn documents(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
 fn every_shell_block_is_run_or_explicitly_skipped() -> anyhow::Result<()> {
     let for_clients = [&WITH_A_CLUSTER[..], &BY_TLS].concat();
     let for_callers = [&for_clients[..], &callers::MARKERS, &[streams::MARKER]].concat();
-    let played: [(&str, &[&str]); 5] = [
+    let played: [(&str, &[&str]); 8] = [
         (README, &["node"]),
         (tutorial::PAGE, &[tutorial::MARKER]),
+        (local_network::PAGE, &[local_network::MARKER]),
+        (one_server::PAGE, &one_server::MARKERS),
+        ("docs/reference/setup.md", &[operating::ON_THREE_MACHINES]),
         (CALLING, &for_callers),
         (DEVICES, &for_clients),
         (REFERENCE, &["sh"]),

@@ -4,7 +4,8 @@
 mod production;
 
 use anyhow::{Context, ensure};
-use production::{ON_THREE_MACHINES, THEN_THE_CA_SIGNS};
+pub(crate) use production::ON_THREE_MACHINES;
+use production::THEN_THE_CA_SIGNS;
 use rollcall_cluster_tests::{Cli, Cluster, ClusterPlan, HEAL_TIMEOUT, Scratch};
 
 use crate::{

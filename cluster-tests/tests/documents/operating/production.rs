@@ -18,11 +18,12 @@ use crate::{
     to_run,
 };
 
-pub(super) const ON_THREE_MACHINES: &str = "on three machines";
+pub(crate) const ON_THREE_MACHINES: &str = "on three machines";
 /// Like `ON_THREE_MACHINES`, but the CA signs the CSRs after the block has run.
 pub(super) const THEN_THE_CA_SIGNS: &str = "on three machines, then the CA signs";
 
-const PAGES: [&str; 2] = ["docs/operating/production.md", "docs/operating/upgrades.md"];
+const PAGES: [&str; 3] =
+    ["docs/operating/production.md", "docs/reference/setup.md", "docs/operating/upgrades.md"];
 const MACHINES: [(&str, &str); 3] =
     [("n1.example.com", "127.0.0.11"), ("n2.example.com", "127.0.0.12"), ("n3.example.com", "127.0.0.13")];
 
