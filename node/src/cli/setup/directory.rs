@@ -78,8 +78,8 @@ impl Directory {
     pub(super) fn settings(&self) -> Result<Settings, CliError> {
         if self.read(SETTINGS)?.is_none() || self.read(PEER_CA_KEY)?.is_none() {
             return Err(CliError::Usage(format!(
-                "{} lacks {SETTINGS} or {PEER_CA_KEY}: run this on a node that `rollcall setup server` or \
-                 `rollcall setup join` has set up",
+                "`rollcall setup server` or `rollcall setup join` has not set up {}: it lacks \
+                 {SETTINGS} or {PEER_CA_KEY}",
                 self.path.display()
             )));
         }
