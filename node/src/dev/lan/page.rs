@@ -33,8 +33,10 @@ pub(super) fn routes(layout: &Layout) -> Router {
         .route("/agent/js/src/{*name}", get(package_file))
 }
 
+/// Serves a module. There are dozens, so browsers may cache them for the length of a trial.
 async fn package_file(Path(name): Path<String>) -> impl IntoResponse {
-    PACKAGE.get_file(name).map(|found| file(JAVASCRIPT, found.contents())).ok_or(StatusCode::NOT_FOUND)
+    let headers = [(header::CONTENT_TYPE, JAVASCRIPT), (header::CACHE_CONTROL, "max-age=600")];
+    PACKAGE.get_file(name).map(|found| (headers, found.contents())).ok_or(StatusCode::NOT_FOUND)
 }
 
 fn file(kind: &'static str, body: impl IntoResponse) -> impl IntoResponse {
@@ -49,5 +51,10 @@ fn file(kind: &'static str, body: impl IntoResponse) -> impl IntoResponse {
 pub(super) async fn serve(client: TcpStream, routes: Router) {
     let server = Builder::new(TokioExecutor::new()).http1_only();
     let connection = server.serve_connection(TokioIo::new(client), TowerToHyperService::new(routes));
-    let _ = timeout(limits::PAGE_CONNECTION_AGE, connection).await;
+    tokio::pin!(connection);
+    if timeout(limits::PAGE_CONNECTION_AGE, connection.as_mut()).await.is_err() {
+        // Let a response finish, because browsers do not retry a truncated module.
+        connection.as_mut().graceful_shutdown();
+        let _ = timeout(limits::PAGE_CONNECTION_AGE, connection).await;
+    }
 }
