@@ -69,8 +69,18 @@ async fn printed_lines_connect_devices_and_nothing_connects_without_the_token() 
     shells.run(&pi, "ip link set eth0 down; ip link set eth0 name docker0; ip link set docker0 up").await?;
     shells.fails(&pi, command, "found no private network").await?;
 
+    // Turn eth0 into a VPN's interface, and move its address to an interface that is listed later.
+    let with_vpn = format!(
+        "ip link set eth0 down; ip link set eth0 name ipsec0; ip address flush ipsec0
+         ip link add wlan0 index 999999 up type bridge; ip link set ipsec0 master wlan0 up
+         ip address add 10.4.0.1/24 dev ipsec0; ip address add {}/24 dev wlan0
+         until ip link show wlan0 | grep 'state UP'; do sleep 0.1; done",
+        laptop.address
+    );
+    shells.run(&laptop, &with_vpn).await?;
     let mut dev = shells.start(&laptop, &format!("exec {command}"))?;
     let printed = prints(&dev, "Ctrl-C stops").await?;
+    ensure!(printed.contains(&format!("using {};", laptop.address)), "{printed}");
     let step = |title: &str| step(&printed, title);
     for title in ["Call a device", "Call it over HTTP", "Call every", "List the", "Show the"] {
         shells.run(&laptop, &format!("cd /\n{}", step(title)?)).await?;

@@ -13,6 +13,9 @@ const VIRTUAL: [&str; 13] = [
     "zt",
 ];
 
+/// Name prefixes of Ethernet and Wi-Fi interfaces. They come first, because VPNs can have any name.
+const PREFERRED: [&str; 3] = ["en", "eth", "wl"];
+
 /// Validates the `given` address. Without one, returns the first private address of a physical
 /// interface, so that a server with only a public address is not exposed by accident.
 pub(in crate::dev) fn choose(given: Option<Ipv4Addr>, terminal: &Terminal) -> anyhow::Result<Ipv4Addr> {
@@ -32,7 +35,10 @@ pub(in crate::dev) fn choose(given: Option<Ipv4Addr>, terminal: &Terminal) -> an
         ensure!(is_own, "--lan: {given} is not a network address of this machine, which has {listed}");
         return Ok(given);
     }
-    let chosen = found.iter().find(|(address, interface)| address.is_private() && is_physical(interface));
+    let chosen = found
+        .iter()
+        .filter(|(address, interface)| address.is_private() && is_physical(interface))
+        .min_by_key(|(_, interface)| !PREFERRED.iter().any(|prefix| interface.name.starts_with(prefix)));
     let (chosen, _) = chosen.with_context(|| {
         format!(
             "--lan: found no private network among {listed}. To serve one of these without TLS, use \
