@@ -9,10 +9,10 @@ use std::{
 };
 
 use parking_lot::RwLock;
-use rustix::time::{ClockId, clock_gettime};
+use rustix::time::clock_gettime;
 
 use self::agreement::Agreement;
-use crate::{faults, model::ids::UnixMillis};
+use crate::{faults, model::ids::UnixMillis, platform::BOOT_CLOCK};
 
 /// The latest comparison with the other voters. It belongs to the process, like the wall clock that
 /// it corrects.
@@ -75,7 +75,7 @@ impl BootInstant {
         if let Some(now) = crate::simulation::now() {
             return now;
         }
-        let time = clock_gettime(ClockId::Boottime);
+        let time = clock_gettime(BOOT_CLOCK);
         let time = Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or(0));
         Self(faults::lease_clock(time))
     }

@@ -47,6 +47,7 @@ pub mod membership;
 pub mod metrics;
 pub mod model;
 mod observers;
+mod platform;
 pub mod raft;
 mod registry;
 pub mod rng;

@@ -50,6 +50,7 @@ pub mod messages;
 mod minute_log;
 mod name_table;
 pub mod namespace_usage;
+mod platform;
 pub mod policy_file;
 mod rate_limit;
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! while a read or write is stuck.
 
 use std::{
-    fs::{self, File},
+    fs::File,
     io::{self, Read},
     net::Shutdown,
     os::fd::AsFd,
@@ -21,6 +21,7 @@ use tokio::{
 };
 
 use super::{CliError, Exit, output, terminal::ReplyWriter};
+use crate::platform;
 
 /// The size of one read from standard input.
 const READ_BYTES: usize = 256 * 1024;
@@ -105,23 +106,16 @@ pub(super) fn close_stdout() -> io::Result<()> {
 /// # Errors
 /// Fails if a signal handler cannot be installed.
 pub(super) fn stop_signal() -> io::Result<impl Future<Output = SignalKind>> {
-    let hangup = (!ignores_hangup()).then(SignalKind::hangup);
-    let kinds = [SignalKind::interrupt(), SignalKind::terminate()].into_iter().chain(hangup);
+    // `nohup` ignores SIGHUP, and `sftp` ignores SIGINT for its proxy command.
+    let optional = [SignalKind::interrupt(), SignalKind::hangup()];
+    let kinds =
+        optional.into_iter().filter(|kind| !platform::ignores(*kind)).chain([SignalKind::terminate()]);
     let mut signals = kinds.map(|kind| Ok((kind, signal(kind)?))).collect::<io::Result<Vec<_>>>()?;
     Ok(std::future::poll_fn(move |cx| {
         let arrived =
             signals.iter_mut().find_map(|(kind, signal)| signal.poll_recv(cx).is_ready().then_some(*kind));
         arrived.map_or(Poll::Pending, Poll::Ready)
     }))
-}
-
-/// Returns whether the process was started to survive SIGHUP, as by `nohup`.
-fn ignores_hangup() -> bool {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask =
-        status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
-    // SIGHUP is signal 1, the lowest bit.
-    mask.is_some_and(|mask| mask & 1 == 1)
 }
 
 /// Returns the error of a command that a signal has ended.

@@ -8,13 +8,12 @@
 use socket2::{SockRef, Socket};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::limits;
+use crate::{limits, platform};
 
 /// Stops `listener` from starting handshakes, and returns the connections in its backlog.
 pub(crate) fn take_last(listener: &TcpListener) -> Vec<TcpStream> {
     let listener = SockRef::from(listener);
-    #[cfg(target_os = "linux")]
-    if let Err(error) = listener.attach_filter(&DROP_SYN) {
+    if let Err(error) = platform::drop_syn(&listener) {
         tracing::debug!(%error, "failed to stop the handshakes of a closing listener");
     }
     let register = |socket: Socket| {
@@ -25,23 +24,6 @@ pub(crate) fn take_last(listener: &TcpListener) -> Vec<TcpStream> {
     let sockets = std::iter::from_fn(|| listener.accept().ok()).take(limits::LAST_ACCEPTED);
     sockets.filter_map(|(socket, _)| register(socket).ok()).collect()
 }
-
-/// A classic BPF program, which runs on the TCP header.
-#[cfg(target_os = "linux")]
-const DROP_SYN: [socket2::SockFilter; 4] = {
-    use socket2::SockFilter;
-    const LOAD_BYTE: u16 = 0x30;
-    const JUMP_IF_SET: u16 = 0x45;
-    const KEEP_BYTES: u16 = 0x06;
-    const FLAGS_OFFSET: u32 = 13;
-    const SYN: u32 = 0x02;
-    [
-        SockFilter::new(LOAD_BYTE, 0, 0, FLAGS_OFFSET),
-        SockFilter::new(JUMP_IF_SET, 0, 1, SYN),
-        SockFilter::new(KEEP_BYTES, 0, 0, 0),
-        SockFilter::new(KEEP_BYTES, 0, 0, u32::MAX),
-    ]
-};
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {

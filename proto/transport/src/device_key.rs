@@ -5,9 +5,7 @@
 //! a few minutes.
 
 use std::{
-    fs::OpenOptions,
     io::Write,
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -103,7 +101,7 @@ impl DeviceKey {
         let made = made.map_err(|_| unusable(path, "the system's random number generator failed"))?;
         let pem =
             format!("-----BEGIN PRIVATE KEY-----\n{}\n-----END PRIVATE KEY-----\n", STANDARD.encode(&made));
-        let opened = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+        let opened = crate::platform::private_file().create_new(true).open(path);
         let written = opened.and_then(|mut file| {
             file.write_all(pem.as_bytes())?;
             file.sync_all()

@@ -14,7 +14,6 @@ use std::{
     convert::Infallible,
     io,
     net::SocketAddr,
-    os::fd::AsRawFd,
     pin::Pin,
     sync::{
         Arc,
@@ -40,6 +39,7 @@ use crate::{
     fair_queue::FairQueue,
     handshakes::Handshakes,
     limit_log, limits, metrics,
+    platform::files_below,
     proxy_protocol::{self, BadHeader},
     unsent::limit_unsent,
 };
@@ -427,12 +427,6 @@ impl ListenerOptions {
         metrics::handshake(name, result);
         None
     }
-}
-
-/// Returns a lower bound on the number of open files. The kernel assigns the lowest free
-/// descriptor, so all lower ones are in use.
-fn files_below(stream: &TcpStream) -> u64 {
-    u64::try_from(stream.as_raw_fd()).unwrap_or_default()
 }
 
 /// Returns true if `error` affects only one connection, so that accepting can continue immediately.

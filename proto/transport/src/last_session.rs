@@ -5,9 +5,8 @@
 //! restored.
 
 use std::{
-    fs::{self, OpenOptions},
+    fs,
     io::Write,
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
 
@@ -64,8 +63,7 @@ impl LastSession {
         let text = json!({
             "key": self.key, "cluster_id": cluster_id, "epoch": epoch, "resume_token": resume_token,
         });
-        let mut file =
-            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&self.path)?;
+        let mut file = crate::platform::private_file().create(true).truncate(true).open(&self.path)?;
         file.write_all(text.to_string().as_bytes())
     }
 }

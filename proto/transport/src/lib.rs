@@ -44,6 +44,7 @@ mod network;
 mod never_sent;
 mod nodes_only;
 mod pinned_certificate;
+mod platform;
 pub mod proxy_protocol;
 mod refusals;
 mod reloading;

@@ -1,6 +1,6 @@
 //! The TCP connection at either end of a tunnel.
 
-use std::{io, net, os::fd::AsFd, time::Duration};
+use std::{io, time::Duration};
 
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
@@ -16,7 +16,7 @@ use tokio::{
 
 use crate::{
     limits::{DELAYED_RESETS, RESET_GRACE},
-    unsent::limit_unsent,
+    platform,
 };
 
 static DELAYED: Semaphore = Semaphore::const_new(DELAYED_RESETS);
@@ -47,28 +47,42 @@ impl TunnelSocket {
         self.0.split()
     }
 
+    /// Waits until the peer has taken all bytes, or the connection is broken. Nothing may be written
+    /// afterwards. Only Linux and Android support this.
+    pub async fn flush(sink: &WriteHalf<'_>) {
+        if let Ok(watched) = watch_unsent(sink.as_ref()) {
+            drop(watched.writable().await);
+        }
+    }
+
     /// Ends the data in `sink`. The connection is then closed normally.
     ///
     /// # Errors
     /// Fails if the connection has been reset.
     pub async fn finish(mut sink: WriteHalf<'_>) -> io::Result<()> {
-        sink.shutdown().await?;
-        SockRef::from(sink.as_ref()).set_linger(None)
+        // Even a normal close discards unsent bytes if the peer is still writing.
+        Self::flush(&sink).await;
+        // macOS rejects socket options once both directions have ended.
+        SockRef::from(sink.as_ref()).set_linger(None)?;
+        sink.shutdown().await
     }
 }
 
 impl Drop for TunnelSocket {
     fn drop(&mut self) {
         let (Ok(runtime), Ok(permit)) = (Handle::try_current(), DELAYED.try_acquire()) else { return };
-        // The duplicate keeps the connection open, and has no cached readiness.
-        let Ok(duplicate) = self.0.as_fd().try_clone_to_owned() else { return };
+        let Ok(watched) = watch_unsent(&self.0) else { return };
         runtime.spawn(async move {
-            // The socket is now writable only if it has sent everything, or is finished or broken.
-            limit_unsent(&duplicate, 1);
-            if let Ok(socket) = TcpStream::from_std(net::TcpStream::from(duplicate)) {
-                drop(timeout(RESET_GRACE, socket.writable()).await);
-            }
+            drop(timeout(RESET_GRACE, watched.writable()).await);
             drop(permit);
         });
     }
+}
+
+/// Returns a duplicate of `socket` that is writable only once it has sent everything, or is finished
+/// or broken. The duplicate keeps the connection open, and has no cached readiness.
+fn watch_unsent(socket: &TcpStream) -> io::Result<TcpStream> {
+    let socket = SockRef::from(socket);
+    platform::set_unsent_limit(&socket, 1)?;
+    TcpStream::from_std(socket.try_clone()?.into())
 }

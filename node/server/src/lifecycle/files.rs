@@ -3,14 +3,17 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::limits::OPEN_FILES_RESERVED;
+use crate::{limits::OPEN_FILES_RESERVED, platform::OPEN_FILES_MAX};
 
 /// Raises the soft limit on open files to the hard limit. The usual soft limit of 1,024 only exists
 /// for programs that use `select`.
 pub fn raise_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     // If this fails, a startup check warns about the low limit.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
+    let _ = setrlimit(
+        Resource::Nofile,
+        Rlimit { current: limit.maximum.or(OPEN_FILES_MAX.max(limit.current)), ..limit },
+    );
 }
 
 /// The number of open files at which each listener starts closing new connections immediately.

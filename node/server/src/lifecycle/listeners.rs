@@ -78,7 +78,7 @@ pub struct Bound {
     /// `None` if the Sekiro listener is disabled.
     pub sekiro: Option<Port>,
     /// The local socket for `rollcall prestop`.
-    pub prestop: UnixListener,
+    pub prestop: Option<UnixListener>,
 }
 
 impl Bound {

@@ -23,6 +23,7 @@ use crate::{
     access::audit,
     health::DrainControl,
     limits::{PRESTOP_CLIENTS, STOP_EXPECTED_WITHIN},
+    platform::HAS_ABSTRACT_SOCKETS,
 };
 
 /// The final line, which signals that the node can be stopped.
@@ -37,7 +38,8 @@ pub fn name(http: SocketAddr) -> PathBuf {
 }
 
 /// Accepts and serves connections until the future is dropped.
-pub(super) async fn serve(socket: UnixListener, drain_control: DrainControl) {
+pub(super) async fn serve(socket: Option<UnixListener>, drain_control: DrainControl) {
+    let Some(socket) = socket else { return };
     let clients = Arc::new(Semaphore::new(PRESTOP_CLIENTS));
     while let Ok(permit) = Arc::clone(&clients).acquire_owned().await {
         match socket.accept().await {
@@ -109,10 +111,10 @@ fn gave_up(user: u32) {
     );
 }
 
-/// Opens the socket.
+/// Opens the socket, if the system supports abstract sockets.
 ///
 /// # Errors
-/// Fails if the name is in use or the system does not support abstract sockets.
-pub(super) fn open(http: SocketAddr) -> io::Result<UnixListener> {
-    UnixListener::bind(name(http))
+/// Fails if the name is in use.
+pub(super) fn open(http: SocketAddr) -> io::Result<Option<UnixListener>> {
+    HAS_ABSTRACT_SOCKETS.then(|| UnixListener::bind(name(http))).transpose()
 }
