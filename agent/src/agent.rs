@@ -144,6 +144,11 @@ impl AgentBuilder {
         self
     }
 
+    pub(crate) fn tunnel_capacity(mut self, tunnels: u32) -> Self {
+        self.device.tunnel_capacity = tunnels;
+        self
+    }
+
     pub(crate) fn any_action(mut self, name: String, handler: Arc<dyn DynHandler>) -> Self {
         self.device = self.device.any_action(name, handler);
         self

@@ -3,15 +3,15 @@
 mod config_file;
 mod device_id;
 mod device_key;
-mod first_process;
 mod lines;
-mod log;
-mod variables;
+pub(crate) mod log;
+pub(crate) mod variables;
 
 use std::{
     env,
     ffi::OsString,
     future::{self, Future},
+    io::{self, IsTerminal},
     path::PathBuf,
     pin::pin,
     process::ExitCode,
@@ -21,18 +21,21 @@ use std::{
 
 use anyhow::Context;
 use clap::{ArgAction, Args, Command, CommandFactory, Parser, ValueEnum};
+use rollcall_logging::LogStyle;
 use rollcall_proto::device::CloseCode;
+use rollcall_session::limits::TUNNEL_CAPACITY;
 use rollcall_transport::{Access, AccessFiles, HttpProxies, IdentityFiles, InvalidProxy, TlsError};
 use tokio::runtime::{self, Handle, Runtime};
 
-pub use self::first_process::{is_first_process, run_as_child};
 use self::lines::Lines;
+#[cfg(unix)]
+pub use crate::platform::first_process::{is_first_process, run_as_child};
 use crate::{
     agent::{Agent, AgentHandle},
     core::url,
     enrolment::{EnrolError, Enrolment, enrol_again},
     handlers::{self, Chosen},
-    limits,
+    limits, platform,
     state::StopReason,
 };
 
@@ -47,6 +50,9 @@ Handlers:
   http://HOST/PATH  POST the payload to the URL and reply with the response body. A status other
                     than 2xx is a device error.
   tcp:HOST:PORT     Connect each tunnel that `rollcall forward` opens to this address.
+  pipe:COMMAND      Run COMMAND as for exec:, and connect a tunnel to its standard input and output.
+                    The process is killed if the tunnel is cut. A non-zero exit status fails the
+                    tunnel.
   block             For testing: block the thread shared by all handlers for the number of
                     milliseconds given in the payload.
 
@@ -70,7 +76,7 @@ RUST_LOG, if set, overrides --log-level.";
 
 /// Connects a device to a Rollcall cluster and handles its calls.
 #[derive(Args)]
-#[command(version, after_help = EXIT_CODES)]
+#[command(version, after_help = format!("{EXIT_CODES}{}", platform::HELP))]
 pub struct Options {
     /// TOML file with options, named like the flags: `device_id = "board-1"`. Flags and environment
     /// variables override it. Relative paths in it start at its directory.
@@ -97,6 +103,10 @@ pub struct Options {
     /// Maximum number of concurrent calls (1 to 65,536).
     #[arg(long, env = "ROLLCALL_AGENT_CAPACITY", value_name = "CALLS", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(limits::CAPACITY)))]
     capacity: u32,
+    /// Maximum number of tunnels (1 to 1,024), in addition to --capacity. Without it, each tunnel
+    /// counts as a running call.
+    #[arg(long, env = "ROLLCALL_AGENT_TUNNEL_CAPACITY", value_name = "TUNNELS", value_parser = clap::value_parser!(u32).range(1..=i64::from(TUNNEL_CAPACITY)))]
+    tunnel_capacity: Option<u32>,
     /// Action and its handler (repeatable). In the environment variable, put one action on each
     /// line.
     #[arg(long, env = "ROLLCALL_AGENT_ACTION", value_name = "NAME=HANDLER", value_parser = action, required_unless_present = "emit_lines")]
@@ -107,7 +117,7 @@ pub struct Options {
     emit_lines: Option<String>,
     /// Seconds that running calls are given to finish after SIGTERM or SIGINT.
     #[arg(long, env = "ROLLCALL_AGENT_GRACE_S", value_name = "SECONDS", default_value_t = 10)]
-    grace_s: u64,
+    pub(crate) grace_s: u64,
     /// Interval between heartbeats, such as 2m. A long interval saves battery and traffic. The node
     /// limits it to its `max_heartbeat` setting. Defaults to the node's interval.
     #[arg(long, env = "ROLLCALL_AGENT_HEARTBEAT", value_name = "DURATION", value_parser = heartbeat)]
@@ -124,18 +134,18 @@ pub struct Options {
     cert: Option<PathBuf>,
     /// PEM file with the private key for --cert.
     #[arg(long, env = "ROLLCALL_AGENT_KEY", value_name = "PATH", requires = "cert")]
-    key: Option<PathBuf>,
+    pub(crate) key: Option<PathBuf>,
     /// File containing only the device's token. It is read again for each connection.
     #[arg(long, env = "ROLLCALL_AGENT_TOKEN_FILE", value_name = "PATH")]
-    token_file: Option<PathBuf>,
+    pub(crate) token_file: Option<PathBuf>,
     /// Directory for the device key. On first start, the agent generates the key and enrols it
     /// using --enrol-token-file.
     #[arg(long, env = "ROLLCALL_AGENT_KEY_DIR", value_name = "PATH", conflicts_with = "token_file")]
-    key_dir: Option<PathBuf>,
+    pub(crate) key_dir: Option<PathBuf>,
     /// File containing only an enrolment token. It is read only if the device has no key that the
     /// cluster accepts.
     #[arg(long, env = "ROLLCALL_AGENT_ENROL_TOKEN_FILE", value_name = "PATH", requires = "key_dir")]
-    enrol_token_file: Option<PathBuf>,
+    pub(crate) enrol_token_file: Option<PathBuf>,
     /// Log format.
     #[arg(long, env = "ROLLCALL_AGENT_LOG_FORMAT", value_name = "FORMAT", default_value = "text")]
     log_format: LogFormat,
@@ -196,7 +206,8 @@ impl Options {
     /// # Errors
     /// Fails if the log filter is invalid or a global logger is already installed.
     pub fn log(&self) -> anyhow::Result<()> {
-        log::install(&self.log_level, self.log_format)
+        let style = if io::stderr().is_terminal() { LogStyle::Coloured } else { LogStyle::Plain };
+        log::install(self, io::stderr(), style)
     }
 
     fn access(&self) -> Result<Access, TlsError> {
@@ -248,7 +259,8 @@ impl Options {
             .device(&self.device_id)
             .namespace(&self.namespace)
             .compression(self.compression)
-            .capacity(self.capacity);
+            .capacity(self.capacity)
+            .tunnel_capacity(self.tunnel_capacity.unwrap_or(0));
         if let Some(runtime) = handlers {
             agent = agent.handlers_on(runtime);
         }
@@ -295,6 +307,26 @@ impl Drop for Handlers {
             runtime.shutdown_background();
         }
     }
+}
+
+/// Runs `rollcall-agent` with this process's arguments, and returns its exit code.
+///
+/// # Errors
+/// Fails if the signal handlers or the handler runtime cannot be set up.
+pub fn run_process() -> anyhow::Result<ExitCode> {
+    platform::supervise().map_or_else(run_in_foreground, Ok)
+}
+
+// One thread is enough for a connection, and avoids waking a second one for each call. Handlers
+// that may block get their own thread.
+#[tokio::main(flavor = "current_thread")]
+async fn run_in_foreground() -> anyhow::Result<ExitCode> {
+    let options = Options::parse();
+    if let Err(error) = options.log() {
+        eprintln!("error: invalid log level: {error}");
+        return Ok(ExitCode::from(2));
+    }
+    run(options, platform::stop_signal().context("failed to install the signal handlers")?).await
 }
 
 /// Runs the agent until `signal` resolves or the agent stops permanently, and returns the process's

@@ -21,6 +21,7 @@ pub struct Device {
     groups: Vec<String>,
     labels: BTreeMap<String, String>,
     capacity: u32,
+    pub(crate) tunnel_capacity: u32,
     pub(crate) actions: BTreeMap<String, Arc<dyn DynHandler>>,
 }
 
@@ -68,6 +69,7 @@ impl Device {
             groups: Vec::new(),
             labels: BTreeMap::new(),
             capacity: 1,
+            tunnel_capacity: 0,
             actions: BTreeMap::new(),
         }
     }

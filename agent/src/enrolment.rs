@@ -9,9 +9,8 @@
 //! cannot destroy the first id's key.
 
 use std::{
-    fs::{self, DirBuilder, File},
+    fs::{self, File},
     io::{ErrorKind, Write},
-    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
@@ -24,7 +23,7 @@ use tonic::{Code, Status, transport::Endpoint};
 use crate::{
     core::{Servers, pause, url},
     device::InvalidDevice,
-    limits,
+    limits, platform,
     worker::root,
 };
 
@@ -195,7 +194,7 @@ impl Enrolment {
     fn generate(&self) -> Result<DeviceKey, EnrolError> {
         let path = self.folder.join(NEW_KEY);
         let unwritable = |cause| unwritable(&self.folder, &cause);
-        DirBuilder::new().recursive(true).mode(0o700).create(&self.folder).map_err(unwritable)?;
+        platform::create_key_directory(&self.folder).map_err(unwritable)?;
         if path.exists() {
             fs::remove_file(&path).map_err(unwritable)?;
         }
@@ -203,7 +202,7 @@ impl Enrolment {
             TlsError::Unreadable { cause, .. } => unwritable(cause),
             error => error.into(),
         })?;
-        File::open(&self.folder).and_then(|folder| folder.sync_all()).map_err(unwritable)?;
+        platform::sync_entry(&self.folder, NEW_KEY).map_err(unwritable)?;
         Ok(self.load(NEW_KEY)?)
     }
 
@@ -216,7 +215,7 @@ impl Enrolment {
         };
         let kept = if self.owner().is_empty() { claim() } else { Ok(()) }
             .and_then(|()| fs::rename(self.folder.join(NEW_KEY), self.folder.join(KEY)))
-            .and_then(|()| File::open(&self.folder)?.sync_all());
+            .and_then(|()| platform::sync_entry(&self.folder, KEY));
         kept.map_err(|cause| unwritable(&self.folder, &cause))
     }
 }

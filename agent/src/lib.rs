@@ -62,6 +62,7 @@ mod handler;
 pub mod handlers;
 pub mod limits;
 mod outbox;
+mod platform;
 mod report;
 mod site;
 mod state;

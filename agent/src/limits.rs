@@ -119,6 +119,9 @@ pub const STREAM_READ_BYTES: usize = 512 * 1024;
 /// How long a streamed `exec:` call waits for output before it opens the stream without any. A
 /// process that fails sooner than this, and silently, fails the call itself.
 pub const SILENT_PROCESS: Duration = Duration::from_secs(1);
+/// The longest wait for the target of a `tcp:` action. It allows for three lost SYN segments, or for
+/// one DNS server that is down.
+pub const TARGET_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The default grace period for running handlers on shutdown.
 pub const STOP_GRACE: Duration = Duration::from_secs(10);
 /// The maximum number of addresses learned from nodes, in addition to the configured ones.

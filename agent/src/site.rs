@@ -171,6 +171,7 @@ impl SiteBuilder {
             Ok(servers) => {
                 let session = |device: &Device| Session {
                     tunnels: device.tunnels(),
+                    tunnel_capacity: device.tunnel_capacity,
                     ..Session::new(device.namespace.to_string(), device.id.to_string(), device.profile())
                 };
                 let sessions = self.devices.iter().map(session).collect();

@@ -4,6 +4,8 @@ use std::{fs, path::Path};
 
 use sha2::{Digest, Sha256};
 
+use crate::platform;
+
 /// Returns the value of a placeholder on the machine whose file system starts at the given path.
 type Source = fn(&Path) -> Result<String, String>;
 
@@ -60,14 +62,13 @@ fn serial(root: &Path) -> Result<String, String> {
 
 /// A hash of the machine id, because machine-id(5) forbids exposing the id itself.
 fn machine_id(root: &Path) -> Result<String, String> {
-    let id = read(root, "etc/machine-id").filter(|id| id.len() == 32);
-    let id = id.ok_or("/etc/machine-id is missing or not initialized; run systemd-machine-id-setup")?;
+    let id = platform::machine_id(root)?;
     let hash = Sha256::digest(format!("rollcall-agent:{id}"));
     Ok(hash.iter().take(8).map(|byte| format!("{byte:02x}")).collect())
 }
 
 fn hostname(_root: &Path) -> Result<String, String> {
-    Ok(rustix::system::uname().nodename().to_string_lossy().into_owned())
+    platform::hostname()
 }
 
 fn read(root: &Path, path: &str) -> Option<String> {

@@ -1,16 +1,16 @@
-//! Non-blocking logging to standard error.
+//! Non-blocking logging.
 
 use std::{
     env,
-    io::{self, IsTerminal},
+    io::Write,
     panic,
     sync::{Mutex, PoisonError},
 };
 
-use rollcall_logging::{LogGuard, LogStyle, log_filter, to_stderr};
+use rollcall_logging::{LogGuard, LogStyle, log_filter};
 use tracing_subscriber::EnvFilter;
 
-use super::LogFormat;
+use super::{LogFormat, Options};
 use crate::limits;
 
 /// Held until the process exits. Dropping it flushes the remaining lines.
@@ -20,17 +20,21 @@ static GUARD: Mutex<Option<LogGuard>> = Mutex::new(None);
 ///
 /// # Errors
 /// Fails if the filter is invalid or a logger is already installed.
-pub(super) fn install(level: &str, format: LogFormat) -> anyhow::Result<()> {
+pub(crate) fn install(
+    options: &Options,
+    output: impl Write + Send + 'static,
+    text_style: LogStyle,
+) -> anyhow::Result<()> {
+    let format = options.log_format;
     let filter = match env::var("RUST_LOG") {
         Ok(filter) if !filter.trim().is_empty() => EnvFilter::try_new(filter.trim())?,
-        _ => EnvFilter::try_new(log_filter(level).map_err(anyhow::Error::msg)?)?,
+        _ => EnvFilter::try_new(log_filter(&options.log_level).map_err(anyhow::Error::msg)?)?,
     };
     let style = match format {
         LogFormat::Json => LogStyle::Json,
-        LogFormat::Text if io::stderr().is_terminal() => LogStyle::Coloured,
-        LogFormat::Text => LogStyle::Plain,
+        LogFormat::Text => text_style,
     };
-    let (writer, guard) = to_stderr(limits::LOG_LINES, style);
+    let (writer, guard) = rollcall_logging::to(output, limits::LOG_LINES, style);
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(writer)

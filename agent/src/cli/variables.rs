@@ -6,7 +6,6 @@
 
 use std::{
     ffi::{OsStr, OsString},
-    os::unix::ffi::OsStrExt,
     path::PathBuf,
 };
 
@@ -21,7 +20,7 @@ use super::config_file::{self, CONFIG};
 ///
 /// # Errors
 /// Fails if an option is missing or invalid, or if help was requested.
-pub(super) fn parse<O: CommandFactory + FromArgMatches>(
+pub(crate) fn parse<O: CommandFactory + FromArgMatches>(
     mut given: Vec<OsString>,
     variable: impl Fn(&OsStr) -> Option<OsString>,
 ) -> Result<O, Error> {
@@ -93,7 +92,7 @@ fn flags(
 
 fn is_given(arg: &Arg, given: &[OsString]) -> bool {
     let flag = format!("--{}", arg.get_long().unwrap_or_default());
-    let mut rests = given.iter().filter_map(|word| word.as_bytes().strip_prefix(flag.as_bytes()));
+    let mut rests = given.iter().filter_map(|word| word.as_encoded_bytes().strip_prefix(flag.as_bytes()));
     rests.any(|rest| matches!(rest, [] | [b'=', ..]))
 }
 

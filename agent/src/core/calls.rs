@@ -59,6 +59,7 @@ pub(crate) struct Route {
 pub(crate) const HEALTH_ACTION: &str = "rollcall.health";
 /// The wildcard action, whose handler receives calls that match no other action.
 pub(crate) const ANY_ACTION: &str = "*";
+const NOT_A_TUNNEL: &str = "is not a tunnel: its handler must be tcp:HOST:PORT or pipe:COMMAND";
 
 /// The device and connection state needed to admit a call.
 #[derive(Debug)]
@@ -72,6 +73,8 @@ pub(crate) struct Admission<'a> {
     pub(crate) stopping: Option<&'static str>,
     /// The device's actions that are tunnels.
     pub(crate) tunnels: &'a [String],
+    /// The number of tunnels in addition to the capacity, or 0 if tunnels use the capacity.
+    pub(crate) tunnel_capacity: u32,
     /// Whether the node supports streams.
     pub(crate) takes_streams: bool,
 }
@@ -99,6 +102,9 @@ enum Permit {
     /// A permit for a stream request. Its caller repeats it after a reconnect, so neither the request
     /// nor its result is retained.
     StreamRequest,
+    /// A permit for a call that opens a tunnel within the tunnel capacity. It shares the limit of stream
+    /// requests, and the tunnel's record counts against that capacity.
+    Tunnel,
 }
 
 #[derive(Debug)]
@@ -149,7 +155,7 @@ impl Calls {
 
     /// Returns whether `device` has a call or stream in flight.
     pub(crate) fn is_busy(&self, device: usize) -> bool {
-        self.busy.get(device).is_some_and(|calls| *calls > 0)
+        self.busy.get(device).is_some_and(|calls| *calls > 0) || self.streams.tunnels(device) > 0
     }
 
     /// Returns whether any call has yet to send its result on `connection`.
@@ -219,14 +225,18 @@ impl Calls {
             let free = self.checked.insert(by.device);
             return if free { Ok(Permit::Reserved) } else { Err("a health call is already running".into()) };
         }
-        if call.action == stream::ACTION {
+        let is_tunnel = by.tunnel_capacity > 0 && asks_for_tunnel(call);
+        if is_tunnel && self.streams.tunnels(by.device) >= by.tunnel_capacity as usize {
+            return Err(format!("the device is at its tunnel capacity of {}", by.tunnel_capacity));
+        }
+        if is_tunnel || call.action == stream::ACTION {
             let requests = self.stream_requests.entry(by.device).or_default();
             // Each of two nodes can send its limit while the device moves.
-            if *requests >= 2 * STREAM_REQUESTS * by.profile.capacity.max(1) {
+            if *requests >= 2 * STREAM_REQUESTS * (by.profile.capacity.max(1) + by.tunnel_capacity) {
                 return Err("too many stream requests are in flight".into());
             }
             *requests += 1;
-            return Ok(Permit::StreamRequest);
+            return Ok(if is_tunnel { Permit::Tunnel } else { Permit::StreamRequest });
         }
         if self.busy.len() <= by.device {
             self.busy.resize(by.device + 1, 0);
@@ -259,6 +269,13 @@ impl Calls {
         }
         if !is_built_in && (call.opening.is_some() || !by.tunnels.is_empty()) {
             check_tunnel(call, if offers(&call.action) { &call.action } else { ANY_ACTION }, by)?;
+        }
+        if is_stream_request
+            && call.metadata.get(stream::KEY).is_some_and(|text| text.parse() == Ok(stream::PROBE))
+            && let Some(action) = call.metadata.get(stream::ACTION_KEY)
+            && !by.tunnels.iter().any(|tunnel| tunnel == action || tunnel == ANY_ACTION && !offers(action))
+        {
+            return refuse(RefusedReason::ActionUnknown, format!("action {action:?} {NOT_A_TUNNEL}"));
         }
         if call.remaining.is_some_and(|remaining| remaining.is_zero()) {
             return refuse(RefusedReason::Expired, "the deadline passed before the handler started".into());
@@ -431,10 +448,16 @@ impl Calls {
         match entry.permit {
             Permit::Reserved => drop(self.checked.remove(&entry.device)),
             Permit::Ordinary => self.busy[entry.device] -= 1,
-            Permit::StreamRequest => *self.stream_requests.entry(entry.device).or_insert(1) -= 1,
+            Permit::StreamRequest | Permit::Tunnel => {
+                *self.stream_requests.entry(entry.device).or_insert(1) -= 1
+            }
         }
         Some(entry)
     }
+}
+
+fn asks_for_tunnel(call: &IncomingCall) -> bool {
+    call.opening.as_ref().is_some_and(|opening| opening.kind == StreamKind::Tunnel)
 }
 
 /// Checks that `call` asks for a tunnel if and only if the action `handler` is one.
@@ -443,8 +466,7 @@ fn check_tunnel(
     handler: &str,
     by: &Admission<'_>,
 ) -> Result<(), (RefusedReason, String)> {
-    let asks = call.opening.as_ref().is_some_and(|opening| opening.kind == StreamKind::Tunnel);
-    let (reason, problem) = match (by.tunnels.iter().any(|tunnel| tunnel == handler), asks) {
+    let (reason, problem) = match (by.tunnels.iter().any(|tunnel| tunnel == handler), asks_for_tunnel(call)) {
         (true, true) if call.payload_bytes > 0 || !call.payload.is_empty() => {
             (RefusedReason::TooLarge, "is a tunnel, whose opening call takes no payload")
         }
@@ -452,7 +474,7 @@ fn check_tunnel(
         (true, false) => {
             (RefusedReason::ActionUnknown, "is a tunnel: use `rollcall forward`, with nodes that support it")
         }
-        (false, true) => (RefusedReason::ActionUnknown, "is not a tunnel: its handler must be tcp:HOST:PORT"),
+        (false, true) => (RefusedReason::ActionUnknown, NOT_A_TUNNEL),
     };
     Err((reason, format!("action {:?} {problem}", call.action)))
 }

@@ -171,6 +171,7 @@ impl Core {
             flow,
             stopping,
             tunnels: &session.tunnels,
+            tunnel_capacity: session.tunnel_capacity,
             takes_streams: connection.takes_streams,
         };
         let route = Route { connection: id, slot, tag: call.tag };
@@ -241,7 +242,7 @@ impl Core {
         if self.stopping.is_some() {
             self.announce_stop(id, device, out);
         }
-        if self.calls.stream_count(device) > 0 {
+        if self.calls.stream_count(device) > 0 || self.sessions[device].tunnel_capacity > 0 {
             self.report_streams(device, out);
         }
         // Replay results of previous sessions only if the node will forward them.
@@ -271,7 +272,10 @@ impl Core {
 
     /// Sends the number of `device`'s streams to each node that holds it.
     pub(super) fn report_streams(&self, device: usize, out: &mut Vec<Effect>) {
-        let streams = wire::Streams { open: self.calls.stream_count(device) };
+        let streams = wire::Streams {
+            open: self.calls.stream_count(device),
+            tunnel_capacity: self.sessions[device].tunnel_capacity,
+        };
         for (id, connection) in &self.connections {
             if connection.takes_streams
                 && connection.holds(device)

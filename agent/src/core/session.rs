@@ -13,6 +13,8 @@ pub(crate) struct Session {
     pub(crate) profile: wire::Profile,
     /// The profile's actions that are tunnels.
     pub(crate) tunnels: Vec<String>,
+    /// The number of tunnels in addition to the capacity, or 0 if tunnels use the capacity.
+    pub(crate) tunnel_capacity: u32,
     /// The cluster that issued `newest`.
     pub(crate) cluster_id: String,
     /// The highest epoch held, or 0 if the device has never attached.
@@ -40,6 +42,7 @@ impl Session {
             device_id,
             profile,
             tunnels: Vec::new(),
+            tunnel_capacity: 0,
             cluster_id: String::new(),
             newest: 0,
             resume_token: Bytes::new(),

@@ -3,28 +3,23 @@
 use std::{
     env, future,
     io::{self, ErrorKind},
-    process::Stdio,
+    process::{ExitStatus, Stdio},
     sync::Arc,
 };
 
-use bytes::Bytes;
-use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
-    process::{Child, ChildStdin, Command},
+    process::{ChildStderr, ChildStdin, ChildStdout},
     sync::{Notify, Semaphore},
     time::{sleep, timeout},
 };
 
-use super::{
-    InvalidHandler, metadata,
-    output::{End, Output},
-    program,
-};
+use super::{InvalidHandler, metadata, output::Output};
 use crate::{
     call::{Call, HandlerError, Reply},
     handler::Handler,
     limits,
+    platform::{self, End, Group, program},
     streaming::StreamLink,
 };
 
@@ -52,13 +47,13 @@ pub struct Exec {
 
 impl Exec {
     /// Splits `command` into words like a shell. Quotes and backslashes are interpreted; variables,
-    /// globs and pipes are not.
+    /// globs and pipes are not. On Windows, backslashes are ordinary characters.
     ///
     /// # Errors
     /// Fails if the command is empty or has an unclosed quote.
     pub fn parse(command: &str) -> Result<Self, InvalidHandler> {
         let invalid = |why: &str| InvalidHandler::Command(format!("{command:?}: {why}"));
-        let mut words = shell_words::split(command).map_err(|error| invalid(&error.to_string()))?.into_iter();
+        let mut words = program::split(command).map_err(|why| invalid(&why))?.into_iter();
         let program = words.next().ok_or_else(|| invalid("the command is empty"))?;
         let kept_pipes = Arc::new(Semaphore::new(limits::OPEN_PIPES));
         Ok(Self { program, arguments: words.collect(), kept_pipes })
@@ -73,8 +68,8 @@ impl Exec {
             .map_err(|why| InvalidHandler::Command(format!("{:?} {why}", self.program)))
     }
 
-    fn spawn(&self, call: &Call) -> io::Result<Group> {
-        let mut command = Command::new(&self.program);
+    pub(super) fn spawn(&self, call: &Call) -> Result<(Process, ChildStdout, ChildStderr), HandlerError> {
+        let mut command = program::command(&self.program);
         for name in metadata::inherited() {
             command.env_remove(name);
         }
@@ -89,11 +84,33 @@ impl Exec {
             .env("ROLLCALL_CONTENT_TYPE", &call.content_type)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .process_group(0)
-            .kill_on_drop(true)
-            .spawn()
-            .map(Group)
+            .stderr(Stdio::piped());
+        let (group, pipes) = Group::spawn(command).map_err(|error| self.failed("cannot start", error))?;
+        let (Some(stdin), Some(stdout), Some(stderr)) = pipes else {
+            return Err(self.failed("cannot start", ErrorKind::BrokenPipe.into()));
+        };
+        Ok((Process { group, stdin: Some(stdin) }, stdout, stderr))
+    }
+
+    pub(super) fn failed(&self, what: &str, error: io::Error) -> HandlerError {
+        HandlerError::new(format!("{}: {what}: {error}", self.program))
+    }
+
+    /// Fails with the end of standard error unless the process has succeeded.
+    pub(super) async fn check_exit(
+        &self,
+        status: ExitStatus,
+        mut tail: Output,
+        mut stderr: ChildStderr,
+    ) -> Result<(), HandlerError> {
+        if let Ok(End::Open) = platform::read_rest(&mut stderr, |part| tail.add(part)).await {
+            self.keep_open(stderr);
+        }
+        if status.success() {
+            return Ok(());
+        }
+        let tail = String::from_utf8_lossy(&tail.into_bytes()).into_owned();
+        Err(HandlerError::new(format!("{}: {status}: {}", self.program, tail.trim_end())))
     }
 
     /// Drains a pipe that a background process has inherited. Without a reader, its next write
@@ -111,18 +128,17 @@ impl Exec {
 
 impl Handler for Exec {
     async fn handle(&self, call: Call) -> Result<Reply, HandlerError> {
-        let failed =
-            |what: &str, error: io::Error| HandlerError::new(format!("{}: {what}: {error}", self.program));
-        let mut group = self.spawn(&call).map_err(|error| failed("cannot start", error))?;
-        let stdin = group.0.stdin.take();
-        let (Some(mut stdout), Some(mut stderr)) = (group.0.stdout.take(), group.0.stderr.take()) else {
-            return Err(failed("cannot start", ErrorKind::BrokenPipe.into()));
-        };
+        let failed = |what: &str, error: io::Error| self.failed(what, error);
+        let (mut process, mut stdout, mut stderr) = self.spawn(&call)?;
         let (mut reply, mut tail) = (Output::Whole(Vec::new()), Output::Tail(Vec::new()));
         let streamed = Notify::new();
         let pass_on = async {
             let fed = async {
-                feed(stdin, &call.payload).await.map_err(|error| ("cannot write to standard input", error))
+                feed(&mut process.stdin, &call.payload)
+                    .await
+                    .map_err(|error| ("cannot write to standard input", error))?;
+                process.stdin = None;
+                Ok(())
             };
             let read = async {
                 let read = match &call.link {
@@ -146,23 +162,18 @@ impl Handler for Exec {
                 // Until the process is reaped, a cancellation can still kill its group.
                 streamed.notified().await;
             }
-            group.0.wait().await
+            process.group.wait().await
         };
         let status = tokio::select! {
             ended = ended => ended.map_err(|error| failed("cannot wait for the process", error))?,
             Err((what, error)) = pass_on => return Err(failed(what, error)),
         };
-        let answered = reply.read_rest(&stdout);
-        if let Ok(End::Open) = tail.read_rest(&stderr) {
-            self.keep_open(stderr);
-        }
+        drop(process);
+        let answered = platform::read_rest(&mut stdout, |part| reply.add(part)).await;
         if let Ok(End::Open) = answered {
             self.keep_open(stdout);
         }
-        if !status.success() {
-            let tail = String::from_utf8_lossy(&tail.into_bytes()).into_owned();
-            return Err(HandlerError::new(format!("{}: {status}: {}", self.program, tail.trim_end())));
-        }
+        self.check_exit(status, tail, stderr).await?;
         answered.map_err(|error| failed("cannot read standard output", error))?;
         Ok(Reply::from(reply.into_bytes()))
     }
@@ -183,25 +194,17 @@ async fn stream(link: &StreamLink, stdout: &mut (impl AsyncRead + Unpin), ended:
     Ok(())
 }
 
-/// A child process whose process group is killed on drop, unless the child has been reaped.
-struct Group(Child);
-
-impl Drop for Group {
-    fn drop(&mut self) {
-        // Skip a reaped child, for which `id()` is `None`: its process group id may have been
-        // reused.
-        let pid = self.0.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
-        if let Some(pid) = pid {
-            // The group may have exited already.
-            let _ = kill_process_group(pid, Signal::KILL);
-        }
-    }
+/// A handler's process. The fields are dropped in order, so the process is killed before it could
+/// mistake a cancellation for the end of its input.
+pub(super) struct Process {
+    pub(super) group: Group,
+    pub(super) stdin: Option<ChildStdin>,
 }
 
-/// Writes `payload` to standard input. The process is not required to read all of it.
-async fn feed(stdin: Option<ChildStdin>, payload: &Bytes) -> io::Result<()> {
-    let Some(mut stdin) = stdin else { return Ok(()) };
-    match stdin.write_all(payload).await {
+/// Writes `bytes` to standard input. The process is not required to read all of them.
+pub(super) async fn feed(stdin: &mut Option<ChildStdin>, bytes: &[u8]) -> io::Result<()> {
+    let Some(stdin) = stdin else { return Ok(()) };
+    match stdin.write_all(bytes).await.and(stdin.flush().await) {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
         other => other,
     }

@@ -1,5 +1,5 @@
 //! Built-in handlers: those that `rollcall-agent --action` offers (`echo`, `exec:COMMAND`,
-//! `http://…`, `tcp:HOST:PORT` and `block`), and the default health check.
+//! `http://…`, `tcp:HOST:PORT`, `pipe:COMMAND` and `block`), and the default health check.
 
 pub mod block;
 pub mod echo;
@@ -8,7 +8,7 @@ pub mod health;
 pub mod http;
 mod metadata;
 mod output;
-mod program;
+mod pipe;
 mod tcp;
 
 use std::sync::Arc;
@@ -37,11 +37,16 @@ impl Chosen {
 #[non_exhaustive]
 pub enum InvalidHandler {
     /// The specification matches no built-in handler.
-    #[error("unknown handler {0:?}: use echo, exec:COMMAND, http://HOST[:PORT]/PATH, tcp:HOST:PORT or block")]
+    #[error(
+        "unknown handler {0:?}: use echo, exec:COMMAND, http://HOST[:PORT]/PATH, tcp:HOST:PORT, pipe:COMMAND or block"
+    )]
     Unknown(String),
     /// The command cannot be split into words, or its program cannot be run.
     #[error("exec: {0}")]
     Command(String),
+    /// Like [`Self::Command`], for `pipe:COMMAND`.
+    #[error("pipe: {0}")]
+    Pipe(String),
     /// The URL is not of the form `http://HOST[:PORT]/PATH`.
     #[error("{0:?} is not of the form http://HOST[:PORT]/PATH")]
     Url(String),
@@ -72,6 +77,15 @@ pub(crate) fn parse_allowing_unavailable(text: &str) -> Result<Chosen, InvalidHa
         let unavailable = exec.check().err();
         // Starting a process blocks until its program has been loaded from disk.
         return Ok(Chosen { handler: Arc::new(exec), blocks: true, unavailable });
+    }
+    if let Some(command) = text.strip_prefix("pipe:") {
+        let for_pipe = |error| match error {
+            InvalidHandler::Command(problem) => InvalidHandler::Pipe(problem),
+            other => other,
+        };
+        let exec = Exec::parse(command).map_err(for_pipe)?;
+        let unavailable = exec.check().map_err(for_pipe).err();
+        return Ok(Chosen { handler: Arc::new(pipe::Pipe(exec)), blocks: true, unavailable });
     }
     if text.starts_with("http://") {
         return Ok(Chosen::non_blocking(Http::parse(text)?));

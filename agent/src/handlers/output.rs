@@ -1,12 +1,8 @@
 //! Captures the output of a child process until it exits. Anything that its background processes
 //! write to the pipe afterwards is ignored.
 
-use std::{
-    io::{self, ErrorKind},
-    os::fd::AsFd,
-};
+use std::io::{self, ErrorKind};
 
-use rustix::io::{Errno, ioctl_fionread, read};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::limits;
@@ -23,15 +19,6 @@ pub(super) enum Output {
     Tail(Vec<u8>),
 }
 
-/// The state of a pipe after the child process has exited.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
-    /// All writers have closed the pipe.
-    Closed,
-    /// A background process still has the pipe open.
-    Open,
-}
-
 impl Output {
     /// Reads until all writers have closed the pipe. Cancel safe: bytes already read remain in
     /// `self`.
@@ -45,27 +32,9 @@ impl Output {
         }
     }
 
-    /// Reads, without blocking, the output still buffered in the pipe after the process has exited.
-    pub(super) fn read_rest(&mut self, pipe: impl AsFd) -> io::Result<End> {
-        let mut part = vec![0; PART_BYTES];
-        let mut waiting = ioctl_fionread(&pipe)?;
-        while waiting > 0 {
-            let length = usize::try_from(waiting).unwrap_or(PART_BYTES).min(PART_BYTES);
-            let length = read(&pipe, &mut part[..length])?;
-            self.add(&part[..length])?;
-            waiting = waiting.saturating_sub(length as u64);
-        }
-        match read(&pipe, &mut part[..1]) {
-            Ok(0) => Ok(End::Closed),
-            // Any further byte was written by a background process and is discarded.
-            Ok(_) | Err(Errno::AGAIN) => Ok(End::Open),
-            Err(error) => Err(error.into()),
-        }
-    }
-
     /// Appends `part`. Fails as soon as `Whole` exceeds the payload size limit, to bound memory
     /// use.
-    fn add(&mut self, part: &[u8]) -> io::Result<()> {
+    pub(super) fn add(&mut self, part: &[u8]) -> io::Result<()> {
         match self {
             Self::Whole(all) if (all.len() + part.len()) as u64 > limits::PAYLOAD_BYTES => {
                 let problem = format!("the output exceeds the limit of {} bytes", limits::PAYLOAD_BYTES);

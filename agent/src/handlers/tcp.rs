@@ -3,6 +3,7 @@
 use std::{
     io,
     sync::{Arc, OnceLock},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use rollcall_transport::TunnelSocket;
 use tokio::{
     io::{AsyncWriteExt, Interest},
     net::{TcpStream, tcp::WriteHalf},
+    time::timeout,
 };
 
 use super::InvalidHandler;
@@ -18,6 +20,7 @@ use crate::{
     call::{Call, HandlerError, Reply},
     core::Output,
     handler::{DynHandler, HandlerFuture},
+    limits::TARGET_CONNECT_TIMEOUT,
     streaming::StreamLink,
 };
 
@@ -46,8 +49,23 @@ impl Tcp {
         Ok(Self { address: address.to_owned() })
     }
 
-    async fn serve(&self, link: &StreamLink) -> Result<(), (&'static str, io::Error)> {
-        let socket = TcpStream::connect(&self.address).await.map_err(|error| ("cannot connect", error))?;
+    /// Gives up before the call's `remaining` time is over, so that the caller receives the cause.
+    async fn connect(&self, remaining: Option<Duration>) -> io::Result<TcpStream> {
+        let limit =
+            TARGET_CONNECT_TIMEOUT.min(remaining.map_or(Duration::MAX, |remaining| remaining * 3 / 4));
+        timeout(limit, TcpStream::connect(&self.address)).await.unwrap_or_else(|_| {
+            let problem =
+                format!("no response within {limit:.1?}; the host may be down or behind a firewall");
+            Err(io::Error::new(io::ErrorKind::TimedOut, problem))
+        })
+    }
+
+    async fn serve(
+        &self,
+        link: &StreamLink,
+        remaining: Option<Duration>,
+    ) -> Result<(), (&'static str, io::Error)> {
+        let socket = self.connect(remaining).await.map_err(|error| ("cannot connect", error))?;
         let mut socket = TunnelSocket::new(socket, TUNNEL_KEEPALIVE)
             .map_err(|error| ("cannot configure the connection", error))?;
         link.send(Bytes::new(), "").await.map_err(|error| ("cannot open the tunnel", error))?;
@@ -99,8 +117,8 @@ async fn write_input(link: &StreamLink, mut sink: WriteHalf<'_>) -> io::Result<(
 impl DynHandler for Tcp {
     fn start(self: Arc<Self>, call: Call, _compress_up_to: u64) -> HandlerFuture {
         Box::pin(async move {
-            let link = call.link.ok_or_else(|| HandlerError::new("the call is not a tunnel"))?;
-            let served = self.serve(&link).await;
+            let link = call.link.as_ref().ok_or_else(|| HandlerError::new("the call is not a tunnel"))?;
+            let served = self.serve(link, call.remaining()).await;
             served.map_err(|(what, error)| {
                 HandlerError::new(format!("tcp:{}: {what}: {error}", self.address))
             })?;

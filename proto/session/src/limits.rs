@@ -69,6 +69,8 @@ pub const STREAM_PARTS_AHEAD: u64 = 16;
 /// The number of stream requests in flight per unit of a device's capacity: reads, writes, and some
 /// that are being repeated.
 pub const STREAM_REQUESTS: u32 = 2 * STREAM_PARTS_AHEAD as u32;
+/// The largest tunnel capacity of a device. All their requests must fit into [`CAPACITY`].
+pub const TUNNEL_CAPACITY: u16 = 1024;
 /// How long a device holds a read before it replies that there is no output yet. A node's drain
 /// waits for calls in flight, so this is short.
 pub const STREAM_WAIT: Duration = Duration::from_secs(5);

@@ -87,7 +87,7 @@ fn up_frames() -> Vec<up::Frame> {
         }),
         Frame::Credentials(Credentials { token: "secret".into() }),
         Frame::Started(Started { tag: 5 }),
-        Frame::Streams(Streams { open: 2 }),
+        Frame::Streams(Streams { open: 2, tunnel_capacity: 0 }),
         Frame::AckRequest(AckRequest {}),
         Frame::Stopping(Stopping {}),
         Frame::Missing(Missing { tokens: vec!["call".into()], epoch: 6 }),

@@ -26,6 +26,12 @@ pub const KEY: &str = "rollcall-stream";
 pub const ACTION_KEY: &str = "rollcall-stream-action";
 /// The action under which a device receives a [`Request`].
 pub const ACTION: &str = "rollcall.stream";
+/// The content type of a tunnel to a process. Its output ends only once the process has succeeded, so
+/// the caller need not send the rest of its input.
+pub const PROCESS_OUTPUT: &str = "application/vnd.rollcall.process-output";
+/// Checks that a tunnel could be opened, without running a handler or using capacity. A device replies
+/// [`Status::Gone`], and may refuse the request if the action is not a tunnel.
+pub const PROBE: Request = Request { id: StreamId(0), operation: Operation::Keep };
 
 /// Identifies a stream. Random, and known only to the caller that opened it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -66,6 +66,8 @@ pub(crate) struct Device<W, C> {
     streams: u32,
     /// The number of stream requests in `calls`.
     stream_requests: u32,
+    /// The number of tunnels that the device serves in addition to `capacity`.
+    tunnel_capacity: u16,
 }
 
 /// Whether a session accepts new calls.
@@ -168,6 +170,7 @@ impl<W, C> Device<W, C> {
             former: 0,
             streams: 0,
             stream_requests: 0,
+            tunnel_capacity: 0,
         }
     }
 

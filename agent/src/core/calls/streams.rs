@@ -23,7 +23,7 @@ use rollcall_session::{
 };
 
 use self::{input::TunnelInput, watch::Watch};
-use super::{CallId, Calls, Effect, HandlerOutcome, IncomingCall, Route, Stage};
+use super::{CallId, Calls, Effect, HandlerOutcome, IncomingCall, Permit, Route, Stage};
 use crate::{
     call::Reply,
     core::{input::Output, token::Token},
@@ -53,6 +53,8 @@ struct Stream {
     action: String,
     /// The token of the opening call.
     token: Token,
+    /// The permit of the opening call, which determines the capacity that the stream uses.
+    permit: Permit,
     phase: Phase,
     handler: HandlerState,
     /// The largest part that the node accepts.
@@ -101,6 +103,11 @@ impl Stream {
 impl Streams {
     pub(super) fn len(&self) -> usize {
         self.records.len()
+    }
+
+    /// Returns how much of its tunnel capacity `device` uses.
+    pub(super) fn tunnels(&self, device: usize) -> usize {
+        self.records.values().filter(|it| it.device == device && it.permit == Permit::Tunnel).count()
     }
 
     /// Forgets the routes that match `is_gone`, whose tags a new session may reuse.
@@ -161,6 +168,7 @@ impl Calls {
             id: opening.id,
             action: call.action.clone(),
             token: call.token.clone(),
+            permit: self.table.get(&id).map_or(Permit::Ordinary, |entry| entry.permit),
             phase: Phase::Requested { deadline },
             handler: HandlerState::Running,
             max_bytes: STREAM_PART_BYTES.min(usize::try_from(call.max_payload).unwrap_or(usize::MAX)),
@@ -206,9 +214,11 @@ impl Calls {
         stream.phase = Phase::Open { expires: now + STREAM_IDLE, route: entry.asked.route };
         open.insert((stream.device, stream.id), id);
         routes.extend(entry.asked.route.map(|route| (route, id)));
-        *counts.entry(stream.device).or_default() += 1;
-        changed.push(stream.device);
-        self.busy[stream.device] += 1;
+        if stream.permit != Permit::Tunnel {
+            *counts.entry(stream.device).or_default() += 1;
+            changed.push(stream.device);
+            self.busy[stream.device] += 1;
+        }
         let more = Status::More(stream.id, stream.input.as_ref().map(|_| stream.max_bytes));
         let first = stream.output.take(stream.max_bytes.min(crate::limits::STREAM_OPENING_BYTES));
         Some(Reply::from(first).metadata(stream::KEY, more.to_string()))
@@ -401,7 +411,10 @@ impl Calls {
 
     /// Removes a closed stream whose handler has stopped, and frees its capacity.
     fn release_stream(&mut self, id: CallId) {
-        let Some(Stream { device, .. }) = self.streams.records.remove(&id) else { return };
+        let Some(Stream { device, permit, .. }) = self.streams.records.remove(&id) else { return };
+        if permit == Permit::Tunnel {
+            return;
+        }
         self.busy[device] -= 1;
         self.streams.counts.entry(device).and_modify(|count| *count -= 1);
         self.streams.changed.push(device);

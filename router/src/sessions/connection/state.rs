@@ -47,7 +47,7 @@ use crate::{
     context::RouterContext,
     limits,
     model::{
-        delivery::{Delivery, ReplyTo},
+        delivery::{Delivery, Queueing, ReplyTo},
         outcome::{Failure, Reason},
     },
     sessions::{
@@ -283,7 +283,7 @@ impl State {
         &mut self,
         live: &LiveSession,
         delivery: impl FnOnce() -> Box<Delivery>,
-        terms: DeliveryOptions<'_>,
+        mut terms: DeliveryOptions<'_>,
         reply: ReplyTo,
     ) -> Result<Tag, (ReplyTo, Failure)> {
         if let Err(failure) = self.check_connection(live, terms.now) {
@@ -300,6 +300,9 @@ impl State {
         let Some((outbox, open)) = self.open_slot(live.slot, live.epoch) else {
             return Err((reply, session_gone(live)));
         };
+        if terms.needs_streams && open.device.tunnels_bypass_capacity() {
+            terms.queueing = Queueing::StreamRequest;
+        }
         let accepted = open.deliver(delivery, terms, reply, outbox);
         open.publish();
         self.open_window();

@@ -2,11 +2,12 @@
 //!
 //! A node keeps no state for individual streams. The device reports how many it has, and each takes
 //! one unit of its capacity. The requests that read and write them bypass the capacity and the
-//! queue, and have a limit of their own.
+//! queue, and have a limit of their own. So do the calls that open tunnels, if the device has a tunnel
+//! capacity, which it enforces itself.
 
 use std::time::Duration;
 
-use rollcall_session::limits::{CAPACITY, STREAM_REQUESTS};
+use rollcall_session::limits::{CAPACITY, STREAM_REQUESTS, TUNNEL_CAPACITY};
 use tokio::time::Instant;
 
 use super::{AcceptedCall, CallInfo, Device, Phase, Refusal, SessionMode};
@@ -17,6 +18,16 @@ impl<W, C> Device<W, C> {
         let streams = streams.min(CAPACITY);
         self.occupied = self.occupied - self.streams + streams;
         self.streams = streams;
+    }
+
+    pub(crate) fn set_tunnel_capacity(&mut self, tunnels: u32) {
+        self.tunnel_capacity = u16::try_from(tunnels).unwrap_or(u16::MAX).min(TUNNEL_CAPACITY);
+    }
+
+    /// Returns whether a call that opens a tunnel is admitted like a stream request. While the session
+    /// refuses or delays new calls, that applies to new tunnels too.
+    pub(crate) fn tunnels_bypass_capacity(&self) -> bool {
+        self.tunnel_capacity > 0 && self.mode == SessionMode::Serving
     }
 
     pub(super) fn admit_stream_request(
@@ -32,7 +43,8 @@ impl<W, C> Device<W, C> {
             SessionMode::Retiring | SessionMode::Moving => return Err((waiter, Refusal::Superseded)),
             SessionMode::Detached => return Err((waiter, Refusal::Detached)),
         }
-        if self.stream_requests >= self.capacity.saturating_mul(STREAM_REQUESTS).min(CAPACITY) {
+        let streams = self.capacity.saturating_add(self.tunnel_capacity.into());
+        if self.stream_requests >= streams.saturating_mul(STREAM_REQUESTS).min(CAPACITY) {
             return Err((waiter, Refusal::Busy));
         }
         let phase = Phase::Ready { content: content(), queued: Duration::ZERO, since: now };

@@ -249,6 +249,20 @@ fn tunnels_and_other_actions_are_not_mixed_up() {
 }
 
 #[test]
+fn tunnel_holds_its_own_capacity_until_its_handler_has_stopped() {
+    let mut device = Device::attached(true);
+    device.core.sessions[0].tunnel_capacity = 1;
+    assert_eq!(device.call("ssh", "tunnel ID", ""), ["start Some(Tunnel)"]);
+    assert_eq!(device.call("ssh", "tunnel ID", ""), ["Busy"]);
+    device.output("");
+    assert_eq!(device.send("log", &[], ""), ["start None"]);
+    device.request("ssh", "close ID", "");
+    assert_eq!(device.call("ssh", "tunnel ID", ""), ["Busy"]);
+    device.finish(HandlerOutcome::Stopped);
+    assert_eq!(device.call("ssh", "tunnel ID", ""), ["start Some(Tunnel)"]);
+}
+
+#[test]
 fn tunnel_input_is_passed_on_once_and_in_order() {
     let mut device = Device::streaming("ssh", "tunnel");
     assert_eq!(device.request("ssh", "write ID 1", "b"), NOTHING);

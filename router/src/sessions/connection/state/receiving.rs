@@ -145,7 +145,10 @@ impl State {
                 self.hear(slot, now, effects, |slot, inbox| slot.started(&started, inbox));
             }
             (Phase::Talking, In::Streams(streams)) => {
-                self.hear(slot, now, effects, |slot, inbox| slot.streams(streams, inbox));
+                self.hear(slot, now, effects, |slot, inbox| {
+                    slot.device.set_tunnel_capacity(streams.tunnel_capacity);
+                    slot.streams(streams, inbox)
+                });
             }
             (Phase::Talking, In::Pong(pong)) => {
                 self.pong_received(pong.number, now);

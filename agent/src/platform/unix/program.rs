@@ -1,4 +1,4 @@
-//! Checks that a program can be run, without running it.
+//! Parses commands, and checks that their programs can be run.
 
 use std::{
     env,
@@ -9,17 +9,27 @@ use std::{
 };
 
 use rustix::fs::{Access, access};
+use tokio::process::Command;
 
 /// The C library's default search path, used if `PATH` is unset.
 const DEFAULT_PATH: &str = "/bin:/usr/bin";
 /// The number of bytes of a shebang line that the kernel reads.
 const SCRIPT_HEAD: u64 = 256;
 
+/// Splits `command` into words like a shell.
+pub(crate) fn split(command: &str) -> Result<Vec<String>, String> {
+    shell_words::split(command).map_err(|error| error.to_string())
+}
+
+pub(crate) fn command(program: &str) -> Command {
+    Command::new(program)
+}
+
 /// Resolves `program` as `execvp` would, and checks that it and its interpreter are executable.
 ///
 /// # Errors
 /// Returns a description of why the program cannot be run.
-pub(super) fn check(program: &str, path: Option<&OsStr>) -> Result<(), String> {
+pub(crate) fn check(program: &str, path: Option<&OsStr>) -> Result<(), String> {
     let found = find(program, path)?;
     let Some(line) = script_head(&found) else { return Ok(()) };
     let (interpreter, argument) = line.split_once([' ', '\t']).unwrap_or((&line, ""));
