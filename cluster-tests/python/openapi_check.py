@@ -41,7 +41,7 @@ EXAMPLES = [
     ("ExplainRoute", DEVICE),
     ("GetGroupPolicy", {"group": "sign"}),
     ("CountCommands", {"key": "k"}),
-    *((name, {}) for name in OPERATIONS if name.startswith("List")),
+    *((name, DEVICE if name == "ListStreams" else {}) for name in OPERATIONS if name.startswith("List")),
     *((name, {}) for name in ["GetCluster", "GetActivity", "WhoAmI", "ExamineNode", "GetNamespaceUsage"]),
 ]
 # Streaming methods are checked separately, line by line, because Schemathesis reads a response to

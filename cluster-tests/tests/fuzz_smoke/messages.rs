@@ -33,7 +33,7 @@ pub(crate) const PEERS: &[MessageDecoder] = messages!("peer.v1" peer:
     ReportUsageRequest ReportUsageResponse RelayRequest RelayResponse
     SearchDevicesRequest SearchDevicesResponse CheckDeliveryRequest CheckDeliveryResponse
     DescribeCallsRequest DescribeCallsResponse DescribeProblemsRequest DescribeProblemsResponse
-    ProbeRequest ProbeResponse
+    ProbeRequest ProbeResponse DescribeStreamsRequest DescribeStreamsResponse
 );
 
 /// Requests and responses of the caller API.
@@ -49,7 +49,7 @@ pub(crate) const SERVICES: &[MessageDecoder] = messages!("v1" api:
     TransferLeadershipResponse SaveSnapshotResponse DrainNodeResponse RebalanceNodeResponse
     ExamineNodeResponse SetLogFilterResponse GetAccessRulesResponse SetAccessRulesResponse InvokeResponse
     InvokeStreamResponse BroadcastResponse GetDeviceResponse ListDevicesResponse ListGroupsResponse
-    StreamReplyResponse
+    StreamReplyResponse ListStreamsRequest ListStreamsResponse EndStreamRequest EndStreamResponse
     WatchDevicesResponse DisconnectDeviceResponse ExplainRouteResponse CreateDeviceResponse
     UpdateDeviceResponse DeleteDeviceResponse GetRegistryPolicyResponse UpdateRegistryPolicyResponse
     GetGroupPolicyResponse ListGroupPoliciesResponse SetGroupPolicyResponse InviteDeviceResponse

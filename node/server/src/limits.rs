@@ -421,6 +421,14 @@ pub const STREAM_ABORT_DELAY: Duration = Duration::from_millis(200);
 /// The last part of `drain_grace`, in which the node closes the streams that it still reads. Their
 /// handlers would otherwise occupy the devices until the streams expire.
 pub const STREAM_CLOSE_RESERVE: Duration = Duration::from_secs(2);
+/// The number of streams whose callers a node records for `ListStreams`, at about 500 bytes each.
+pub const RECORDED_STREAMS: usize = 65_536;
+/// The number of streams of one device that a node reports: twice the largest tunnel capacity.
+pub const LISTED_STREAMS: usize = 2_048;
+/// How long `ListStreams` and `EndStream` wait for the device, which allows for a congested link.
+pub const STREAM_ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// The concurrent requests with which they ask it: half of what a device of capacity 1 accepts.
+pub const STREAM_ADMIN_REQUESTS: usize = 16;
 /// How long a connection may stay open beyond its maximum age. It exceeds the longest call or
 /// broadcast.
 pub const RETIRED_GRACE: Duration = Duration::from_secs(70 * 60);

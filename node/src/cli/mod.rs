@@ -63,6 +63,7 @@ mod setup;
 mod shrink;
 mod snapshot;
 mod spelling;
+mod streams;
 mod target;
 mod terminal;
 mod tls;
@@ -91,6 +92,7 @@ pub static EXAMPLES: LazyLock<Vec<&str>> = LazyLock::new(|| {
         invoke::EXAMPLES,
         broadcast::EXAMPLES,
         forward::EXAMPLES,
+        streams::EXAMPLES,
         bench::EXAMPLES,
         calls::EXAMPLES,
         commands::EXAMPLES,
@@ -171,11 +173,14 @@ pub enum Command {
     Invoke(invoke::Invoke),
     /// Call every device in a group and print the replies as they arrive.
     Broadcast(broadcast::Broadcast),
-    /// Connect a local port, or stdin and stdout, to a TCP port of a device.
+    /// Connect local ports, or stdin and stdout, to TCP ports or processes of a device.
     ///
-    /// The device's agent needs an action such as ssh=tcp:127.0.0.1:22. Each connection uses one unit
-    /// of the device's capacity, and survives the loss of nodes if --addr lists several.
+    /// The device's agent needs an action such as ssh=tcp:127.0.0.1:22. Each connection is one tunnel,
+    /// and survives the loss of nodes if --addr lists several.
     Forward(forward::Forward),
+    /// List and end the open streams and tunnels of a device.
+    #[command(subcommand)]
+    Streams(streams::Streams),
     /// Run a load test against a cluster.
     ///
     /// With --rate, calls are sent on a fixed schedule without waiting for earlier replies, and
@@ -392,6 +397,7 @@ impl Cli {
             Command::Invoke(command) => command.run().await,
             Command::Broadcast(command) => return command.run().await,
             Command::Forward(command) => return Box::pin(command.run()).await,
+            Command::Streams(command) => command.run().await,
             Command::Bench(command) => return Box::pin(command.run()).await,
             Command::Calls(command) => command.run().await,
             Command::Commands(command) => command.run().await,

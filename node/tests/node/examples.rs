@@ -35,6 +35,7 @@ const NOT_RUN: &[(&str, &str)] = &[
     ("rollcall bench demo echo --rate 3000 --join", "waits for other machines"),
     ("rollcall bench --replay", "needs recorded calls"),
     ("rollcall forward", "needs an agent with a `tcp:` handler"),
+    ("rollcall streams end", "needs an open stream"),
     ("rollcall login", "needs an identity provider"),
     ("rollcall logout", "needs a sign-in"),
     (

@@ -190,3 +190,21 @@ async fn streams_end_only_with_the_permission_for_their_own_device() -> anyhow::
     }
     guarded.finish().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn operator_sees_the_caller_of_each_stream_and_ends_it() -> anyhow::Result<()> {
+    let guarded = Guarded::start().await?;
+    let node = &guarded.cluster.nodes[0];
+    for mut open in guarded.open_streams().await? {
+        // A stream is listed from its first read.
+        open.feed.send("two");
+        open.reader.expect("two").await?;
+        let device = format!("{:?}", open.caller);
+        let (_, listed) = node.post_json("StreamService/ListStreams", &json!({"device_id": device})).await?;
+        assert_eq!(listed["streams"][0]["caller"], "token:reader", "{listed}");
+        let end = json!({"device_id": device, "id": listed["streams"][0]["id"]});
+        assert_eq!(node.post_json("StreamService/EndStream", &end).await?.0, 200);
+        open.expect_cut("DEVICE_LOST").await?;
+    }
+    guarded.finish().await
+}

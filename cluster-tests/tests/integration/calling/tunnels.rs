@@ -32,11 +32,11 @@ use super::{
     streamed_replies::{CLUSTER, accept_request, start_agent},
 };
 
-async fn listen() -> anyhow::Result<TcpListener> {
+pub(super) async fn listen() -> anyhow::Result<TcpListener> {
     Ok(TcpListener::bind("127.0.0.1:0").await?)
 }
 
-async fn accept(listener: &TcpListener) -> anyhow::Result<TcpStream> {
+pub(super) async fn accept(listener: &TcpListener) -> anyhow::Result<TcpStream> {
     Ok(timeout(HEAL_TIMEOUT, listener.accept()).await.context("no connection arrived")??.0)
 }
 
@@ -47,13 +47,13 @@ async fn echo(listener: &TcpListener) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn read_to_end(socket: &mut TcpStream) -> std::io::Result<Vec<u8>> {
+pub(super) async fn read_to_end(socket: &mut TcpStream) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     timeout(HEAL_TIMEOUT, socket.read_to_end(&mut bytes)).await??;
     Ok(bytes)
 }
 
-fn api_urls(cluster: &Cluster) -> Vec<String> {
+pub(super) fn api_urls(cluster: &Cluster) -> Vec<String> {
     cluster.nodes.iter().map(|node| node.api_url()).collect()
 }
 
@@ -175,6 +175,30 @@ async fn bytes_before_a_reset_wait_for_a_slow_receiver() -> anyhow::Result<()> {
             (bytes.len(), end.map_err(|error| error.kind())),
             (BYTES, Err(ErrorKind::ConnectionReset))
         );
+    }
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn last_bytes_reach_a_client_that_writes_before_it_reads() -> anyhow::Result<()> {
+    // More than an unread socket accepts, and less than the tunnel buffers.
+    const BYTES: usize = 1_000_000;
+    let cluster = CLUSTER.acquire().await?;
+    let forwarded = Forwarded::start(&cluster, "late-reader", &api_urls(&cluster)).await?;
+    for is_reset in [false, true] {
+        let (mut client, server) = forwarded.connect().await?;
+        let mut server = TunnelSocket::new(server, HEAL_TIMEOUT)?;
+        let mut sink = server.split().1;
+        sink.write_all(&pattern(BYTES)).await?;
+        TunnelSocket::flush(&sink).await;
+        if !is_reset {
+            TunnelSocket::finish(sink).await?;
+        }
+        drop(server);
+        timeout(HEAL_TIMEOUT, client.write_all(&vec![0; 30 * BYTES])).await??;
+        let mut bytes = vec![0; BYTES];
+        timeout(HEAL_TIMEOUT, client.read_exact(&mut bytes)).await??;
+        ensure!(bytes == pattern(BYTES), "the bytes differ");
     }
     cluster.finish().await
 }
@@ -413,7 +437,7 @@ async fn sshd_command(sshd: &Path, directory: &Path) -> anyhow::Result<Option<Co
 /// connects its standard input and output to `target`.
 async fn start_ssh(cluster: &Cluster, directory: &Path, target: SocketAddr) -> anyhow::Result<Child> {
     let proxy = format!(
-        "ProxyCommand='{}' forward gate ssh --device %h --stdio --addr {}",
+        "ProxyCommand='{}' forward gate ssh --device %n --stdio --addr {}",
         binaries().await?.rollcall.display(),
         api_urls(cluster).join(",")
     );

@@ -12,8 +12,9 @@ use rollcall_cluster_tests::{
     wait_until,
 };
 use rollcall_proto::api::{
-    BroadcastRequest, CreateDeviceRequest, DisconnectDeviceRequest, GetClusterRequest, GetDeviceRequest,
-    GetDeviceStatusRequest, InvokeRequest, ListDevicesRequest, UpdateDeviceRequest, WhoAmIRequest,
+    BroadcastRequest, CreateDeviceRequest, DisconnectDeviceRequest, EndStreamRequest, GetClusterRequest,
+    GetDeviceRequest, GetDeviceStatusRequest, InvokeRequest, ListDevicesRequest, ListStreamsRequest,
+    UpdateDeviceRequest, WhoAmIRequest,
 };
 use rollcall_registry::model::feature_level::FeatureLevel;
 use serde_json::json;
@@ -115,7 +116,8 @@ async fn group_admin_can_change_only_that_groups_devices() -> anyhow::Result<()>
         .access(secured.cluster.certificates()?.access(Some("harness"))?);
     let others = others.attach(&secured.devices()).await?;
     let token = secured.issuer.sign(&claims_with(json!({"sub": "warden"})));
-    let registry = secured.api(&secured.token("warden", &token)?)?.registry;
+    let api = secured.api(&secured.token("warden", &token)?)?;
+    let registry = &api.registry;
     let create = async |device_id: &str, groups: &[&str]| {
         let groups = groups.iter().map(ToString::to_string).collect();
         let wanted = CreateDeviceRequest { device_id: device_id.into(), groups, ..Default::default() };
@@ -135,6 +137,12 @@ async fn group_admin_can_change_only_that_groups_devices() -> anyhow::Result<()>
         let wanted = DisconnectDeviceRequest { device_id: device_id.into(), ..Default::default() };
         registry.clone().disconnect_device(wanted).await.map(drop)
     };
+    let list_streams = async |device_id: &str| {
+        let wanted = ListStreamsRequest { device_id: device_id.into(), ..Default::default() };
+        api.streams().list_streams(wanted).await.map(drop)
+    };
+    let end_stream = EndStreamRequest { device_id: "phone-2".into(), id: "1".into(), ..Default::default() };
+    list_streams("phone-1").await?;
     create("phone-3", &["sign"]).await?;
     update("phone-1", "enabled", &[]).await?;
     update("phone-3", "groups", &["sign"]).await?;
@@ -147,6 +155,8 @@ async fn group_admin_can_change_only_that_groups_devices() -> anyhow::Result<()>
         ("moving another group's device into the group", update("phone-2", "groups", &["sign"]).await),
         ("updating another group's device", update("phone-2", "enabled", &[]).await),
         ("disconnecting another group's device", disconnect("phone-2").await),
+        ("listing another group's streams", list_streams("phone-2").await),
+        ("ending another group's stream", api.streams().end_stream(end_stream).await.map(drop)),
         ("updating an unknown device", update("phone-9", "enabled", &[]).await),
         ("disconnecting an unknown device", disconnect("phone-9").await),
     ];

@@ -91,7 +91,7 @@ pub struct Identity {
     /// `device:default/phone-1` or `anyone`.
     pub name: String,
     /// A readable name from the issuer's `name_claim`. Rules never match it.
-    pub(super) display_name: Option<Box<str>>,
+    pub(crate) display_name: Option<Box<str>>,
     /// The part of `name` that the `{name}` pattern expands to.
     pub(super) own: String,
     /// One list of rules per role.

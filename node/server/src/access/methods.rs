@@ -68,6 +68,8 @@ pub(super) fn requirement(path: &str) -> Requirement {
         | "/rollcall.v1.RegistryService/SetGroupPolicy"
         | "/rollcall.v1.RegistryService/ApplyGroupPolicies"
         | "/rollcall.v1.RegistryService/ListSampledCalls"
+        | "/rollcall.v1.StreamService/ListStreams"
+        | "/rollcall.v1.StreamService/EndStream"
         | "/rollcall.v1.RegistryService/InviteDevice"
         | "/rollcall.v1.RegistryService/RevokeEnrolment"
         | "/rollcall.v1.RegistryService/DisconnectDevice" => Requirement::Somewhere(Verb::Administer),

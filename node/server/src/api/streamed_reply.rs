@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt, future::BoxFuture, stream::once};
+use futures::{Stream, StreamExt, TryFutureExt, future::BoxFuture, stream::once};
 use parking_lot::Mutex;
 use rollcall_proto::client::{self, ReplyStream, StreamChannel, StreamResponse};
 use rollcall_router::{CredentialEnd, Failure, Outcome, Reason};
@@ -24,12 +24,12 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::{
     access::{AccessDenied, CallScope, Identity, SessionCredential, StreamCaller},
     calls::{
-        Arrival, CallContext, CallError, CallReply, CallRequest, CallService, InvalidField, OpenStream,
-        validate,
+        Arrival, CallContext, CallError, CallNames, CallReply, CallRequest, CallService, InvalidField,
+        OpenStream, validate,
     },
     limits::STREAM_OPENING_GRACE,
     messages,
-    telemetry::traces::Method,
+    telemetry::{Caller, traces::Method},
 };
 
 /// The bytes of a reply. An error is the last item.
@@ -97,7 +97,13 @@ pub(super) async fn open(
         credential.needs_to_invoke(&CallScope { namespace, group: &group, action: &action, device });
     }
     let (sender, pieces) = mpsc::channel(1);
-    let relayed = tokio::spawn(relay(reader, sender, cut(calls, context.arrival, credential)));
+    let record = {
+        let names = CallNames::new(&namespace, &group, &action, &head.reply.device_id, &head.request_id);
+        let (calls, caller, address) = (calls.clone(), context.identity.name.clone(), context.address);
+        move |failure: &Failure| calls.stream_failed(&names, Caller::new(&caller, address), failure)
+    };
+    let relayed =
+        tokio::spawn(relay(reader, sender, cut(calls, context.arrival, credential)).inspect_err(record));
     let (streams, connection) = (calls.streams().clone(), context.connection.clone());
     let open = streams.open();
     connection.mark_streaming();

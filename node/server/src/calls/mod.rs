@@ -31,6 +31,7 @@ pub mod policy;
 mod recorder;
 mod request;
 mod service;
+mod stream_callers;
 mod streams;
 pub mod validate;
 

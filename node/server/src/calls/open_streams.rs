@@ -3,9 +3,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use super::stream_callers::StreamCallers;
 use crate::limits::STREAM_CLOSE_RESERVE;
 
 /// The node's open streams. Clones share their state.
@@ -17,6 +19,7 @@ struct Shared {
     /// Each open stream holds a clone.
     cut: Arc<CancellationToken>,
     draining: CancellationToken,
+    callers: Mutex<StreamCallers>,
 }
 
 /// Counts a stream as open until it is dropped.
@@ -25,6 +28,11 @@ pub(crate) struct OpenStream(Arc<CancellationToken>);
 impl OpenStreams {
     pub(crate) fn open(&self) -> OpenStream {
         OpenStream(Arc::clone(&self.0.cut))
+    }
+
+    /// Returns the callers of all streams that pass through this node, whoever reads them.
+    pub(crate) fn callers(&self) -> MutexGuard<'_, StreamCallers> {
+        self.0.callers.lock()
     }
 
     pub(crate) fn is_empty(&self) -> bool {

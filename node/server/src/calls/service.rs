@@ -9,7 +9,7 @@ use std::{
 use compact_str::CompactString;
 use futures::{FutureExt, future::BoxFuture};
 use rollcall_registry::{Registry, RegistryView};
-use rollcall_router::{CallKind, CallMetadata, DeviceSet, Failure, Reason, Reply, Router};
+use rollcall_router::{Call, CallKind, CallMetadata, DeviceSet, Failure, Reason, Reply, Router};
 use rollcall_session::stream::{self, Operation};
 use rollcall_transport::ConnectionBudget;
 use tokio::time::Instant;
@@ -326,8 +326,8 @@ impl CallService {
         if let Some(text) = request.headers.get(stream::KEY) {
             match streams::control(text, &request, self.inner.view.feature_level()) {
                 Ok(Some(Control::Open(kind))) => opens = Some(kind),
-                Ok(Some(Control::Request(operation))) => {
-                    return Ok(self.admit_stream_request(request, operation, rules.as_deref(), context)?);
+                Ok(Some(Control::Request(control))) => {
+                    return Ok(self.admit_stream_request(request, control, rules.as_deref(), context)?);
                 }
                 Ok(None) => {}
                 Err(invalid) => return Err(self.refuse(context, &CallNames::of(&request), invalid).into()),
@@ -375,7 +375,7 @@ impl CallService {
     fn admit_stream_request(
         &self,
         request: CallRequest,
-        operation: Operation,
+        control: stream::Request,
         rules: Option<&GroupRules>,
         context: CallContext<'_>,
     ) -> Result<AdmittedCall, CallError> {
@@ -383,14 +383,42 @@ impl CallService {
             .map_err(|invalid| self.refuse(context, &CallNames::of(&request), invalid))?;
         let mut call = validate::to_call(request, context.arrival, &self.inner.limits);
         // A caller whose stream a rule has ended may still stop its handler.
-        let rules = rules.filter(|_| operation != Operation::Close);
-        let refusal = authorize(context, &CallScope::of(&call)).err();
+        let rules = rules.filter(|_| control.operation != Operation::Close);
+        let permitted = authorize(context, &CallScope::of(&call));
+        let refusal = permitted.map(|among| call.among = among).err();
         if let Some(failure) = refusal.or_else(|| rules?.refuses_call(&call, context)) {
             let device_id = call.device_id.as_deref().unwrap_or_default();
             return Err(self.refused_for(&CallMetadata::of(&call), device_id, context, failure.into()));
         }
+        if control == stream::PROBE {
+            // With a key, this node picks a device of the group. A holder does not learn the action.
+            call.affinity_key = call.device_id.is_none().then(|| call.request_id.to_string());
+        } else {
+            let display_name = context.identity.display_name.as_deref().unwrap_or_default();
+            self.inner.streams.callers().record(control, &call, context.caller(), display_name);
+        }
         streams::to_request(&mut call);
         Ok(AdmittedCall { call, trace: None, ruled: None })
+    }
+
+    /// Sends an operator's `request` about the stream that `call` names, regardless of all rules.
+    pub(crate) async fn administer_stream(
+        &self,
+        mut call: Call,
+        request: stream::Request,
+    ) -> Result<Reply, Failure> {
+        call.headers.insert(stream::KEY.to_owned(), request.to_string());
+        streams::to_request(&mut call);
+        self.inner.router.invoke(call).boxed().await
+    }
+
+    /// Logs and records the failure of a stream that this node was reading. An HTTP caller sees only an
+    /// aborted response.
+    pub(crate) fn stream_failed(&self, names: &CallNames, caller: Caller<'_>, failure: &Failure) {
+        // The stream's duration would distort the latency of calls.
+        let call = names.metadata(Instant::now());
+        let ended = EndedCall { device_id: &names.device_id, ..EndedCall::new(&call, caller, Err(failure)) };
+        self.inner.recorder.stats.refused(&ended, || self.inner.recorder.has_group(&call));
     }
 
     /// Sends a call produced by a `copy` rule in the background and discards its result.

@@ -1,5 +1,5 @@
 //! The node's part in [streams](rollcall_session::stream): it generates their IDs, checks each of
-//! their requests, and audits tunnels. It keeps no state for them.
+//! their requests, and audits tunnels. They depend on no state in the node.
 
 use metrics::{Counter, counter};
 use rollcall_registry::model::feature_level::FeatureLevel;
@@ -22,7 +22,7 @@ use crate::{
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Control {
     Open(StreamKind),
-    Request(Operation),
+    Request(Request),
 }
 
 /// Parses the control value `text` of `request`. Returns `None` if the call is to get a whole reply,
@@ -50,11 +50,13 @@ pub(super) fn control(
         }
         Err(Malformed) => {}
     }
-    let Ok(Request { operation, .. }) = text.parse() else {
+    let Ok(parsed @ Request { operation, .. }) = text.parse() else {
         let problem = format!("`{}` must be `open`, `tunnel` or a request about an open stream", stream::KEY);
         return Err(InvalidField::new("metadata", problem).into());
     };
-    validate::required("device_id", &request.device_id)?;
+    if parsed != stream::PROBE {
+        validate::required("device_id", &request.device_id)?;
+    }
     let max_bytes = if matches!(operation, Operation::Write(_)) { STREAM_PART_BYTES } else { 0 };
     validate::at_most(PAYLOAD, request.payload.len(), max_bytes)?;
     // An older node lets callers choose a stream's ID, and does not audit tunnels. The failure is
@@ -66,7 +68,7 @@ pub(super) fn control(
         )
         .into());
     }
-    Ok(Some(Control::Request(operation)))
+    Ok(Some(Control::Request(parsed)))
 }
 
 /// Allows the device to open a stream in reply to `call`.
@@ -162,7 +164,8 @@ mod tests {
     #[test]
     fn only_writes_have_a_payload_and_callers_cannot_choose_ids() {
         let check = |text, payload_bytes| check(text, payload_bytes, FeatureLevel::STREAMS);
-        assert_eq!(check("write ID 3", STREAM_PART_BYTES), Ok(Some(Control::Request(Operation::Write(3)))));
+        let write = Request { id: ID.parse().unwrap(), operation: Operation::Write(3) };
+        assert_eq!(check("write ID 3", STREAM_PART_BYTES), Ok(Some(Control::Request(write))));
         assert_eq!(check("write ID 3", STREAM_PART_BYTES + 1), Err(Reason::PayloadTooLarge));
         assert_eq!(check("keep ID", 1), Err(Reason::PayloadTooLarge));
         assert_eq!(check("tunnel ID", 0), Err(Reason::InvalidArgument));

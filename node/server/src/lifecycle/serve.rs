@@ -279,6 +279,7 @@ impl Node {
         let peers = vec![serve_peers(
             peer,
             diagnosis.clone(),
+            close_api.streams.clone(),
             (cluster_api, policies.clone(), events.clone()),
             &settings.connections,
             closing,

@@ -42,7 +42,7 @@ use crate::{
         routes::{self, ApiRoutes},
         websocket::WebSocketDevices,
     },
-    calls::{CallOptions, CallRecorder, CallService, policy::Policies},
+    calls::{CallOptions, CallRecorder, CallService, OpenStreams, policy::Policies},
     config::{ConnectionLimits, Settings},
     device_commands::DeviceCommands,
     devices::DeviceBridge,
@@ -134,8 +134,12 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
     services
         .add_service(InvokeServer::new(invoke, message_bytes))
         .add_service(
-            StreamServiceServer::new(StreamApi { calls: calls.clone() })
-                .max_decoding_message_size(message_bytes),
+            StreamServiceServer::new(StreamApi {
+                calls: calls.clone(),
+                cluster: api.cluster.clone(),
+                others: api.others.clone(),
+            })
+            .max_decoding_message_size(message_bytes),
         )
         .add_service(EventApi::new(api.events, api.cluster.clone(), api.router.clone(), api.closing.clone()))
         .add_service(RegistryServiceServer::new(RegistryApi::new(
@@ -246,13 +250,14 @@ pub(super) fn serve_devices(
 pub(super) fn serve_peers(
     incoming: Incoming,
     diagnosis: LocalDiagnosis,
+    streams: OpenStreams,
     (cluster_api, policies, events): (ClusterApi, Policies, EventHub),
     limits: &ConnectionLimits,
     stop: CancellationToken,
 ) -> Running {
     let cluster = diagnosis.cluster.clone();
     let routes = cluster.peer_routes().add_service(diagnosis.router.link_service());
-    let status = StatusApi { local: diagnosis };
+    let status = StatusApi { local: diagnosis, streams };
     let routes = routes.add_service(StatusServiceServer::new(status));
     let usage = UsageApi { cluster: cluster.clone(), policies };
     let routes = routes.add_service(UsageServiceServer::new(usage));

@@ -133,8 +133,8 @@ impl Requests {
             let began = Instant::now();
             let error = match self.attempt(operation, payload.clone(), timeout).await {
                 Ok(StreamResponse { status: Some(Status::Gone), .. }) => {
-                    let message = "the device has ended the stream: its agent has stopped, or had no contact with this \
-                                   caller for too long";
+                    let message = "the device has ended the stream: an operator requested that, or its agent has \
+                                   stopped, or had no contact with this caller for too long";
                     return Err(cut(Reason::DeviceLost, message));
                 }
                 Ok(StreamResponse { status: Some(status), payload }) => {

@@ -8,5 +8,6 @@ mod result_queue;
 pub(super) mod server;
 pub(super) mod service;
 mod stream;
+mod stream_admin;
 pub(super) mod stream_service;
 pub(super) mod unary_call;

@@ -1,17 +1,28 @@
-//! `rollcall.v1.StreamService`: replies that arrive in pieces.
+//! `rollcall.v1.StreamService`: replies that arrive in pieces, and the management of open streams.
 
 use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
 use rollcall_proto::api::{
-    InvokeRequest, InvokeResponse, StreamReplyResponse, stream_service_server::StreamService,
+    EndStreamRequest, EndStreamResponse, InvokeRequest, InvokeResponse, ListStreamsRequest,
+    ListStreamsResponse, StreamReplyResponse, stream_service_server::StreamService,
 };
+use rollcall_registry::{Registrar, Registry, model::ids::DeviceKey};
 use rollcall_session::limits::STREAM_PART_BYTES;
 use tonic::{Request, Response, Status};
 
 use super::service::{Sender, adopt_trace, call_request, invoke_response, method};
 use crate::{
-    api::{error::status, grpc::layers::access::WatchesCredential, streamed_reply},
-    calls::CallService,
+    access::audit,
+    api::{
+        error::{Refusal, status},
+        grpc::{
+            OtherNodes,
+            authorization::{Groups, authorize_device},
+            layers::access::WatchesCredential,
+        },
+        streamed_reply,
+    },
+    calls::{CallService, validate},
     telemetry::traces::Method,
 };
 
@@ -21,6 +32,26 @@ static STREAM_REPLY: Method = method("rollcall.v1.StreamService/StreamReply");
 pub struct StreamApi {
     /// The service that makes the opening call and the reads.
     pub calls: CallService,
+    pub cluster: Registry,
+    pub others: OtherNodes,
+}
+
+impl StreamApi {
+    /// Returns the key of a device that the sender of `request` administers.
+    async fn administered<T: Sync>(
+        &self,
+        request: &Request<T>,
+        namespace: &str,
+        device_id: &str,
+    ) -> Result<DeviceKey, Status> {
+        // The scope applies only to changes of the registry.
+        let _scope = authorize_device(request, &self.cluster, namespace, device_id, Groups::Kept).await?;
+        let device = DeviceKey::new(namespace, device_id);
+        match self.cluster.view().device(&device) {
+            Some(_) => Ok(device),
+            None => Err(Refusal::unknown_device(device_id).into()),
+        }
+    }
 }
 
 #[tonic::async_trait]
@@ -50,6 +81,30 @@ impl StreamService for StreamApi {
         let mut response = Response::<Self::StreamReplyStream>::new(Box::pin(messages));
         response.extensions_mut().insert(WatchesCredential);
         Ok(response)
+    }
+
+    async fn list_streams(
+        &self,
+        request: Request<ListStreamsRequest>,
+    ) -> Result<Response<ListStreamsResponse>, Status> {
+        let ListStreamsRequest { namespace, device_id } = request.get_ref();
+        validate::device(namespace, device_id)?;
+        let device = self.administered(&request, namespace, device_id).await?;
+        Ok(Response::new(self.list(&device).await))
+    }
+
+    async fn end_stream(
+        &self,
+        request: Request<EndStreamRequest>,
+    ) -> Result<Response<EndStreamResponse>, Status> {
+        let EndStreamRequest { namespace, device_id, id } = request.get_ref();
+        validate::device(namespace, device_id)?;
+        validate::required("id", id)?;
+        audit::about(request.extensions(), || {
+            format!("stream {id} of device {}", DeviceKey::new(namespace, device_id))
+        });
+        let device = self.administered(&request, namespace, device_id).await?;
+        Ok(Response::new(EndStreamResponse { stream: Some(self.end(&device, id).await?) }))
     }
 }
 

@@ -4,13 +4,14 @@
 use rollcall_proto::peer::{
     CheckDeliveryRequest, CheckDeliveryResponse, DescribeActivityRequest, DescribeActivityResponse,
     DescribeCallsRequest, DescribeCallsResponse, DescribeDeviceRequest, DescribeDeviceResponse,
-    DescribeProblemsRequest, DescribeProblemsResponse, SearchDevicesRequest, SearchDevicesResponse,
-    status_service_server::StatusService,
+    DescribeProblemsRequest, DescribeProblemsResponse, DescribeStreamsRequest, DescribeStreamsResponse,
+    SearchDevicesRequest, SearchDevicesResponse, status_service_server::StatusService,
 };
 use rollcall_registry::{
     Registrar,
     model::ids::{DeviceKey, LogIndex},
 };
+use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use crate::{
@@ -19,7 +20,7 @@ use crate::{
         diagnosis::{LocalDiagnosis, problems, statistics},
         registry::{device_search, device_status, route_explanation},
     },
-    calls::validate,
+    calls::{OpenStreams, validate},
     limits::PEER_QUESTION,
     security::check_cluster,
 };
@@ -28,6 +29,7 @@ use crate::{
 #[derive(Clone)]
 pub struct StatusApi {
     pub local: LocalDiagnosis,
+    pub streams: OpenStreams,
 }
 
 #[tonic::async_trait]
@@ -46,6 +48,17 @@ impl StatusService for StatusApi {
             &self.local.calls,
             &device,
         )))
+    }
+
+    async fn describe_streams(
+        &self,
+        request: Request<DescribeStreamsRequest>,
+    ) -> Result<Response<DescribeStreamsResponse>, Status> {
+        check_cluster(&self.local.cluster, request.metadata())?;
+        let DescribeStreamsRequest { namespace, device_id } = request.into_inner();
+        validate::device(&namespace, &device_id)?;
+        let device = DeviceKey::new(&namespace, &device_id);
+        Ok(Response::new(self.streams.callers().describe(&device, Instant::now())))
     }
 
     async fn describe_activity(
