@@ -29,3 +29,6 @@ jobs:
       - name: Update the package lists from which .ci/run installs its tools
         run: sudo apt-get update
       - run: .ci/run
+
+  macos:
+    uses: ./.github/workflows/macos.yml

@@ -13,7 +13,13 @@ env:
   IMAGE: ${{ vars.IMAGE }}
 
 jobs:
+  macos:
+    uses: ./.github/workflows/macos.yml
+    with:
+      release: true
+
   build:
+    needs: macos
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     steps:
@@ -24,8 +30,12 @@ jobs:
         run: |
           grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml || { echo "the tag is not the version in Cargo.toml"; exit 1; }
           [ -n "$IMAGE" ] || { echo "the repository variable IMAGE is not set"; exit 1; }
-      - run: sudo apt-get update
-      - run: RELEASE_IMAGE="$IMAGE:${GITHUB_REF_NAME#v}" .ci/release
+      - uses: actions/download-artifact@v4
+        with:
+          name: macos
+          path: target/macos
+      - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends gcc-mingw-w64-x86-64-win32
+      - run: RELEASE_MACOS=target/macos RELEASE_IMAGE="$IMAGE:${GITHUB_REF_NAME#v}" .ci/release
       - run: sudo env "PATH=$PATH" .ci/release-check
       - uses: actions/upload-artifact@v4
         with:
