@@ -5,6 +5,7 @@ mod listen;
 mod opener;
 
 use std::{
+    future,
     net::{Ipv4Addr, SocketAddr},
     process::ExitCode,
     time::Duration,
@@ -98,7 +99,7 @@ impl Forward {
         };
         let opener = Opener::new(self.nodes.client()?, request, self.timeout);
         if self.stdio {
-            return match opener.open(&self.actions[0].0).await {
+            return match opener.open(&self.actions[0].0, future::pending::<()>()).await {
                 Ok((reader, writer)) => copy::forward_stdio(reader, writer).await,
                 Err(error) => Err(self.nodes.explain(error).await),
             };

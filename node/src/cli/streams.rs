@@ -1,10 +1,14 @@
 //! `rollcall streams`: lists and ends the open streams and tunnels of a device.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 use rollcall_proto::api::{
-    EndStreamRequest, ListStreamsRequest, OpenStream, stream_service_client::StreamServiceClient,
+    EndStreamRequest, ListStreamsRequest, OpenStream, Reason, stream_service_client::StreamServiceClient,
 };
+use rollcall_proto::client::CallError;
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
 use super::{
     CliError,
@@ -16,6 +20,9 @@ use super::{
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] =
     &["rollcall streams list demo-1", "rollcall streams end demo-1 5f0c2a9e41d7b386"];
+
+const END_ATTEMPTS: u32 = 10;
+const END_BACKOFF: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Subcommand)]
 pub enum Streams {
@@ -76,7 +83,19 @@ async fn list(List { device, common }: List) -> Result<(), CliError> {
 
 async fn end(End { device, id, common }: End) -> Result<(), CliError> {
     let request = EndStreamRequest { namespace: common.namespace.clone(), device_id: device, id };
-    let ended = StreamServiceClient::new(common.nodes.connect().await?).end_stream(request).await?;
+    let mut client = StreamServiceClient::new(common.nodes.connect().await?);
+    let mut attempts = 1;
+    let ended = loop {
+        match client.end_stream(request.clone()).await {
+            // The stream itself may be the cause of the overload.
+            Err(status)
+                if attempts < END_ATTEMPTS
+                    && CallError::from(status.clone()).reason == Reason::Overloaded => {}
+            result => break result?,
+        }
+        attempts += 1;
+        sleep(END_BACKOFF).await;
+    };
     let stream = ended.into_inner().stream.unwrap_or_default();
     match common.form() {
         Format::Json => output::print_json(&as_json(&stream))?,

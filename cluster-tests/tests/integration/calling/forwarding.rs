@@ -99,7 +99,7 @@ async fn wrong_names_are_reported_at_the_start() -> anyhow::Result<()> {
         for (arguments, code, cause) in [
             ("forward nmaes cat", 1, "NO_DEVICE"),
             ("forward nmaes cat --device names", 1, "does not belong to the group"),
-            ("forward names cat cta", 1, "\"cta\": ACTION_UNKNOWN"),
+            ("forward names cat cta", 1, "\"cta\": UNIMPLEMENTED ACTION_UNKNOWN"),
             ("forward names cat --device nmaes", 1, "nmaes"),
             ("forward names echo", 1, "is not a tunnel"),
             ("forward names cat=1 --stdio", 2, "one action without a port"),

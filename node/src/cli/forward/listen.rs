@@ -7,6 +7,7 @@ use rollcall_server::lifecycle::raise_file_limit;
 use rollcall_session::limits::{TUNNEL_CAPACITY, TUNNEL_KEEPALIVE};
 use rollcall_transport::TunnelSocket;
 use tokio::{
+    io::Interest,
     net::{TcpListener, TcpSocket, TcpStream},
     task::JoinSet,
     time::sleep,
@@ -96,8 +97,10 @@ async fn serve(
     action: &str,
     stop: &CancellationToken,
 ) -> Result<(), CliError> {
-    let socket = TunnelSocket::new(socket, TUNNEL_KEEPALIVE)?;
-    let Some(opened) = stop.run_until_cancelled(Box::pin(opener.open(action))).await else { return Ok(()) };
+    let mut socket = TunnelSocket::new(socket, TUNNEL_KEEPALIVE)?;
+    let (source, _) = socket.split();
+    let opening = Box::pin(opener.open(action, source.ready(Interest::ERROR)));
+    let Some(opened) = stop.run_until_cancelled(opening).await else { return Ok(()) };
     let (reader, writer) = opened?;
     let result = copy::forward_socket(socket, reader, writer, stop).await;
     opener.tunnel_closed();

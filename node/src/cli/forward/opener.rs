@@ -1,8 +1,9 @@
 //! Opens tunnels, and waits for capacity if the device has none.
 //!
 //! A node queues only a few calls, and none for a device's tunnel capacity. Refused connections
-//! therefore queue here. Only the first in the queue retries: with backoff, or as soon as another
-//! tunnel of this process has closed.
+//! therefore queue here. One of them retries for each tunnel of this process that closes. Capacity that
+//! other callers free is found by guessing: one connection retries at intervals, and each guess that
+//! succeeds allows two more.
 
 use std::{pin::pin, time::Duration};
 
@@ -13,16 +14,16 @@ use rollcall_proto::{
 use rollcall_session::stream;
 use rollcall_transport::AuthorizedChannel;
 use tokio::{
-    sync::{Mutex, Notify},
-    time::{Instant, timeout},
+    sync::{Mutex, Semaphore},
+    time::{Instant, sleep, timeout},
 };
 use tonic::Code;
 
 use crate::cli::{CliError, format, output};
 
-/// The first and the longest delay between attempts, which notice that other callers have left.
-const MIN_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_secs(1);
+const GUESS_INTERVAL: Duration = Duration::from_millis(500);
+/// The shortest timeout of a late attempt, which still needs the time for a refusal that names the limit.
+const LATE_ATTEMPT: Duration = Duration::from_secs(2);
 /// An attempt that takes this long is reported, because it is probably in the node's queue.
 const SLOW_ATTEMPT: Duration = Duration::from_secs(3);
 /// The longest time for which an unresponsive device delays the start.
@@ -46,14 +47,22 @@ impl Notice {
     }
 }
 
+/// Why a waiting connection retries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Turn {
+    Vacancy,
+    Guess,
+}
+
 pub(super) struct Opener {
     client: Client,
     /// The opening call, without its action.
     template: InvokeRequest,
     timeout: Duration,
-    /// Held by the connection that retries. Tokio's mutex is fair.
+    /// Held by the connection that retries next. Tokio's mutex is fair.
     queue: Mutex<()>,
-    closed: Notify,
+    vacancies: Semaphore,
+    guesses: Semaphore,
     waiting: Notice,
 }
 
@@ -64,7 +73,8 @@ impl Opener {
             template,
             timeout,
             queue: Mutex::default(),
-            closed: Notify::new(),
+            vacancies: Semaphore::new(0),
+            guesses: Semaphore::new(0),
             waiting: Notice::default(),
         }
     }
@@ -117,31 +127,47 @@ impl Opener {
         }
     }
 
-    /// Opens a tunnel to `action`. If the timeout passes without capacity, returns the last refusal.
-    pub(super) async fn open(&self, action: &str) -> Result<Tunnel, CallError> {
+    /// Opens a tunnel to `action`. Returns the last refusal if the timeout passes without capacity, or if
+    /// `abandoned` resolves during the wait.
+    pub(super) async fn open(&self, action: &str, abandoned: impl Future) -> Result<Tunnel, CallError> {
         let began = Instant::now();
         let left = || self.timeout.saturating_sub(began.elapsed());
-        // Do not overtake waiting connections. They leave the queue in time, because they began earlier.
-        let has_queue = self.queue.try_lock().is_err();
-        let mut turn = if has_queue { Some(self.queue.lock().await) } else { None };
-        let mut backoff = MIN_BACKOFF;
+        let mut abandoned = pin!(abandoned);
+        let mut turn = None;
         loop {
-            // A late attempt still needs the time to get a refusal that names the limit.
-            let error = match self.attempt(action, left().max(self.timeout.min(MAX_BACKOFF))).await {
-                Err(error) if is_at_limit(&error) => error,
+            let error = match self.attempt(action, left().max(self.timeout.min(LATE_ATTEMPT))).await {
+                Ok(tunnel) if turn == Some(Turn::Guess) => {
+                    self.release(&self.guesses, 2);
+                    return Ok(tunnel);
+                }
+                Err(error) if is_temporary(&error) && !left().is_zero() => error,
                 result => return result,
             };
             self.waiting.print(&format!("waiting to open a tunnel: {}", error.message));
-            let wait = async {
-                match turn {
-                    None => turn = Some(self.queue.lock().await),
-                    Some(_) => drop(timeout(backoff, self.closed.notified()).await),
-                }
-            };
-            if timeout(left(), wait).await.is_err() || left().is_zero() {
-                return Err(error);
+            tokio::select! {
+                biased;
+                _ = timeout(left(), &mut abandoned) => return Err(error),
+                next = self.next_turn() => turn = Some(next),
             }
-            backoff = MAX_BACKOFF.min(2 * backoff);
+        }
+    }
+
+    async fn next_turn(&self) -> Turn {
+        let _first = self.queue.lock().await;
+        let (permit, turn) = tokio::select! {
+            biased;
+            Ok(permit) = self.vacancies.acquire() => (permit, Turn::Vacancy),
+            Ok(permit) = self.guesses.acquire() => (permit, Turn::Guess),
+            () = sleep(GUESS_INTERVAL) => return Turn::Guess,
+        };
+        permit.forget();
+        turn
+    }
+
+    /// Lets `count` connections retry, unless none is waiting.
+    fn release(&self, turns: &Semaphore, count: usize) {
+        if self.queue.try_lock().is_err() {
+            turns.add_permits(count);
         }
     }
 
@@ -159,12 +185,15 @@ impl Opener {
 
     /// Lets the first waiting connection retry.
     pub(super) fn tunnel_closed(&self) {
-        self.closed.notify_one();
+        self.release(&self.vacancies, 1);
     }
 }
 
-fn is_at_limit(error: &CallError) -> bool {
-    use Reason::{DeviceBusy, Overloaded, QueueFull, RateLimited};
+fn is_temporary(error: &CallError) -> bool {
+    use Reason::{DeviceBusy, HolderDraining, HolderFenced, Overloaded, QueueFull, RateLimited, StaleRoute};
     error.outcome == Outcome::NotExecuted
-        && matches!(error.reason, DeviceBusy | QueueFull | RateLimited | Overloaded)
+        && matches!(
+            error.reason,
+            DeviceBusy | QueueFull | RateLimited | Overloaded | HolderDraining | HolderFenced | StaleRoute
+        )
 }
