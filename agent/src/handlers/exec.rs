@@ -9,7 +9,7 @@ use std::{
 
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
-    process::{ChildStderr, ChildStdin, ChildStdout},
+    process::{ChildStderr, ChildStdin, ChildStdout, Command},
     sync::{Notify, Semaphore},
     time::{sleep, timeout},
 };
@@ -19,7 +19,7 @@ use crate::{
     call::{Call, HandlerError, Reply},
     handler::Handler,
     limits,
-    platform::{self, End, Group, program},
+    platform::{self, End, Group, Pipes, program},
     streaming::StreamLink,
 };
 
@@ -68,7 +68,11 @@ impl Exec {
             .map_err(|why| InvalidHandler::Command(format!("{:?} {why}", self.program)))
     }
 
-    pub(super) fn spawn(&self, call: &Call) -> Result<(Process, ChildStdout, ChildStderr), HandlerError> {
+    pub(super) fn spawn(
+        &self,
+        call: &Call,
+        spawn: fn(Command) -> io::Result<(Group, Pipes)>,
+    ) -> Result<(Process, ChildStdout, ChildStderr), HandlerError> {
         let mut command = program::command(&self.program);
         for name in metadata::inherited() {
             command.env_remove(name);
@@ -85,7 +89,7 @@ impl Exec {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
-        let (group, pipes) = Group::spawn(command).map_err(|error| self.failed("cannot start", error))?;
+        let (group, pipes) = spawn(command).map_err(|error| self.failed("cannot start", error))?;
         let (Some(stdin), Some(stdout), Some(stderr)) = pipes else {
             return Err(self.failed("cannot start", ErrorKind::BrokenPipe.into()));
         };
@@ -110,7 +114,8 @@ impl Exec {
             return Ok(());
         }
         let tail = String::from_utf8_lossy(&tail.into_bytes()).into_owned();
-        Err(HandlerError::new(format!("{}: {status}: {}", self.program, tail.trim_end())))
+        let separator = if tail.trim_end().is_empty() { "" } else { ": " };
+        Err(HandlerError::new(format!("{}: {status}{separator}{}", self.program, tail.trim_end())))
     }
 
     /// Drains a pipe that a background process has inherited. Without a reader, its next write
@@ -129,7 +134,7 @@ impl Exec {
 impl Handler for Exec {
     async fn handle(&self, call: Call) -> Result<Reply, HandlerError> {
         let failed = |what: &str, error: io::Error| self.failed(what, error);
-        let (mut process, mut stdout, mut stderr) = self.spawn(&call)?;
+        let (mut process, mut stdout, mut stderr) = self.spawn(&call, Group::spawn)?;
         let (mut reply, mut tail) = (Output::Whole(Vec::new()), Output::Tail(Vec::new()));
         let streamed = Notify::new();
         let pass_on = async {

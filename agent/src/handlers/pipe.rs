@@ -17,6 +17,7 @@ use crate::{
     call::{Call, HandlerError, Reply},
     core::Output,
     handler::{DynHandler, HandlerFuture},
+    platform::Group,
 };
 
 /// Runs a process for each tunnel, with the command and the environment of [`Exec`].
@@ -27,7 +28,7 @@ impl Pipe {
     async fn serve(&self, call: Call) -> Result<Reply, HandlerError> {
         let Self(exec) = self;
         let link = call.link.as_ref().ok_or_else(|| HandlerError::new("the call is not a tunnel"))?;
-        let (mut process, mut stdout, mut stderr) = exec.spawn(&call)?;
+        let (mut process, mut stdout, mut stderr) = exec.spawn(&call, Group::spawn_for_tunnel)?;
         let mut guard = process.stdin.as_ref().and_then(|stdin| process.group.guard_input(stdin));
         link.send(Bytes::new(), PROCESS_OUTPUT).await?;
         let mut tail = output::Output::Tail(Vec::new());

@@ -13,7 +13,7 @@ pub(crate) use self::unix::*;
 pub(crate) use self::windows::*;
 
 /// The piped standard streams of a child process.
-type Pipes = (Option<ChildStdin>, Option<ChildStdout>, Option<ChildStderr>);
+pub(crate) type Pipes = (Option<ChildStdin>, Option<ChildStdout>, Option<ChildStderr>);
 
 /// The state of a pipe after the child process has exited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -28,6 +28,11 @@ impl Group {
         Ok((Self(child), pipes))
     }
 
+    /// Only [`Self::guard_input`] makes this group end with the agent.
+    pub(crate) fn spawn_for_tunnel(command: Command) -> io::Result<(Self, Pipes)> {
+        Self::spawn(command)
+    }
+
     /// Waits for the child, but not for its background processes.
     pub(crate) async fn wait(&mut self) -> io::Result<ExitStatus> {
         self.0.wait().await

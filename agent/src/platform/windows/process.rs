@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, io, process::ExitStatus, time::Duration};
 
-use process_wrap::tokio::{ChildWrapper, CommandWrap, JobObject};
+use process_wrap::tokio::{ChildWrapper, CommandWrap, JobObject, KillOnDrop};
 use tokio::{
     io::{AsyncRead, AsyncReadExt},
     process::{ChildStdin, Command},
@@ -20,7 +20,16 @@ pub(crate) struct Group(Box<dyn ChildWrapper>);
 
 impl Group {
     pub(crate) fn spawn(command: Command) -> io::Result<(Self, Pipes)> {
-        let mut job = CommandWrap::from(command).wrap(JobObject).spawn()?;
+        Self::in_job(&mut CommandWrap::from(command))
+    }
+
+    /// Windows kills this job when its handle is closed, even if that is because the agent has died.
+    pub(crate) fn spawn_for_tunnel(command: Command) -> io::Result<(Self, Pipes)> {
+        Self::in_job(CommandWrap::from(command).wrap(KillOnDrop))
+    }
+
+    fn in_job(command: &mut CommandWrap) -> io::Result<(Self, Pipes)> {
+        let mut job = command.wrap(JobObject).spawn()?;
         let pipes = (job.stdin().take(), job.stdout().take(), job.stderr().take());
         Ok((Self(job), pipes))
     }
@@ -30,7 +39,7 @@ impl Group {
         self.0.inner_mut().wait().await
     }
 
-    /// Returns no guard: if the agent is killed, the job reads the end of its input.
+    /// Returns no guard, because a tunnel's job ends with the agent.
     pub(crate) fn guard_input(&self, _stdin: &ChildStdin) -> Option<Infallible> {
         None
     }

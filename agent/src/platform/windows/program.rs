@@ -54,5 +54,11 @@ fn find(program: &str, path: Option<&OsStr>) -> Option<PathBuf> {
     if program.contains(['/', '\\']) {
         return find_in(PathBuf::new());
     }
-    env::split_paths(path?).filter(|directory| directory.is_absolute()).find_map(find_in)
+    // Like `CreateProcess`, find the system's programs whatever `PATH` is.
+    let system = env::var_os("SystemRoot").map(|root| PathBuf::from(root).join("System32"));
+    system
+        .into_iter()
+        .chain(env::split_paths(path.unwrap_or_default()))
+        .filter(|directory| directory.is_absolute())
+        .find_map(find_in)
 }
