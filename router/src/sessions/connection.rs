@@ -76,6 +76,7 @@ pub(crate) struct Connection {
 // `Connection` and the two reference counts of its `Arc` must fit the allocator's 640-byte size
 // class.
 #[cfg(not(test))]
+#[cfg(target_os = "linux")]
 const _: () = assert!(size_of::<Connection>() <= 640 - 2 * size_of::<usize>());
 
 /// Maps `id` to a number from 0 to 1 so that consecutive IDs are spread evenly (a Weyl sequence
