@@ -1,4 +1,4 @@
-//! Runs the examples in `docs/calling/streams.md`, where one block starts the device for another.
+//! Runs the examples in `docs/calling/streams.md`, where one block starts the device for the others.
 
 use std::fs;
 
@@ -12,13 +12,15 @@ const PAGE: &str = "docs/calling/streams.md";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn documented_callers_read_a_stream() -> anyhow::Result<()> {
-    let [(device, _), (callers, _)] = &to_run(PAGE, &[MARKER])?[..] else {
-        bail!("{PAGE} should have one block for the device, and one for the callers");
+    let [(device, _), (callers, _), (upload, _), (list, _)] = &to_run(PAGE, &[MARKER])?[..] else {
+        bail!("{PAGE} should have blocks for the device, the callers, the upload and the list");
     };
     let text = format!(
-        "{} 2>agent.log &\nrollcall invoke boxes count --connect-wait 20s >/dev/null\n{{\n{}}} >replies\n",
+        "{} 2>agent.log &\nrollcall invoke boxes count --connect-wait 20s >/dev/null\n{{\n{}}} >replies\n{}cmp image image.bin\n{}",
         device.text.trim_end(),
-        callers.text
+        callers.text,
+        upload.text,
+        list.text
     );
     let cluster = Cluster::start(1).await?;
     let folder = cluster.scratch().folder("reader")?;
