@@ -19,7 +19,10 @@ use tokio::{
 };
 use tonic::Code;
 
-use crate::cli::{CliError, format, output};
+use crate::cli::{
+    CliError, format, output,
+    permissions::{Operation, who_am_i},
+};
 
 const GUESS_INTERVAL: Duration = Duration::from_millis(500);
 /// The shortest timeout of a late attempt, which still needs the time for a refusal that names the limit.
@@ -117,6 +120,11 @@ impl Opener {
     /// Returns whether the registry shows that the named device is not in the group.
     async fn is_no_member(&self, channel: &AuthorizedChannel) -> bool {
         let InvokeRequest { namespace, group, device_id, .. } = self.template.clone();
+        // Nodes report refused requests as a problem, and the device may be in any group.
+        let read = Operation { verb: "read", namespace: Some(&namespace), ..Operation::default() };
+        if !who_am_i(channel.clone()).await.is_ok_and(|caller| read.is_allowed_for(&caller)) {
+            return false;
+        }
         let request = GetDeviceRequest { namespace, device_id, ..GetDeviceRequest::default() };
         match RegistryServiceClient::new(channel.clone()).get_device(request).await {
             Ok(found) => found
