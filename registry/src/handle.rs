@@ -135,6 +135,12 @@ pub trait Registrar: Send + Sync + 'static {
         if self.lease_held() { Standing::Serving } else { Standing::NoQuorum }
     }
 
+    /// If the network between this node and `node` loses packets, returns the members that reach both
+    /// without loss.
+    fn relays_to(&self, _node: NodeId) -> Vec<NodeId> {
+        Vec::new()
+    }
+
     /// Waits until this node has applied `index`.
     ///
     /// # Errors

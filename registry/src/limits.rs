@@ -428,6 +428,8 @@ pub const PROBE_BUSY_LAG: Duration = Duration::from_millis(20);
 pub const PATH_FAULTY_PENALTY: usize = 5;
 /// An interruption counts as this many late probes, so that one is tolerated and two are not.
 pub const INTERRUPTION_PENALTY: usize = 3;
+/// Calls avoid a path with this many late probes, if a detour is clear.
+pub const PATH_AVOIDED_LATE_PROBES: usize = 3;
 /// Maximum number of late probes on a clear path.
 pub const PATH_CLEAR_LATE_PROBES: usize = 1;
 /// A node that has blamed its own network serves again only after this many consecutive probes without a

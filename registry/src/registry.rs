@@ -341,6 +341,10 @@ impl Registrar for Registry {
         self.inner.health.standing()
     }
 
+    fn relays_to(&self, node: NodeId) -> Vec<NodeId> {
+        self.inner.health.with_peers(|peers, now| peers.relays_to(node, now))
+    }
+
     async fn wait_applied(&self, index: LogIndex, timeout: Duration) -> Result<(), ReadError> {
         self.inner.observers.wait_applied(index, timeout).await
     }

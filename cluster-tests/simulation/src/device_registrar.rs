@@ -57,6 +57,10 @@ impl Registrar for DeviceRegistrar {
         Registrar::standing(&self.0)
     }
 
+    fn relays_to(&self, node: NodeId) -> Vec<NodeId> {
+        Registrar::relays_to(&self.0, node)
+    }
+
     async fn wait_applied(&self, index: LogIndex, timeout: Duration) -> Result<(), ReadError> {
         Registrar::wait_applied(&self.0, index, timeout).await
     }

@@ -78,10 +78,12 @@ pub enum PartialFailure {
     Lossy,
     /// Large packets to and from one node are lost.
     LargePacketsLost,
+    /// Many packets between two nodes need retransmissions.
+    LinkLossy,
 }
 
 impl PartialFailure {
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::CutOff,
         Self::CannotSend,
         Self::CannotReceive,
@@ -102,6 +104,7 @@ impl PartialFailure {
         Self::Flapping,
         Self::Lossy,
         Self::LargePacketsLost,
+        Self::LinkLossy,
     ];
 
     /// Returns the failure that `seed` injects.
@@ -147,6 +150,13 @@ impl PartialFailure {
             Self::LinkBroken => {
                 let ends = [victim, others[0]];
                 return (links(&ends, &ends, cut(Cut::All)), all);
+            }
+            Self::LinkLossy => {
+                let lossy = LinkState { loss: rng.between(0.05, 0.3), ..LinkState::default() };
+                return (
+                    vec![Fault::Link(victim, others[0], lossy), Fault::Link(others[0], victim, lossy)],
+                    all,
+                );
             }
             Self::PortBlockedForOne => {
                 let other = others[rng.below(others.len())];

@@ -11,8 +11,8 @@ use std::{collections::VecDeque, time::Duration};
 use crate::{
     clock::BootInstant,
     limits::{
-        FLAP_WINDOW, INTERRUPTION_PENALTY, PADDED_PROBES_LOST, PATH_CALM_PROBES, PATH_CLEAR_LATE_PROBES,
-        PATH_FAULTY_PENALTY, PEER_SILENT, PROBE_LATE,
+        FLAP_WINDOW, INTERRUPTION_PENALTY, PADDED_PROBES_LOST, PATH_AVOIDED_LATE_PROBES, PATH_CALM_PROBES,
+        PATH_CLEAR_LATE_PROBES, PATH_FAULTY_PENALTY, PEER_SILENT, PROBE_LATE,
     },
 };
 
@@ -37,6 +37,8 @@ pub(super) struct Path {
     interruptions: [Option<BootInstant>; 2],
     /// Whether the penalty has reached its limit since probes were last punctual.
     was_lossy: bool,
+    /// Whether several probes have been late since the last [`FLAP_WINDOW`] without any.
+    is_suspect: bool,
     /// The number of consecutive padded probes that were lost while the peer was reachable.
     padded_lost: u32,
 }
@@ -53,6 +55,7 @@ impl Path {
         self.responses.retain(|(at, _)| now.since(*at) < FLAP_WINDOW);
         self.late = (0..self.responses.len()).filter(|index| self.is_late(*index)).count();
         self.was_lossy = self.is_lossy(now) && self.late > PATH_CLEAR_LATE_PROBES;
+        self.is_suspect = self.late >= PATH_AVOIDED_LATE_PROBES || (self.is_suspect && self.late > 0);
     }
 
     pub(super) fn record_padded_probe(&mut self, is_lost: bool, now: BootInstant) {
@@ -74,6 +77,12 @@ impl Path {
 
     pub(super) fn is_faulty(&self, now: BootInstant) -> bool {
         self.is_lossy(now) || self.loses_only_large_packets(now)
+    }
+
+    /// Returns whether calls should take a clear detour instead. That is cheaper than giving up a lease,
+    /// so it needs less evidence than a fault.
+    pub(super) fn is_avoided(&self, now: BootInstant) -> bool {
+        self.is_suspect || self.is_faulty(now)
     }
 
     pub(super) fn is_clear(&self, now: BootInstant) -> bool {

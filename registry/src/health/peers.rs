@@ -160,6 +160,15 @@ impl Peers {
         self.connected(now).into_iter().filter(|node| self.peers[node].path.is_clear(now)).collect()
     }
 
+    /// If the path to `node` loses packets, returns the members with clear paths to both of its ends.
+    pub(crate) fn relays_to(&self, node: NodeId, now: BootInstant) -> Vec<NodeId> {
+        if !self.peers.get(&node).is_some_and(|peer| peer.path.is_avoided(now)) {
+            return Vec::new();
+        }
+        let reaches = |relay: &NodeId| self.report(*relay, now).is_some_and(|it| it.clear.contains(&node));
+        self.clear(now).into_iter().filter(reaches).collect()
+    }
+
     /// Returns the members that have just reported a fresh lease, which proves that a quorum exists.
     pub(crate) fn serving(&self, now: BootInstant) -> Vec<NodeId> {
         let is_serving = |peer: &Peer| {
@@ -413,6 +422,27 @@ mod tests {
         assert!(is_blamed(15, [&[1, 3], &[1, 2]]));
         assert!(!is_blamed(16, [&[1, 3], &[1, 2]]));
         assert!(!is_blamed(1, [&[1], &[1]]));
+    }
+
+    #[test]
+    fn lossy_path_is_avoided_while_a_detour_is_clear() {
+        let relays = |late: &[u32], probes: u32, clear_from_relay: &[u64]| {
+            let mut peers = of_three();
+            let mut now = NOW;
+            for probe in 0..probes {
+                now = now + Duration::from_millis(500);
+                let round_trip = Duration::from_millis(if late.contains(&probe) { 200 } else { 1 });
+                peers.responded(NodeId(2), None, ProbeTime { round_trip, ..ProbeTime::default() }, now);
+                peers.responded(NodeId(3), Some(connected_to(clear_from_relay)), ProbeTime::default(), now);
+                peers.requested(NodeId(3), now);
+            }
+            peers.relays_to(NodeId(2), now)
+        };
+        assert_eq!(relays(&[1, 2], 10, &[1, 2]), []);
+        assert_eq!(relays(&[1, 2, 3], 10, &[1, 2]), [NodeId(3)]);
+        assert_eq!(relays(&[1, 2, 3], 10, &[1]), [], "the detour loses packets too");
+        assert_eq!(relays(&[1, 2, 3, 20], 40, &[1, 2]), [NodeId(3)]);
+        assert_eq!(relays(&[1, 2, 3], 40, &[1, 2]), []);
     }
 
     #[test]

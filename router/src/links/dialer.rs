@@ -41,7 +41,7 @@ use crate::{context::RouterContext, limits};
 pub(super) const CUT_OFF: &str = "link cut by fault injection";
 
 /// The reason reported when a detour is closed.
-const DETOUR_UNUSED: &str = "a direct link is up again";
+const DETOUR_UNUSED: &str = "a direct link is usable again";
 
 /// The peer to dial.
 pub(crate) struct Target {
@@ -90,10 +90,10 @@ impl<R: Registrar> Dialer<R> {
                 if let Some(relay) = &relay {
                     tracing::warn!(
                         peer = %self.target.name, relay = %relay.name,
-                        "no direct link to a peer is up; forwarding calls through another node"
+                        "the direct links to a peer are down or lose packets; forwarding calls through another node"
                     );
                 }
-                let reason = self.serve_link(answers).await;
+                let reason = self.serve_link(answers, relay.as_ref().map(|relay| relay.id)).await;
                 self.link.broken(Instant::now() + self.context.config.resume_window);
                 if relay.is_some() {
                     tracing::info!(peer = %self.target.name, reason, "the relayed link to a peer has ended");
@@ -152,7 +152,7 @@ impl<R: Registrar> Dialer<R> {
     }
 
     /// Reads reply packets and sends heartbeats until the link breaks. Returns the reason.
-    async fn serve_link(&self, mut answers: IncomingPackets) -> &'static str {
+    async fn serve_link(&self, mut answers: IncomingPackets, relay: Option<NodeId>) -> &'static str {
         let traffic = self.context.metrics.traffic(&self.target.name);
         let mut ticks = tokio::time::interval(limits::LINK_HEARTBEAT / 2);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -166,7 +166,7 @@ impl<R: Registrar> Dialer<R> {
                         return CUT_OFF;
                     }
                     if let Some(detour) = &self.detour {
-                        if !detour.has_direct_link() || !self.link.is_idle() {
+                        if detour.review(&self.registry, relay) || !self.link.is_idle() {
                             needed_at = due;
                         } else if due > needed_at + limits::DETOUR_KEPT {
                             return DETOUR_UNUSED;

@@ -25,6 +25,8 @@ pub(crate) struct Peer {
     pub(crate) hints: LoadHints,
     /// Whether the peer is in this node's zone.
     pub(super) near: AtomicBool,
+    /// Whether the direct links lose packets and a detour would not.
+    pub(super) prefers_detour: AtomicBool,
     pub(super) dialers: Vec<AbortHandle>,
 }
 
@@ -38,6 +40,7 @@ impl Peer {
             redial: Arc::new(Notify::new()),
             hints: LoadHints::default(),
             near: AtomicBool::new(false),
+            prefers_detour: AtomicBool::new(false),
             dialers: Vec::new(),
         }
     }
@@ -46,6 +49,9 @@ impl Peer {
     /// replies are batched into fewer packets.
     pub(crate) fn link(&self) -> Option<&Arc<OutboundLink>> {
         let (detour, direct) = self.links.split_last()?;
+        if self.prefers_detour.load(Ordering::Relaxed) && detour.is_up() {
+            return Some(detour);
+        }
         let up = direct.iter().filter(|link| link.is_up());
         up.min_by_key(|link| link.load() / limits::LINK_SHARED_FRAMES)
             .or_else(|| detour.is_up().then_some(detour))

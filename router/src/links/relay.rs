@@ -1,11 +1,11 @@
-//! Carries a link through a third node while its two ends cannot reach each other.
+//! Carries a link through a third node while the path between its two ends is broken or lossy.
 //!
-//! Each peer has one *detour* link, which is dialled only while no direct link is up. Its request
+//! Each peer has one *detour* link, which is dialled only while it is needed. Its request
 //! goes to a *relay*, which opens the same request to the holder and pipes both bodies without
 //! parsing them. Heartbeats, credit and outcomes therefore stay between the origin and the holder,
 //! and the holder needs no support for detours. A relayed link is never relayed again.
 
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Weak, atomic::Ordering};
 
 use rollcall_registry::{Registrar, model::ids::NodeId, rng};
 use rollcall_transport::Connector;
@@ -31,10 +31,10 @@ impl<R: Registrar> Detour<R> {
         let mut was_needed = false;
         loop {
             let is_needed =
-                !self.has_direct_link() && registry.view().node(self.to).is_some_and(|node| node.up);
+                self.review(registry, None) && registry.view().node(self.to).is_some_and(|node| node.up);
             if was_needed
                 && is_needed
-                && let Some(relay) = self.random_relay()
+                && let Some(relay) = self.random_relay(&registry.relays_to(self.to))
             {
                 return Target::of(&relay);
             }
@@ -43,13 +43,21 @@ impl<R: Registrar> Detour<R> {
         }
     }
 
-    pub(super) fn has_direct_link(&self) -> bool {
-        self.peers.upgrade().and_then(|peers| peers.get(self.to)).is_some_and(|peer| peer.has_direct_link())
+    /// Decides whether calls prefer the detour through `relay`, or through any relay if that is `None`.
+    /// Returns whether the detour is needed.
+    pub(super) fn review(&self, registry: &R, relay: Option<NodeId>) -> bool {
+        let Some(peer) = self.peers.upgrade().and_then(|peers| peers.get(self.to)) else { return true };
+        let is_preferred =
+            registry.relays_to(self.to).iter().any(|it| relay.is_none_or(|relay| relay == *it));
+        peer.prefers_detour.store(is_preferred, Ordering::Relaxed);
+        is_preferred || !peer.has_direct_link()
     }
 
-    fn random_relay(&self) -> Option<Arc<Peer>> {
+    fn random_relay(&self, preferred: &[NodeId]) -> Option<Arc<Peer>> {
         let peers = self.peers.upgrade()?.all().into_iter();
-        peers.filter(|peer| peer.id != self.to && peer.has_direct_link()).max_by_key(|_| rng::random::<u32>())
+        peers
+            .filter(|peer| peer.id != self.to && peer.has_direct_link())
+            .max_by_key(|peer| (preferred.contains(&peer.id), rng::random::<u32>()))
     }
 }
 
