@@ -25,7 +25,7 @@ func (a api) Invoke(ctx context.Context, method string, in, out any, options ...
 	if err != nil {
 		return err
 	}
-	t := terms{deadlineFor(ctx, 0, a.client.config.Timeout), a.idempotent, size}
+	t := terms{deadlineFor(ctx, 0, a.client.config.Timeout), a.idempotent, size, size >= bulkBytes}
 	if err := a.client.retry(ctx, t, func(conn *conn, token string) *Error {
 		return conn.unary(ctx, token, t.deadline, method, in, out, options...)
 	}); err != nil {

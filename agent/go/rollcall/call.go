@@ -56,11 +56,14 @@ func (c *Client) Call(ctx context.Context, request Request) (*Reply, error) {
 	if request.Idempotent && request.RequestID == "" {
 		request.RequestID = rand.Text()
 	}
-	t := terms{deadlineFor(ctx, request.Timeout, c.config.Timeout), request.Idempotent, len(request.Payload)}
+	size := len(request.Payload)
+	t := terms{deadlineFor(ctx, request.Timeout, c.config.Timeout), request.Idempotent, size, size >= bulkBytes}
 	var reply *Reply
 	err := c.retry(ctx, t, func(conn *conn, token string) (err *Error) {
+		conn.begun.Add(1)
+		defer conn.ended.Add(1)
 		var m *mux
-		if !c.config.DisableMultiplexing && len(request.Payload) < muxCallBytes {
+		if !c.config.DisableMultiplexing && size < muxCallBytes {
 			m = conn.muxes.get(conn, token, t.deadline)
 		}
 		wire := wireRequest{Request: &request, acceptGzip: !c.config.DisableCompression}

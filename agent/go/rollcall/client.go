@@ -23,9 +23,11 @@ import (
 
 // A Client calls devices through any of several nodes. It is safe for concurrent use.
 type Client struct {
-	config       Config
-	tokens       tokenSource
-	pool         *pool
+	config Config
+	tokens tokenSource
+	pool   *pool
+	// bulk carries the large calls, so that nothing else waits behind them.
+	bulk         *pool
 	budget       retryBudget
 	commandIndex commandIndex
 
@@ -55,7 +57,7 @@ func New(config Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("rollcall: %w", err)
 	}
-	c := &Client{config: config, tokens: tokens, pool: newPool(endpoints)}
+	c := &Client{config: config, tokens: tokens, pool: newPool(endpoints), bulk: newPool(endpoints)}
 	c.lifetime, c.cancel = context.WithCancel(context.Background())
 	return c, nil
 }
@@ -69,6 +71,7 @@ func (c *Client) Close() error {
 	c.closing.Unlock()
 	c.streams.Wait()
 	c.pool.close()
+	c.bulk.close()
 	return nil
 }
 

@@ -25,7 +25,8 @@ var errRedial = errors.New("the Rollcall node closed the connection before it re
 //
 // The pool reconnects instead of gRPC, so that the client can tell an unsent request from a lost one,
 // and can leave a silent node without failing the calls in flight. A conn is retired when the node
-// sends GOAWAY, disconnects or falls silent. It then takes no new requests, and closes after its last.
+// sends GOAWAY, disconnects or falls silent, or when a large reply congests it. It then takes no new
+// requests, and closes after its last.
 type conn struct {
 	channel *grpc.ClientConn
 	socket  *socket
@@ -38,6 +39,8 @@ type conn struct {
 	users   atomic.Int64
 	// uploads is the total size of the requests in flight.
 	uploads atomic.Int64
+	// begun and ended count the attempts of calls.
+	begun, ended atomic.Int64
 }
 
 // A socket records the progress of a TCP connection.
@@ -143,7 +146,8 @@ func (c *conn) supervise() {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
 	// Counting ticks keeps a pause of this process from being blamed on the node.
-	var silence time.Duration
+	var silence, congested time.Duration
+	var endedBefore int64
 	for !c.retired.Load() || c.users.Load() > 0 {
 		select {
 		case <-ticker.C:
@@ -152,6 +156,13 @@ func (c *conn) supervise() {
 		}
 		received := c.socket.received.Swap(0)
 		c.muxes.check(c, received)
+		ended := c.ended.Load()
+		if congested += tick; received < blockedBytes || ended != endedBefore || ended == c.begun.Load() {
+			congested = 0
+		} else if congested >= congestedAfter {
+			c.retired.Store(true)
+		}
+		endedBefore = ended
 		silence += tick
 		switch {
 		case received > 0:

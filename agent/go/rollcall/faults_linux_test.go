@@ -176,6 +176,43 @@ func testSlowUpload(t *testing.T, d *device) {
 	equal(t, size, 110_000)
 }
 
+// A large message fills the buffers on its path, so small calls must take another connection.
+func testLargeCalls(t *testing.T, d *device) {
+	client := warmUp(t, d.slowClient(t, 256))
+	shared := client.pool.nodes[0].conn.Load()
+	upload := startCall(t.Context(), client, d.request("manual", random(bulkBytes)))
+	h := await(t, d.handlers)
+	equal(t, shared.uploads.Load(), 0)
+	h.finish <- true
+	check(t, await(t, upload))
+
+	download := startCall(t.Context(), client, d.request("manual", nil))
+	h = await(t, d.handlers)
+	h.send(random(250_000))
+	h.finish <- true
+	check(t, await(t, download))
+	equal(t, shared.retired.Load(), true)
+	check(t, d.echo(t.Context(), client, nil))
+}
+
+// The cancellation crosses the reply that opens the tunnel.
+func testCancelledDial(t *testing.T, d *device) {
+	client := warmUp(t, d.slowClient(t, 256))
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	go func() {
+		if conn, err := client.Dial(ctx, d.request("tcp", nil)); err == nil {
+			conn.Close()
+		}
+	}()
+	server := await(t, d.accepted)
+	cancel()
+	check(t, server.SetDeadline(time.Now().Add(streamIdle*3/4)))
+	if _, err := server.Read(make([]byte, 1)); os.IsTimeout(err) {
+		t.Fatal("the tunnel was left to expire at the device")
+	}
+}
+
 func testSlowTunnel(t *testing.T, d *device) {
 	client := d.slowClient(t, 256)
 	defer repeat(t, func() error { return d.echo(t.Context(), client, nil) })()

@@ -53,6 +53,11 @@ const (
 	// bytes per second, the lowest that nodes accept.
 	minUploadRate = 2 << 10
 
+	// Calls with a payload of at least bulkBytes use separate connections.
+	bulkBytes = 64 << 10
+	// A connection is retired once it has been receiving for congestedAfter without completing a call.
+	congestedAfter = time.Second
+
 	// windowBytes is the HTTP/2 window. A static one saves the pings with which gRPC would size it.
 	windowBytes = 8 << 20
 	// maxPayloadBytes is the highest `max_payload` that a node can have.
@@ -86,6 +91,8 @@ const (
 	keepTimeout  = 40 * time.Second
 	// closeTimeout limits the request that closes a stream, which otherwise expires at the device.
 	closeTimeout = 2 * time.Second
+	// abandonedDialWait is how long an abandoned Dial waits for a reply that is already under way.
+	abandonedDialWait = 10 * time.Second
 	// The backoff is short because the stream stalls meanwhile.
 	partBackoffMin = 20 * time.Millisecond
 	partBackoffMax = 500 * time.Millisecond

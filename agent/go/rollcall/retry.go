@@ -16,6 +16,7 @@ type terms struct {
 	idempotent bool
 	// upload is the number of bytes behind which the connection's probes may have to wait.
 	upload int
+	isBulk bool
 }
 
 // A sendFunc makes one attempt of a request.
@@ -78,7 +79,11 @@ func (c *Client) attempt(ctx context.Context, t terms, first int, send sendFunc)
 	case cause != nil:
 		return first, localError(codes.Unauthenticated, ReasonUnauthenticated, NotExecuted, cause)
 	}
-	node, conn, err := c.pool.acquire(ctx, first, t.deadline)
+	pool := c.pool
+	if t.isBulk {
+		pool = c.bulk
+	}
+	node, conn, err := pool.acquire(ctx, first, t.deadline)
 	if err != nil {
 		return first, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -28,7 +29,7 @@ type Tunnel struct {
 //
 // The tunnel continues when the device reconnects or a node fails.
 func (c *Client) Dial(ctx context.Context, request Request) (net.Conn, error) {
-	stream, err := c.openStream(ctx, context.WithoutCancel(ctx), request, "tunnel")
+	stream, err := c.openTunnel(ctx, request)
 	if err != nil {
 		return nil, err
 	}
@@ -39,6 +40,41 @@ func (c *Client) Dial(ctx context.Context, request Request) (net.Conn, error) {
 	}
 	input, source := net.Pipe()
 	return &Tunnel{stream: stream, input: input, writer: startTunnelWriter(stream, source)}, nil
+}
+
+// openTunnel returns as soon as ctx ends, but lets the opening call continue for a while. Only its reply
+// has the ID with which to close the tunnel, which would otherwise occupy the device until it expires.
+func (c *Client) openTunnel(ctx context.Context, request Request) (*Stream, error) {
+	if ctx.Err() != nil {
+		return nil, contextError(ctx, NotExecuted)
+	}
+	if deadline, ok := ctx.Deadline(); ok && request.Timeout == 0 {
+		request.Timeout = max(time.Until(deadline), 0) + abandonedDialWait
+	}
+	request.Labels, request.Metadata = maps.Clone(request.Labels), maps.Clone(request.Metadata)
+	lifetime := context.WithoutCancel(ctx)
+	opening, cancel := context.WithCancel(lifetime)
+	var stream *Stream
+	result := make(chan error)
+	go func() {
+		defer cancel()
+		var err error
+		stream, err = c.openStream(opening, lifetime, request, "tunnel")
+		select {
+		case result <- err:
+		case <-ctx.Done():
+			if err == nil {
+				stream.Close()
+			}
+		}
+	}()
+	select {
+	case err := <-result:
+		return stream, err
+	case <-ctx.Done():
+		time.AfterFunc(abandonedDialWait, cancel)
+		return nil, contextError(ctx, Unknown)
+	}
 }
 
 // Dialer returns a function for fields such as DialContext of [net/http.Transport]. It opens a tunnel
