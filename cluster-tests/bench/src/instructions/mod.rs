@@ -10,6 +10,7 @@
 //! compiler running on the same machine, the counts of one binary were up to 30% lower with 256
 //! calls in flight, and up to 20% higher with one.
 
+mod budgets;
 pub(crate) mod caller;
 mod callgrind;
 pub(crate) mod one_thread;
@@ -22,6 +23,7 @@ use anyhow::{Context, ensure};
 use clap::Args;
 
 use crate::report::{Figure, ReportOptions};
+use budgets::Budgets;
 use scenario::{Route, Scenario, Station};
 use setup::Setup;
 
@@ -43,6 +45,9 @@ pub(crate) struct Options {
     /// Keep the profiles of the last round in this directory, for `callgrind_annotate`.
     #[arg(long, value_name = "FOLDER")]
     profile: Option<PathBuf>,
+    /// Fail if a scenario exceeds its budget in this file, normally cluster-tests/bench/budgets.txt.
+    #[arg(long, value_name = "FILE", conflicts_with = "by_process")]
+    budgets: Option<PathBuf>,
 }
 
 /// The routes and processes to measure, and the title of their report.
@@ -69,6 +74,7 @@ const BY_PROCESS: Plan = Plan {
 
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     callgrind::check()?;
+    let budgets = options.budgets.as_deref().map(Budgets::load).transpose()?;
     let plan = if options.by_process { BY_PROCESS } else { WHOLE };
     let mut scenarios = Scenario::all(plan.routes);
     scenarios.retain(|one| one.to_string().contains(&options.only));
@@ -101,5 +107,12 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
         }
         setup.finish().await?;
     }
-    report.finish()
+    let code = report.finish()?;
+    if let Some(budgets) = budgets {
+        let names = scenarios.iter().map(Scenario::to_string);
+        let violations: Vec<_> =
+            names.filter_map(|name| budgets.check(&name, report.median(&name)).err()).collect();
+        ensure!(violations.is_empty(), "{}", violations.join("\n"));
+    }
+    Ok(code)
 }
