@@ -73,8 +73,9 @@ pub(crate) const EVENTS_AT_ONCE: u64 = 1_024;
 pub(crate) const STORM_DEVICES: usize = 10_000;
 /// Number of `bench storm` devices that connect concurrently during setup.
 pub(crate) const STORM_OPENING: usize = 256;
-/// Duration of the latency measurements before and after the node is killed. It exceeds the time
-/// that the devices need to reconnect.
+/// Duration of the latency measurement before the node is killed.
+pub(crate) const STORM_CALM: Duration = Duration::from_secs(10);
+/// Duration of the latency measurement afterwards. It exceeds the time that the devices need to reconnect.
 pub(crate) const STORM_CALLS: Duration = Duration::from_secs(15);
 /// Number of rounds of all attacks. Each round takes almost a minute.
 pub(crate) const ATTACK_ROUNDS: usize = 5;

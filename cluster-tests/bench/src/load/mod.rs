@@ -4,5 +4,5 @@ mod closed;
 mod open;
 
 pub(crate) use closed::{rate, rate_of, round_trips};
-pub(crate) use open::at_rate;
+pub(crate) use open::{at_rate, timeline};
 pub(crate) use rollcall_testkit::load::Caller;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use rollcall_testkit::load::{Schedule, open_loop};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::Caller;
 use crate::{limits::END_TIMEOUT, stats::Latencies};
@@ -16,12 +16,24 @@ pub(crate) async fn at_rate<C: Caller + Clone>(
     per_second: f64,
     window: Duration,
 ) -> anyhow::Result<Latencies> {
+    let calls = timeline(caller, per_second, window).await?;
+    Ok(Latencies::of(calls.into_iter().map(|(_, latency)| latency).collect()))
+}
+
+/// Like [`at_rate`], but returns the due time and latency of each call, in order.
+pub(crate) async fn timeline<C: Caller + Clone>(
+    caller: C,
+    per_second: f64,
+    window: Duration,
+) -> anyhow::Result<Vec<(Instant, Duration)>> {
     let calls = open_loop(Schedule::constant(per_second, window), move |_, due| {
         let mut caller = caller.clone();
-        async move { caller.call().await.map(|_| due.elapsed()) }
+        async move { caller.call().await.map(|_| (due.into(), due.elapsed())) }
     });
     let ended = timeout(END_TIMEOUT, calls.await?.join_all())
         .await
         .context("timed out waiting for calls to complete")?;
-    Ok(Latencies::of(ended.into_iter().collect::<anyhow::Result<_>>()?))
+    let mut calls = ended.into_iter().collect::<anyhow::Result<Vec<_>>>()?;
+    calls.sort_unstable();
+    Ok(calls)
 }

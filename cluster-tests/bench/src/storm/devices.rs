@@ -1,8 +1,11 @@
 //! Child process with many agents that all lose their node simultaneously.
 
+use std::path::PathBuf;
+
 use anyhow::Context;
 use clap::Args;
-use rollcall_agent::{Agent, AgentHandle, AgentState};
+use rollcall_agent::{Access, Agent, AgentHandle, AgentState};
+use rollcall_cluster_tests::Certificates;
 use tokio::task::JoinSet;
 
 use crate::{
@@ -21,14 +24,21 @@ pub(crate) struct Options {
     /// Comma-separated URLs of the nodes to fail over to.
     #[arg(value_delimiter = ',')]
     others: Vec<String>,
+    /// Directory with the cluster's certificates, if it uses TLS.
+    #[arg(long)]
+    certificates: Option<PathBuf>,
 }
 
 /// Attaches all devices, reports when half and when all of them have reattached, and runs until the
 /// parent exits.
 pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
+    let access = match &options.certificates {
+        Some(folder) => Certificates::at(folder).access(Some("harness"))?,
+        None => Access::default(),
+    };
     let mut agents: Vec<AgentHandle> = Vec::with_capacity(options.count);
     for number in 0..options.count {
-        agents.push(agent(&options, number));
+        agents.push(agent(&options, &access, number));
         // Stagger the initial attaches, as real devices connect over the course of a day.
         if number >= STORM_OPENING {
             agents[number - STORM_OPENING].attached().await?;
@@ -62,10 +72,11 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn agent(options: &Options, number: usize) -> AgentHandle {
+fn agent(options: &Options, access: &Access, number: usize) -> AgentHandle {
     let others = options.others.iter().filter(|url| **url != options.node).cloned();
     Agent::builder(std::iter::once(options.node.clone()).chain(others))
         .in_order()
+        .access(access.clone())
         .device(format!("storm-{number}"))
         .group("storm")
         .action("echo", echo)
