@@ -1,7 +1,7 @@
 """The Go package beside nats.go.
 
 The Go caller calls the Rust agent through one node on loopback, and nats.go calls a responder that
-also uses nats.go through one NATS server.
+also uses nats.go through one NATS server. Both devices only echo.
 """
 
 import argparse
@@ -37,7 +37,7 @@ def build() -> None:
 async def run(lab: Lab, options: argparse.Namespace) -> None:
     """Runs the benchmark."""
     node = await start_node(lab)
-    device = await start_device(lab, node, Library.RUST, "echo", capacity=1024)
+    device = await start_device(lab, node, Library.RUST, "echo", capacity=1024, has_blocking_actions=False)
     rollcall = Echo([PROGRAM, f"http://{LOOPBACK}:{node.api_port}", device.name], device.process, node.process)
 
     nats_server = lab.start("nats-server", [tools.find("nats-server"), "--addr", LOOPBACK, "--port", NATS_PORT])

@@ -56,11 +56,13 @@ async def start_device(
     capacity: int = 256,
     heartbeat_seconds: int | None = None,
     agent_flags: Sequence[str] = (),
+    has_blocking_actions: bool = True,
 ) -> Device:
     """Starts a device, and waits until it replies to a call.
 
     The device runs behind `link`, if given. `port` replaces the node's device port with that of a proxy.
-    `agent_flags` are passed to the Rust agent.
+    `agent_flags` are passed to the Rust agent. With `has_blocking_actions`, it runs all handlers on a second
+    thread.
     """
     name = f"{library.name.lower()}-{label}"
     address = f"{NEAR_ADDRESS if link else LOOPBACK}:{port or node.device_port}"
@@ -70,7 +72,9 @@ async def start_device(
     if library is Library.RUST:
         command = [tools.binary("rollcall-agent"), "--server", f"http{secure}://{address}"]
         command += ["--device-id", name, "--group", name, "--capacity", capacity]
-        command += ["--action", "echo=echo", "--action", "sleep=exec:xargs sleep", "--action", "block=block"]
+        command += ["--action", "echo=echo"]
+        if has_blocking_actions:
+            command += ["--action", "sleep=exec:xargs sleep", "--action", "block=block"]
         command += ["--action", f"content=http://{LOOPBACK}:{HTTP_SERVER_PORT}/content"]
         command += ["--heartbeat", f"{heartbeat_seconds}s"] if heartbeat_seconds else []
         command += ["--ca", node.ca] if node.ca else []
