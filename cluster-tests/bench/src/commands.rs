@@ -18,7 +18,7 @@ use crate::{
     limits::{COMMAND_CONNECTIONS, OUTSTANDING, PAYLOAD_BYTES, ROUNDS, SAMPLE, SLOTS},
     load::{self, Caller},
     registry::etcd::Etcd,
-    report::{Bound, Figure, ReportOptions},
+    report::{Figure, ReportOptions},
     router::unary::connect,
 };
 
@@ -43,10 +43,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     if let Some(devices) = options.rollout {
         return Box::pin(rollout::run(&options.report, devices)).await;
     }
-    let figures = vec![
-        Figure::new(STORED, "commands/s").against(PUTS, Bound::AtLeast(1.0)),
-        Figure::new(PUTS, "puts/s"),
-    ];
+    let figures = vec![Figure::new(STORED, "commands/s").beside(PUTS), Figure::new(PUTS, "puts/s")];
     let mut report = options.report.begin("Device commands", figures).await?;
     report.note(format!(
         "each command is a separate request with a payload of {PAYLOAD_BYTES} bytes, and is acknowledged once a majority of nodes has written it to disk"

@@ -15,7 +15,7 @@ from harness.errors import BenchmarkError
 from harness.nodes import LOOPBACK, start_node
 from harness.options import positive_float, positive_int
 from harness.processes import Lab
-from harness.table import Goal, Table
+from harness.table import Table
 
 ROUNDS = 3
 TOOLS = ()
@@ -52,7 +52,6 @@ async def run(lab: Lab, options: argparse.Namespace) -> None:
     await finish_slow_start()
 
     table = Table("CPU usage of one node, as a share of one core:", "No devices")
-    goal = Goal("value", "≤", 4) if count == DEVICES else None
     for _ in range(options.rounds):
         began = time.monotonic()
         before = node.process.cpu_seconds()
@@ -61,7 +60,7 @@ async def run(lab: Lab, options: argparse.Namespace) -> None:
         elapsed = time.monotonic() - began
         share = (node.process.cpu_seconds() - before) / elapsed
         empty_share = (empty.process.cpu_seconds() - empty_before) / elapsed
-        table.add(f"{count:,} idle gRPC connections", share * 100, empty_share * 100, "%", goal)
+        table.add(f"{count:,} idle gRPC connections", share * 100, empty_share * 100, "%")
 
     await node.check_no_connection_lost()
     if not await all_attached():

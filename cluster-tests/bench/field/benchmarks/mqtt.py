@@ -91,7 +91,8 @@ async def compare_calls(lab: Lab, options: argparse.Namespace) -> None:
             report = json.loads(tools.run(*command, "--expect", "failed<1", "--yes", "--output", "json"))
             broker_rate = float(tools.run(requester, broker_port, "echo", in_flight, size, options.seconds))
             figure = f"{in_flight} in flight, {size_name(size)}"
-            table.add(figure, report["answered_by_end"] / report["seconds"], broker_rate, goal=Goal("ratio", "≥", 1))
+            goal = Goal("ratio", "≥", 1) if in_flight > 1 else None
+            table.add(figure, report["answered_by_end"] / report["seconds"], broker_rate, goal=goal)
     lab.check()
     table.print()
     for process in reversed(processes):

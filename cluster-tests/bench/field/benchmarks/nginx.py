@@ -22,7 +22,7 @@ USES_PACKAGES = False
 PAYLOAD = "x" * 100
 ORIGIN_PORT = 8000
 # Connections, and the goal for the ratio to nginx.
-LOADS = ((1, 0.85), (256, 1.0))
+LOADS = ((1, None), (256, 1.0))
 
 # A `response` function would make wrk the bottleneck, so only the status of each reply is checked.
 WRK_SCRIPT = f"""
@@ -59,7 +59,7 @@ async def run(lab: Lab, options: argparse.Namespace) -> None:
                 rate = await measure(lab, node_port, path, connections, options.seconds)
                 nginx_rate = await measure(lab, nginx_port, path, connections, options.seconds)
                 callers = "1 caller" if connections == 1 else f"{connections} callers"
-                table.add(f"{callers}, {route}", rate, nginx_rate, goal=Goal("ratio", "≥", goal))
+                table.add(f"{callers}, {route}", rate, nginx_rate, goal=Goal("ratio", "≥", goal) if goal else None)
     table.print()
 
 

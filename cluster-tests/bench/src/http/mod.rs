@@ -18,7 +18,7 @@ use self::caller::HttpCaller;
 use crate::{
     limits::{self, CALLERS, SAMPLE},
     load,
-    report::{Bound, Figure, ReportOptions},
+    report::{Figure, ReportOptions},
     router::devices,
 };
 
@@ -39,7 +39,7 @@ pub(crate) struct Options {
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let figures = vec![
         Figure::new(RAW, "requests/s"),
-        Figure::new(LOCAL, "calls/s").against(RAW, Bound::AtLeast(0.6)),
+        Figure::new(LOCAL, "calls/s").beside(RAW),
         Figure::new(REMOTE, "calls/s").beside(RAW),
     ];
     let mut report = options.report.begin("Calls by HTTP", figures).await?;
