@@ -30,7 +30,6 @@ use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, sleep, sleep_until, timeout, timeout_at},
 };
-use tokio_rustls::TlsAcceptor;
 
 use crate::{
     AddressLimiter, Alpn, Connection, FailedHandshake, ServerTls, TrustedProxies,
@@ -41,6 +40,7 @@ use crate::{
     limit_log, limits, metrics,
     platform::files_below,
     proxy_protocol::{self, BadHeader},
+    tls_accept,
     unsent::limit_unsent,
 };
 
@@ -408,7 +408,7 @@ impl ListenerOptions {
         let mut has_begun = false;
         let handshake = async {
             has_begun = stream.peek(&mut [0]).await? > 0;
-            TlsAcceptor::from(config).accept(stream).await
+            tls_accept::accept(config, stream).await
         };
         let (result, error) = match timeout(self.handshake_timeout, handshake).await {
             Ok(Ok(stream)) => {

@@ -54,6 +54,7 @@ mod stall;
 #[cfg(test)]
 mod test_files;
 mod text;
+mod tls_accept;
 mod token;
 mod tunnel_socket;
 mod unauthenticated_limiter;

@@ -10,7 +10,7 @@ use anyhow::ensure;
 use rollcall_cluster_tests::{
     Cluster, HEAL_TIMEOUT, MqttConnect, MqttDevice, Process, SPREAD_TIMEOUT,
     cluster::secured_cluster::{SecuredCluster, claims_with},
-    counted, not_run, python_with, require,
+    counted, metric, not_run, python_with, require,
     tokens::TokenIssuer,
     wait_until,
 };
@@ -143,5 +143,30 @@ async fn modem_without_a_common_cipher_suite_connects_through_haproxy() -> anyho
     assert_eq!(modem.run(front.port(), MqttConnect::new("phone-4", "sign")).await?, "20020004");
     node.logged(r#"device="phone-4" from=127.0.0.1:"#).await?;
     assert_eq!(MqttDevice::connect(address, &connect.bytes()).await?.1, 5, "others still need TLS");
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tls_health_checks_of_haproxy_are_not_failed_handshakes() -> anyhow::Result<()> {
+    let Some(haproxy) = require("haproxy") else { return Ok(()) };
+    let cluster = plan(1).secured().start().await?;
+    let node = &cluster.nodes[0];
+    let [socket, config, log] =
+        ["sock", "cfg", "log"].map(|end| cluster.scratch().path().join(format!("haproxy.{end}")));
+    let text = format!(
+        "listen mqtt\n bind {}\n timeout connect 1m\n timeout check 1m\n server-template n 40 {} ssl verify none check inter 1m\n\
+         global\n max-spread-checks 500ms\n",
+        socket.display(),
+        node.mqtt_socket().await?,
+    );
+    fs::write(&config, text)?;
+    let proxy =
+        Process::spawn("haproxy", &haproxy, &["-db", "-n", "100", "-f", &config.to_string_lossy()], &log)?;
+    wait_until("every check has completed its handshake", HEAL_TIMEOUT, async || {
+        let done = metric(node, r#"rollcall_tls_handshakes_total{listener="mqtt",result="done"}"#).await?;
+        ensure!(done >= 40.0, "{done} have: {}", proxy.output());
+        Ok(())
+    })
+    .await?;
     cluster.finish().await
 }
