@@ -32,8 +32,8 @@ pub struct DeviceAccess {
 /// The devices that a connection has been authorized for.
 #[derive(Default)]
 struct Devices {
-    /// Keyed by slot (a device's number on the connection).
-    slots: HashMap<u32, AttachedDevice>,
+    /// Keyed by slot (a device's number on the connection). Boxed, because most buckets stay empty.
+    slots: HashMap<u32, Box<AttachedDevice>>,
     /// Set once the router may hold a device or a group that `slots` does not show, because it can
     /// refuse a frame that has passed this check.
     may_be_incomplete: bool,
@@ -116,9 +116,9 @@ impl DeviceAccess {
                 // an unknown slot closes the connection.
                 let has_room = devices.slots.len() < self.max_devices;
                 devices.may_be_incomplete |=
-                    devices.slots.get(&request.slot).map_or(!has_room, |old| *old != device);
+                    devices.slots.get(&request.slot).map_or(!has_room, |old| **old != device);
                 if has_room {
-                    devices.slots.insert(request.slot, device);
+                    devices.slots.insert(request.slot, Box::new(device));
                 }
                 FrameDecision::Pass
             }

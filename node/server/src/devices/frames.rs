@@ -6,10 +6,9 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use futures::Stream;
+use futures::{Stream, StreamExt, channel::mpsc};
 use rollcall_proto::device::AttachResponse;
 use rollcall_router::{OutgoingFrame, OutgoingFrames};
-use tokio::sync::mpsc;
 use tokio_util::sync::DropGuard;
 
 use crate::access::{AccessDenied, CredentialExpiry};
@@ -18,10 +17,8 @@ use crate::access::{AccessDenied, CredentialExpiry};
 /// cause is an invalid credential. Dropping it also stops the reading half.
 pub struct DeviceFrames {
     frames: OutgoingFrames,
-    /// Frames from access control, which bypass the router.
-    answers: Option<mpsc::Receiver<Box<AttachResponse>>>,
-    /// `None` if access control is disabled.
-    expiry: Option<CredentialExpiry>,
+    /// The frames from access control, which bypass the router. `None` if access control is disabled.
+    access: Option<(mpsc::Receiver<Box<AttachResponse>>, CredentialExpiry)>,
     _gone: DropGuard,
 }
 
@@ -32,7 +29,7 @@ impl DeviceFrames {
         expiry: Option<CredentialExpiry>,
         gone: DropGuard,
     ) -> Self {
-        Self { frames, answers, expiry, _gone: gone }
+        Self { frames, access: answers.zip(expiry), _gone: gone }
     }
 
     /// Passes ready frames to `write` until it returns `Break`. Returns `Pending` if no frame is
@@ -61,10 +58,10 @@ impl DeviceFrames {
 
     /// Polls only for the next frame from access control.
     pub fn poll_access(&mut self, cx: &mut Context<'_>) -> Poll<Result<Box<AttachResponse>, AccessDenied>> {
-        if let Some(Poll::Ready(Some(answer))) = self.answers.as_mut().map(|answers| answers.poll_recv(cx)) {
+        let Some((answers, expiry)) = &mut self.access else { return Poll::Pending };
+        if let Poll::Ready(Some(answer)) = answers.poll_next_unpin(cx) {
             return Poll::Ready(Ok(answer));
         }
-        let Some(expiry) = &mut self.expiry else { return Poll::Pending };
         expiry.poll_next(cx, |end| self.frames.credential_ended(end)).map_ok(Box::new)
     }
 }

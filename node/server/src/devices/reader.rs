@@ -9,13 +9,10 @@ use std::{
     sync::Arc,
 };
 
-use futures::{FutureExt, Stream, StreamExt, future::OptionFuture};
+use futures::{FutureExt, Stream, StreamExt, channel::mpsc, future::OptionFuture};
 use rollcall_proto::device::AttachResponse;
 use rollcall_router::{CallFilter, DeviceConnection, IncomingFrame, TransportEnd};
-use tokio::{
-    sync::mpsc,
-    time::{Sleep, sleep},
-};
+use tokio::time::{Sleep, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -52,6 +49,7 @@ enum End {
 /// Applies access control to the frames of one connection.
 pub(super) struct AccessCheck {
     access: DeviceAccess,
+    /// Not Tokio's channel, which would take 600 bytes more of each idle connection.
     answers: mpsc::Sender<Box<AttachResponse>>,
     /// Fires when the device should be asked for a new token.
     reauth: Option<Pin<Box<Sleep>>>,
