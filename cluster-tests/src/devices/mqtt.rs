@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context, ensure};
+use socket2::{SockFilter, SockRef};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -129,6 +130,27 @@ impl MqttDevice {
         let found = self.expect(PUBACK).await?;
         ensure!(found == id.to_be_bytes(), "expected the PUBACK for {id}, got {found:?}");
         Ok(())
+    }
+
+    /// Drops all incoming TCP segments, like a device whose radio is off.
+    pub fn sleep(&self) -> anyhow::Result<()> {
+        // A BPF program that returns 0.
+        Ok(SockRef::from(&self.stream).attach_filter(&[SockFilter::new(6, 0, 0, 0)])?)
+    }
+
+    /// Reverses [`Self::sleep`].
+    pub fn wake(&self) -> anyhow::Result<()> {
+        Ok(SockRef::from(&self.stream).detach_filter()?)
+    }
+
+    /// Sends keep-alive pings and ignores all packets, until the node closes the connection.
+    pub async fn ping_until_closed(mut self) {
+        while self.send(&[PINGREQ, 0]).await.is_ok() {
+            let read = timeout(std::time::Duration::from_millis(200), self.stream.read_u8()).await;
+            if matches!(read, Ok(Err(_))) {
+                return;
+            }
+        }
     }
 
     /// Resets the connection, as a device does that has rebooted.

@@ -161,6 +161,9 @@ pub const COMMAND_CHANGE_APPLIED: Duration = Duration::from_secs(60);
 pub const COMMAND_RETRY: Duration = Duration::from_secs(1);
 /// The maximum backoff between attempts of a device command.
 pub const MAX_COMMAND_RETRY: Duration = Duration::from_secs(60);
+/// How long an attempt keeps its slot while it waits for its device to be ready. That is enough for a
+/// repeated TCP probe on a poor mobile link.
+pub const COMMAND_GATE_WAIT: Duration = Duration::from_secs(5);
 /// The interval of the full scan for devices with pending commands, a safety net for missed
 /// wake-ups. A scan takes half a second of CPU time per million devices.
 pub const COMMAND_SCAN: Duration = Duration::from_secs(60);
@@ -479,23 +482,39 @@ pub const MQTT_REPEAT_AFTER: Duration = Duration::from_secs(30);
 pub const MQTT_RESEND_WAIT: Duration = Duration::from_millis(250);
 /// The limit of that wait including the network's delay, enough for a poor mobile link.
 pub const MQTT_MAX_RESEND_WAIT: Duration = Duration::from_secs(2);
-/// How long a client's stored messages can keep restarting that wait: a few hundred on a poor link.
-pub const MQTT_RESENDS_LIMIT: Duration = Duration::from_secs(15);
-/// After how many attempts that wait applies. A device that has missed more is probably asleep again
-/// before it ends.
+/// How long a client's stored messages can keep restarting that wait: a few thousand on a poor link. A
+/// client that never stops publishing must still receive its command.
+pub const MQTT_RESENDS_LIMIT: Duration = Duration::from_secs(120);
+/// On how many connections to one node that wait applies to a command. A device that needs more is probably
+/// asleep again before it ends.
 pub const MQTT_RESEND_WAITS: u32 = 3;
+/// For how long after a sign of life an MQTT device receives a device command without a TCP probe. It covers
+/// the commit between two commands.
+pub const MQTT_AWAKE_FOR: Duration = Duration::from_millis(250);
 /// How many of a device's latest unanswered commands accept a resent reply on a new MQTT connection.
 /// Commands run one at a time, and each costs a hash of its payload per connection.
 pub const MQTT_RESENT_REPLIES: usize = 8;
 /// The memory for an MQTT device's events that wait for the rate limit, at which reading pauses. Below
 /// it, which is about a thousand small events, replies and pings overtake them.
 pub const MQTT_BACKLOG_BYTES: usize = 256 * 1024;
+/// How many delayed events of an MQTT device are recognized if they are retransmitted: those of 80 s at
+/// the rate limit, in 64 KiB.
+pub const MQTT_DELAYED_EVENTS: usize = 8_192;
+/// How long they are remembered after the last one, which exceeds the round trip of a congested link.
+pub const MQTT_DELAYED_EVENTS_KEPT: Duration = Duration::from_secs(30);
 /// The part of a device's burst of events that acknowledged MQTT events leave unused. It covers the
 /// will, and the delay until the router applies its own limit.
 pub const MQTT_EVENT_RESERVE: Duration = Duration::from_secs(1);
 /// How long a replaced MQTT client has to react, and thereby prove that it is a clone: several round
 /// trips on a poor mobile link.
 pub const MQTT_TAKEOVER_WAIT: Duration = Duration::from_secs(3);
+/// The longest wait for the next packet of a replaced MQTT client that has not reacted. The default
+/// keep-alive intervals of common libraries are at most two minutes.
+pub const MQTT_CLONE_WATCH: Duration = Duration::from_secs(180);
+/// The maximum number of replaced connections that stay open for that wait. Each uses a file descriptor.
+pub const MQTT_CLONE_WATCHES: usize = 1_024;
+/// The age above which a replaced connection is not watched, because clones replace each other sooner.
+pub const MQTT_CLONE_AGE: Duration = Duration::from_secs(600);
 /// How long a replaced MQTT 5 client gets to close the connection itself after DISCONNECT.
 pub const MQTT_DISCONNECT_WAIT: Duration = Duration::from_millis(500);
 /// How many idempotent calls an MQTT connection remembers.

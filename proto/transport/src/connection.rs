@@ -210,9 +210,14 @@ impl Connection {
 
     /// Returns the remote address of the socket, which is that of the proxy if there is one.
     pub fn socket_address(&self) -> Option<SocketAddr> {
+        self.tcp().peer_addr().ok()
+    }
+
+    /// Returns the underlying socket, for access to its options.
+    pub fn tcp(&self) -> &TcpStream {
         match &self.stream {
-            Stream::Plain(stream) => stream.peer_addr().ok(),
-            Stream::Tls(stream) => stream.get_ref().0.peer_addr().ok(),
+            Stream::Plain(stream) => stream,
+            Stream::Tls(stream) => stream.get_ref().0,
         }
     }
 

@@ -26,3 +26,40 @@ async fn every_acknowledged_reading_reaches_the_subscriber() -> anyhow::Result<(
     tokio::try_join!(flush("flush-lan", LinkProfile::LAN), flush("flush-mobile", LinkProfile::MOBILE))?;
     cluster.finish().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retransmission_that_crosses_a_delayed_acknowledgement_is_no_second_event() -> anyhow::Result<()> {
+    const READINGS: u16 = 1_200;
+    let reading = |first_byte: u8, id: u16, value: u8| {
+        [&[first_byte, 6, 0, 1, b't'][..], &id.to_be_bytes(), &[value]].concat()
+    };
+    let cluster = CLUSTER.acquire().await?;
+    let node = &cluster.nodes[0];
+    let mut subscriber = Subscriber::to_topic(node, "impatient", "t").await?;
+    let mut device =
+        MqttDevice::attach(node.mqtt_socket().await?, MqttConnect::new("impatient", "impatient")).await?;
+    device.send(&(1..=READINGS).flat_map(|id| reading(0x32, id, b'a')).collect::<Vec<_>>()).await?;
+    for id in 1..=READINGS {
+        device.acknowledged(id).await?;
+        subscriber.next().await?;
+    }
+    // A copy, another message with the DUP flag, and a new message that equals the original.
+    for (first_byte, value) in [(0x3a, b'a'), (0x3a, b'b'), (0x32, b'a')] {
+        device.send(&reading(first_byte, READINGS, value)).await?;
+        device.acknowledged(READINGS).await?;
+    }
+    assert_eq!([subscriber.next().await?.payload, subscriber.next().await?.payload], ["b", "a"]);
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_user_property_keeps_all_of_its_values() -> anyhow::Result<()> {
+    let cluster = CLUSTER.acquire().await?;
+    let node = &cluster.nodes[0];
+    let mut subscriber = Subscriber::to_topic(node, "tags", "t").await?;
+    let connect = b"\x10\x17\0\x04MQTT\x05\x82\0\0\0\0\x04tags\0\x04tags";
+    let (mut device, _) = MqttDevice::connect(node.mqtt_socket().await?, connect).await?;
+    device.send(b"\x30\x12\0\x01t\x0e\x26\0\x01k\0\x01y\x26\0\x01k\0\x01x").await?;
+    assert_eq!(subscriber.next().await?.metadata["k"], "y, x");
+    cluster.finish().await
+}

@@ -9,6 +9,7 @@ use rollcall_cluster_tests::{
 use rollcall_proto::api::{CommandState, SendCommandRequest};
 use rollcall_testkit::link::{Link, LinkProfile};
 use serde_json::json;
+use tokio::time::{sleep, timeout};
 
 use super::{CLUSTER, doctor_shows, plan, status_shows};
 
@@ -22,7 +23,7 @@ async fn attach(link: &Link, node: &Node, name: &str) -> anyhow::Result<MqttDevi
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn command_waits_until_the_device_wakes() -> anyhow::Result<()> {
+async fn command_waits_until_a_device_behind_a_proxy_wakes() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let node = &cluster.nodes[0];
     let link = Link::new(LinkProfile::MOBILE);
@@ -108,6 +109,89 @@ async fn only_a_client_that_reacts_to_its_replacement_is_a_clone() -> anyhow::Re
         std::mem::replace(&mut clone, attach("cloned", turn).await?).closed().await?;
     }
     let doctor = doctor_shows(&cluster.nodes[1], &["1 device", "cloned", "taken over"]).await?;
+    ensure!(!doctor.contains("waking") && !doctor.contains("rebooting"), "{doctor}");
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sleeping_device_keeps_its_only_attempt() -> anyhow::Result<()> {
+    let cluster = CLUSTER.acquire().await?;
+    let node = &cluster.nodes[0];
+    let commands = CommandClient::of(node)?;
+    let attach =
+        async |name| MqttDevice::attach(node.mqtt_socket().await?, MqttConnect::new(name, name)).await;
+    let check = async |name| {
+        let mut device = attach(name).await?;
+        sleep(Duration::from_secs(1)).await;
+        device.sleep()?;
+        let command = commands.store(short_command(name, 1)).await?;
+        // Long enough for the command's timeout, and for the device to be parked.
+        sleep(Duration::from_secs(6)).await;
+        assert_eq!(commands.until(&command, CommandState::Queued).await?.attempts, 0);
+        if name == "dozer-reconnects" {
+            device = attach(name).await?;
+        } else {
+            device.wake()?;
+        }
+        let call = device.called().await?;
+        device.echo(&call).await?;
+        commands.until(&command, CommandState::Succeeded).await
+    };
+    tokio::try_join!(check("dozer-reconnects"), check("dozer-resumes"))?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reply_behind_a_backlog_that_outlasts_the_timeout_prevents_a_second_run() -> anyhow::Result<()> {
+    const READINGS: u16 = 1_300;
+    let cluster = CLUSTER.acquire().await?;
+    let node = &cluster.nodes[0];
+    let link = Link::new(LinkProfile::POOR);
+    let mut device = attach(&link, node, "hoarder").await?;
+    let commands = CommandClient::of(node)?;
+    let command = commands.store(short_command("hoarder", 2)).await?;
+    let call = device.called().await?;
+
+    let address = link.route(node.mqtt_socket().await?)?;
+    let (mut device, _) =
+        MqttDevice::connect(address, &MqttConnect::new("hoarder", "hoarder").bytes()).await?;
+    device.send(b"\x82\x0b\0\x01\0\x06call/#\0").await?;
+    for id in 1..=READINGS {
+        device.publish_with_id("kwh", id, b"1").await?;
+    }
+    device.echo(&call).await?;
+    device.subscribed().await?;
+    for id in 1..=READINGS {
+        device.acknowledged(id).await?;
+    }
+    commands.until(&command, CommandState::Succeeded).await?;
+    device.ping().await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clones_without_qos_2_are_reported_behind_a_proxy_but_sleeping_devices_are_not() -> anyhow::Result<()>
+{
+    const PROXY_HEADER: &[u8] = b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\x7f\0\0\x05\x7f\0\0\x01\x10\0\x10\0";
+    let cluster = plan(1).flag("mqtt-trusted-proxies", "127.0.0.1/32").start().await?;
+    let node = &cluster.nodes[0];
+    let connect = async |name| {
+        let bytes = [PROXY_HEADER, &MqttConnect::new(name, name).bytes()].concat();
+        let (device, code) = MqttDevice::connect(node.mqtt_socket().await?, &bytes).await?;
+        ensure!(code == 0, "{name} was refused with the code {code}");
+        Ok(device)
+    };
+    let mut abandoned = vec![connect("waking").await?];
+    let mut rebooting = connect("rebooting").await?;
+    let mut clone = connect("cloned").await?;
+    for _ in 0..3 {
+        abandoned.push(connect("waking").await?);
+        // The proxy closes this connection later, when the device has reset it.
+        let _previous = std::mem::replace(&mut rebooting, connect("rebooting").await?);
+        let replaced = std::mem::replace(&mut clone, connect("cloned").await?);
+        timeout(HEAL_TIMEOUT, replaced.ping_until_closed()).await?;
+    }
+    let doctor = doctor_shows(node, &["cloned", "taken over"]).await?;
     ensure!(!doctor.contains("waking") && !doctor.contains("rebooting"), "{doctor}");
     cluster.finish().await
 }

@@ -27,7 +27,8 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    change_writer::ChangeWriter, context::is_mine, request::MAX_TIMEOUT, scheduler::End, stored_result,
+    change_writer::ChangeWriter, context::is_mine, gates::Gates, request::MAX_TIMEOUT, scheduler::End,
+    stored_result,
 };
 use crate::{
     calls::{
@@ -70,6 +71,7 @@ pub(super) struct Attempts {
     pub(super) limits: CallLimits,
     pub(super) recorder: CallRecorder,
     pub(super) writer: ChangeWriter,
+    pub(super) gates: Arc<Gates>,
     /// Commands that may have been sent and whose end is not recorded: those in flight, and those
     /// whose task panicked.
     pub(super) sent: Mutex<HashSet<DeviceCommandId>>,
@@ -95,6 +97,12 @@ impl Attempts {
         let Controls { released, cancelled, denied, progress } = controls;
         if let Some(lost) = command.pending_attempt().filter(|attempt| is_mine(&self.cluster, attempt)) {
             return self.end_lost(command, lost.id).await;
+        }
+        let session = self.cluster.view().device(&command.device_key()).and_then(|device| device.session);
+        if let Some(session) = session.filter(|session| session.epoch == epoch)
+            && !self.gates.pass(session.instance).await
+        {
+            return End::Retry(Duration::ZERO);
         }
         let Some(mut attempt) = self.count(command.id, epoch, command.last_attempt_id()).await else {
             let current = self.cluster.view().device_command(command.id);

@@ -13,7 +13,10 @@ use rollcall_registry::{
 };
 use rollcall_router::Router;
 
-use super::scheduler::{Context, Queue, Refusal};
+use super::{
+    gates::Gates,
+    scheduler::{Context, Queue, Refusal},
+};
 use crate::{
     calls::policy::{AdmittedCommand, CommandRules, Policies},
     limits::COMMAND_RETRY,
@@ -23,6 +26,7 @@ pub(super) struct NodeContext {
     cluster: Registry,
     router: Router<Registry>,
     policies: Policies,
+    gates: Arc<Gates>,
     /// A snapshot that changes only in [`Self::reload_policies`], so that all commands of a queue
     /// are evaluated against the same rules.
     rules: CommandRules,
@@ -31,8 +35,13 @@ pub(super) struct NodeContext {
 }
 
 impl NodeContext {
-    pub(super) fn new(cluster: Registry, router: Router<Registry>, policies: Policies) -> Self {
-        Self { cluster, router, rules: policies.command_rules(), policies, quotas: HashMap::new() }
+    pub(super) fn new(
+        cluster: Registry,
+        router: Router<Registry>,
+        policies: Policies,
+        gates: Arc<Gates>,
+    ) -> Self {
+        Self { cluster, router, rules: policies.command_rules(), policies, gates, quotas: HashMap::new() }
     }
 
     /// Switches to the current policies. Returns whether they have changed.
@@ -58,6 +67,9 @@ impl Context for NodeContext {
         let view = self.cluster.view();
         let known = view.device(device).filter(|known| known.enabled)?;
         let session = known.session.filter(|session| session.node == self.cluster.node())?;
+        if self.gates.is_parked(session.instance) {
+            return None;
+        }
         let now = unix_now();
         let mut commands = view.open_device_commands(device);
         // Skip groups that the device has left. Each such attempt would be refused, yet still be

@@ -86,8 +86,12 @@ struct Scan {
 
 impl Delivery {
     pub(super) fn new(attempts: Attempts, in_flight: InFlight) -> Self {
-        let context =
-            NodeContext::new(attempts.cluster.clone(), attempts.router.clone(), attempts.policies.clone());
+        let context = NodeContext::new(
+            attempts.cluster.clone(),
+            attempts.router.clone(),
+            attempts.policies.clone(),
+            Arc::clone(&attempts.gates),
+        );
         let (progress_sender, progress) = mpsc::unbounded_channel();
         let now = Instant::now();
         Self {
@@ -124,6 +128,11 @@ impl Delivery {
                 },
                 Some((command, progress)) = self.progress.recv() => self.progressed(&command, progress),
                 Some(ended) = self.tasks.join_next_with_id() => self.ended(ended),
+                devices = self.attempts.gates.unparked() => {
+                    for device in &devices {
+                        self.scheduler.wake(device, &self.context, Instant::now());
+                    }
+                }
                 Some(_) = self.hold_writer.join_next() => {}
                 () = yield_now(), if self.scan.is_under_way => self.scan_batch(),
                 () = sleep_until(wake_at) => {}

@@ -18,7 +18,7 @@ use rollcall_registry::{
 use rollcall_router::{Failure, Headers, Outcome, Reason, Reply, Timings};
 
 use super::{DeviceCommands, stored_result};
-use crate::limits::COMMAND_RETRY;
+use crate::limits::{COMMAND_RETRY, MQTT_RESEND_WAITS};
 
 impl DeviceCommands {
     /// Returns the commands that `device` may have received but has not replied to, oldest first.
@@ -32,6 +32,23 @@ impl DeviceCommands {
             self.inner.cluster.view().device_commands_after(DeviceCommandId(0), &filter, usize::MAX);
         commands.retain(|command| command.attempts > 0 && command.state.takes_result());
         commands
+    }
+
+    /// Returns whether a new connection should wait for a resent reply before it repeats `command`.
+    pub(crate) fn begin_resend_wait(&self, command: &DeviceCommand) -> bool {
+        if command.state.has_ended() {
+            return false;
+        }
+        let view = self.inner.cluster.view();
+        let mut waits = self.inner.resend_waits.lock();
+        // This bounds the table by the number of open commands.
+        if waits.len() as u64 > 2 * view.device_command_counts().open {
+            waits.retain(|id, _| view.device_command(*id).is_some_and(|command| !command.state.has_ended()));
+            waits.shrink_to_fit();
+        }
+        let count = waits.entry(command.id).or_default();
+        *count = count.saturating_add(1);
+        *count <= MQTT_RESEND_WAITS
     }
 
     /// Ends the command `id` with its device's `result`, in the background, unless an attempt does.

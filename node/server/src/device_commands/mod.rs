@@ -11,6 +11,7 @@
 //! - `scheduler` decides which command is sent next. It does no I/O, and reads the node's state
 //!   through `context`.
 //! - `delivery` drives the scheduler, and runs each `attempt` as a task.
+//! - `gates` delay an attempt until its device is ready for it.
 //! - `late_results` stores the results that arrive between attempts.
 //! - `change_writer` batches the resulting state changes into Raft entries.
 //!
@@ -22,6 +23,7 @@ mod change_writer;
 mod changes;
 mod context;
 mod delivery;
+mod gates;
 mod late_results;
 mod request;
 mod rollout;
@@ -29,14 +31,14 @@ mod scheduler;
 mod store;
 mod stored_result;
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use compact_str::CompactString;
 use parking_lot::Mutex;
 use rollcall_registry::{
     AdminError, Registry,
     commands::DeviceCommandChange,
-    model::ids::{DeviceCommandId, LogIndex},
+    model::ids::{DeviceCommandId, InstanceId, LogIndex},
 };
 use rollcall_router::Router;
 use rollcall_transport::critical_task;
@@ -49,6 +51,7 @@ use self::{
     change_writer::ChangeWriter,
     changes::ChangeFeed,
     delivery::{Delivery, InFlight},
+    gates::Gates,
 };
 use crate::{
     calls::CallRecorder,
@@ -57,6 +60,7 @@ use crate::{
 };
 
 pub(crate) use changes::CommandChanges;
+pub(crate) use gates::Gate;
 pub(crate) use request::CommandRequest;
 pub(crate) use store::{StoreError, StoredCommands};
 
@@ -72,14 +76,24 @@ struct Inner {
     feed: Arc<ChangeFeed>,
     policies: Policies,
     in_flight: InFlight,
+    gates: Arc<Gates>,
+    /// How many connections to this node have waited for a resent reply to each command.
+    resend_waits: Mutex<HashMap<DeviceCommandId, u32>>,
 }
 
 impl DeviceCommands {
     /// Starts observing `cluster`. Must be called within a Tokio runtime, before the node joins.
     pub fn new(cluster: &Registry, policies: Policies) -> Self {
         let (writer, feed) = (ChangeWriter::start(cluster.clone()), ChangeFeed::observe(cluster));
-        let inner =
-            Inner { cluster: cluster.clone(), writer, feed, policies, in_flight: InFlight::default() };
+        let inner = Inner {
+            cluster: cluster.clone(),
+            writer,
+            feed,
+            policies,
+            in_flight: InFlight::default(),
+            gates: Arc::default(),
+            resend_waits: Mutex::default(),
+        };
         Self { inner: Arc::new(inner) }
     }
 
@@ -94,10 +108,23 @@ impl DeviceCommands {
     ) -> JoinHandle<()> {
         let (cluster, writer) = (self.inner.cluster.clone(), self.inner.writer.clone());
         let policies = self.inner.policies.clone();
-        let attempts =
-            Attempts { cluster, router, policies, limits, recorder, writer, sent: Mutex::default() };
+        let attempts = Attempts {
+            cluster,
+            router,
+            policies,
+            limits,
+            recorder,
+            writer,
+            gates: Arc::clone(&self.inner.gates),
+            sent: Mutex::default(),
+        };
         let delivery = Delivery::new(attempts, Arc::clone(&self.inner.in_flight));
         tokio::spawn(critical_task(delivery.run(self.inner.feed.subscribe(), draining)))
+    }
+
+    /// Makes the commands for the sessions of `instance` wait at the returned gate.
+    pub(crate) fn gate(&self, instance: InstanceId) -> Gate {
+        self.inner.gates.add(instance)
     }
 
     /// Returns the number of commands in flight on this node per namespace, as of at most half a

@@ -421,6 +421,7 @@ impl Node {
                 commands: self.commands.clone(),
                 settings: Arc::clone(&self.settings),
                 requires_tls,
+                clone_watches: mqtt::CloneWatches::until(self.close_devices.clone()),
             });
             if let Some(mqtt) = mqtt {
                 let serving = mqtt::serve(mqtt, Arc::clone(&mqtt_service), self.close_devices.clone());

@@ -49,6 +49,11 @@ impl<T: AsyncWrite + Unpin> BatchedWrites<T> {
         Self(Arc::new(Mutex::new(Batch { io, is_http1, waiting: BytesMut::new(), written: 0, expected: 0 })))
     }
 
+    /// Returns the connection, without any buffered data, unless a clone still shares it.
+    pub(super) fn try_unwrap(self) -> Result<T, Self> {
+        Arc::try_unwrap(self.0).map(|batch| batch.into_inner().io).map_err(Self)
+    }
+
     /// Sends and flushes all buffered data.
     pub(super) fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.0.lock().poll_send(cx)

@@ -8,6 +8,7 @@ mod header_timer;
 pub(crate) mod request_body;
 pub(crate) mod serve;
 mod unread_body;
+pub(crate) mod upgraded;
 
 pub(crate) use request_body::{BodyError, RequestBody};
 pub(crate) use serve::{FastPath, ServerOptions, serve, serve_with_fast_path};

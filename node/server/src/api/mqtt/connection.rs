@@ -31,11 +31,13 @@ use super::{
     Mqtt,
     end::{DisconnectCause, End},
     log::Client,
-    session::{Effects, Session},
-    socket::{Socket, max_write_bytes, poll_read},
+    session::{Effects, Readiness, Session},
+    socket::{Socket, max_write_bytes, poll_read, tcp},
     takeover,
+    tcp_probe::TcpProbe,
 };
 use crate::{
+    device_commands::Gate,
     devices::{DeviceFrames, DeviceReader, FrameSource},
     limits::{MQTT_BATCH_BYTES, MQTT_CLOSE_TIMEOUT, MQTT_RECONNECT_WAIT, MQTT_REFUSAL_DELAY},
     telemetry::metric_names::MQTT_CONNECTIONS,
@@ -49,6 +51,9 @@ pub(super) struct Device {
     session: Session,
     reader: DeviceReader,
     frames: DeviceFrames,
+    gate: Gate,
+    /// Set while a command waits for a sign of life.
+    probe: Option<Box<TcpProbe>>,
     client: Client,
     effects: Effects,
     /// The number of bytes of `effects.output` that have been written.
@@ -91,6 +96,7 @@ impl Device {
         socket: Socket,
         mut session: Session,
         (reader, frames): (DeviceReader, DeviceFrames),
+        gate: Gate,
         client: Client,
     ) -> Self {
         let mut effects = Effects::default();
@@ -102,6 +108,8 @@ impl Device {
             session,
             reader,
             frames,
+            gate,
+            probe: None,
             client,
             effects,
             written: 0,
@@ -129,6 +137,8 @@ impl Device {
             mut socket,
             reader,
             mut frames,
+            gate,
+            session,
             client,
             effects,
             written,
@@ -136,6 +146,8 @@ impl Device {
             is_expected_back,
             ..
         } = *self;
+        let watch = session.clone_watch(Instant::now());
+        drop((gate, session));
         if is_expected_back && matches!(end, End::Disconnected(DisconnectCause::SentAway, _)) {
             drop(counted);
             client.ended(&end);
@@ -161,7 +173,7 @@ impl Device {
                     return;
                 }
                 _ => {
-                    if takeover::responds(&mut socket).await {
+                    if mqtt.clone_watches.has_client(&key, &mut socket, watch).await {
                         confirm();
                     }
                 }
@@ -184,9 +196,42 @@ impl Device {
             }
             let has_written = self.write(now, cx);
             if !(has_read || has_frames || has_ticked || has_written) {
+                self.admit_command(cx);
                 return Poll::Pending;
             }
         }
+    }
+
+    /// Opens the gate for a waiting device command once the client is ready for it.
+    fn admit_command(&mut self, cx: &mut Context<'_>) {
+        if !self.gate.is_asked(cx) {
+            return;
+        }
+        let now = Instant::now();
+        match self.session.readiness(now) {
+            Readiness::Ready => {}
+            Readiness::Later => return,
+            Readiness::Unknown => {
+                let Poll::Ready(probed) = self.poll_probe(cx) else { return };
+                if let Err(error) = probed {
+                    tracing::debug!(%error, "failed to probe an MQTT client; assuming that it is awake");
+                }
+                self.session.reached(now);
+            }
+        }
+        if let Some(probe) = self.probe.take() {
+            probe.stop(tcp(&self.socket));
+        }
+        self.gate.open(&self.key);
+    }
+
+    fn poll_probe(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let tcp = tcp(&self.socket);
+        let probe = match &mut self.probe {
+            Some(probe) => probe,
+            none => none.insert(Box::new(TcpProbe::start(tcp)?)),
+        };
+        probe.poll(tcp, cx)
     }
 
     /// Passes the session's frames to the router, and logs the packets that it ignored.

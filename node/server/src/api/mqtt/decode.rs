@@ -260,9 +260,17 @@ fn will(topic: &TopicName, payload: Bytes, content_type: Option<&str>) -> Event 
     Event { name: topic.to_string(), payload, content_type: content_type.unwrap_or_default().to_owned() }
 }
 
+/// Joins the values of a repeated name with commas, as HTTP does for headers.
 fn metadata(user_properties: &[v5::UserProperty]) -> HashMap<String, String> {
     let allowed = user_properties.iter().filter(|entry| !entry.name.starts_with(RESERVED_METADATA));
-    allowed.take(METADATA_ENTRIES).map(|entry| (entry.name.to_string(), entry.value.to_string())).collect()
+    let mut metadata = HashMap::<String, String>::new();
+    for entry in allowed.take(METADATA_ENTRIES) {
+        metadata
+            .entry(entry.name.to_string())
+            .and_modify(|values| values.extend([", ", &*entry.value]))
+            .or_insert_with(|| entry.value.to_string());
+    }
+    metadata
 }
 
 fn connect_v3(connect: v3::Connect) -> Connect {

@@ -28,6 +28,7 @@ mod registration;
 mod session;
 mod socket;
 mod takeover;
+mod tcp_probe;
 mod topics;
 mod web_route;
 mod web_stream;
@@ -35,8 +36,11 @@ mod web_stream;
 use std::{convert::Infallible, future::poll_fn, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use http::Request;
-use rollcall_registry::{Registry, model::ids::DeviceKey};
-use rollcall_router::Router;
+use rollcall_registry::{
+    Registry,
+    model::ids::{DeviceKey, InstanceId},
+};
+use rollcall_router::{Router, connection_instance};
 use rollcall_transport::{Incoming, Peer};
 use tokio::{
     sync::mpsc,
@@ -44,6 +48,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::takeover::CloneWatches;
 use self::{
     connection::{Device, close},
     decode::Decoder,
@@ -62,7 +67,7 @@ use crate::{
     config::Settings,
     device_commands::DeviceCommands,
     devices::DeviceBridge,
-    limits::{LAST_OPENED, MQTT_RESEND_WAITS, MQTT_RESENT_REPLIES},
+    limits::{LAST_OPENED, MQTT_RESENT_REPLIES},
 };
 
 /// The dependencies of the listener.
@@ -73,6 +78,7 @@ pub(crate) struct Mqtt {
     pub(crate) settings: Arc<Settings>,
     /// Whether plaintext connections must be refused, unless they come from a TLS proxy.
     pub(crate) requires_tls: bool,
+    pub(crate) clone_watches: CloneWatches,
 }
 
 /// Serves the listener until `stop` is cancelled, and then until all of its connections have ended.
@@ -136,13 +142,14 @@ impl Mqtt {
             let id =
                 CallId::of_idempotent(&command_request_id(command.id), &request.action, &request.payload);
             session.expect_resent_reply(id, command.id);
-            if command.attempts > MQTT_RESEND_WAITS && !command.state.has_ended() {
-                session.skip_resend_wait();
+            if self.commands.begin_resend_wait(command) {
+                session.wait_for_resends();
             }
         }
+        let gate = self.commands.gate(InstanceId(connection_instance(options.instance)));
         // Spawn a new task, so that the handshake's state does not stay allocated for the life of
         // the connection.
-        tokio::spawn(Box::new(Device::new(self, key, socket, session, node, client)).run());
+        tokio::spawn(Box::new(Device::new(self, key, socket, session, node, gate, client)).run());
     }
 
     fn lacks_tls(&self, socket: &Socket) -> bool {

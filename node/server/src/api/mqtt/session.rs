@@ -14,6 +14,7 @@
 mod backlog;
 mod calls;
 mod publishes;
+mod readiness;
 mod recent_results;
 #[cfg(test)]
 mod tests;
@@ -33,9 +34,11 @@ use rollcall_router::{CallFilter, IncomingEvent, IncomingFrame, connection_insta
 use rollcall_session::limits::{EVENT_BYTES, RETIRE_GRACE};
 use tokio::time::Instant;
 
+pub(super) use self::readiness::Readiness;
 use self::{
     backlog::Backlog,
     calls::{Calls, HEALTH_ACTION},
+    readiness::ResendWait,
     recent_results::RecentResults,
 };
 use super::{
@@ -50,8 +53,8 @@ use super::{
 use crate::{
     access::CredentialExpiry,
     limits::{
-        MQTT_ATTACH_RETRIES, MQTT_KEEP_ALIVE_SLACK, MQTT_MAX_RESEND_WAIT, MQTT_PROBE_TIMEOUT,
-        MQTT_RESEND_WAIT, MQTT_RESENDS_LIMIT, MQTT_SUBSCRIBE_WAIT,
+        MQTT_ATTACH_RETRIES, MQTT_CLONE_AGE, MQTT_CLONE_WATCH, MQTT_KEEP_ALIVE_SLACK, MQTT_PROBE_TIMEOUT,
+        MQTT_SUBSCRIBE_WAIT,
     },
 };
 
@@ -160,11 +163,9 @@ pub(super) struct Session {
     last_received: Instant,
     /// Whether a call has timed out during the client's current silence.
     is_asleep: bool,
-    /// How long to wait for resent replies. Known once the client has subscribed.
-    resend_wait: Option<Duration>,
-    resends_until: Instant,
-    /// The limit of `resends_until`, so that a client that keeps publishing receives its command.
-    resends_limit: Instant,
+    /// When the client was last found or assumed to be awake, although it sent no bytes.
+    awake_at: Instant,
+    resend_wait: Option<Box<ResendWait>>,
     backlog: Backlog,
     /// When the router asked for a sign of life, if none has arrived since.
     probed_at: Option<Instant>,
@@ -215,8 +216,7 @@ impl Session {
             last_received: now,
             is_asleep: false,
             resend_wait: None,
-            resends_until: now,
-            resends_limit: now,
+            awake_at: now,
             backlog: Backlog::new(now),
             probed_at: None,
             departure: None,
@@ -254,6 +254,15 @@ impl Session {
         self.is_asleep
     }
 
+    /// Returns how long to wait for another packet after a takeover, in case the client is a clone.
+    pub(super) fn clone_watch(&self, now: Instant) -> Duration {
+        if now - self.since > MQTT_CLONE_AGE {
+            return Duration::ZERO;
+        }
+        self.keep_alive_deadline()
+            .map_or(MQTT_CLONE_WATCH, |deadline| MQTT_CLONE_WATCH.min(deadline - self.last_heard))
+    }
+
     /// Returns the size of the largest packet that the client accepts.
     pub(super) fn max_packet_bytes(&self) -> usize {
         self.encoder.max_packet_bytes()
@@ -286,7 +295,6 @@ impl Session {
                 Err(error) => self.disconnect((&error).into(), error.to_string(), effects),
             }
         }
-        self.release_held(now, effects);
         if self.probed_at.take().is_some() || effects.frames.len() + effects.events.len() == frames_before {
             effects.send(Frame::Pong(Pong { number: 0 }));
         }
@@ -302,17 +310,10 @@ impl Session {
     fn packet(&mut self, packet: Packet, now: Instant, effects: &mut Effects) {
         match packet {
             Packet::Publish(publish) => self.published(publish, now, effects),
-            Packet::Release(id) => self.released(id, effects),
+            Packet::Release(id) => self.released(id, now, effects),
             Packet::Subscribe(id, filters, subscription_id) => {
                 self.subscribe(id, &filters, subscription_id, effects);
-                if self.resend_wait.is_none() {
-                    // With Nagle's algorithm, a resent reply follows one round trip after SUBSCRIBE.
-                    let round_trip = now - self.since;
-                    self.resend_wait =
-                        Some((MQTT_RESEND_WAIT + round_trip * 3 / 2).min(MQTT_MAX_RESEND_WAIT));
-                    self.resends_limit = now + MQTT_RESENDS_LIMIT;
-                    self.await_resends(now);
-                }
+                self.expect_resends(now);
             }
             Packet::Unsubscribe(id, filters) => {
                 let existed = filters.iter().map(|filter| self.subscriptions.remove(filter));
@@ -325,11 +326,6 @@ impl Session {
                 self.disconnect(DisconnectCause::Left, "the client sent DISCONNECT".to_owned(), effects);
             }
         }
-    }
-
-    /// Restarts the wait for resent replies.
-    fn await_resends(&mut self, now: Instant) {
-        self.resends_until = self.resends_limit.min(now + self.resend_wait.unwrap_or_default());
     }
 
     fn subscribe(
@@ -409,6 +405,7 @@ impl Session {
                     self.keep_alive_deadline(),
                     self.probe_deadline(),
                     self.calls_deadline(),
+                    self.resend_deadline(),
                     self.backlog.deadline(),
                     self.recent_results.deadline(),
                     departure,
@@ -429,8 +426,8 @@ impl Session {
             return;
         }
         self.expire_calls(now, effects);
-        self.release_held(now, effects);
         self.release_backlog(now, effects);
+        self.end_resend_wait(now);
         self.recent_results.expire(now);
         self.depart_if_due(now, effects);
         if let Some(deadline) = self.keep_alive_deadline().filter(|deadline| *deadline <= now) {

@@ -7,16 +7,24 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use hyper::upgrade::Upgraded;
-use hyper_util::rt::TokioIo;
 use rollcall_transport::Connection;
-use tokio::io::{AsyncRead, ReadBuf};
+use tokio::{
+    io::{AsyncRead, ReadBuf},
+    net::TcpStream,
+};
 use tokio_util::either::Either;
 
 use super::web_stream::WebStream;
 use crate::limits::MQTT_BATCH_BYTES;
 
-pub(super) type Socket = Either<Connection, WebStream<TokioIo<Upgraded>>>;
+pub(super) type Socket = Either<Connection, WebStream<Connection>>;
+
+pub(super) fn tcp(socket: &Socket) -> &TcpStream {
+    match socket {
+        Either::Left(connection) => connection.tcp(),
+        Either::Right(stream) => stream.get_ref().tcp(),
+    }
+}
 
 /// Reads once into a buffer on the stack, and passes the bytes to `consume`. The end of the stream is
 /// an error, because a client that leaves sends DISCONNECT first.

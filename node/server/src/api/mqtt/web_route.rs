@@ -11,11 +11,9 @@ use axum::{
     response::Response,
     routing::any,
 };
-use hyper_util::rt::TokioIo;
-use rollcall_transport::Peer;
 
 use super::{Mqtt, socket::Socket, web_stream::WebStream};
-use crate::api::websocket_upgrade::accept;
+use crate::{api::websocket_upgrade::accept, listener::upgraded};
 
 impl Mqtt {
     /// Returns the route for the device port.
@@ -34,11 +32,9 @@ async fn upgrade(State(mqtt): State<Arc<Mqtt>>, mut request: Request) -> Respons
     let upgrade = hyper::upgrade::on(&mut request);
     let request = request.map(drop);
     tokio::spawn(async move {
-        let Some(peer) = request.extensions().get::<Peer>().cloned() else { return };
-        // The upgrade fails if the client has disconnected.
-        let Ok(upgraded) = upgrade.await else { return };
-        let socket = Socket::Right(WebStream::new(TokioIo::new(upgraded)));
-        mqtt.handshake(socket, peer, Some(request)).await;
+        let Some(connection) = upgraded::connection(upgrade).await else { return };
+        let peer = connection.peer().clone();
+        mqtt.handshake(Socket::Right(WebStream::new(connection)), peer, Some(request)).await;
     });
     accepted.response(None)
 }

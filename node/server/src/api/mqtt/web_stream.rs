@@ -123,6 +123,10 @@ impl<S: AsyncWrite + Unpin> WebStream<S> {
         }
     }
 
+    pub(super) fn get_ref(&self) -> &S {
+        &self.inner
+    }
+
     fn queue(&mut self, opcode: OpCode, payload: &[u8]) -> io::Result<()> {
         self.unsent.reserve(HEADER_BYTES + payload.len());
         let header = FrameHeader { opcode, ..FrameHeader::default() };

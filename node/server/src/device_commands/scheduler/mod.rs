@@ -50,7 +50,7 @@ pub(super) trait Context {
     /// A guard that counts an admitted command against the limits of its group until it is dropped.
     type Permit;
 
-    /// The queue of a device; `None` unless this node holds its session.
+    /// The queue of a device; `None` unless this node holds its session, or while it is parked at its gate.
     fn queue(&self, device: &DeviceKey) -> Option<Queue>;
     /// Returns whether the session has a connection that takes calls.
     fn takes_calls(&self, epoch: Epoch) -> bool;

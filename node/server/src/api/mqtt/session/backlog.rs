@@ -3,8 +3,14 @@
 //! A client deletes a message once it is acknowledged, so the router must not drop it afterwards. This
 //! module tracks the router's rate limit, and keeps an event with QoS 1 or 2 unacknowledged until it
 //! fits. Later events and acknowledgements wait behind it, because MQTT keeps both in order.
+//!
+//! The delay makes some clients retransmit. MQTT would treat a copy that arrives after the acknowledgement as
+//! a new message, so the delayed events are remembered for a while.
 
-use std::collections::VecDeque;
+use std::{
+    collections::VecDeque,
+    hash::{DefaultHasher, Hash, Hasher},
+};
 
 use mqtt_proto::QosPid;
 use rollcall_router::IncomingEvent;
@@ -16,7 +22,10 @@ use tokio::time::Instant;
 
 use crate::{
     api::mqtt::encode::PublishResult,
-    limits::{MQTT_BACKLOG_BYTES, MQTT_EVENT_RESERVE, MQTT_HEAD_BYTES},
+    limits::{
+        MQTT_BACKLOG_BYTES, MQTT_DELAYED_EVENTS, MQTT_DELAYED_EVENTS_KEPT, MQTT_EVENT_RESERVE,
+        MQTT_HEAD_BYTES,
+    },
 };
 
 /// What remains to be done for a PUBLISH: pass on its event, and acknowledge it.
@@ -44,11 +53,26 @@ pub(super) struct Backlog {
     bytes: usize,
     /// The time until which the events so far have used up the allowed rate.
     used_until: Instant,
+    delayed: Option<Box<Delayed>>,
+}
+
+/// The latest events with QoS 1 that were acknowledged late.
+struct Delayed {
+    fingerprints: VecDeque<u64>,
+    until: Instant,
+}
+
+/// Identifies an event with QoS 1. Its content is included, because clients reuse packet identifiers.
+fn fingerprint(qos: QosPid, incoming: &IncomingEvent) -> Option<u64> {
+    let QosPid::Level1(id) = qos else { return None };
+    let mut hasher = DefaultHasher::new();
+    (id.value(), &incoming.event.name, &incoming.event.payload).hash(&mut hasher);
+    Some(hasher.finish())
 }
 
 impl Backlog {
     pub(super) fn new(now: Instant) -> Self {
-        Self { waiting: VecDeque::new(), bytes: 0, used_until: now }
+        Self { waiting: VecDeque::new(), bytes: 0, used_until: now, delayed: None }
     }
 
     /// Returns `message` if it can be handled immediately, and keeps it otherwise.
@@ -69,8 +93,10 @@ impl Backlog {
 
     /// Removes the oldest message if it is due.
     pub(super) fn next_due(&mut self, now: Instant) -> Option<Message> {
+        self.delayed.take_if(|delayed| delayed.until <= now);
         let message = self.has_room(now).then(|| self.waiting.pop_front())??;
         self.bytes -= message.bytes();
+        self.remember(&message, now);
         self.charge(&message, now);
         if self.waiting.is_empty() {
             self.waiting.shrink_to_fit();
@@ -84,9 +110,11 @@ impl Backlog {
         std::mem::take(&mut self.waiting)
     }
 
-    /// Returns when the oldest message is due.
+    /// Returns when [`Self::next_due`] must be called next.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        (!self.waiting.is_empty()).then(|| self.used_until + MQTT_EVENT_RESERVE - EVENT_BURST)
+        (!self.waiting.is_empty())
+            .then(|| self.used_until + MQTT_EVENT_RESERVE - EVENT_BURST)
+            .or_else(|| Some(self.delayed.as_ref()?.until))
     }
 
     /// Returns whether a message with this packet identifier is waiting.
@@ -94,8 +122,31 @@ impl Backlog {
         qos != QosPid::Level0 && self.waiting.iter().any(|message| message.qos == qos)
     }
 
+    /// Returns whether this event was recently passed on after a delay.
+    pub(super) fn was_delayed(&self, qos: QosPid, event: &IncomingEvent) -> bool {
+        let Some(delayed) = &self.delayed else { return false };
+        fingerprint(qos, event).is_some_and(|fingerprint| delayed.fingerprints.contains(&fingerprint))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.bytes >= MQTT_BACKLOG_BYTES
+    }
+
+    fn remember(&mut self, message: &Message, now: Instant) {
+        let Some(fingerprint) = message.event.as_ref().and_then(|event| fingerprint(message.qos, event))
+        else {
+            return;
+        };
+        let until = now + MQTT_DELAYED_EVENTS_KEPT;
+        let delayed =
+            self.delayed.get_or_insert_with(|| Box::new(Delayed { fingerprints: VecDeque::new(), until }));
+        delayed.until = until;
+        delayed.fingerprints.truncate(MQTT_DELAYED_EVENTS - 1);
+        delayed.fingerprints.push_front(fingerprint);
     }
 
     fn has_room(&self, now: Instant) -> bool {

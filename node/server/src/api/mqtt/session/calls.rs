@@ -3,14 +3,8 @@
 //! A call is *undelivered* while its payload is arriving in chunks, and is then certainly not
 //! executed. It is *running* once it has been published. The router keeps the number of both within
 //! the device's capacity, and holds back the calls for which a new device may still subscribe.
-//!
-//! A device command that an earlier connection has published is first *held* for a moment. A client
-//! resends its unacknowledged reply right after it has subscribed, and the command must then not run again.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    time::Duration,
-};
+use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
 use rollcall_proto::device::{self, Call, Cancelled, Chunk, Refused, RefusedReason, attach_request::Frame};
@@ -33,8 +27,6 @@ const CREDENTIAL_ENDED: &str = "the device's credential has ended";
 pub(super) struct Calls {
     /// Calls whose payloads are arriving in chunks, by tag.
     arriving: HashMap<u64, (Box<Call>, Assembly)>,
-    /// Calls that wait for a resent reply, oldest first.
-    held: Vec<(CallId, Box<Call>)>,
     running: HashMap<CallId, RunningCall>,
     /// The IDs of `running`, by tag.
     ids: HashMap<u64, CallId>,
@@ -52,7 +44,7 @@ pub(super) struct RunningCall {
 
 impl Calls {
     fn is_empty(&self) -> bool {
-        self.arriving.is_empty() && self.held.is_empty() && self.running.is_empty()
+        self.arriving.is_empty() && self.running.is_empty()
     }
 
     fn remove_running(&mut self, id: CallId) -> Option<RunningCall> {
@@ -96,11 +88,6 @@ impl Session {
     /// Accepts a reply to `command`, which an earlier connection has published as the call `id`.
     pub(in crate::api::mqtt) fn expect_resent_reply(&mut self, id: CallId, command: DeviceCommandId) {
         self.recent_results.expect(id, Some(command), Known::Repeatable);
-    }
-
-    /// Repeats commands without waiting for a resent reply, for a client that may not stay awake that long.
-    pub(in crate::api::mqtt) fn skip_resend_wait(&mut self) {
-        self.resend_wait = Some(Duration::ZERO);
     }
 
     /// Handles a `Call` frame. The rest of a large payload follows in chunks.
@@ -160,34 +147,11 @@ impl Session {
         CallId::new(self.options.instance)
     }
 
-    /// Delivers the held calls whose reply has arrived or is not expected any more.
-    pub(super) fn release_held(&mut self, now: Instant, effects: &mut Effects) {
-        let Some(calls) = self.calls.as_mut().filter(|calls| !calls.held.is_empty()) else { return };
-        for (id, call) in std::mem::take(&mut calls.held) {
-            if self.refuses_calls() {
-                effects.refuse(call.tag, RefusedReason::Stopping, CREDENTIAL_ENDED);
-            } else {
-                self.deliver(id, call, now, effects);
-            }
-        }
-        self.release_if_idle();
-    }
-
-    /// Publishes a complete call, holds it, or ends it.
+    /// Publishes a complete call, or ends it.
     fn deliver(&mut self, id: CallId, mut call: Box<Call>, now: Instant, effects: &mut Effects) {
         let may_be_running = match self.recent_results.get(id) {
             Some(Known::Result(result)) => return effects.result(call.tag, (**result).clone()),
             Some(Known::Lost) => return effects.refuse(call.tag, RefusedReason::ReplyLost, ""),
-            Some(Known::Repeatable)
-                if call.report_start && (now < self.resends_until || self.decoder.is_mid_payload()) =>
-            {
-                // Leave the handler half of the time that the command's remaining attempts have.
-                if let Some(remaining) = call.remaining.and_then(rollcall_proto::duration::from_proto) {
-                    self.resends_limit = self.resends_limit.min(now + remaining / 2);
-                    self.resends_until = self.resends_until.min(self.resends_limit);
-                }
-                return self.calls.get_or_insert_default().held.push((id, call));
-            }
             Some(Known::Repeatable) => false,
             Some(Known::Pending { repeat_at }) => repeat_at.is_none_or(|at| now < at),
             None => {
@@ -249,9 +213,7 @@ impl Session {
             }
             return;
         }
-        let was_held = calls.held.extract_if(.., |(_, call)| call.tag == tag).next().is_some();
-        self.is_asleep |= was_held && self.decoder.is_mid_payload();
-        if was_held || calls.arriving.remove(&tag).is_some() {
+        if calls.arriving.remove(&tag).is_some() {
             effects.confirm_cancel(tag, false);
             self.release_if_idle();
         }
@@ -272,12 +234,9 @@ impl Session {
         })
     }
 
-    /// Returns when [`Self::expire_calls`] or [`Self::release_held`] must be called next.
+    /// Returns when [`Self::expire_calls`] must be called next.
     pub(super) fn calls_deadline(&self) -> Option<Instant> {
-        let calls = self.calls.as_ref()?;
-        let release =
-            (!calls.held.is_empty() && !self.decoder.is_mid_payload()).then_some(self.resends_until);
-        calls.cancelled.first().map(|(at, _)| *at).into_iter().chain(release).min()
+        self.calls.as_ref()?.cancelled.first().map(|(at, _)| *at)
     }
 
     /// Ends the cancelled calls that have waited too long for a reply.
@@ -291,8 +250,7 @@ impl Session {
     }
 
     /// Refuses the undelivered calls of a connection that is ending, so that they can be retried. The
-    /// router fails the running ones with an unknown outcome, and also the held ones, so that
-    /// [`Self::skip_resend_wait`] eventually applies.
+    /// router fails the running ones with an unknown outcome.
     pub(super) fn refuse_undelivered(&mut self, effects: &mut Effects) {
         let Some(calls) = self.calls.take() else { return };
         for tag in calls.arriving.into_keys() {

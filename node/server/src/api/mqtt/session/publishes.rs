@@ -30,10 +30,10 @@ impl Session {
             return;
         }
         let is_duplicate = matches!(qos, QosPid::Level2(id) if self.unreleased.contains(&id.value()));
-        // A reply may be queued behind messages that the client sends one window at a time.
-        if qos != QosPid::Level0 && now < self.resends_until {
-            self.await_resends(now);
+        if qos != QosPid::Level0 {
+            self.resends_progressed(now);
         }
+        let is_resent = publish.is_resent;
         let (event, result) = match result_of(&publish.topic) {
             _ if is_duplicate => (None, PublishResult::Accepted),
             Some((kind, id)) => {
@@ -45,6 +45,8 @@ impl Session {
         if let (QosPid::Level2(id), PublishResult::Accepted) = (qos, result) {
             self.unreleased.insert(id.value());
         }
+        // A retransmission can cross the acknowledgement that the node has delayed.
+        let event = event.filter(|event| !(is_resent && self.backlog.was_delayed(qos, event)));
         if let Some(message) = self.backlog.offer(Message { event, qos, result }, now) {
             self.pass_on(message, effects);
         }
@@ -55,6 +57,7 @@ impl Session {
         while let Some(message) = self.backlog.next_due(now) {
             // The client may be blocked until it receives this acknowledgement.
             self.last_heard = now;
+            self.resends_progressed(now);
             self.pass_on(message, effects);
         }
     }
@@ -83,7 +86,8 @@ impl Session {
     }
 
     /// Handles PUBREL. An unknown identifier is from an earlier connection, and is completed too.
-    pub(super) fn released(&mut self, id: Pid, effects: &mut Effects) {
+    pub(super) fn released(&mut self, id: Pid, now: Instant, effects: &mut Effects) {
+        self.resends_progressed(now);
         self.unreleased.remove(&id.value());
         self.encoder.complete(id, &mut effects.output);
     }
@@ -116,6 +120,7 @@ impl Session {
             && result.payload_bytes == result.payload.len() as u64
         {
             effects.late_results.push((command, result.clone()));
+            self.resend_wait.take_if(|_| !self.recent_results.has_pending());
         }
         match (self.finish(id), result) {
             (None, _) if is_retained => {}

@@ -1,7 +1,10 @@
 //! Scripts for device commands to clients that sleep, block or reconnect.
 
 use super::*;
-use crate::api::mqtt::topics::CallId;
+use crate::{
+    api::mqtt::topics::CallId,
+    limits::{MQTT_RESEND_WAIT, MQTT_RESENDS_LIMIT},
+};
 
 fn command(tag: u64) -> Box<Call> {
     Box::new(Call { request_id: "command-7".into(), report_start: true, ..*idempotent(tag) })
@@ -16,6 +19,7 @@ fn reconnected(round_trip: Duration) -> (Script, String) {
     let mut script = Script::attached(&connect(4, "boards", &[]));
     let id = CallId::of_idempotent("command-7", "a", b"");
     script.session.expect_resent_reply(id, DeviceCommandId(7));
+    script.session.wait_for_resends();
     script.wait(round_trip);
     script.subscribe("call/#");
     script.output();
@@ -65,59 +69,42 @@ fn device_is_asleep_only_if_it_was_silent_late_in_the_attempt() {
     }
 }
 
+fn readiness(script: &Script) -> Readiness {
+    script.session.readiness(script.now)
+}
+
 #[test]
 fn repeated_command_waits_for_a_reply_that_is_resent_slowly() {
     let (mut script, topic) = reconnected(seconds(1));
-    script.frame(NodeFrame::Call(command(1)));
-    script.wait(seconds(1));
-    for part in packet(0x30, &[&string(&topic), &[0; 500]]).chunks(100) {
+    for (at, part) in packet(0x30, &[&string(&topic), &[0; 500]]).chunks(100).enumerate() {
+        script.wait(seconds(if at == 0 { 1 } else { 5 }));
+        assert_eq!(readiness(&script), Readiness::Later);
         script.send(part);
-        script.wait(seconds(5));
     }
+    assert_eq!(readiness(&script), Readiness::Ready);
+    script.frame(NodeFrame::Call(command(1)));
     assert!(script.output().is_empty());
     assert_eq!(script.frames(), ["1 replied 500 of 500 bytes"]);
 }
 
 #[test]
-fn repeated_command_is_published_if_no_reply_is_resent_and_it_is_not_cancelled() {
-    for is_cancelled in [false, true] {
-        let (mut script, _) = reconnected(Duration::ZERO);
-        script.frame(NodeFrame::Call(command(1)));
-        assert!(script.output().is_empty());
-        if is_cancelled {
-            script.cancel(1);
-            assert_eq!(script.frames(), ["1 cancelled, executed: false"]);
-        }
-        script.wait(MQTT_RESEND_WAIT);
-        assert_eq!(script.output().is_empty(), is_cancelled);
-    }
-}
-
-#[test]
-fn command_that_was_missed_often_is_repeated_immediately() {
-    let mut script = Script::attached(&connect(4, "boards", &[]));
-    script.session.expect_resent_reply(CallId::of_idempotent("command-7", "a", b""), DeviceCommandId(7));
-    script.session.skip_resend_wait();
-    script.subscribe("call/#");
-    script.output();
+fn repeated_command_is_published_if_no_reply_is_resent() {
+    let (mut script, _) = reconnected(Duration::ZERO);
+    assert_eq!(readiness(&script), Readiness::Later);
+    script.wait(MQTT_RESEND_WAIT);
+    assert_eq!(readiness(&script), Readiness::Ready);
     script.deliver(command(1));
 }
 
 #[test]
 fn stored_messages_extend_the_wait_for_a_resent_reply_up_to_a_limit() {
-    for (remaining, limit) in [(600, MQTT_RESENDS_LIMIT.as_secs()), (8, 4)] {
-        let (mut script, _) = reconnected(seconds(1));
-        script.frame(NodeFrame::Call(Box::new(Call {
-            remaining: seconds(remaining).try_into().ok(),
-            ..*command(1)
-        })));
-        for _ in 0..limit {
-            script.send(&packet(0x32, &[&string("reading"), &[0, 1]]));
-            assert_eq!(script.output(), [0x40, 2, 0, 1]);
-            script.wait(seconds(1));
-        }
-        assert!(script.output().ends_with(b"/a"));
+    let (mut script, _) = reconnected(seconds(1));
+    for _ in 1..MQTT_RESENDS_LIMIT.as_secs() {
+        assert_eq!(readiness(&script), Readiness::Later);
+        script.send(&packet(0x32, &[&string("reading"), &[0, 1]]));
+        script.wait(seconds(1));
     }
+    assert_eq!(readiness(&script), Readiness::Unknown);
 }
 
 #[test]
