@@ -64,6 +64,7 @@ pub use model::headers::Headers;
 pub use model::instance::connection_instance;
 pub use model::outcome::{Failure, Fault, Message, Outcome, Reason, Stage};
 pub use placement::balance::Balance;
+pub use placement::failing::{CallFault, FailingAction};
 pub use router::Router;
 pub use sessions::{
     audit::SessionAudit,

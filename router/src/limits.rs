@@ -48,6 +48,23 @@ pub const PROBE_PAUSE: Duration = Duration::from_secs(1);
 /// Maximum delay between two probes of an ejected device, which bounds how long a recovered device
 /// stays ejected.
 pub const MAX_PROBE_PAUSE: Duration = Duration::from_secs(30);
+/// Number of consecutive failures of one action after which a device is failing. Fewer occur by
+/// chance in a large fleet.
+pub const FAILING_STREAK: u32 = 5;
+/// How long a call must have run for its cancellation to count as a timeout, because callers such as
+/// `curl --max-time 1` give up by their own timer.
+pub const ABANDONED_AFTER: Duration = Duration::from_millis(800);
+/// Number of actions per session whose failures are counted. Callers choose the actions of a device
+/// that offers `*`.
+pub const FAILING_ACTIONS: usize = 8;
+/// How long a device stays failing without another call. It outlasts the pause of an hourly job.
+pub const FAILING_TTL: Duration = Duration::from_secs(90 * 60);
+/// How often a group call is risked on a device on which its action keeps timing out. This bounds how
+/// long a recovered device is avoided.
+pub const FAILING_TRIAL: Duration = Duration::from_secs(30);
+/// The load that such a device counts as having, in multiples of its capacity. A call prefers a short
+/// queue at another device, but a group that times out from overload keeps all of its capacity.
+pub const FAILING_LOAD: u32 = 4;
 /// Duration of slow start. It is long enough for an unstable device to fail before it gets its full
 /// load.
 pub const SLOW_START: Duration = Duration::from_secs(10);

@@ -13,7 +13,10 @@ use bytes::Bytes;
 use rollcall_proto::device::{
     self, RefusedReason, attach_request::Frame as Up, attach_response::Frame as Down,
 };
-use rollcall_router::{Call, Failure, Outcome, Reason, Reply};
+use rollcall_router::{
+    Call, Failure, Outcome, Reason, Reply,
+    limits::{FAILING_STREAK, FAILING_TRIAL},
+};
 
 use crate::testbed::{Cluster, agent::Agent, call, call_within};
 
@@ -204,4 +207,46 @@ async fn reconnected_device_ramps_up_with_slow_start() {
     assert!((8..16).contains(&second), "expected about half of 20 calls after five seconds, got {second}");
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert_eq!(burst().await, 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn group_calls_avoid_a_hung_action_until_a_trial_succeeds() {
+    let cluster = Cluster::start(1).await;
+    let hung = device(&cluster, "d", 2).await;
+    let is_failing = || !cluster.router(1).unhealthy_devices().is_empty();
+    for _ in 0..FAILING_STREAK {
+        assert!(!is_failing());
+        one_second(&cluster).await.expect_err("call should time out");
+    }
+    assert!(is_failing());
+    let failure = cluster.router(1).invoke(call()).await.expect_err("call should time out");
+    assert_eq!(failure.outcome, Outcome::Unknown, "the only device should still get calls");
+
+    device(&cluster, "e", 20).await.quick.store(true, SeqCst);
+    let failures = async || {
+        let calls = (0..10).map(async |number| {
+            tokio::time::sleep(Duration::from_millis(number * 10)).await;
+            cluster.router(1).invoke(call()).await
+        });
+        futures::future::join_all(calls).await.iter().filter(|result| result.is_err()).count()
+    };
+    assert_eq!(failures().await, 0);
+    tokio::time::sleep(FAILING_TRIAL).await;
+    assert_eq!(failures().await, 1, "one call should be the trial");
+    hung.quick.store(true, SeqCst);
+    tokio::time::sleep(FAILING_TRIAL).await;
+    assert_eq!((failures().await, is_failing()), (0, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_late_cancellations_count_as_timeouts() {
+    let cluster = Cluster::start(1).await;
+    let _hung = device(&cluster, "d", 2).await;
+    for (millis, failing) in [(100, 0), (1_000, 1)] {
+        for _ in 0..FAILING_STREAK {
+            let call = Box::pin(cluster.router(1).invoke(call()));
+            assert!(tokio::time::timeout(Duration::from_millis(millis), call).await.is_err());
+        }
+        assert_eq!(cluster.router(1).unhealthy_devices().len(), failing);
+    }
 }

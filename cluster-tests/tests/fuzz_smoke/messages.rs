@@ -61,5 +61,7 @@ pub(crate) const SERVICES: &[MessageDecoder] = messages!("v1" api:
     SendCommandRequest GetCommandRequest ListCommandsRequest CancelCommandRequest WatchCommandsRequest
     SendCommandResponse GetCommandResponse ListCommandsResponse CancelCommandResponse WatchCommandsResponse
     GetCallStatisticsRequest GetCallStatisticsResponse ListProblemsRequest ListProblemsResponse
+    DismissDeviceRequest DismissDeviceResponse ExportDevicesRequest ExportDevicesResponse
+    PlanDeviceImportRequest PlanDeviceImportResponse
     ListNamespacesRequest ListNamespacesResponse
 );

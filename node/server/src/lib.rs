@@ -18,7 +18,7 @@
 //! | `api` | front ends: gRPC, HTTP, WebSocket, MQTT, Sekiro, console |
 //! | `health`, `namespace_usage` | readiness, drain control, diagnostics, usage reports |
 //! | `webhook`, `device_commands` | deliver events and stored commands |
-//! | `events`, `devices` | the event hub; device connections of any transport |
+//! | `events`, `devices`, `device_files` | the event hub; device connections of any transport; import and export |
 //! | `calls`, `listener`, `security`, `logging` | calls and group policies; the HTTP server; certificates; the log |
 //! | `config`, `policy_file` | settings and group policy files |
 //! | `access` | authentication and authorization |
@@ -33,6 +33,7 @@ pub mod causes;
 pub mod config;
 pub mod descriptors;
 pub mod device_commands;
+pub mod device_files;
 pub mod devices;
 pub mod events;
 mod field_limit;
@@ -50,11 +51,13 @@ pub mod messages;
 mod minute_log;
 mod name_table;
 pub mod namespace_usage;
+pub mod natural_order;
 pub mod policy_file;
 mod rate_limit;
 #[cfg(test)]
 mod scaling;
 pub mod security;
+pub mod spelling;
 pub mod telemetry;
 pub mod webhook;
 mod when_woken;

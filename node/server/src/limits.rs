@@ -33,8 +33,8 @@ pub const LABELS: usize = 32;
 pub const GROUPS: usize = 16;
 /// The maximum length of a label key or value.
 pub const LABEL_BYTES: usize = 256;
-/// The maximum length of a page token, which encodes a name.
-pub const PAGE_TOKEN_BYTES: usize = 512;
+/// The maximum length of a page token, which encodes a name or its sort key.
+pub const PAGE_TOKEN_BYTES: usize = 1024;
 
 /// The page size if the request sets none.
 pub const PAGE_DEFAULT: usize = 100;
@@ -657,6 +657,23 @@ pub const PROBLEM_WINDOW: Duration = Duration::from_secs(300);
 /// How long a device that lost its connection is reported as a problem. A fleet usually has devices
 /// that are switched off, and those should not be reported forever.
 pub const LOST_DEVICE_WINDOW: Duration = Duration::from_secs(900);
+/// The number of groups whose missing devices have their own time series. Devices choose their groups.
+pub const MISSING_GROUPS: usize = 1_000;
+/// The delay between two counts of the missing devices, per record. Counting a record takes about a
+/// hundredth of this.
+pub const MISSING_SCAN_PAUSE: Duration = Duration::from_micros(20);
+/// The maximum number of label columns in an exported CSV file. Devices choose their label keys, and
+/// each key adds a cell to every row.
+pub const LABEL_COLUMNS: usize = 256;
+/// The maximum number of columns in an imported file, which is also the limit of common spreadsheets.
+pub const IMPORT_COLUMNS: usize = 16_384;
+/// The maximum number of devices in a file that a node exports or checks, because it holds them all in
+/// memory. The CLI handles larger files itself.
+pub const DEVICE_FILE_ROWS: usize = 25_000;
+/// The maximum size of a file that a node checks. In Base64, it still fits in a request of 4 MiB.
+pub const DEVICE_FILE_BYTES: usize = 3_000_000;
+/// The maximum size of the records that a node exports in one response.
+pub const EXPORT_BYTES: usize = 16 * 1024 * 1024;
 /// How long a node waits for another node to scan its devices or its call statistics.
 pub const PEER_SCAN_TIMEOUT: Duration = Duration::from_secs(2);
 

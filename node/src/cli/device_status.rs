@@ -67,6 +67,7 @@ fn as_json(status: &GetDeviceStatusResponse) -> Value {
             "connect_time": time(session.connect_time),
             "heard_time": time(session.heard_time),
             "transport": session.transport,
+            "failing_action": Some(&session.failing_action).filter(|action| !action.is_empty()),
             "running": session.running,
             "waiting": session.waiting,
             "capacity": session.capacity,
@@ -138,7 +139,11 @@ fn in_words(status: &GetDeviceStatusResponse) -> String {
     let ago = |at: Option<Timestamp>| ago(at, status.clock);
     let device = status.device.clone().unwrap_or_default();
     let mut facts = vec![("device", device.device_id.clone()), ("health", health(status, &device))];
+    facts.extend(device.missing.then(|| ("missing", "until it connects or is dismissed".to_owned())));
     if let Some(session) = &status.session {
+        facts.extend(
+            (!session.failing_action.is_empty()).then(|| ("failing action", session.failing_action.clone())),
+        );
         facts.extend([
             ("node", session.node.clone()),
             ("address", session.remote_addr.clone()),

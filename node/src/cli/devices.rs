@@ -2,25 +2,29 @@
 //! change their records.
 
 mod batch;
-pub(super) mod cell;
+mod dismiss;
 mod export;
 mod filter;
 mod import;
-pub(super) mod label;
+mod label;
 mod selection;
 mod switch;
 
 use clap::{Args, Subcommand, ValueEnum};
 use rollcall_proto::api::{
-    Device, DeviceEventKind, DeviceOrder, DisconnectDeviceRequest, GetDeviceRequest, ListDevicesRequest,
-    WatchCursor, WatchDevicesRequest, WatchDevicesResponse, registry_service_client::RegistryServiceClient,
+    Device, DeviceEventKind, DeviceOrder, DisconnectDeviceRequest, GetDeviceRequest,
+    GetRegistryPolicyRequest, ListDevicesRequest, WatchCursor, WatchDevicesRequest, WatchDevicesResponse,
+    registry_service_client::RegistryServiceClient,
 };
 use rollcall_proto::control::escape;
+pub(super) use rollcall_server::device_files::cell;
+use rollcall_server::{calls::validate, device_files::Origin, natural_order};
 use rollcall_transport::AuthorizedChannel;
 use serde_json::{Value, json};
 use tonic::Streaming;
 
 use self::{
+    dismiss::Dismiss,
     export::Export,
     filter::Filter,
     import::Import,
@@ -40,13 +44,15 @@ use super::{
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall devices list --group demo -l kind=demo --connected --output json",
     "rollcall devices list --disconnected --id-contains kiosk",
-    "rollcall devices list --health silent,ejected,detached --sort last-seen",
+    "rollcall devices list --health failing,silent,ejected,detached --sort last-seen",
+    "rollcall devices list --missing",
     "rollcall devices get demo-1",
     "rollcall devices status demo-1",
     "rollcall devices watch --group demo",
     "rollcall devices export --group demo > devices.csv",
     "rollcall devices export --assigned --output json",
     "printf '%s\\n' device_id,groups,label:site kiosk-7,kiosks,hz1 > kiosks.csv && rollcall devices import kiosks.csv",
+    "rollcall devices dismiss kiosk-7",
     "rollcall devices export | rollcall devices import - --namespace staging --dry-run",
     "rollcall devices label demo-1 site=hz1 floor=2",
     "rollcall devices label demo-1 floor-",
@@ -78,14 +84,16 @@ pub enum Devices {
     Enable(Switch),
     /// End the sessions of devices, and refuse the devices until they are enabled.
     Disable(Switch),
+    /// Stop reporting offline devices as a problem, until they have connected again.
+    Dismiss(Dismiss),
     /// Print devices as CSV or JSON, for a spreadsheet or for `rollcall devices import`.
     Export(Export),
     /// Create and update devices from a CSV or JSON file.
     ///
     /// A CSV file needs a header row with the column `device_id`, and may have `groups`, `enabled`
     /// and one `label:KEY` column per label. Whatever has no column stays as it is, and so do
-    /// devices that are not in the file. If any row is invalid, the command lists the errors,
-    /// changes nothing and exits with code 2.
+    /// devices that are not in the file. Of an export, only the cells that you edited are applied. If
+    /// any row is invalid, the command lists the errors, changes nothing and exits with code 2.
     Import(Import),
     /// Show or change which devices may attach and how long their records are kept, in all namespaces.
     Policy(Policy),
@@ -122,7 +130,7 @@ enum Sort {
 impl From<Sort> for DeviceOrder {
     fn from(sort: Sort) -> Self {
         match sort {
-            Sort::Id => Self::Unspecified,
+            Sort::Id => Self::Natural,
             Sort::Health => Self::Health,
             Sort::LastSeen => Self::LastSeen,
             Sort::Node => Self::Node,
@@ -189,6 +197,13 @@ impl Common {
     }
 }
 
+/// Identifies `namespace` of this cluster in exported files.
+async fn origin(client: &mut Client, namespace: &str) -> Result<Origin, CliError> {
+    let response =
+        batch::with_retries(async || client.get_registry_policy(GetRegistryPolicyRequest {}).await).await?;
+    Ok(Origin::new(&response.get_ref().cluster_id, validate::namespace(namespace)))
+}
+
 impl Devices {
     pub(super) async fn run(self) -> Result<(), CliError> {
         match self {
@@ -203,6 +218,7 @@ impl Devices {
             Self::Delete(switch) => switch.run(State::Deleted).await,
             Self::Enable(switch) => switch.run(State::Enabled).await,
             Self::Disable(switch) => switch.run(State::Disabled).await,
+            Self::Dismiss(dismiss) => dismiss.run().await,
             Self::Export(export) => export.run().await,
             Self::Import(import) => import.run().await,
             Self::Policy(policy) => policy.run().await,
@@ -211,6 +227,25 @@ impl Devices {
 }
 
 impl List {
+    /// Sorts a complete list by ID here, because a node would scan all devices for each page.
+    async fn fetch(&self, request: ListDevicesRequest) -> Result<Vec<Device>, CliError> {
+        let mut client = self.common.client().await?;
+        if self.sort != Sort::Id || self.limit.is_some() {
+            match filter::list(&mut client, request.clone(), self.limit).await {
+                // Older nodes lack the natural order. Any other error occurs again below.
+                Err(_) if self.sort == Sort::Id => {}
+                listed => return listed,
+            }
+        }
+        let request = ListDevicesRequest { order: DeviceOrder::Unspecified.into(), ..request };
+        let mut devices = filter::list(&mut client, request, self.limit).await?;
+        devices.sort_by_cached_key(|device| natural_order::key(&device.device_id));
+        if self.reverse {
+            devices.reverse();
+        }
+        Ok(devices)
+    }
+
     async fn run(self) -> Result<(), CliError> {
         let Common { namespace, nodes, .. } = &self.common;
         let request = ListDevicesRequest {
@@ -219,7 +254,7 @@ impl List {
             descending: self.reverse,
             ..self.filter.request(namespace)?
         };
-        let devices = filter::list(&mut self.common.client().await?, request, self.limit).await?;
+        let devices = self.fetch(request).await?;
         if devices.is_empty()
             && let Some(hint) = self.filter.unknown_name(nodes, namespace).await
         {

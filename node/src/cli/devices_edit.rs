@@ -9,11 +9,12 @@ use rollcall_proto::api::{
     UpdateDeviceRequest, UpdateRegistryPolicyRequest,
 };
 use rollcall_proto::control::escape;
+use rollcall_server::device_files::label::Labels;
 use serde_json::{Value, json};
 
 use super::{
     CliError,
-    devices::{Common, label::Labels},
+    devices::Common,
     format,
     output::{self, Format},
 };

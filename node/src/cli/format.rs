@@ -4,11 +4,12 @@ use std::time::{Duration, SystemTime};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use rollcall_proto::{
-    api::{Device, DeviceHealth, DisconnectReason, Node, NodeRole, NodeState, Session},
+    api::{Device, DisconnectReason, Node, NodeRole, NodeState, Session},
     client::{CallError, limits::TIMEOUT_MAX},
     control::is_control,
 };
 use rollcall_server::api::error::status::code_name;
+pub(super) use rollcall_server::device_files::export::health;
 use serde_json::{Value, json};
 
 use super::{exit, limits::TABLE_ANSWER_CHARS};
@@ -31,26 +32,9 @@ pub(super) fn device(device: &Device) -> Value {
         "disconnect_time": device.disconnect_time.map(|at| at.to_string()),
         "disconnect_reason": disconnect_reason(device.disconnect_reason()),
         "health": health(device),
+        "missing": device.missing,
         "last_seen_time": device.last_seen_time.map(|at| at.to_string()),
         "remote_addr": Some(&device.remote_addr).filter(|address| !address.is_empty()),
-    })
-}
-
-/// Returns a device's health, or `None` if its holder did not report it.
-pub(super) fn health(device: &Device) -> Option<&'static str> {
-    Some(match device.health() {
-        DeviceHealth::Ready => "ready",
-        DeviceHealth::Busy => "busy",
-        DeviceHealth::Silent => "silent",
-        DeviceHealth::Ejected => "ejected",
-        DeviceHealth::Detached => "detached",
-        DeviceHealth::Unsubscribed => "unsubscribed",
-        DeviceHealth::Offline => "offline",
-        DeviceHealth::Disabled => "disabled",
-        // Older nodes report no health, but these two states follow from the record.
-        DeviceHealth::Unspecified if !device.enabled => "disabled",
-        DeviceHealth::Unspecified if device.session.is_none() => "offline",
-        DeviceHealth::Unspecified => return None,
     })
 }
 

@@ -50,9 +50,6 @@ pub(super) const BATCH_IN_FLIGHT: usize = 32;
 pub(super) const BATCH_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often `rollcall devices label` tries to update a record that others keep changing.
 pub(super) const LABEL_ATTEMPTS: u32 = 10;
-/// The maximum number of label columns in an exported CSV file. Devices choose their label keys, and
-/// each key adds a cell to every row.
-pub(super) const LABEL_COLUMNS: usize = 256;
 /// The maximum size of an imported file, which is enough for about a million rows.
 pub(super) const IMPORT_BYTES: u64 = 256 * 1024 * 1024;
 /// The maximum number of invalid rows that an import lists as text.

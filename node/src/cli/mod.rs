@@ -61,7 +61,6 @@ mod route;
 mod serve;
 mod shrink;
 mod snapshot;
-mod spelling;
 mod target;
 mod terminal;
 mod tls;
@@ -73,6 +72,7 @@ mod whoami;
 use std::{ffi::OsString, process::ExitCode, sync::LazyLock};
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use rollcall_server::spelling;
 
 use self::advice::Subject;
 use crate::dev::{self, DevArgs};

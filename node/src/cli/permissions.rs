@@ -3,6 +3,7 @@
 use rollcall_proto::api::{
     Permission, WhoAmIRequest, WhoAmIResponse, cluster_service_client::ClusterServiceClient,
 };
+use rollcall_registry::model::ids::namespace_or_default;
 use rollcall_transport::AuthorizedChannel;
 use tonic::Status;
 
@@ -40,6 +41,20 @@ impl Operation<'_> {
                 || matches(&rule.invoke_devices, self.device))
             && (self.verb != "attach" || matches(&rule.devices, self.device))
     }
+}
+
+/// Returns whether `caller` has `verb` for `group`, or for all groups of `namespace` if it is `None`.
+///
+/// A command checks this before a request that the user has not asked for, because nodes report
+/// refused requests as a problem.
+pub(super) fn may(caller: &WhoAmIResponse, verb: &str, namespace: &str, group: Option<&str>) -> bool {
+    let namespace = Some(namespace_or_default(namespace));
+    Operation { verb, namespace, group, ..Operation::default() }.is_allowed_for(caller)
+}
+
+/// Returns whether the node has the method `name`, and `caller` may use it for at least one group.
+pub(super) fn may_call(caller: &WhoAmIResponse, name: &str) -> bool {
+    caller.methods.iter().any(|method| method.rsplit('/').next() == Some(name))
 }
 
 /// Checks that `caller` may administer a device in `groups`. A device without groups may join any.

@@ -102,7 +102,7 @@ async fn import_reports_every_invalid_row_and_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn import_checks_permissions_first_and_continues_after_a_refused_row() {
+async fn import_checks_permissions_first() {
     let secured = SecuredNode::ready().await;
     let (_file, import) = file("id,groups\na,sign\nb,print");
     let printed = err(&ask_as(&secured, "shop", &format!("devices {import}")).await);
@@ -111,17 +111,12 @@ async fn import_checks_permissions_first_and_continues_after_a_refused_row() {
     // This caller cannot see that `b` exists, so only the node can refuse the row.
     assert_eq!(code(&ask_as(&secured, "admin", "devices create b --group print").await), 0);
     let (_file, import) = file("id,groups\nb,sign\na,sign");
-    let output = ask_as(&secured, "shop", &format!("devices {import}")).await;
-    let printed = out(&output);
-    assert!(
-        printed.starts_with("b: FAILED in row 2: ") && printed.ends_with("a: created (in sign)\n"),
-        "{printed}"
-    );
-    assert!(
-        code(&output) == 1 && err(&output).contains("1 changed, 0 unchanged, 1 failed"),
-        "{}",
-        err(&output)
-    );
+    for flags in [" --dry-run", ""] {
+        let output = ask_as(&secured, "shop", &format!("devices {import}{flags}")).await;
+        assert!(code(&output) == 2 && err(&output).contains("row 2: the id `b` belongs to"), "{output:?}");
+        assert!(!err(&output).contains("print"), "the other group should stay hidden: {output:?}");
+    }
+    assert_eq!(code(&ask_as(&secured, "admin", "devices get a").await), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -154,5 +149,49 @@ async fn import_refuses_a_file_that_it_would_misread() {
         let (_file, import) = file(contents);
         let output = devices(&node, &format!("{import} {flags}")).await;
         assert!(code(&output) == 2 && err(&output).contains(expected), "{contents}: {output:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_export_applies_only_its_edited_cells() {
+    let node = TestNode::ready(&[]).await;
+    for id in ["pi-1000", "pi-101", "pi-99"] {
+        json_of(&node, &format!("create {id} --group sign -l floor=2,site=oslo,version=1")).await;
+    }
+    assert_eq!(ids(&node, "list").await, "pi-99 pi-101 pi-1000");
+    assert_eq!(ids(&node, "list --reverse --limit 2").await, "pi-1000 pi-101");
+    let csv = out(&devices(&node, "export").await);
+    for change in ["label --all version=2", "disable pi-101", "update pi-101 --group print", "delete pi-1000"]
+    {
+        json_of(&node, change).await;
+    }
+    let copy = csv.lines().nth(1).expect("the export should have rows").replace("pi-99,", "pi-7,");
+    let (_file, import) = file(csv.replace("pi-101,sign,true,2,oslo", "pi-101,sign,WAAR,,rome") + &copy);
+    let output = devices(&node, &import).await;
+    assert_eq!(
+        out(&output),
+        "pi-101: updated (floor-, site=rome)\npi-7: created (in sign, floor=2, site=oslo, version=1)\n"
+    );
+    for note in ["rows 2, 3: the device has changed since", "row 4: the device has been removed"] {
+        assert!(err(&output).contains(note), "{output:?}");
+    }
+    assert_eq!(ids(&node, &format!("{import} --ignore-column exported")).await, "pi-99 pi-101 pi-1000");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reformatted_cells_are_refused_or_skipped() {
+    let node = TestNode::ready(&[]).await;
+    json_of(&node, "create 007 --group sign -l beta=true,firmware=1.10,live=true,zip=01234").await;
+    let csv = out(&devices(&node, "export").await);
+    let saved = csv.replace("007,sign,true,true,1.10,true,01234", "7,Sign,TRUE,TRUE,1.1,FALSE,1234");
+    let typed = "Owner,device_id,label:firmware,label:live,label:zip\nIT,007,1.1,FALSE,1234";
+    for contents in [saved.as_str(), typed] {
+        let (_file, import) = file(contents);
+        let output = devices(&node, &import).await;
+        let expected = "`label:firmware` from `1.10` to `1.1`, `label:zip` from `01234` to `1234`";
+        assert!(code(&output) == 2 && err(&output).contains(expected), "{output:?}");
+        assert_eq!(err(&output).contains("ignored columns: `Owner`"), contents == typed);
+        let output = devices(&node, &format!("{import} --skip-reformatted --dry-run")).await;
+        assert_eq!(out(&output), "007: would be updated (live=false)\n");
     }
 }

@@ -36,6 +36,7 @@ pub(crate) fn device_to_proto(row: &Row, profile: u32, unused_since: UnixMillis)
         incarnation: holder.map_or(0, |holder| holder.incarnation.0),
         away_since_unix_ms: unused_since.0,
         assignment,
+        dismissed: row.class.is_dismissed,
     }
 }
 
@@ -51,6 +52,7 @@ pub(crate) struct DeviceRow {
     pub(crate) holder: Option<(NodeId, Incarnation)>,
     /// When the holder went down, if it is down.
     pub(crate) away_since: UnixMillis,
+    pub(crate) is_dismissed: bool,
 }
 
 pub(crate) fn device_from_proto(record: proto::DeviceRecord) -> DeviceRow {
@@ -80,5 +82,6 @@ pub(crate) fn device_from_proto(record: proto::DeviceRecord) -> DeviceRow {
         attach_number: AttachNumber(record.attach_number),
         holder: (record.node_id != 0).then_some(holder),
         away_since,
+        is_dismissed: record.dismissed,
     }
 }

@@ -6,7 +6,7 @@ use std::fmt;
 use compact_str::CompactString;
 use rollcall_proto::storage::{self as proto, change_device_in_groups::Change};
 
-use super::{DeleteDevice, InviteDevice, LogCommand, PutDevice, RevokeEnrolment, batch::close::close};
+use super::{DeleteDevice, DismissDevice, InviteDevice, LogCommand, PutDevice, RevokeEnrolment, batch::close::close};
 use crate::{
     codec::{CodecError, device_key_from_proto, device_key_to_proto},
     model::{
@@ -45,6 +45,8 @@ pub enum DeviceChange {
     Invite(InviteDevice),
     /// Revokes the device's key.
     Revoke(RevokeEnrolment),
+    /// Acknowledges that the device is offline.
+    Dismiss(DismissDevice),
     /// Ends the session with the given epoch, if it is still open.
     Disconnect {
         epoch: Epoch,
@@ -60,6 +62,7 @@ impl fmt::Display for ChangeDeviceInGroups {
             DeviceChange::Delete(delete) => delete.fmt(f)?,
             DeviceChange::Invite(invite) => invite.fmt(f)?,
             DeviceChange::Revoke(revoke) => revoke.fmt(f)?,
+            DeviceChange::Dismiss(dismiss) => dismiss.fmt(f)?,
             DeviceChange::Disconnect { epoch, .. } => write!(f, "end session {epoch} of {}", self.device)?,
         }
         write!(f, " within {} groups", self.groups.len())
@@ -76,6 +79,7 @@ impl LogCommand for ChangeDeviceInGroups {
             DeviceChange::Delete(delete) => Change::Delete(delete.to_proto()),
             DeviceChange::Invite(invite) => Change::Invite(invite.to_proto()),
             DeviceChange::Revoke(revoke) => Change::Revoke(revoke.to_proto()),
+            DeviceChange::Dismiss(dismiss) => Change::Dismiss(dismiss.to_proto()),
             DeviceChange::Disconnect { epoch, at } => {
                 Change::Disconnect(proto::EndSession { epoch: epoch.0, at_unix_ms: at.0 })
             }
@@ -93,6 +97,7 @@ impl LogCommand for ChangeDeviceInGroups {
             Change::Delete(delete) => DeviceChange::Delete(DeleteDevice::from_proto(delete)?),
             Change::Invite(invite) => DeviceChange::Invite(InviteDevice::from_proto(invite)?),
             Change::Revoke(revoke) => DeviceChange::Revoke(RevokeEnrolment::from_proto(revoke)?),
+            Change::Dismiss(dismiss) => DeviceChange::Dismiss(DismissDevice::from_proto(dismiss)?),
             Change::Disconnect(end) => {
                 DeviceChange::Disconnect { epoch: Epoch(end.epoch), at: UnixMillis(end.at_unix_ms) }
             }
@@ -118,6 +123,7 @@ impl LogCommand for ChangeDeviceInGroups {
             DeviceChange::Delete(delete) => delete.apply(state, index),
             DeviceChange::Invite(invite) => invite.apply(state, index),
             DeviceChange::Revoke(revoke) => revoke.apply(state, index),
+            DeviceChange::Dismiss(dismiss) => dismiss.apply(state, index),
             DeviceChange::Disconnect { epoch, at } => {
                 let closed = close(&mut state.writer, &self.device, *epoch, *at).ok().flatten();
                 Ok(Applied::with(closed.into_iter().collect()))
@@ -128,6 +134,7 @@ impl LogCommand for ChangeDeviceInGroups {
     fn level_of(message: &proto::ChangeDeviceInGroups) -> FeatureLevel {
         match &message.change {
             Some(Change::Invite(invite)) => InviteDevice::level_of(invite).max(Self::LEVEL),
+            Some(Change::Dismiss(_)) => DismissDevice::LEVEL,
             _ => Self::LEVEL,
         }
     }

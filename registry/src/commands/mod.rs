@@ -185,4 +185,6 @@ commands! {
     SetZone in set_zone;
     /// Changes a device only if it belongs to no group outside a given set.
     ChangeDeviceInGroups in change_device_in_groups;
+    /// Acknowledges that a device is offline.
+    DismissDevice in dismiss_device;
 }

@@ -144,5 +144,6 @@ fn never_attached() -> RowContent {
         profile: Arc::new(Profile::unknown()),
         owner: RecordOwner::Device { away_since: UnixMillis(0) },
         holder: None,
+is_dismissed: false,
     }
 }

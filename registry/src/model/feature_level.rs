@@ -40,6 +40,8 @@ impl FeatureLevel {
     /// Additions to stored access rules, which a level 9 node could not load: discovery, sign-in,
     /// Kubernetes issuers, claim paths and `invoke_devices`.
     pub const EXTENDED_ACCESS_RULES: Self = Self(10);
+    /// Dismissals of offline devices.
+    pub const DISMISSALS: Self = Self(10);
     /// The newest level that this version supports.
     pub const NEWEST: Self = Self::EXTENDED_ACCESS_RULES;
 }

@@ -37,6 +37,8 @@ pub(crate) struct DeviceClass {
     pub(crate) own: Arc<Profile>,
     /// Whether the devices may be called.
     pub(crate) enabled: bool,
+    /// Whether an administrator has acknowledged that the devices are offline.
+    pub(crate) is_dismissed: bool,
     /// Unique within this replica. Not replicated.
     pub(super) id: u64,
     count: AtomicU32,
@@ -52,11 +54,12 @@ impl DeviceClass {
         (own, profile): (Arc<Profile>, Arc<Profile>),
         assigned: Option<Arc<Assignment>>,
         holder: Option<Arc<Holder>>,
+        is_dismissed: bool,
     ) -> Self {
         let members = RwLock::new(HashSet::new());
         let enabled = assigned.as_ref().is_none_or(|assigned| assigned.enabled);
         let (count, queued) = (AtomicU32::new(0), AtomicBool::new(false));
-        Self { namespace, profile, holder, assigned, own, enabled, id, count, queued, members }
+        Self { namespace, profile, holder, assigned, own, enabled, is_dismissed, id, count, queued, members }
     }
 
     /// Returns the holder if it is up.

@@ -48,6 +48,7 @@ impl DeviceClasses {
         own: &Arc<Profile>,
         assigned: Option<&Arc<Assignment>>,
         holder: Option<&Arc<Holder>>,
+        is_dismissed: bool,
     ) -> Arc<DeviceClass> {
         let (own, holder_key) = (self.shared(own), holder_key(holder));
         let hash = hash(&self.hasher, namespace, &own, assigned, holder_key);
@@ -56,6 +57,7 @@ impl DeviceClasses {
                 && self::holder_key(class.holder.as_ref()) == holder_key
                 && class.namespace == *namespace
                 && class.assigned.as_ref() == assigned
+                && class.is_dismissed == is_dismissed
         };
         if let Some(class) = self.table.find(hash, matches) {
             return Arc::clone(class);
@@ -64,7 +66,8 @@ impl DeviceClasses {
         let (own, profile) = (self.use_profile(&own), self.use_profile(&profile));
         self.next_id += 1;
         let (id, namespace) = (self.next_id, namespace.clone());
-        let class = DeviceClass::new(id, namespace, (own, profile), assigned.cloned(), holder.cloned());
+        let class =
+            DeviceClass::new(id, namespace, (own, profile), assigned.cloned(), holder.cloned(), is_dismissed);
         let class = Arc::new(class);
         let hasher = &self.hasher;
         self.table.insert_unique(hash, Arc::clone(&class), |class| hash_of(hasher, class));

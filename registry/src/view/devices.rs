@@ -195,7 +195,7 @@ impl Listing<'_> {
     }
 }
 
-fn view_of(row: &Row) -> DeviceView {
+pub(super) fn view_of(row: &Row) -> DeviceView {
     DeviceView {
         key: DeviceKey { namespace: row.class.namespace.clone(), device: row.device.clone() },
         profile: Arc::clone(&row.class.profile),
@@ -203,6 +203,8 @@ fn view_of(row: &Row) -> DeviceView {
         session: row.valid_session(),
         owner: row.owner().away_since(row.unused_since().unwrap_or_default()),
         lost_with: row.lost_with(),
+        last_epoch: row.epoch,
+        is_dismissed: row.class.is_dismissed,
     }
 }
 
@@ -291,6 +293,7 @@ mod tests {
                 profile: Arc::new(Profile::new([kind], [("kind", kind)], ["echo"], 1)),
                 owner: RecordOwner::Device { away_since: UnixMillis(1) },
                 holder: None,
+                is_dismissed: false,
             };
             let entry = self.writer.find(&key);
             self.writer.put(entry, &key, content);

@@ -80,7 +80,7 @@ impl RegistryView {
         tokens.find(|(digest, _)| digest.to_string() == name).map(|(digest, _)| *digest)
     }
 
-    fn enrolments(&self) -> Arc<Enrolments> {
+    pub(super) fn enrolments(&self) -> Arc<Enrolments> {
         self.cluster(|cluster| Arc::clone(&cluster.settings.enrolments)).unwrap_or_default()
     }
 }

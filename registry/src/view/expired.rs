@@ -20,15 +20,17 @@ impl ExpiredRows {
 
 impl RegistryView {
     /// Finds up to `limit` expired records and up to `limit` sessions whose holder is down. If
-    /// `cutoff` is `None`, no record is expired.
+    /// `cutoff` is `None`, no record is expired. The record of an enrolled device is kept, so that
+    /// the device stays missing.
     ///
     /// Scans all rows without a lock, which takes about 10 ms per million, so call this on a
     /// blocking thread.
     pub fn expired(&self, cutoff: Option<UnixMillis>, limit: usize) -> ExpiredRows {
         let mut found = ExpiredRows::default();
+        let enrolments = self.enrolments();
         let chunks = self.tables.load().chunks();
         for row in chunks.iter().flat_map(|chunk| chunk.iter().flatten()) {
-            if is_expired(row, cutoff) {
+            if is_expired(row, cutoff) && enrolments.devices.get(&key(row)).is_none() {
                 if found.records.len() < limit {
                     found.records.push(key(row));
                 }

@@ -30,6 +30,7 @@ mod group_policies;
 mod groups;
 pub(crate) mod holder;
 mod list_ahead;
+mod missing;
 pub(crate) mod node_sessions;
 pub(crate) mod row;
 pub(crate) mod shard;

@@ -69,6 +69,7 @@ mod tests {
                 profile: Arc::new(Profile::new(groups, [("site", "one")], ["echo"], 1)),
                 owner: RecordOwner::Device { away_since: UnixMillis(1) },
                 holder: None,
+                is_dismissed: false,
             };
             let entry = writer.find(&key);
             writer.put(entry, &key, content);

@@ -54,6 +54,10 @@ pub struct DeviceView {
     pub owner: RecordOwner,
     /// The holder of the last session, if that session ended because the node went down.
     pub lost_with: Option<NodeId>,
+    /// The epoch of the latest session, open or closed, or 0 if there has been none.
+    pub last_epoch: Epoch,
+    /// Whether an administrator has acknowledged that the device is offline.
+    pub is_dismissed: bool,
 }
 
 /// A valid session, meaning one whose holder is up.

@@ -37,6 +37,7 @@ pub(crate) struct RowContent {
     pub(crate) profile: Arc<Profile>,
     pub(crate) owner: RecordOwner,
     pub(crate) holder: Option<Arc<Holder>>,
+    pub(crate) is_dismissed: bool,
 }
 
 impl RowContent {
@@ -49,6 +50,7 @@ impl RowContent {
             profile: Arc::clone(&row.class.own),
             owner: row.owner(),
             holder: row.class.holder.clone(),
+            is_dismissed: row.class.is_dismissed,
         }
     }
 
@@ -110,12 +112,13 @@ impl Writer {
     /// Inserts or replaces a device's row and returns its effective profile. `entry` must come from
     /// [`Self::find`], with no intervening write.
     pub(crate) fn put(&mut self, entry: RowEntry, key: &DeviceKey, content: RowContent) -> Arc<Profile> {
-        let RowContent { epoch, instance, attach_number, profile, owner, holder } = content;
+        let RowContent { epoch, instance, attach_number, profile, owner, holder, is_dismissed } = content;
         let assigned = match &owner {
             RecordOwner::Device { .. } => None,
             RecordOwner::Administrator { assigned, .. } => Some(assigned),
         };
-        let class = self.classes.get_or_create(&key.namespace, &profile, assigned, holder.as_ref());
+        let class =
+            self.classes.get_or_create(&key.namespace, &profile, assigned, holder.as_ref(), is_dismissed);
         let session = (epoch, instance, attach_number);
         let row = |device| Row::new(device, session, &owner, Arc::clone(&class));
         match entry.found {

@@ -2,9 +2,9 @@
 
 use rollcall_registry::{
     commands::{
-        AdmitNode, Batch, ChangeDeviceCommands, Command, DeleteDevice, Expect, FoundCluster, FoundingMember,
-        NodeDown, NodeDownReason, NodeDraining, NodeUp, RaiseLevel, RemoveExpired, RemoveNode, SetZone,
-        Sweep,
+        AdmitNode, Batch, ChangeDeviceCommands, Command, DeleteDevice, DismissDevice, Expect, FoundCluster,
+        FoundingMember, NodeDown, NodeDownReason, NodeDraining, NodeUp, RaiseLevel, RemoveExpired,
+        RemoveNode, SetZone, Sweep,
     },
     model::{
         feature_level::FeatureLevel,
@@ -106,6 +106,10 @@ impl Runner {
             "delete" => self.apply(&Command::DeleteDevice(DeleteDevice {
                 device: input::device(line.word(1)),
                 etag: line.all("if").next().map(|etag| Etag(etag.parse().unwrap())),
+            })),
+            "dismiss" => self.apply(&Command::DismissDevice(DismissDevice {
+                device: input::device(line.word(1)),
+                epoch: input::epoch(self.base, line.word(2)),
             })),
             "policy" => self.apply(&line.policy()),
             "access" => self.apply(&line.access_rules()),
@@ -241,6 +245,12 @@ impl Runner {
                 std::iter::once(format!("{} groups", view.group_policies()))
                     .chain(groups.iter().map(line))
                     .collect()
+            }
+            "missing?" => {
+                let mut missing = Vec::new();
+                view.visit_missing(|device| missing.push(device.key.device));
+                missing.sort();
+                vec![format!("missing {missing:?}")]
             }
             "expired?" => {
                 let cutoff = line.all("before").next().map(|before| UnixMillis(before.parse().unwrap()));

@@ -12,6 +12,7 @@
 pub(crate) mod affinity;
 pub(crate) mod balance;
 pub(crate) mod devices;
+pub(crate) mod failing;
 #[cfg(test)]
 mod fairness;
 pub(crate) mod group_load;

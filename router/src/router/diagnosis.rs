@@ -7,6 +7,7 @@ use rollcall_registry::{
     Registrar,
     model::ids::{DeviceKey, Epoch, NodeId},
 };
+use tokio::time::Instant;
 
 use super::Router;
 use crate::{
@@ -14,12 +15,7 @@ use crate::{
     history::device_log::{EndReason, FailedCall, PastConnection, SessionEnd},
     model::{call::Call, outcome::Failure},
     placement::devices::Intake,
-    sessions::{
-        audit::SessionAudit,
-        device::Start,
-        report::{SessionReport, SessionState},
-        table::transition::Entry,
-    },
+    sessions::{audit::SessionAudit, device::Start, report::SessionReport, table::transition::Entry},
 };
 
 impl<R: Registrar> Router<R> {
@@ -73,11 +69,14 @@ impl<R: Registrar> Router<R> {
         self.inner.sessions.table.context.device_log.connections(device)
     }
 
-    /// Returns the devices that are connected to this node but receive no calls.
-    pub fn unhealthy_devices(&self) -> Vec<(DeviceKey, SessionState)> {
+    /// Returns the devices that are connected to this node but receive no calls or keep failing them.
+    pub fn unhealthy_devices(&self) -> Vec<(DeviceKey, SessionReport)> {
         let sessions = self.inner.sessions.table.entries.all_live();
-        let unhealthy = sessions.iter().filter(|live| live.load().intake == Intake::Nothing);
-        unhealthy.filter_map(|live| Some((live.key.clone(), live.connection.report(live)?.state))).collect()
+        let now = Instant::now();
+        let unhealthy = sessions
+            .iter()
+            .filter(|live| live.load().intake == Intake::Nothing || live.status.failing(now).is_some());
+        unhealthy.filter_map(|live| Some((live.key.clone(), live.connection.report(live)?))).collect()
     }
 
     /// Returns the devices whose connection to this node ended within `period`, and that have not

@@ -28,6 +28,7 @@ mod streams;
 
 use std::time::Duration;
 
+use compact_str::CompactString;
 use rollcall_registry::rng::SeededMap;
 use tokio::time::Instant;
 
@@ -354,6 +355,24 @@ impl<W, C> Device<W, C> {
             Phase::Ready { content, .. } => CallToWrite::Call(content, remaining),
             Phase::Queued { .. } | Phase::Written { .. } | Phase::Cancelling { .. } => CallToWrite::Gone,
         }
+    }
+
+    /// Stores the action of a call whose content has gone to the transport.
+    pub(crate) fn set_action(&mut self, tag: Tag, action: &CompactString) {
+        if let Some(entry) = self.calls.get_mut(tag) {
+            entry.action = action.clone();
+        }
+    }
+
+    /// Returns since when the device has been running a call that has not been cancelled.
+    pub(crate) fn running_since(&self, tag: Tag) -> Option<Instant> {
+        let Phase::Written { since, .. } = self.calls.get(tag)?.phase else { return None };
+        Some(since)
+    }
+
+    /// Returns the action of a written call, unless it is a stream request.
+    pub(crate) fn action(&self, tag: Tag) -> Option<&str> {
+        self.calls.get(tag).filter(|entry| !entry.is_stream_request).map(|entry| entry.action.as_str())
     }
 
     /// Completes a call after a result, refusal or cancellation acknowledgement, and frees its

@@ -10,7 +10,10 @@ use rollcall_registry::model::{
 use tokio::time::Instant;
 
 use super::{connection::Connection, resume_report::ResumeReport, status::SessionStatus};
-use crate::placement::{devices::Load, group_load::GroupCount};
+use crate::{
+    limits::FAILING_LOAD,
+    placement::{devices::Load, group_load::GroupCount},
+};
 
 /// A session on this node.
 ///
@@ -63,5 +66,14 @@ impl LiveSession {
     /// Returns the last published load, without taking the connection's lock.
     pub(crate) fn load(&self) -> Load {
         self.status.load(self.profile.capacity)
+    }
+
+    /// Like [`Self::load`], but a device on which `action` keeps timing out counts as fuller than one
+    /// that is at capacity.
+    pub(crate) fn load_for(&self, action: &str) -> Load {
+        let load = self.load();
+        let penalty =
+            if self.status.is_avoided(action) { load.capacity.saturating_mul(FAILING_LOAD) } else { 0 };
+        Load { calls: load.calls.saturating_add(penalty), ..load }
     }
 }

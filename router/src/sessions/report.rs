@@ -6,6 +6,7 @@ use compact_str::CompactString;
 use rollcall_registry::model::ids::Epoch;
 
 use super::connection::transport::TransportKind;
+use crate::placement::failing::FailingAction;
 
 /// A snapshot of a local session.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,6 +15,9 @@ pub struct SessionReport {
     pub remote_addr: CompactString,
     pub transport: TransportKind,
     pub state: SessionState,
+    /// Whether the device has not responded since its site was lost.
+    pub is_site_lost: bool,
+    pub failing: Option<FailingAction>,
     /// Time since the session was attached to its current connection.
     pub connected_for: Duration,
     /// Time since the last frame was received on the connection.

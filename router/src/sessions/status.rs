@@ -5,14 +5,18 @@ use std::sync::{
     atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering},
 };
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use rollcall_proto::device::CloseCode;
+use tokio::time::Instant;
 
 use super::device::SessionMode;
 use crate::{
     history::device_log::CredentialEnd,
     model::call_filter::{CallFilter, CallSize, Mismatch},
-    placement::devices::{Intake, Load},
+    placement::{
+        devices::{Intake, Load},
+        failing::{FailingAction, Streaks},
+    },
 };
 
 /// The load and availability of a session. Shared by all versions of the session.
@@ -31,6 +35,9 @@ pub(crate) struct SessionStatus {
     /// Whether `filter` is set. Most sessions have none, and then skip its lock.
     has_filter: AtomicBool,
     filter: RwLock<Option<Arc<dyn CallFilter>>>,
+    /// Whether `streaks` has an entry. Most sessions have none, and then skip its lock.
+    has_streaks: AtomicBool,
+    streaks: Mutex<Streaks>,
     left: AtomicBool,
     /// An index into [`CredentialEnd::ALL`], or `u8::MAX` while the credential is valid.
     credential_end: AtomicU8,
@@ -53,6 +60,8 @@ impl Default for SessionStatus {
             moving: false.into(),
             has_filter: false.into(),
             filter: None.into(),
+            has_streaks: false.into(),
+            streaks: Mutex::default(),
             left: false.into(),
             credential_end: u8::MAX.into(),
             lost_by: 0.into(),
@@ -142,6 +151,26 @@ impl SessionStatus {
             return None;
         }
         self.filter.read().as_ref()?.mismatch(action, size())
+    }
+
+    pub(crate) fn has_streaks(&self) -> bool {
+        self.has_streaks.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn change_streaks(&self, change: impl FnOnce(&mut Streaks)) {
+        let mut streaks = self.streaks.lock();
+        change(&mut streaks);
+        self.has_streaks.store(!streaks.is_empty(), Ordering::Relaxed);
+    }
+
+    /// See [`Streaks::failing`].
+    pub(crate) fn failing(&self, now: Instant) -> Option<FailingAction> {
+        self.has_streaks().then(|| self.streaks.lock().failing(now)).flatten()
+    }
+
+    /// See [`Streaks::is_avoided`].
+    pub(crate) fn is_avoided(&self, action: &str) -> bool {
+        self.has_streaks() && self.streaks.lock().is_avoided(action, Instant::now())
     }
 
     /// Records that the agent ended the session deliberately.

@@ -3,5 +3,6 @@
 mod contested;
 mod device_health;
 mod fleet;
+mod incidents;
 mod route_explain;
 mod statistics;

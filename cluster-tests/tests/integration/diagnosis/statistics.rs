@@ -95,10 +95,6 @@ async fn every_kind_of_call_is_counted_and_logged_with_its_caller() -> anyhow::R
     ensure!(refused.code == Some(1), "{refused:?}");
     let own = first.cli(&["top", "--group", "doors"]).await?;
     ensure!(own.stdout.contains("DEVICE_ERROR") && !own.stdout.contains("a secret"), "{own:?}");
-    let (_, problems) = first.post_json("DiagnosisService/ListProblems", &json!({})).await?;
-    let groups: Vec<_> =
-        problems["problems"].as_array().context("no problems")?.iter().map(|it| &it["group"]).collect();
-    ensure!(groups == ["doors"], "{problems}");
     let (status, _) =
         first.post_json("DiagnosisService/ListProblems", &json!({"namespace": "other"})).await?;
     ensure!(status == 403, "{status}");
@@ -126,9 +122,16 @@ async fn every_kind_of_call_is_counted_and_logged_with_its_caller() -> anyhow::R
     for _ in 0..10 {
         first.api()?.call(call("doors", "echo")).await?;
     }
-    as_shop(&["invoke", "doors", "sleep", "25000", "--timeout", "200ms"]).await?;
+    for _ in 0..3 {
+        as_shop(&["invoke", "doors", "sleep", "25000", "--timeout", "200ms"]).await?;
+        as_shop(&["invoke", "dors", "echo"]).await?;
+    }
     let (_, problems) = first.post_json("DiagnosisService/ListProblems", &json!({})).await?;
-    ensure!(problems.to_string().contains("77% of all calls to this group came from anyone@"), "{problems}");
+    ensure!(problems.to_string().contains("70% of all calls to this group came from anyone@"), "{problems}");
+    // The reader does not see the problem of the other group.
+    let groups: Vec<_> =
+        problems["problems"].as_array().context("no problems")?.iter().map(|it| &it["group"]).collect();
+    ensure!(groups == ["doors"], "{problems}");
     cluster.finish().await
 }
 
@@ -234,7 +237,9 @@ async fn doctor_reports_failing_webhook_and_deny_rule() -> anyhow::Result<()> {
     let device = DeviceBuilder::new("door-1", "doors").attach(&[node.device_url()]).await?;
     let rules = json!([{"name": "closed", "deny": {}}]);
     set_policy(json!({"group": "doors", "rules": rules, "webhook": {"url": receiver.url()}})).await?;
-    ensure!(node.api()?.call(call("doors", "echo")).await.is_err());
+    for _ in 0..3 {
+        ensure!(node.api()?.call(call("doors", "echo")).await.is_err());
+    }
     wait_until("doctor reports both problems", HEAL_TIMEOUT, async || {
         device.emit("opened", Event::from("now"))?;
         let doctor = node.cli(&["doctor"]).await?;

@@ -214,7 +214,11 @@ async fn doctor_reports_down_node() -> anyhow::Result<()> {
     })
     .await?;
     let table = leader.cli(&["doctor"]).await?;
-    for expected in ["cannot be queried", "start the node, or run `rollcall nodes remove`"] {
+    for expected in [
+        "cannot be queried",
+        "  - cluster: losing one more",
+        "start the node, or run `rollcall nodes remove`",
+    ] {
         ensure!(table.stdout.contains(expected), "{expected:?} is missing: {table:?}");
     }
     cluster.finish().await

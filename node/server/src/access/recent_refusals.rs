@@ -16,8 +16,9 @@ use crate::{
     minute_log::MinuteLog,
 };
 
-/// The number of refusals by cause and sender. An empty sender stands for all others.
-type Counts = HashMap<(&'static str, String), u64>;
+/// The number of refusals by cause, sender, and whether the sender is a device. An empty sender
+/// stands for all others.
+type Counts = HashMap<(&'static str, String, bool), u64>;
 
 /// Global like the audit log, which refusals reach from many places.
 static RECENT: LazyLock<Mutex<MinuteLog<Counts>>> = LazyLock::new(|| {
@@ -34,7 +35,10 @@ pub(super) fn sender(refused: &Refused<'_>) -> String {
 }
 
 pub(super) fn count(refused: &Refused<'_>) {
-    let mut key = (refused.why, sender(refused));
+    let is_device = ["/rollcall.device.", "attach as device ", "enrol "]
+        .iter()
+        .any(|start| refused.what.starts_with(start));
+    let mut key = (refused.why, sender(refused), is_device);
     let mut recent = RECENT.lock();
     let counts = recent.current(Instant::now());
     if counts.len() >= REFUSED_SENDERS && !counts.contains_key(&key) {
@@ -43,10 +47,10 @@ pub(super) fn count(refused: &Refused<'_>) {
     *counts.entry(key).or_default() += 1;
 }
 
-/// Passes the cause, the sender and the number of the refusals within `window` to `visit`.
-pub(crate) fn visit(window: Duration, mut visit: impl FnMut(&'static str, &str, u64)) {
+/// Passes the key and the value of the [`Counts`] within `window` to `visit`.
+pub(crate) fn visit(window: Duration, mut visit: impl FnMut(&'static str, &str, bool, u64)) {
     let minutes = RECENT.lock().last(window, Instant::now());
-    for ((why, sender), count) in minutes.tables.iter().flat_map(|counts| counts.iter()) {
-        visit(why, sender, *count);
+    for ((why, sender, is_device), count) in minutes.tables.iter().flat_map(|counts| counts.iter()) {
+        visit(why, sender, *is_device, *count);
     }
 }

@@ -3,12 +3,15 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use compact_str::CompactString;
-use rollcall_registry::{Registrar, Registry};
-use tokio::time::{MissedTickBehavior, interval};
+use rollcall_registry::{Registrar, Registry, RegistryView};
+use tokio::{
+    task::spawn_blocking,
+    time::{MissedTickBehavior, interval, sleep},
+};
 
 use crate::{
     health::tolerance::failure_tolerance,
-    limits::{PROCESS_SHOWN, READINESS_INTERVAL},
+    limits::{MISSING_GROUPS, MISSING_SCAN_PAUSE, PROCESS_SHOWN, READINESS_INTERVAL},
     telemetry::{ClusterGauges, RegistryFigures, metric_names, show_process, show_process_start},
 };
 
@@ -46,6 +49,40 @@ fn show_round_trips(cluster: &Registry, previous: Vec<CompactString>) -> Vec<Com
         metrics::gauge!(metric_names::PEER_ROUND_TRIP, "peer" => name.to_string()).set(seconds);
     }
     peers.iter().map(|node| node.name.clone()).collect()
+}
+
+/// The number of missing devices by namespace and group.
+type Missing = BTreeMap<(CompactString, CompactString), u32>;
+
+/// Updates the gauges of missing devices until the task is aborted.
+pub(super) async fn keep_gauges_of_missing_devices(view: RegistryView) {
+    let mut missing = Missing::new();
+    loop {
+        let records = u32::try_from(view.counts().devices).unwrap_or(u32::MAX);
+        sleep(PROCESS_SHOWN.max(MISSING_SCAN_PAUSE * records)).await;
+        let view = view.clone();
+        // The task fails only while the runtime shuts down.
+        missing = spawn_blocking(move || recount(&view, missing)).await.unwrap_or_default();
+        for ((namespace, group), devices) in &missing {
+            let labels = [("device_namespace", namespace.to_string()), ("group", group.to_string())];
+            metrics::gauge!(metric_names::DEVICES_MISSING, &labels).set(*devices);
+        }
+    }
+}
+
+/// A group stays in `missing` when its devices return, so that its gauge drops to zero.
+fn recount(view: &RegistryView, mut missing: Missing) -> Missing {
+    missing.values_mut().for_each(|devices| *devices = 0);
+    view.visit_missing(|device| {
+        for group in &device.profile.groups {
+            let mut key = (device.key.namespace.clone(), group.clone());
+            if missing.len() >= MISSING_GROUPS && !missing.contains_key(&key) {
+                key = ("_other".into(), "_other".into());
+            }
+            *missing.entry(key).or_default() += 1;
+        }
+    });
+    missing
 }
 
 /// Updates the process and disk gauges until the task is aborted.

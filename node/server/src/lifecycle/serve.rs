@@ -21,7 +21,7 @@ use super::{
     checks,
     end::{Ended, ServeError},
     event_followers,
-    gauges::{keep_gauges_of_cluster, keep_gauges_of_process},
+    gauges::{keep_gauges_of_cluster, keep_gauges_of_missing_devices, keep_gauges_of_process},
     leave_on_stop::leave_if_configured,
     listener_options,
     listeners::Port,
@@ -194,6 +194,7 @@ impl Node {
         )));
         let mut background = vec![
             tokio::spawn(keep_gauges_of_cluster(cluster.clone())),
+            tokio::spawn(keep_gauges_of_missing_devices(cluster.view().clone())),
             tokio::spawn(keep_gauges_of_process(settings.data_dir.clone())),
             event_followers::start(events.clone(), &cluster, &router, &certificates.connector),
         ];

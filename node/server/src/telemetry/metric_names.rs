@@ -133,6 +133,8 @@ declare_metrics! {
     Gauge FEATURE_LEVEL = "rollcall_feature_level";
     /// Devices in the registry
     Gauge REGISTRY_DEVICES = "rollcall_registry_devices";
+    /// Registered or enrolled devices that have gone offline and are not dismissed, according to this node's replica
+    Gauge DEVICES_MISSING = "rollcall_devices_missing", device_namespace, group;
     /// Device sessions on all nodes, according to this node's replica
     Gauge REGISTRY_SESSIONS = "rollcall_registry_sessions";
 
@@ -217,5 +219,6 @@ pub fn describe(node: &str, max_timeout: Duration) {
     gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION"), "node" => node.to_owned()).set(1.0);
     gauge!(MQTT_CONNECTIONS).increment(0.0);
     gauge!(MAX_TIMEOUT).set(max_timeout.as_secs_f64());
+    gauge!(DEVICES_MISSING, "device_namespace" => "_other", "group" => "_other").increment(0.0);
     counter!(POLICY_RULES, "group" => "_other", "rule" => "_other", "kind" => "").absolute(0);
 }

@@ -100,6 +100,7 @@ impl Subject {
             (Code::NotFound, "NO_DEVICE") => names().await?.unknown_device(device?, None).await,
             (_, "NO_DEVICE") => names().await?.group_without_devices(group?).await?,
             (_, "NOT_CONNECTED") => names().await?.unavailable_device(device?, group).await?,
+            (_, "DEADLINE") if device.is_some() => names().await?.unhealthy_device(device?, group).await?,
             (_, "ACTION_UNKNOWN") => {
                 names().await?.unknown_action(self.action.as_ref()?, group, device).await?
             }

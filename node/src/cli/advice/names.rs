@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use rollcall_proto::{
     api::{
-        Device, GetDeviceRequest, ListDevicesRequest, ListGroupsRequest, ListNamespacesRequest,
-        diagnosis_service_client::DiagnosisServiceClient, registry_service_client::RegistryServiceClient,
+        Device, DeviceHealth, GetDeviceRequest, ListDevicesRequest, ListGroupsRequest, ListNamespacesRequest,
+        WhoAmIResponse, diagnosis_service_client::DiagnosisServiceClient,
+        registry_service_client::RegistryServiceClient,
     },
     control::escape,
 };
@@ -17,7 +18,7 @@ use tonic::{Code, Status};
 use crate::cli::{
     client::Nodes,
     limits::{ADVICE_NAMES, ADVICE_NAMES_SHOWN, ADVICE_TIMEOUT},
-    pages, spelling,
+    pages, permissions, spelling,
 };
 
 /// Looks up names in one namespace. Methods return `None` if they have nothing to add, which
@@ -26,6 +27,7 @@ pub(in crate::cli) struct Names {
     client: RegistryServiceClient<AuthorizedChannel>,
     diagnosis: DiagnosisServiceClient<AuthorizedChannel>,
     namespace: String,
+    caller: WhoAmIResponse,
 }
 
 /// Runs `lookup` for a command that prints its own hint, giving up after [`ADVICE_TIMEOUT`].
@@ -41,7 +43,9 @@ pub(in crate::cli) async fn hint(
 impl Names {
     pub(super) async fn connect(nodes: &Nodes, namespace: &str) -> Option<Self> {
         let channel = nodes.connect().await.ok()?;
-        Some(Self {
+        let caller = permissions::who_am_i(channel.clone()).await.ok()?;
+        permissions::may_call(&caller, "ListDevices").then(|| Self {
+            caller,
             client: RegistryServiceClient::new(channel.clone()),
             diagnosis: DiagnosisServiceClient::new(channel),
             namespace: namespace.to_owned(),
@@ -66,6 +70,9 @@ impl Names {
 
     /// Explains that `group` does not exist, if that is the case.
     pub(in crate::cli) async fn unknown_group(&self, group: &str) -> Option<String> {
+        if !self.may_read(None) {
+            return None;
+        }
         let request = ListGroupsRequest {
             namespace: self.namespace.clone(),
             page_size: pages::size(None),
@@ -111,7 +118,7 @@ impl Names {
         device: Option<&str>,
     ) -> Option<String> {
         let devices = match device {
-            Some(device) => vec![self.device(device).await.ok()?],
+            Some(device) => vec![self.device(device, group).await?.ok()?],
             None => self.devices(group, Presence::Connected, ADVICE_NAMES).await?,
         };
         let actions: BTreeSet<String> = devices
@@ -132,12 +139,16 @@ impl Names {
         let devices = self.devices(group, Presence::Any, ADVICE_NAMES).await.unwrap_or_default();
         let next = spelling::suggestion(device, devices.iter().map(|known| &known.device_id))
             .unwrap_or_else(|| "`rollcall devices list` shows its devices".to_owned());
-        format!("the namespace `{}` has no device `{}`: {next}", escape(&self.namespace), escape(device))
+        let place = match group.filter(|_| !self.may_read(None)) {
+            Some(group) => format!("group `{}`", escape(group)),
+            None => format!("namespace `{}`", escape(&self.namespace)),
+        };
+        format!("the {place} has no device `{}`: {next}", escape(device))
     }
 
     /// Explains that `device` does not exist or is not in `group`, if that is the case.
     pub(super) async fn unavailable_device(&self, device: &str, group: Option<&str>) -> Option<String> {
-        let known = match self.device(device).await {
+        let known = match self.device(device, group).await? {
             Ok(known) => known,
             Err(status) if status.code() == Code::NotFound => {
                 return Some(self.unknown_device(device, group).await);
@@ -151,16 +162,52 @@ impl Names {
         Some(format!("`{}` is not in the group `{}`: {next}", escape(device), escape(group)))
     }
 
-    async fn device(&self, device: &str) -> Result<Device, Status> {
+    /// Explains a timeout that a longer one would probably not have avoided.
+    pub(super) async fn unhealthy_device(&self, device: &str, group: Option<&str>) -> Option<String> {
+        let cause = match self.device(device, group).await?.ok()?.health() {
+            DeviceHealth::Failing => "calls to it keep failing, so its handler may hang",
+            DeviceHealth::Ejected => "its handlers hang",
+            DeviceHealth::Silent => "it does not respond at all, so check its power and network",
+            DeviceHealth::Detached | DeviceHealth::Offline => "it has lost its connection",
+            _ => return None,
+        };
+        Some(format!(
+            "`{}` is unhealthy: {cause}; `rollcall devices status DEVICE` has the details",
+            escape(device)
+        ))
+    }
+
+    fn may_read(&self, group: Option<&str>) -> bool {
+        permissions::may(&self.caller, "read", &self.namespace, group)
+    }
+
+    async fn device(&self, device: &str, group: Option<&str>) -> Option<Result<Device, Status>> {
+        // The device may belong to a group that the caller may not read.
+        if !self.may_read(None) {
+            let devices = self.devices(group, Presence::Any, ADVICE_NAMES).await?;
+            let is_complete = devices.len() < ADVICE_NAMES;
+            let found = devices.into_iter().find(|known| known.device_id == device);
+            return (is_complete || found.is_some()).then(|| found.ok_or_else(|| Status::not_found(device)));
+        }
         let request = GetDeviceRequest {
             namespace: self.namespace.clone(),
             device_id: device.to_owned(),
+            with_health: true,
             ..GetDeviceRequest::default()
         };
-        Ok(self.client.clone().get_device(request).await?.into_inner().device.unwrap_or_default())
+        Some(
+            self.client
+                .clone()
+                .get_device(request)
+                .await
+                .map(|found| found.into_inner().device.unwrap_or_default()),
+        )
     }
 
     async fn devices(&self, group: Option<&str>, presence: Presence, limit: usize) -> Option<Vec<Device>> {
+        if !self.may_read(group) {
+            return None;
+        }
         let request = ListDevicesRequest {
             namespace: self.namespace.clone(),
             group: group.unwrap_or_default().to_owned(),

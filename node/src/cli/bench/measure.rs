@@ -31,7 +31,10 @@ use tokio::time::sleep;
 use tonic::Status;
 
 use super::{Bench, plan::Plan, show};
-use crate::cli::{CliError, Exit, nodes, output, permissions::Operation};
+use crate::cli::{
+    CliError, Exit, nodes, output,
+    permissions::{self, Operation},
+};
 
 impl Bench {
     pub(super) async fn measure(self) -> Result<ExitCode, CliError> {
@@ -195,20 +198,33 @@ impl Bench {
 /// Fetches the cluster's id, access mode and nodes.
 async fn examine(channel: AuthorizedChannel) -> Result<TargetCluster, CliError> {
     let caller = ClusterServiceClient::new(channel.clone()).who_am_i(WhoAmIRequest {}).await?.into_inner();
-    // Ignore errors, because credentials that may only send calls cannot list the nodes.
-    let nodes = nodes::all(channel).await.unwrap_or_default();
+    let nodes = if permissions::may_call(&caller, "ListNodes") {
+        nodes::all(channel).await.unwrap_or_default()
+    } else {
+        Vec::new()
+    };
     let administer = Operation { verb: "administer", ..Operation::default() };
     let is_open = caller.open || (caller.credential == "none" && administer.is_allowed_for(&caller));
     Ok(TargetCluster { id: caller.cluster_id, is_open, nodes })
 }
 
+async fn may_read(channel: AuthorizedChannel, group: &DeviceGroup) -> bool {
+    let caller = permissions::who_am_i(channel).await.ok();
+    caller.is_none_or(|caller| permissions::may(&caller, "read", &group.namespace, Some(&group.group)))
+}
+
 /// Counts the connected devices in `groups` that do not belong to this process. Prints a note for
 /// each group that cannot be listed.
 async fn neighbours(channel: AuthorizedChannel, groups: &[DeviceGroup], ids: &DeviceIds) -> u64 {
-    let mut registry = RegistryServiceClient::new(channel);
+    let mut registry = RegistryServiceClient::new(channel.clone());
     let mut found = 0;
     for group in groups {
-        match neighbours_in(&mut registry, group, ids).await {
+        let counted = if may_read(channel.clone(), group).await {
+            neighbours_in(&mut registry, group, ids).await
+        } else {
+            Err(Status::permission_denied("this requires the `read` permission"))
+        };
+        match counted {
             Ok(devices) => found += devices,
             Err(status) => output::tell(&format!(
                 "  cannot check for other connected devices in {}/{}: {}",
@@ -248,6 +264,9 @@ async fn neighbours_in(
 /// Returns a Raft log index at which all currently attached devices are in the registry, or 0 if
 /// the caller is not permitted to list `group`.
 async fn present_index(channel: AuthorizedChannel, group: &DeviceGroup) -> u64 {
+    if !may_read(channel.clone(), group).await {
+        return 0;
+    }
     let request = ListDevicesRequest {
         namespace: group.namespace.clone(),
         group: group.group.clone(),
@@ -320,6 +339,12 @@ async fn hold(length: Option<Duration>, interrupt: &mut Interrupt) -> Run {
 /// Fetches the nodes' own statistics since `start` (Unix seconds). Returns an empty list if the
 /// caller lacks permission.
 async fn activity(channel: AuthorizedChannel, start: u64) -> Vec<rollcall_load::report::NodeFigures> {
+    if !permissions::who_am_i(channel.clone())
+        .await
+        .is_ok_and(|caller| permissions::may_call(&caller, "GetActivity"))
+    {
+        return Vec::new();
+    }
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let answer = ClusterServiceClient::new(channel).get_activity(GetActivityRequest { intervals: 0 }).await;
     let elapsed = now.saturating_sub(Duration::from_secs(start));

@@ -7,7 +7,9 @@
 use std::{cell::Cell, collections::HashMap, error::Error, pin::pin, time::Duration};
 
 use futures::{StreamExt, future::ready, stream};
-use rollcall_proto::api::{CreateDeviceRequest, DeleteDeviceRequest, UpdateDeviceRequest};
+use rollcall_proto::api::{
+    CreateDeviceRequest, DeleteDeviceRequest, DismissDeviceRequest, UpdateDeviceRequest,
+};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
@@ -53,6 +55,7 @@ pub(super) enum Request {
     Create(CreateDeviceRequest),
     Update(UpdateDeviceRequest),
     Delete(DeleteDeviceRequest),
+    Dismiss(DismissDeviceRequest),
     Relabel(Relabel),
 }
 
@@ -196,6 +199,7 @@ impl Request {
         match self {
             Self::Create(request) => drop(client.create_device(request.clone()).await?),
             Self::Update(request) => drop(client.update_device(request.clone()).await?),
+            Self::Dismiss(request) => drop(client.dismiss_device(request.clone()).await?),
             Self::Relabel(relabel) => relabel.send(client).await?,
             Self::Delete(request) => {
                 return Ok(Applied {

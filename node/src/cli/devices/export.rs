@@ -1,24 +1,20 @@
 //! `rollcall devices export`: writes devices as CSV or JSON, in the form that `import` reads.
 
-use std::{
-    collections::BTreeSet,
-    io::{self, IsTerminal, Write},
-};
+use std::io::{self, IsTerminal, Write};
 
 use clap::{Args, ValueEnum};
-use rollcall_proto::api::{Device, ListDevicesRequest, registry_service_client::RegistryServiceClient};
+use rollcall_proto::api::{ListDevicesRequest, registry_service_client::RegistryServiceClient};
+use rollcall_server::{
+    device_files::export::{as_csv, as_json},
+    natural_order,
+};
 use serde_json::{Value, json};
 
 use super::{
-    cell,
     filter::{self, Filter},
+    origin,
 };
-use crate::cli::{CliError, client::Nodes, format, limits::LABEL_COLUMNS, output};
-
-/// The prefix of the CSV columns that hold one label each.
-pub(super) const LABEL_PREFIX: &str = "label:";
-/// The fields that describe a device's current state. `import` does not change them.
-pub(super) const STATE_FIELDS: [&str; 5] = ["registered", "health", "node", "last_seen_time", "remote_addr"];
+use crate::cli::{CliError, client::Nodes, output};
 
 /// Arguments of `rollcall devices export`.
 #[derive(Debug, Args)]
@@ -61,69 +57,23 @@ impl Export {
                 device.labels = assigned.labels;
             }
         }
+        devices.sort_by_cached_key(|device| natural_order::key(&device.device_id));
+        let origin = origin(&mut client, &self.namespace).await?;
         match self.output {
             FileFormat::Json => {
-                output::print_json(&json!({ "devices": Value::from_iter(devices.iter().map(as_json)) }))?
+                let devices = devices.iter().map(|device| as_json(device, &origin));
+                output::print_json(&json!({ "devices": Value::from_iter(devices) }))?
             }
-            FileFormat::Csv => print_csv(&as_csv(&devices)?)?,
+            FileFormat::Csv => print_csv(&as_csv(&devices, &origin).map_err(CliError::Usage)?)?,
         }
         Ok(())
     }
 }
 
-fn as_json(device: &Device) -> Value {
-    json!({
-        "device_id": device.device_id,
-        "groups": device.groups,
-        "enabled": device.enabled,
-        "labels": format::sorted(&device.labels),
-        "registered": device.registered,
-        "health": format::health(device),
-        "node": device.session.as_ref().map(|session| &session.node),
-        "last_seen_time": device.last_seen_time.map(|at| at.to_string()),
-        "remote_addr": Some(&device.remote_addr).filter(|address| !address.is_empty()),
-    })
-}
-
-fn as_csv(devices: &[Device]) -> Result<String, CliError> {
-    let keys: BTreeSet<&String> = devices.iter().flat_map(|device| device.labels.keys()).collect();
-    if keys.len() > LABEL_COLUMNS {
-        return Err(CliError::Usage(format!(
-            "the devices have {} different label keys, but a CSV file may have at most {LABEL_COLUMNS} label \
-             columns: select fewer devices, or use --output json",
-            keys.len()
-        )));
-    }
-    let mut writer = csv::Writer::from_writer(Vec::new());
-    let mut write = |record: Vec<String>| {
-        writer.write_record(record.iter().map(|text| cell::write(text))).map_err(io::Error::from)
-    };
-    let mut header = ["device_id", "groups", "enabled"].map(String::from).to_vec();
-    header.extend(keys.iter().map(|key| format!("{LABEL_PREFIX}{key}")));
-    header.extend(STATE_FIELDS.map(String::from));
-    write(header)?;
-    for device in devices {
-        let mut record =
-            vec![device.device_id.clone(), cell::write_list(&device.groups), device.enabled.to_string()];
-        record.extend(keys.iter().map(|key| device.labels.get(*key).cloned().unwrap_or_default()));
-        let fields = as_json(device);
-        record.extend(STATE_FIELDS.map(|name| match &fields[name] {
-            Value::Null => String::new(),
-            Value::String(text) => text.clone(),
-            other => other.to_string(),
-        }));
-        write(record)?;
-    }
-    let bytes = writer.into_inner().map_err(|error| error.into_error())?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
-}
-
 fn print_csv(text: &str) -> io::Result<()> {
     let mut out = io::stdout().lock();
     if out.is_terminal() {
-        return output::print(text.trim_end());
+        return output::print(text.trim_start_matches('\u{feff}').trim_end());
     }
-    // Excel reads UTF-8 only with a byte-order mark. ASCII needs none, which is better for scripts.
-    let mark = if text.is_ascii() { "" } else { "\u{feff}" };
-    output::until_read(write!(out, "{mark}{text}").and_then(|()| out.flush()))
+    output::until_read(write!(out, "{text}").and_then(|()| out.flush()))
 }

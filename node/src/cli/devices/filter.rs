@@ -25,8 +25,8 @@ pub(super) struct Filter {
     /// Only devices with this label (repeatable)
     #[arg(short = 'l', long = "label", value_name = "KEY=VALUE", value_parser = format::key_value)]
     labels: Vec<(String, String)>,
-    /// Only devices in one of these states: ready, busy, silent, ejected, detached, unsubscribed,
-    /// offline or disabled
+    /// Only devices in one of these states: ready, busy, failing, silent, ejected, detached,
+    /// unsubscribed, offline or disabled
     #[arg(
         long,
         value_name = "STATE,...",
@@ -45,6 +45,9 @@ pub(super) struct Filter {
     /// Only disconnected devices
     #[arg(long, conflicts_with_all = ["connected", "node"])]
     disconnected: bool,
+    /// Only registered or enrolled devices that have gone offline and are not dismissed
+    #[arg(long, conflicts_with_all = ["connected", "node"])]
+    missing: bool,
     /// Only devices whose id contains this string (case-insensitive)
     #[arg(long, value_name = "TEXT")]
     id_contains: Option<String>,
@@ -55,6 +58,7 @@ pub(super) struct Filter {
 enum Health {
     Ready,
     Busy,
+    Failing,
     Silent,
     Ejected,
     Detached,
@@ -68,6 +72,7 @@ impl From<Health> for DeviceHealth {
         match health {
             Health::Ready => Self::Ready,
             Health::Busy => Self::Busy,
+            Health::Failing => Self::Failing,
             Health::Silent => Self::Silent,
             Health::Ejected => Self::Ejected,
             Health::Detached => Self::Detached,
@@ -101,6 +106,7 @@ impl Filter {
             node: self.node.clone().unwrap_or_default(),
             connected_only: self.connected,
             disconnected_only: self.disconnected,
+            missing_only: self.missing,
             id_contains: self.id_contains.clone().unwrap_or_default(),
             ..ListDevicesRequest::default()
         })
@@ -135,6 +141,10 @@ pub(super) async fn list(
             client.list_devices(ListDevicesRequest { page_token, ..request.clone() }).await?.into_inner();
         if needs_support && page.total_size == 0 && !page.devices.is_empty() {
             let message = "the node's version does not support --health, --sort or --reverse: upgrade it";
+            return Err(CliError::Local(Exit::Refused, message.to_owned()));
+        }
+        if request.missing_only && page.devices.iter().any(|device| !device.missing) {
+            let message = "the node's version does not support --missing: upgrade it";
             return Err(CliError::Local(Exit::Refused, message.to_owned()));
         }
         unanswered.extend(page.unanswered.into_iter().map(|holder| (holder.node, holder.problem)));

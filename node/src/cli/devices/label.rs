@@ -3,10 +3,7 @@
 //! The API replaces all assigned labels together. The command therefore reads them, edits them, and
 //! writes them back with the record's etag, starting again if the record changed in between.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use clap::Args;
 use prost_types::FieldMask;
@@ -14,7 +11,7 @@ use rollcall_proto::{
     api::{Device, UpdateDeviceRequest},
     control::escape,
 };
-use rollcall_server::calls::{InvalidField, validate};
+use rollcall_server::device_files::label::{Labels, assigned, check, differences};
 use tonic::{Code, Status};
 
 use super::{
@@ -23,8 +20,6 @@ use super::{
     selection::{self, Selection},
 };
 use crate::cli::{CliError, Exit, limits::LABEL_ATTEMPTS};
-
-pub(in crate::cli) type Labels = HashMap<String, String>;
 
 /// The new value of each label to edit, or `None` to remove it.
 type Edits = BTreeMap<String, Option<String>>;
@@ -116,11 +111,6 @@ fn plan(device: Device, edits: &Arc<Edits>) -> Result<Option<Change>, CliError> 
     }))
 }
 
-/// Returns the labels that an administrator assigned to `device`.
-pub(super) fn assigned(device: &Device) -> Labels {
-    device.assigned.as_ref().map(|assigned| assigned.labels.clone()).unwrap_or_default()
-}
-
 fn edited(mut labels: Labels, edits: &Edits) -> Labels {
     for (key, value) in edits {
         match value {
@@ -129,24 +119,6 @@ fn edited(mut labels: Labels, edits: &Edits) -> Labels {
         };
     }
     labels
-}
-
-/// Applies a node's checks to the assigned labels `after`.
-pub(super) fn check(before: &Labels, after: &Labels) -> Result<(), InvalidField> {
-    validate::labels(after)?;
-    after.iter().try_for_each(|(key, value)| {
-        validate::required("labels", key)?;
-        validate::plain("labels", &format!("{key}={value}"), || before.get(key) == Some(value))
-    })
-}
-
-/// Describes each changed label as `KEY=VALUE` or `KEY-`.
-pub(super) fn differences(before: &Labels, after: &Labels) -> Vec<String> {
-    let keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
-    let changed = keys.into_iter().filter(|key| before.get(*key) != after.get(*key));
-    changed
-        .map(|key| after.get(key).map_or_else(|| format!("{key}-"), |value| format!("{key}={value}")))
-        .collect()
 }
 
 impl Relabel {

@@ -13,6 +13,10 @@ use rollcall_server::{
 use super::{network, seconds};
 use crate::cli::limits::MIN_DISK_FREE_PERCENT;
 
+pub(super) const NO_QUORUM: &str = "no leader with a quorum";
+pub(super) const QUORUM_AT_RISK: &str = "losing one more voter would lose the quorum";
+pub(super) const CHECK_READINESS: &str =
+    "check the node's log, and see RollcallNodeNotReady in docs/operating/alerts.md";
 const RAISE_OPEN_FILES: &str = "raise the limit (ulimit -n, LimitNOFILE=): each connection uses one file";
 
 /// A node and the result of examining it.
@@ -61,7 +65,7 @@ pub(super) struct Finding {
 pub(super) fn find(cluster: &GetClusterResponse, reports: &[NodeReport<'_>]) -> Vec<Finding> {
     let mut findings = about_cluster(cluster, reports);
     findings.extend(network::find(reports));
-    findings.extend(reports.iter().flat_map(about_node));
+    findings.extend(reports.iter().flat_map(|report| about_node(report, reports)));
     findings.extend(differences(reports));
     findings.sort_by_key(|finding| finding.severity);
     findings
@@ -93,14 +97,14 @@ fn about_cluster(cluster: &GetClusterResponse, reports: &[NodeReport<'_>]) -> Ve
         } else {
             "a majority of the voters is running: fix the problems of their network or disks"
         };
-        add(Severity::Bad, "no leader with a quorum".into(), todo);
+        add(Severity::Bad, NO_QUORUM.into(), todo);
     } else if cluster.has_quorum && cluster.failure_tolerance == 0 && cluster.voters > 1 {
         let todo = if gone > 0 {
             "restart the voter that is down, or remove it permanently"
         } else {
             "all voters are running: fix the one that is not ready"
         };
-        add(Severity::Bad, "losing one more voter would lose the quorum".into(), todo);
+        add(Severity::Bad, QUORUM_AT_RISK.into(), todo);
     }
     if cluster.voters == 1 {
         add(Severity::Warning, "only one voter: the cluster tolerates no failure".into(), "run three nodes");
@@ -114,7 +118,7 @@ fn about_cluster(cluster: &GetClusterResponse, reports: &[NodeReport<'_>]) -> Ve
     found
 }
 
-fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
+fn about_node(report: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> Vec<Finding> {
     let mut found = Vec::new();
     let mut add = |severity, what: String, todo: &'static str| {
         found.push(Finding { severity, about: report.node.name.clone(), what, todo: todo.into() })
@@ -127,6 +131,8 @@ fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
             let what = format!("cannot be queried: {}", problem.replace('\n', " "));
             let todo = if is_denied(problem) {
                 "examining a node requires the `administer` permission for the whole cluster"
+            } else if network::is_reached(report, reports) {
+                "other nodes still reach it: check `advertise_api_addr`, and the path from here to its API port"
             } else {
                 "start the node, or run `rollcall nodes remove` if it is permanently lost"
             };
@@ -154,11 +160,7 @@ fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
         );
     }
     if !answer.ready {
-        add(
-            Severity::Bad,
-            answer.readiness.replace('\n', ", "),
-            "check the node's log, and see RollcallNodeNotReady in docs/operating/alerts.md",
-        );
+        add(Severity::Bad, answer.readiness.replace('\n', ", "), CHECK_READINESS);
     }
     let lag = answer.last_log_index.saturating_sub(answer.applied_index);
     if lag > MAX_APPLY_LAG {

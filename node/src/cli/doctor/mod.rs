@@ -1,5 +1,6 @@
 //! `rollcall doctor`: examines every node and prints the problems found, with suggested fixes.
 
+mod causes;
 mod findings;
 mod network;
 mod problems;
@@ -14,15 +15,20 @@ use rollcall_proto::api::{
     cluster_service_client::ClusterServiceClient,
 };
 use rollcall_proto::control::escape;
+use rollcall_server::access::AccessDenied;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use self::findings::{Examination, Finding, NodeReport, Severity};
+use self::{
+    causes::cause_of,
+    findings::{Examination, Finding, NodeReport, Severity},
+};
 use super::{
     CliError, Exit, client, format,
     limits::DOCTOR_TIMEOUT,
     nodes,
     output::{self, Format, Output, Watch},
+    permissions,
 };
 
 /// Examples shown in `--help`.
@@ -49,24 +55,35 @@ impl Doctor {
         let cluster =
             ClusterServiceClient::new(channel.clone()).get_cluster(GetClusterRequest {}).await?.into_inner();
         let members = nodes::all(channel.clone()).await?;
-        let examined = join_all(members.iter().map(|node| examine(&self.nodes, node))).await;
+        // A refused request would itself be reported as a problem.
+        let caller = permissions::who_am_i(channel.clone()).await;
+        let examined = if caller.is_ok_and(|caller| !permissions::may_call(&caller, "ExamineNode")) {
+            vec![Err(AccessDenied::NotPermitted.to_string()); members.len()]
+        } else {
+            join_all(members.iter().map(|node| examine(&self.nodes, node))).await
+        };
         let reports: Vec<NodeReport<'_>> = members
             .iter()
             .zip(&examined)
             .map(|(node, examined)| NodeReport { node, examined: examined.as_ref() })
             .collect();
         let mut findings = findings::find(&cluster, &reports);
-        findings.extend(problems::find(channel).await);
         findings.extend(zones::find(&members));
         findings.extend(findings::about_caller(self.nodes.credentials_end()?, SystemTime::now()));
+        // Scripts use the exit code to check the cluster, in which a few devices are always out of order.
+        let causes = findings.iter().filter(|finding| cause_of(finding, &findings, &reports).is_none());
+        let bad = causes.filter(|finding| finding.severity == Severity::Bad).count();
+        findings.extend(problems::find(channel, &reports).await);
         findings.sort_by_key(|finding| finding.severity);
         match self.output.output {
             Format::Json => output::print_json(&as_json(&reports, &findings))?,
             Format::Text => output::print(&in_words(&reports, &findings))?,
         }
-        let bad = findings.iter().filter(|finding| finding.severity == Severity::Bad).count();
         if bad > 0 {
-            return Err(CliError::Local(Exit::Refused, format!("problems that must be fixed: {bad}")));
+            return Err(CliError::Local(
+                Exit::Refused,
+                format!("cluster problems that must be fixed: {bad}"),
+            ));
         }
         Ok(())
     }
@@ -136,9 +153,16 @@ fn in_words(reports: &[NodeReport<'_>], findings: &[Finding]) -> String {
     // Findings are whole sentences, which a table would push off the screen.
     let paragraph = |finding: &Finding| {
         let [about, what, todo] = [&*finding.about, &finding.what, &finding.todo].map(escape);
-        format!("{:<7}  {about}: {what}\n         {todo}", finding.severity.as_str())
+        let mut lines = vec![format!("{:<7}  {about}: {what}", finding.severity.as_str())];
+        let symptoms = findings.iter().filter(|other| cause_of(other, findings, reports) == Some(finding));
+        lines.extend(
+            symptoms.map(|symptom| format!("- {}: {}", escape(&symptom.about), escape(&symptom.what))),
+        );
+        lines.push(todo.to_string());
+        lines.join("\n         ")
     };
-    format!("{table}\n\n{}", findings.iter().map(paragraph).collect::<Vec<_>>().join("\n"))
+    let causes = findings.iter().filter(|finding| cause_of(finding, findings, reports).is_none());
+    format!("{table}\n\n{}", causes.map(paragraph).collect::<Vec<_>>().join("\n"))
 }
 
 const HEADER: [&str; 9] = ["node", "role", "state", "ready", "version", "clock", "fsync", "lag", "lease"];
@@ -157,6 +181,7 @@ fn as_json(reports: &[NodeReport<'_>], findings: &[Finding]) -> Value {
                 "about": finding.about,
                 "finding": finding.what,
                 "what_to_do": finding.todo,
+                "symptom_of": cause_of(finding, findings, reports).map(|cause| &cause.about),
             })
         })
         .collect();

@@ -1,14 +1,18 @@
 //! Turns the cluster's own list of problems with devices, calls and webhooks into findings.
 
 use rollcall_proto::api::{
-    ListProblemsRequest, Problem, ProblemKind, diagnosis_service_client::DiagnosisServiceClient,
+    ListProblemsRequest, Problem, ProblemKind, ProblemSeverity,
+    diagnosis_service_client::DiagnosisServiceClient,
 };
 use rollcall_transport::AuthorizedChannel;
 
-use super::findings::{Finding, Severity};
+use super::findings::{Finding, NodeReport, Severity};
 
-/// Returns the problems of all namespaces. They are warnings, because the cluster itself works.
-pub(super) async fn find(channel: AuthorizedChannel) -> Vec<Finding> {
+/// The subject of the finding that describes the effects of nodes that are down.
+pub(super) const OUTAGE: &str = "outage";
+
+/// Returns the problems of all namespaces, with the node's severities and in its order.
+pub(super) async fn find(channel: AuthorizedChannel, reports: &[NodeReport<'_>]) -> Vec<Finding> {
     let request = ListProblemsRequest { all_namespaces: true, ..ListProblemsRequest::default() };
     let not_checked = |why: &str| Finding {
         severity: Severity::Warning,
@@ -19,7 +23,10 @@ pub(super) async fn find(channel: AuthorizedChannel) -> Vec<Finding> {
     match DiagnosisServiceClient::new(channel).list_problems(request).await {
         Ok(response) => {
             let response = response.into_inner();
-            let missing = response.unanswered.iter().map(|node| not_checked(&node.problem));
+            let has_finding =
+                |name: &str| reports.iter().any(|it| it.node.name == name && it.examined.is_err());
+            let missing = response.unanswered.iter().filter(|node| !has_finding(&node.node));
+            let missing = missing.map(|node| not_checked(&node.problem));
             let omitted = (response.omitted > 0).then(|| Finding {
                 severity: Severity::Warning,
                 about: "cluster".to_owned(),
@@ -35,8 +42,11 @@ pub(super) async fn find(channel: AuthorizedChannel) -> Vec<Finding> {
 fn finding(problem: Problem) -> Option<Finding> {
     let about = match problem.kind() {
         // The examination of the node reports this in more detail.
-        ProblemKind::NodeDown => return None,
+        ProblemKind::NodeDown if problem.symptoms.is_empty() => return None,
+        ProblemKind::NodeDown => OUTAGE,
         ProblemKind::DevicesEjected
+        | ProblemKind::DevicesFailing
+        | ProblemKind::DevicesMissing
         | ProblemKind::DevicesSilent
         | ProblemKind::DevicesLockedOut
         | ProblemKind::DevicesContested
@@ -48,7 +58,7 @@ fn finding(problem: Problem) -> Option<Finding> {
         ProblemKind::Unspecified => "cluster",
     };
     Some(Finding {
-        severity: Severity::Warning,
+        severity: if problem.severity() == ProblemSeverity::Bad { Severity::Bad } else { Severity::Warning },
         about: about.to_owned(),
         what: problem.summary,
         todo: problem.advice.into(),

@@ -47,6 +47,7 @@ pub(super) fn open(
         profile,
         owner: owner.away_since(UnixMillis(0)),
         holder: Some(Arc::clone(holder)),
+        is_dismissed: false,
     };
     let profile = writer.put(entry, device, content);
     let session =

@@ -209,13 +209,13 @@ impl Restorer {
         if let Some(holder) = holder.as_ref().filter(|_| row.away_since != UnixMillis(0)) {
             holder.set_ended_at(row.away_since);
         }
-        let DeviceRow { namespace, device, owner, epoch, instance, attach_number, .. } = row;
+        let DeviceRow { namespace, device, owner, epoch, instance, attach_number, is_dismissed, .. } = row;
         let key = DeviceKey { namespace, device };
         let entry = self.state.writer.find(&key);
         if entry.row().is_some() {
             return Err(RecordError::Inconsistent("duplicate device"));
         }
-        let content = RowContent { epoch, instance, attach_number, profile, owner, holder };
+        let content = RowContent { epoch, instance, attach_number, profile, owner, holder, is_dismissed };
         self.state.writer.put(entry, &key, content);
         Ok(())
     }

@@ -68,7 +68,16 @@ mod tests {
 
     fn record(id: &str, profile: Profile, owner: RecordOwner) -> DeviceView {
         let key = DeviceKey::new("", id);
-        DeviceView { key, profile: Arc::new(profile), enabled: true, session: None, owner, lost_with: None }
+        DeviceView {
+            key,
+            profile: Arc::new(profile),
+            enabled: true,
+            session: None,
+            owner,
+            lost_with: None,
+            last_epoch: rollcall_registry::model::ids::Epoch(0),
+            is_dismissed: false,
+        }
     }
 
     #[test]

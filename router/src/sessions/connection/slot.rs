@@ -183,6 +183,7 @@ impl OpenSlot {
                 None
             }
             CallToWrite::Call(mut delivery, mut remaining) => {
+                self.note_start(tag, &delivery.action, now);
                 if delivery.report_start
                     && let Some(start) = self.device.waiter(tag).and_then(ReplyTo::start)
                 {
@@ -209,6 +210,9 @@ impl OpenSlot {
         outbox: &mut Outbox,
         effects: &mut Effects,
     ) {
+        if why == CancelReason::Cancelled {
+            self.note_cancellation(tag, now);
+        }
         match self.device.cancel(tag, now) {
             CancelResult::Gone => {}
             CancelResult::Unsent(reply, stage) => {
@@ -220,7 +224,7 @@ impl OpenSlot {
                     .answer(reply, Err(self.name(failures::given_up(why, Stage::Device, Outcome::Unknown))));
                 self.tell_cancel(tag, outbox);
                 if why == CancelReason::Deadline {
-                    self.timed_out(now, outbox, effects);
+                    self.timed_out(tag, now, outbox, effects);
                 }
             }
         }
@@ -230,9 +234,9 @@ impl OpenSlot {
     pub(crate) fn tick(&mut self, now: Instant, outbox: &mut Outbox, effects: &mut Effects) {
         let mut ended = Vec::new();
         self.device.expire(now, &mut ended);
-        let timeouts = ended.iter().filter(|ended| ended.cancel.is_some()).count();
+        let timeouts: Vec<Tag> = ended.iter().filter_map(|ended| ended.cancel).collect();
         self.report(ended, outbox, effects, Self::too_late);
-        (0..timeouts).for_each(|_| self.timed_out(now, outbox, effects));
+        timeouts.into_iter().for_each(|tag| self.timed_out(tag, now, outbox, effects));
         self.watch_health(now, outbox, effects);
         self.report_dropped_events(effects);
         self.promote(now, outbox, effects);

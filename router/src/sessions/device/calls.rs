@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use compact_str::CompactString;
 use slab::Slab;
 use tokio::time::Instant;
 
@@ -64,6 +65,8 @@ pub(crate) struct Entry<W, C> {
     pub(crate) token: CallToken,
     pub(crate) on_loss: OnLoss,
     pub(crate) is_stream_request: bool,
+    /// Empty until the call has been written.
+    pub(crate) action: CompactString,
     /// `None` in [`Phase::Cancelling`], when the caller has already received a failure.
     pub(crate) waiter: Option<W>,
     pub(crate) deadline: Instant,
@@ -108,6 +111,7 @@ impl<W, C> CallTable<W, C> {
             token,
             on_loss,
             is_stream_request: false,
+            action: CompactString::const_new(""),
             waiter: Some(waiter),
             deadline,
             phase,

@@ -66,7 +66,7 @@ impl Members {
             last_match = Some((profile, fits));
             let is_candidate = fits && !is_avoided(query, live) && may_take(live);
             (is_candidate && live.status.mismatch(query.action, || *size).is_none())
-                .then(|| (at, live.load()))
+                .then(|| (at, live.load_for(query.action)))
         };
         let first = devices::starting_points(turn, len).find_map(&mut load_if_matching);
         let (before, after) = first.map_or((0, 0), |(at, _)| (at, at + 1));

@@ -66,6 +66,8 @@ pub mod kind {
     pub const OUTCOME_UNKNOWN: ErrorKind = kind(Code::Aborted, "OUTCOME_UNKNOWN");
     /// The device is not in the registry.
     pub const UNKNOWN_DEVICE: ErrorKind = kind(Code::NotFound, "NO_DEVICE");
+    /// The device has a session, so there is no absence to dismiss.
+    pub const DEVICE_CONNECTED: ErrorKind = kind(Code::FailedPrecondition, "DEVICE_CONNECTED");
     /// The device already has a record. The `etag` metadata has its version.
     pub const DEVICE_EXISTS: ErrorKind = kind(Code::AlreadyExists, "DEVICE_EXISTS");
     /// The record's etag differs from the requested one. The `etag` metadata has the current value.

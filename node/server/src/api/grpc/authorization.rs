@@ -55,6 +55,7 @@ impl Scope {
             (Self::Namespace, DeviceChange::Delete(delete)) => delete.into(),
             (Self::Namespace, DeviceChange::Invite(invite)) => invite.into(),
             (Self::Namespace, DeviceChange::Revoke(revoke)) => revoke.into(),
+            (Self::Namespace, DeviceChange::Dismiss(dismiss)) => dismiss.into(),
             (Self::Namespace, DeviceChange::Disconnect { .. }) => {
                 return Err(AdminError::Refused(
                     "an unconditional disconnect must be submitted through the batcher".to_owned(),
@@ -130,7 +131,11 @@ pub(super) async fn authorize_device<T: Sync>(
 }
 
 /// Returns the groups that a change of `device` affects, or `None` if it can affect any group.
-fn affected_groups(view: &RegistryView, device: &DeviceKey, after: Groups<'_>) -> Option<Vec<CompactString>> {
+pub(super) fn affected_groups(
+    view: &RegistryView,
+    device: &DeviceKey,
+    after: Groups<'_>,
+) -> Option<Vec<CompactString>> {
     let before = view.device(device).map(|known| known.profile.groups.to_vec());
     // A device without groups can join any group.
     let mut affected = match (before, after) {

@@ -22,9 +22,9 @@ pub(super) fn device(known: &DeviceView, view: &RegistryView) -> api::Device {
     let bare = bare(&known.key, &known.profile, known.enabled);
     let session = known.session.as_ref().map(|held| session(held, &known.profile, view));
     let device = on_record(
-        api::Device { session, health: health(known).into(), ..bare },
-        &known.owner,
-        view.registration_policy(),
+        api::Device { session, health: health(known).into(), missing: view.is_missing(known), ..bare },
+        known,
+        view,
     );
     match known.lost_with {
         None => device,
@@ -51,7 +51,8 @@ pub(super) fn away_since(owner: &RecordOwner) -> Option<prost_types::Timestamp> 
 }
 
 /// Fills in the fields of `device` that come from its record.
-pub(super) fn on_record(device: api::Device, owner: &RecordOwner, policy: RegistrationPolicy) -> api::Device {
+pub(super) fn on_record(device: api::Device, known: &DeviceView, view: &RegistryView) -> api::Device {
+    let owner = &known.owner;
     let (assigned, away_since) = match owner {
         RecordOwner::Device { away_since } => (None, *away_since),
         RecordOwner::Administrator { assigned, .. } => (Some(assigned_by(assigned)), UnixMillis(0)),
@@ -60,7 +61,8 @@ pub(super) fn on_record(device: api::Device, owner: &RecordOwner, policy: Regist
         etag: etag(owner.etag()),
         registered: assigned.is_some(),
         assigned,
-        expire_time: expire_time(away_since, policy),
+        expire_time: expire_time(away_since, view.registration_policy())
+            .filter(|_| view.enrolment(&known.key).is_none()),
         disconnect_time: self::away_since(owner),
         ..device
     }

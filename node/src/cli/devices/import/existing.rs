@@ -6,9 +6,9 @@ use rollcall_proto::{
     api::{Consistency, Device, ListDevicesRequest, WhoAmIResponse},
     control::escape,
 };
+use rollcall_server::device_files::DeviceFile;
 use tonic::Code;
 
-use super::Rows;
 use crate::cli::{
     CliError, Exit,
     devices::{Client, batch::with_retries, filter, selection},
@@ -24,7 +24,7 @@ pub(super) async fn read(
     client: &mut Client,
     caller: &WhoAmIResponse,
     namespace: &str,
-    rows: &Rows,
+    file: &DeviceFile,
 ) -> Result<HashMap<String, Device>, CliError> {
     let readable = permissions::groups_with(caller, "read", namespace);
     if caller.open || permissions::matches(&readable, None) {
@@ -39,20 +39,19 @@ pub(super) async fn read(
         );
         return Err(CliError::Local(Exit::Refused, text));
     }
-    let mentioned = rows.iter().flatten().flat_map(|row| row.groups.iter().flatten()).map(String::as_str);
     let is_listable = |group: &&str| !group.contains('*') && permissions::matches(&readable, Some(group));
-    let groups: BTreeSet<&str> = readable.iter().copied().chain(mentioned).filter(is_listable).collect();
+    let groups: BTreeSet<&str> = readable.iter().copied().chain(file.groups()).filter(is_listable).collect();
     let mut existing = HashMap::new();
     for group in groups {
         existing.extend(list(client, namespace, group).await?);
     }
     if readable.iter().any(|pattern| pattern.ends_with('*')) {
-        for row in rows.iter().flatten() {
-            if existing.contains_key(&row.device_id) {
+        for device_id in file.device_ids() {
+            if existing.contains_key(device_id) {
                 continue;
             }
-            match with_retries(async || selection::latest(client, namespace, &row.device_id).await).await {
-                Ok(device) => drop(existing.insert(row.device_id.clone(), device)),
+            match with_retries(async || selection::latest(client, namespace, device_id).await).await {
+                Ok(device) => drop(existing.insert(device_id.to_owned(), device)),
                 // The row is planned as a new device, which also validates its ID.
                 Err(status)
                     if matches!(

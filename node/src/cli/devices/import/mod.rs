@@ -1,26 +1,37 @@
 //! `rollcall devices import`: creates and updates device records from a CSV or JSON file.
 //!
-//! `text` decodes the file, and `csv_rows` or `json_rows` parses it into [`Row`]s. `plan` compares
-//! them with the cluster's records. The resulting batch is applied only if no row has an error.
+//! The changes are planned by [`device_files`], and applied only if no row has an error.
 
-mod csv_rows;
 mod existing;
-mod json_rows;
-mod plan;
-mod text;
 
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
+use std::{
+    fs::File,
+    io::{self, Read},
+    path::{Path, PathBuf},
+};
 
 use clap::Args;
-use encoding_rs::Encoding;
-use rollcall_proto::{api::registry_service_client::RegistryServiceClient, control::escape};
+use rollcall_proto::{
+    api::{
+        ImportChange, ImportError, PlanDeviceImportRequest, PlanDeviceImportResponse, WhoAmIResponse,
+        import_change, registry_service_client::RegistryServiceClient,
+    },
+    control::escape,
+};
+use rollcall_server::{
+    device_files::{self, DeviceFile, Planner},
+    limits::{DEVICE_FILE_BYTES, DEVICE_FILE_ROWS},
+};
 use serde_json::{Value, json};
 
-use self::plan::Planner;
-use super::{Common, batch::Mode, cell, label::Labels};
+use super::{
+    Client, Common,
+    batch::{Batch, Change, Mode, Request, with_retries},
+    origin,
+};
 use crate::cli::{
     CliError,
-    limits::IMPORT_ERRORS_SHOWN,
+    limits::{IMPORT_BYTES, IMPORT_ERRORS_SHOWN},
     output::{self, Format},
     permissions, progress,
 };
@@ -38,118 +49,128 @@ pub struct Import {
     ignored: Vec<String>,
     /// Encoding of a file without a byte-order mark, such as windows-1251 or gbk [default: UTF-8, or
     /// windows-1252 for Western European text]
-    #[arg(long, value_name = "NAME", value_parser = text::encoding)]
-    encoding: Option<&'static Encoding>,
+    #[arg(long, value_name = "NAME", value_parser = |name: &str| device_files::encoding(name).map(|_| name.to_owned()))]
+    encoding: Option<String>,
+    /// Treat cells that a spreadsheet has reformatted, such as 1.10 to 1.1, as unedited instead of
+    /// refusing their rows
+    #[arg(long)]
+    skip_reformatted: bool,
     #[command(flatten)]
     common: Common,
 }
 
-/// The wanted state of one device. Fields that are `None` stay as they are.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Row {
-    /// The row number that a spreadsheet shows, or the position in a JSON list, counted from 1.
-    number: usize,
-    device_id: String,
-    namespace: Option<String>,
-    groups: Option<Vec<String>>,
-    enabled: Option<bool>,
-    /// False if the file was exported while the device had a record that it created itself.
-    registered: Option<bool>,
-    labels: Labels,
-    label_scope: LabelScope,
-}
-
-/// The assigned labels that a [`Row`] replaces.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-enum LabelScope {
-    #[default]
-    None,
-    /// The labels that have a column in the file.
-    Columns(Arc<BTreeSet<String>>),
-    All,
-}
-
-/// A mistake in one row.
-#[derive(Debug, PartialEq, Eq)]
-struct RowError {
-    number: usize,
-    message: String,
-}
-
-/// The result of parsing each row of a file.
-type Rows = Vec<Result<Row, RowError>>;
-
 impl Import {
     pub(super) async fn run(self) -> Result<(), CliError> {
-        let rows = self.read().await?;
+        let (request, file) = self.read().await?;
         let channel = self.common.nodes.connect().await?;
         let caller = permissions::who_am_i(channel.clone()).await?;
-        let mut client = RegistryServiceClient::new(channel);
-        let existing = existing::read(&mut client, &caller, &self.common.namespace, &rows).await?;
-        match Planner::new(&self.common.namespace, &existing, &caller).plan(rows) {
-            Ok(batch) => batch.run(&client, Mode::of_flag(self.dry_run), self.common.form()).await,
-            Err(errors) => Err(self.report(&errors)?),
+        let mut client = RegistryServiceClient::new(channel).max_decoding_message_size(IMPORT_BYTES as usize);
+        let plan = self.plan(&mut client, &caller, request, file).await?;
+        plan.notes.iter().for_each(|note| output::tell(&format!("rollcall: {}", escape(note))));
+        if !plan.errors.is_empty() {
+            return Err(self.report(&plan.errors)?);
         }
+        let changes = plan.changes.into_iter().filter_map(change).collect();
+        let batch = Batch { changes, unchanged: plan.unchanged as usize, ..Batch::default() };
+        batch.run(&client, Mode::of_flag(self.dry_run), self.common.form()).await
     }
 
-    async fn read(&self) -> Result<Rows, CliError> {
-        let (path, encoding, ignored) = (self.file.clone(), self.encoding, self.ignored.clone());
-        let rows = progress::blocking(move || {
-            let text = text::read(&path, encoding)?;
-            let is_json = text.trim_start().starts_with(['{', '[']);
-            let rows =
-                if is_json { json_rows::parse(&text, &ignored) } else { csv_rows::parse(&text, &ignored) }?;
-            if rows.is_empty() { Err("the file lists no devices".to_owned()) } else { Ok(rows) }
+    async fn read(&self) -> Result<(PlanDeviceImportRequest, DeviceFile), CliError> {
+        let path = self.file.clone();
+        let mut request = PlanDeviceImportRequest {
+            namespace: self.common.namespace.clone(),
+            encoding: self.encoding.clone().unwrap_or_default(),
+            ignored_columns: self.ignored.clone(),
+            skip_reformatted: self.skip_reformatted,
+            ..PlanDeviceImportRequest::default()
+        };
+        let parsed = progress::blocking(move || {
+            request.file = read(&path)?.into();
+            DeviceFile::parse(&request, usize::MAX).map(|file| (request, file))
         });
-        rows.await?
+        parsed
+            .await?
             .map_err(|problem| CliError::Usage(format!("{}: {}", self.file.display(), escape(&problem))))
     }
 
+    /// Plans the import here, which works with files of any size and nodes of any version. If the caller
+    /// is limited to some groups, only a node can check the rows against the devices of the others.
+    async fn plan(
+        &self,
+        client: &mut Client,
+        caller: &WhoAmIResponse,
+        request: PlanDeviceImportRequest,
+        file: DeviceFile,
+    ) -> Result<PlanDeviceImportResponse, CliError> {
+        let namespace = &self.common.namespace;
+        let has = |verb| !permissions::groups_with(caller, verb, namespace).is_empty();
+        let has_for_all = |verb| permissions::may(caller, verb, namespace, None);
+        if has("read") && has("administer") && !(has_for_all("read") && has_for_all("administer")) {
+            let fits = request.file.len() <= DEVICE_FILE_BYTES && file.device_ids().len() <= DEVICE_FILE_ROWS;
+            if fits && permissions::may_call(caller, "PlanDeviceImport") {
+                return Ok(with_retries(async || client.plan_device_import(request.clone()).await)
+                    .await?
+                    .into_inner());
+            }
+            output::tell(
+                "rollcall: the file is too large or the node too old to check in advance whether an id belongs \
+                 to another group",
+            );
+        }
+        let existing = existing::read(client, caller, namespace, &file).await?;
+        let origin = origin(client, namespace).await?;
+        let check_permission =
+            |_: &str, groups: &[String]| permissions::check_device(caller, namespace, groups);
+        Ok(Planner { namespace, origin, existing: &existing, check_permission }.plan(file))
+    }
+
     /// Returns the error that lists the invalid rows. With JSON output, also prints all of them.
-    fn report(&self, errors: &[RowError]) -> Result<CliError, CliError> {
+    fn report(&self, errors: &[ImportError]) -> Result<CliError, CliError> {
         if self.common.form() == Format::Json {
-            let errors = errors.iter().map(|error| json!({ "row": error.number, "message": error.message }));
+            let errors = errors.iter().map(|error| json!({ "row": error.row, "message": error.message }));
             output::print_json(&json!({ "errors": Value::from_iter(errors) }))?;
         }
         let mut lines =
             vec![format!("{}: nothing was changed (invalid rows: {})", self.file.display(), errors.len())];
         let shown = errors.iter().take(IMPORT_ERRORS_SHOWN);
-        lines.extend(shown.map(|error| format!("row {}: {}", error.number, escape(&error.message))));
+        lines.extend(shown.map(|error| format!("row {}: {}", error.row, escape(&error.message))));
         if errors.len() > IMPORT_ERRORS_SHOWN {
             lines.push("hint: --output json lists all errors".to_owned());
+        }
+        if errors.iter().any(|error| error.reformatted) {
+            lines.push(
+                "hint: --skip-reformatted keeps the previous values of such cells; if you did mean a change, \
+                 make it with `rollcall devices label`".to_owned(),
+            );
         }
         Ok(CliError::Usage(lines.join("\n  ")))
     }
 }
 
-/// Rejects an `--ignore-column` that names nothing in the file, because the column that it was meant
-/// for would be imported.
-fn check_ignored(ignored: &[String], is_in_file: impl Fn(&str) -> bool) -> Result<(), String> {
-    match ignored.iter().find(|name| !is_in_file(name)) {
-        Some(name) => Err(format!("--ignore-column names `{name}`, which is not in the file")),
-        None => Ok(()),
-    }
-}
-
-/// Splits the text of `field` into names. Rejects a list in another syntax, such as Python's
-/// `['a', 'b']`, whose brackets and quotes would become part of the names.
-fn list(field: &str, text: &str) -> Result<Vec<String>, String> {
-    if text.starts_with('[') && serde_json::from_str::<Vec<String>>(text).is_err() {
-        return Err(format!(
-            "`{field}` is `{text}`, which is not a JSON list of strings: write `a,b` instead"
-        ));
-    }
-    Ok(cell::read_list(text))
-}
-
-/// Parses a boolean as people and localized spreadsheets write it. An empty string is `None`.
-fn boolean(field: &str, text: &str) -> Result<Option<bool>, String> {
-    match text.to_lowercase().as_str() {
-        "" => Ok(None),
-        "true" | "yes" | "y" | "1" | "on" | "enabled" | "wahr" | "vrai" | "verdadero" | "vero" => {
-            Ok(Some(true))
+fn change(planned: ImportChange) -> Option<Change> {
+    let (device_id, kind, request) = match planned.request? {
+        import_change::Request::Create(create) => {
+            (create.device_id.clone(), "created", Request::Create(create))
         }
-        "false" | "no" | "n" | "0" | "off" | "disabled" | "falsch" | "faux" | "falso" => Ok(Some(false)),
-        _ => Err(format!("`{field}` must be true or false, but is `{text}`")),
+        import_change::Request::Update(update) => {
+            let kind = if planned.detail.is_empty() { "registered" } else { "updated" };
+            (update.device_id.clone(), kind, Request::Update(update))
+        }
+    };
+    Some(Change { device_id, row: Some(planned.row as usize), kind, detail: planned.detail, request })
+}
+
+/// Reads the file at `path`, or stdin for `-`.
+fn read(path: &Path) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    let mut read_from = |source: &mut dyn Read| source.take(IMPORT_BYTES + 1).read_to_end(&mut bytes);
+    let read = if path == Path::new("-") {
+        read_from(&mut io::stdin())
+    } else {
+        File::open(path).and_then(|mut file| read_from(&mut file))
+    };
+    if read.map_err(|error| error.to_string())? as u64 > IMPORT_BYTES {
+        return Err(format!("the file is larger than {IMPORT_BYTES} bytes: split it"));
     }
+    Ok(bytes)
 }

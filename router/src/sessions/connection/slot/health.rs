@@ -1,14 +1,19 @@
-//! Sends health probes, and ejects or readmits the device as `placement::health` decides.
+//! Sends health probes, and ejects or readmits the device as `placement::health` decides. Also
+//! reports the results of calls to `placement::failing`.
 
 use std::sync::Arc;
 
+use compact_str::CompactString;
 use rollcall_proto::device::{self, RefusedReason, attach_response::Frame};
 use tokio::time::Instant;
 
 use super::{FrameStatus, OpenSlot, Outbox, frame};
 use crate::{
     limits,
-    placement::health::{Health, HealthAction, HealthState, ProbeResult},
+    placement::{
+        failing::{CallFault, Streaks},
+        health::{Health, HealthAction, HealthState, ProbeResult},
+    },
     sessions::{connection::effects::Effects, device::calls::Tag, failures},
 };
 
@@ -52,6 +57,7 @@ impl OpenSlot {
                 metrics.ejected_now.decrement(1.0);
                 tracing::info!(device = %self.live.key, "readmitting device after a successful health check");
                 self.device.readmit(now);
+                self.live.status.change_streaks(Streaks::clear);
             }
         }
         self.show(now);
@@ -98,13 +104,49 @@ impl OpenSlot {
         }
     }
 
+    pub(super) fn note_start(&mut self, tag: Tag, action: &CompactString, now: Instant) {
+        self.device.set_action(tag, action);
+        if self.live.status.has_streaks() {
+            self.live.status.change_streaks(|streaks| streaks.started(action, now));
+        }
+    }
+
+    /// Counts a handler's result, unless the call has already timed out or been cancelled.
+    pub(super) fn note_result(&self, tag: Tag, fault: Option<CallFault>, now: Instant) {
+        if (fault.is_none() && !self.live.status.has_streaks()) || self.device.waiter(tag).is_none() {
+            return;
+        }
+        if let Some(fault) = fault {
+            self.note_failure(tag, fault, now);
+        } else if let Some(action) = self.device.action(tag) {
+            self.live.status.change_streaks(|streaks| streaks.succeeded(action));
+        }
+    }
+
+    pub(super) fn note_cancellation(&self, tag: Tag, now: Instant) {
+        let is_overdue =
+            self.device.running_since(tag).is_some_and(|since| now >= since + limits::ABANDONED_AFTER);
+        if is_overdue && self.detachment.is_none() {
+            self.note_failure(tag, CallFault::Timeout, now);
+        }
+    }
+
+    fn note_failure(&self, tag: Tag, fault: CallFault, now: Instant) {
+        let status = &self.live.status;
+        // The handler is not at fault if the whole device does not respond.
+        if let Some(action) = self.device.action(tag).filter(|_| !status.is_silent() && !status.is_asleep()) {
+            status.change_streaks(|streaks| streaks.failed(action, fault, now));
+        }
+    }
+
     /// Records that a call timed out on the device.
-    pub(crate) fn timed_out(&mut self, now: Instant, outbox: &mut Outbox, effects: &mut Effects) {
+    pub(crate) fn timed_out(&mut self, tag: Tag, now: Instant, outbox: &mut Outbox, effects: &mut Effects) {
         // Ignore timeouts while the session is detached, because they do not indicate hung
         // handlers.
         if self.detachment.is_some() {
             return;
         }
+        self.note_failure(tag, CallFault::Timeout, now);
         let order = self.suspecting(|health| health.timed_out(now));
         self.carry_out(order, now, outbox, effects);
     }

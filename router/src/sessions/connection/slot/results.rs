@@ -21,7 +21,7 @@ use crate::{
         delivery::{DeliveryResult, DeviceReply, DeviceTimings, LateResult},
         outcome::{Failure, Outcome, Reason},
     },
-    placement::health::ProbeResult,
+    placement::{failing::CallFault, health::ProbeResult},
     sessions::{
         connection::{
             effects::Effects,
@@ -94,6 +94,7 @@ impl OpenSlot {
             return FrameStatus::Late;
         }
         self.health.answered();
+        self.note_result(tag, result.error.is_some().then_some(CallFault::Error), inbox.now);
         if is_too_large(&result, inbox.max_payload_bytes) {
             let failure = Failure::new(
                 Reason::PayloadTooLarge,
@@ -230,6 +231,10 @@ impl OpenSlot {
         if cancelled.tag == 0 {
             let Some(token) = CallToken::from_bytes(&cancelled.token) else { return FrameStatus::Late };
             return self.replayed_answer(FormerCall { token, epoch: Epoch(0) }, Err(failure), inbox);
+        }
+        // An agent cancels a call by itself when the call's time is up.
+        if cancelled.executed {
+            self.note_result(Tag(cancelled.tag), Some(CallFault::Timeout), inbox.now);
         }
         self.finish(Tag(cancelled.tag), inbox, |_| Err(failure))
     }

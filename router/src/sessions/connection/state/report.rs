@@ -33,6 +33,8 @@ impl State {
             remote_addr: open.live.connection.remote_addr.clone(),
             transport: self.transport,
             state,
+            is_site_lost: open.live.status.is_suspect(),
+            failing: open.live.status.failing(now),
             connected_for: now.saturating_duration_since(open.live.since),
             silent_for: self.silence(now),
             heartbeat: self.heartbeat,

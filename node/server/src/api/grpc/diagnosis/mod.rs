@@ -3,6 +3,7 @@
 //! Nothing here is replicated. Each node summarises its own state ([`LocalDiagnosis`]), and the
 //! node that receives a request merges the summaries of all nodes.
 
+mod incidents;
 mod problem_texts;
 pub(super) mod problems;
 pub(super) mod statistics;

@@ -1,14 +1,76 @@
 //! Describes a problem in words, and suggests the next step.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeSet};
 
 use rollcall_proto::api::{NamedCount, Problem, ProblemKind, Reason};
 use rollcall_registry::model::ids::DEFAULT_NAMESPACE;
 
 use crate::limits::{LOST_DEVICE_WINDOW, PROBLEM_WINDOW};
 
-/// Returns the summary and the advice for `problem`.
+/// The values of `Problem.detail` on which advice and folding depend.
+pub(super) mod detail {
+    pub(crate) const HANDLERS_HANG: &str = "handlers hang";
+    pub(crate) const SITE_LOST: &str = "the site was lost";
+    pub(crate) const TIMEOUTS: &str = "keep timing out";
+    pub(crate) const ERRORS: &str = "keep returning errors";
+    pub(crate) const NODE_DOWN: &str = "the node went down";
+    pub(crate) const NO_GROUP: &str = "the group does not exist";
+    pub(crate) const NO_SUCH_DEVICE: &str = "the group has no such device";
+    pub(crate) const ALL_OFFLINE: &str = "no device of the group is connected";
+}
+
+/// Returns the summary, which includes the symptoms, and the advice for `problem`.
 pub(super) fn describe(problem: &Problem) -> (String, String) {
+    let (summary, advice) = describe_cause(problem);
+    match &effects(problem)[..] {
+        [] => (summary, advice),
+        effects => (format!("{summary} Effects: {}.", effects.join("; ")), advice),
+    }
+}
+
+fn effects(problem: &Problem) -> Vec<String> {
+    let mut effects = Vec::new();
+    let mut groups = BTreeSet::new();
+    let mut reasons = BTreeSet::new();
+    let mut calls = 0;
+    for symptom in &problem.symptoms {
+        match symptom.kind() {
+            ProblemKind::CallsFailing => {
+                calls += symptom.count;
+                reasons.insert(reason(symptom));
+            }
+            ProblemKind::BreakerOpen => {
+                effects.push(format!("the circuit breaker `{}` is open", symptom.rule))
+            }
+            // These are the failed calls themselves.
+            ProblemKind::CredentialsRefused if problem.kind() == ProblemKind::CallsFailing => {}
+            ProblemKind::CredentialsRefused => {
+                let senders = list(&symptom.callers, symptom.count);
+                effects.push(format!(
+                    "{} ({}), from {senders}",
+                    count(symptom.count, "refused request"),
+                    symptom.detail
+                ));
+            }
+            _ => groups.extend(Some(symptom.group.as_str()).filter(|group| *group != problem.group)),
+        }
+    }
+    if calls > 0 {
+        effects
+            .insert(0, format!("{} ({})", count(calls, "failed call"), Vec::from_iter(reasons).join(", ")));
+    }
+    match Vec::from_iter(groups)[..] {
+        [] => {}
+        [group] => effects.push(format!("group {group} is affected")),
+        ref groups => effects.push(format!("{} further groups are affected", groups.len())),
+    }
+    effects
+}
+
+fn describe_cause(problem: &Problem) -> (String, String) {
+    // Older nodes report no cause for problems of devices.
+    let cause_or =
+        |unknown: &'static str| if problem.detail.is_empty() { unknown } else { problem.detail.as_str() };
     let group = group(problem);
     let devices = || {
         format!("{} of {group} ({})", count(problem.count, "device"), list(&problem.devices, problem.count))
@@ -28,8 +90,30 @@ pub(super) fn describe(problem: &Problem) -> (String, String) {
             format!("{} {is} down: {nodes}.", count(problem.count, "node")),
             "Start the node, or run `rollcall nodes remove` if it is permanently lost.".to_owned(),
         ),
+        ProblemKind::DevicesFailing => (
+            format!("{} {is} failing: calls to `{}` {}.", devices(), problem.action, problem.detail),
+            match problem.detail.as_str() {
+                detail::TIMEOUTS => format!(
+                    "The handler or its program hangs, or needs more time than callers allow. See {}.",
+                    device_status()
+                ),
+                _ => format!("The handler's messages are in {}.", device_status()),
+            },
+        ),
+        ProblemKind::DevicesMissing => (
+            format!("{} {is} missing: expected to be online, but not connected.", devices()),
+            format!(
+                "See {}. If the absence is intended, run {}.",
+                device_status(),
+                command(problem, "devices dismiss --missing --group", &[&problem.group])
+            ),
+        ),
+        ProblemKind::DevicesEjected if problem.detail == detail::SITE_LOST => (
+            format!("{} {is} ejected because {}.", devices(), problem.detail),
+            format!("Check the site's power and network. See {}.", device_status()),
+        ),
         ProblemKind::DevicesEjected => (
-            format!("{} {is} ejected because handlers hang or the site was lost.", devices()),
+            format!("{} {is} ejected because {}.", devices(), cause_or("handlers hang or the site was lost")),
             format!("Check the device's handlers, or restart its agent. See {}.", device_status()),
         ),
         ProblemKind::DevicesSilent => (
@@ -37,8 +121,12 @@ pub(super) fn describe(problem: &Problem) -> (String, String) {
             format!("Check the device's power and network. See {}.", device_status()),
         ),
         ProblemKind::DevicesLockedOut => (
-            format!("{} {is} locked out: credentials expired, were revoked or lost a permission.", devices()),
+            format!("{} {is} locked out: {}.", devices(), cause_or("credentials or permissions ended")),
             format!("Issue new credentials, or correct the access rules. See {}.", device_status()),
+        ),
+        ProblemKind::DevicesLost if !problem.detail.is_empty() => (
+            format!("{} {has} been disconnected: {}.", devices(), problem.detail),
+            format!("Check the device's software. See {}.", device_status()),
         ),
         ProblemKind::DevicesLost => (
             format!("{} lost the connection in the last {lost_minutes} minutes and {has} not returned.", devices()),
@@ -81,7 +169,7 @@ pub(super) fn describe(problem: &Problem) -> (String, String) {
                 problem.detail,
                 list(&problem.callers, problem.count),
             ),
-            "Check the sender's credentials and the access rules. The audit log has the details.".to_owned(),
+            format!("{} The audit log has the details.", advice_for_refusals(&problem.detail)),
         ),
     }
 }
@@ -89,17 +177,41 @@ pub(super) fn describe(problem: &Problem) -> (String, String) {
 /// Returns whether the problem is a failure that too many calls to one group can cause.
 pub(super) fn suggests_overload(problem: &Problem) -> bool {
     use Reason::{Deadline, DeviceBusy, Overloaded, QueueFull, RateLimited};
+    let has_full_queues = problem.symptoms.iter().any(|it| matches!(it.reason(), DeviceBusy | QueueFull));
     !problem.group.is_empty()
-        && matches!(problem.reason(), DeviceBusy | QueueFull | Deadline | RateLimited | Overloaded)
+        && (has_full_queues
+            || matches!(problem.reason(), DeviceBusy | QueueFull | Deadline | RateLimited | Overloaded))
+}
+
+fn advice_for_refusals(why: &str) -> &'static str {
+    match why {
+        "not permitted" => {
+            "The credentials are valid, but no role allows the request: check the access rules."
+        }
+        "no credentials" => "Give the sender a token or a certificate.",
+        "expired" => "Renew the sender's credentials, or correct its clock.",
+        "revoked" => "Stop the sender, or issue new credentials for it.",
+        "no such device key" | "revoked device key" | "bad one-time token" => {
+            "Enrol the device with a new token, or stop it."
+        }
+        "web page" => "A web page of an origin that is not allowed sent these requests.",
+        _ => "Check that the sender's credentials are complete and were issued for this cluster.",
+    }
+}
+
+fn reason(problem: &Problem) -> &'static str {
+    problem.reason().as_str_name().trim_start_matches("REASON_")
 }
 
 fn failing_calls(problem: &Problem) -> String {
-    let reason = problem.reason().as_str_name().trim_start_matches("REASON_");
+    let reason = reason(problem);
     let (calls, group, minutes) =
         (count(problem.count, "call"), group(problem), PROBLEM_WINDOW.as_secs() / 60);
     let mut text = format!("{calls} to {group} failed with {reason} in the last {minutes} minutes");
     if !problem.rule.is_empty() {
         text += &format!(", because of the rule `{}`", problem.rule);
+    } else if !problem.detail.is_empty() {
+        text += &format!(", because {}", problem.detail);
     }
     for (relation, names) in [("came from", &problem.callers), ("went to", &problem.devices)] {
         if let Some(first) = names.first().filter(|first| first.count * 2 > problem.count) {
@@ -115,7 +227,18 @@ fn advice_for_calls(problem: &Problem) -> String {
         Reason::DeviceBusy | Reason::QueueFull => {
             "Add capacity, or restrict the caller with a `limit` rule. "
         }
-        Reason::NoDevice | Reason::ActionUnknown => "Check the names and labels that the caller uses. ",
+        _ if problem.detail == detail::ALL_OFFLINE => "Start the group's devices, or check their network. ",
+        _ if problem.detail == detail::NO_GROUP => {
+            "Correct the caller's group or namespace, or attach a device. "
+        }
+        _ if problem.detail == detail::NO_SUCH_DEVICE => "Correct the device ID that the caller uses. ",
+        Reason::NoDevice => {
+            "Devices are connected now: they were offline, or lack the labels that the caller selects. "
+        }
+        Reason::ActionUnknown => "Correct the action that the caller uses, or add it to the devices. ",
+        Reason::NotConnected => "The called devices were offline. ",
+        Reason::DeviceDisabled => "Enable the device, or stop calling it. ",
+        Reason::DeviceError => "The devices' handlers returned errors. ",
         Reason::PermissionDenied => "Check the caller's access rules. ",
         _ => "",
     };

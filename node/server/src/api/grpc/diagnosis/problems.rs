@@ -7,17 +7,29 @@ use std::{
 
 use futures::future::join_all;
 use rollcall_proto::{
-    api::{GetCallStatisticsRequest, ListProblemsResponse, NamedCount, Problem, ProblemKind},
+    api::{
+        self, GetCallStatisticsRequest, ListProblemsResponse, NamedCount, Problem, ProblemKind,
+        ProblemSeverity,
+    },
     peer::DescribeProblemsRequest,
 };
-use rollcall_registry::{Registrar, model::ids::DeviceKey};
-use rollcall_router::{EndReason, Reason, SessionState};
+use rollcall_registry::{
+    Registrar, RegistryView,
+    model::ids::DeviceKey,
+    view::{DeviceView, GroupMatch},
+};
+use rollcall_router::{CallFault, EndReason, Reason, SessionState};
 
-use super::{LocalDiagnosis, problem_texts, statistics};
+use super::{
+    LocalDiagnosis, incidents,
+    problem_texts::{self, detail},
+    statistics,
+};
 use crate::{
     access::{Identity, Verb, recent_refusals},
-    api::grpc::OtherNodes,
+    api::grpc::{OtherNodes, registry::device_status::describe_reason},
     limits::{LOST_DEVICE_WINDOW, PROBLEM_WINDOW},
+    natural_order,
     telemetry::failed_handshakes,
 };
 
@@ -47,22 +59,43 @@ pub(super) async fn gather(
         &request,
         |mut node, request| async move { node.describe_problems(request).await },
     );
-    let (responses, own) = tokio::join!(responses, describe(local, request.namespace.clone()));
-    let mut merged = Problems::default();
+    let (responses, own, mut merged) =
+        tokio::join!(responses, describe(local, request.namespace.clone()), local.scan(missing_devices));
+    merged.0.retain(|subject, _| {
+        namespace.is_none_or(|it| it == subject.namespace)
+            && is_visible(&subject.namespace, &subject.group, caller)
+    });
     for problem in responses.answers.into_iter().flat_map(|(_, response)| response.problems).chain(own) {
-        if is_visible(&problem, caller) {
+        if is_visible(&problem.namespace, &problem.group, caller) {
             merged.merge(problem);
         }
     }
-    for node in local.cluster.view().nodes().iter().filter(|node| !node.up) {
+    let view = local.cluster.view();
+    let voters = local.cluster.status().voters;
+    let mut is_voter_down = false;
+    for node in view.nodes().iter().filter(|node| !node.up) {
         let tally = merged.of(Subject::new(ProblemKind::NodeDown, "", ""));
         tally.count += 1;
         tally.nodes.add(&node.name, 1);
+        is_voter_down |= voters.contains(&node.id);
     }
-    let found = merged.0.len();
-    let mut problems = merged.most_severe(PROBLEMS_OF_A_KIND);
+    let mut problems = merged.largest(PROBLEMS_OF_A_KIND_PER_NODE);
+    for problem in &mut problems {
+        match problem.kind() {
+            ProblemKind::NodeDown if is_voter_down => problem.set_severity(ProblemSeverity::Bad),
+            ProblemKind::CallsFailing => problem.detail = why_unreachable(view, problem).to_owned(),
+            _ => {}
+        }
+    }
+    let mut problems = incidents::fold(problems);
+    let found = problems.len();
+    keep_of_each_kind(&mut problems, PROBLEMS_OF_A_KIND, |problem| problem.kind);
     for problem in &mut problems {
         (problem.summary, problem.advice) = problem_texts::describe(problem);
+        problem.symptoms.truncate(PROBLEMS_OF_A_KIND);
+        for symptom in &mut problem.symptoms {
+            (symptom.summary, symptom.advice) = problem_texts::describe(symptom);
+        }
     }
     let overloaded = problems.iter_mut().filter(|problem| problem_texts::suggests_overload(problem));
     join_all(
@@ -71,6 +104,48 @@ pub(super) async fn gather(
     .await;
     let omitted = u32::try_from(found - problems.len()).unwrap_or(u32::MAX);
     ListProblemsResponse { problems, omitted, unanswered: responses.unanswered }
+}
+
+/// Finds the missing devices. The registry determines them, so other nodes need not report them.
+fn missing_devices(local: &LocalDiagnosis) -> Problems {
+    let view = local.cluster.view();
+    let mut problems = Problems::default();
+    view.visit_missing(|device| {
+        let is_node_down = device.lost_with.and_then(|node| view.node(node)).is_some_and(|node| !node.up);
+        let cause = if is_node_down { detail::NODE_DOWN } else { "" };
+        problems.add_device(ProblemKind::DevicesMissing, &device, cause, "");
+    });
+    problems
+}
+
+/// Returns the registry's explanation for calls that found no device, or an empty string.
+fn why_unreachable(view: &RegistryView, problem: &Problem) -> &'static str {
+    let Problem { namespace, group, .. } = problem;
+    let is_unknown = |named: &NamedCount| {
+        view.device(&DeviceKey::new(namespace, &named.name)).is_none_or(|it| !it.profile.belongs_to(group))
+    };
+    match problem.reason() {
+        _ if group.is_empty() => "",
+        api::Reason::NoDevice | api::Reason::NotConnected if !view.has_group(namespace, group) => {
+            detail::NO_GROUP
+        }
+        api::Reason::NotConnected
+            if !problem.devices.is_empty() && problem.devices.iter().all(is_unknown) =>
+        {
+            detail::NO_SUCH_DEVICE
+        }
+        api::Reason::NoDevice
+            if view.group_holders(namespace, group, "", &[], &mut Vec::new()) == GroupMatch::NoDevice =>
+        {
+            detail::ALL_OFFLINE
+        }
+        _ => "",
+    }
+}
+
+fn keep_of_each_kind<T>(items: &mut Vec<T>, limit: usize, kind: impl Fn(&T) -> i32) {
+    let mut taken: HashMap<i32, usize> = HashMap::new();
+    items.retain(|item| *taken.entry(kind(item)).and_modify(|count| *count += 1).or_default() < limit);
 }
 
 /// Adds the caller that makes most of a group's calls to the summary. A caller that floods a group
@@ -96,9 +171,9 @@ async fn name_busiest_caller(
     }
 }
 
-fn is_visible(problem: &Problem, caller: &Identity) -> bool {
-    let group = Some(problem.group.as_str()).filter(|group| !group.is_empty());
-    match problem.namespace.as_str() {
+fn is_visible(namespace: &str, group: &str, caller: &Identity) -> bool {
+    let group = Some(group).filter(|group| !group.is_empty());
+    match namespace {
         "" => caller.may_everywhere(Verb::Read),
         namespace => caller.may(Verb::Read, namespace, group),
     }
@@ -112,9 +187,9 @@ pub(in crate::api::grpc) async fn describe(local: &LocalDiagnosis, namespace: St
         problems.add_devices(local);
         problems.add_failing_calls(local);
         problems.add_policies(local);
-        recent_refusals::visit(PROBLEM_WINDOW, |why, sender, count| {
+        recent_refusals::visit(PROBLEM_WINDOW, |why, sender, from_devices, count| {
             let subject = Subject::new(ProblemKind::CredentialsRefused, "", "");
-            let tally = problems.of(Subject { cause: why.to_owned(), ..subject });
+            let tally = problems.of(Subject { cause: why.to_owned(), from_devices, ..subject });
             tally.count += count;
             tally.callers.add(sender, count);
         });
@@ -129,7 +204,7 @@ pub(in crate::api::grpc) async fn describe(local: &LocalDiagnosis, namespace: St
             tally.nodes.add(&node, tally.count);
             namespace.is_empty() || subject.namespace.is_empty() || subject.namespace == namespace
         });
-        problems.most_severe(PROBLEMS_OF_A_KIND_PER_NODE)
+        problems.largest(PROBLEMS_OF_A_KIND_PER_NODE)
     });
     found.await
 }
@@ -152,8 +227,10 @@ struct Subject {
     group: String,
     reason: i32,
     rule: String,
-    /// Why credentials were refused, or handshakes failed.
+    /// The problem's `detail`, except for a webhook.
     cause: String,
+    action: String,
+    from_devices: bool,
 }
 
 impl Subject {
@@ -188,13 +265,23 @@ impl Names {
         }
     }
 
+    /// Adds a name that occurs only once. Only the first names are stored, because a whole fleet can be
+    /// missing.
+    fn add_once(&mut self, name: &str) {
+        self.add(name, 1);
+        if self.0.len() > 8 * MAX_NAMES {
+            let first = std::mem::take(self).top();
+            self.merge(&first);
+        }
+    }
+
     fn merge(&mut self, names: &[NamedCount]) {
         names.iter().for_each(|named| self.add(&named.name, named.count));
     }
 
     fn top(self) -> Vec<NamedCount> {
         let mut names: Vec<_> = self.0.into_iter().map(|(name, count)| NamedCount { name, count }).collect();
-        names.sort_by_key(|named| Reverse(named.count));
+        names.sort_by_cached_key(|named| (Reverse(named.count), natural_order::key(&named.name)));
         names.truncate(MAX_NAMES);
         names
     }
@@ -209,27 +296,44 @@ impl Problems {
     }
 
     fn add_devices(&mut self, local: &LocalDiagnosis) {
-        for (device, state) in local.router.unhealthy_devices() {
-            match state {
-                SessionState::Ejected => self.add_device(local, ProblemKind::DevicesEjected, &device),
-                SessionState::Silent => self.add_device(local, ProblemKind::DevicesSilent, &device),
+        let view = local.cluster.view();
+        for (device, report) in local.router.unhealthy_devices() {
+            let (kind, cause, action) = match (report.state, &report.failing) {
+                (SessionState::Ejected, _) if report.is_site_lost => {
+                    (ProblemKind::DevicesEjected, detail::SITE_LOST, "")
+                }
+                (SessionState::Ejected, _) => (ProblemKind::DevicesEjected, detail::HANDLERS_HANG, ""),
+                (SessionState::Silent, _) => (ProblemKind::DevicesSilent, "", ""),
+                (SessionState::Ready, Some(failing)) => {
+                    let cause = match failing.fault {
+                        CallFault::Timeout => detail::TIMEOUTS,
+                        CallFault::Error => detail::ERRORS,
+                    };
+                    (ProblemKind::DevicesFailing, cause, failing.action.as_str())
+                }
                 // An MQTT device that only publishes events needs no subscription.
-                SessionState::Ready | SessionState::Detached | SessionState::Unsubscribed => {}
+                (SessionState::Ready | SessionState::Detached | SessionState::Unsubscribed, _) => continue,
+            };
+            if let Some(device) = view.device(&device) {
+                self.add_device(kind, &device, cause, action);
             }
         }
-        for device in local.router.contested_devices() {
-            self.add_device(local, ProblemKind::DevicesContested, &device);
+        for device in local.router.contested_devices().iter().filter_map(|device| view.device(device)) {
+            self.add_device(ProblemKind::DevicesContested, &device, "", "");
         }
         for (device, reason) in local.router.departed_devices(LOST_DEVICE_WINDOW) {
+            let Some(device) = view.device(&device).filter(|device| !device.is_dismissed) else { continue };
             match reason {
                 EndReason::CredentialEnded(_) => {
-                    self.add_device(local, ProblemKind::DevicesLockedOut, &device);
+                    self.add_device(ProblemKind::DevicesLockedOut, &device, describe_reason(reason), "");
                 }
-                EndReason::ConnectionLost
-                | EndReason::Silent
-                | EndReason::TooSlow
-                | EndReason::ProtocolError => {
-                    self.add_device(local, ProblemKind::DevicesLost, &device);
+                EndReason::TooSlow | EndReason::ProtocolError => {
+                    self.add_device(ProblemKind::DevicesLost, &device, describe_reason(reason), "");
+                }
+                EndReason::ConnectionLost | EndReason::Silent => {
+                    if !device.may_be_offline() && !view.is_missing(&device) {
+                        self.add_device(ProblemKind::DevicesLost, &device, "", "");
+                    }
                 }
                 // These departures are deliberate.
                 EndReason::Closed
@@ -246,12 +350,12 @@ impl Problems {
     }
 
     /// Counts `device` in each of its groups.
-    fn add_device(&mut self, local: &LocalDiagnosis, kind: ProblemKind, device: &DeviceKey) {
-        let Some(known) = local.cluster.view().device(device) else { return };
-        for group in &known.profile.groups {
-            let tally = self.of(Subject::new(kind, &device.namespace, group));
+    fn add_device(&mut self, kind: ProblemKind, device: &DeviceView, cause: &str, action: &str) {
+        for group in &device.profile.groups {
+            let subject = Subject::new(kind, &device.key.namespace, group);
+            let tally = self.of(Subject { cause: cause.to_owned(), action: action.to_owned(), ..subject });
             tally.count += 1;
-            tally.devices.add(&device.device, 1);
+            tally.devices.add_once(&device.key.device);
         }
     }
 
@@ -293,13 +397,11 @@ impl Problems {
 
     fn merge(&mut self, problem: Problem) {
         let (cause, error) = match problem.kind() {
-            ProblemKind::CredentialsRefused | ProblemKind::HandshakesFailing => {
-                (problem.detail, String::new())
-            }
-            _ => (String::new(), problem.detail),
+            ProblemKind::WebhookFailing => (String::new(), problem.detail),
+            _ => (problem.detail, String::new()),
         };
-        let Problem { kind, namespace, group, reason, rule, .. } = problem;
-        let tally = self.of(Subject { kind, namespace, group, reason, rule, cause });
+        let Problem { kind, namespace, group, reason, rule, action, from_devices, .. } = problem;
+        let tally = self.of(Subject { kind, namespace, group, reason, rule, cause, action, from_devices });
         tally.count += problem.count;
         tally.error = error;
         tally.devices.merge(&problem.devices);
@@ -308,7 +410,7 @@ impl Problems {
     }
 
     /// Returns the `limit` largest problems of each kind, ordered by kind.
-    fn most_severe(self, limit: usize) -> Vec<Problem> {
+    fn largest(self, limit: usize) -> Vec<Problem> {
         let mut problems: Vec<_> = self.0.into_iter().collect();
         problems.sort_by_key(|(subject, tally)| (subject.kind, Reverse(tally.count)));
         let problem = |(subject, tally): (Subject, Tally)| Problem {
@@ -317,6 +419,8 @@ impl Problems {
             group: subject.group,
             reason: subject.reason,
             rule: subject.rule,
+            action: subject.action,
+            from_devices: subject.from_devices,
             detail: subject.cause + &tally.error,
             count: tally.count,
             devices: tally.devices.top(),
@@ -324,10 +428,7 @@ impl Problems {
             nodes: tally.nodes.top(),
             ..Problem::default()
         };
-        let mut taken: HashMap<i32, usize> = HashMap::new();
-        problems.retain(|(subject, _)| {
-            *taken.entry(subject.kind).and_modify(|count| *count += 1).or_default() < limit
-        });
+        keep_of_each_kind(&mut problems, limit, |(subject, _)| subject.kind);
         problems.into_iter().map(problem).collect()
     }
 }
@@ -343,7 +444,7 @@ mod tests {
             problems.of(Subject::new(ProblemKind::CallsFailing, "default", &count.to_string())).count = count;
         }
         problems.of(Subject::new(ProblemKind::DevicesLost, "default", "doors")).count = 1;
-        let groups: Vec<_> = problems.most_severe(2).into_iter().map(|problem| problem.group).collect();
+        let groups: Vec<_> = problems.largest(2).into_iter().map(|problem| problem.group).collect();
         assert_eq!(groups, ["100", "99", "doors"]);
     }
 }

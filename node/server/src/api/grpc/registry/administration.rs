@@ -4,14 +4,14 @@ use std::{collections::HashMap, time::Duration};
 
 use rollcall_proto::{
     api::{
-        CreateDeviceRequest, DeleteDeviceRequest, Device, RegistrationMode as ApiMode, RegistryPolicy,
-        UpdateDeviceRequest,
+        CreateDeviceRequest, DeleteDeviceRequest, Device, DismissDeviceRequest, RegistrationMode as ApiMode,
+        RegistryPolicy, UpdateDeviceRequest,
     },
     duration::from_proto,
 };
 use rollcall_registry::{
     Registrar, Registry,
-    commands::{Command, DeleteDevice, DeviceChange, Expect, PutDevice, SetPolicy},
+    commands::{Command, DeleteDevice, DeviceChange, DismissDevice, Expect, PutDevice, SetPolicy},
     limits::{MAX_RECORD_TTL, MIN_RECORD_TTL},
     model::{
         ids::{DeviceKey, Etag, LogIndex},
@@ -22,9 +22,10 @@ use rollcall_registry::{
 
 use crate::{
     api::{
-        error::Refusal,
+        error::{Refusal, status::kind},
         grpc::{
             authorization::{Groups, Scope},
+            consistency::catch_up,
             convert,
         },
     },
@@ -104,6 +105,26 @@ pub(crate) async fn delete(
     let deleted = scope.commit(cluster, DeviceChange::Delete(delete)).await;
     let index = deleted.map_err(|error| Refusal::of_administration(&request.device_id, &error))?;
     Ok((index, cluster.view().enrolment(&device).is_some()))
+}
+
+/// Acknowledges that a device is offline.
+pub(crate) async fn dismiss(
+    cluster: &Registry,
+    request: DismissDeviceRequest,
+    scope: Scope,
+) -> Result<LogIndex, Refusal> {
+    let DismissDeviceRequest { namespace, device_id } = &request;
+    validate::device(namespace, device_id)?;
+    catch_up(cluster).await?;
+    let device = DeviceKey::new(namespace, device_id);
+    let known = cluster.view().device(&device).ok_or_else(|| Refusal::unknown_device(device_id))?;
+    if known.session.is_some() {
+        let message =
+            format!("device {device_id} still has a session: only an offline device can be dismissed");
+        return Err(Refusal::new(kind::DEVICE_CONNECTED, message).with("device_id", device_id));
+    }
+    let change = DeviceChange::Dismiss(DismissDevice { device, epoch: known.last_epoch });
+    scope.commit(cluster, change).await.map_err(|error| Refusal::of_administration(device_id, &error))
 }
 
 /// Updates the fields of the registry policy that `policy` sets.

@@ -26,6 +26,7 @@ use super::device_status;
 use crate::{
     api::grpc::{OtherNodes, convert},
     limits::MAX_PAGE_SIZE,
+    natural_order,
 };
 
 /// The merged results of all nodes.
@@ -54,7 +55,10 @@ pub(super) async fn search(
         } else {
             holders.contains(&node.id)
         };
-        holds && !query.disconnected_only && (query.node.is_empty() || query.node == node.name)
+        holds
+            && !query.disconnected_only
+            && !query.missing_only
+            && (query.node.is_empty() || query.node == node.name)
     };
     let responses =
         others
@@ -101,7 +105,7 @@ fn search_here(
     };
     let visit = |device: DeviceView| {
         let holder = device.session.map(|session| session.node);
-        if !covers(holder) {
+        if !covers(holder) || (query.missing_only && !view.is_missing(&device)) {
             return;
         }
         let local = device.session.filter(|session| session.node == cluster.node());
@@ -171,6 +175,7 @@ fn sort_key(
 ) -> String {
     let prefix = match order {
         DeviceOrder::Unspecified => return device.device_id.clone(),
+        DeviceOrder::Natural => return natural_order::key(&device.device_id),
         DeviceOrder::Health => format!("{:03}", device.health),
         DeviceOrder::LastSeen => format!("{:012}", device.last_seen_time.map_or(0, |time| time.seconds)),
         DeviceOrder::Node => holder.map(|node| convert::node_name(node, view)).unwrap_or_default(),
@@ -180,7 +185,7 @@ fn sort_key(
             Err(_) => String::new(),
         },
     };
-    format!("{prefix}\0{}", device.device_id)
+    format!("{prefix}\0{}", natural_order::key(&device.device_id))
 }
 
 /// The first `limit` devices after a sort key, and the number of devices in each state.

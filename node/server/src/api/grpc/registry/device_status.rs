@@ -100,6 +100,7 @@ pub(crate) async fn gather(
 pub(super) fn health(session: &SessionStatus) -> DeviceHealth {
     match session.state() {
         SessionState::Unspecified => DeviceHealth::Unspecified,
+        SessionState::Ready if !session.failing_action.is_empty() => DeviceHealth::Failing,
         SessionState::Ready if session.running >= session.capacity || session.waiting > 0 => {
             DeviceHealth::Busy
         }
@@ -210,6 +211,7 @@ pub(super) fn session_status(session: SessionReport, node: &str, clock: SystemTi
         capacity: session.capacity,
         heartbeat_interval: session.heartbeat.try_into().ok().filter(|_| !session.heartbeat.is_zero()),
         transport: session.transport.name().to_owned(),
+        failing_action: session.failing.map(|failing| failing.action.into()).unwrap_or_default(),
     }
 }
 
@@ -246,7 +248,7 @@ fn on_local_clock(mut answer: DescribeDeviceResponse, ours: SystemTime) -> Descr
 }
 
 /// Returns a human-readable description of `reason`.
-fn describe_reason(reason: EndReason) -> &'static str {
+pub(in crate::api::grpc) fn describe_reason(reason: EndReason) -> &'static str {
     match reason {
         EndReason::Closed => "the node closed the session; the reason is no longer available",
         EndReason::Left => "the agent closed the session",

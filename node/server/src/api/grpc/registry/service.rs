@@ -1,6 +1,7 @@
 //! The request handlers of `rollcall.v1.RegistryService`.
 
 mod devices;
+mod files;
 
 use std::pin::Pin;
 
@@ -8,15 +9,17 @@ use futures::Stream;
 use rollcall_proto::api::{
     ApplyGroupPoliciesRequest, ApplyGroupPoliciesResponse, CreateDeviceRequest, CreateDeviceResponse,
     DeleteDeviceRequest, DeleteDeviceResponse, DisconnectDeviceRequest, DisconnectDeviceResponse,
-    ExplainRouteRequest, ExplainRouteResponse, GetDeviceRequest, GetDeviceResponse, GetDeviceStatusRequest,
+    DismissDeviceRequest, DismissDeviceResponse, ExplainRouteRequest, ExplainRouteResponse,
+    ExportDevicesRequest, ExportDevicesResponse, GetDeviceRequest, GetDeviceResponse, GetDeviceStatusRequest,
     GetDeviceStatusResponse, GetGroupPolicyRequest, GetGroupPolicyResponse, GetNamespaceUsageRequest,
     GetNamespaceUsageResponse, GetRegistryPolicyRequest, GetRegistryPolicyResponse, GroupPolicy,
     InviteDeviceRequest, InviteDeviceResponse, ListDevicesRequest, ListDevicesResponse,
     ListEnrolmentsRequest, ListEnrolmentsResponse, ListGroupPoliciesRequest, ListGroupPoliciesResponse,
     ListGroupsRequest, ListGroupsResponse, ListSampledCallsRequest, ListSampledCallsResponse,
-    RevokeEnrolmentRequest, RevokeEnrolmentResponse, SetGroupPolicyRequest, SetGroupPolicyResponse,
-    UpdateDeviceRequest, UpdateDeviceResponse, UpdateRegistryPolicyRequest, UpdateRegistryPolicyResponse,
-    WatchDevicesRequest, WatchDevicesResponse, registry_service_server::RegistryService,
+    PlanDeviceImportRequest, PlanDeviceImportResponse, RevokeEnrolmentRequest, RevokeEnrolmentResponse,
+    SetGroupPolicyRequest, SetGroupPolicyResponse, UpdateDeviceRequest, UpdateDeviceResponse,
+    UpdateRegistryPolicyRequest, UpdateRegistryPolicyResponse, WatchDevicesRequest, WatchDevicesResponse,
+    registry_service_server::RegistryService,
 };
 use rollcall_registry::{Registrar, Registry, model::ids::DeviceKey};
 use rollcall_router::Router;
@@ -31,7 +34,7 @@ use crate::{
     api::{
         error::{Refusal, status},
         grpc::{
-            authorization::{Groups, Scope, authorize_device, permit, permit_watch},
+            authorization::{Groups, Scope, authorize_device, permit, permit_watch, refuse},
             connection_end::{DrainSignals, connection_end},
             consistency::{cluster_id, fresh},
             peer::other_nodes::OtherNodes,
@@ -210,6 +213,43 @@ impl RegistryService for RegistryApi {
         let (index, has_key) = administration::delete(&self.cluster, request.into_inner(), scope).await?;
         let cluster_id = cluster_id(&self.cluster);
         Ok(Response::new(DeleteDeviceResponse { index: index.0, cluster_id, has_key }))
+    }
+
+    async fn dismiss_device(
+        &self,
+        request: Request<DismissDeviceRequest>,
+    ) -> Result<Response<DismissDeviceResponse>, Status> {
+        let asked = request.get_ref();
+        let scope =
+            authorize_device(&request, &self.cluster, &asked.namespace, &asked.device_id, Groups::Kept)
+                .await?;
+        let index = administration::dismiss(&self.cluster, request.into_inner(), scope).await?;
+        Ok(Response::new(DismissDeviceResponse { index: index.0, cluster_id: cluster_id(&self.cluster) }))
+    }
+
+    async fn export_devices(
+        &self,
+        request: Request<ExportDevicesRequest>,
+    ) -> Result<Response<ExportDevicesResponse>, Status> {
+        self.check_overload()?;
+        let query = request.get_ref().query.clone().unwrap_or_default();
+        permit(&request, Verb::Read, &query.namespace, &query.group)?;
+        Ok(Response::new(ExportDevicesResponse { csv: self.export(query).await? }))
+    }
+
+    async fn plan_device_import(
+        &self,
+        request: Request<PlanDeviceImportRequest>,
+    ) -> Result<Response<PlanDeviceImportResponse>, Status> {
+        self.check_overload()?;
+        let who = Identity::of(request.extensions());
+        let namespace = validate::namespace(&request.get_ref().namespace);
+        validate::name("namespace", namespace)?;
+        audit::about(request.extensions(), || format!("{namespace}/*"));
+        if !who.may_within(Verb::Administer, namespace) || !who.may_within(Verb::Read, namespace) {
+            return Err(refuse(request.extensions(), &who, &format!("import devices into {namespace}")));
+        }
+        Ok(Response::new(self.plan_import(who, request.into_inner()).await?))
     }
 
     async fn get_registry_policy(

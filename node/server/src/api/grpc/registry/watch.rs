@@ -167,7 +167,7 @@ fn change(cluster: &Registry, filter: &Filter, item: WatchItem) -> Option<WatchD
     // A deleted device has no record.
     let shown = item.event.device().and_then(known).filter(|_| kind != DeviceEventKind::Deleted);
     let device = match shown {
-        Some(known) => convert::on_record(device, &known.owner, view.registration_policy()),
+        Some(known) => convert::on_record(device, &known, view),
         None => device,
     };
     let disconnect_reason = match &item.event {

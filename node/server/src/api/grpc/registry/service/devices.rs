@@ -137,12 +137,16 @@ impl RegistryApi {
         if !request.id_contains.is_empty() {
             filters.extend(["id_contains", &request.id_contains]);
         }
+        if request.missing_only {
+            filters.push("missing");
+        }
         if request.health().count() < request.health.len() {
             return Err(InvalidField::new("health", "contains an unknown state").into());
         }
         DeviceOrder::try_from(request.order)
             .map_err(|_| InvalidField::new("order", "is not a known order"))?;
-        let is_plain = request.health.is_empty() && request.order == 0 && !request.descending;
+        let is_plain =
+            request.health.is_empty() && request.order == 0 && !request.descending && !request.missing_only;
         let selection = format!("{:?} {} {}", request.health, request.order, request.descending);
         if !is_plain {
             filters.push(&selection);
@@ -190,6 +194,8 @@ impl RegistryApi {
         // of a device that moved between nodes.
         let mut seen = HashSet::new();
         devices.retain(|device| !device.device_id.is_empty() && seen.insert(device.device_id.clone()));
+        // A missing device may have returned during the search.
+        devices.retain(|device| device.missing || !request.missing_only);
         if !request.with_counts {
             health_counts.clear();
         }

@@ -15,7 +15,7 @@ const BOUNDARIES: [char; 6] = [',', ';', '\t', '|', '\r', '\n'];
 const LIST_SEPARATORS: [char; 4] = [',', ';', '\r', '\n'];
 
 /// Returns the cell for `text`.
-pub(in crate::cli) fn write(text: &str) -> String {
+pub fn write(text: &str) -> String {
     let mut cell = String::new();
     if has_padding(text) && !is_unsafe(text) {
         cell.push(GUARD);
@@ -30,7 +30,7 @@ pub(in crate::cli) fn write(text: &str) -> String {
 }
 
 /// Returns the text of `cell`, without surrounding whitespace unless [`write`] protected it.
-pub(in crate::cli) fn read(cell: &str) -> String {
+pub fn read(cell: &str) -> String {
     let cell = match cell.strip_prefix(GUARD) {
         Some(rest) if is_unsafe(rest) => cell,
         Some(rest) if has_padding(rest) => rest,

@@ -1,40 +1,21 @@
-//! Reads an imported file and determines its encoding.
-
-use std::{
-    fs::File,
-    io::{self, Read},
-    path::Path,
-};
+//! Determines the encoding of an imported file.
 
 use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
-
-use crate::cli::{limits::IMPORT_BYTES, output};
 
 /// The first bytes of `.xlsx` and `.ods` files, and of `.xls` files.
 const WORKBOOK_SIGNATURES: [&[u8]; 2] = [b"PK\x03\x04", b"\xd0\xcf\x11\xe0"];
 
 /// Parses the value of `--encoding`.
-pub(super) fn encoding(name: &str) -> Result<&'static Encoding, &'static str> {
+pub fn encoding(name: &str) -> Result<&'static Encoding, &'static str> {
     Encoding::for_label_no_replacement(name.as_bytes())
-        .ok_or("expected a name such as windows-1252, gbk or utf-16le")
+        .ok_or("expected an encoding such as windows-1252, gbk or utf-16le")
 }
 
-/// Reads the file at `path`, or stdin for `-`.
-pub(super) fn read(path: &Path, given: Option<&'static Encoding>) -> Result<String, String> {
-    let mut bytes = Vec::new();
-    let mut read_from = |source: &mut dyn Read| source.take(IMPORT_BYTES + 1).read_to_end(&mut bytes);
-    let read = if path == Path::new("-") {
-        read_from(&mut io::stdin())
-    } else {
-        File::open(path).and_then(|mut file| read_from(&mut file))
-    };
-    if read.map_err(|error| error.to_string())? as u64 > IMPORT_BYTES {
-        return Err(format!("the file is larger than {IMPORT_BYTES} bytes: split it"));
-    }
-    decode(&bytes, given)
-}
-
-fn decode(bytes: &[u8], given: Option<&'static Encoding>) -> Result<String, String> {
+pub(super) fn decode(
+    bytes: &[u8],
+    given: Option<&'static Encoding>,
+    notes: &mut Vec<String>,
+) -> Result<String, String> {
     if WORKBOOK_SIGNATURES.iter().any(|signature| bytes.starts_with(signature)) {
         return Err("this is a workbook or an archive: save the sheet as \"CSV UTF-8\"".to_owned());
     }
@@ -43,8 +24,8 @@ fn decode(bytes: &[u8], given: Option<&'static Encoding>) -> Result<String, Stri
         (Some(encoding), _) => encoding,
         (None, Ok(_)) => UTF_8,
         (None, Err(_)) if is_western(bytes) => {
-            output::tell(
-                "rollcall: the file is not UTF-8, so it is read as windows-1252; --encoding overrides this",
+            notes.push(
+                "the file is not UTF-8, so it is read as windows-1252; --encoding overrides this".to_owned(),
             );
             WINDOWS_1252
         }
@@ -87,6 +68,10 @@ mod tests {
     use encoding_rs::{GBK, WINDOWS_1251};
 
     use super::*;
+
+    fn decode(bytes: &[u8], given: Option<&'static Encoding>) -> Result<String, String> {
+        super::decode(bytes, given, &mut Vec::new())
+    }
 
     #[test]
     fn common_encodings_are_detected() {

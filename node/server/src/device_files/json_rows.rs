@@ -3,18 +3,22 @@
 
 use serde_json::{Deserializer, Value};
 
-use super::{LabelScope, Row, RowError, Rows, boolean, check_ignored, list};
-use crate::cli::devices::export::STATE_FIELDS;
+use super::{
+    LabelScope, Row, RowError, Rows, boolean, check_ignored,
+    export::STATE_FIELDS,
+    exported::{EXPORTED, Exported},
+    list,
+};
 
 /// The further fields in the output of `devices list`, which an import does not change.
-const LIST_FIELDS: [&str; 6] =
-    ["session", "etag", "assigned", "expire_time", "disconnect_time", "disconnect_reason"];
+const LIST_FIELDS: [&str; 7] =
+    ["session", "etag", "assigned", "expire_time", "disconnect_time", "disconnect_reason", "missing"];
 
-/// Parses the devices in `text`, skipping the fields named in `ignored`.
+/// Parses up to `limit` devices in `text`, skipping the fields named in `ignored`.
 ///
 /// # Errors
 /// Fails if `text` is not JSON.
-pub(super) fn parse(text: &str, ignored: &[String]) -> Result<Rows, String> {
+pub(super) fn parse(text: &str, ignored: &[String], limit: usize) -> Result<Rows, String> {
     let mut devices = Vec::new();
     for document in Deserializer::from_str(text).into_iter::<Value>() {
         let mut document = document.map_err(|error| format!("invalid JSON: {error}"))?;
@@ -28,7 +32,7 @@ pub(super) fn parse(text: &str, ignored: &[String]) -> Result<Rows, String> {
     })?;
     let parse =
         |(number, device)| row(number, device, ignored).map_err(|message| RowError { number, message });
-    Ok((1..).zip(devices).map(parse).collect())
+    Ok((1..).zip(devices).take(limit).map(parse).collect())
 }
 
 fn row(number: usize, device: Value, ignored: &[String]) -> Result<Row, String> {
@@ -44,6 +48,8 @@ fn row(number: usize, device: Value, ignored: &[String]) -> Result<Row, String> 
             ("namespace", value) => row.namespace = Some(scalar(&name, value)?),
             ("enabled", value) => row.enabled = boolean(&name, &scalar(&name, value)?)?,
             ("registered", value) => row.registered = boolean(&name, &scalar(&name, value)?)?,
+            (EXPORTED, value) if value == "" => {}
+            (EXPORTED, value) => row.exported = Some(Exported::decode(&scalar(&name, value)?)?),
             ("groups", Value::Array(groups)) => {
                 row.groups =
                     Some(groups.into_iter().map(|group| scalar(&name, group)).collect::<Result<_, _>>()?);
@@ -86,16 +92,16 @@ mod tests {
     #[test]
     fn wrapped_list_plain_list_and_lines_are_equivalent() {
         let [a, b] = [r#"{"device_id": "a", "labels": {"floor": 2}}"#, r#"{"device_id": "b", "etag": "1"}"#];
-        let expected = parse(&format!(r#"{{"devices": [{a}, {b}]}}"#), &[]).unwrap();
+        let expected = parse(&format!(r#"{{"devices": [{a}, {b}]}}"#), &[], 9).unwrap();
         assert!(matches!(&expected[..], [Ok(a), Ok(b)] if a.labels["floor"] == "2" && b.number == 2));
         for text in [format!("[{a}, {b}]"), format!("{a}\n{b}\n")] {
-            assert_eq!(parse(&text, &[]).unwrap(), expected);
+            assert_eq!(parse(&text, &[], 9).unwrap(), expected);
         }
     }
 
     #[test]
     fn unknown_fields_and_wrong_types_are_row_errors() {
-        let rows = parse(r#"[{"group": "a"}, {"labels": {"v": 1.10}}, {"labels": []}, 7]"#, &[]).unwrap();
+        let rows = parse(r#"[{"group": "a"}, {"labels": {"v": 1.10}}, {"labels": []}, 7]"#, &[], 9).unwrap();
         assert!(rows.len() == 4 && rows.iter().all(Result::is_err), "{rows:?}");
     }
 }

@@ -7,7 +7,7 @@ const MAX_EDITS: usize = 3;
 
 /// Returns "did you mean `NAME`?" for the name in `known` that is closest to `typed`, if one is
 /// close enough. Differences in case do not count.
-pub(super) fn suggestion(typed: &str, known: impl IntoIterator<Item: AsRef<str>>) -> Option<String> {
+pub fn suggestion(typed: &str, known: impl IntoIterator<Item: AsRef<str>>) -> Option<String> {
     let lowercase = typed.to_lowercase();
     let length = lowercase.chars().count();
     let allowed = (length / 3).clamp(1, MAX_EDITS);

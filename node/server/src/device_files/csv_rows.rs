@@ -9,14 +9,13 @@ use std::{
 
 use csv::{ReaderBuilder, StringRecord};
 
-use super::{LabelScope, Row, RowError, Rows, boolean, check_ignored, list};
-use crate::cli::{
-    devices::{
-        cell,
-        export::{LABEL_PREFIX, STATE_FIELDS},
-    },
-    format, spelling,
+use super::{
+    LabelScope, Row, RowError, Rows, boolean, cell, check_ignored,
+    export::{LABEL_PREFIX, STATE_FIELDS},
+    exported::{EXPORTED, Exported},
+    first_of, list,
 };
+use crate::{limits::IMPORT_COLUMNS, spelling};
 
 const DELIMITERS: [u8; 4] = [b'|', b'\t', b';', b','];
 /// The number of rows that are searched for the header.
@@ -30,6 +29,7 @@ enum Column {
     Groups,
     Enabled,
     Registered,
+    Exported,
     /// All labels, as a list of `KEY=VALUE`.
     Labels,
     Label(String),
@@ -38,11 +38,16 @@ enum Column {
     Ignored,
 }
 
-/// Parses the rows of `text`, skipping the columns named in `ignored`.
+/// Parses up to `limit` rows of `text`. Skips the columns named in `ignored`, and unknown ones with a note.
 ///
 /// # Errors
 /// Fails if the header is missing or invalid.
-pub(super) fn parse(text: &str, ignored: &[String]) -> Result<Rows, String> {
+pub(super) fn parse(
+    text: &str,
+    ignored: &[String],
+    limit: usize,
+    notes: &mut Vec<String>,
+) -> Result<Rows, String> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let with_header = |delimiter| {
         let mut records = records(&text, delimiter);
@@ -54,15 +59,23 @@ pub(super) fn parse(text: &str, ignored: &[String]) -> Result<Rows, String> {
     // A wrong delimiter finds the header only if it leaves the other columns joined together.
     let best = DELIMITERS.into_iter().filter_map(with_header).max_by_key(|(header, _)| header.cells.len());
     let (header, records) = best.ok_or("no header row with a `device_id` column was found")?;
-    check_ignored(ignored, |name| header.cells.iter().any(|title| normalised(title) == normalised(name)))?;
-    let columns = header.quotes.and_then(|()| columns(&header.cells, ignored));
+    if header.cells.len() > IMPORT_COLUMNS {
+        return Err(format!("the file has more than {IMPORT_COLUMNS} columns"));
+    }
+    let titles: HashSet<String> = header.cells.iter().map(normalised).collect();
+    check_ignored(ignored, |name| titles.contains(&normalised(name)))?;
+    let columns = header.quotes.and_then(|()| columns(&header.cells, ignored, notes));
     let columns = columns.map_err(|problem| format!("row {}: {problem}", header.number))?;
     let scope = label_scope(&columns);
     let parse = |Record { number, cells, quotes }| {
         let row = Row { number, label_scope: scope.clone(), ..Row::default() };
         quotes.and_then(|()| fill(row, &columns, &cells)).map_err(|message| RowError { number, message })
     };
-    Ok(records.filter(|record| !is_blank(&record.cells) && record.cells != header.cells).map(parse).collect())
+    Ok(records
+        .filter(|record| !is_blank(&record.cells) && record.cells != header.cells)
+        .take(limit)
+        .map(parse)
+        .collect())
 }
 
 /// A row of the file.
@@ -145,28 +158,41 @@ fn known(title: &str) -> Option<Column> {
         "enabled" => Column::Enabled,
         "registered" => Column::Registered,
         "labels" => Column::Labels,
+        EXPORTED => Column::Exported,
         "" => Column::Untitled,
         other if STATE_FIELDS.contains(&other) => Column::Ignored,
         _ => return None,
     })
 }
 
-fn columns(header: &StringRecord, ignored: &[String]) -> Result<Vec<Column>, String> {
+fn columns(
+    header: &StringRecord,
+    ignored: &[String],
+    notes: &mut Vec<String>,
+) -> Result<Vec<Column>, String> {
     let ignored: HashSet<String> = ignored.iter().map(|title| normalised(title)).collect();
     let mut seen = HashSet::new();
+    let mut extra = Vec::new();
+    // Beside `device_id`, a column such as `ID` is the user's own.
+    let has_full_title =
+        !ignored.contains("device_id") && header.iter().any(|title| normalised(title) == "device_id");
+    let is_extra_id = |title: &str| has_full_title && matches!(normalised(title).as_str(), "id" | "device");
     let column = |title: &str| {
         if ignored.contains(&normalised(title)) {
             return Ok(Column::Ignored);
         }
         let title = title.trim_matches(cell::is_padding);
-        let Some(column) = known(title) else {
-            let next = spelling::suggestion(title, ["groups", "enabled", "labels", "namespace"])
-                .unwrap_or_else(|| {
-                    format!(
-                        "rename it to `{LABEL_PREFIX}{title}` to import it as a label, or use --ignore-column"
-                    )
-                });
-            return Err(format!("the column `{title}` is unknown: {next}"));
+        let Some(column) = known(title).filter(|_| !is_extra_id(title)) else {
+            let meant =
+                match title.split_inclusive([':', '.', '_', '=']).next().filter(|start| *start != title) {
+                    Some(prefix) => spelling::suggestion(prefix, [LABEL_PREFIX]),
+                    None => spelling::suggestion(title, ["groups", "enabled", "labels", "namespace"]),
+                };
+            if let Some(meant) = meant {
+                return Err(format!("the column `{title}` is unknown: {meant} If not, use --ignore-column"));
+            }
+            extra.push(format!("`{title}`"));
+            return Ok(Column::Ignored);
         };
         // Keys are case-sensitive, and a capital in the prefix shows that the title was restyled.
         if let Column::Label(key) = &column
@@ -186,7 +212,11 @@ fn columns(header: &StringRecord, ignored: &[String]) -> Result<Vec<Column>, Str
         }
         Ok(column)
     };
-    header.iter().map(column).collect()
+    let columns = header.iter().map(column).collect();
+    if !extra.is_empty() {
+        notes.push(format!("ignored columns: {}; a label's title is `{LABEL_PREFIX}KEY`", first_of(&extra)));
+    }
+    columns
 }
 
 fn label_scope(columns: &[Column]) -> LabelScope {
@@ -221,12 +251,15 @@ fn fill(mut row: Row, columns: &[Column], record: &StringRecord) -> Result<Row, 
             Column::Registered => row.registered = boolean("registered", &text)?,
             Column::Ignored => {}
             _ if text.is_empty() => {}
+            Column::Exported => row.exported = Some(Exported::decode(&text)?),
             Column::Namespace => row.namespace = Some(text),
             Column::Label(key) => add_label(&mut row, (key.clone(), text))?,
             Column::Labels => {
                 for pair in list("labels", &text)? {
-                    let (key, value) =
-                        format::key_value(&pair).map_err(|problem| format!("`labels`: {problem}"))?;
+                    let (key, value) = pair
+                        .split_once('=')
+                        .filter(|(key, _)| !key.is_empty())
+                        .ok_or_else(|| format!("`labels`: expected KEY=VALUE, got `{pair}`"))?;
                     if value.split_whitespace().skip(1).any(|word| word.contains('=')) {
                         return Err(format!(
                             "`labels`: `{pair}` looks like several labels: separate them with `;`"
@@ -266,7 +299,7 @@ mod tests {
             Err(RowError { number, message }) => format!("{number} {message}"),
         };
         let ignored = Vec::from_iter(text.contains("notes").then(|| "Notes".to_owned()));
-        parse(text, &ignored).unwrap().into_iter().map(describe).collect()
+        parse(text, &ignored, 9, &mut Vec::new()).unwrap().into_iter().map(describe).collect()
     }
 
     #[test]
@@ -274,6 +307,7 @@ mod tests {
         for (number, text) in [
             (2, "device_id,groups,enabled,label:site\npad,\"a,b\",false,hz1"),
             (3, "sep=;\r\nDevice ID;Group;Enabled;Label: site;\r\n pad ;a, b;FALSCH;hz1;\r\n;;;;\r\n"),
+            (2, "ID;Owner;device_id;groups;enabled;label:site\n7;IT;pad;a,b;ONWAAR;hz1"),
             (5, "Fleet, 2026\r\r\tid\tgroups\tenabled\tlabels\r\r\tpad\ta;b\tNo\tsite=hz1\r"),
             (3, "notes,id,groups,enabled,labels,health\n,,,,,\n\"x\ny\",pad,\"a\nb\",0,site = hz1,ready"),
         ] {
@@ -315,12 +349,12 @@ mod tests {
         for (text, expected) in [
             ("pad,sign", "no header row"),
             ("id,gruops", "did you mean `groups`?"),
-            ("id,Site", "`label:Site`"),
+            ("id,lable:site", "did you mean `label:`?"),
             ("id,device", "repeats"),
             ("ID,LABEL:SITE", "rename it to `label:site`"),
             ("id,\"label:a\npad,1", "not closed"),
         ] {
-            assert!(parse(text, &[]).unwrap_err().contains(expected), "{text}");
+            assert!(parse(text, &[], 9, &mut Vec::new()).unwrap_err().contains(expected), "{text}");
         }
     }
 }
