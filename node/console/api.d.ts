@@ -32,6 +32,7 @@ interface Device {
   health?: string;
   remote_addr?: string;
   last_seen_time?: string;
+  missing?: boolean;
 }
 
 interface DeviceList extends Paged, Partly {
@@ -62,6 +63,7 @@ interface DeviceStatus extends Partly {
     capacity?: number;
     heartbeat_interval?: string;
     transport?: string;
+    failing_action?: string;
   };
   last_end?: SessionEnd;
   failed_calls?: FailedCall[];
@@ -242,6 +244,24 @@ interface Problem {
   devices?: NamedCount[];
   callers?: NamedCount[];
   nodes?: NamedCount[];
+  severity?: string;
+  symptoms?: Problem[];
+  action?: string;
+  from_devices?: boolean;
+}
+
+interface ImportChange {
+  row: number;
+  detail?: string;
+  create?: { device_id: string };
+  update?: { device_id: string };
+}
+
+interface ImportPlan {
+  changes?: ImportChange[];
+  unchanged?: number;
+  errors?: { row: number; message: string; reformatted?: boolean }[];
+  notes?: string[];
 }
 
 interface Payload {
@@ -331,6 +351,10 @@ interface Responses {
 
   ApplyGroupPolicies: { changes?: PolicyChange[] };
   DeleteDevice: object;
+  DismissDevice: object;
+  ExportDevices: { csv: string };
+  PlanDeviceImport: ImportPlan;
+  CreateDevice: object;
   DisconnectDevice: object;
   ExplainRoute: Route;
   GetDevice: { device: Device };

@@ -35,7 +35,7 @@ export class ApiError extends Error {
 
   /** Whether the node is too old for the method or for a field of the request. */
   get isUnsupported() {
-    const lacksField = this.status === 400 && this.message.includes('unrecognized field name');
+    const lacksField = this.status === 400 && /unrecognized (field name|enum value)/.test(this.message);
     return lacksField || this.failure.code === 'unimplemented' || (this.status === 404 && !this.failure.reason);
   }
 }
@@ -104,11 +104,11 @@ function pathOf(method) {
  * @template {Method} M
  * @param {M} method
  * @param {object} [request]
- * @param {{ signal?: AbortSignal, bearer?: string }} [options]
+ * @param {{ signal?: AbortSignal, bearer?: string, timeoutMs?: number }} [options]
  * @returns {Promise<Responses[M]>}
  */
-export async function rpc(method, request = {}, { signal, bearer } = {}) {
-  const timeout = AbortSignal.timeout(TIMEOUT_MS);
+export async function rpc(method, request = {}, { signal, bearer, timeoutMs = TIMEOUT_MS } = {}) {
+  const timeout = AbortSignal.timeout(timeoutMs);
   const body = JSON.stringify(request);
   const response = await post(pathOf(method), {
     body,

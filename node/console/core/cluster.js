@@ -1,7 +1,7 @@
 // The state of the cluster, which all pages share.
-import { hasSessionEnded } from './api.js';
-import { setClockOffset } from './format.js';
-import { can, identityError } from './identity.js';
+import { ROOT, hasSessionEnded } from './api.js';
+import { setClockOffset, shellWord } from './format.js';
+import { can, identityError, me } from './identity.js';
 import { SLOW_INTERVAL_MS, poll } from './poll.js';
 
 const { signal } = new AbortController();
@@ -28,4 +28,14 @@ export function deviceUrl() {
   const advertised = nodes.value?.nodes?.find((node) => node.device_addr)?.device_addr;
   // By convention, the device port follows the API port.
   return `${location.protocol}//${advertised ?? `${location.hostname}:${Number(location.port || 7400) + 1}`}`;
+}
+
+/**
+ * Directs a `rollcall` command at this cluster. A user who needs credentials has them in a context of
+ * the CLI, together with the address.
+ */
+export function cliCommand(command = '') {
+  const isDefault = /^http:\/\/(127\.0\.0\.1|localhost):7400\/$/.test(ROOT);
+  const isAnonymous = me.open || me.credential === 'none';
+  return isAnonymous && !isDefault ? `${command} --addr ${shellWord(location.origin)}` : command;
 }

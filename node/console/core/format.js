@@ -78,3 +78,6 @@ export const capitalize = (text = '') => text.replace(/^[a-z](?=[a-z]*(\s|$))/, 
 
 /** Quotes a word for a POSIX shell, if necessary. */
 export const shellWord = (word = '') => (/^[\w./:-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+
+/** Compares names so that `pi-101` precedes `pi-1000`. */
+export const compareNames = new Intl.Collator('en', { numeric: true }).compare;

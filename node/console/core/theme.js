@@ -13,11 +13,15 @@ export function toggleTheme() {
   document.documentElement.dataset.theme = theme;
 }
 
-/** Applies the stored colour scheme and loads the typeface. On failure, the system's font is used. */
-export async function loadTheme() {
+/** Applies the stored colour scheme. */
+export function applyTheme() {
   document.documentElement.dataset.theme = localStorage.getItem(THEME_KEY) ?? '';
+}
+
+/** Loads the typeface. Until then, and on failure, the system's font is used. */
+export async function loadFont() {
   // The Content Security Policy has no `font-src`, so style sheets cannot load fonts.
-  await fetch('vendor/inter/inter-latin-wght-normal.woff2', { signal: AbortSignal.timeout(3_000) })
+  await fetch('vendor/inter/inter-latin-wght-normal.woff2', { priority: 'low' })
     .then((response) => response.arrayBuffer())
     .then((data) => new FontFace('Inter', data, { weight: '100 900' }).load())
     .then((font) => document.fonts.add(font), () => {});

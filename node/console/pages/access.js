@@ -5,7 +5,7 @@ import { displayName, me } from '../core/identity.js';
 import { session } from '../core/session.js';
 import { html } from '../core/view.js';
 import { badge, callout, card, empty, facts, moment, pageHeader, prose, tag } from '../ui/layout.js';
-import { areRefusals } from '../ui/problems.js';
+import { areRefusals, partsOf } from '../ui/problems.js';
 import { table } from '../ui/table.js';
 import { signInForm } from './sign-in.js';
 
@@ -19,11 +19,12 @@ const column = (name, title) => ({ title, class: 'wrap', cell: (rule) => rule[na
 
 /** The senders whose credentials were refused. Only users who may read the whole cluster get them. */
 function refusals() {
-  const rows = (problems.value?.problems ?? []).filter(areRefusals).flatMap(({ detail, count, callers, nodes }) =>
+  const refused = (problems.value?.problems ?? []).flatMap(partsOf).filter(areRefusals);
+  const rows = refused.flatMap(({ detail, count, callers, nodes }) =>
     (callers ?? [{ name: 'Unknown', count }]).map((caller) => ({ ...caller, detail, nodes })));
   return rows.length > 0 && card(
     { title: 'Refused credentials', note: 'last 5 min; the nodes’ audit logs have each request' },
-    table(rows, (row) => `${row.detail} ${row.name}`, [
+    table(rows, (row) => rows.indexOf(row), [
       { title: 'Sender', class: 'subject', cell: (row) => row.name },
       { title: 'Reason', cell: (row) => badge('bad', capitalize(row.detail)) },
       { title: 'Nodes', class: 'wide', cell: (row) => row.nodes?.map(({ name }) => tag(name)) },

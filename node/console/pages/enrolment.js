@@ -1,6 +1,6 @@
 // Enrolled devices and enrolment tokens, and the cluster's registration mode.
 import { rpc } from '../core/api.js';
-import { deviceUrl } from '../core/cluster.js';
+import { cliCommand, deviceUrl } from '../core/cluster.js';
 import { seconds, shellWord, span } from '../core/format.js';
 import { can, may, me } from '../core/identity.js';
 import { SLOW_INTERVAL_MS, poll } from '../core/poll.js';
@@ -123,7 +123,7 @@ export function enrolmentPage(signal) {
       'Unused records': policy.registration === 'REGISTRATION_MODE_KNOWN'
         ? 'Never expire'
         : `Expire after ${span(seconds(policy.record_ttl))}`,
-      'To change': html`<code>rollcall devices policy</code>`,
+      'To change': html`<code>${cliCommand('rollcall devices policy')}</code>`,
     })))}`;
 }
 
@@ -137,7 +137,7 @@ function stateBadge({ enrol_time: enrolled, uses = 0, max_uses: maxUses = 1 }) {
 function showToken({ token, enrolment: { device_id: id, groups = [] } }) {
   const example = (pattern = '') => shellWord(pattern.replace(/\*$/, '1'));
   const flags = [
-    `--server ${deviceUrl()}`,
+    `--server ${shellWord(deviceUrl())}`,
     `${namespace() && `--namespace ${shellWord(namespace())} `}--device-id ${example(id)} ${groups.map(
       (group) => `--group ${example(group)}`,
     ).join(' ')}`,
@@ -149,7 +149,10 @@ function showToken({ token, enrolment: { device_id: id, groups = [] } }) {
     body: () => html`
       ${callout('warn', 'Copy the token now', 'It cannot be shown again.')}
       ${copyable(token)}
-      <p>Save it as <code>enrol.token</code> on the device, and start the agent:</p>
-      ${copyable(`rollcall-agent ${flags.join(' \\\n  ')}`)}`,
+      <p>
+        On the device, this saves the token and starts the agent.
+        ${location.protocol === 'https:' && html` With a private CA, add <code>--ca ca.pem</code>.`}
+      </p>
+      ${copyable(`(umask 077; echo ${shellWord(token)} > enrol.token) &&\nrollcall-agent ${flags.join(' \\\n  ')}`)}`,
   });
 }

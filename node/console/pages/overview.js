@@ -10,7 +10,7 @@ import { UNHEALTHY, healthBadge, healthCounts, healthDistribution, healthOf, hea
 import { icon } from '../ui/icons.js';
 import { callout, card, empty, groupChooser, loaded, missingNodes, moment, moreLink } from '../ui/layout.js';
 import { deviceHref, groupHref } from '../ui/links.js';
-import { kindOf, problemList } from '../ui/problems.js';
+import { isBad, problemList } from '../ui/problems.js';
 import { breakdown } from '../ui/statistics.js';
 import { table } from '../ui/table.js';
 import { attachHint } from './devices/list.js';
@@ -72,7 +72,7 @@ function statement() {
   }
   if (cluster.value && !cluster.value.has_quorum) return ['bad', 'The cluster has lost its quorum'];
   if (found.length) {
-    const tone = found.some((problem) => kindOf(problem).tone === 'bad') ? 'bad' : 'warn';
+    const tone = found.some(isBad) ? 'bad' : 'warn';
     const total = found.length + (problems.value?.omitted ?? 0);
     return [tone, `${plural(total, 'problem')} ${total === 1 ? 'needs' : 'need'} attention`];
   }
@@ -126,7 +126,7 @@ function deviceHealth(list) {
     ${healthDistribution(list, (health) => link(['devices'], { health }))}
     ${total > 0
       ? rows()
-      : !healthCounts(list).has('unknown') && html`<p class="note">No device is silent, ejected or detached.</p>`}
+      : !healthCounts(list).has('unknown') && html`<p class="note">No device is failing, silent, ejected or detached.</p>`}
     ${total > TOP_ROWS && html`
       <footer class="pager">${moreLink(
         link(['devices'], { health: UNHEALTHY.join() }), `All ${count(total)} unhealthy devices`,

@@ -2,10 +2,11 @@
 import { capitalize, count, enumName } from '../core/format.js';
 import { html } from '../core/view.js';
 
-/** The meaning of each state, in the order of `DeviceHealth`. @type {Record<string, string>} */
+/** The meaning of each state. @type {Record<string, string>} */
 export const HEALTH = {
   ready: 'A call would start immediately',
   busy: 'At capacity: a call would have to wait',
+  failing: 'Takes calls, but those to one action keep failing',
   silent: 'Connected, but responds neither to calls nor to pings',
   ejected: 'Receives no calls, because its handlers hang or its site was lost',
   detached: 'Lost its connection, and can still resume its session',
@@ -14,8 +15,8 @@ export const HEALTH = {
   unsubscribed: 'Connected by MQTT, but has no subscription on which to receive calls',
 };
 
-/** The states of a device that has a session, but cannot take calls. */
-export const UNHEALTHY = ['silent', 'ejected', 'detached'];
+/** The states of a device that has a session, but does not serve calls. */
+export const UNHEALTHY = ['failing', 'silent', 'ejected', 'detached'];
 
 export const healthValue = (state = '') => `DEVICE_HEALTH_${state.toUpperCase()}`;
 

@@ -29,7 +29,7 @@ export const moreLink = (href = '', text = 'View all') => html`<a class="more" h
 
 /** @param {[title: string, href: string, isCurrent: boolean][]} entries */
 export const tabs = (entries) => html`
-  <nav class="tabs">
+  <nav class="tabs" aria-label="Sections">
     ${entries.map(([title, href, isCurrent]) =>
       html`<a href=${href} aria-current=${isCurrent ? 'page' : undefined}>${title}</a>`)}
   </nav>`;
@@ -72,7 +72,7 @@ export const callout = (tone, title, text) => html`
 
 /** @param {import('./icons.js').IconName} symbol @param {string} title @param {View[]} lines */
 export const empty = (symbol, title, ...lines) => html`
-  <div class="empty">${icon(symbol)}<h3>${title}</h3>${lines.map((line) => html`<div>${line}</div>`)}</div>`;
+  <div class="empty">${icon(symbol)}<h2>${title}</h2>${lines.map((line) => html`<div>${line}</div>`)}</div>`;
 
 /**
  * Explains why a request failed, and how old any retained data is.

@@ -1,6 +1,6 @@
 // The problems of `ListProblems`. Each links to the page that shows its cause.
-import { problems } from '../core/cluster.js';
-import { capitalize, count, reasonName } from '../core/format.js';
+import { cliCommand, problems } from '../core/cluster.js';
+import { capitalize, count, plural, reasonName } from '../core/format.js';
 import { mayEverywhere } from '../core/identity.js';
 import { link, namespace } from '../core/router.js';
 import { html } from '../core/view.js';
@@ -18,39 +18,61 @@ const callsHref = ({ namespace, group, reason }, filters) =>
     ...filters,
   });
 
-/** Links to the only affected device, or else to the list of devices in these states. */
-const devicesIn = (health = '', sort = '') => (/** @type {Problem} */ { namespace, group, count, devices }) =>
+/** Links to the only affected device, or else to a filtered list. @param {Params} [filters] */
+const devicesIn = (filters) => (/** @type {Problem} */ { namespace, group, count, devices }) =>
   Number(count) === 1 && devices
     ? deviceHref(devices[0].name, namespace)
-    : groupDevicesHref(group, { namespace, health, sort });
+    : groupDevicesHref(group, { namespace, ...filters });
 
-/** @type {Record<string, { label: string, tone: Tone, href: (problem: Problem) => string }>} */
+/** @type {Record<string, { label: string, href: (problem: Problem) => string }>} */
 const KINDS = {
   NODE_DOWN: {
     label: 'Node down',
-    tone: 'bad',
     href: ({ nodes }) => link(['nodes', nodes?.length === 1 ? nodes[0].name : '']),
   },
-  DEVICES_EJECTED: { label: 'Ejected', tone: 'bad', href: devicesIn('ejected') },
-  DEVICES_SILENT: { label: 'Silent', tone: 'bad', href: devicesIn('silent') },
-  DEVICES_LOCKED_OUT: { label: 'Locked out', tone: 'bad', href: devicesIn('detached,offline', '-seen') },
-  DEVICES_CONTESTED: { label: 'Duplicate ID', tone: 'warn', href: devicesIn() },
+  DEVICES_EJECTED: { label: 'Ejected', href: devicesIn({ health: 'ejected' }) },
+  DEVICES_FAILING: { label: 'Failing', href: devicesIn({ health: 'failing' }) },
+  DEVICES_MISSING: { label: 'Missing', href: devicesIn({ state: 'Missing' }) },
+  DEVICES_SILENT: { label: 'Silent', href: devicesIn({ health: 'silent' }) },
+  DEVICES_LOCKED_OUT: { label: 'Locked out', href: devicesIn({ health: 'detached,offline', sort: '-seen' }) },
+  DEVICES_CONTESTED: { label: 'Duplicate ID', href: devicesIn() },
   BREAKER_OPEN: {
     label: 'Breaker open',
-    tone: 'bad',
     href: ({ group, namespace }) => groupHref(group, namespace),
   },
-  WEBHOOK_FAILING: { label: 'Webhook', tone: 'warn', href: ({ group, namespace }) => policyHref(group, { namespace }) },
-  CALLS_FAILING: { label: 'Failing calls', tone: 'warn', href: callsHref },
-  CREDENTIALS_REFUSED: { label: 'Credentials', tone: 'warn', href: () => link(['access']) },
-  HANDSHAKES_FAILING: { label: 'TLS', tone: 'warn', href: () => link(['nodes']) },
-  DEVICES_LOST: { label: 'Lost', tone: 'warn', href: devicesIn('detached,offline', '-seen') },
+  WEBHOOK_FAILING: { label: 'Webhook', href: ({ group, namespace }) => policyHref(group, { namespace }) },
+  CALLS_FAILING: { label: 'Failing calls', href: callsHref },
+  CREDENTIALS_REFUSED: { label: 'Credentials', href: () => link(['access']) },
+  HANDSHAKES_FAILING: { label: 'TLS', href: () => link(['nodes']) },
+  DEVICES_LOST: { label: 'Lost', href: devicesIn({ health: 'detached,offline', sort: '-seen' }) },
 };
 
 /** Newer nodes may report kinds that this console lacks. @param {Problem} problem */
-export const kindOf = ({ kind = '' }) =>
+const kindOf = ({ kind = '' }) =>
   KINDS[kind.replace('PROBLEM_KIND_', '')]
-    ?? { label: 'Problem', tone: 'warn', href: ({ group, namespace }) => groupHref(group, namespace) };
+    ?? { label: 'Problem', href: ({ group, namespace }) => groupHref(group, namespace) };
+
+/** @param {Problem} problem */
+export const isBad = ({ severity }) => severity === 'PROBLEM_SEVERITY_BAD';
+
+/** The problem's kind, with the severity that `rollcall doctor` prints. @param {Problem} problem */
+export function problemBadge(problem) {
+  const [tone, severity] = /** @type {[Tone, string]} */ (isBad(problem) ? ['bad', 'Bad'] : ['warn', 'Warning']);
+  return badge(tone, html`<i role="img" aria-label=${severity} title=${severity}>${icon(tone)}</i>${kindOf(problem).label}`);
+}
+
+/** The problem and its symptoms. @param {Problem} problem */
+export const partsOf = (problem) => [problem, ...(problem.symptoms ?? [])];
+
+/** Makes the commands in a node's advice work as pasted. */
+const withCommands = (advice = '') => advice.replace(/`(rollcall [^`]+)`/g, (_, command) => `\`${cliCommand(command)}\``);
+
+/** @param {Problem} problem */
+const symptomList = ({ symptoms }) => symptoms && html`
+  <details>
+    <summary>${plural(symptoms.length, 'symptom')}</summary>
+    ${symptoms.map((symptom) => html`<p><a href=${kindOf(symptom).href(symptom)}>${prose(symptom.summary)}</a></p>`)}
+  </details>`;
 
 /** @param {Problem} problem */
 export const areRefusals = ({ kind }) => kind === 'PROBLEM_KIND_CREDENTIALS_REFUSED';
@@ -78,17 +100,18 @@ function involved(problem) {
 export const problemList = (list) => html`
   <ul class="problems">
     ${list.map((problem) => {
-      const { label, tone, href } = kindOf(problem);
-      const { kind, namespace, group, reason, rule, summary, detail, advice, nodes } = problem;
+      const { href } = kindOf(problem);
+      const { kind, namespace, group, reason, rule, summary, detail, advice } = problem;
       return html`
         <li data-kind=${kind} key=${JSON.stringify(
-          [kind, namespace, group, reason, rule, group || detail || nodes?.[0].name],
+          [kind, namespace, group, reason, rule, detail, problem.action, problem.from_devices],
         )}>
-          ${badge(tone, label)}
+          ${problemBadge(problem)}
           <div>
             <a class="row" href=${href(problem)}>${prose(capitalize(summary))}</a>
             ${detail && !summary.includes(detail) && html`<p><code>${detail}</code></p>`}
-            <p>${prose(capitalize(advice))}</p>
+            <p>${prose(withCommands(capitalize(advice)))}</p>
+            ${symptomList(problem)}
           </div>
           <div class="tags">${involved(problem)}</div>
           <a class="open" href=${href(problem)} tabindex="-1" aria-hidden="true">${icon('next')}</a>
@@ -97,12 +120,12 @@ export const problemList = (list) => html`
   </ul>`;
 
 /**
- * The current namespace's problems that satisfy `isRelevant`.
+ * The current namespace's problems that satisfy `isRelevant`, or have a symptom that does.
  * @param {(problem: Problem) => unknown} isRelevant
  */
 export const problemsHere = (isRelevant) =>
   (problems.value?.problems ?? []).filter((problem) =>
-    problem.namespace === (namespace() || 'default') && isRelevant(problem));
+    partsOf(problem).some((part) => part.namespace === (namespace() || 'default') && isRelevant(part)));
 
 /** @param {Problem[]} list */
 export const problemCard = (list) => list.length > 0 && card({ title: 'Current problems' }, problemList(list));

@@ -1,6 +1,7 @@
 // The frame around every page: navigation, the namespace chooser and the connection's state.
 import { RenewalError } from '../core/api.js';
 import { cluster, namespaces, problems } from '../core/cluster.js';
+import { compareNames } from '../core/format.js';
 import { can, displayName, me, ownNamespaces } from '../core/identity.js';
 import { link, namespace } from '../core/router.js';
 import { isDark, toggleTheme } from '../core/theme.js';
@@ -40,6 +41,7 @@ let isMenuOpen = false;
 export function shell(section, key, content) {
   const active = section === 'samples' ? 'calls' : section;
   return html`
+    <a class="skip" href="#content" onClick=${skipNavigation}>Skip to content</a>
     <aside class="sidebar ${isMenuOpen ? 'open' : ''}">
       <div class="masthead">
         <a class="brand" href=${link([''])}><img src="icon.svg" alt="" />Rollcall</a>
@@ -48,7 +50,7 @@ export function shell(section, key, content) {
         </button>
       </div>
       ${namespaceChooser(section)}
-      <nav onClick=${() => (isMenuOpen = false)}>
+      <nav aria-label="Pages" onClick=${() => (isMenuOpen = false)}>
         ${Object.entries(NAVIGATION).map(([title, entries]) => navigationGroup(title, entries, active))}
       </nav>
       <footer>
@@ -63,9 +65,15 @@ export function shell(section, key, content) {
         </div>
       </footer>
     </aside>
-    <main key=${key}>${can('GetCluster') && loadError(cluster)}${content}</main>
+    <main key=${key} id="content" tabindex="-1">${can('GetCluster') && loadError(cluster)}${content}</main>
     ${dialog()}
     ${toast()}`;
+}
+
+/** Following the link would replace the URL's fragment, which names the page. @param {Event} event */
+function skipNavigation(event) {
+  event.preventDefault();
+  document.getElementById('content')?.focus();
 }
 
 /** @param {string} title @param {Entry[]} entries @param {string} active */
@@ -84,7 +92,7 @@ function navigationGroup(title, entries, active) {
 /** @param {string} section */
 function namespaceChooser(section) {
   const current = namespace() || 'default';
-  const names = [...new Set([current, ...(namespaces.value?.namespaces ?? []), ...ownNamespaces()])].sort();
+  const names = [...new Set([current, ...(namespaces.value?.namespaces ?? []), ...ownNamespaces()])].sort(compareNames);
   const open = (name = '') => void (location.hash = link([section], { namespace: name }));
   const choose = (/** @type {FieldEvent} */ { currentTarget }) => {
     if (currentTarget.value) return open(currentTarget.value);

@@ -43,6 +43,7 @@ export function sortOrder(fallback = '') {
 
 /** @param {Omit<Column<unknown>, 'cell'>} column @param {string} defaultSort */
 function heading({ title, sort, class: kind }, defaultSort) {
+  if (!title) return html`<th class=${kind}><span class="unseen">Actions</span></th>`;
   if (!sort) return html`<th class=${kind}>${title}</th>`;
   const { by, isDescending } = sortOrder(defaultSort);
   const direction = by !== sort ? undefined : isDescending ? 'descending' : 'ascending';

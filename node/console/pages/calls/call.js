@@ -1,5 +1,5 @@
 // The form for calling a device.
-import { ApiError, post, rpc } from '../../core/api.js';
+import { ApiError, post, rpc, token } from '../../core/api.js';
 import { can, may } from '../../core/identity.js';
 import { SLOW_INTERVAL_MS, poll } from '../../core/poll.js';
 import { namespace, params } from '../../core/router.js';
@@ -169,7 +169,11 @@ export function callPage(signal) {
               </div>
             </form>`)}
           ${!invalid && form.group && form.action && card(
-            { title: 'As code', action: choice(Object.keys(LANGUAGES), language, (name) => (language = name)) },
+            {
+              title: 'As code',
+              note: token() && 'reads your token from my.token',
+              action: choice(Object.keys(LANGUAGES), language, (name) => (language = name)),
+            },
             html`<div class="payload">${copyable(LANGUAGES[language](form))}</div>`)}
         </div>
         <div class="stack" aria-live="polite" aria-busy=${Boolean(running) && result?.streamed?.state !== 'streaming'}>

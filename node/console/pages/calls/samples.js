@@ -1,6 +1,7 @@
 // The calls that `sample` rules recorded on this node, with their payloads.
 import { rpc } from '../../core/api.js';
-import { exactTime, millis, seconds } from '../../core/format.js';
+import { cliCommand } from '../../core/cluster.js';
+import { exactTime, millis, seconds, shellWord } from '../../core/format.js';
 import { may } from '../../core/identity.js';
 import { ON_DEMAND, pollWith } from '../../core/poll.js';
 import { namespace, param, withParams } from '../../core/router.js';
@@ -18,6 +19,9 @@ import { callTabs } from './statistics.js';
 /** A node retains this many samples for each namespace. */
 const RETAINED = 1_000;
 const SHOWN = 200;
+
+const tailCommand = () =>
+  cliCommand(`rollcall calls tail ${shellWord(param('group') || '*')}${namespace() && ` -n ${shellWord(namespace())}`}`);
 
 /**
  * Reads to the end of the node's samples, which it lists oldest first.
@@ -50,7 +54,7 @@ export function samplesPage(signal) {
     ${calls.length ? sampleTable(calls) : empty('calls', 'No sampled calls',
       html`Add a <code>sample</code> rule to <a href=${policyHref(param('group'))}>the policy</a> to record calls.`)}
     <footer class="pager">
-      <span>Up to ${SHOWN} of the latest calls through ${node}. For all nodes, run <code>rollcall calls tail</code>.</span>
+      <span>Up to ${SHOWN} of the latest calls through ${node}. For all nodes, run <code>${tailCommand()}</code>.</span>
     </footer>`;
 
   return () => html`

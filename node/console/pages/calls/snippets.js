@@ -55,10 +55,10 @@ ${use}`;
     const [method, print] = isStreamed
       ? ['streamReply', 'for await (const line of reply.lines()) console.log(line);']
       : ['call', 'console.log(reply.value, reply.deviceId);'];
-    return `import { Client } from 'rollcall-gateway';
+    return `${token() && "import { readFileSync } from 'node:fs';\n"}import { Client } from 'rollcall-gateway';
 
 const client = new Client(${string(ROOT)}${options(
-  token() && 'token', namespace && `namespace: ${string(namespace)}`,
+  token() && "token: readFileSync('my.token', 'utf8').trim()", namespace && `namespace: ${string(namespace)}`,
 )});
 const reply = await client.${method}(${string(group)}, ${string(action)}, ${value}${callOptions});
 ${print}`;

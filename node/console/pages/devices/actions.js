@@ -75,6 +75,11 @@ export const ACTIONS = {
     isDestructive: true,
     prepare: setEnabled(false),
   },
+  Dismiss: {
+    done: 'Dismissed',
+    effect: 'An offline device is no longer reported as a problem, until it has connected again.',
+    prepare: () => (key) => rpc('DismissDevice', key),
+  },
   Delete: {
     done: 'Deleted',
     effect: 'The record is deleted and the session ends. '
@@ -100,6 +105,32 @@ async function patiently(request) {
 }
 
 /**
+ * Changes devices concurrently, until all are done or `signal` is aborted.
+ * @template {Target} T
+ * @param {T[]} devices
+ * @param {(device: T) => Promise<unknown>} apply
+ * @param {AbortSignal} signal
+ * @param {(finished: number) => unknown} onProgress
+ */
+export async function applyToEach(devices, apply, signal, onProgress) {
+  /** @type {T[]} */
+  const changed = [];
+  /** @type {string[]} */
+  const failures = [];
+  const queue = devices.values();
+  onProgress(0);
+  await Promise.all(Array.from({ length: CONCURRENCY }, async () => {
+    for (const device of queue) {
+      if (signal.aborted) return;
+      await patiently(() => apply(device)).then(() => changed.push(device), (error) =>
+        failures.push(`${device.device_id}: ${error.message}`));
+      onProgress(changed.length + failures.length);
+    }
+  }));
+  return { changed, failures };
+}
+
+/**
  * Asks for confirmation, and then applies an action to each device, showing the progress.
  * @param {keyof typeof ACTIONS} name
  * @param {Target[]} devices
@@ -118,21 +149,9 @@ export function confirmAction(name, devices, onEnd) {
   /** @param {Record<string, string>} values @param {AbortSignal} signal */
   async function submit(values, signal) {
     const apply = prepare(values);
-    /** @type {Target[]} */
-    const changed = [];
-    /** @type {string[]} */
-    const failures = [];
-    const queue = devices.values();
-    finished = 0;
-    await Promise.all(Array.from({ length: CONCURRENCY }, async () => {
-      for (const device of queue) {
-        if (signal.aborted) return;
-        const key = { namespace: where, device_id: device.device_id };
-        await patiently(() => apply(key)).then(() => changed.push(device), (error) =>
-          failures.push(`${device.device_id}: ${error.message}`));
-        finished = changed.length + failures.length;
-      }
-    }));
+    const { changed, failures } = await applyToEach(
+      devices, ({ device_id }) => apply({ namespace: where, device_id }), signal, (total) => (finished = total),
+    );
     finished = undefined;
     if (devices.length === 1 && failures.length) throw new Error(failures[0]);
     await onEnd(changed);

@@ -61,6 +61,10 @@ export function devicePage(signal, id) {
       })}
       ${loadError(status)}
       ${diagnosis(status.value)}
+      ${device.missing && callout(
+        'bad', 'Missing: the device is expected to be online',
+        'It is a problem until it returns or you dismiss it. If it is often offline, label it intermittent=true.',
+      )}
       ${takeovers > SUSPICIOUS_TAKEOVERS && callout(
         'warn',
         `This ID was taken over ${takeovers} times recently`,
@@ -94,6 +98,7 @@ function buttons(device, refresh) {
     can('UpdateDevice') && may('administer', device.groups) && [
       button('Label'),
       device.session && button('Disconnect'),
+      !device.session && device.enabled && button('Dismiss'),
       button(device.enabled ? 'Disable' : 'Enable'),
       button('Delete', leave),
     ],
@@ -115,6 +120,9 @@ function diagnosis(status) {
     case 'busy':
       return callout('info', `Connected to ${node}, and at capacity`,
         `${plural(session?.waiting, 'call')} waiting. If this persists, raise the device’s capacity or add devices.`);
+    case 'failing':
+      return callout('bad', html`Failing: the recent calls to <code>${session?.failing_action}</code> have all failed`,
+        'The agent responds, so check that action’s handler or program. The failures are listed below.');
     case 'silent':
       return callout('bad', 'Silent: the connection is open, but the device does not respond',
         html`Last seen ${moment(session?.heard_time)}. It has probably lost its power or its network.`);

@@ -2,7 +2,7 @@
 import { ApiError, rpc } from '../../core/api.js';
 import { deviceUrl } from '../../core/cluster.js';
 import { capitalize, count, enumName, plural, shellWord } from '../../core/format.js';
-import { can, may } from '../../core/identity.js';
+import { can, may, me } from '../../core/identity.js';
 import { pollWith } from '../../core/poll.js';
 import { link, namespace, param, withParams } from '../../core/router.js';
 import { parseSearch } from '../../core/search.js';
@@ -12,6 +12,7 @@ import { HEALTH, healthBadge, healthCounts, healthOf, healthValue } from '../../
 import { callout, card, empty, groupChooser, loaded, missingNodes, moment, pageHeader, tag } from '../../ui/layout.js';
 import { deviceHref, groupDevicesHref, groupHref, labelHref } from '../../ui/links.js';
 import { pager, sortOrder, table } from '../../ui/table.js';
+import { exportDevices, importDevices } from './files.js';
 import { Selection } from './selection.js';
 
 const PAGE_SIZE = 50;
@@ -20,6 +21,7 @@ const SHOWN_TAGS = 2;
 
 /** The `DeviceOrder` for each value of the `sort` parameter. @type {Record<string, string>} */
 const ORDERS = {
+  id: 'DEVICE_ORDER_NATURAL',
   health: 'DEVICE_ORDER_HEALTH',
   seen: 'DEVICE_ORDER_LAST_SEEN',
   node: 'DEVICE_ORDER_NODE',
@@ -44,19 +46,23 @@ const filters = () => ({
   ...parseSearch(param('q')),
   connected_only: param('state') === 'Connected',
   disconnected_only: param('state') === 'Gone' || undefined,
+  missing_only: param('state') === 'Missing' || undefined,
   health: chosenStates().map(healthValue),
 });
 
 /**
  * Lists devices. An older node lists them by ID and without their health.
- * @param {ReturnType<typeof filters>} request
+ * @param {ReturnType<typeof filters> & { order?: string }} request
  * @param {AbortSignal} signal
+ * @returns {Promise<DeviceList>}
  */
 async function listDevices(request, signal) {
   try {
     return await rpc('ListDevices', request, { signal });
   } catch (error) {
-    if (!(error instanceof ApiError && error.isUnsupported) || request.health.length) throw error;
+    if (!(error instanceof ApiError && error.isUnsupported)) throw error;
+    if (request.order === ORDERS.id) return listDevices({ ...request, order: undefined }, signal);
+    if (request.health.length) throw error;
     const newerFields = { health: undefined, order: undefined, descending: undefined, with_counts: undefined };
     return rpc('ListDevices', { ...request, ...newerFields }, { signal });
   }
@@ -68,7 +74,7 @@ export function devicesPage(signal) {
   const unknownState = () => chosenStates().find((state) => !Object.hasOwn(HEALTH, state));
   const list = pollWith(signal, () => !searchError() && isAllowed() && !unknownState() && {
     ...filters(),
-    order: ORDERS[sortOrder().by],
+    order: ORDERS[sortOrder('id').by],
     descending: sortOrder().isDescending,
     with_counts: true,
     page_size: PAGE_SIZE,
@@ -94,6 +100,11 @@ export function devicesPage(signal) {
       summary: list.value?.total_size
         ? `${plural(list.value.total_size, isFiltered() ? 'matching device' : 'device')}`
         : '\u00a0',
+      actions: [
+        can('ExportDevices') && !searchError() && isAllowed()
+          && html`<button onClick=${() => exportDevices(filters())}>Export</button>`,
+        can('PlanDeviceImport') && html`<button onClick=${() => importDevices(list.refresh)}>Import</button>`,
+      ],
     })}
     <div class="toolbar">
       ${filterField('q', {
@@ -116,6 +127,7 @@ function healthFilter(list = {}) {
   const counts = healthCounts(list);
   const chosen = chosenStates();
   const connection = { Connected: 'Connected', Gone: 'Disconnected' }[param('state')];
+  const isMissing = param('state') === 'Missing';
   const chip = (state = '') => html`
     <a href=${withParams({ health: chosen.join() === state ? '' : state })}
       aria-current=${chosen.includes(state)} title=${HEALTH[state]}>
@@ -123,9 +135,11 @@ function healthFilter(list = {}) {
     </a>`;
   return html`
     <nav class="chips" aria-label="Health">
-      <a href=${withParams({ health: '', state: '' })} aria-current=${!chosen.length && !connection}>All</a>
+      <a href=${withParams({ health: '', state: '' })} aria-current=${!chosen.length && !param('state')}>All</a>
       ${connection && html`<a href=${withParams({ state: '' })} aria-current="true">${connection}</a>`}
       ${Object.keys(HEALTH).map(chip)}
+      <a href=${withParams({ health: '', state: isMissing ? '' : 'Missing' })} aria-current=${isMissing}
+        title="Expected to be online, but not connected"><i class="dot missing" />Missing</a>
     </nav>`;
 }
 
@@ -157,6 +171,7 @@ function rows({ devices = [], total_size: total, next_page_token: next }, select
         title: 'Health',
         sort: 'health',
         cell: (device) => html`${healthBadge(healthOf(device))}
+          ${device.missing && html`<span class="bad"> · missing</span>`}
           ${healthOf(device) === 'offline' && device.disconnect_reason
             && html`<span class="soft wide"> · ${enumName(device.disconnect_reason, 'DISCONNECT_REASON_')}</span>`}`,
       },
@@ -193,9 +208,15 @@ function rows({ devices = [], total_size: total, next_page_token: next }, select
     ${pager(request, { shown: devices.length, next, total: total ? Number(total) : undefined })}`;
 }
 
-export const attachHint = () =>
-  empty('devices', 'No devices yet', 'Attach one, and it appears here:',
+export function attachHint() {
+  // The command has no credentials.
+  if (!me.open && !(me.credential === 'none' && may('attach'))) {
+    return empty('devices', 'No devices yet', can('InviteDevice')
+      && html`<a href=${link(['enrolment'])}>Create an enrolment token</a> to get the command that attaches one.`);
+  }
+  return empty('devices', 'No devices yet', 'Attach one, and it appears here:',
     copyable(
-      `rollcall-agent --server ${deviceUrl()} \\\n  ${namespace() && `--namespace ${shellWord(namespace())} `}`
+      `rollcall-agent --server ${shellWord(deviceUrl())} \\\n  ${namespace() && `--namespace ${shellWord(namespace())} `}`
         + '--device-id phone-1 --group sign --action echo=echo',
     ));
+}

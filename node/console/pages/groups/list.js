@@ -1,13 +1,13 @@
 // The groups of a namespace, with their devices, recent calls and policies.
-import { count, percent, plural } from '../../core/format.js';
+import { compareNames, count, percent, plural } from '../../core/format.js';
 import { may } from '../../core/identity.js';
 import { SLOW_INTERVAL_MS, poll } from '../../core/poll.js';
 import { link, namespace, param } from '../../core/router.js';
 import { html } from '../../core/view.js';
 import { filterField } from '../../ui/forms.js';
-import { badge, callout, card, empty, groupChooser, loaded, pageHeader, tag } from '../../ui/layout.js';
+import { callout, card, empty, groupChooser, loaded, pageHeader, tag } from '../../ui/layout.js';
 import { groupDevicesHref, groupHref, policyHref } from '../../ui/links.js';
-import { kindOf, problemsHere } from '../../ui/problems.js';
+import { problemBadge, problemsHere } from '../../ui/problems.js';
 import { latency, numbers } from '../../ui/statistics.js';
 import { pager, table } from '../../ui/table.js';
 
@@ -41,7 +41,7 @@ export function groupsPage(signal) {
     for (const group of withDevices) all.set(group.name, group);
     const search = param('q').toLowerCase();
     const shown = [...all.values()].filter(({ name }) => name.toLowerCase().includes(search)).sort(
-      (one, other) => (one.name < other.name ? -1 : 1),
+      (one, other) => compareNames(one.name, other.name),
     );
     if (!all.size) return empty(
       'groups',
@@ -65,8 +65,9 @@ export function groupsPage(signal) {
           class: 'subject',
           cell: ({ name }) => html`
             <a class="row" href=${groupHref(name)}>${name}</a>
-            ${[...new Set(problemsHere(({ group }) => group === name).map(kindOf))].map(({ tone, label }) =>
-              [' ', badge(tone, label)])}`,
+            ${problemsHere(({ group }) => group === name)
+              .filter(({ kind }, at, all) => all.findIndex((other) => other.kind === kind) === at)
+              .map((problem) => [' ', problemBadge(problem)])}`,
         },
         {
           title: 'Connected',

@@ -1,4 +1,4 @@
-//! Causes seven faults concurrently, and finds the cause of each from the console's first page.
+//! Causes eight faults concurrently. Each is one entry on the console's first page, which leads to its cause.
 
 use std::fs;
 
@@ -126,6 +126,9 @@ async fn each_fault_is_diagnosed_within_three_clicks() -> anyhow::Result<()> {
     for diagnosis in DIAGNOSES {
         diagnose(tab, diagnosis).await.with_context(|| format!("diagnosing {}", diagnosis.fault))?;
     }
+    tab.go("#/").await?;
+    tab.wait_for_text(&format!("{} problems need attention", DIAGNOSES.len())).await?;
+    tab.check_accessibility().await?;
     fixture.finish().await?;
     secrets.discard()
 }

@@ -1,9 +1,9 @@
 //! An operator's everyday tasks with devices, calls, commands, events and enrolment.
 
-use std::fs;
+use std::{fs, path::Path};
 
 use anyhow::ensure;
-use rollcall_cluster_tests::{AgentProcess, ClusterPlan, DeviceBuilder, path_with, require};
+use rollcall_cluster_tests::{ClusterPlan, DeviceBuilder, Process, binaries, path_with, require};
 use serde_json::json;
 use tokio::process::Command;
 
@@ -223,14 +223,13 @@ async fn device_enrols_with_a_console_token_and_events_arrive_live() -> anyhow::
     tab.fill("device_id", "phone-1").await?;
     tab.fill("groups", "phones").await?;
     tab.click("Create token").await?;
-    let token_file = fixture.scratch.path().join("enrol.token");
-    fs::write(&token_file, tab.text_of("dialog .code pre").await?)?;
+    let command = tab.text_of("dialog p + .code pre").await?;
     tab.click("Close").await?;
-    let keys = fixture.scratch.folder("keys")?;
-    let flags = ["--key-dir", &keys.to_string_lossy(), "--enrol-token-file", &token_file.to_string_lossy()];
-    let _phone =
-        AgentProcess::start_with(&fixture.scratch, &servers, "phone-1", "phones", &["echo=echo"], &flags)
-            .await?;
+    let directory = fixture.scratch.folder("phone")?;
+    // The function replaces the shell, so that the agent ends with the test.
+    let script = format!(r#"cd "$0"; agent=$1; rollcall-agent() {{ exec "$agent" "$@"; }}; {command}"#);
+    let arguments = [Path::new("-c"), Path::new(&script), &directory, &binaries().await?.agent];
+    let _phone = Process::spawn("phone-1", Path::new("bash"), &arguments, &directory.join("agent.log"))?;
     tab.wait_for_text("phone-1 Enrolled").await?;
     tab.click("Revoke").await?;
     tab.click("Revoke").await?;

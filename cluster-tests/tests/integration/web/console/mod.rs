@@ -1,7 +1,9 @@
 //! Tests the web console in a browser.
 
+mod accessibility;
 mod call_form;
 mod diagnoses;
+mod files;
 mod fleet;
 mod pictures;
 mod policies;

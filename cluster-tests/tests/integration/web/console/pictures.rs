@@ -1,4 +1,4 @@
-//! Visits every page of a busy cluster, and checks that none overflows a phone's screen.
+//! Visits every page of a busy cluster, and checks that each is accessible and fits a phone's screen.
 //!
 //! With `UPDATE=1`, the test first generates three minutes of calls, and writes the screenshots for
 //! the README and `docs/operating/console.md`.
@@ -47,7 +47,7 @@ const PAGES: [(&str, &str, Option<&str>); 13] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_page_fits_a_phone() -> anyhow::Result<()> {
+async fn every_page_is_accessible_and_fits_a_phone() -> anyhow::Result<()> {
     let is_update = std::env::var_os("UPDATE").is_some();
     let Some(fixture) = Fixture::signed_in(ClusterPlan::of(3)).await? else { return Ok(()) };
     let (tab, servers) = (&fixture.tab, fixture.cluster.device_urls());
@@ -67,11 +67,12 @@ async fn every_page_fits_a_phone() -> anyhow::Result<()> {
         tab.wait_for("!document.querySelector('.skeleton')").await?;
         let width = tab.page.eval("document.documentElement.scrollWidth").await?;
         ensure!(width.as_u64() <= Some(PHONE.0.into()), "{link} is {width} pixels wide");
+        tab.page.resize(DESKTOP, if is_update { 1.5 } else { 1.0 }).await?;
+        tab.go(link).await?;
         if let Some(name) = picture.filter(|_| is_update) {
-            tab.page.resize(DESKTOP, 1.5).await?;
-            tab.go(link).await?;
             fs::write(Path::new(PICTURES).join(format!("{name}.webp")), tab.page.picture().await?)?;
         }
+        tab.check_accessibility().await?;
     }
     fixture.finish().await
 }

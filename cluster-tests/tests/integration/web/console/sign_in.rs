@@ -60,7 +60,10 @@ async fn read_only_user_is_offered_no_changes_and_operator_switches_namespace() 
 
     let controls =
         "main :is(button, [type=checkbox], textarea:read-write), [href^='#/call?'], [href='#/call']";
-    let count_controls = format!("document.querySelectorAll({}).length", json!(controls));
+    let count_controls = format!(
+        "[...document.querySelectorAll({})].filter((it) => it.textContent !== 'Export').length",
+        json!(controls)
+    );
     for (link, text) in [
         ("#/", "Single voter: no fault tolerance"),
         ("#/devices", "kiosk-1"),

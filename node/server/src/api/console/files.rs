@@ -9,6 +9,7 @@ macro_rules! embed {
 
 /// Paths and contents.
 pub(super) const FILES: &[(&str, &[u8])] = embed![
+    "app.js",
     "core/api.js",
     "core/cluster.js",
     "core/format.js",
@@ -38,6 +39,7 @@ pub(super) const FILES: &[(&str, &[u8])] = embed![
     "pages/commands/states.js",
     "pages/devices/actions.js",
     "pages/devices/device.js",
+    "pages/devices/files.js",
     "pages/devices/list.js",
     "pages/devices/selection.js",
     "pages/enrolment.js",

@@ -7,7 +7,8 @@ mod files;
 
 use std::{
     collections::{BTreeSet, HashMap},
-    sync::LazyLock,
+    io::Read,
+    sync::{LazyLock, OnceLock},
 };
 
 use axum::{
@@ -17,11 +18,12 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use flate2::{Compression, read::GzEncoder};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use sha2::{Digest, Sha256};
 
 use self::files::FILES;
-use crate::access::AccessControl;
+use crate::{access::AccessControl, gzip};
 
 /// Allows only the console's own scripts and resources. `blob:` is needed to display images from
 /// device replies.
@@ -29,11 +31,12 @@ const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; st
                                        base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 /// Headers sent with every file.
-const HEADERS: [(HeaderName, &str); 5] = [
+const HEADERS: [(HeaderName, &str); 6] = [
     (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (header::REFERRER_POLICY, "no-referrer"),
     (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
+    (header::VARY, "accept-encoding"),
     // Make browsers revalidate on every load, so that they never use stale files after an upgrade.
     (header::CACHE_CONTROL, "no-cache"),
 ];
@@ -44,13 +47,26 @@ struct Page {
     kind: &'static str,
     /// A hash of `body`.
     etag: HeaderValue,
+    compressed: OnceLock<Option<Vec<u8>>>,
+}
+
+impl Page {
+    /// Returns `body` in gzip, unless that saves nothing.
+    fn compressed(&self) -> Option<&[u8]> {
+        let compress = || {
+            let mut compressed = Vec::new();
+            GzEncoder::new(self.body, Compression::default()).read_to_end(&mut compressed).ok()?;
+            (compressed.len() < self.body.len()).then_some(compressed)
+        };
+        self.compressed.get_or_init(compress).as_deref()
+    }
 }
 
 static PAGES: LazyLock<HashMap<&str, Page>> = LazyLock::new(|| {
     let page = |&(name, body): &(&'static str, &'static [u8])| {
         let hash = format!("\"{:.32x}\"", Sha256::digest(body));
         let etag = HeaderValue::from_str(&hash).unwrap_or(HeaderValue::from_static("\"\""));
-        (name, Page { body, kind: kind(name), etag })
+        (name, Page { body, kind: kind(name), etag, compressed: OnceLock::new() })
     };
     FILES.iter().map(page).collect()
 });
@@ -91,16 +107,21 @@ fn file(name: &str, request: &HeaderMap) -> Response {
         return (StatusCode::NOT_FOUND, HEADERS, "console file not found\n").into_response();
     };
     let is_known = request.get_all(header::IF_NONE_MATCH).iter().any(|etags| names(etags, &page.etag));
-    let mut response = match is_known {
-        true => (StatusCode::NOT_MODIFIED, HEADERS).into_response(),
-        false => (HEADERS, [(header::CONTENT_TYPE, page.kind)], page.body).into_response(),
+    let compressed = gzip::is_accepted(request).then(|| page.compressed()).flatten();
+    let kind = (header::CONTENT_TYPE, page.kind);
+    let mut response = match compressed {
+        _ if is_known => (StatusCode::NOT_MODIFIED, HEADERS).into_response(),
+        Some(body) => (HEADERS, [kind, (header::CONTENT_ENCODING, "gzip")], body).into_response(),
+        None => (HEADERS, [kind], page.body).into_response(),
     };
-    response.headers_mut().insert(header::ETAG, page.etag.clone());
+    let weak = compressed
+        .and_then(|_| HeaderValue::try_from([b"W/".as_slice(), page.etag.as_bytes()].concat()).ok());
+    response.headers_mut().insert(header::ETAG, weak.unwrap_or_else(|| page.etag.clone()));
     response
 }
 
-/// Returns whether the list `etags` contains `etag`. Weak tags match too, because proxies that
-/// compress a file mark its tag as weak.
+/// Returns whether the list `etags` contains `etag`. Weak tags match too, because the tag of a
+/// compressed file is weak.
 fn names(etags: &HeaderValue, etag: &HeaderValue) -> bool {
     let listed = etags.to_str().unwrap_or_default().split(',');
     listed.map(str::trim).any(|listed| listed.trim_start_matches("W/") == etag)
