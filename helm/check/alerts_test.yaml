@@ -392,6 +392,17 @@ tests:
         expr: count by (alertname) (ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"})
         exp_samples: [{labels: '{alertname="RollcallDevicesEjected"}', value: 1}]
 
+  - name: a kiosk stays missing, while a door returns
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_devices_missing{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",device_namespace="default",group="kiosks"}', values: '1x50'}
+      - {series: 'rollcall_devices_missing{job="rel-rollcall",namespace="ns",instance="rel-rollcall-1",device_namespace="default",group="kiosks"}', values: '1x50'}
+      - {series: 'rollcall_devices_missing{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",device_namespace="default",group="doors"}', values: '1x10 0x40'}
+    promql_expr_test:
+      - eval_time: 40m
+        expr: count by (alertname, group) (ALERTS{alertstate="firing",alertname="RollcallDevicesMissing"})
+        exp_samples: [{labels: '{alertname="RollcallDevicesMissing",group="kiosks"}', value: 1}]
+
   - name: hundreds of devices are refused
     interval: 1m
     input_series:

@@ -534,6 +534,7 @@ monitoring:
 ## @param alerts.RollcallDeviceFlap [object] Two processes use the same device ID, or devices reconnected more than `perDevice` times on average in 15 minutes.
 ## @param alerts.RollcallSiteLost [object] Half of a site's devices disconnected within five seconds.
 ## @param alerts.RollcallDevicesEjected [object] More than `percent` of the connected devices, and at least `leastDevices`, are ejected because they fail health checks.
+## @param alerts.RollcallDevicesMissing [object] At least `leastDevices` registered or enrolled devices of a group have gone offline and are not dismissed.
 ## @param alerts.RollcallAttachRefused [object] Nodes refuse more than `perSecond` device connections per second.
 ## @param alerts.RollcallProtocolErrors [object] Nodes are disconnecting devices that violate the protocol.
 ## @param alerts.RollcallCertExpires [object] A listener's certificate expires within `days`.
@@ -562,6 +563,7 @@ alerts:
   RollcallDeviceFlap: {enabled: true, for: 15m, severity: warning, perDevice: 3}
   RollcallSiteLost: {enabled: true, for: 0m, severity: warning}
   RollcallDevicesEjected: {enabled: true, for: 5m, severity: warning, percent: 10, leastDevices: 5}
+  RollcallDevicesMissing: {enabled: true, for: 30m, severity: warning, leastDevices: 1}
   RollcallAttachRefused: {enabled: true, for: 10m, severity: warning, perSecond: 1}
   RollcallProtocolErrors: {enabled: true, for: 0m, severity: warning}
   RollcallCertExpires: {enabled: true, for: 1h, severity: warning, days: 14}

@@ -200,6 +200,16 @@ groups:
     for: 5m
     labels:
       severity: warning
+  - alert: RollcallDevicesMissing
+    annotations:
+      description: '{{ $value }} registered or enrolled devices in the namespace {{ $labels.device_namespace
+        }} have gone offline and are not dismissed.'
+      runbook: docs/operating/alerts.md#rollcalldevicesmissing
+      summary: Devices of the group {{ $labels.group }} are missing
+    expr: max by (device_namespace, group) (rollcall_devices_missing{job="rollcall"}) >= 1
+    for: 30m
+    labels:
+      severity: warning
   - alert: RollcallAttachRefused
     annotations:
       description: Nodes are refusing {{ $value | humanize }} device connections per second.

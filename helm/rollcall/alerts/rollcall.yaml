@@ -125,6 +125,10 @@
       and sum(rollcall_devices_ejected{%own%}) >= %leastDevices%
   summary: Many connected devices are failing health checks
   description: "{{ $value }} devices, more than %percent%% of those connected, are ejected and receive no calls until they pass a health check."
+- alert: RollcallDevicesMissing
+  expr: max by (device_namespace, group) (rollcall_devices_missing{%own%}) >= %leastDevices%
+  summary: Devices of the group {{ $labels.group }} are missing
+  description: "{{ $value }} registered or enrolled devices in the namespace {{ $labels.device_namespace }} have gone offline and are not dismissed."
 - alert: RollcallAttachRefused
   expr: sum by (reason) (rate(rollcall_device_attaches_refused_total{%own%}[5m])) > %perSecond%
   summary: Devices are being refused with {{ $labels.reason }}
