@@ -62,7 +62,6 @@ mod serve;
 mod setup;
 mod shrink;
 mod snapshot;
-mod spelling;
 mod streams;
 mod target;
 mod terminal;
@@ -75,6 +74,7 @@ mod whoami;
 use std::{ffi::OsString, process::ExitCode, sync::LazyLock};
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use rollcall_server::spelling;
 
 use self::advice::Subject;
 use crate::dev::{self, DevArgs};
