@@ -20,7 +20,7 @@ use tokio::{
     time::{Instant, Sleep, sleep},
 };
 
-use self::platform::{incoming_cpu, set_incoming_cpu};
+use crate::platform::{incoming_cpu, set_incoming_cpu};
 
 const NO_CPU: usize = i32::MAX as usize;
 /// The shortest idle time before a keepalive probe that the kernel accepts.
@@ -83,26 +83,4 @@ impl TcpProbe {
 /// Sends a probe once the connection has been idle for [`IDLE`], which is usually immediately.
 fn send(socket: &SockRef<'_>) -> io::Result<()> {
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(IDLE))
-}
-
-#[cfg(target_os = "linux")]
-mod platform {
-    pub(super) fn incoming_cpu(socket: &socket2::Socket) -> std::io::Result<usize> {
-        socket.cpu_affinity()
-    }
-
-    pub(super) fn set_incoming_cpu(socket: &socket2::Socket, cpu: usize) -> std::io::Result<()> {
-        socket.set_cpu_affinity(cpu)
-    }
-}
-
-#[cfg(not(target_os = "linux"))]
-mod platform {
-    pub(super) fn incoming_cpu(_socket: &socket2::Socket) -> std::io::Result<usize> {
-        Err(std::io::ErrorKind::Unsupported.into())
-    }
-
-    pub(super) fn set_incoming_cpu(_socket: &socket2::Socket, _cpu: usize) -> std::io::Result<()> {
-        Err(std::io::ErrorKind::Unsupported.into())
-    }
 }
