@@ -25,7 +25,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// The kinds of problem, in descending order of severity. New kinds may be added.
+// The kinds of problem. New kinds may be added.
 type ProblemKind int32
 
 const (
@@ -57,6 +57,10 @@ const (
 	// TLS handshakes failed in the last 5 minutes. `callers` has the clients' IP addresses. Reported
 	// only to callers with the `read` permission for the whole cluster.
 	ProblemKind_PROBLEM_KIND_HANDSHAKES_FAILING ProblemKind = 11
+	// On devices of `group`, the recent calls to `action` have all timed out or failed.
+	ProblemKind_PROBLEM_KIND_DEVICES_FAILING ProblemKind = 12
+	// Devices of `group` are `Device.missing`.
+	ProblemKind_PROBLEM_KIND_DEVICES_MISSING ProblemKind = 13
 )
 
 // Enum value maps for ProblemKind.
@@ -74,6 +78,8 @@ var (
 		9:  "PROBLEM_KIND_DEVICES_LOST",
 		10: "PROBLEM_KIND_DEVICES_CONTESTED",
 		11: "PROBLEM_KIND_HANDSHAKES_FAILING",
+		12: "PROBLEM_KIND_DEVICES_FAILING",
+		13: "PROBLEM_KIND_DEVICES_MISSING",
 	}
 	ProblemKind_value = map[string]int32{
 		"PROBLEM_KIND_UNSPECIFIED":         0,
@@ -88,6 +94,8 @@ var (
 		"PROBLEM_KIND_DEVICES_LOST":        9,
 		"PROBLEM_KIND_DEVICES_CONTESTED":   10,
 		"PROBLEM_KIND_HANDSHAKES_FAILING":  11,
+		"PROBLEM_KIND_DEVICES_FAILING":     12,
+		"PROBLEM_KIND_DEVICES_MISSING":     13,
 	}
 )
 
@@ -116,6 +124,59 @@ func (x ProblemKind) Number() protoreflect.EnumNumber {
 // Deprecated: Use ProblemKind.Descriptor instead.
 func (ProblemKind) EnumDescriptor() ([]byte, []int) {
 	return file_rollcall_v1_diagnosis_proto_rawDescGZIP(), []int{0}
+}
+
+// How urgent a problem is.
+type ProblemSeverity int32
+
+const (
+	// Not set, as by nodes of version 0.2.0.
+	ProblemSeverity_PROBLEM_SEVERITY_UNSPECIFIED ProblemSeverity = 0
+	// A voter or a device is out of service, or many calls fail.
+	ProblemSeverity_PROBLEM_SEVERITY_BAD ProblemSeverity = 1
+	// Any other problem.
+	ProblemSeverity_PROBLEM_SEVERITY_WARNING ProblemSeverity = 2
+)
+
+// Enum value maps for ProblemSeverity.
+var (
+	ProblemSeverity_name = map[int32]string{
+		0: "PROBLEM_SEVERITY_UNSPECIFIED",
+		1: "PROBLEM_SEVERITY_BAD",
+		2: "PROBLEM_SEVERITY_WARNING",
+	}
+	ProblemSeverity_value = map[string]int32{
+		"PROBLEM_SEVERITY_UNSPECIFIED": 0,
+		"PROBLEM_SEVERITY_BAD":         1,
+		"PROBLEM_SEVERITY_WARNING":     2,
+	}
+)
+
+func (x ProblemSeverity) Enum() *ProblemSeverity {
+	p := new(ProblemSeverity)
+	*p = x
+	return p
+}
+
+func (x ProblemSeverity) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ProblemSeverity) Descriptor() protoreflect.EnumDescriptor {
+	return file_rollcall_v1_diagnosis_proto_enumTypes[1].Descriptor()
+}
+
+func (ProblemSeverity) Type() protoreflect.EnumType {
+	return &file_rollcall_v1_diagnosis_proto_enumTypes[1]
+}
+
+func (x ProblemSeverity) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ProblemSeverity.Descriptor instead.
+func (ProblemSeverity) EnumDescriptor() ([]byte, []int) {
+	return file_rollcall_v1_diagnosis_proto_rawDescGZIP(), []int{1}
 }
 
 // The request for `GetCallStatistics`. Requires the `read` permission for `group`, or for all groups
@@ -601,7 +662,7 @@ func (x *ListProblemsRequest) GetAllNamespaces() bool {
 // The response to `ListProblems`. It includes only the problems of groups that the caller may read.
 type ListProblemsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The problems, most severe first. At most 20 of each kind.
+	// One problem for each incident, ordered by severity and then by impact. At most 20 of each kind.
 	Problems []*Problem `protobuf:"bytes,1,rep,name=problems,proto3" json:"problems,omitempty"`
 	// The nodes whose problems are missing from this response.
 	Unanswered []*UnansweredNode `protobuf:"bytes,2,rep,name=unanswered,proto3" json:"unanswered,omitempty"`
@@ -679,7 +740,7 @@ type Problem struct {
 	Reason Reason `protobuf:"varint,6,opt,name=reason,proto3,enum=rollcall.v1.Reason" json:"reason,omitempty"`
 	// The name of the policy rule that is involved.
 	Rule string `protobuf:"bytes,7,opt,name=rule,proto3" json:"rule,omitempty"`
-	// The webhook's latest error, or why credentials were refused or TLS handshakes failed.
+	// A human-readable cause, such as the webhook's latest error or why credentials were refused.
 	Detail string `protobuf:"bytes,8,opt,name=detail,proto3" json:"detail,omitempty"`
 	// The number of affected devices, calls or requests.
 	Count uint64 `protobuf:"varint,9,opt,name=count,proto3" json:"count,omitempty"`
@@ -688,7 +749,15 @@ type Problem struct {
 	// The most affected callers. At most 5.
 	Callers []*NamedCount `protobuf:"bytes,11,rep,name=callers,proto3" json:"callers,omitempty"`
 	// The nodes that report the problem. At most 5.
-	Nodes         []*NamedCount `protobuf:"bytes,12,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	Nodes []*NamedCount `protobuf:"bytes,12,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// How urgent the problem is, including its symptoms.
+	Severity ProblemSeverity `protobuf:"varint,13,opt,name=severity,proto3,enum=rollcall.v1.ProblemSeverity" json:"severity,omitempty"`
+	// The problems that this one explains. They are not listed separately, and have no symptoms.
+	Symptoms []*Problem `protobuf:"bytes,14,rep,name=symptoms,proto3" json:"symptoms,omitempty"`
+	// The action whose calls fail.
+	Action string `protobuf:"bytes,15,opt,name=action,proto3" json:"action,omitempty"`
+	// True if the refused credentials are those of devices rather than callers.
+	FromDevices   bool `protobuf:"varint,16,opt,name=from_devices,json=fromDevices,proto3" json:"from_devices,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -805,6 +874,34 @@ func (x *Problem) GetNodes() []*NamedCount {
 		return x.Nodes
 	}
 	return nil
+}
+
+func (x *Problem) GetSeverity() ProblemSeverity {
+	if x != nil {
+		return x.Severity
+	}
+	return ProblemSeverity_PROBLEM_SEVERITY_UNSPECIFIED
+}
+
+func (x *Problem) GetSymptoms() []*Problem {
+	if x != nil {
+		return x.Symptoms
+	}
+	return nil
+}
+
+func (x *Problem) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *Problem) GetFromDevices() bool {
+	if x != nil {
+		return x.FromDevices
+	}
+	return false
 }
 
 // One device's, caller's or node's part of `Problem.count`.
@@ -997,7 +1094,7 @@ const file_rollcall_v1_diagnosis_proto_rawDesc = "" +
 	"\n" +
 	"unanswered\x18\x02 \x03(\v2\x1b.rollcall.v1.UnansweredNodeR\n" +
 	"unanswered\x12\x18\n" +
-	"\aomitted\x18\x03 \x01(\rR\aomitted\"\xa1\x03\n" +
+	"\aomitted\x18\x03 \x01(\rR\aomitted\"\xc8\x04\n" +
 	"\aProblem\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.rollcall.v1.ProblemKindR\x04kind\x12\x18\n" +
 	"\asummary\x18\x02 \x01(\tR\asummary\x12\x16\n" +
@@ -1011,7 +1108,11 @@ const file_rollcall_v1_diagnosis_proto_rawDesc = "" +
 	"\adevices\x18\n" +
 	" \x03(\v2\x17.rollcall.v1.NamedCountR\adevices\x121\n" +
 	"\acallers\x18\v \x03(\v2\x17.rollcall.v1.NamedCountR\acallers\x12-\n" +
-	"\x05nodes\x18\f \x03(\v2\x17.rollcall.v1.NamedCountR\x05nodes\"6\n" +
+	"\x05nodes\x18\f \x03(\v2\x17.rollcall.v1.NamedCountR\x05nodes\x128\n" +
+	"\bseverity\x18\r \x01(\x0e2\x1c.rollcall.v1.ProblemSeverityR\bseverity\x120\n" +
+	"\bsymptoms\x18\x0e \x03(\v2\x14.rollcall.v1.ProblemR\bsymptoms\x12\x16\n" +
+	"\x06action\x18\x0f \x01(\tR\x06action\x12!\n" +
+	"\ffrom_devices\x18\x10 \x01(\bR\vfromDevices\"6\n" +
 	"\n" +
 	"NamedCount\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -1020,7 +1121,7 @@ const file_rollcall_v1_diagnosis_proto_rawDesc = "" +
 	"\x16ListNamespacesResponse\x12\x1e\n" +
 	"\n" +
 	"namespaces\x18\x01 \x03(\tR\n" +
-	"namespaces*\x9e\x03\n" +
+	"namespaces*\xe2\x03\n" +
 	"\vProblemKind\x12\x1c\n" +
 	"\x18PROBLEM_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16PROBLEM_KIND_NODE_DOWN\x10\x01\x12 \n" +
@@ -1034,7 +1135,13 @@ const file_rollcall_v1_diagnosis_proto_rawDesc = "" +
 	"\x19PROBLEM_KIND_DEVICES_LOST\x10\t\x12\"\n" +
 	"\x1ePROBLEM_KIND_DEVICES_CONTESTED\x10\n" +
 	"\x12#\n" +
-	"\x1fPROBLEM_KIND_HANDSHAKES_FAILING\x10\v2\xa6\x02\n" +
+	"\x1fPROBLEM_KIND_HANDSHAKES_FAILING\x10\v\x12 \n" +
+	"\x1cPROBLEM_KIND_DEVICES_FAILING\x10\f\x12 \n" +
+	"\x1cPROBLEM_KIND_DEVICES_MISSING\x10\r*k\n" +
+	"\x0fProblemSeverity\x12 \n" +
+	"\x1cPROBLEM_SEVERITY_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14PROBLEM_SEVERITY_BAD\x10\x01\x12\x1c\n" +
+	"\x18PROBLEM_SEVERITY_WARNING\x10\x022\xa6\x02\n" +
 	"\x10DiagnosisService\x12b\n" +
 	"\x11GetCallStatistics\x12%.rollcall.v1.GetCallStatisticsRequest\x1a&.rollcall.v1.GetCallStatisticsResponse\x12S\n" +
 	"\fListProblems\x12 .rollcall.v1.ListProblemsRequest\x1a!.rollcall.v1.ListProblemsResponse\x12Y\n" +
@@ -1053,60 +1160,63 @@ func file_rollcall_v1_diagnosis_proto_rawDescGZIP() []byte {
 	return file_rollcall_v1_diagnosis_proto_rawDescData
 }
 
-var file_rollcall_v1_diagnosis_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_rollcall_v1_diagnosis_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
 var file_rollcall_v1_diagnosis_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_rollcall_v1_diagnosis_proto_goTypes = []any{
 	(ProblemKind)(0),                  // 0: rollcall.v1.ProblemKind
-	(*GetCallStatisticsRequest)(nil),  // 1: rollcall.v1.GetCallStatisticsRequest
-	(*GetCallStatisticsResponse)(nil), // 2: rollcall.v1.GetCallStatisticsResponse
-	(*CallCounts)(nil),                // 3: rollcall.v1.CallCounts
-	(*CallStatisticsRow)(nil),         // 4: rollcall.v1.CallStatisticsRow
-	(*ListProblemsRequest)(nil),       // 5: rollcall.v1.ListProblemsRequest
-	(*ListProblemsResponse)(nil),      // 6: rollcall.v1.ListProblemsResponse
-	(*Problem)(nil),                   // 7: rollcall.v1.Problem
-	(*NamedCount)(nil),                // 8: rollcall.v1.NamedCount
-	(*ListNamespacesRequest)(nil),     // 9: rollcall.v1.ListNamespacesRequest
-	(*ListNamespacesResponse)(nil),    // 10: rollcall.v1.ListNamespacesResponse
-	(Reason)(0),                       // 11: rollcall.v1.Reason
-	(*durationpb.Duration)(nil),       // 12: google.protobuf.Duration
-	(*FailedCall)(nil),                // 13: rollcall.v1.FailedCall
-	(*UnansweredNode)(nil),            // 14: rollcall.v1.UnansweredNode
-	(*timestamppb.Timestamp)(nil),     // 15: google.protobuf.Timestamp
+	(ProblemSeverity)(0),              // 1: rollcall.v1.ProblemSeverity
+	(*GetCallStatisticsRequest)(nil),  // 2: rollcall.v1.GetCallStatisticsRequest
+	(*GetCallStatisticsResponse)(nil), // 3: rollcall.v1.GetCallStatisticsResponse
+	(*CallCounts)(nil),                // 4: rollcall.v1.CallCounts
+	(*CallStatisticsRow)(nil),         // 5: rollcall.v1.CallStatisticsRow
+	(*ListProblemsRequest)(nil),       // 6: rollcall.v1.ListProblemsRequest
+	(*ListProblemsResponse)(nil),      // 7: rollcall.v1.ListProblemsResponse
+	(*Problem)(nil),                   // 8: rollcall.v1.Problem
+	(*NamedCount)(nil),                // 9: rollcall.v1.NamedCount
+	(*ListNamespacesRequest)(nil),     // 10: rollcall.v1.ListNamespacesRequest
+	(*ListNamespacesResponse)(nil),    // 11: rollcall.v1.ListNamespacesResponse
+	(Reason)(0),                       // 12: rollcall.v1.Reason
+	(*durationpb.Duration)(nil),       // 13: google.protobuf.Duration
+	(*FailedCall)(nil),                // 14: rollcall.v1.FailedCall
+	(*UnansweredNode)(nil),            // 15: rollcall.v1.UnansweredNode
+	(*timestamppb.Timestamp)(nil),     // 16: google.protobuf.Timestamp
 }
 var file_rollcall_v1_diagnosis_proto_depIdxs = []int32{
-	11, // 0: rollcall.v1.GetCallStatisticsRequest.reason:type_name -> rollcall.v1.Reason
-	12, // 1: rollcall.v1.GetCallStatisticsRequest.window:type_name -> google.protobuf.Duration
-	3,  // 2: rollcall.v1.GetCallStatisticsResponse.total:type_name -> rollcall.v1.CallCounts
-	12, // 3: rollcall.v1.GetCallStatisticsResponse.period:type_name -> google.protobuf.Duration
-	3,  // 4: rollcall.v1.GetCallStatisticsResponse.minutes:type_name -> rollcall.v1.CallCounts
-	4,  // 5: rollcall.v1.GetCallStatisticsResponse.groups:type_name -> rollcall.v1.CallStatisticsRow
-	4,  // 6: rollcall.v1.GetCallStatisticsResponse.actions:type_name -> rollcall.v1.CallStatisticsRow
-	4,  // 7: rollcall.v1.GetCallStatisticsResponse.callers:type_name -> rollcall.v1.CallStatisticsRow
-	4,  // 8: rollcall.v1.GetCallStatisticsResponse.devices:type_name -> rollcall.v1.CallStatisticsRow
-	4,  // 9: rollcall.v1.GetCallStatisticsResponse.reasons:type_name -> rollcall.v1.CallStatisticsRow
-	4,  // 10: rollcall.v1.GetCallStatisticsResponse.nodes:type_name -> rollcall.v1.CallStatisticsRow
-	13, // 11: rollcall.v1.GetCallStatisticsResponse.recent_failures:type_name -> rollcall.v1.FailedCall
-	14, // 12: rollcall.v1.GetCallStatisticsResponse.unanswered:type_name -> rollcall.v1.UnansweredNode
-	15, // 13: rollcall.v1.GetCallStatisticsResponse.clock:type_name -> google.protobuf.Timestamp
-	3,  // 14: rollcall.v1.CallStatisticsRow.counts:type_name -> rollcall.v1.CallCounts
-	7,  // 15: rollcall.v1.ListProblemsResponse.problems:type_name -> rollcall.v1.Problem
-	14, // 16: rollcall.v1.ListProblemsResponse.unanswered:type_name -> rollcall.v1.UnansweredNode
+	12, // 0: rollcall.v1.GetCallStatisticsRequest.reason:type_name -> rollcall.v1.Reason
+	13, // 1: rollcall.v1.GetCallStatisticsRequest.window:type_name -> google.protobuf.Duration
+	4,  // 2: rollcall.v1.GetCallStatisticsResponse.total:type_name -> rollcall.v1.CallCounts
+	13, // 3: rollcall.v1.GetCallStatisticsResponse.period:type_name -> google.protobuf.Duration
+	4,  // 4: rollcall.v1.GetCallStatisticsResponse.minutes:type_name -> rollcall.v1.CallCounts
+	5,  // 5: rollcall.v1.GetCallStatisticsResponse.groups:type_name -> rollcall.v1.CallStatisticsRow
+	5,  // 6: rollcall.v1.GetCallStatisticsResponse.actions:type_name -> rollcall.v1.CallStatisticsRow
+	5,  // 7: rollcall.v1.GetCallStatisticsResponse.callers:type_name -> rollcall.v1.CallStatisticsRow
+	5,  // 8: rollcall.v1.GetCallStatisticsResponse.devices:type_name -> rollcall.v1.CallStatisticsRow
+	5,  // 9: rollcall.v1.GetCallStatisticsResponse.reasons:type_name -> rollcall.v1.CallStatisticsRow
+	5,  // 10: rollcall.v1.GetCallStatisticsResponse.nodes:type_name -> rollcall.v1.CallStatisticsRow
+	14, // 11: rollcall.v1.GetCallStatisticsResponse.recent_failures:type_name -> rollcall.v1.FailedCall
+	15, // 12: rollcall.v1.GetCallStatisticsResponse.unanswered:type_name -> rollcall.v1.UnansweredNode
+	16, // 13: rollcall.v1.GetCallStatisticsResponse.clock:type_name -> google.protobuf.Timestamp
+	4,  // 14: rollcall.v1.CallStatisticsRow.counts:type_name -> rollcall.v1.CallCounts
+	8,  // 15: rollcall.v1.ListProblemsResponse.problems:type_name -> rollcall.v1.Problem
+	15, // 16: rollcall.v1.ListProblemsResponse.unanswered:type_name -> rollcall.v1.UnansweredNode
 	0,  // 17: rollcall.v1.Problem.kind:type_name -> rollcall.v1.ProblemKind
-	11, // 18: rollcall.v1.Problem.reason:type_name -> rollcall.v1.Reason
-	8,  // 19: rollcall.v1.Problem.devices:type_name -> rollcall.v1.NamedCount
-	8,  // 20: rollcall.v1.Problem.callers:type_name -> rollcall.v1.NamedCount
-	8,  // 21: rollcall.v1.Problem.nodes:type_name -> rollcall.v1.NamedCount
-	1,  // 22: rollcall.v1.DiagnosisService.GetCallStatistics:input_type -> rollcall.v1.GetCallStatisticsRequest
-	5,  // 23: rollcall.v1.DiagnosisService.ListProblems:input_type -> rollcall.v1.ListProblemsRequest
-	9,  // 24: rollcall.v1.DiagnosisService.ListNamespaces:input_type -> rollcall.v1.ListNamespacesRequest
-	2,  // 25: rollcall.v1.DiagnosisService.GetCallStatistics:output_type -> rollcall.v1.GetCallStatisticsResponse
-	6,  // 26: rollcall.v1.DiagnosisService.ListProblems:output_type -> rollcall.v1.ListProblemsResponse
-	10, // 27: rollcall.v1.DiagnosisService.ListNamespaces:output_type -> rollcall.v1.ListNamespacesResponse
-	25, // [25:28] is the sub-list for method output_type
-	22, // [22:25] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	12, // 18: rollcall.v1.Problem.reason:type_name -> rollcall.v1.Reason
+	9,  // 19: rollcall.v1.Problem.devices:type_name -> rollcall.v1.NamedCount
+	9,  // 20: rollcall.v1.Problem.callers:type_name -> rollcall.v1.NamedCount
+	9,  // 21: rollcall.v1.Problem.nodes:type_name -> rollcall.v1.NamedCount
+	1,  // 22: rollcall.v1.Problem.severity:type_name -> rollcall.v1.ProblemSeverity
+	8,  // 23: rollcall.v1.Problem.symptoms:type_name -> rollcall.v1.Problem
+	2,  // 24: rollcall.v1.DiagnosisService.GetCallStatistics:input_type -> rollcall.v1.GetCallStatisticsRequest
+	6,  // 25: rollcall.v1.DiagnosisService.ListProblems:input_type -> rollcall.v1.ListProblemsRequest
+	10, // 26: rollcall.v1.DiagnosisService.ListNamespaces:input_type -> rollcall.v1.ListNamespacesRequest
+	3,  // 27: rollcall.v1.DiagnosisService.GetCallStatistics:output_type -> rollcall.v1.GetCallStatisticsResponse
+	7,  // 28: rollcall.v1.DiagnosisService.ListProblems:output_type -> rollcall.v1.ListProblemsResponse
+	11, // 29: rollcall.v1.DiagnosisService.ListNamespaces:output_type -> rollcall.v1.ListNamespacesResponse
+	27, // [27:30] is the sub-list for method output_type
+	24, // [24:27] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_rollcall_v1_diagnosis_proto_init() }
@@ -1121,7 +1231,7 @@ func file_rollcall_v1_diagnosis_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rollcall_v1_diagnosis_proto_rawDesc), len(file_rollcall_v1_diagnosis_proto_rawDesc)),
-			NumEnums:      1,
+			NumEnums:      2,
 			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,

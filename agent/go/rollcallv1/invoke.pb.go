@@ -12,6 +12,7 @@ import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -1324,11 +1325,350 @@ func (x *BroadcastSummary) GetTotal() *durationpb.Duration {
 	return nil
 }
 
+// The request for `ListStreams`.
+type ListStreamsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The namespace. Defaults to `default`.
+	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// The id of the device. Required.
+	DeviceId      string `protobuf:"bytes,2,opt,name=device_id,json=deviceId,proto3" json:"device_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListStreamsRequest) Reset() {
+	*x = ListStreamsRequest{}
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListStreamsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListStreamsRequest) ProtoMessage() {}
+
+func (x *ListStreamsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListStreamsRequest.ProtoReflect.Descriptor instead.
+func (*ListStreamsRequest) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_invoke_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ListStreamsRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *ListStreamsRequest) GetDeviceId() string {
+	if x != nil {
+		return x.DeviceId
+	}
+	return ""
+}
+
+// The response to `ListStreams`.
+type ListStreamsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The streams and tunnels.
+	Streams []*OpenStream `protobuf:"bytes,1,rep,name=streams,proto3" json:"streams,omitempty"`
+	// Human-readable reasons why the list may be incomplete, such as a node that is down.
+	Warnings      []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListStreamsResponse) Reset() {
+	*x = ListStreamsResponse{}
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListStreamsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListStreamsResponse) ProtoMessage() {}
+
+func (x *ListStreamsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListStreamsResponse.ProtoReflect.Descriptor instead.
+func (*ListStreamsResponse) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_invoke_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *ListStreamsResponse) GetStreams() []*OpenStream {
+	if x != nil {
+		return x.Streams
+	}
+	return nil
+}
+
+func (x *ListStreamsResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+// A streamed reply or tunnel in progress.
+type OpenStream struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Identifies the stream in `EndStream`. It does not allow reading or writing the stream.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The group that the caller named.
+	Group string `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	// The action that serves the stream.
+	Action string `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
+	// The caller, named as in `WhoAmIResponse.name`.
+	Caller string `protobuf:"bytes,4,opt,name=caller,proto3" json:"caller,omitempty"`
+	// The caller's name according to its identity provider, if any.
+	DisplayName string `protobuf:"bytes,5,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"`
+	// The caller's IP address, if known.
+	Address string `protobuf:"bytes,6,opt,name=address,proto3" json:"address,omitempty"`
+	// The request id that the caller sends, which is normally that of the opening call.
+	RequestId string `protobuf:"bytes,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// When the stream was opened, or when its caller changed nodes if the earlier node no longer
+	// records it.
+	StartTime *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
+	// False if the device could not be asked whether the stream is still open.
+	Confirmed     bool `protobuf:"varint,9,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenStream) Reset() {
+	*x = OpenStream{}
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenStream) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenStream) ProtoMessage() {}
+
+func (x *OpenStream) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenStream.ProtoReflect.Descriptor instead.
+func (*OpenStream) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_invoke_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *OpenStream) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *OpenStream) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *OpenStream) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *OpenStream) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
+}
+
+func (x *OpenStream) GetDisplayName() string {
+	if x != nil {
+		return x.DisplayName
+	}
+	return ""
+}
+
+func (x *OpenStream) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *OpenStream) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *OpenStream) GetStartTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StartTime
+	}
+	return nil
+}
+
+func (x *OpenStream) GetConfirmed() bool {
+	if x != nil {
+		return x.Confirmed
+	}
+	return false
+}
+
+// The request for `EndStream`.
+type EndStreamRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The namespace. Defaults to `default`.
+	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// The id of the device. Required.
+	DeviceId string `protobuf:"bytes,2,opt,name=device_id,json=deviceId,proto3" json:"device_id,omitempty"`
+	// The stream's `OpenStream.id`. Required.
+	Id            string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndStreamRequest) Reset() {
+	*x = EndStreamRequest{}
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndStreamRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndStreamRequest) ProtoMessage() {}
+
+func (x *EndStreamRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndStreamRequest.ProtoReflect.Descriptor instead.
+func (*EndStreamRequest) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_invoke_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *EndStreamRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *EndStreamRequest) GetDeviceId() string {
+	if x != nil {
+		return x.DeviceId
+	}
+	return ""
+}
+
+func (x *EndStreamRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+// The response to `EndStream`.
+type EndStreamResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The stream that was ended.
+	Stream        *OpenStream `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndStreamResponse) Reset() {
+	*x = EndStreamResponse{}
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndStreamResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndStreamResponse) ProtoMessage() {}
+
+func (x *EndStreamResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndStreamResponse.ProtoReflect.Descriptor instead.
+func (*EndStreamResponse) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_invoke_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *EndStreamResponse) GetStream() *OpenStream {
+	if x != nil {
+		return x.Stream
+	}
+	return nil
+}
+
 var File_rollcall_v1_invoke_proto protoreflect.FileDescriptor
 
 const file_rollcall_v1_invoke_proto_rawDesc = "" +
 	"\n" +
-	"\x18rollcall/v1/invoke.proto\x12\vrollcall.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x19rollcall/v1/failure.proto\"\xc6\x05\n" +
+	"\x18rollcall/v1/invoke.proto\x12\vrollcall.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19rollcall/v1/failure.proto\"\xc6\x05\n" +
 	"\rInvokeRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x16\n" +
@@ -1451,13 +1791,40 @@ const file_rollcall_v1_invoke_proto_rawDesc = "" +
 	"\x05total\x18\a \x01(\v2\x19.google.protobuf.DurationR\x05total\x1a:\n" +
 	"\fReasonsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x012\xf9\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"O\n" +
+	"\x12ListStreamsRequest\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x1b\n" +
+	"\tdevice_id\x18\x02 \x01(\tR\bdeviceId\"d\n" +
+	"\x13ListStreamsResponse\x121\n" +
+	"\astreams\x18\x01 \x03(\v2\x17.rollcall.v1.OpenStreamR\astreams\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\x97\x02\n" +
+	"\n" +
+	"OpenStream\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x16\n" +
+	"\x06action\x18\x03 \x01(\tR\x06action\x12\x16\n" +
+	"\x06caller\x18\x04 \x01(\tR\x06caller\x12!\n" +
+	"\fdisplay_name\x18\x05 \x01(\tR\vdisplayName\x12\x18\n" +
+	"\aaddress\x18\x06 \x01(\tR\aaddress\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\a \x01(\tR\trequestId\x129\n" +
+	"\n" +
+	"start_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x12\x1c\n" +
+	"\tconfirmed\x18\t \x01(\bR\tconfirmed\"]\n" +
+	"\x10EndStreamRequest\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x1b\n" +
+	"\tdevice_id\x18\x02 \x01(\tR\bdeviceId\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\tR\x02id\"D\n" +
+	"\x11EndStreamResponse\x12/\n" +
+	"\x06stream\x18\x01 \x01(\v2\x17.rollcall.v1.OpenStreamR\x06stream2\xf9\x01\n" +
 	"\rInvokeService\x12A\n" +
 	"\x06Invoke\x12\x1a.rollcall.v1.InvokeRequest\x1a\x1b.rollcall.v1.InvokeResponse\x12W\n" +
 	"\fInvokeStream\x12 .rollcall.v1.InvokeStreamRequest\x1a!.rollcall.v1.InvokeStreamResponse(\x010\x01\x12L\n" +
-	"\tBroadcast\x12\x1d.rollcall.v1.BroadcastRequest\x1a\x1e.rollcall.v1.BroadcastResponse0\x012^\n" +
+	"\tBroadcast\x12\x1d.rollcall.v1.BroadcastRequest\x1a\x1e.rollcall.v1.BroadcastResponse0\x012\xfc\x01\n" +
 	"\rStreamService\x12M\n" +
-	"\vStreamReply\x12\x1a.rollcall.v1.InvokeRequest\x1a .rollcall.v1.StreamReplyResponse0\x01B3\n" +
+	"\vStreamReply\x12\x1a.rollcall.v1.InvokeRequest\x1a .rollcall.v1.StreamReplyResponse0\x01\x12P\n" +
+	"\vListStreams\x12\x1f.rollcall.v1.ListStreamsRequest\x1a .rollcall.v1.ListStreamsResponse\x12J\n" +
+	"\tEndStream\x12\x1d.rollcall.v1.EndStreamRequest\x1a\x1e.rollcall.v1.EndStreamResponseB3\n" +
 	"\vrollcall.v1Z\x16rollcall/v1;rollcallv1\xaa\x02\vRollcall.V1b\x06proto3"
 
 var (
@@ -1472,41 +1839,47 @@ func file_rollcall_v1_invoke_proto_rawDescGZIP() []byte {
 	return file_rollcall_v1_invoke_proto_rawDescData
 }
 
-var file_rollcall_v1_invoke_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_rollcall_v1_invoke_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_rollcall_v1_invoke_proto_goTypes = []any{
-	(*InvokeRequest)(nil),        // 0: rollcall.v1.InvokeRequest
-	(*Timings)(nil),              // 1: rollcall.v1.Timings
-	(*InvokeResponse)(nil),       // 2: rollcall.v1.InvokeResponse
-	(*StreamReplyResponse)(nil),  // 3: rollcall.v1.StreamReplyResponse
-	(*InvokeStreamRequest)(nil),  // 4: rollcall.v1.InvokeStreamRequest
-	(*FramePacket)(nil),          // 5: rollcall.v1.FramePacket
-	(*CancelCall)(nil),           // 6: rollcall.v1.CancelCall
-	(*InvokeStreamResponse)(nil), // 7: rollcall.v1.InvokeStreamResponse
-	(*BroadcastRequest)(nil),     // 8: rollcall.v1.BroadcastRequest
-	(*BroadcastResponse)(nil),    // 9: rollcall.v1.BroadcastResponse
-	(*BroadcastStart)(nil),       // 10: rollcall.v1.BroadcastStart
-	(*BroadcastResult)(nil),      // 11: rollcall.v1.BroadcastResult
-	(*BroadcastSummary)(nil),     // 12: rollcall.v1.BroadcastSummary
-	nil,                          // 13: rollcall.v1.InvokeRequest.MetadataEntry
-	nil,                          // 14: rollcall.v1.InvokeRequest.LabelsEntry
-	nil,                          // 15: rollcall.v1.InvokeResponse.MetadataEntry
-	nil,                          // 16: rollcall.v1.BroadcastRequest.MetadataEntry
-	nil,                          // 17: rollcall.v1.BroadcastRequest.LabelsEntry
-	nil,                          // 18: rollcall.v1.BroadcastSummary.ReasonsEntry
-	(*durationpb.Duration)(nil),  // 19: google.protobuf.Duration
-	(*Failure)(nil),              // 20: rollcall.v1.Failure
+	(*InvokeRequest)(nil),         // 0: rollcall.v1.InvokeRequest
+	(*Timings)(nil),               // 1: rollcall.v1.Timings
+	(*InvokeResponse)(nil),        // 2: rollcall.v1.InvokeResponse
+	(*StreamReplyResponse)(nil),   // 3: rollcall.v1.StreamReplyResponse
+	(*InvokeStreamRequest)(nil),   // 4: rollcall.v1.InvokeStreamRequest
+	(*FramePacket)(nil),           // 5: rollcall.v1.FramePacket
+	(*CancelCall)(nil),            // 6: rollcall.v1.CancelCall
+	(*InvokeStreamResponse)(nil),  // 7: rollcall.v1.InvokeStreamResponse
+	(*BroadcastRequest)(nil),      // 8: rollcall.v1.BroadcastRequest
+	(*BroadcastResponse)(nil),     // 9: rollcall.v1.BroadcastResponse
+	(*BroadcastStart)(nil),        // 10: rollcall.v1.BroadcastStart
+	(*BroadcastResult)(nil),       // 11: rollcall.v1.BroadcastResult
+	(*BroadcastSummary)(nil),      // 12: rollcall.v1.BroadcastSummary
+	(*ListStreamsRequest)(nil),    // 13: rollcall.v1.ListStreamsRequest
+	(*ListStreamsResponse)(nil),   // 14: rollcall.v1.ListStreamsResponse
+	(*OpenStream)(nil),            // 15: rollcall.v1.OpenStream
+	(*EndStreamRequest)(nil),      // 16: rollcall.v1.EndStreamRequest
+	(*EndStreamResponse)(nil),     // 17: rollcall.v1.EndStreamResponse
+	nil,                           // 18: rollcall.v1.InvokeRequest.MetadataEntry
+	nil,                           // 19: rollcall.v1.InvokeRequest.LabelsEntry
+	nil,                           // 20: rollcall.v1.InvokeResponse.MetadataEntry
+	nil,                           // 21: rollcall.v1.BroadcastRequest.MetadataEntry
+	nil,                           // 22: rollcall.v1.BroadcastRequest.LabelsEntry
+	nil,                           // 23: rollcall.v1.BroadcastSummary.ReasonsEntry
+	(*durationpb.Duration)(nil),   // 24: google.protobuf.Duration
+	(*Failure)(nil),               // 25: rollcall.v1.Failure
+	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
 }
 var file_rollcall_v1_invoke_proto_depIdxs = []int32{
-	13, // 0: rollcall.v1.InvokeRequest.metadata:type_name -> rollcall.v1.InvokeRequest.MetadataEntry
-	14, // 1: rollcall.v1.InvokeRequest.labels:type_name -> rollcall.v1.InvokeRequest.LabelsEntry
-	19, // 2: rollcall.v1.InvokeRequest.connect_wait:type_name -> google.protobuf.Duration
-	19, // 3: rollcall.v1.InvokeRequest.timeout:type_name -> google.protobuf.Duration
-	19, // 4: rollcall.v1.Timings.queue:type_name -> google.protobuf.Duration
-	19, // 5: rollcall.v1.Timings.forward:type_name -> google.protobuf.Duration
-	19, // 6: rollcall.v1.Timings.write:type_name -> google.protobuf.Duration
-	19, // 7: rollcall.v1.Timings.device:type_name -> google.protobuf.Duration
-	19, // 8: rollcall.v1.Timings.total:type_name -> google.protobuf.Duration
-	15, // 9: rollcall.v1.InvokeResponse.metadata:type_name -> rollcall.v1.InvokeResponse.MetadataEntry
+	18, // 0: rollcall.v1.InvokeRequest.metadata:type_name -> rollcall.v1.InvokeRequest.MetadataEntry
+	19, // 1: rollcall.v1.InvokeRequest.labels:type_name -> rollcall.v1.InvokeRequest.LabelsEntry
+	24, // 2: rollcall.v1.InvokeRequest.connect_wait:type_name -> google.protobuf.Duration
+	24, // 3: rollcall.v1.InvokeRequest.timeout:type_name -> google.protobuf.Duration
+	24, // 4: rollcall.v1.Timings.queue:type_name -> google.protobuf.Duration
+	24, // 5: rollcall.v1.Timings.forward:type_name -> google.protobuf.Duration
+	24, // 6: rollcall.v1.Timings.write:type_name -> google.protobuf.Duration
+	24, // 7: rollcall.v1.Timings.device:type_name -> google.protobuf.Duration
+	24, // 8: rollcall.v1.Timings.total:type_name -> google.protobuf.Duration
+	20, // 9: rollcall.v1.InvokeResponse.metadata:type_name -> rollcall.v1.InvokeResponse.MetadataEntry
 	1,  // 10: rollcall.v1.InvokeResponse.timings:type_name -> rollcall.v1.Timings
 	2,  // 11: rollcall.v1.StreamReplyResponse.head:type_name -> rollcall.v1.InvokeResponse
 	0,  // 12: rollcall.v1.InvokeStreamRequest.call:type_name -> rollcall.v1.InvokeRequest
@@ -1514,32 +1887,39 @@ var file_rollcall_v1_invoke_proto_depIdxs = []int32{
 	5,  // 14: rollcall.v1.InvokeStreamRequest.packet:type_name -> rollcall.v1.FramePacket
 	4,  // 15: rollcall.v1.FramePacket.frames:type_name -> rollcall.v1.InvokeStreamRequest
 	2,  // 16: rollcall.v1.InvokeStreamResponse.response:type_name -> rollcall.v1.InvokeResponse
-	20, // 17: rollcall.v1.InvokeStreamResponse.failure:type_name -> rollcall.v1.Failure
+	25, // 17: rollcall.v1.InvokeStreamResponse.failure:type_name -> rollcall.v1.Failure
 	7,  // 18: rollcall.v1.InvokeStreamResponse.more:type_name -> rollcall.v1.InvokeStreamResponse
-	16, // 19: rollcall.v1.BroadcastRequest.metadata:type_name -> rollcall.v1.BroadcastRequest.MetadataEntry
-	17, // 20: rollcall.v1.BroadcastRequest.labels:type_name -> rollcall.v1.BroadcastRequest.LabelsEntry
-	19, // 21: rollcall.v1.BroadcastRequest.timeout:type_name -> google.protobuf.Duration
-	19, // 22: rollcall.v1.BroadcastRequest.device_timeout:type_name -> google.protobuf.Duration
+	21, // 19: rollcall.v1.BroadcastRequest.metadata:type_name -> rollcall.v1.BroadcastRequest.MetadataEntry
+	22, // 20: rollcall.v1.BroadcastRequest.labels:type_name -> rollcall.v1.BroadcastRequest.LabelsEntry
+	24, // 21: rollcall.v1.BroadcastRequest.timeout:type_name -> google.protobuf.Duration
+	24, // 22: rollcall.v1.BroadcastRequest.device_timeout:type_name -> google.protobuf.Duration
 	10, // 23: rollcall.v1.BroadcastResponse.start:type_name -> rollcall.v1.BroadcastStart
 	11, // 24: rollcall.v1.BroadcastResponse.result:type_name -> rollcall.v1.BroadcastResult
 	12, // 25: rollcall.v1.BroadcastResponse.summary:type_name -> rollcall.v1.BroadcastSummary
 	2,  // 26: rollcall.v1.BroadcastResult.response:type_name -> rollcall.v1.InvokeResponse
-	20, // 27: rollcall.v1.BroadcastResult.failure:type_name -> rollcall.v1.Failure
-	18, // 28: rollcall.v1.BroadcastSummary.reasons:type_name -> rollcall.v1.BroadcastSummary.ReasonsEntry
-	19, // 29: rollcall.v1.BroadcastSummary.total:type_name -> google.protobuf.Duration
-	0,  // 30: rollcall.v1.InvokeService.Invoke:input_type -> rollcall.v1.InvokeRequest
-	4,  // 31: rollcall.v1.InvokeService.InvokeStream:input_type -> rollcall.v1.InvokeStreamRequest
-	8,  // 32: rollcall.v1.InvokeService.Broadcast:input_type -> rollcall.v1.BroadcastRequest
-	0,  // 33: rollcall.v1.StreamService.StreamReply:input_type -> rollcall.v1.InvokeRequest
-	2,  // 34: rollcall.v1.InvokeService.Invoke:output_type -> rollcall.v1.InvokeResponse
-	7,  // 35: rollcall.v1.InvokeService.InvokeStream:output_type -> rollcall.v1.InvokeStreamResponse
-	9,  // 36: rollcall.v1.InvokeService.Broadcast:output_type -> rollcall.v1.BroadcastResponse
-	3,  // 37: rollcall.v1.StreamService.StreamReply:output_type -> rollcall.v1.StreamReplyResponse
-	34, // [34:38] is the sub-list for method output_type
-	30, // [30:34] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	25, // 27: rollcall.v1.BroadcastResult.failure:type_name -> rollcall.v1.Failure
+	23, // 28: rollcall.v1.BroadcastSummary.reasons:type_name -> rollcall.v1.BroadcastSummary.ReasonsEntry
+	24, // 29: rollcall.v1.BroadcastSummary.total:type_name -> google.protobuf.Duration
+	15, // 30: rollcall.v1.ListStreamsResponse.streams:type_name -> rollcall.v1.OpenStream
+	26, // 31: rollcall.v1.OpenStream.start_time:type_name -> google.protobuf.Timestamp
+	15, // 32: rollcall.v1.EndStreamResponse.stream:type_name -> rollcall.v1.OpenStream
+	0,  // 33: rollcall.v1.InvokeService.Invoke:input_type -> rollcall.v1.InvokeRequest
+	4,  // 34: rollcall.v1.InvokeService.InvokeStream:input_type -> rollcall.v1.InvokeStreamRequest
+	8,  // 35: rollcall.v1.InvokeService.Broadcast:input_type -> rollcall.v1.BroadcastRequest
+	0,  // 36: rollcall.v1.StreamService.StreamReply:input_type -> rollcall.v1.InvokeRequest
+	13, // 37: rollcall.v1.StreamService.ListStreams:input_type -> rollcall.v1.ListStreamsRequest
+	16, // 38: rollcall.v1.StreamService.EndStream:input_type -> rollcall.v1.EndStreamRequest
+	2,  // 39: rollcall.v1.InvokeService.Invoke:output_type -> rollcall.v1.InvokeResponse
+	7,  // 40: rollcall.v1.InvokeService.InvokeStream:output_type -> rollcall.v1.InvokeStreamResponse
+	9,  // 41: rollcall.v1.InvokeService.Broadcast:output_type -> rollcall.v1.BroadcastResponse
+	3,  // 42: rollcall.v1.StreamService.StreamReply:output_type -> rollcall.v1.StreamReplyResponse
+	14, // 43: rollcall.v1.StreamService.ListStreams:output_type -> rollcall.v1.ListStreamsResponse
+	17, // 44: rollcall.v1.StreamService.EndStream:output_type -> rollcall.v1.EndStreamResponse
+	39, // [39:45] is the sub-list for method output_type
+	33, // [33:39] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_rollcall_v1_invoke_proto_init() }
@@ -1572,7 +1952,7 @@ func file_rollcall_v1_invoke_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rollcall_v1_invoke_proto_rawDesc), len(file_rollcall_v1_invoke_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

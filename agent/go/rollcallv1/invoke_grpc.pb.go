@@ -240,13 +240,15 @@ var InvokeService_ServiceDesc = grpc.ServiceDesc{
 
 const (
 	StreamService_StreamReply_FullMethodName = "/rollcall.v1.StreamService/StreamReply"
+	StreamService_ListStreams_FullMethodName = "/rollcall.v1.StreamService/ListStreams"
+	StreamService_EndStream_FullMethodName   = "/rollcall.v1.StreamService/EndStream"
 )
 
 // StreamServiceClient is the client API for StreamService service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Reads replies that devices stream. Any node accepts a call, as in `InvokeService`.
+// Reads replies that devices stream, and manages open streams. Any node accepts these requests.
 type StreamServiceClient interface {
 	// Calls one device and returns its reply in pieces, as the handler produces them.
 	//
@@ -255,6 +257,15 @@ type StreamServiceClient interface {
 	// set. The stream survives the loss of the device's connection or node, but not of the node that
 	// received the request.
 	StreamReply(ctx context.Context, in *InvokeRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[StreamReplyResponse], error)
+	// Lists a device's open streams and tunnels, with their callers, oldest first.
+	//
+	// Requires the `administer` permission for the device.
+	ListStreams(ctx context.Context, in *ListStreamsRequest, opts ...grpc.CallOption) (*ListStreamsResponse, error)
+	// Ends a stream or tunnel, and stops its handler.
+	//
+	// Requires the `administer` permission for the device. Fails with `NOT_FOUND` if the stream is not
+	// open.
+	EndStream(ctx context.Context, in *EndStreamRequest, opts ...grpc.CallOption) (*EndStreamResponse, error)
 }
 
 type streamServiceClient struct {
@@ -284,11 +295,31 @@ func (c *streamServiceClient) StreamReply(ctx context.Context, in *InvokeRequest
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type StreamService_StreamReplyClient = grpc.ServerStreamingClient[StreamReplyResponse]
 
+func (c *streamServiceClient) ListStreams(ctx context.Context, in *ListStreamsRequest, opts ...grpc.CallOption) (*ListStreamsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListStreamsResponse)
+	err := c.cc.Invoke(ctx, StreamService_ListStreams_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *streamServiceClient) EndStream(ctx context.Context, in *EndStreamRequest, opts ...grpc.CallOption) (*EndStreamResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EndStreamResponse)
+	err := c.cc.Invoke(ctx, StreamService_EndStream_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // StreamServiceServer is the server API for StreamService service.
 // All implementations must embed UnimplementedStreamServiceServer
 // for forward compatibility.
 //
-// Reads replies that devices stream. Any node accepts a call, as in `InvokeService`.
+// Reads replies that devices stream, and manages open streams. Any node accepts these requests.
 type StreamServiceServer interface {
 	// Calls one device and returns its reply in pieces, as the handler produces them.
 	//
@@ -297,6 +328,15 @@ type StreamServiceServer interface {
 	// set. The stream survives the loss of the device's connection or node, but not of the node that
 	// received the request.
 	StreamReply(*InvokeRequest, grpc.ServerStreamingServer[StreamReplyResponse]) error
+	// Lists a device's open streams and tunnels, with their callers, oldest first.
+	//
+	// Requires the `administer` permission for the device.
+	ListStreams(context.Context, *ListStreamsRequest) (*ListStreamsResponse, error)
+	// Ends a stream or tunnel, and stops its handler.
+	//
+	// Requires the `administer` permission for the device. Fails with `NOT_FOUND` if the stream is not
+	// open.
+	EndStream(context.Context, *EndStreamRequest) (*EndStreamResponse, error)
 	mustEmbedUnimplementedStreamServiceServer()
 }
 
@@ -309,6 +349,12 @@ type UnimplementedStreamServiceServer struct{}
 
 func (UnimplementedStreamServiceServer) StreamReply(*InvokeRequest, grpc.ServerStreamingServer[StreamReplyResponse]) error {
 	return status.Error(codes.Unimplemented, "method StreamReply not implemented")
+}
+func (UnimplementedStreamServiceServer) ListStreams(context.Context, *ListStreamsRequest) (*ListStreamsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListStreams not implemented")
+}
+func (UnimplementedStreamServiceServer) EndStream(context.Context, *EndStreamRequest) (*EndStreamResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method EndStream not implemented")
 }
 func (UnimplementedStreamServiceServer) mustEmbedUnimplementedStreamServiceServer() {}
 func (UnimplementedStreamServiceServer) testEmbeddedByValue()                       {}
@@ -342,13 +388,58 @@ func _StreamService_StreamReply_Handler(srv interface{}, stream grpc.ServerStrea
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type StreamService_StreamReplyServer = grpc.ServerStreamingServer[StreamReplyResponse]
 
+func _StreamService_ListStreams_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListStreamsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StreamServiceServer).ListStreams(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StreamService_ListStreams_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StreamServiceServer).ListStreams(ctx, req.(*ListStreamsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _StreamService_EndStream_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EndStreamRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StreamServiceServer).EndStream(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StreamService_EndStream_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StreamServiceServer).EndStream(ctx, req.(*EndStreamRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // StreamService_ServiceDesc is the grpc.ServiceDesc for StreamService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
 var StreamService_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "rollcall.v1.StreamService",
 	HandlerType: (*StreamServiceServer)(nil),
-	Methods:     []grpc.MethodDesc{},
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "ListStreams",
+			Handler:    _StreamService_ListStreams_Handler,
+		},
+		{
+			MethodName: "EndStream",
+			Handler:    _StreamService_EndStream_Handler,
+		},
+	},
 	Streams: []grpc.StreamDesc{
 		{
 			StreamName:    "StreamReply",

@@ -101,6 +101,8 @@ const (
 	DeviceHealth_DEVICE_HEALTH_DISABLED DeviceHealth = 7
 	// The MQTT device is connected, but has no subscription on which to receive calls.
 	DeviceHealth_DEVICE_HEALTH_UNSUBSCRIBED DeviceHealth = 8
+	// The device takes calls, but its recent calls to one action have all timed out or failed.
+	DeviceHealth_DEVICE_HEALTH_FAILING DeviceHealth = 9
 )
 
 // Enum value maps for DeviceHealth.
@@ -115,6 +117,7 @@ var (
 		6: "DEVICE_HEALTH_OFFLINE",
 		7: "DEVICE_HEALTH_DISABLED",
 		8: "DEVICE_HEALTH_UNSUBSCRIBED",
+		9: "DEVICE_HEALTH_FAILING",
 	}
 	DeviceHealth_value = map[string]int32{
 		"DEVICE_HEALTH_UNSPECIFIED":  0,
@@ -126,6 +129,7 @@ var (
 		"DEVICE_HEALTH_OFFLINE":      6,
 		"DEVICE_HEALTH_DISABLED":     7,
 		"DEVICE_HEALTH_UNSUBSCRIBED": 8,
+		"DEVICE_HEALTH_FAILING":      9,
 	}
 )
 
@@ -259,7 +263,7 @@ func (DisconnectReason) EnumDescriptor() ([]byte, []int) {
 type DeviceOrder int32
 
 const (
-	// By id.
+	// By the bytes of the id.
 	DeviceOrder_DEVICE_ORDER_UNSPECIFIED DeviceOrder = 0
 	// By health, in the order of `DeviceHealth`.
 	DeviceOrder_DEVICE_ORDER_HEALTH DeviceOrder = 1
@@ -269,6 +273,8 @@ const (
 	DeviceOrder_DEVICE_ORDER_NODE DeviceOrder = 3
 	// By `remote_addr`.
 	DeviceOrder_DEVICE_ORDER_ADDRESS DeviceOrder = 4
+	// By id, comparing numbers by their value: `pi-101` precedes `pi-1000`.
+	DeviceOrder_DEVICE_ORDER_NATURAL DeviceOrder = 5
 )
 
 // Enum value maps for DeviceOrder.
@@ -279,6 +285,7 @@ var (
 		2: "DEVICE_ORDER_LAST_SEEN",
 		3: "DEVICE_ORDER_NODE",
 		4: "DEVICE_ORDER_ADDRESS",
+		5: "DEVICE_ORDER_NATURAL",
 	}
 	DeviceOrder_value = map[string]int32{
 		"DEVICE_ORDER_UNSPECIFIED": 0,
@@ -286,6 +293,7 @@ var (
 		"DEVICE_ORDER_LAST_SEEN":   2,
 		"DEVICE_ORDER_NODE":        3,
 		"DEVICE_ORDER_ADDRESS":     4,
+		"DEVICE_ORDER_NATURAL":     5,
 	}
 )
 
@@ -526,8 +534,8 @@ type Device struct {
 	// The groups and labels that an administrator assigned. They are already reflected in `groups`
 	// and `labels`. Unset if the record is not registered.
 	Assigned *Assigned `protobuf:"bytes,9,opt,name=assigned,proto3" json:"assigned,omitempty"`
-	// When the record will be deleted unless the device reconnects. Unset if the device is connected
-	// or registered.
+	// When the record will be deleted unless the device reconnects. Unset if the device is connected,
+	// registered or enrolled.
 	ExpireTime *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=expire_time,json=expireTime,proto3" json:"expire_time,omitempty"`
 	// When the last session ended. Unset if the device is connected, or if the responding node does
 	// not have this information.
@@ -542,7 +550,11 @@ type Device struct {
 	RemoteAddr string `protobuf:"bytes,14,opt,name=remote_addr,json=remoteAddr,proto3" json:"remote_addr,omitempty"`
 	// When the holder last received data from the device (set like `health`), or else
 	// `disconnect_time`.
-	LastSeenTime  *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=last_seen_time,json=lastSeenTime,proto3" json:"last_seen_time,omitempty"`
+	LastSeenTime *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=last_seen_time,json=lastSeenTime,proto3" json:"last_seen_time,omitempty"`
+	// True if the device is expected to be online, but has no session and has not been dismissed. A
+	// device is expected once it has connected, if it is enabled and either registered or enrolled,
+	// unless it has the label `intermittent=true`.
+	Missing       bool `protobuf:"varint,16,opt,name=missing,proto3" json:"missing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -680,6 +692,13 @@ func (x *Device) GetLastSeenTime() *timestamppb.Timestamp {
 		return x.LastSeenTime
 	}
 	return nil
+}
+
+func (x *Device) GetMissing() bool {
+	if x != nil {
+		return x.Missing
+	}
+	return false
 }
 
 // The groups and labels that an administrator assigned to a device.
@@ -1023,7 +1042,9 @@ type ListDevicesRequest struct {
 	// Reverses the order.
 	Descending bool `protobuf:"varint,15,opt,name=descending,proto3" json:"descending,omitempty"`
 	// Sets `total_size` and `health_counts` in the response.
-	WithCounts    bool `protobuf:"varint,16,opt,name=with_counts,json=withCounts,proto3" json:"with_counts,omitempty"`
+	WithCounts bool `protobuf:"varint,16,opt,name=with_counts,json=withCounts,proto3" json:"with_counts,omitempty"`
+	// Returns only the devices that are `Device.missing`.
+	MissingOnly   bool `protobuf:"varint,17,opt,name=missing_only,json=missingOnly,proto3" json:"missing_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1166,6 +1187,13 @@ func (x *ListDevicesRequest) GetDescending() bool {
 func (x *ListDevicesRequest) GetWithCounts() bool {
 	if x != nil {
 		return x.WithCounts
+	}
+	return false
+}
+
+func (x *ListDevicesRequest) GetMissingOnly() bool {
+	if x != nil {
+		return x.MissingOnly
 	}
 	return false
 }
@@ -2488,7 +2516,9 @@ type SessionStatus struct {
 	HeartbeatInterval *durationpb.Duration `protobuf:"bytes,10,opt,name=heartbeat_interval,json=heartbeatInterval,proto3" json:"heartbeat_interval,omitempty"`
 	// The device's protocol: `grpc`, `websocket`, `sekiro`, `mqtt3` or `mqtt5`. Older nodes do not
 	// set it.
-	Transport     string `protobuf:"bytes,11,opt,name=transport,proto3" json:"transport,omitempty"`
+	Transport string `protobuf:"bytes,11,opt,name=transport,proto3" json:"transport,omitempty"`
+	// An action whose recent calls have all timed out or failed on the device, if there is one.
+	FailingAction string `protobuf:"bytes,12,opt,name=failing_action,json=failingAction,proto3" json:"failing_action,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2596,6 +2626,13 @@ func (x *SessionStatus) GetHeartbeatInterval() *durationpb.Duration {
 func (x *SessionStatus) GetTransport() string {
 	if x != nil {
 		return x.Transport
+	}
+	return ""
+}
+
+func (x *SessionStatus) GetFailingAction() string {
+	if x != nil {
+		return x.FailingAction
 	}
 	return ""
 }
@@ -3361,6 +3398,533 @@ func (x *RegistryPolicy) GetRecordTtl() *durationpb.Duration {
 	return nil
 }
 
+// The request for `DismissDevice`.
+type DismissDeviceRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The namespace. Defaults to `default`.
+	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// The id of the device. Required.
+	DeviceId      string `protobuf:"bytes,2,opt,name=device_id,json=deviceId,proto3" json:"device_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DismissDeviceRequest) Reset() {
+	*x = DismissDeviceRequest{}
+	mi := &file_rollcall_v1_registry_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DismissDeviceRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DismissDeviceRequest) ProtoMessage() {}
+
+func (x *DismissDeviceRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_registry_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DismissDeviceRequest.ProtoReflect.Descriptor instead.
+func (*DismissDeviceRequest) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *DismissDeviceRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *DismissDeviceRequest) GetDeviceId() string {
+	if x != nil {
+		return x.DeviceId
+	}
+	return ""
+}
+
+// The response to `DismissDevice`.
+type DismissDeviceResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The registry index at which the device was dismissed.
+	Index uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	// The id of the cluster that `index` belongs to.
+	ClusterId     string `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DismissDeviceResponse) Reset() {
+	*x = DismissDeviceResponse{}
+	mi := &file_rollcall_v1_registry_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DismissDeviceResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DismissDeviceResponse) ProtoMessage() {}
+
+func (x *DismissDeviceResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_registry_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DismissDeviceResponse.ProtoReflect.Descriptor instead.
+func (*DismissDeviceResponse) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *DismissDeviceResponse) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *DismissDeviceResponse) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+// The request for `ExportDevices`.
+type ExportDevicesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The namespace and the filters. The paging fields and the order are ignored. At most 25,000
+	// devices may match.
+	Query         *ListDevicesRequest `protobuf:"bytes,1,opt,name=query,proto3" json:"query,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportDevicesRequest) Reset() {
+	*x = ExportDevicesRequest{}
+	mi := &file_rollcall_v1_registry_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportDevicesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportDevicesRequest) ProtoMessage() {}
+
+func (x *ExportDevicesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_registry_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportDevicesRequest.ProtoReflect.Descriptor instead.
+func (*ExportDevicesRequest) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *ExportDevicesRequest) GetQuery() *ListDevicesRequest {
+	if x != nil {
+		return x.Query
+	}
+	return nil
+}
+
+// The response to `ExportDevices`.
+type ExportDevicesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The contents of the file.
+	Csv           string `protobuf:"bytes,1,opt,name=csv,proto3" json:"csv,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportDevicesResponse) Reset() {
+	*x = ExportDevicesResponse{}
+	mi := &file_rollcall_v1_registry_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportDevicesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportDevicesResponse) ProtoMessage() {}
+
+func (x *ExportDevicesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_registry_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportDevicesResponse.ProtoReflect.Descriptor instead.
+func (*ExportDevicesResponse) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *ExportDevicesResponse) GetCsv() string {
+	if x != nil {
+		return x.Csv
+	}
+	return ""
+}
+
+// The request for `PlanDeviceImport`.
+type PlanDeviceImportRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The namespace. Defaults to `default`.
+	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// The contents of the file: at most 3 MB and 25,000 rows.
+	File []byte `protobuf:"bytes,2,opt,name=file,proto3" json:"file,omitempty"`
+	// The encoding of a file without a byte-order mark, such as `gbk`. Detected by default.
+	Encoding string `protobuf:"bytes,3,opt,name=encoding,proto3" json:"encoding,omitempty"`
+	// The columns or JSON fields to skip.
+	IgnoredColumns []string `protobuf:"bytes,4,rep,name=ignored_columns,json=ignoredColumns,proto3" json:"ignored_columns,omitempty"`
+	// Treats the cells that a spreadsheet has reformatted as unedited, instead of refusing their rows.
+	SkipReformatted bool `protobuf:"varint,5,opt,name=skip_reformatted,json=skipReformatted,proto3" json:"skip_reformatted,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *PlanDeviceImportRequest) Reset() {
+	*x = PlanDeviceImportRequest{}
+	mi := &file_rollcall_v1_registry_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlanDeviceImportRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlanDeviceImportRequest) ProtoMessage() {}
+
+func (x *PlanDeviceImportRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_registry_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlanDeviceImportRequest.ProtoReflect.Descriptor instead.
+func (*PlanDeviceImportRequest) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *PlanDeviceImportRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *PlanDeviceImportRequest) GetFile() []byte {
+	if x != nil {
+		return x.File
+	}
+	return nil
+}
+
+func (x *PlanDeviceImportRequest) GetEncoding() string {
+	if x != nil {
+		return x.Encoding
+	}
+	return ""
+}
+
+func (x *PlanDeviceImportRequest) GetIgnoredColumns() []string {
+	if x != nil {
+		return x.IgnoredColumns
+	}
+	return nil
+}
+
+func (x *PlanDeviceImportRequest) GetSkipReformatted() bool {
+	if x != nil {
+		return x.SkipReformatted
+	}
+	return false
+}
+
+// The response to `PlanDeviceImport`.
+type PlanDeviceImportResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The changes, in the order of the file. Empty if there are `errors`.
+	Changes []*ImportChange `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	// The number of rows that need no change.
+	Unchanged uint32 `protobuf:"varint,2,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
+	// The invalid rows.
+	Errors []*ImportError `protobuf:"bytes,3,rep,name=errors,proto3" json:"errors,omitempty"`
+	// Human-readable descriptions of the parts of the file that have no effect.
+	Notes         []string `protobuf:"bytes,4,rep,name=notes,proto3" json:"notes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlanDeviceImportResponse) Reset() {
+	*x = PlanDeviceImportResponse{}
+	mi := &file_rollcall_v1_registry_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlanDeviceImportResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlanDeviceImportResponse) ProtoMessage() {}
+
+func (x *PlanDeviceImportResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_registry_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlanDeviceImportResponse.ProtoReflect.Descriptor instead.
+func (*PlanDeviceImportResponse) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *PlanDeviceImportResponse) GetChanges() []*ImportChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *PlanDeviceImportResponse) GetUnchanged() uint32 {
+	if x != nil {
+		return x.Unchanged
+	}
+	return 0
+}
+
+func (x *PlanDeviceImportResponse) GetErrors() []*ImportError {
+	if x != nil {
+		return x.Errors
+	}
+	return nil
+}
+
+func (x *PlanDeviceImportResponse) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
+// The change that one row of an imported file asks for.
+type ImportChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The row number that a spreadsheet shows, or the position in a JSON list, counted from 1.
+	Row uint32 `protobuf:"varint,1,opt,name=row,proto3" json:"row,omitempty"`
+	// A human-readable description of the new values. Empty if the device is only registered.
+	Detail string `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
+	// The request that applies the change.
+	//
+	// Types that are valid to be assigned to Request:
+	//
+	//	*ImportChange_Create
+	//	*ImportChange_Update
+	Request       isImportChange_Request `protobuf_oneof:"request"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportChange) Reset() {
+	*x = ImportChange{}
+	mi := &file_rollcall_v1_registry_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportChange) ProtoMessage() {}
+
+func (x *ImportChange) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_registry_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportChange.ProtoReflect.Descriptor instead.
+func (*ImportChange) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *ImportChange) GetRow() uint32 {
+	if x != nil {
+		return x.Row
+	}
+	return 0
+}
+
+func (x *ImportChange) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+func (x *ImportChange) GetRequest() isImportChange_Request {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *ImportChange) GetCreate() *CreateDeviceRequest {
+	if x != nil {
+		if x, ok := x.Request.(*ImportChange_Create); ok {
+			return x.Create
+		}
+	}
+	return nil
+}
+
+func (x *ImportChange) GetUpdate() *UpdateDeviceRequest {
+	if x != nil {
+		if x, ok := x.Request.(*ImportChange_Update); ok {
+			return x.Update
+		}
+	}
+	return nil
+}
+
+type isImportChange_Request interface {
+	isImportChange_Request()
+}
+
+type ImportChange_Create struct {
+	// Registers a new device.
+	Create *CreateDeviceRequest `protobuf:"bytes,3,opt,name=create,proto3,oneof"`
+}
+
+type ImportChange_Update struct {
+	// Updates a record, provided that its etag is unchanged.
+	Update *UpdateDeviceRequest `protobuf:"bytes,4,opt,name=update,proto3,oneof"`
+}
+
+func (*ImportChange_Create) isImportChange_Request() {}
+
+func (*ImportChange_Update) isImportChange_Request() {}
+
+// An invalid row of an imported file.
+type ImportError struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// See `ImportChange.row`.
+	Row uint32 `protobuf:"varint,1,opt,name=row,proto3" json:"row,omitempty"`
+	// A human-readable description of the mistake.
+	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	// True if `skip_reformatted` avoids this error.
+	Reformatted   bool `protobuf:"varint,3,opt,name=reformatted,proto3" json:"reformatted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportError) Reset() {
+	*x = ImportError{}
+	mi := &file_rollcall_v1_registry_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportError) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportError) ProtoMessage() {}
+
+func (x *ImportError) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_registry_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportError.ProtoReflect.Descriptor instead.
+func (*ImportError) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *ImportError) GetRow() uint32 {
+	if x != nil {
+		return x.Row
+	}
+	return 0
+}
+
+func (x *ImportError) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *ImportError) GetReformatted() bool {
+	if x != nil {
+		return x.Reformatted
+	}
+	return false
+}
+
 // The request for `GetRegistryPolicy`.
 type GetRegistryPolicyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3370,7 +3934,7 @@ type GetRegistryPolicyRequest struct {
 
 func (x *GetRegistryPolicyRequest) Reset() {
 	*x = GetRegistryPolicyRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[33]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3382,7 +3946,7 @@ func (x *GetRegistryPolicyRequest) String() string {
 func (*GetRegistryPolicyRequest) ProtoMessage() {}
 
 func (x *GetRegistryPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[33]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3395,7 +3959,7 @@ func (x *GetRegistryPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRegistryPolicyRequest.ProtoReflect.Descriptor instead.
 func (*GetRegistryPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{33}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{41}
 }
 
 // The response to `GetRegistryPolicy`.
@@ -3413,7 +3977,7 @@ type GetRegistryPolicyResponse struct {
 
 func (x *GetRegistryPolicyResponse) Reset() {
 	*x = GetRegistryPolicyResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[34]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3425,7 +3989,7 @@ func (x *GetRegistryPolicyResponse) String() string {
 func (*GetRegistryPolicyResponse) ProtoMessage() {}
 
 func (x *GetRegistryPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[34]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3438,7 +4002,7 @@ func (x *GetRegistryPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRegistryPolicyResponse.ProtoReflect.Descriptor instead.
 func (*GetRegistryPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{34}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *GetRegistryPolicyResponse) GetPolicy() *RegistryPolicy {
@@ -3474,7 +4038,7 @@ type UpdateRegistryPolicyRequest struct {
 
 func (x *UpdateRegistryPolicyRequest) Reset() {
 	*x = UpdateRegistryPolicyRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[35]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3486,7 +4050,7 @@ func (x *UpdateRegistryPolicyRequest) String() string {
 func (*UpdateRegistryPolicyRequest) ProtoMessage() {}
 
 func (x *UpdateRegistryPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[35]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3499,7 +4063,7 @@ func (x *UpdateRegistryPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRegistryPolicyRequest.ProtoReflect.Descriptor instead.
 func (*UpdateRegistryPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{35}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *UpdateRegistryPolicyRequest) GetPolicy() *RegistryPolicy {
@@ -3524,7 +4088,7 @@ type UpdateRegistryPolicyResponse struct {
 
 func (x *UpdateRegistryPolicyResponse) Reset() {
 	*x = UpdateRegistryPolicyResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[36]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3536,7 +4100,7 @@ func (x *UpdateRegistryPolicyResponse) String() string {
 func (*UpdateRegistryPolicyResponse) ProtoMessage() {}
 
 func (x *UpdateRegistryPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[36]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3549,7 +4113,7 @@ func (x *UpdateRegistryPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRegistryPolicyResponse.ProtoReflect.Descriptor instead.
 func (*UpdateRegistryPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{36}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *UpdateRegistryPolicyResponse) GetPolicy() *RegistryPolicy {
@@ -3605,7 +4169,7 @@ type GroupPolicy struct {
 
 func (x *GroupPolicy) Reset() {
 	*x = GroupPolicy{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[37]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3617,7 +4181,7 @@ func (x *GroupPolicy) String() string {
 func (*GroupPolicy) ProtoMessage() {}
 
 func (x *GroupPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[37]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3630,7 +4194,7 @@ func (x *GroupPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPolicy.ProtoReflect.Descriptor instead.
 func (*GroupPolicy) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{37}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GroupPolicy) GetNamespace() string {
@@ -3702,7 +4266,7 @@ type GetGroupPolicyRequest struct {
 
 func (x *GetGroupPolicyRequest) Reset() {
 	*x = GetGroupPolicyRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[38]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3714,7 +4278,7 @@ func (x *GetGroupPolicyRequest) String() string {
 func (*GetGroupPolicyRequest) ProtoMessage() {}
 
 func (x *GetGroupPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[38]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3727,7 +4291,7 @@ func (x *GetGroupPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupPolicyRequest.ProtoReflect.Descriptor instead.
 func (*GetGroupPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{38}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *GetGroupPolicyRequest) GetNamespace() string {
@@ -3759,7 +4323,7 @@ type GetGroupPolicyResponse struct {
 
 func (x *GetGroupPolicyResponse) Reset() {
 	*x = GetGroupPolicyResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[39]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3771,7 +4335,7 @@ func (x *GetGroupPolicyResponse) String() string {
 func (*GetGroupPolicyResponse) ProtoMessage() {}
 
 func (x *GetGroupPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[39]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3784,7 +4348,7 @@ func (x *GetGroupPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupPolicyResponse.ProtoReflect.Descriptor instead.
 func (*GetGroupPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{39}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *GetGroupPolicyResponse) GetPolicy() *GroupPolicy {
@@ -3824,7 +4388,7 @@ type ListGroupPoliciesRequest struct {
 
 func (x *ListGroupPoliciesRequest) Reset() {
 	*x = ListGroupPoliciesRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[40]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3836,7 +4400,7 @@ func (x *ListGroupPoliciesRequest) String() string {
 func (*ListGroupPoliciesRequest) ProtoMessage() {}
 
 func (x *ListGroupPoliciesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[40]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3849,7 +4413,7 @@ func (x *ListGroupPoliciesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupPoliciesRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupPoliciesRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{40}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ListGroupPoliciesRequest) GetNamespace() string {
@@ -3890,7 +4454,7 @@ type ListGroupPoliciesResponse struct {
 
 func (x *ListGroupPoliciesResponse) Reset() {
 	*x = ListGroupPoliciesResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[41]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3902,7 +4466,7 @@ func (x *ListGroupPoliciesResponse) String() string {
 func (*ListGroupPoliciesResponse) ProtoMessage() {}
 
 func (x *ListGroupPoliciesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[41]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3915,7 +4479,7 @@ func (x *ListGroupPoliciesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupPoliciesResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupPoliciesResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{41}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ListGroupPoliciesResponse) GetPolicies() []*GroupPolicy {
@@ -3962,7 +4526,7 @@ type SetGroupPolicyRequest struct {
 
 func (x *SetGroupPolicyRequest) Reset() {
 	*x = SetGroupPolicyRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[42]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3974,7 +4538,7 @@ func (x *SetGroupPolicyRequest) String() string {
 func (*SetGroupPolicyRequest) ProtoMessage() {}
 
 func (x *SetGroupPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[42]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3987,7 +4551,7 @@ func (x *SetGroupPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGroupPolicyRequest.ProtoReflect.Descriptor instead.
 func (*SetGroupPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{42}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SetGroupPolicyRequest) GetPolicy() *GroupPolicy {
@@ -4019,7 +4583,7 @@ type SetGroupPolicyResponse struct {
 
 func (x *SetGroupPolicyResponse) Reset() {
 	*x = SetGroupPolicyResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[43]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4031,7 +4595,7 @@ func (x *SetGroupPolicyResponse) String() string {
 func (*SetGroupPolicyResponse) ProtoMessage() {}
 
 func (x *SetGroupPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[43]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4044,7 +4608,7 @@ func (x *SetGroupPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGroupPolicyResponse.ProtoReflect.Descriptor instead.
 func (*SetGroupPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{43}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SetGroupPolicyResponse) GetPolicy() *GroupPolicy {
@@ -4083,7 +4647,7 @@ type ApplyGroupPoliciesRequest struct {
 
 func (x *ApplyGroupPoliciesRequest) Reset() {
 	*x = ApplyGroupPoliciesRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[44]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4095,7 +4659,7 @@ func (x *ApplyGroupPoliciesRequest) String() string {
 func (*ApplyGroupPoliciesRequest) ProtoMessage() {}
 
 func (x *ApplyGroupPoliciesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[44]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4108,7 +4672,7 @@ func (x *ApplyGroupPoliciesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyGroupPoliciesRequest.ProtoReflect.Descriptor instead.
 func (*ApplyGroupPoliciesRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{44}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ApplyGroupPoliciesRequest) GetPolicies() []*GroupPolicy {
@@ -4147,7 +4711,7 @@ type ApplyGroupPoliciesResponse struct {
 
 func (x *ApplyGroupPoliciesResponse) Reset() {
 	*x = ApplyGroupPoliciesResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[45]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4159,7 +4723,7 @@ func (x *ApplyGroupPoliciesResponse) String() string {
 func (*ApplyGroupPoliciesResponse) ProtoMessage() {}
 
 func (x *ApplyGroupPoliciesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[45]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4172,7 +4736,7 @@ func (x *ApplyGroupPoliciesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyGroupPoliciesResponse.ProtoReflect.Descriptor instead.
 func (*ApplyGroupPoliciesResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{45}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ApplyGroupPoliciesResponse) GetChanges() []*GroupPolicyChange {
@@ -4209,7 +4773,7 @@ type GroupPolicyChange struct {
 
 func (x *GroupPolicyChange) Reset() {
 	*x = GroupPolicyChange{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[46]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4221,7 +4785,7 @@ func (x *GroupPolicyChange) String() string {
 func (*GroupPolicyChange) ProtoMessage() {}
 
 func (x *GroupPolicyChange) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[46]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4234,7 +4798,7 @@ func (x *GroupPolicyChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPolicyChange.ProtoReflect.Descriptor instead.
 func (*GroupPolicyChange) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{46}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *GroupPolicyChange) GetBefore() *GroupPolicy {
@@ -4267,7 +4831,7 @@ type ListSampledCallsRequest struct {
 
 func (x *ListSampledCallsRequest) Reset() {
 	*x = ListSampledCallsRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[47]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4279,7 +4843,7 @@ func (x *ListSampledCallsRequest) String() string {
 func (*ListSampledCallsRequest) ProtoMessage() {}
 
 func (x *ListSampledCallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[47]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4292,7 +4856,7 @@ func (x *ListSampledCallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSampledCallsRequest.ProtoReflect.Descriptor instead.
 func (*ListSampledCallsRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{47}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListSampledCallsRequest) GetNamespace() string {
@@ -4332,7 +4896,7 @@ type ListSampledCallsResponse struct {
 
 func (x *ListSampledCallsResponse) Reset() {
 	*x = ListSampledCallsResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[48]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4344,7 +4908,7 @@ func (x *ListSampledCallsResponse) String() string {
 func (*ListSampledCallsResponse) ProtoMessage() {}
 
 func (x *ListSampledCallsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[48]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4357,7 +4921,7 @@ func (x *ListSampledCallsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSampledCallsResponse.ProtoReflect.Descriptor instead.
 func (*ListSampledCallsResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{48}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ListSampledCallsResponse) GetCalls() []*SampledCall {
@@ -4409,7 +4973,7 @@ type SampledCall struct {
 
 func (x *SampledCall) Reset() {
 	*x = SampledCall{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[49]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4421,7 +4985,7 @@ func (x *SampledCall) String() string {
 func (*SampledCall) ProtoMessage() {}
 
 func (x *SampledCall) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[49]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4434,7 +4998,7 @@ func (x *SampledCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampledCall.ProtoReflect.Descriptor instead.
 func (*SampledCall) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{49}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SampledCall) GetTime() *timestamppb.Timestamp {
@@ -4545,7 +5109,7 @@ type InviteDeviceRequest struct {
 
 func (x *InviteDeviceRequest) Reset() {
 	*x = InviteDeviceRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[50]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4557,7 +5121,7 @@ func (x *InviteDeviceRequest) String() string {
 func (*InviteDeviceRequest) ProtoMessage() {}
 
 func (x *InviteDeviceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[50]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4570,7 +5134,7 @@ func (x *InviteDeviceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InviteDeviceRequest.ProtoReflect.Descriptor instead.
 func (*InviteDeviceRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{50}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *InviteDeviceRequest) GetNamespace() string {
@@ -4625,7 +5189,7 @@ type InviteDeviceResponse struct {
 
 func (x *InviteDeviceResponse) Reset() {
 	*x = InviteDeviceResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[51]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4637,7 +5201,7 @@ func (x *InviteDeviceResponse) String() string {
 func (*InviteDeviceResponse) ProtoMessage() {}
 
 func (x *InviteDeviceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[51]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4650,7 +5214,7 @@ func (x *InviteDeviceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InviteDeviceResponse.ProtoReflect.Descriptor instead.
 func (*InviteDeviceResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{51}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *InviteDeviceResponse) GetToken() string {
@@ -4708,7 +5272,7 @@ type Enrolment struct {
 
 func (x *Enrolment) Reset() {
 	*x = Enrolment{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[52]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4720,7 +5284,7 @@ func (x *Enrolment) String() string {
 func (*Enrolment) ProtoMessage() {}
 
 func (x *Enrolment) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[52]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4733,7 +5297,7 @@ func (x *Enrolment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Enrolment.ProtoReflect.Descriptor instead.
 func (*Enrolment) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{52}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Enrolment) GetNamespace() string {
@@ -4815,7 +5379,7 @@ type ListEnrolmentsRequest struct {
 
 func (x *ListEnrolmentsRequest) Reset() {
 	*x = ListEnrolmentsRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[53]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4827,7 +5391,7 @@ func (x *ListEnrolmentsRequest) String() string {
 func (*ListEnrolmentsRequest) ProtoMessage() {}
 
 func (x *ListEnrolmentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[53]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4840,7 +5404,7 @@ func (x *ListEnrolmentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEnrolmentsRequest.ProtoReflect.Descriptor instead.
 func (*ListEnrolmentsRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{53}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ListEnrolmentsRequest) GetNamespace() string {
@@ -4881,7 +5445,7 @@ type ListEnrolmentsResponse struct {
 
 func (x *ListEnrolmentsResponse) Reset() {
 	*x = ListEnrolmentsResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[54]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4893,7 +5457,7 @@ func (x *ListEnrolmentsResponse) String() string {
 func (*ListEnrolmentsResponse) ProtoMessage() {}
 
 func (x *ListEnrolmentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[54]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4906,7 +5470,7 @@ func (x *ListEnrolmentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEnrolmentsResponse.ProtoReflect.Descriptor instead.
 func (*ListEnrolmentsResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{54}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ListEnrolmentsResponse) GetEnrolments() []*Enrolment {
@@ -4952,7 +5516,7 @@ type RevokeEnrolmentRequest struct {
 
 func (x *RevokeEnrolmentRequest) Reset() {
 	*x = RevokeEnrolmentRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[55]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4964,7 +5528,7 @@ func (x *RevokeEnrolmentRequest) String() string {
 func (*RevokeEnrolmentRequest) ProtoMessage() {}
 
 func (x *RevokeEnrolmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[55]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4977,7 +5541,7 @@ func (x *RevokeEnrolmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeEnrolmentRequest.ProtoReflect.Descriptor instead.
 func (*RevokeEnrolmentRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{55}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RevokeEnrolmentRequest) GetNamespace() string {
@@ -5014,7 +5578,7 @@ type RevokeEnrolmentResponse struct {
 
 func (x *RevokeEnrolmentResponse) Reset() {
 	*x = RevokeEnrolmentResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[56]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5026,7 +5590,7 @@ func (x *RevokeEnrolmentResponse) String() string {
 func (*RevokeEnrolmentResponse) ProtoMessage() {}
 
 func (x *RevokeEnrolmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[56]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5039,7 +5603,7 @@ func (x *RevokeEnrolmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeEnrolmentResponse.ProtoReflect.Descriptor instead.
 func (*RevokeEnrolmentResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{56}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RevokeEnrolmentResponse) GetIndex() uint64 {
@@ -5068,7 +5632,7 @@ type GetNamespaceUsageRequest struct {
 
 func (x *GetNamespaceUsageRequest) Reset() {
 	*x = GetNamespaceUsageRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[57]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5080,7 +5644,7 @@ func (x *GetNamespaceUsageRequest) String() string {
 func (*GetNamespaceUsageRequest) ProtoMessage() {}
 
 func (x *GetNamespaceUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[57]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5093,7 +5657,7 @@ func (x *GetNamespaceUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNamespaceUsageRequest.ProtoReflect.Descriptor instead.
 func (*GetNamespaceUsageRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{57}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *GetNamespaceUsageRequest) GetNamespace() string {
@@ -5116,7 +5680,7 @@ type GetNamespaceUsageResponse struct {
 
 func (x *GetNamespaceUsageResponse) Reset() {
 	*x = GetNamespaceUsageResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[58]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5128,7 +5692,7 @@ func (x *GetNamespaceUsageResponse) String() string {
 func (*GetNamespaceUsageResponse) ProtoMessage() {}
 
 func (x *GetNamespaceUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[58]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5141,7 +5705,7 @@ func (x *GetNamespaceUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNamespaceUsageResponse.ProtoReflect.Descriptor instead.
 func (*GetNamespaceUsageResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{58}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *GetNamespaceUsageResponse) GetResources() []*ResourceUsage {
@@ -5177,7 +5741,7 @@ type ResourceUsage struct {
 
 func (x *ResourceUsage) Reset() {
 	*x = ResourceUsage{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[59]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5189,7 +5753,7 @@ func (x *ResourceUsage) String() string {
 func (*ResourceUsage) ProtoMessage() {}
 
 func (x *ResourceUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[59]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5202,7 +5766,7 @@ func (x *ResourceUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceUsage.ProtoReflect.Descriptor instead.
 func (*ResourceUsage) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{59}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ResourceUsage) GetResource() string {
@@ -5244,7 +5808,7 @@ var File_rollcall_v1_registry_proto protoreflect.FileDescriptor
 
 const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"\n" +
-	"\x1arollcall/v1/registry.proto\x12\vrollcall.v1\x1a\x1egoogle/protobuf/duration.proto\x1a google/protobuf/field_mask.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19rollcall/v1/failure.proto\x1a\x18rollcall/v1/invoke.proto\x1a\x18rollcall/v1/policy.proto\"\xe4\x05\n" +
+	"\x1arollcall/v1/registry.proto\x12\vrollcall.v1\x1a\x1egoogle/protobuf/duration.proto\x1a google/protobuf/field_mask.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19rollcall/v1/failure.proto\x1a\x18rollcall/v1/invoke.proto\x1a\x18rollcall/v1/policy.proto\"\xfe\x05\n" +
 	"\x06Device\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x1b\n" +
 	"\tdevice_id\x18\x02 \x01(\tR\bdeviceId\x12\x16\n" +
@@ -5265,7 +5829,8 @@ const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"\x06health\x18\r \x01(\x0e2\x19.rollcall.v1.DeviceHealthR\x06health\x12\x1f\n" +
 	"\vremote_addr\x18\x0e \x01(\tR\n" +
 	"remoteAddr\x12@\n" +
-	"\x0elast_seen_time\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\flastSeenTime\x1a9\n" +
+	"\x0elast_seen_time\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\flastSeenTime\x12\x18\n" +
+	"\amissing\x18\x10 \x01(\bR\amissing\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x98\x01\n" +
@@ -5294,7 +5859,7 @@ const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"\x06device\x18\x01 \x01(\v2\x13.rollcall.v1.DeviceR\x06device\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x03 \x01(\tR\tclusterId\"\xab\x05\n" +
+	"cluster_id\x18\x03 \x01(\tR\tclusterId\"\xce\x05\n" +
 	"\x12ListDevicesRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12C\n" +
@@ -5318,7 +5883,8 @@ const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"descending\x18\x0f \x01(\bR\n" +
 	"descending\x12\x1f\n" +
 	"\vwith_counts\x18\x10 \x01(\bR\n" +
-	"withCounts\x1a9\n" +
+	"withCounts\x12!\n" +
+	"\fmissing_only\x18\x11 \x01(\bR\vmissingOnly\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"`\n" +
@@ -5435,7 +6001,7 @@ const file_rollcall_v1_registry_proto_rawDesc = "" +
 	" \x03(\v2\x1b.rollcall.v1.PastConnectionR\vconnections\"z\n" +
 	"\x0ePastConnection\x12=\n" +
 	"\fconnect_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\vconnectTime\x12)\n" +
-	"\x03end\x18\x02 \x01(\v2\x17.rollcall.v1.SessionEndR\x03end\"\xbd\x03\n" +
+	"\x03end\x18\x02 \x01(\v2\x17.rollcall.v1.SessionEndR\x03end\"\xe4\x03\n" +
 	"\rSessionStatus\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1f\n" +
@@ -5450,7 +6016,8 @@ const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"\bcapacity\x18\t \x01(\rR\bcapacity\x12H\n" +
 	"\x12heartbeat_interval\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\x11heartbeatInterval\x12\x1c\n" +
-	"\ttransport\x18\v \x01(\tR\ttransport\"\xd8\x01\n" +
+	"\ttransport\x18\v \x01(\tR\ttransport\x12%\n" +
+	"\x0efailing_action\x18\f \x01(\tR\rfailingAction\"\xd8\x01\n" +
 	"\n" +
 	"SessionEnd\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x125\n" +
@@ -5518,7 +6085,39 @@ const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"\x0eRegistryPolicy\x12A\n" +
 	"\fregistration\x18\x01 \x01(\x0e2\x1d.rollcall.v1.RegistrationModeR\fregistration\x128\n" +
 	"\n" +
-	"record_ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\trecordTtl\"\x1a\n" +
+	"record_ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\trecordTtl\"Q\n" +
+	"\x14DismissDeviceRequest\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x1b\n" +
+	"\tdevice_id\x18\x02 \x01(\tR\bdeviceId\"L\n" +
+	"\x15DismissDeviceResponse\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x02 \x01(\tR\tclusterId\"M\n" +
+	"\x14ExportDevicesRequest\x125\n" +
+	"\x05query\x18\x01 \x01(\v2\x1f.rollcall.v1.ListDevicesRequestR\x05query\")\n" +
+	"\x15ExportDevicesResponse\x12\x10\n" +
+	"\x03csv\x18\x01 \x01(\tR\x03csv\"\xbb\x01\n" +
+	"\x17PlanDeviceImportRequest\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
+	"\x04file\x18\x02 \x01(\fR\x04file\x12\x1a\n" +
+	"\bencoding\x18\x03 \x01(\tR\bencoding\x12'\n" +
+	"\x0fignored_columns\x18\x04 \x03(\tR\x0eignoredColumns\x12)\n" +
+	"\x10skip_reformatted\x18\x05 \x01(\bR\x0fskipReformatted\"\xb5\x01\n" +
+	"\x18PlanDeviceImportResponse\x123\n" +
+	"\achanges\x18\x01 \x03(\v2\x19.rollcall.v1.ImportChangeR\achanges\x12\x1c\n" +
+	"\tunchanged\x18\x02 \x01(\rR\tunchanged\x120\n" +
+	"\x06errors\x18\x03 \x03(\v2\x18.rollcall.v1.ImportErrorR\x06errors\x12\x14\n" +
+	"\x05notes\x18\x04 \x03(\tR\x05notes\"\xbb\x01\n" +
+	"\fImportChange\x12\x10\n" +
+	"\x03row\x18\x01 \x01(\rR\x03row\x12\x16\n" +
+	"\x06detail\x18\x02 \x01(\tR\x06detail\x12:\n" +
+	"\x06create\x18\x03 \x01(\v2 .rollcall.v1.CreateDeviceRequestH\x00R\x06create\x12:\n" +
+	"\x06update\x18\x04 \x01(\v2 .rollcall.v1.UpdateDeviceRequestH\x00R\x06updateB\t\n" +
+	"\arequest\"[\n" +
+	"\vImportError\x12\x10\n" +
+	"\x03row\x18\x01 \x01(\rR\x03row\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x12 \n" +
+	"\vreformatted\x18\x03 \x01(\bR\vreformatted\"\x1a\n" +
 	"\x18GetRegistryPolicyRequest\"\x85\x01\n" +
 	"\x19GetRegistryPolicyResponse\x123\n" +
 	"\x06policy\x18\x01 \x01(\v2\x1b.rollcall.v1.RegistryPolicyR\x06policy\x12\x14\n" +
@@ -5662,7 +6261,7 @@ const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"\vConsistency\x12\x1b\n" +
 	"\x17CONSISTENCY_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11CONSISTENCY_LOCAL\x10\x01\x12\x1c\n" +
-	"\x18CONSISTENCY_LINEARIZABLE\x10\x02*\x86\x02\n" +
+	"\x18CONSISTENCY_LINEARIZABLE\x10\x02*\xa1\x02\n" +
 	"\fDeviceHealth\x12\x1d\n" +
 	"\x19DEVICE_HEALTH_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13DEVICE_HEALTH_READY\x10\x01\x12\x16\n" +
@@ -5672,7 +6271,8 @@ const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"\x16DEVICE_HEALTH_DETACHED\x10\x05\x12\x19\n" +
 	"\x15DEVICE_HEALTH_OFFLINE\x10\x06\x12\x1a\n" +
 	"\x16DEVICE_HEALTH_DISABLED\x10\a\x12\x1e\n" +
-	"\x1aDEVICE_HEALTH_UNSUBSCRIBED\x10\b*\xe4\x03\n" +
+	"\x1aDEVICE_HEALTH_UNSUBSCRIBED\x10\b\x12\x19\n" +
+	"\x15DEVICE_HEALTH_FAILING\x10\t*\xe4\x03\n" +
 	"\x10DisconnectReason\x12!\n" +
 	"\x1dDISCONNECT_REASON_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18DISCONNECT_REASON_CLOSED\x10\x01\x12\x1a\n" +
@@ -5688,13 +6288,14 @@ const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"\x12$\n" +
 	" DISCONNECT_REASON_PROTOCOL_ERROR\x10\v\x12\x1e\n" +
 	"\x1aDISCONNECT_REASON_TOO_SLOW\x10\f\x12!\n" +
-	"\x1dDISCONNECT_REASON_RECONNECTED\x10\r*\x91\x01\n" +
+	"\x1dDISCONNECT_REASON_RECONNECTED\x10\r*\xab\x01\n" +
 	"\vDeviceOrder\x12\x1c\n" +
 	"\x18DEVICE_ORDER_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13DEVICE_ORDER_HEALTH\x10\x01\x12\x1a\n" +
 	"\x16DEVICE_ORDER_LAST_SEEN\x10\x02\x12\x15\n" +
 	"\x11DEVICE_ORDER_NODE\x10\x03\x12\x18\n" +
-	"\x14DEVICE_ORDER_ADDRESS\x10\x04*\xd6\x01\n" +
+	"\x14DEVICE_ORDER_ADDRESS\x10\x04\x12\x18\n" +
+	"\x14DEVICE_ORDER_NATURAL\x10\x05*\xd6\x01\n" +
 	"\x0fDeviceEventKind\x12!\n" +
 	"\x1dDEVICE_EVENT_KIND_UNSPECIFIED\x10\x00\x12\x1f\n" +
 	"\x1bDEVICE_EVENT_KIND_CONNECTED\x10\x01\x12\"\n" +
@@ -5712,7 +6313,7 @@ const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"\x10RegistrationMode\x12!\n" +
 	"\x1dREGISTRATION_MODE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16REGISTRATION_MODE_OPEN\x10\x01\x12\x1b\n" +
-	"\x17REGISTRATION_MODE_KNOWN\x10\x022\x8d\x0f\n" +
+	"\x17REGISTRATION_MODE_KNOWN\x10\x022\x9e\x11\n" +
 	"\x0fRegistryService\x12J\n" +
 	"\tGetDevice\x12\x1d.rollcall.v1.GetDeviceRequest\x1a\x1e.rollcall.v1.GetDeviceResponse\x12P\n" +
 	"\vListDevices\x12\x1f.rollcall.v1.ListDevicesRequest\x1a .rollcall.v1.ListDevicesResponse\x12M\n" +
@@ -5724,7 +6325,10 @@ const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"\x0fGetDeviceStatus\x12#.rollcall.v1.GetDeviceStatusRequest\x1a$.rollcall.v1.GetDeviceStatusResponse\x12S\n" +
 	"\fCreateDevice\x12 .rollcall.v1.CreateDeviceRequest\x1a!.rollcall.v1.CreateDeviceResponse\x12S\n" +
 	"\fUpdateDevice\x12 .rollcall.v1.UpdateDeviceRequest\x1a!.rollcall.v1.UpdateDeviceResponse\x12S\n" +
-	"\fDeleteDevice\x12 .rollcall.v1.DeleteDeviceRequest\x1a!.rollcall.v1.DeleteDeviceResponse\x12b\n" +
+	"\fDeleteDevice\x12 .rollcall.v1.DeleteDeviceRequest\x1a!.rollcall.v1.DeleteDeviceResponse\x12V\n" +
+	"\rDismissDevice\x12!.rollcall.v1.DismissDeviceRequest\x1a\".rollcall.v1.DismissDeviceResponse\x12V\n" +
+	"\rExportDevices\x12!.rollcall.v1.ExportDevicesRequest\x1a\".rollcall.v1.ExportDevicesResponse\x12_\n" +
+	"\x10PlanDeviceImport\x12$.rollcall.v1.PlanDeviceImportRequest\x1a%.rollcall.v1.PlanDeviceImportResponse\x12b\n" +
 	"\x11GetRegistryPolicy\x12%.rollcall.v1.GetRegistryPolicyRequest\x1a&.rollcall.v1.GetRegistryPolicyResponse\x12k\n" +
 	"\x14UpdateRegistryPolicy\x12(.rollcall.v1.UpdateRegistryPolicyRequest\x1a).rollcall.v1.UpdateRegistryPolicyResponse\x12Y\n" +
 	"\x0eGetGroupPolicy\x12\".rollcall.v1.GetGroupPolicyRequest\x1a#.rollcall.v1.GetGroupPolicyResponse\x12b\n" +
@@ -5751,7 +6355,7 @@ func file_rollcall_v1_registry_proto_rawDescGZIP() []byte {
 }
 
 var file_rollcall_v1_registry_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_rollcall_v1_registry_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
+var file_rollcall_v1_registry_proto_msgTypes = make([]protoimpl.MessageInfo, 75)
 var file_rollcall_v1_registry_proto_goTypes = []any{
 	(Consistency)(0),                     // 0: rollcall.v1.Consistency
 	(DeviceHealth)(0),                    // 1: rollcall.v1.DeviceHealth
@@ -5793,63 +6397,71 @@ var file_rollcall_v1_registry_proto_goTypes = []any{
 	(*DeleteDeviceRequest)(nil),          // 37: rollcall.v1.DeleteDeviceRequest
 	(*DeleteDeviceResponse)(nil),         // 38: rollcall.v1.DeleteDeviceResponse
 	(*RegistryPolicy)(nil),               // 39: rollcall.v1.RegistryPolicy
-	(*GetRegistryPolicyRequest)(nil),     // 40: rollcall.v1.GetRegistryPolicyRequest
-	(*GetRegistryPolicyResponse)(nil),    // 41: rollcall.v1.GetRegistryPolicyResponse
-	(*UpdateRegistryPolicyRequest)(nil),  // 42: rollcall.v1.UpdateRegistryPolicyRequest
-	(*UpdateRegistryPolicyResponse)(nil), // 43: rollcall.v1.UpdateRegistryPolicyResponse
-	(*GroupPolicy)(nil),                  // 44: rollcall.v1.GroupPolicy
-	(*GetGroupPolicyRequest)(nil),        // 45: rollcall.v1.GetGroupPolicyRequest
-	(*GetGroupPolicyResponse)(nil),       // 46: rollcall.v1.GetGroupPolicyResponse
-	(*ListGroupPoliciesRequest)(nil),     // 47: rollcall.v1.ListGroupPoliciesRequest
-	(*ListGroupPoliciesResponse)(nil),    // 48: rollcall.v1.ListGroupPoliciesResponse
-	(*SetGroupPolicyRequest)(nil),        // 49: rollcall.v1.SetGroupPolicyRequest
-	(*SetGroupPolicyResponse)(nil),       // 50: rollcall.v1.SetGroupPolicyResponse
-	(*ApplyGroupPoliciesRequest)(nil),    // 51: rollcall.v1.ApplyGroupPoliciesRequest
-	(*ApplyGroupPoliciesResponse)(nil),   // 52: rollcall.v1.ApplyGroupPoliciesResponse
-	(*GroupPolicyChange)(nil),            // 53: rollcall.v1.GroupPolicyChange
-	(*ListSampledCallsRequest)(nil),      // 54: rollcall.v1.ListSampledCallsRequest
-	(*ListSampledCallsResponse)(nil),     // 55: rollcall.v1.ListSampledCallsResponse
-	(*SampledCall)(nil),                  // 56: rollcall.v1.SampledCall
-	(*InviteDeviceRequest)(nil),          // 57: rollcall.v1.InviteDeviceRequest
-	(*InviteDeviceResponse)(nil),         // 58: rollcall.v1.InviteDeviceResponse
-	(*Enrolment)(nil),                    // 59: rollcall.v1.Enrolment
-	(*ListEnrolmentsRequest)(nil),        // 60: rollcall.v1.ListEnrolmentsRequest
-	(*ListEnrolmentsResponse)(nil),       // 61: rollcall.v1.ListEnrolmentsResponse
-	(*RevokeEnrolmentRequest)(nil),       // 62: rollcall.v1.RevokeEnrolmentRequest
-	(*RevokeEnrolmentResponse)(nil),      // 63: rollcall.v1.RevokeEnrolmentResponse
-	(*GetNamespaceUsageRequest)(nil),     // 64: rollcall.v1.GetNamespaceUsageRequest
-	(*GetNamespaceUsageResponse)(nil),    // 65: rollcall.v1.GetNamespaceUsageResponse
-	(*ResourceUsage)(nil),                // 66: rollcall.v1.ResourceUsage
-	nil,                                  // 67: rollcall.v1.Device.LabelsEntry
-	nil,                                  // 68: rollcall.v1.Assigned.LabelsEntry
-	nil,                                  // 69: rollcall.v1.ListDevicesRequest.LabelsEntry
-	nil,                                  // 70: rollcall.v1.ExplainRouteRequest.LabelsEntry
-	nil,                                  // 71: rollcall.v1.ExplainRouteRequest.MetadataEntry
-	nil,                                  // 72: rollcall.v1.CreateDeviceRequest.LabelsEntry
-	nil,                                  // 73: rollcall.v1.UpdateDeviceRequest.LabelsEntry
-	(*timestamppb.Timestamp)(nil),        // 74: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),          // 75: google.protobuf.Duration
-	(*Failure)(nil),                      // 76: rollcall.v1.Failure
-	(*fieldmaskpb.FieldMask)(nil),        // 77: google.protobuf.FieldMask
-	(*PolicyRule)(nil),                   // 78: rollcall.v1.PolicyRule
-	(*Webhook)(nil),                      // 79: rollcall.v1.Webhook
-	(*Quotas)(nil),                       // 80: rollcall.v1.Quotas
-	(*InvokeRequest)(nil),                // 81: rollcall.v1.InvokeRequest
-	(*InvokeResponse)(nil),               // 82: rollcall.v1.InvokeResponse
+	(*DismissDeviceRequest)(nil),         // 40: rollcall.v1.DismissDeviceRequest
+	(*DismissDeviceResponse)(nil),        // 41: rollcall.v1.DismissDeviceResponse
+	(*ExportDevicesRequest)(nil),         // 42: rollcall.v1.ExportDevicesRequest
+	(*ExportDevicesResponse)(nil),        // 43: rollcall.v1.ExportDevicesResponse
+	(*PlanDeviceImportRequest)(nil),      // 44: rollcall.v1.PlanDeviceImportRequest
+	(*PlanDeviceImportResponse)(nil),     // 45: rollcall.v1.PlanDeviceImportResponse
+	(*ImportChange)(nil),                 // 46: rollcall.v1.ImportChange
+	(*ImportError)(nil),                  // 47: rollcall.v1.ImportError
+	(*GetRegistryPolicyRequest)(nil),     // 48: rollcall.v1.GetRegistryPolicyRequest
+	(*GetRegistryPolicyResponse)(nil),    // 49: rollcall.v1.GetRegistryPolicyResponse
+	(*UpdateRegistryPolicyRequest)(nil),  // 50: rollcall.v1.UpdateRegistryPolicyRequest
+	(*UpdateRegistryPolicyResponse)(nil), // 51: rollcall.v1.UpdateRegistryPolicyResponse
+	(*GroupPolicy)(nil),                  // 52: rollcall.v1.GroupPolicy
+	(*GetGroupPolicyRequest)(nil),        // 53: rollcall.v1.GetGroupPolicyRequest
+	(*GetGroupPolicyResponse)(nil),       // 54: rollcall.v1.GetGroupPolicyResponse
+	(*ListGroupPoliciesRequest)(nil),     // 55: rollcall.v1.ListGroupPoliciesRequest
+	(*ListGroupPoliciesResponse)(nil),    // 56: rollcall.v1.ListGroupPoliciesResponse
+	(*SetGroupPolicyRequest)(nil),        // 57: rollcall.v1.SetGroupPolicyRequest
+	(*SetGroupPolicyResponse)(nil),       // 58: rollcall.v1.SetGroupPolicyResponse
+	(*ApplyGroupPoliciesRequest)(nil),    // 59: rollcall.v1.ApplyGroupPoliciesRequest
+	(*ApplyGroupPoliciesResponse)(nil),   // 60: rollcall.v1.ApplyGroupPoliciesResponse
+	(*GroupPolicyChange)(nil),            // 61: rollcall.v1.GroupPolicyChange
+	(*ListSampledCallsRequest)(nil),      // 62: rollcall.v1.ListSampledCallsRequest
+	(*ListSampledCallsResponse)(nil),     // 63: rollcall.v1.ListSampledCallsResponse
+	(*SampledCall)(nil),                  // 64: rollcall.v1.SampledCall
+	(*InviteDeviceRequest)(nil),          // 65: rollcall.v1.InviteDeviceRequest
+	(*InviteDeviceResponse)(nil),         // 66: rollcall.v1.InviteDeviceResponse
+	(*Enrolment)(nil),                    // 67: rollcall.v1.Enrolment
+	(*ListEnrolmentsRequest)(nil),        // 68: rollcall.v1.ListEnrolmentsRequest
+	(*ListEnrolmentsResponse)(nil),       // 69: rollcall.v1.ListEnrolmentsResponse
+	(*RevokeEnrolmentRequest)(nil),       // 70: rollcall.v1.RevokeEnrolmentRequest
+	(*RevokeEnrolmentResponse)(nil),      // 71: rollcall.v1.RevokeEnrolmentResponse
+	(*GetNamespaceUsageRequest)(nil),     // 72: rollcall.v1.GetNamespaceUsageRequest
+	(*GetNamespaceUsageResponse)(nil),    // 73: rollcall.v1.GetNamespaceUsageResponse
+	(*ResourceUsage)(nil),                // 74: rollcall.v1.ResourceUsage
+	nil,                                  // 75: rollcall.v1.Device.LabelsEntry
+	nil,                                  // 76: rollcall.v1.Assigned.LabelsEntry
+	nil,                                  // 77: rollcall.v1.ListDevicesRequest.LabelsEntry
+	nil,                                  // 78: rollcall.v1.ExplainRouteRequest.LabelsEntry
+	nil,                                  // 79: rollcall.v1.ExplainRouteRequest.MetadataEntry
+	nil,                                  // 80: rollcall.v1.CreateDeviceRequest.LabelsEntry
+	nil,                                  // 81: rollcall.v1.UpdateDeviceRequest.LabelsEntry
+	(*timestamppb.Timestamp)(nil),        // 82: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),          // 83: google.protobuf.Duration
+	(*Failure)(nil),                      // 84: rollcall.v1.Failure
+	(*fieldmaskpb.FieldMask)(nil),        // 85: google.protobuf.FieldMask
+	(*PolicyRule)(nil),                   // 86: rollcall.v1.PolicyRule
+	(*Webhook)(nil),                      // 87: rollcall.v1.Webhook
+	(*Quotas)(nil),                       // 88: rollcall.v1.Quotas
+	(*InvokeRequest)(nil),                // 89: rollcall.v1.InvokeRequest
+	(*InvokeResponse)(nil),               // 90: rollcall.v1.InvokeResponse
 }
 var file_rollcall_v1_registry_proto_depIdxs = []int32{
-	67,  // 0: rollcall.v1.Device.labels:type_name -> rollcall.v1.Device.LabelsEntry
+	75,  // 0: rollcall.v1.Device.labels:type_name -> rollcall.v1.Device.LabelsEntry
 	9,   // 1: rollcall.v1.Device.session:type_name -> rollcall.v1.Session
 	8,   // 2: rollcall.v1.Device.assigned:type_name -> rollcall.v1.Assigned
-	74,  // 3: rollcall.v1.Device.expire_time:type_name -> google.protobuf.Timestamp
-	74,  // 4: rollcall.v1.Device.disconnect_time:type_name -> google.protobuf.Timestamp
+	82,  // 3: rollcall.v1.Device.expire_time:type_name -> google.protobuf.Timestamp
+	82,  // 4: rollcall.v1.Device.disconnect_time:type_name -> google.protobuf.Timestamp
 	2,   // 5: rollcall.v1.Device.disconnect_reason:type_name -> rollcall.v1.DisconnectReason
 	1,   // 6: rollcall.v1.Device.health:type_name -> rollcall.v1.DeviceHealth
-	74,  // 7: rollcall.v1.Device.last_seen_time:type_name -> google.protobuf.Timestamp
-	68,  // 8: rollcall.v1.Assigned.labels:type_name -> rollcall.v1.Assigned.LabelsEntry
+	82,  // 7: rollcall.v1.Device.last_seen_time:type_name -> google.protobuf.Timestamp
+	76,  // 8: rollcall.v1.Assigned.labels:type_name -> rollcall.v1.Assigned.LabelsEntry
 	0,   // 9: rollcall.v1.GetDeviceRequest.consistency:type_name -> rollcall.v1.Consistency
 	7,   // 10: rollcall.v1.GetDeviceResponse.device:type_name -> rollcall.v1.Device
-	69,  // 11: rollcall.v1.ListDevicesRequest.labels:type_name -> rollcall.v1.ListDevicesRequest.LabelsEntry
+	77,  // 11: rollcall.v1.ListDevicesRequest.labels:type_name -> rollcall.v1.ListDevicesRequest.LabelsEntry
 	0,   // 12: rollcall.v1.ListDevicesRequest.consistency:type_name -> rollcall.v1.Consistency
 	1,   // 13: rollcall.v1.ListDevicesRequest.health:type_name -> rollcall.v1.DeviceHealth
 	3,   // 14: rollcall.v1.ListDevicesRequest.order:type_name -> rollcall.v1.DeviceOrder
@@ -5863,114 +6475,125 @@ var file_rollcall_v1_registry_proto_depIdxs = []int32{
 	4,   // 22: rollcall.v1.WatchDevicesResponse.kind:type_name -> rollcall.v1.DeviceEventKind
 	7,   // 23: rollcall.v1.WatchDevicesResponse.device:type_name -> rollcall.v1.Device
 	18,  // 24: rollcall.v1.WatchDevicesResponse.cursor:type_name -> rollcall.v1.WatchCursor
-	70,  // 25: rollcall.v1.ExplainRouteRequest.labels:type_name -> rollcall.v1.ExplainRouteRequest.LabelsEntry
-	71,  // 26: rollcall.v1.ExplainRouteRequest.metadata:type_name -> rollcall.v1.ExplainRouteRequest.MetadataEntry
+	78,  // 25: rollcall.v1.ExplainRouteRequest.labels:type_name -> rollcall.v1.ExplainRouteRequest.LabelsEntry
+	79,  // 26: rollcall.v1.ExplainRouteRequest.metadata:type_name -> rollcall.v1.ExplainRouteRequest.MetadataEntry
 	24,  // 27: rollcall.v1.ExplainRouteResponse.steps:type_name -> rollcall.v1.RouteStep
 	7,   // 28: rollcall.v1.ExplainRouteResponse.device:type_name -> rollcall.v1.Device
-	75,  // 29: rollcall.v1.ExplainRouteResponse.round_trip:type_name -> google.protobuf.Duration
-	76,  // 30: rollcall.v1.ExplainRouteResponse.failure:type_name -> rollcall.v1.Failure
+	83,  // 29: rollcall.v1.ExplainRouteResponse.round_trip:type_name -> google.protobuf.Duration
+	84,  // 30: rollcall.v1.ExplainRouteResponse.failure:type_name -> rollcall.v1.Failure
 	7,   // 31: rollcall.v1.GetDeviceStatusResponse.device:type_name -> rollcall.v1.Device
 	29,  // 32: rollcall.v1.GetDeviceStatusResponse.session:type_name -> rollcall.v1.SessionStatus
 	30,  // 33: rollcall.v1.GetDeviceStatusResponse.last_end:type_name -> rollcall.v1.SessionEnd
 	31,  // 34: rollcall.v1.GetDeviceStatusResponse.failed_calls:type_name -> rollcall.v1.FailedCall
 	32,  // 35: rollcall.v1.GetDeviceStatusResponse.unanswered:type_name -> rollcall.v1.UnansweredNode
-	74,  // 36: rollcall.v1.GetDeviceStatusResponse.clock:type_name -> google.protobuf.Timestamp
+	82,  // 36: rollcall.v1.GetDeviceStatusResponse.clock:type_name -> google.protobuf.Timestamp
 	28,  // 37: rollcall.v1.GetDeviceStatusResponse.connections:type_name -> rollcall.v1.PastConnection
-	74,  // 38: rollcall.v1.PastConnection.connect_time:type_name -> google.protobuf.Timestamp
+	82,  // 38: rollcall.v1.PastConnection.connect_time:type_name -> google.protobuf.Timestamp
 	30,  // 39: rollcall.v1.PastConnection.end:type_name -> rollcall.v1.SessionEnd
 	5,   // 40: rollcall.v1.SessionStatus.state:type_name -> rollcall.v1.SessionState
-	74,  // 41: rollcall.v1.SessionStatus.connect_time:type_name -> google.protobuf.Timestamp
-	74,  // 42: rollcall.v1.SessionStatus.heard_time:type_name -> google.protobuf.Timestamp
-	75,  // 43: rollcall.v1.SessionStatus.heartbeat_interval:type_name -> google.protobuf.Duration
-	74,  // 44: rollcall.v1.SessionEnd.time:type_name -> google.protobuf.Timestamp
+	82,  // 41: rollcall.v1.SessionStatus.connect_time:type_name -> google.protobuf.Timestamp
+	82,  // 42: rollcall.v1.SessionStatus.heard_time:type_name -> google.protobuf.Timestamp
+	83,  // 43: rollcall.v1.SessionStatus.heartbeat_interval:type_name -> google.protobuf.Duration
+	82,  // 44: rollcall.v1.SessionEnd.time:type_name -> google.protobuf.Timestamp
 	2,   // 45: rollcall.v1.SessionEnd.reason:type_name -> rollcall.v1.DisconnectReason
-	74,  // 46: rollcall.v1.FailedCall.time:type_name -> google.protobuf.Timestamp
-	75,  // 47: rollcall.v1.FailedCall.took:type_name -> google.protobuf.Duration
-	76,  // 48: rollcall.v1.FailedCall.failure:type_name -> rollcall.v1.Failure
-	72,  // 49: rollcall.v1.CreateDeviceRequest.labels:type_name -> rollcall.v1.CreateDeviceRequest.LabelsEntry
+	82,  // 46: rollcall.v1.FailedCall.time:type_name -> google.protobuf.Timestamp
+	83,  // 47: rollcall.v1.FailedCall.took:type_name -> google.protobuf.Duration
+	84,  // 48: rollcall.v1.FailedCall.failure:type_name -> rollcall.v1.Failure
+	80,  // 49: rollcall.v1.CreateDeviceRequest.labels:type_name -> rollcall.v1.CreateDeviceRequest.LabelsEntry
 	7,   // 50: rollcall.v1.CreateDeviceResponse.device:type_name -> rollcall.v1.Device
-	73,  // 51: rollcall.v1.UpdateDeviceRequest.labels:type_name -> rollcall.v1.UpdateDeviceRequest.LabelsEntry
-	77,  // 52: rollcall.v1.UpdateDeviceRequest.update_mask:type_name -> google.protobuf.FieldMask
+	81,  // 51: rollcall.v1.UpdateDeviceRequest.labels:type_name -> rollcall.v1.UpdateDeviceRequest.LabelsEntry
+	85,  // 52: rollcall.v1.UpdateDeviceRequest.update_mask:type_name -> google.protobuf.FieldMask
 	7,   // 53: rollcall.v1.UpdateDeviceResponse.device:type_name -> rollcall.v1.Device
 	6,   // 54: rollcall.v1.RegistryPolicy.registration:type_name -> rollcall.v1.RegistrationMode
-	75,  // 55: rollcall.v1.RegistryPolicy.record_ttl:type_name -> google.protobuf.Duration
-	39,  // 56: rollcall.v1.GetRegistryPolicyResponse.policy:type_name -> rollcall.v1.RegistryPolicy
-	39,  // 57: rollcall.v1.UpdateRegistryPolicyRequest.policy:type_name -> rollcall.v1.RegistryPolicy
-	39,  // 58: rollcall.v1.UpdateRegistryPolicyResponse.policy:type_name -> rollcall.v1.RegistryPolicy
-	75,  // 59: rollcall.v1.GroupPolicy.default_timeout:type_name -> google.protobuf.Duration
-	75,  // 60: rollcall.v1.GroupPolicy.max_timeout:type_name -> google.protobuf.Duration
-	78,  // 61: rollcall.v1.GroupPolicy.rules:type_name -> rollcall.v1.PolicyRule
-	79,  // 62: rollcall.v1.GroupPolicy.webhook:type_name -> rollcall.v1.Webhook
-	80,  // 63: rollcall.v1.GroupPolicy.quotas:type_name -> rollcall.v1.Quotas
-	44,  // 64: rollcall.v1.GetGroupPolicyResponse.policy:type_name -> rollcall.v1.GroupPolicy
-	44,  // 65: rollcall.v1.ListGroupPoliciesResponse.policies:type_name -> rollcall.v1.GroupPolicy
-	44,  // 66: rollcall.v1.SetGroupPolicyRequest.policy:type_name -> rollcall.v1.GroupPolicy
-	77,  // 67: rollcall.v1.SetGroupPolicyRequest.update_mask:type_name -> google.protobuf.FieldMask
-	44,  // 68: rollcall.v1.SetGroupPolicyResponse.policy:type_name -> rollcall.v1.GroupPolicy
-	44,  // 69: rollcall.v1.ApplyGroupPoliciesRequest.policies:type_name -> rollcall.v1.GroupPolicy
-	77,  // 70: rollcall.v1.ApplyGroupPoliciesRequest.update_mask:type_name -> google.protobuf.FieldMask
-	53,  // 71: rollcall.v1.ApplyGroupPoliciesResponse.changes:type_name -> rollcall.v1.GroupPolicyChange
-	44,  // 72: rollcall.v1.GroupPolicyChange.before:type_name -> rollcall.v1.GroupPolicy
-	44,  // 73: rollcall.v1.GroupPolicyChange.after:type_name -> rollcall.v1.GroupPolicy
-	56,  // 74: rollcall.v1.ListSampledCallsResponse.calls:type_name -> rollcall.v1.SampledCall
-	74,  // 75: rollcall.v1.SampledCall.time:type_name -> google.protobuf.Timestamp
-	75,  // 76: rollcall.v1.SampledCall.elapsed:type_name -> google.protobuf.Duration
-	81,  // 77: rollcall.v1.SampledCall.request:type_name -> rollcall.v1.InvokeRequest
-	82,  // 78: rollcall.v1.SampledCall.response:type_name -> rollcall.v1.InvokeResponse
-	76,  // 79: rollcall.v1.SampledCall.failure:type_name -> rollcall.v1.Failure
-	75,  // 80: rollcall.v1.InviteDeviceRequest.ttl:type_name -> google.protobuf.Duration
-	59,  // 81: rollcall.v1.InviteDeviceResponse.enrolment:type_name -> rollcall.v1.Enrolment
-	74,  // 82: rollcall.v1.Enrolment.expire_time:type_name -> google.protobuf.Timestamp
-	74,  // 83: rollcall.v1.Enrolment.enrol_time:type_name -> google.protobuf.Timestamp
-	59,  // 84: rollcall.v1.ListEnrolmentsResponse.enrolments:type_name -> rollcall.v1.Enrolment
-	66,  // 85: rollcall.v1.GetNamespaceUsageResponse.resources:type_name -> rollcall.v1.ResourceUsage
-	10,  // 86: rollcall.v1.RegistryService.GetDevice:input_type -> rollcall.v1.GetDeviceRequest
-	12,  // 87: rollcall.v1.RegistryService.ListDevices:input_type -> rollcall.v1.ListDevicesRequest
-	15,  // 88: rollcall.v1.RegistryService.ListGroups:input_type -> rollcall.v1.ListGroupsRequest
-	19,  // 89: rollcall.v1.RegistryService.WatchDevices:input_type -> rollcall.v1.WatchDevicesRequest
-	21,  // 90: rollcall.v1.RegistryService.DisconnectDevice:input_type -> rollcall.v1.DisconnectDeviceRequest
-	23,  // 91: rollcall.v1.RegistryService.ExplainRoute:input_type -> rollcall.v1.ExplainRouteRequest
-	26,  // 92: rollcall.v1.RegistryService.GetDeviceStatus:input_type -> rollcall.v1.GetDeviceStatusRequest
-	33,  // 93: rollcall.v1.RegistryService.CreateDevice:input_type -> rollcall.v1.CreateDeviceRequest
-	35,  // 94: rollcall.v1.RegistryService.UpdateDevice:input_type -> rollcall.v1.UpdateDeviceRequest
-	37,  // 95: rollcall.v1.RegistryService.DeleteDevice:input_type -> rollcall.v1.DeleteDeviceRequest
-	40,  // 96: rollcall.v1.RegistryService.GetRegistryPolicy:input_type -> rollcall.v1.GetRegistryPolicyRequest
-	42,  // 97: rollcall.v1.RegistryService.UpdateRegistryPolicy:input_type -> rollcall.v1.UpdateRegistryPolicyRequest
-	45,  // 98: rollcall.v1.RegistryService.GetGroupPolicy:input_type -> rollcall.v1.GetGroupPolicyRequest
-	47,  // 99: rollcall.v1.RegistryService.ListGroupPolicies:input_type -> rollcall.v1.ListGroupPoliciesRequest
-	49,  // 100: rollcall.v1.RegistryService.SetGroupPolicy:input_type -> rollcall.v1.SetGroupPolicyRequest
-	51,  // 101: rollcall.v1.RegistryService.ApplyGroupPolicies:input_type -> rollcall.v1.ApplyGroupPoliciesRequest
-	54,  // 102: rollcall.v1.RegistryService.ListSampledCalls:input_type -> rollcall.v1.ListSampledCallsRequest
-	64,  // 103: rollcall.v1.RegistryService.GetNamespaceUsage:input_type -> rollcall.v1.GetNamespaceUsageRequest
-	57,  // 104: rollcall.v1.RegistryService.InviteDevice:input_type -> rollcall.v1.InviteDeviceRequest
-	60,  // 105: rollcall.v1.RegistryService.ListEnrolments:input_type -> rollcall.v1.ListEnrolmentsRequest
-	62,  // 106: rollcall.v1.RegistryService.RevokeEnrolment:input_type -> rollcall.v1.RevokeEnrolmentRequest
-	11,  // 107: rollcall.v1.RegistryService.GetDevice:output_type -> rollcall.v1.GetDeviceResponse
-	14,  // 108: rollcall.v1.RegistryService.ListDevices:output_type -> rollcall.v1.ListDevicesResponse
-	17,  // 109: rollcall.v1.RegistryService.ListGroups:output_type -> rollcall.v1.ListGroupsResponse
-	20,  // 110: rollcall.v1.RegistryService.WatchDevices:output_type -> rollcall.v1.WatchDevicesResponse
-	22,  // 111: rollcall.v1.RegistryService.DisconnectDevice:output_type -> rollcall.v1.DisconnectDeviceResponse
-	25,  // 112: rollcall.v1.RegistryService.ExplainRoute:output_type -> rollcall.v1.ExplainRouteResponse
-	27,  // 113: rollcall.v1.RegistryService.GetDeviceStatus:output_type -> rollcall.v1.GetDeviceStatusResponse
-	34,  // 114: rollcall.v1.RegistryService.CreateDevice:output_type -> rollcall.v1.CreateDeviceResponse
-	36,  // 115: rollcall.v1.RegistryService.UpdateDevice:output_type -> rollcall.v1.UpdateDeviceResponse
-	38,  // 116: rollcall.v1.RegistryService.DeleteDevice:output_type -> rollcall.v1.DeleteDeviceResponse
-	41,  // 117: rollcall.v1.RegistryService.GetRegistryPolicy:output_type -> rollcall.v1.GetRegistryPolicyResponse
-	43,  // 118: rollcall.v1.RegistryService.UpdateRegistryPolicy:output_type -> rollcall.v1.UpdateRegistryPolicyResponse
-	46,  // 119: rollcall.v1.RegistryService.GetGroupPolicy:output_type -> rollcall.v1.GetGroupPolicyResponse
-	48,  // 120: rollcall.v1.RegistryService.ListGroupPolicies:output_type -> rollcall.v1.ListGroupPoliciesResponse
-	50,  // 121: rollcall.v1.RegistryService.SetGroupPolicy:output_type -> rollcall.v1.SetGroupPolicyResponse
-	52,  // 122: rollcall.v1.RegistryService.ApplyGroupPolicies:output_type -> rollcall.v1.ApplyGroupPoliciesResponse
-	55,  // 123: rollcall.v1.RegistryService.ListSampledCalls:output_type -> rollcall.v1.ListSampledCallsResponse
-	65,  // 124: rollcall.v1.RegistryService.GetNamespaceUsage:output_type -> rollcall.v1.GetNamespaceUsageResponse
-	58,  // 125: rollcall.v1.RegistryService.InviteDevice:output_type -> rollcall.v1.InviteDeviceResponse
-	61,  // 126: rollcall.v1.RegistryService.ListEnrolments:output_type -> rollcall.v1.ListEnrolmentsResponse
-	63,  // 127: rollcall.v1.RegistryService.RevokeEnrolment:output_type -> rollcall.v1.RevokeEnrolmentResponse
-	107, // [107:128] is the sub-list for method output_type
-	86,  // [86:107] is the sub-list for method input_type
-	86,  // [86:86] is the sub-list for extension type_name
-	86,  // [86:86] is the sub-list for extension extendee
-	0,   // [0:86] is the sub-list for field type_name
+	83,  // 55: rollcall.v1.RegistryPolicy.record_ttl:type_name -> google.protobuf.Duration
+	12,  // 56: rollcall.v1.ExportDevicesRequest.query:type_name -> rollcall.v1.ListDevicesRequest
+	46,  // 57: rollcall.v1.PlanDeviceImportResponse.changes:type_name -> rollcall.v1.ImportChange
+	47,  // 58: rollcall.v1.PlanDeviceImportResponse.errors:type_name -> rollcall.v1.ImportError
+	33,  // 59: rollcall.v1.ImportChange.create:type_name -> rollcall.v1.CreateDeviceRequest
+	35,  // 60: rollcall.v1.ImportChange.update:type_name -> rollcall.v1.UpdateDeviceRequest
+	39,  // 61: rollcall.v1.GetRegistryPolicyResponse.policy:type_name -> rollcall.v1.RegistryPolicy
+	39,  // 62: rollcall.v1.UpdateRegistryPolicyRequest.policy:type_name -> rollcall.v1.RegistryPolicy
+	39,  // 63: rollcall.v1.UpdateRegistryPolicyResponse.policy:type_name -> rollcall.v1.RegistryPolicy
+	83,  // 64: rollcall.v1.GroupPolicy.default_timeout:type_name -> google.protobuf.Duration
+	83,  // 65: rollcall.v1.GroupPolicy.max_timeout:type_name -> google.protobuf.Duration
+	86,  // 66: rollcall.v1.GroupPolicy.rules:type_name -> rollcall.v1.PolicyRule
+	87,  // 67: rollcall.v1.GroupPolicy.webhook:type_name -> rollcall.v1.Webhook
+	88,  // 68: rollcall.v1.GroupPolicy.quotas:type_name -> rollcall.v1.Quotas
+	52,  // 69: rollcall.v1.GetGroupPolicyResponse.policy:type_name -> rollcall.v1.GroupPolicy
+	52,  // 70: rollcall.v1.ListGroupPoliciesResponse.policies:type_name -> rollcall.v1.GroupPolicy
+	52,  // 71: rollcall.v1.SetGroupPolicyRequest.policy:type_name -> rollcall.v1.GroupPolicy
+	85,  // 72: rollcall.v1.SetGroupPolicyRequest.update_mask:type_name -> google.protobuf.FieldMask
+	52,  // 73: rollcall.v1.SetGroupPolicyResponse.policy:type_name -> rollcall.v1.GroupPolicy
+	52,  // 74: rollcall.v1.ApplyGroupPoliciesRequest.policies:type_name -> rollcall.v1.GroupPolicy
+	85,  // 75: rollcall.v1.ApplyGroupPoliciesRequest.update_mask:type_name -> google.protobuf.FieldMask
+	61,  // 76: rollcall.v1.ApplyGroupPoliciesResponse.changes:type_name -> rollcall.v1.GroupPolicyChange
+	52,  // 77: rollcall.v1.GroupPolicyChange.before:type_name -> rollcall.v1.GroupPolicy
+	52,  // 78: rollcall.v1.GroupPolicyChange.after:type_name -> rollcall.v1.GroupPolicy
+	64,  // 79: rollcall.v1.ListSampledCallsResponse.calls:type_name -> rollcall.v1.SampledCall
+	82,  // 80: rollcall.v1.SampledCall.time:type_name -> google.protobuf.Timestamp
+	83,  // 81: rollcall.v1.SampledCall.elapsed:type_name -> google.protobuf.Duration
+	89,  // 82: rollcall.v1.SampledCall.request:type_name -> rollcall.v1.InvokeRequest
+	90,  // 83: rollcall.v1.SampledCall.response:type_name -> rollcall.v1.InvokeResponse
+	84,  // 84: rollcall.v1.SampledCall.failure:type_name -> rollcall.v1.Failure
+	83,  // 85: rollcall.v1.InviteDeviceRequest.ttl:type_name -> google.protobuf.Duration
+	67,  // 86: rollcall.v1.InviteDeviceResponse.enrolment:type_name -> rollcall.v1.Enrolment
+	82,  // 87: rollcall.v1.Enrolment.expire_time:type_name -> google.protobuf.Timestamp
+	82,  // 88: rollcall.v1.Enrolment.enrol_time:type_name -> google.protobuf.Timestamp
+	67,  // 89: rollcall.v1.ListEnrolmentsResponse.enrolments:type_name -> rollcall.v1.Enrolment
+	74,  // 90: rollcall.v1.GetNamespaceUsageResponse.resources:type_name -> rollcall.v1.ResourceUsage
+	10,  // 91: rollcall.v1.RegistryService.GetDevice:input_type -> rollcall.v1.GetDeviceRequest
+	12,  // 92: rollcall.v1.RegistryService.ListDevices:input_type -> rollcall.v1.ListDevicesRequest
+	15,  // 93: rollcall.v1.RegistryService.ListGroups:input_type -> rollcall.v1.ListGroupsRequest
+	19,  // 94: rollcall.v1.RegistryService.WatchDevices:input_type -> rollcall.v1.WatchDevicesRequest
+	21,  // 95: rollcall.v1.RegistryService.DisconnectDevice:input_type -> rollcall.v1.DisconnectDeviceRequest
+	23,  // 96: rollcall.v1.RegistryService.ExplainRoute:input_type -> rollcall.v1.ExplainRouteRequest
+	26,  // 97: rollcall.v1.RegistryService.GetDeviceStatus:input_type -> rollcall.v1.GetDeviceStatusRequest
+	33,  // 98: rollcall.v1.RegistryService.CreateDevice:input_type -> rollcall.v1.CreateDeviceRequest
+	35,  // 99: rollcall.v1.RegistryService.UpdateDevice:input_type -> rollcall.v1.UpdateDeviceRequest
+	37,  // 100: rollcall.v1.RegistryService.DeleteDevice:input_type -> rollcall.v1.DeleteDeviceRequest
+	40,  // 101: rollcall.v1.RegistryService.DismissDevice:input_type -> rollcall.v1.DismissDeviceRequest
+	42,  // 102: rollcall.v1.RegistryService.ExportDevices:input_type -> rollcall.v1.ExportDevicesRequest
+	44,  // 103: rollcall.v1.RegistryService.PlanDeviceImport:input_type -> rollcall.v1.PlanDeviceImportRequest
+	48,  // 104: rollcall.v1.RegistryService.GetRegistryPolicy:input_type -> rollcall.v1.GetRegistryPolicyRequest
+	50,  // 105: rollcall.v1.RegistryService.UpdateRegistryPolicy:input_type -> rollcall.v1.UpdateRegistryPolicyRequest
+	53,  // 106: rollcall.v1.RegistryService.GetGroupPolicy:input_type -> rollcall.v1.GetGroupPolicyRequest
+	55,  // 107: rollcall.v1.RegistryService.ListGroupPolicies:input_type -> rollcall.v1.ListGroupPoliciesRequest
+	57,  // 108: rollcall.v1.RegistryService.SetGroupPolicy:input_type -> rollcall.v1.SetGroupPolicyRequest
+	59,  // 109: rollcall.v1.RegistryService.ApplyGroupPolicies:input_type -> rollcall.v1.ApplyGroupPoliciesRequest
+	62,  // 110: rollcall.v1.RegistryService.ListSampledCalls:input_type -> rollcall.v1.ListSampledCallsRequest
+	72,  // 111: rollcall.v1.RegistryService.GetNamespaceUsage:input_type -> rollcall.v1.GetNamespaceUsageRequest
+	65,  // 112: rollcall.v1.RegistryService.InviteDevice:input_type -> rollcall.v1.InviteDeviceRequest
+	68,  // 113: rollcall.v1.RegistryService.ListEnrolments:input_type -> rollcall.v1.ListEnrolmentsRequest
+	70,  // 114: rollcall.v1.RegistryService.RevokeEnrolment:input_type -> rollcall.v1.RevokeEnrolmentRequest
+	11,  // 115: rollcall.v1.RegistryService.GetDevice:output_type -> rollcall.v1.GetDeviceResponse
+	14,  // 116: rollcall.v1.RegistryService.ListDevices:output_type -> rollcall.v1.ListDevicesResponse
+	17,  // 117: rollcall.v1.RegistryService.ListGroups:output_type -> rollcall.v1.ListGroupsResponse
+	20,  // 118: rollcall.v1.RegistryService.WatchDevices:output_type -> rollcall.v1.WatchDevicesResponse
+	22,  // 119: rollcall.v1.RegistryService.DisconnectDevice:output_type -> rollcall.v1.DisconnectDeviceResponse
+	25,  // 120: rollcall.v1.RegistryService.ExplainRoute:output_type -> rollcall.v1.ExplainRouteResponse
+	27,  // 121: rollcall.v1.RegistryService.GetDeviceStatus:output_type -> rollcall.v1.GetDeviceStatusResponse
+	34,  // 122: rollcall.v1.RegistryService.CreateDevice:output_type -> rollcall.v1.CreateDeviceResponse
+	36,  // 123: rollcall.v1.RegistryService.UpdateDevice:output_type -> rollcall.v1.UpdateDeviceResponse
+	38,  // 124: rollcall.v1.RegistryService.DeleteDevice:output_type -> rollcall.v1.DeleteDeviceResponse
+	41,  // 125: rollcall.v1.RegistryService.DismissDevice:output_type -> rollcall.v1.DismissDeviceResponse
+	43,  // 126: rollcall.v1.RegistryService.ExportDevices:output_type -> rollcall.v1.ExportDevicesResponse
+	45,  // 127: rollcall.v1.RegistryService.PlanDeviceImport:output_type -> rollcall.v1.PlanDeviceImportResponse
+	49,  // 128: rollcall.v1.RegistryService.GetRegistryPolicy:output_type -> rollcall.v1.GetRegistryPolicyResponse
+	51,  // 129: rollcall.v1.RegistryService.UpdateRegistryPolicy:output_type -> rollcall.v1.UpdateRegistryPolicyResponse
+	54,  // 130: rollcall.v1.RegistryService.GetGroupPolicy:output_type -> rollcall.v1.GetGroupPolicyResponse
+	56,  // 131: rollcall.v1.RegistryService.ListGroupPolicies:output_type -> rollcall.v1.ListGroupPoliciesResponse
+	58,  // 132: rollcall.v1.RegistryService.SetGroupPolicy:output_type -> rollcall.v1.SetGroupPolicyResponse
+	60,  // 133: rollcall.v1.RegistryService.ApplyGroupPolicies:output_type -> rollcall.v1.ApplyGroupPoliciesResponse
+	63,  // 134: rollcall.v1.RegistryService.ListSampledCalls:output_type -> rollcall.v1.ListSampledCallsResponse
+	73,  // 135: rollcall.v1.RegistryService.GetNamespaceUsage:output_type -> rollcall.v1.GetNamespaceUsageResponse
+	66,  // 136: rollcall.v1.RegistryService.InviteDevice:output_type -> rollcall.v1.InviteDeviceResponse
+	69,  // 137: rollcall.v1.RegistryService.ListEnrolments:output_type -> rollcall.v1.ListEnrolmentsResponse
+	71,  // 138: rollcall.v1.RegistryService.RevokeEnrolment:output_type -> rollcall.v1.RevokeEnrolmentResponse
+	115, // [115:139] is the sub-list for method output_type
+	91,  // [91:115] is the sub-list for method input_type
+	91,  // [91:91] is the sub-list for extension type_name
+	91,  // [91:91] is the sub-list for extension extendee
+	0,   // [0:91] is the sub-list for field type_name
 }
 
 func init() { file_rollcall_v1_registry_proto_init() }
@@ -5981,18 +6604,22 @@ func file_rollcall_v1_registry_proto_init() {
 	file_rollcall_v1_failure_proto_init()
 	file_rollcall_v1_invoke_proto_init()
 	file_rollcall_v1_policy_proto_init()
-	file_rollcall_v1_registry_proto_msgTypes[49].OneofWrappers = []any{
+	file_rollcall_v1_registry_proto_msgTypes[39].OneofWrappers = []any{
+		(*ImportChange_Create)(nil),
+		(*ImportChange_Update)(nil),
+	}
+	file_rollcall_v1_registry_proto_msgTypes[57].OneofWrappers = []any{
 		(*SampledCall_Response)(nil),
 		(*SampledCall_Failure)(nil),
 	}
-	file_rollcall_v1_registry_proto_msgTypes[59].OneofWrappers = []any{}
+	file_rollcall_v1_registry_proto_msgTypes[67].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rollcall_v1_registry_proto_rawDesc), len(file_rollcall_v1_registry_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   67,
+			NumMessages:   75,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

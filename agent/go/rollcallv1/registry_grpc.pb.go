@@ -31,6 +31,9 @@ const (
 	RegistryService_CreateDevice_FullMethodName         = "/rollcall.v1.RegistryService/CreateDevice"
 	RegistryService_UpdateDevice_FullMethodName         = "/rollcall.v1.RegistryService/UpdateDevice"
 	RegistryService_DeleteDevice_FullMethodName         = "/rollcall.v1.RegistryService/DeleteDevice"
+	RegistryService_DismissDevice_FullMethodName        = "/rollcall.v1.RegistryService/DismissDevice"
+	RegistryService_ExportDevices_FullMethodName        = "/rollcall.v1.RegistryService/ExportDevices"
+	RegistryService_PlanDeviceImport_FullMethodName     = "/rollcall.v1.RegistryService/PlanDeviceImport"
 	RegistryService_GetRegistryPolicy_FullMethodName    = "/rollcall.v1.RegistryService/GetRegistryPolicy"
 	RegistryService_UpdateRegistryPolicy_FullMethodName = "/rollcall.v1.RegistryService/UpdateRegistryPolicy"
 	RegistryService_GetGroupPolicy_FullMethodName       = "/rollcall.v1.RegistryService/GetGroupPolicy"
@@ -94,6 +97,17 @@ type RegistryServiceClient interface {
 	// enrolled device keeps its key and may attach in any registration mode. Fails with `NOT_FOUND`
 	// if there is no record, and with `ABORTED` if the etag does not match.
 	DeleteDevice(ctx context.Context, in *DeleteDeviceRequest, opts ...grpc.CallOption) (*DeleteDeviceResponse, error)
+	// Stops reporting an offline device as a problem, until it has connected again.
+	//
+	// Requires feature level 10. Fails with `NOT_FOUND` if there is no record, and with
+	// `FAILED_PRECONDITION` if the device has a session.
+	DismissDevice(ctx context.Context, in *DismissDeviceRequest, opts ...grpc.CallOption) (*DismissDeviceResponse, error)
+	// Returns the matching devices as the CSV file of `rollcall devices export`.
+	ExportDevices(ctx context.Context, in *ExportDevicesRequest, opts ...grpc.CallOption) (*ExportDevicesResponse, error)
+	// Compares a CSV or JSON file with the devices' records, and returns the requests that import it.
+	//
+	// It changes nothing. Each returned request has passed validation and the access rules.
+	PlanDeviceImport(ctx context.Context, in *PlanDeviceImportRequest, opts ...grpc.CallOption) (*PlanDeviceImportResponse, error)
 	// Returns the cluster-wide registration mode and record TTL.
 	GetRegistryPolicy(ctx context.Context, in *GetRegistryPolicyRequest, opts ...grpc.CallOption) (*GetRegistryPolicyResponse, error)
 	// Updates the cluster-wide registration mode and record TTL.
@@ -243,6 +257,36 @@ func (c *registryServiceClient) DeleteDevice(ctx context.Context, in *DeleteDevi
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DeleteDeviceResponse)
 	err := c.cc.Invoke(ctx, RegistryService_DeleteDevice_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryServiceClient) DismissDevice(ctx context.Context, in *DismissDeviceRequest, opts ...grpc.CallOption) (*DismissDeviceResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DismissDeviceResponse)
+	err := c.cc.Invoke(ctx, RegistryService_DismissDevice_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryServiceClient) ExportDevices(ctx context.Context, in *ExportDevicesRequest, opts ...grpc.CallOption) (*ExportDevicesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ExportDevicesResponse)
+	err := c.cc.Invoke(ctx, RegistryService_ExportDevices_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryServiceClient) PlanDeviceImport(ctx context.Context, in *PlanDeviceImportRequest, opts ...grpc.CallOption) (*PlanDeviceImportResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PlanDeviceImportResponse)
+	err := c.cc.Invoke(ctx, RegistryService_PlanDeviceImport_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -409,6 +453,17 @@ type RegistryServiceServer interface {
 	// enrolled device keeps its key and may attach in any registration mode. Fails with `NOT_FOUND`
 	// if there is no record, and with `ABORTED` if the etag does not match.
 	DeleteDevice(context.Context, *DeleteDeviceRequest) (*DeleteDeviceResponse, error)
+	// Stops reporting an offline device as a problem, until it has connected again.
+	//
+	// Requires feature level 10. Fails with `NOT_FOUND` if there is no record, and with
+	// `FAILED_PRECONDITION` if the device has a session.
+	DismissDevice(context.Context, *DismissDeviceRequest) (*DismissDeviceResponse, error)
+	// Returns the matching devices as the CSV file of `rollcall devices export`.
+	ExportDevices(context.Context, *ExportDevicesRequest) (*ExportDevicesResponse, error)
+	// Compares a CSV or JSON file with the devices' records, and returns the requests that import it.
+	//
+	// It changes nothing. Each returned request has passed validation and the access rules.
+	PlanDeviceImport(context.Context, *PlanDeviceImportRequest) (*PlanDeviceImportResponse, error)
 	// Returns the cluster-wide registration mode and record TTL.
 	GetRegistryPolicy(context.Context, *GetRegistryPolicyRequest) (*GetRegistryPolicyResponse, error)
 	// Updates the cluster-wide registration mode and record TTL.
@@ -484,6 +539,15 @@ func (UnimplementedRegistryServiceServer) UpdateDevice(context.Context, *UpdateD
 }
 func (UnimplementedRegistryServiceServer) DeleteDevice(context.Context, *DeleteDeviceRequest) (*DeleteDeviceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteDevice not implemented")
+}
+func (UnimplementedRegistryServiceServer) DismissDevice(context.Context, *DismissDeviceRequest) (*DismissDeviceResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DismissDevice not implemented")
+}
+func (UnimplementedRegistryServiceServer) ExportDevices(context.Context, *ExportDevicesRequest) (*ExportDevicesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExportDevices not implemented")
+}
+func (UnimplementedRegistryServiceServer) PlanDeviceImport(context.Context, *PlanDeviceImportRequest) (*PlanDeviceImportResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PlanDeviceImport not implemented")
 }
 func (UnimplementedRegistryServiceServer) GetRegistryPolicy(context.Context, *GetRegistryPolicyRequest) (*GetRegistryPolicyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetRegistryPolicy not implemented")
@@ -708,6 +772,60 @@ func _RegistryService_DeleteDevice_Handler(srv interface{}, ctx context.Context,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(RegistryServiceServer).DeleteDevice(ctx, req.(*DeleteDeviceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _RegistryService_DismissDevice_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DismissDeviceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServiceServer).DismissDevice(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RegistryService_DismissDevice_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServiceServer).DismissDevice(ctx, req.(*DismissDeviceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _RegistryService_ExportDevices_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExportDevicesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServiceServer).ExportDevices(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RegistryService_ExportDevices_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServiceServer).ExportDevices(ctx, req.(*ExportDevicesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _RegistryService_PlanDeviceImport_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PlanDeviceImportRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServiceServer).PlanDeviceImport(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RegistryService_PlanDeviceImport_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServiceServer).PlanDeviceImport(ctx, req.(*PlanDeviceImportRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -952,6 +1070,18 @@ var RegistryService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteDevice",
 			Handler:    _RegistryService_DeleteDevice_Handler,
+		},
+		{
+			MethodName: "DismissDevice",
+			Handler:    _RegistryService_DismissDevice_Handler,
+		},
+		{
+			MethodName: "ExportDevices",
+			Handler:    _RegistryService_ExportDevices_Handler,
+		},
+		{
+			MethodName: "PlanDeviceImport",
+			Handler:    _RegistryService_PlanDeviceImport_Handler,
 		},
 		{
 			MethodName: "GetRegistryPolicy",
