@@ -11,12 +11,9 @@ use std::{
 };
 
 use anyhow::Context;
-use clap::Parser;
-use rollcall_agent::cli::Options;
-use rollcall_load::interrupt::Interrupt;
 use tempfile::TempDir;
 
-use crate::cli::{Exit, tell};
+use crate::cli::tell;
 
 const CLI: &str = "rollcall";
 const AGENT: &str = "rollcall-agent";
@@ -67,24 +64,9 @@ pub(super) fn quoted(path: &Path) -> String {
 /// Runs the agent to its end if this process was started under the agent's name.
 pub(crate) fn run_if_agent() -> Option<ExitCode> {
     Path::new(&env::args_os().next()?).ends_with(AGENT).then(|| {
-        run_agent().unwrap_or_else(|error| {
+        rollcall_agent::cli::run_process().unwrap_or_else(|error| {
             tell(&format!("{AGENT}: {error:#}"));
             ExitCode::FAILURE
         })
     })
-}
-
-#[tokio::main(flavor = "current_thread")]
-async fn run_agent() -> anyhow::Result<ExitCode> {
-    let options = Options::parse();
-    if let Err(error) = options.log() {
-        tell(&format!("{AGENT}: invalid log level: {error}"));
-        return Ok(Exit::Usage.into());
-    }
-    let mut interrupt = Interrupt::catch()?;
-    let stop = async move {
-        interrupt.caught().await;
-        "a signal"
-    };
-    Box::pin(rollcall_agent::cli::run(options, stop)).await
 }
