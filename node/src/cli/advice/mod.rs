@@ -34,6 +34,7 @@ pub(super) struct Subject {
     namespace: String,
     group: Option<String>,
     action: Option<String>,
+    device: Option<String>,
 }
 
 impl Subject {
@@ -50,6 +51,7 @@ impl Subject {
             namespace: text("namespace").unwrap_or_default(),
             group: text("group").filter(|group| group != "*"),
             action: text("action"),
+            device: text("device"),
         })
     }
 
@@ -100,7 +102,11 @@ impl Subject {
             (Code::NotFound, "NO_DEVICE") => names().await?.unknown_device(device?, None).await,
             (_, "NO_DEVICE") => names().await?.group_without_devices(group?).await?,
             (_, "NOT_CONNECTED") => names().await?.unavailable_device(device?, group).await?,
-            (_, "DEADLINE") if device.is_some() => names().await?.unhealthy_device(device?, group).await?,
+            (_, "DEADLINE") => {
+                // The failure names no device if the client's own timer has ended the call.
+                let device = device.or(self.device.as_deref())?;
+                names().await?.unhealthy_device(device, group).await?
+            }
             (_, "ACTION_UNKNOWN") => {
                 names().await?.unknown_action(self.action.as_ref()?, group, device).await?
             }
