@@ -144,6 +144,6 @@ fn never_attached() -> RowContent {
         profile: Arc::new(Profile::unknown()),
         owner: RecordOwner::Device { away_since: UnixMillis(0) },
         holder: None,
-is_dismissed: false,
+        is_dismissed: false,
     }
 }

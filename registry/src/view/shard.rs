@@ -198,7 +198,7 @@ mod tests {
     #[test]
     fn rows_survive_shard_growth_and_shrinkage() {
         let profile = Arc::new(Profile::default());
-        let class = DeviceClass::new(1, "default".into(), (profile.clone(), profile), None, None);
+        let class = DeviceClass::new(1, "default".into(), (profile.clone(), profile), None, None, false);
         let (class, owner) = (Arc::new(class), RecordOwner::Device { away_since: UnixMillis(0) });
         let row = |number: u64| {
             let session = (Epoch(number), InstanceId(1), AttachNumber(1));
