@@ -289,7 +289,9 @@ fn hint(reason: &str, outcome: Option<&str>) -> Option<&'static str> {
         }
         "ACTION_UNKNOWN" => "`rollcall devices list` shows the actions that devices offer",
         "DEVICE_ERROR" => "the call was executed, and the message above comes from the device",
-        "DEVICE_BUSY" | "QUEUE_FULL" => "the device is at capacity: add devices or raise their capacity",
+        "DEVICE_BUSY" | "QUEUE_FULL" => {
+            "the device is at capacity: add devices or raise their capacity or tunnel capacity"
+        }
         "HOLDER_UNREACHABLE" | "STALE_ROUTE" => {
             "`rollcall route explain DEVICE` shows where the route breaks"
         }

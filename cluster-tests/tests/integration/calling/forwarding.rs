@@ -112,6 +112,18 @@ async fn wrong_names_are_reported_at_the_start() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn offline_group_does_not_prevent_the_start() -> anyhow::Result<()> {
+    let cluster = CLUSTER.acquire().await?;
+    let node = &cluster.nodes[0];
+    node.cli(&["devices", "create", "asleep", "--group", "asleep"]).await?;
+    // The port is in use, so the command ends right after its check.
+    let taken = listen().await?;
+    let output = node.cli(&["forward", "asleep", &format!("cat={}", taken.local_addr()?)]).await?;
+    ensure!(output.stderr.contains("at the moment") && output.stderr.contains("cannot listen"), "{output:?}");
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn operator_lists_and_ends_the_tunnels_of_any_node() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let agent = start_agent(&cluster, "listed", &["one=pipe:cat", "two=pipe:cat"]).await?;

@@ -8,7 +8,10 @@
 use std::{pin::pin, time::Duration};
 
 use rollcall_proto::{
-    api::{GetDeviceRequest, InvokeRequest, Outcome, Reason, registry_service_client::RegistryServiceClient},
+    api::{
+        GetDeviceRequest, InvokeRequest, ListDevicesRequest, Outcome, Reason,
+        registry_service_client::RegistryServiceClient,
+    },
     client::{CallError, Client, ReplyStream, TunnelWriter},
 };
 use rollcall_session::stream;
@@ -21,7 +24,7 @@ use tonic::Code;
 
 use crate::cli::{
     CliError, format, output,
-    permissions::{Operation, who_am_i},
+    permissions::{may, who_am_i},
 };
 
 const GUESS_INTERVAL: Duration = Duration::from_millis(500);
@@ -105,7 +108,8 @@ impl Opener {
             }
             Reason::InvalidArgument | Reason::PermissionDenied | Reason::Unauthenticated => true,
             _ if self.template.connect_wait.is_some() => false,
-            Reason::NoDevice | Reason::ActionUnknown => true,
+            Reason::ActionUnknown => true,
+            Reason::NoDevice => !self.template.device_id.is_empty() || self.has_no_match(channel).await,
             Reason::NotConnected => self.is_no_member(channel).await,
             _ => false,
         };
@@ -117,12 +121,23 @@ impl Opener {
         Ok(())
     }
 
+    /// Returns whether the registry shows that no device matches, not even an offline one.
+    async fn has_no_match(&self, channel: &AuthorizedChannel) -> bool {
+        let InvokeRequest { namespace, group, labels, .. } = self.template.clone();
+        if !who_am_i(channel.clone()).await.is_ok_and(|caller| may(&caller, "read", &namespace, Some(&group)))
+        {
+            return false;
+        }
+        let request = ListDevicesRequest { namespace, group, labels, page_size: 1, ..Default::default() };
+        let page = RegistryServiceClient::new(channel.clone()).list_devices(request).await;
+        page.is_ok_and(|page| page.get_ref().devices.is_empty() && page.get_ref().next_page_token.is_empty())
+    }
+
     /// Returns whether the registry shows that the named device is not in the group.
     async fn is_no_member(&self, channel: &AuthorizedChannel) -> bool {
         let InvokeRequest { namespace, group, device_id, .. } = self.template.clone();
         // Nodes report refused requests as a problem, and the device may be in any group.
-        let read = Operation { verb: "read", namespace: Some(&namespace), ..Operation::default() };
-        if !who_am_i(channel.clone()).await.is_ok_and(|caller| read.is_allowed_for(&caller)) {
+        if !who_am_i(channel.clone()).await.is_ok_and(|caller| may(&caller, "read", &namespace, None)) {
             return false;
         }
         let request = GetDeviceRequest { namespace, device_id, ..GetDeviceRequest::default() };
