@@ -137,6 +137,9 @@ fn explains(cause: &Problem, effect: &Problem) -> bool {
         (Kind::DevicesLockedOut, Kind::CredentialsRefused) => {
             effect.from_devices && effect.callers.len() as u64 <= cause.count
         }
+        (Kind::DevicesEjected, Kind::DevicesEjected) if cause.detail == detail::SITE_LOST => {
+            in_namespace && effect.detail == detail::SITE_LOST
+        }
         (Kind::DevicesEjected | Kind::DevicesFailing, Kind::BreakerOpen) => in_group,
         (kind, Kind::CallsFailing) => {
             is_about_devices(kind) && in_group && effect.rule.is_empty() && explains_calls(cause, effect)
@@ -235,6 +238,15 @@ mod tests {
             "DEVICE_ERROR tills 7",
         ]);
         check(&["DEVICES_SILENT tills 1 a", "DEVICES_LOST tills 1 b", "DEADLINE tills 9 c"]);
+    }
+
+    #[test]
+    fn lost_site_is_one_incident_across_groups() {
+        for (cause, incidents) in [(detail::SITE_LOST, 1), (detail::HANDLERS_HANG, 2)] {
+            let lines = ["DEVICES_EJECTED tills 1 a", "DEVICES_EJECTED doors 1 b"];
+            let problems = lines.map(|line| Problem { detail: cause.into(), ..problem(line) });
+            assert_eq!(fold(problems.into()).len(), incidents);
+        }
     }
 
     #[test]
