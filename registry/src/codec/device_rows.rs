@@ -15,9 +15,9 @@ use crate::{
     view::row::Row,
 };
 
-/// Encodes a device row. `unused_since` must be the value as of the snapshot, because the row's
+/// Encodes a device row. `away_since` must be the value as of the snapshot, because the row's
 /// holder may have gone down since the snapshot was taken.
-pub(crate) fn device_to_proto(row: &Row, profile: u32, unused_since: UnixMillis) -> proto::DeviceRecord {
+pub(crate) fn device_to_proto(row: &Row, profile: u32, away_since: UnixMillis) -> proto::DeviceRecord {
     let holder = row.class.holder.as_deref();
     let assignment = row.class.assigned.as_ref().map(|assigned| proto::Assignment {
         etag: row.owner().etag().0,
@@ -31,10 +31,10 @@ pub(crate) fn device_to_proto(row: &Row, profile: u32, unused_since: UnixMillis)
         disabled: !row.class.enabled,
         epoch: row.epoch.0,
         instance: row.instance.0,
-        attach_number: row.attach_number.0,
+        attach_number: row.attach_number().0,
         node_id: holder.map_or(0, |holder| holder.node.0),
         incarnation: holder.map_or(0, |holder| holder.incarnation.0),
-        away_since_unix_ms: unused_since.0,
+        away_since_unix_ms: away_since.0,
         assignment,
         dismissed: row.class.is_dismissed,
     }
@@ -50,7 +50,7 @@ pub(crate) struct DeviceRow {
     pub(crate) instance: InstanceId,
     pub(crate) attach_number: AttachNumber,
     pub(crate) holder: Option<(NodeId, Incarnation)>,
-    /// When the holder went down, if it is down.
+    /// When the session was closed or its holder went down.
     pub(crate) away_since: UnixMillis,
     pub(crate) is_dismissed: bool,
 }

@@ -145,5 +145,6 @@ fn never_attached() -> RowContent {
         owner: RecordOwner::Device { away_since: UnixMillis(0) },
         holder: None,
         is_dismissed: false,
+        closed_at: UnixMillis(0),
     }
 }

@@ -64,8 +64,7 @@ impl RecordOwner {
         }
     }
 
-    /// Sets the disconnect time of a device-owned record. Administrator-owned records do not track
-    /// it.
+    /// Sets the disconnect time of a device-owned record. The row stores that of any other.
     pub(crate) fn away_since(self, at: UnixMillis) -> Self {
         match self {
             Self::Device { .. } => Self::Device { away_since: at },

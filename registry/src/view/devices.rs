@@ -205,6 +205,7 @@ pub(super) fn view_of(row: &Row) -> DeviceView {
         lost_with: row.lost_with(),
         last_epoch: row.epoch,
         is_dismissed: row.class.is_dismissed,
+        away_since: row.away_since().filter(|at| at.0 != 0),
     }
 }
 
@@ -294,6 +295,7 @@ mod tests {
                 owner: RecordOwner::Device { away_since: UnixMillis(1) },
                 holder: None,
                 is_dismissed: false,
+                closed_at: UnixMillis(0),
             };
             let entry = self.writer.find(&key);
             self.writer.put(entry, &key, content);

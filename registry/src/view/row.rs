@@ -19,7 +19,8 @@ pub(crate) struct Row {
     /// The epoch of the latest session, open or closed, or 0 if there has been none.
     pub(crate) epoch: Epoch,
     pub(crate) instance: InstanceId,
-    pub(crate) attach_number: AttachNumber,
+    /// The attach number, combined with a disconnect time if [`DeviceClass::has_packed_time`] is set.
+    attach: u64,
     /// The etag of an administrator-owned record, or the disconnect time of a device-owned one.
     etag_or_away_since: u64,
     /// The shared namespace, profile, assignment and holder.
@@ -28,11 +29,21 @@ pub(crate) struct Row {
 
 const _: () = assert!(size_of::<Option<Row>>() == 64);
 
+/// The bits that an attach number keeps beside a disconnect time. The others last until the year 2527.
+const ATTACH_BITS: u32 = 20;
+
+/// Combines the attach number and the disconnect time of an administrator-owned record, whose etag
+/// leaves no other room for that time. Returns `None` if the time is unknown or a value does not fit.
+pub(super) fn pack(number: AttachNumber, closed_at: UnixMillis) -> Option<u64> {
+    let time = closed_at.0.checked_mul(1 << ATTACH_BITS)?;
+    (time != 0 && number.0 >> ATTACH_BITS == 0).then_some(time | number.0)
+}
+
 impl Row {
     /// Creates a row. The assignment in `owner` is not stored here, because it is part of `class`.
     pub(super) fn new(
         device: CompactString,
-        (epoch, instance, attach_number): (Epoch, InstanceId, AttachNumber),
+        (epoch, instance, attach): (Epoch, InstanceId, u64),
         owner: &RecordOwner,
         class: Arc<DeviceClass>,
     ) -> Self {
@@ -40,7 +51,11 @@ impl Row {
             RecordOwner::Device { away_since } => away_since.0,
             RecordOwner::Administrator { etag, .. } => etag.0,
         };
-        Self { device, epoch, instance, attach_number, etag_or_away_since, class }
+        Self { device, epoch, instance, attach, etag_or_away_since, class }
+    }
+
+    pub(crate) fn attach_number(&self) -> AttachNumber {
+        AttachNumber(if self.class.has_packed_time { self.attach % (1 << ATTACH_BITS) } else { self.attach })
     }
 
     /// Returns whether the record is administrator-owned.
@@ -61,14 +76,23 @@ impl Row {
     }
 
     /// Returns when the device lost its last valid session, or 0 if the time is unknown. Returns
-    /// `None` if it has a valid session or the record is administrator-owned.
-    pub(crate) fn unused_since(&self) -> Option<UnixMillis> {
+    /// `None` if it has a valid session.
+    ///
+    /// Version 0.2.0 records no time for an administrator-owned record. Replicas can therefore differ in
+    /// it, and no Raft entry may depend on it.
+    pub(crate) fn away_since(&self) -> Option<UnixMillis> {
         match self.class.holder.as_deref() {
-            _ if self.is_registered() => None,
+            None if self.class.has_packed_time => Some(UnixMillis(self.attach >> ATTACH_BITS)),
+            None if self.is_registered() => Some(UnixMillis(0)),
             None => Some(UnixMillis(self.etag_or_away_since)),
             Some(holder) if holder.is_up() => None,
             Some(holder) => Some(holder.ended_at()),
         }
+    }
+
+    /// Like [`Self::away_since`], but `None` for an administrator-owned record, which never expires.
+    pub(crate) fn unused_since(&self) -> Option<UnixMillis> {
+        self.away_since().filter(|_| !self.is_registered())
     }
 
     /// Returns the holder's node id if the session ended because that node went down.
@@ -97,7 +121,38 @@ impl Row {
             incarnation: holder.incarnation,
             epoch: self.epoch,
             instance: self.instance,
-            attach_number: self.attach_number,
+            attach_number: self.attach_number(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        model::ids::DeviceKey,
+        view::writer::{RowContent, Writer},
+    };
+
+    #[test]
+    fn disconnect_time_never_alters_the_attach_number() {
+        const NOW: u64 = 1_800_000_000_123;
+        let key = DeviceKey::new("", "kiosk");
+        let mut writer = Writer::new();
+        for (number, at, stored) in [(0xf_ffff, NOW, NOW), (0x10_0000, NOW, 0), (7, u64::MAX, 0), (7, 0, 0)] {
+            let content = RowContent {
+                epoch: Epoch(1),
+                instance: InstanceId(1),
+                attach_number: AttachNumber(number),
+                profile: Arc::default(),
+                owner: RecordOwner::Administrator { etag: Etag(1), assigned: Arc::default() },
+                holder: None,
+                is_dismissed: false,
+                closed_at: UnixMillis(at),
+            };
+            writer.put(writer.find(&key), &key, content);
+            let read = writer.find(&key).row().map(|row| (row.attach_number(), row.away_since()));
+            assert_eq!(read, Some((AttachNumber(number), Some(UnixMillis(stored)))));
         }
     }
 }

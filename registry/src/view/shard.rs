@@ -182,7 +182,7 @@ fn rows_of(mut chunk: Arc<Chunk>) -> impl Iterator<Item = Option<Row>> {
 mod tests {
     use super::*;
     use crate::model::{
-        ids::{AttachNumber, Epoch, InstanceId, UnixMillis},
+        ids::{Epoch, InstanceId, UnixMillis},
         profile::Profile,
         record::RecordOwner,
     };
@@ -198,10 +198,11 @@ mod tests {
     #[test]
     fn rows_survive_shard_growth_and_shrinkage() {
         let profile = Arc::new(Profile::default());
-        let class = DeviceClass::new(1, "default".into(), (profile.clone(), profile), None, None, false);
+        let class =
+            DeviceClass::new(1, "default".into(), (profile.clone(), profile), None, None, Default::default());
         let (class, owner) = (Arc::new(class), RecordOwner::Device { away_since: UnixMillis(0) });
         let row = |number: u64| {
-            let session = (Epoch(number), InstanceId(1), AttachNumber(1));
+            let session = (Epoch(number), InstanceId(1), 1);
             Row::new(format!("d{number}").into(), session, &owner, Arc::clone(&class))
         };
         let mut shard = Shard::default();

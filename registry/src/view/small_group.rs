@@ -70,6 +70,7 @@ mod tests {
                 owner: RecordOwner::Device { away_since: UnixMillis(1) },
                 holder: None,
                 is_dismissed: false,
+                closed_at: UnixMillis(0),
             };
             let entry = writer.find(&key);
             writer.put(entry, &key, content);

@@ -7,7 +7,9 @@ use compact_str::CompactString;
 use crate::model::{
     event::SessionRef,
     feature_level::FeatureLevel,
-    ids::{AttachNumber, BootCounter, DeviceKey, Epoch, Incarnation, InstanceId, NodeId, StorageId},
+    ids::{
+        AttachNumber, BootCounter, DeviceKey, Epoch, Incarnation, InstanceId, NodeId, StorageId, UnixMillis,
+    },
     node::{Addresses, LogFloor, Promotion},
     profile::Profile,
     record::RecordOwner,
@@ -58,6 +60,8 @@ pub struct DeviceView {
     pub last_epoch: Epoch,
     /// Whether an administrator has acknowledged that the device is offline.
     pub is_dismissed: bool,
+    /// When an offline device lost its last session, if that is known.
+    pub away_since: Option<UnixMillis>,
 }
 
 /// A valid session, meaning one whose holder is up.

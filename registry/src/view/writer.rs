@@ -3,10 +3,10 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use super::{
-    device_class::DeviceClass,
+    device_class::{ClassFlags, DeviceClass},
     device_classes::DeviceClasses,
     holder::Holder,
-    row::Row,
+    row::{self, Row},
     shard::{Move, RowNumber},
     tables::Tables,
 };
@@ -38,6 +38,8 @@ pub(crate) struct RowContent {
     pub(crate) owner: RecordOwner,
     pub(crate) holder: Option<Arc<Holder>>,
     pub(crate) is_dismissed: bool,
+    /// The disconnect time of an administrator-owned record without a holder, or 0 if it is unknown.
+    pub(crate) closed_at: UnixMillis,
 }
 
 impl RowContent {
@@ -46,17 +48,18 @@ impl RowContent {
         Self {
             epoch: row.epoch,
             instance: row.instance,
-            attach_number: row.attach_number,
+            attach_number: row.attach_number(),
             profile: Arc::clone(&row.class.own),
             owner: row.owner(),
             holder: row.class.holder.clone(),
             is_dismissed: row.class.is_dismissed,
+            closed_at: row.away_since().unwrap_or_default(),
         }
     }
 
     /// Closes the session, recording `at` as the disconnect time.
     pub(crate) fn closed(self, at: UnixMillis) -> Self {
-        Self { owner: self.owner.away_since(at), holder: None, ..self }
+        Self { owner: self.owner.away_since(at), holder: None, closed_at: self.closed_at.max(at), ..self }
     }
 }
 
@@ -112,14 +115,16 @@ impl Writer {
     /// Inserts or replaces a device's row and returns its effective profile. `entry` must come from
     /// [`Self::find`], with no intervening write.
     pub(crate) fn put(&mut self, entry: RowEntry, key: &DeviceKey, content: RowContent) -> Arc<Profile> {
-        let RowContent { epoch, instance, attach_number, profile, owner, holder, is_dismissed } = content;
+        let RowContent { epoch, instance, attach_number, profile, owner, holder, is_dismissed, closed_at } =
+            content;
         let assigned = match &owner {
             RecordOwner::Device { .. } => None,
             RecordOwner::Administrator { assigned, .. } => Some(assigned),
         };
-        let class =
-            self.classes.get_or_create(&key.namespace, &profile, assigned, holder.as_ref(), is_dismissed);
-        let session = (epoch, instance, attach_number);
+        let packed = row::pack(attach_number, closed_at).filter(|_| assigned.is_some() && holder.is_none());
+        let flags = ClassFlags { is_dismissed, has_packed_time: packed.is_some() };
+        let class = self.classes.get_or_create(&key.namespace, &profile, assigned, holder.as_ref(), flags);
+        let session = (epoch, instance, packed.unwrap_or(attach_number.0));
         let row = |device| Row::new(device, session, &owner, Arc::clone(&class));
         match entry.found {
             None => {

@@ -89,6 +89,9 @@ async fn registered_device_is_missing_until_it_returns_or_is_dismissed() -> anyh
     node.start()?;
     problems_are(node, &["(kiosk-1) is missing"]).await?;
     gauge_is(1).await?;
+    let listed: serde_json::Value =
+        serde_json::from_str(&run(node, "devices list --missing --output json").await?)?;
+    ensure!(listed["devices"][0]["last_seen_time"].is_string(), "{listed}");
 
     let dismissed = run(node, "devices dismiss --missing --group kiosks").await?;
     ensure!(dismissed == "kiosk-1: dismissed\n1 changed, 0 unchanged\n", "{dismissed}");

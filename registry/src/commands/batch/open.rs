@@ -48,6 +48,7 @@ pub(super) fn open(
         owner: owner.away_since(UnixMillis(0)),
         holder: Some(Arc::clone(holder)),
         is_dismissed: false,
+        closed_at: UnixMillis(0),
     };
     let profile = writer.put(entry, device, content);
     let session =
@@ -77,6 +78,6 @@ fn check(row: &Row, open: &OpenSession) -> Result<(), ChangeRefusal> {
 /// its holder is down, which happens when a node re-registers its sessions after its lease lapsed.
 fn is_older_attach(row: &Row, open: &OpenSession) -> bool {
     row.instance == open.instance
-        && (open.attach_number < row.attach_number
-            || (open.attach_number == row.attach_number && row.valid_session().is_some()))
+        && (open.attach_number < row.attach_number()
+            || (open.attach_number == row.attach_number() && row.valid_session().is_some()))
 }

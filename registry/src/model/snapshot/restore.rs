@@ -215,7 +215,16 @@ impl Restorer {
         if entry.row().is_some() {
             return Err(RecordError::Inconsistent("duplicate device"));
         }
-        let content = RowContent { epoch, instance, attach_number, profile, owner, holder, is_dismissed };
+        let content = RowContent {
+            epoch,
+            instance,
+            attach_number,
+            profile,
+            owner,
+            holder,
+            is_dismissed,
+            closed_at: row.away_since,
+        };
         self.state.writer.put(entry, &key, content);
         Ok(())
     }

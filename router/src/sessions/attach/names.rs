@@ -77,6 +77,7 @@ mod tests {
             lost_with: None,
             last_epoch: rollcall_registry::model::ids::Epoch(0),
             is_dismissed: false,
+            away_since: None,
         }
     }
 

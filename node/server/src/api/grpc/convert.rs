@@ -42,12 +42,9 @@ pub(super) fn health(known: &DeviceView) -> api::DeviceHealth {
     }
 }
 
-/// Returns when a device's last session ended, which only automatically created records store.
-pub(super) fn away_since(owner: &RecordOwner) -> Option<prost_types::Timestamp> {
-    match owner {
-        RecordOwner::Device { away_since } => timestamp(Duration::from_millis(away_since.0)),
-        RecordOwner::Administrator { .. } => None,
-    }
+/// Returns when an offline device's last session ended, according to its record.
+pub(super) fn away_since(device: &DeviceView) -> Option<prost_types::Timestamp> {
+    timestamp(Duration::from_millis(device.away_since?.0))
 }
 
 /// Fills in the fields of `device` that come from its record.
@@ -63,7 +60,7 @@ pub(super) fn on_record(device: api::Device, known: &DeviceView, view: &Registry
         assigned,
         expire_time: expire_time(away_since, view.registration_policy())
             .filter(|_| view.enrolment(&known.key).is_none()),
-        disconnect_time: self::away_since(owner),
+        disconnect_time: self::away_since(known),
         ..device
     }
 }

@@ -157,7 +157,7 @@ pub(super) fn disconnect_time(router: &Router<Registry>, device: &DeviceView) ->
         return None;
     }
     let observed = || wall_clock().checked_sub(router.last_end(&device.key)?.at.elapsed()).map(Into::into);
-    convert::away_since(&device.owner).or_else(observed)
+    convert::away_since(device).or_else(observed)
 }
 
 /// Copies a holder's information into `device`.
