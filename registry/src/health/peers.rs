@@ -438,11 +438,11 @@ mod tests {
             }
             peers.relays_to(NodeId(2), now)
         };
-        assert_eq!(relays(&[1, 2], 10, &[1, 2]), []);
-        assert_eq!(relays(&[1, 2, 3], 10, &[1, 2]), [NodeId(3)]);
-        assert_eq!(relays(&[1, 2, 3], 10, &[1]), [], "the detour loses packets too");
-        assert_eq!(relays(&[1, 2, 3, 20], 40, &[1, 2]), [NodeId(3)]);
-        assert_eq!(relays(&[1, 2, 3], 40, &[1, 2]), []);
+        assert_eq!(relays(&[2, 3], 10, &[1, 2]), []);
+        assert_eq!(relays(&[2, 3, 4], 10, &[1, 2]), [NodeId(3)]);
+        assert_eq!(relays(&[2, 3, 4], 10, &[1]), [], "the detour loses packets too");
+        assert_eq!(relays(&[2, 3, 4, 20], 40, &[1, 2]), [NodeId(3)]);
+        assert_eq!(relays(&[2, 3, 4], 40, &[1, 2]), []);
     }
 
     #[test]
