@@ -179,7 +179,7 @@ async fn node_records_why_a_stream_that_it_reads_has_failed() -> anyhow::Result<
     reader.expect("one").await?;
     device.next_feed().await?.fail("out of paper");
     reader.failure().await?;
-    let output = node.cli(&["top", "--failures", "--json"]).await?;
+    let output = node.cli(&["top", "--failures", "--group", "midway", "--json"]).await?;
     ensure!(output.stdout.contains("out of paper"), "{output:?}");
     cluster.finish().await
 }
