@@ -39,7 +39,7 @@ import rollcall.device.internal.wire.ToNode;
  * invalid one throws {@code IllegalArgumentException}.
  */
 public final class Device implements Closeable {
-    static final String AGENT = "rollcall-java/0.2.0";
+    static final String AGENT = "rollcall-java/0.3.0";
 
     private static final int EVENT_BYTES = 64 * 1024;
     private static final int EVENT_TYPE_BYTES = 512;
