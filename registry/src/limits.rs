@@ -10,7 +10,7 @@ pub const BATCH_CHANGES: usize = 2_000;
 /// packed encoding is several times smaller.
 pub const BATCH_BYTES: usize = 448 * 1024;
 /// Minimum sleep of the batcher's task. It adds no latency to an idle batcher, which proposes a
-/// change immediately unless a large batch has just completed.
+/// change immediately unless other batches have just completed.
 pub const BATCH_TICK: Duration = Duration::from_millis(1);
 /// After a batch of at least this many changes, the next batch waits up to [`BATCH_REGROUP`] to
 /// reach the same size. When a batch completes, its submitters send their next changes one by one.
@@ -19,6 +19,12 @@ pub const BATCH_TICK: Duration = Duration::from_millis(1);
 pub const BATCH_REGROUP_FROM: usize = 128;
 /// How long to wait for more changes after a large batch.
 pub const BATCH_REGROUP: Duration = Duration::from_millis(1);
+/// The interval between small batches while changes arrive continuously.
+pub const BATCH_LINGER: Duration = Duration::from_millis(20);
+/// The number of consecutive batches with concurrent changes after which [`BATCH_LINGER`] applies.
+pub const BATCH_LINGER_AFTER: u32 = 8;
+/// A gap in the arrivals that ends the wait early, because all submitters may be waiting already.
+pub const BATCH_LINGER_GAP: Duration = Duration::from_millis(3);
 /// Maximum number of queued changes. Further changes are rejected with a retry delay.
 pub const BATCH_QUEUE: usize = 20_000;
 /// Maximum number of queued closes. Larger than the number of sessions that a node can hold, so

@@ -7,6 +7,7 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
+use super::linger::Linger;
 use crate::{
     clock::BootInstant,
     commands::{Batch, ChangeKind, Command, SessionChange},
@@ -55,6 +56,7 @@ pub struct Batcher {
     /// Set after a large batch to delay the next one briefly. The submitters of the large batch are
     /// likely to send further changes soon, and the delay collects those into a single batch.
     regroup: Option<Regroup>,
+    linger: Linger,
     /// A lower bound on all submitters' deadlines. Avoids scanning thousands of deadlines on every
     /// poll.
     first_deadline: Option<BootInstant>,
@@ -114,6 +116,7 @@ impl Batcher {
             queue: VecDeque::new(),
             in_flight: None,
             regroup: None,
+            linger: Linger::default(),
             first_deadline: None,
         }
     }
@@ -152,6 +155,7 @@ impl Batcher {
     /// fail.
     pub fn lapsed(&mut self, effects: &mut Vec<Effect>) {
         self.incarnation = None;
+        self.linger = Linger::default();
         self.fail_in_flight(effects);
         let waiting = self.queue.drain(..).filter_map(|(_, waiting)| waiting.ticket);
         effects.extend(waiting.map(|ticket| fail(ticket, ChangeError::Lapsed)));
@@ -195,6 +199,7 @@ impl Batcher {
             self.complete(change, waiting.ticket, opened, rejection, effects);
         }
         let changes = batch.waiting.len();
+        self.linger.batch_applied(changes + self.queue.len());
         self.regroup = (changes >= BATCH_REGROUP_FROM).then_some(Regroup { changes, until: None });
         if self.queue.is_empty() {
             self.first_deadline = None;
@@ -208,7 +213,10 @@ impl Batcher {
             return;
         };
         let is_regrouping = self.is_regrouping(now);
-        if self.in_flight.is_none() && !self.queue.is_empty() && !is_regrouping {
+        self.linger.observe(self.queue.len(), now);
+        let is_lingering = self.linger.until().is_some_and(|until| now < until);
+        if self.in_flight.is_none() && !self.queue.is_empty() && !is_regrouping && !is_lingering {
+            self.linger.batch_started(now);
             self.in_flight = Some(self.gather(incarnation));
         }
         if let Some(batch) = &mut self.in_flight {
@@ -230,7 +238,12 @@ impl Batcher {
             Proposal::Committed { ask_again: at } | Proposal::Failed { propose_again: at } => Some(at),
         });
         let regrouped = self.regroup.as_ref().and_then(|regroup| regroup.until);
-        retry.into_iter().chain(regrouped).chain(self.first_deadline).min().map(|at| at.since(now))
+        let lingered = self.linger.until().filter(|_| self.in_flight.is_none());
+        [retry, regrouped.max(lingered), self.first_deadline]
+            .into_iter()
+            .flatten()
+            .min()
+            .map(|at| at.since(now))
     }
 
     /// Returns whether the next batch should wait for more changes.

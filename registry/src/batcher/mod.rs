@@ -11,6 +11,7 @@
 
 pub mod core;
 mod handle;
+mod linger;
 mod message;
 mod worker;
 
