@@ -3,10 +3,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use prost::{
-    Message,
-    encoding::{WireType, encode_key},
-};
+use prost::encoding::{WireType, encode_key};
 use rollcall_proto::{
     field_numbers::peer::{call_token, forward_call as field},
     fields::{
@@ -156,7 +153,7 @@ impl<'a> ForwardedCall<'a> {
         for field in Fields::of(message) {
             let (field, value) = field?;
             match field {
-                field::TOKEN => call.token.merge(value.bytes()?)?,
+                field::TOKEN => merge_token(value.bytes()?, &mut call.token)?,
                 field::NAMESPACE => call.namespace = value.text()?,
                 field::GROUP => call.group = value.text()?,
                 field::ACTION => call.action = value.text()?,
@@ -204,6 +201,18 @@ impl<'a> ForwardedCall<'a> {
     }
 }
 
+fn merge_token(message: &[u8], token: &mut peer::CallToken) -> Result<(), Malformed> {
+    for field in Fields::of(message) {
+        match field? {
+            (call_token::ORIGIN, value) => token.origin = value.number()?,
+            (call_token::INCARNATION, value) => token.incarnation = value.number()?,
+            (call_token::CALL, value) => token.call = value.number()?,
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
 impl Measure for ForwardedCall<'_> {
     fn size(&self) -> CallSize {
         let payload_bytes = self.payload.len().max(self.payload_bytes as usize);
@@ -213,6 +222,7 @@ impl Measure for ForwardedCall<'_> {
 
 #[cfg(test)]
 mod tests {
+    use prost::Message;
     use std::collections::HashMap;
 
     use bytes::Bytes;
