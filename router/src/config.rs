@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rollcall_transport::Connector;
+use rollcall_transport::{ConnectRate, Connector};
 
 use crate::{limits, model::device_event::EventSink};
 
@@ -32,8 +32,11 @@ pub struct RouterConfig {
     pub device_queue: usize,
     /// Maximum number of calls in flight that entered the cluster through this node.
     pub calls_in_flight: usize,
-    /// Maximum rate of attach requests. Devices above this rate are refused with a retry delay.
+    /// The rate of attach requests that every node accepts, and thus the rate at which devices are
+    /// moved. Devices above this rate are refused with a retry delay.
     pub connects_per_second: u32,
+    /// Raises this node's limit on attach requests while it has spare CPU time.
+    pub connect_rate: Option<ConnectRate>,
     /// Maximum number of devices multiplexed over one connection.
     pub devices_per_connection: u32,
     /// Number of links to open to each peer.
@@ -77,6 +80,7 @@ impl Default for RouterConfig {
             device_queue: limits::DEVICE_QUEUE,
             calls_in_flight: limits::CALLS_IN_FLIGHT,
             connects_per_second: limits::CONNECTS_PER_SECOND,
+            connect_rate: None,
             devices_per_connection: limits::SLOTS_PER_CONNECTION,
             links_per_peer: limits::LINKS_PER_PEER,
             isolation: Isolation::default(),

@@ -87,12 +87,15 @@ pub const MIN_RETRY_AFTER: Duration = Duration::from_millis(100);
 /// Maximum retry delay suggested in a refusal. Rather than wait longer, callers and agents should
 /// try another node.
 pub const MAX_RETRY_AFTER: Duration = Duration::from_secs(30);
-/// Default limit on attaches and new connections per second and node.
+/// The attaches and new connections per second that a node admits by default, however busy it is.
 ///
 /// At this rate, the 10,000 devices of a failed node reconnect to two other nodes within ten seconds.
 /// At half the rate, the limit alone would take most of the resume window. `bench storm` measures
 /// the cost in latency for calls to other devices.
 pub const CONNECTS_PER_SECOND: u32 = 1_000;
+/// The rate that a node with spare CPU time can reach by default. It is a tenth of what a small
+/// cluster can commit, because the other nodes must apply every attach too.
+pub const MAX_CONNECTS_PER_SECOND: u32 = 10_000;
 /// Capacity of the token bucket for attaches, expressed as the time to fill it at the configured
 /// rate.
 pub const CONNECT_BURST: Duration = Duration::from_secs(2);

@@ -16,7 +16,7 @@ use rollcall_registry::{
     ApplyObserver, Registrar,
     model::ids::{DeviceKey, Epoch, NodeId},
 };
-use rollcall_transport::critical_task;
+use rollcall_transport::{ConnectRate, critical_task};
 use tokio::{
     sync::{Notify, mpsc},
     time::{Instant, sleep},
@@ -248,6 +248,11 @@ impl<R: Registrar> Router<R> {
     pub fn admit_listing(&self) -> Result<(), Failure> {
         let context = &self.inner.sessions.table.context;
         context.load_monitor.take_on(Work::Listing, self.calls_in_flight(), &context.metrics)
+    }
+
+    /// Returns [`RouterConfig::connect_rate`], for the listeners that admit the same devices.
+    pub fn connect_rate(&self) -> Option<&ConnectRate> {
+        self.inner.sessions.table.context.config.connect_rate.as_ref()
     }
 
     /// Returns the node's pressure, from 0 (idle) to 100.

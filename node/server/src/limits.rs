@@ -406,6 +406,8 @@ pub const NAME_SLOW: Duration = Duration::from_millis(250);
 /// the wall clock, by default a day after the device disconnects.
 pub const MAX_CLOCK_SKEW: Duration = Duration::from_secs(2);
 
+/// The initial size of the table of file descriptors. Each takes eight bytes of kernel memory.
+pub const OPEN_FILES_PREALLOCATED: u64 = 128 * 1024;
 /// The TCP accept backlog, sized to absorb a reconnect storm.
 pub const LISTEN_BACKLOG: u32 = 4_096;
 /// How long a closing listener waits for the first request of a newly opened connection.

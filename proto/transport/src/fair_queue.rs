@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use crate::limits::{QUEUE_BURST, QUEUE_WAIT};
 
-/// Releases items at a fixed rate, and holds up to `QUEUE_WAIT` worth of excess items.
+/// Releases items at a limited rate. It holds as many as the initial rate releases in `QUEUE_WAIT`.
 #[derive(Debug)]
 pub(crate) struct FairQueue<T> {
     /// The interval between two releases.
@@ -43,6 +43,11 @@ impl<T> FairQueue<T> {
             order: VecDeque::new(),
             waiting: 0,
         }
+    }
+
+    /// Changes the rate, but not the capacity.
+    pub(crate) fn set_rate(&mut self, per_second: u32) {
+        self.pause = Duration::from_secs(1) / per_second.max(1);
     }
 
     /// Returns the number of queued items.

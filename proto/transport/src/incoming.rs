@@ -28,11 +28,12 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::{mpsc, oneshot},
+    task::yield_now,
     time::{Instant, sleep, sleep_until, timeout, timeout_at},
 };
 
 use crate::{
-    AddressLimiter, Alpn, Connection, FailedHandshake, ServerTls, TrustedProxies,
+    AddressLimiter, Alpn, ConnectRate, Connection, FailedHandshake, ServerTls, TrustedProxies,
     address_limiter::{AddressRefusal, ConnectionPermit, network},
     backlog, critical_task,
     fair_queue::FairQueue,
@@ -126,7 +127,7 @@ pub struct ListenerOptions {
     /// The proxies that must send a PROXY header, if any.
     pub proxies: Option<TrustedProxies>,
     /// The rate at which connections are admitted, or `None` for unlimited.
-    pub connections_per_second: Option<u32>,
+    pub connect_rate: Option<ConnectRate>,
     /// The timeout for each of the PROXY header, the TLS handshake and the first bytes after it.
     pub handshake_timeout: Duration,
     /// The time allowed between a connection's first bytes and its first request
@@ -155,7 +156,7 @@ impl Default for ListenerOptions {
             address_limiter: None,
             address_setting: None,
             proxies: None,
-            connections_per_second: None,
+            connect_rate: None,
             handshake_timeout: limits::HANDSHAKE_TIMEOUT,
             first_request_timeout: None,
             bytes: None,
@@ -173,7 +174,7 @@ impl Default for ListenerOptions {
 /// trusted proxy must first send the client's address in a PROXY header, and the limits then apply
 /// to that address. From any other peer, such a header is a protocol error.
 ///
-/// Connections that exceed `connections_per_second` are queued fairly by address for up to
+/// Connections that exceed `connect_rate` are queued fairly by address for up to
 /// [`limits::QUEUE_WAIT`]. Nothing is read from them while they wait.
 ///
 /// # Errors
@@ -187,7 +188,7 @@ pub fn incoming(listener: TcpListener, name: &'static str, options: ListenerOpti
     let (accepted, connections) = mpsc::channel(limits::OPENED_AHEAD);
     let (listening, closed) = oneshot::channel();
     let handshakes = Handshakes::new(limits::HANDSHAKES_AT_ONCE);
-    let queue = options.connections_per_second.map(|rate| FairQueue::new(rate, Instant::now()));
+    let queue = options.connect_rate.as_ref().map(|rate| FairQueue::new(rate.minimum(), Instant::now()));
     let accept_loop = AcceptLoop {
         listener,
         name,
@@ -222,16 +223,24 @@ struct PendingConnection {
 
 impl AcceptLoop {
     async fn run(mut self, mut closed: oneshot::Receiver<Infallible>) {
+        let mut queued_in_turn = 0;
         loop {
             let turn = self.queue.as_ref().and_then(FairQueue::next_at);
             let next = tokio::select! {
                 next = self.listener.accept() => next,
                 () = sleep_until(turn.unwrap_or_else(Instant::now)), if turn.is_some() => {
+                    queued_in_turn = 0;
                     self.open_due().await;
                     continue;
                 }
                 _ = &mut closed => return self.accept_last().await,
             };
+            // Emptying the kernel's backlog in one turn would occupy a worker for milliseconds.
+            queued_in_turn += usize::from(turn.is_some());
+            if queued_in_turn == limits::ACCEPTS_PER_TURN {
+                queued_in_turn = 0;
+                yield_now().await;
+            }
             match next {
                 Ok((stream, _)) => self.accept(stream).await,
                 Err(error) => {
@@ -301,7 +310,12 @@ impl AcceptLoop {
         while let Some(pending) = self.queue.as_mut().and_then(|queue| queue.pop(Instant::now())) {
             self.open(pending).await;
         }
-        if let Some(queue) = &self.queue {
+        if let Some((queue, rate)) = self.queue.as_mut().zip(self.options.connect_rate.as_ref()) {
+            let now = Instant::now();
+            if queue.waiting() > 0 {
+                rate.adapt(now);
+            }
+            queue.set_rate(rate.per_second(now));
             metrics::waiting(self.name, queue.waiting());
         }
     }
@@ -498,7 +512,8 @@ mod tests {
     #[tokio::test]
     async fn connections_over_rate_are_queued_and_overflow_is_closed() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let options = ListenerOptions { connections_per_second: Some(1), ..ListenerOptions::default() };
+        let options =
+            ListenerOptions { connect_rate: Some(ConnectRate::new(1..=1)), ..ListenerOptions::default() };
         let mut incoming = incoming(listener, "test", options).unwrap();
         let mut clients = Vec::new();
         // One connection is admitted immediately, and the queue holds three seconds' worth.

@@ -50,6 +50,15 @@ pub const CONNECT_BURST: Duration = Duration::from_secs(10);
 pub const QUEUE_WAIT: Duration = Duration::from_secs(3);
 /// The burst allowance of the accept queue, which compensates for a timer resolution of 1 to 2 ms.
 pub const QUEUE_BURST: Duration = Duration::from_millis(10);
+/// The share of the runtime's time up to which the connect rate rises. Calls start to queue long
+/// before the CPUs are saturated, and the kernel and the Raft log need time outside the runtime.
+pub const CONNECT_UTILIZATION: f64 = 0.3;
+/// The interval between adjustments of the connect rate. It spans a few Raft entries.
+pub const CONNECT_RATE_PERIOD: Duration = Duration::from_millis(50);
+/// The time without waiting devices after which the connect rate returns to its minimum.
+pub const CONNECT_RATE_MEMORY: Duration = Duration::from_secs(2);
+/// The number of connections that a listener queues before it lets other tasks run.
+pub const ACCEPTS_PER_TURN: usize = 16;
 /// The size of the per-address limit table below which idle entries are not removed. Each entry
 /// takes about 60 bytes.
 pub const MIN_ADDRESSES_SWEPT: usize = 1_024;

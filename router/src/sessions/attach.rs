@@ -86,13 +86,22 @@ impl<R: Registrar> Attaches<R> {
     fn admit(&self, attach: &AttachRequest) -> Result<(), device::AttachRefused> {
         let context = &self.table.context;
         let (percent, jitter) = (context.load_monitor.percent(), rng::random());
-        let admitted = self.admission.lock().admit(attach.work, percent, jitter, Instant::now());
+        let now = Instant::now();
+        let mut admission = self.admission.lock();
+        if let Some(rate) = &context.config.connect_rate {
+            admission.set_rate(rate.per_second(now));
+        }
+        let admitted = admission.admit(attach.work, percent, jitter, now);
+        drop(admission);
         match admitted {
             Ok(()) => {
                 context.metrics.attaches_admitted.increment(1);
                 Ok(())
             }
             Err(wait) => {
+                if let Some(rate) = &context.config.connect_rate {
+                    rate.adapt(now);
+                }
                 context.metrics.shed(attach.work);
                 Err(later(
                     CloseCode::Overloaded,

@@ -1,9 +1,12 @@
 //! The validated [`Settings`] of a node, and the declarations of the cluster and session settings.
 
-use std::{path::PathBuf, sync::LazyLock, time::Duration};
+use std::{ops::RangeInclusive, path::PathBuf, sync::LazyLock, time::Duration};
 
 use rollcall_registry::model::{feature_level::FeatureLevel, policy::RegistrationMode};
-use rollcall_router::{Isolation, RouterConfig};
+use rollcall_router::{
+    Isolation, RouterConfig,
+    limits::{CONNECTS_PER_SECOND, MAX_CONNECTS_PER_SECOND},
+};
 
 use super::{
     Addresses, BadValue, CallLimits, ConfigError, ConnectionLimits, HostPort, Layers, Listeners, LogSettings,
@@ -141,11 +144,11 @@ settings! {
          least 10s. Must be the same on all nodes",
         "A device takes up to two heartbeats to detect a lost connection, and then needs time to reconnect";
 
-    Advanced CONNECT_RATE = "connect_rate", "PER_SECOND", Count(rollcall_router::limits::CONNECTS_PER_SECOND),
+    Advanced CONNECT_RATE = "connect_rate", "PER_SECOND", Text("auto"),
         "Maximum number of new device connections per second on this node, and of device attachments per \
          second. Excess connections wait for up to 3 s, or are closed if too many are waiting; excess \
-         devices are told when to retry. Raise it to recover from reconnect storms faster, at the cost of \
-         call latency",
+         devices are told when to retry. `auto` admits from 1,000 to 10,000, depending on the CPU time \
+         that calls leave, and moves devices to other nodes at 1,000",
         "The 10,000 devices of a failed node reattach to two others within ten seconds, and thus within \
          the resume window";
 
@@ -211,8 +214,8 @@ pub struct Settings {
     pub reply_memory_bytes: usize,
     /// How long a detached session can be resumed.
     pub resume_window: Duration,
-    /// The maximum number of device attachments per second.
-    pub connect_rate: u32,
+    /// The limit on device attachments per second, from that of a busy node to that of an idle one.
+    pub connect_rate: RangeInclusive<u32>,
     /// The rate of automatic rebalancing in devices per second, or `None` if it is disabled.
     pub rebalance: Option<u32>,
     /// How long shutdown waits for calls in flight.
@@ -280,7 +283,7 @@ impl Settings {
             reply_memory_bytes: layers.parsed(&table::REPLY_MEMORY, reply_memory)?,
             resume_window: layers
                 .parsed(&table::RESUME_WINDOW, |text| resume_window(text, heartbeat_interval))?,
-            connect_rate: layers.parsed(&table::CONNECT_RATE, value::one_to_a_million)?,
+            connect_rate: layers.parsed(&table::CONNECT_RATE, connect_rate)?,
             rebalance: rebalance(layers)?,
             drain_grace: layers.parsed(&table::DRAIN_GRACE, drain_grace)?,
             access_log: calls::access_log(layers)?,
@@ -401,6 +404,16 @@ fn max_connection_age(text: &str) -> Result<Option<Duration>, BadValue> {
         Duration::ZERO => Ok(None),
         age if age < Duration::from_secs(1) => Err(BadValue::new("out of range", ALLOWED)),
         age => Ok(Some(age)),
+    }
+}
+
+fn connect_rate(text: &str) -> Result<RangeInclusive<u32>, BadValue> {
+    const ALLOWED: &str = "auto, or 1 to 1000000";
+    match text.parse() {
+        Ok(rate @ 1..=1_000_000) => Ok(rate..=rate),
+        Ok(_) => Err(BadValue::new("out of range", ALLOWED)),
+        Err(_) if text == "auto" => Ok(CONNECTS_PER_SECOND..=MAX_CONNECTS_PER_SECOND),
+        Err(_) => Err(BadValue::new("not a whole number", ALLOWED)),
     }
 }
 

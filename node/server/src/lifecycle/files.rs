@@ -3,7 +3,10 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::{limits::OPEN_FILES_RESERVED, platform::OPEN_FILES_MAX};
+use crate::{
+    limits::{OPEN_FILES_PREALLOCATED, OPEN_FILES_RESERVED},
+    platform::OPEN_FILES_MAX,
+};
 
 /// Raises the soft limit on open files to the hard limit. The usual soft limit of 1,024 only exists
 /// for programs that use `select`.
@@ -14,6 +17,18 @@ pub fn raise_file_limit() {
         Resource::Nofile,
         Rlimit { current: limit.maximum.or(OPEN_FILES_MAX.max(limit.current)), ..limit },
     );
+}
+
+/// Makes the kernel allocate its table of descriptors in advance.
+///
+/// Linux doubles the table on demand and then waits for an RCU grace period, which blocks the worker
+/// that accepts a connection for tens of milliseconds. The table never shrinks.
+pub(super) fn grow_descriptor_table() {
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    if let Ok(size) = i32::try_from(limit.min(OPEN_FILES_PREALLOCATED)) {
+        // After a failure, the table still grows on demand.
+        let _ = rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), size - 1);
+    }
 }
 
 /// The number of open files at which each listener starts closing new connections immediately.
@@ -45,6 +60,16 @@ impl FileShares {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn descriptor_table_is_allocated_in_advance() {
+        grow_descriptor_table();
+        let status = std::fs::read_to_string("/proc/self/status").unwrap();
+        let size = status.lines().find_map(|line| line.strip_prefix("FDSize:")).unwrap();
+        let wanted = getrlimit(Resource::Nofile).current.unwrap().min(OPEN_FILES_PREALLOCATED);
+        assert!(size.trim().parse::<u64>().unwrap() >= wanted, "the table has {size} entries");
+    }
 
     #[test]
     fn each_listener_leaves_file_descriptors_in_reserve() {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rollcall_router::limits::UNSENT_BYTES;
-use rollcall_transport::{AddressLimiter, Alpn, ListenerOptions, ServerTls, TrustedProxies};
+use rollcall_transport::{AddressLimiter, Alpn, ConnectRate, ListenerOptions, ServerTls, TrustedProxies};
 
 use super::files::FileShares;
 use crate::{config::Settings, security::Certificates, telemetry::failed_handshakes};
@@ -38,7 +38,11 @@ pub(super) struct Services {
 
 /// Builds the options of the API, device, MQTT and Sekiro listeners, which share their
 /// per-address limits.
-pub(super) fn for_callers_and_devices(settings: &Settings, certificates: &Certificates) -> Services {
+pub(super) fn for_callers_and_devices(
+    settings: &Settings,
+    certificates: &Certificates,
+    connect_rate: Option<&ConnectRate>,
+) -> Services {
     let (security, connections) = (&settings.security, settings.connections);
     let (limiter, files) = (AddressLimiter::new(security.addresses), FileShares::of_process());
     let behind = |proxies: &[_]| ListenerOptions {
@@ -52,7 +56,7 @@ pub(super) fn for_callers_and_devices(settings: &Settings, certificates: &Certif
     };
     let mqtt_proxies = [&security.proxies.mqtt[..], &security.proxies.mqtt_tls].concat();
     let for_devices = |proxies| ListenerOptions {
-        connections_per_second: Some(settings.connect_rate),
+        connect_rate: connect_rate.cloned(),
         first_request_timeout: Some(connections.attach_timeout),
         files: files.devices,
         unsent_bytes: Some(UNSENT_BYTES),
@@ -70,7 +74,7 @@ pub(super) fn for_callers_and_devices(settings: &Settings, certificates: &Certif
     let sekiro = ListenerOptions {
         takes_plain_text: settings.sekiro.plain_text,
         bytes: Some(connections.bytes as u64),
-        connections_per_second: Some(settings.connect_rate),
+        connect_rate: connect_rate.cloned(),
         first_request_timeout: Some(connections.attach_timeout),
         files: files.devices,
         ..behind(&settings.sekiro.proxies)

@@ -7,7 +7,7 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use rollcall_logging::LogGuard;
 use rollcall_registry::{LogBounds, MembershipChange, Registrar, Registry, RegistryConfig};
 use rollcall_router::{Router, RouterConfig};
-use rollcall_transport::{IdentityLimiter, critical_task, incoming};
+use rollcall_transport::{ConnectRate, IdentityLimiter, critical_task, incoming};
 use tokio::{
     sync::{Semaphore, watch},
     task::JoinHandle,
@@ -20,7 +20,7 @@ use super::{
     auto_rebalance::rebalance_forever,
     checks,
     end::{Ended, ServeError},
-    event_followers,
+    event_followers, files,
     gauges::{keep_gauges_of_cluster, keep_gauges_of_missing_devices, keep_gauges_of_process},
     leave_on_stop::leave_if_configured,
     listener_options,
@@ -71,6 +71,7 @@ pub async fn serve(
     rollcall_registry::metrics::describe();
     rollcall_transport::metrics::describe();
     checks::warn_of_file_limit();
+    files::grow_descriptor_table();
     checks::warn_of_exposed_files(&settings);
     let certificates = Certificates::load(&settings)?;
     let access = security::access(&settings, certificates.services.clone())?;
@@ -120,7 +121,8 @@ fn router_config(settings: &Settings, certificates: &Certificates, events: &Even
         reply_memory_bytes: settings.reply_memory_bytes,
         resume_window: settings.resume_window,
         max_payload_bytes: settings.calls.max_payload_bytes,
-        connects_per_second: settings.connect_rate,
+        connects_per_second: *settings.connect_rate.start(),
+        connect_rate: Some(ConnectRate::new(settings.connect_rate.clone())),
         devices_per_connection: settings.connections.devices,
         isolation: settings.isolation,
         connector: certificates.connector.clone(),
@@ -372,7 +374,8 @@ impl Node {
         self.cluster.join().await.map_err(|error| ServeError::Join(error.to_string()))?;
         stored_rules::follow(self.cluster.view().clone(), self.access.clone(), self.close_rest.clone()).await;
         if let Some(ServicePorts { api, device, mqtt, sekiro }) = self.ports.take() {
-            let options = listener_options::for_callers_and_devices(&self.settings, &self.certificates);
+            let rate = self.router.connect_rate();
+            let options = listener_options::for_callers_and_devices(&self.settings, &self.certificates, rate);
             let api = incoming(api.listen()?, "services", options.callers)?;
             let device = incoming(device.listen()?, "devices", options.devices)?;
             let listen =

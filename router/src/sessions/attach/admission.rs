@@ -30,6 +30,11 @@ impl Admission {
         Self { per_second, burst, tokens: burst, counted: now, booked: now }
     }
 
+    /// Changes the rate, but not the size of the bucket.
+    pub(crate) fn set_rate(&mut self, per_second: u32) {
+        self.per_second = f64::from(per_second.max(1));
+    }
+
     /// Takes a token for an attach of priority `work`, given the node's pressure in `percent`.
     /// `jitter` is a random number from 0 to 1.
     ///
