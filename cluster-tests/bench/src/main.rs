@@ -20,7 +20,6 @@ mod processor;
 mod registry;
 mod report;
 mod router;
-mod shards;
 mod size_table;
 mod sizes;
 mod stats;
@@ -64,8 +63,6 @@ enum What {
     Sizes(sizes::Options),
     /// Measure clusters of increasing size to find costs that grow faster than the workload.
     Growth(growth::Options),
-    /// Model clusters with several Raft groups to find their first bottleneck.
-    Shards(shards::Options),
     /// Track memory and disk usage while sessions open and close for several minutes.
     Churn(registry::churn::Options),
     /// Child process: a plain tonic echo server.
@@ -176,10 +173,6 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
             What::SizedDevices(options) => sizes::devices::serve(options).await.map(|()| ExitCode::SUCCESS),
             What::Growth(options) => growth::run(options).await,
             What::GrownDevices(options) => growth::devices::serve(options).await.map(|()| ExitCode::SUCCESS),
-            What::Shards(options) => {
-                println!("{}", shards::table(&options));
-                Ok(ExitCode::SUCCESS)
-            }
             What::Churn(options) => registry::churn::run(options).await,
             What::RegistryNode(options) => registry::node::serve(options).await.map(|()| ExitCode::SUCCESS),
             What::Tables { sessions } => registry::tables::measure(sessions).map(|()| ExitCode::SUCCESS),
