@@ -10,6 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use rollcall_session::{event_cost, limits::EVENT_BURST};
+use rollcall_transport::Pacer;
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep},
@@ -26,23 +27,19 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// Keeps lines below the node's rate limit for a device's events.
 #[derive(Debug, Default)]
-struct Pace {
-    /// The time at which the rate limiter will have refilled the cost of all lines sent so far.
-    earned_at: Option<Instant>,
-}
+struct Pace(Pacer);
 
 impl Pace {
     /// Returns how long the next line must wait. Uses only half of the node's burst allowance; the
     /// other half absorbs lines that the network delays and then delivers together.
     fn delay(&self, now: Instant) -> Duration {
-        self.earned_at.map_or(Duration::ZERO, |at| at.saturating_duration_since(now + EVENT_BURST / 2))
+        self.0.backlog(now).saturating_sub(EVENT_BURST / 2)
     }
 
     /// Charges a line against the rate limit, plus 1% in case this clock runs faster than the
     /// node's.
     fn charge(&mut self, bytes: usize, now: Instant) {
-        let from = self.earned_at.map_or(now, |at| at.max(now));
-        self.earned_at = Some(from + event_cost(bytes) * 101 / 100);
+        self.0.charge(event_cost(bytes) * 101 / 100, now);
     }
 }
 

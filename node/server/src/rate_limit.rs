@@ -6,8 +6,8 @@
 //! charging a request is lock-free.
 //!
 //! The `governor` crate implements the same algorithm, but it does not count requests in flight,
-//! and its tables are unbounded, so untrusted names could exhaust memory. Per-address connection
-//! limits are separate, in `rollcall-transport`.
+//! and its tables are unbounded, so untrusted names could exhaust memory. A limit that has a single
+//! owner, or is behind a lock anyway, uses [`rollcall_transport::Pacer`] instead.
 
 use std::{
     sync::{

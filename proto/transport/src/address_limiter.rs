@@ -1,18 +1,21 @@
 //! Per-address limits on concurrent connections, connection rate and concurrent TLS handshakes.
 //!
-//! They keep a single client from exhausting a listener. The rate limit is a token bucket per
+//! They keep a single client from exhausting a listener. The rate limit is a [`Pacer`] per
 //! address, and an IPv6 /64 counts as one address. The state is a hash map behind a mutex.
 
 use std::{
     collections::HashMap,
     net::{IpAddr, Ipv6Addr},
     sync::Arc,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
 
-use crate::limits::{CONNECT_BURST, MIN_ADDRESSES_SWEPT};
+use crate::{
+    Pacer,
+    limits::{CONNECT_BURST, MIN_ADDRESSES_SWEPT},
+};
 
 /// The limits for each client address. 0 means unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -73,14 +76,11 @@ struct Table {
     left: usize,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct AddressState {
     connections: u32,
     handshakes: u32,
-    /// The token bucket: how many connections the address may open immediately.
-    tokens: f64,
-    /// When `tokens` was last refilled.
-    updated: Instant,
+    rate: Pacer,
 }
 
 impl AddressLimiter {
@@ -130,23 +130,16 @@ pub(crate) fn network(address: IpAddr) -> IpAddr {
 
 impl Table {
     fn admit(&mut self, address: IpAddr, limits: AddressLimits, now: Instant) -> Result<(), AddressRefusal> {
-        self.sweep(limits, now);
-        let burst = burst(limits);
-        let state = self.addresses.entry(address).or_insert(AddressState {
-            connections: 0,
-            handshakes: 0,
-            tokens: burst,
-            updated: now,
-        });
-        state.refill(limits, now);
+        self.sweep(now);
+        let state = self.addresses.entry(address).or_default();
         if limits.connections > 0 && state.connections >= limits.connections {
             return Err(AddressRefusal::Connections);
         }
-        if limits.per_second > 0 {
-            if state.tokens < 1.0 {
+        if let Some(cost) = Duration::from_secs(1).checked_div(limits.per_second) {
+            if state.rate.backlog(now.into()) + cost > CONNECT_BURST {
                 return Err(AddressRefusal::Rate);
             }
-            state.tokens -= 1.0;
+            state.rate.charge(cost, now.into());
         }
         state.connections += 1;
         Ok(())
@@ -173,38 +166,20 @@ impl Table {
         }
     }
 
-    /// Removes idle entries (no connections and a full bucket) whenever the table has doubled. This
+    /// Removes idle entries (no connections and no backlog) whenever the table has doubled. This
     /// bounds the table at twice the number of addresses that are connected or were recently
     /// active.
-    fn sweep(&mut self, limits: AddressLimits, now: Instant) {
+    fn sweep(&mut self, now: Instant) {
         if self.addresses.len() < (2 * self.left).max(MIN_ADDRESSES_SWEPT) {
             return;
         }
-        let burst = burst(limits);
-        self.addresses.retain(|_, state| {
-            state.refill(limits, now);
-            state.connections > 0 || state.tokens < burst
-        });
+        self.addresses.retain(|_, state| state.connections > 0 || !state.rate.backlog(now.into()).is_zero());
         self.left = self.addresses.len();
     }
 }
 
-impl AddressState {
-    fn refill(&mut self, limits: AddressLimits, now: Instant) {
-        let added = now.saturating_duration_since(self.updated).as_secs_f64() * f64::from(limits.per_second);
-        self.tokens = (self.tokens + added).min(burst(limits));
-        self.updated = now;
-    }
-}
-
-fn burst(limits: AddressLimits) -> f64 {
-    f64::from(limits.per_second) * CONNECT_BURST.as_secs_f64()
-}
-
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     const LIMITS: AddressLimits = AddressLimits { connections: 30, per_second: 2, handshakes: 3 };

@@ -1,21 +1,15 @@
 //! Explains and logs failed TLS handshakes. Small clients rarely report why they cannot connect, so
 //! the node's log is often the only evidence.
 
-use std::{collections::BTreeMap, io, mem, net::SocketAddr};
+use std::{io, net::SocketAddr};
 
-use parking_lot::Mutex;
 use rustls::{AlertDescription as Alert, Error, InvalidMessage, PeerIncompatible as Incompatible};
 use tokio::time::Instant;
 
-use crate::{limits::LIMIT_LOG_INTERVAL, next_refusal};
+use crate::{log_throttle::LogThrottle, next_refusal};
 
 /// The rate limits by listener and cause, so that a port scan does not hide a fleet's problem.
-static RATES: Mutex<BTreeMap<(&str, &str), LineRate>> = Mutex::new(BTreeMap::new());
-
-struct LineRate {
-    next_at: Instant,
-    left_out: u64,
-}
+static THROTTLE: LogThrottle = LogThrottle::new();
 
 /// A TLS handshake that a client began but did not complete.
 #[derive(Debug, Clone, Copy)]
@@ -46,14 +40,7 @@ impl FailedHandshake {
 
     /// Returns the number of lines suppressed since the last one, or `None` to suppress this one too.
     fn next_line(self, now: Instant) -> Option<u64> {
-        let mut rates = RATES.lock();
-        let rate = rates.entry((self.listener, self.cause)).or_insert(LineRate { next_at: now, left_out: 0 });
-        if now < rate.next_at {
-            rate.left_out += 1;
-            return None;
-        }
-        rate.next_at = now + LIMIT_LOG_INTERVAL;
-        Some(mem::take(&mut rate.left_out))
+        THROTTLE.next(self.listener, self.cause, now)
     }
 }
 
@@ -100,6 +87,7 @@ fn cause(error: &io::Error) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::LIMIT_LOG_INTERVAL;
 
     #[test]
     fn each_cause_has_its_own_rate_limit_and_reports_what_it_left_out() {

@@ -1,15 +1,13 @@
 //! Reports connections that a limit closes before anything is read from them. Their clients learn no
 //! cause, so the log names the address and the setting.
 
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::net::SocketAddr;
 
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::{ListenerOptions, address_limiter::AddressRefusal, limits::LIMIT_LOG_INTERVAL, metrics};
+use crate::{ListenerOptions, address_limiter::AddressRefusal, log_throttle::LogThrottle, metrics};
 
-/// When the next line may be logged, by listener and setting.
-static NEXT_LINE: Mutex<BTreeMap<(&str, &str), Instant>> = Mutex::new(BTreeMap::new());
+static THROTTLE: LogThrottle = LogThrottle::new();
 
 /// Reports a connection that exceeds a limit of its client's address.
 pub(crate) fn address_limit(
@@ -34,10 +32,8 @@ pub(crate) fn full_queue(listener: &'static str, from: Option<SocketAddr>) {
 }
 
 fn log(listener: &'static str, setting: &'static str, from: Option<SocketAddr>) {
-    let now = Instant::now();
-    match NEXT_LINE.lock().entry((listener, setting)).or_insert(now) {
-        next if *next > now => return,
-        next => *next = now + LIMIT_LOG_INTERVAL,
+    if THROTTLE.next(listener, setting, Instant::now()).is_none() {
+        return;
     }
     let from = from.map(tracing::field::display);
     tracing::warn!(listener, from, "closing new connections that exceed `{setting}`");

@@ -12,6 +12,7 @@ use rollcall_registry::model::{
     profile::Profile,
 };
 use rollcall_session::{InvalidEvent, check_event, event_cost};
+use rollcall_transport::Pacer;
 use tokio::time::Instant;
 
 use super::{FrameContext, FrameStatus, OpenSlot};
@@ -29,23 +30,18 @@ use crate::{
 /// in a summary to 16 KiB.
 const DROPPED_TOPICS: usize = 128;
 
-/// A per-session event rate limiter, based on the generic cell rate algorithm.
-#[derive(Debug, Default)]
-struct EventRate {
-    /// The time until which the admitted events have used up the allowed rate (GCRA's theoretical
-    /// arrival time). `None` before the first event.
-    used_until: Option<Instant>,
-}
+/// A per-session event rate limiter.
+#[derive(Debug, Default, Clone)]
+struct EventRate(Pacer);
 
 impl EventRate {
     /// Charges an event with a payload of `bytes` bytes. Returns `false` if the device has exceeded
     /// its rate.
     fn admit(&mut self, bytes: usize, now: Instant) -> bool {
-        let begin = self.used_until.map_or(now, |until| until.max(now));
-        if begin.saturating_duration_since(now) >= limits::EVENT_BURST {
+        if self.0.backlog(now) >= limits::EVENT_BURST {
             return false;
         }
-        self.used_until = Some(begin + event_cost(bytes));
+        self.0.charge(event_cost(bytes), now);
         true
     }
 }
@@ -181,8 +177,8 @@ pub(crate) struct ClosedSlot {
 impl ClosedSlot {
     /// Takes over the rate limiter state of `open`.
     pub(crate) fn new(open: &OpenSlot, late: LateEvents) -> Self {
-        let used_until = open.events.as_ref().and_then(|events| events.rate.used_until);
-        let events = SessionEvents { rate: EventRate { used_until }, ..SessionEvents::default() };
+        let rate = open.events.as_ref().map(|events| events.rate.clone()).unwrap_or_default();
+        let events = SessionEvents { rate, ..SessionEvents::default() };
         Self { source: Source::of(&open.live), events, late, expires: None }
     }
 
