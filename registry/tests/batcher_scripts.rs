@@ -3,14 +3,13 @@
 
 mod runner;
 
+use rollcall_testkit::{golden, package_path};
 use runner::Runner;
-
-use crate::golden_scripts;
 
 #[test]
 fn batcher_scripts_match_golden_output() {
-    golden_scripts::check("src/batcher/testscripts", || {
+    for path in golden::scripts(&package_path!("src/batcher/testscripts")) {
         let mut runner = Runner::new();
-        move |inputs: &str| runner.run(inputs)
-    });
+        golden::check_blocks(&path, |inputs| runner.run(inputs));
+    }
 }

@@ -8,7 +8,6 @@ mod batcher_properties;
 mod batcher_scripts;
 mod child_process;
 mod cluster;
-mod golden_scripts;
 mod model_codec;
 mod model_fixtures;
 mod model_many_ids;

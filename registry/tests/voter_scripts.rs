@@ -14,15 +14,16 @@ use rollcall_registry::{
     },
     model::ids::{Incarnation, NodeId},
 };
-
-use crate::golden_scripts;
+use rollcall_testkit::{golden, package_path};
 
 /// An upper bound on the changes in any script, to detect endless loops.
 const MAX_CHANGES: usize = 20;
 
 #[test]
 fn voter_scripts_match_golden_output() {
-    golden_scripts::check("src/membership/testscripts", || |inputs: &str| Cluster::read(inputs).settle());
+    for path in golden::scripts(&package_path!("src/membership/testscripts")) {
+        golden::check_blocks(&path, |inputs| Cluster::read(inputs).settle());
+    }
 }
 
 #[derive(Default)]
@@ -34,9 +35,9 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn read(inputs: &str) -> Self {
+    fn read(inputs: &[&str]) -> Self {
         let mut cluster = Self { wanted: 3, ..Self::default() };
-        for line in inputs.lines().filter(|line| !line.starts_with('#')) {
+        for &line in inputs {
             let (kind, rest) = line.split_once(' ').unwrap();
             match kind {
                 "wanted" => cluster.wanted = rest.parse().unwrap(),

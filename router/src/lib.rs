@@ -29,8 +29,6 @@
 mod calls;
 pub mod config;
 mod context;
-#[cfg(test)]
-mod golden_scripts;
 mod history;
 #[cfg(test)]
 mod layers;

@@ -10,12 +10,13 @@
 //! - `welcome-acks` is a `welcome` from a node that supports `AckRequest` and `Stopping`.
 //! - `event` prints the connection and slot on which a device's event would be sent.
 
-use std::{fmt::Write as _, fs, path::Path, time::Duration};
+use std::{fmt::Write as _, time::Duration};
 
 use bytes::Bytes;
 use rollcall_proto::device::{
     self as wire, CloseCode, RefusedReason, attach_request, attach_response::Frame,
 };
+use rollcall_testkit::{golden, package_path};
 
 use super::{CallId, ConnectionId, Core, Effect, Fault, HandlerOutcome, Input, Session, StepContext};
 
@@ -308,21 +309,12 @@ fn play(script: &str) -> String {
 
 #[test]
 fn golden_scripts_produce_expected_effects() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden");
-    let mut scripts = 0;
-    for entry in fs::read_dir(folder).expect("failed to read the script directory") {
-        let path = entry.expect("failed to read a directory entry").path();
-        let whole = fs::read_to_string(&path).expect("failed to read the script");
-        let (script, expected) = whole.split_once("---\n").unwrap_or((&whole, ""));
-        let effects = play(script);
-        if std::env::var_os("UPDATE_GOLDEN").is_some() {
-            fs::write(&path, format!("{script}---\n{effects}")).expect("failed to update the script");
-        } else {
-            assert_eq!(effects, expected, "{}", path.display());
-        }
-        scripts += 1;
+    for path in golden::scripts(&package_path!("golden")) {
+        golden::check_file(&path, |contents| {
+            let script = contents.split_once("---\n").map_or(contents, |(script, _)| script);
+            format!("{script}---\n{}", play(script))
+        });
     }
-    assert!(scripts > 0);
 }
 
 /// Returns script lines that keep `connection` alive during the given seconds.

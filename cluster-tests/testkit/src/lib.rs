@@ -3,6 +3,7 @@
 //! - [`proxy`]: a TCP proxy that delays, throttles, stalls or resets connections.
 //! - [`link`]: a proxy that emulates the network of a mobile device.
 //! - [`device`]: a device that sends exactly the frames a test gives it, over gRPC or WebSocket.
+//! - [`golden`]: the runner for golden scripts.
 //! - [`load`]: closed-loop and open-loop load generators.
 //! - [`websocket`] and [`grpc_message`]: framing helpers for tests that use a socket directly.
 //!
@@ -10,6 +11,7 @@
 //! all tests.
 
 pub mod device;
+pub mod golden;
 pub mod link;
 pub mod load;
 pub mod proxy;

@@ -37,8 +37,6 @@ pub mod device_files;
 pub mod devices;
 pub mod events;
 mod field_limit;
-#[cfg(test)]
-mod golden;
 mod gzip;
 pub mod health;
 #[cfg(test)]

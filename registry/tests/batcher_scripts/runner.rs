@@ -28,9 +28,9 @@ impl Runner {
         Self { core: Batcher::new(NODE), now: 0, effects: Vec::new() }
     }
 
-    pub(crate) fn run(&mut self, inputs: &str) -> String {
+    pub(crate) fn run(&mut self, inputs: &[&str]) -> String {
         let mut written = String::new();
-        for line in inputs.lines().filter(|line| !line.starts_with('#')) {
+        for &line in inputs {
             self.input(line);
             for effect in std::mem::take(&mut self.effects) {
                 writeln!(written, "{}", show(&effect)).unwrap();

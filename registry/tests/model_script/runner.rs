@@ -38,8 +38,7 @@ impl Runner {
     }
 
     /// Runs the inputs and returns their results, one or more lines for each.
-    pub(crate) fn run(&mut self, inputs: &str) -> String {
-        let lines: Vec<&str> = inputs.lines().filter(|line| !line.starts_with('#')).collect();
+    pub(crate) fn run(&mut self, lines: &[&str]) -> String {
         let mut written = String::new();
         for (at, line) in lines.iter().enumerate().filter(|(_, line)| !line.starts_with(' ')) {
             let below = lines[at + 1..].iter().take_while(|line| line.starts_with(' '));

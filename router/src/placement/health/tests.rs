@@ -10,9 +10,9 @@
 use std::fmt::Write;
 
 use proptest::prelude::*;
+use rollcall_testkit::{golden, package_path};
 
 use super::*;
-use crate::golden_scripts;
 
 struct Script {
     start: Instant,
@@ -56,7 +56,7 @@ impl Script {
 
 #[test]
 fn device_health_matches_golden_script() {
-    golden_scripts::check("placement/health/script.txt", |inputs| {
+    golden::check_blocks(&package_path!("src/placement/health/script.txt"), |inputs| {
         let mut script = Script { start: Instant::now(), health: Health::new() };
         inputs.iter().map(|line| script.run(line)).collect()
     });

@@ -11,6 +11,7 @@
 
 use std::{collections::HashMap, fmt::Write, time::Duration};
 
+use rollcall_testkit::{golden, package_path};
 use tokio::time::Instant;
 
 use rollcall_registry::model::ids::{Incarnation, NodeId};
@@ -20,7 +21,6 @@ use super::{
     calls::{CallInfo, Tag},
 };
 use crate::{
-    golden_scripts,
     model::{
         call_token::CallToken,
         delivery::{OnLoss, Queueing},
@@ -201,17 +201,17 @@ impl Script {
 
 #[test]
 fn attached_session_matches_golden_script() {
-    follow("sessions/device/scripts/attached.txt");
+    follow("src/sessions/device/scripts/attached.txt");
 }
 
 #[test]
 fn detached_session_matches_golden_script() {
-    follow("sessions/device/scripts/detached.txt");
+    follow("src/sessions/device/scripts/detached.txt");
 }
 
 fn follow(path: &str) {
     let mut script = Script::new(1, 2);
-    golden_scripts::check(path, |inputs| {
+    golden::check_blocks(&package_path!(path), |inputs| {
         for line in inputs {
             match line.split_whitespace().collect::<Vec<_>>()[..] {
                 ["device", capacity, queue] => {

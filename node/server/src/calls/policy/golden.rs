@@ -27,6 +27,7 @@ use metrics::Counter;
 use parking_lot::Mutex;
 use rollcall_proto::peer;
 use rollcall_router::{Call, Failure, Outcome, Reason, Reply, Stage};
+use rollcall_testkit::{golden, package_path};
 use tokio::time::Instant;
 
 use super::{
@@ -35,7 +36,7 @@ use super::{
     reports::{self, PeerReports},
     ruled_call::{Next, Origin, RuleStates, RuledCall},
 };
-use crate::{access::Identity, calls::Headers, golden, policy_file};
+use crate::{access::Identity, calls::Headers, policy_file};
 
 /// The rules of all groups that calls are redirected to.
 #[derive(Default)]
@@ -243,11 +244,11 @@ impl Script {
 
 #[test]
 fn rules_match_golden_scripts() {
-    golden::play("src/calls/policy/golden", || {
+    for path in golden::scripts(&package_path!("src/calls/policy/golden")) {
         let mut script = Script::new();
-        move |line: &str| {
+        golden::check_lines(&path, |line| {
             script.run(line);
             mem::take(&mut script.effects)
-        }
-    });
+        });
+    }
 }

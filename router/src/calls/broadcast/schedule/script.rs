@@ -11,8 +11,9 @@
 
 use std::{collections::HashMap, fmt::Write as _};
 
+use rollcall_testkit::{golden, package_path};
+
 use super::*;
-use crate::golden_scripts;
 
 pub(crate) const BOUNDS: Bounds =
     Bounds { window: 2, held_bytes: 100, again: 2, attempts: 3, pause: Duration::from_millis(1_000) };
@@ -101,7 +102,7 @@ impl Script {
 #[test]
 fn broadcast_schedule_matches_golden_script() {
     let mut script = Script::new(0, 1, 1, 0);
-    golden_scripts::check("calls/broadcast/schedule/script.txt", |inputs| {
+    golden::check_blocks(&package_path!("src/calls/broadcast/schedule/script.txt"), |inputs| {
         for line in inputs {
             let words: Vec<&str> = line.split_whitespace().collect();
             if let ["broadcast", devices, window, rate, deadline] = words[..] {

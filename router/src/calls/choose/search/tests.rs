@@ -1,10 +1,10 @@
 //! Runs searches against a model of the holders, which follows `sessions::local_calls`.
 
 use proptest::{collection::vec, prelude::*, sample::select};
+use rollcall_testkit::{golden, package_path};
 
 use super::*;
 use crate::{
-    golden_scripts,
     links::outbound::unreachable,
     model::outcome::Outcome,
     placement::affinity::KeyHash,
@@ -185,7 +185,7 @@ impl Group {
 
 #[test]
 fn script() {
-    golden_scripts::check("calls/choose/search/script.txt", |lines| {
+    golden::check_blocks(&package_path!("src/calls/choose/search/script.txt"), |lines| {
         let (options, devices): (Vec<&str>, Vec<&str>) = lines.iter().partition(|line| !line.contains(':'));
         let device = |line: &&str| {
             let (node, state) =

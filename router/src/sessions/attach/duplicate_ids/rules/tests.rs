@@ -4,9 +4,9 @@
 //! `TIME taken DEVICE ADDRESS`. Times are in milliseconds.
 
 use proptest::prelude::*;
+use rollcall_testkit::{golden, package_path};
 
 use super::*;
-use crate::golden_scripts;
 
 fn key(device: &str) -> DeviceKey {
     DeviceKey::new("", device)
@@ -40,7 +40,7 @@ fn run(duplicate_ids: &mut DuplicateIds, start: Instant, line: &str) -> String {
 fn duplicate_id_rules_match_golden_script() {
     let start = Instant::now();
     let mut duplicate_ids = DuplicateIds::new(start);
-    golden_scripts::check("sessions/attach/duplicate_ids/rules/script.txt", |inputs| {
+    golden::check_blocks(&package_path!("src/sessions/attach/duplicate_ids/rules/script.txt"), |inputs| {
         inputs.iter().map(|line| run(&mut duplicate_ids, start, line) + "\n").collect()
     });
 }
