@@ -33,6 +33,7 @@ impl Budget {
     }
 
     /// Returns the bytes charged to each namespace, omitting namespaces without a charge.
+    #[cfg(test)]
     pub(super) fn usage(&self) -> Vec<(CompactString, u64)> {
         let all = self.accounts.iter().map(|(name, account)| (name.clone(), account.used.load(Relaxed)));
         all.filter(|(_, used)| *used > 0).collect()

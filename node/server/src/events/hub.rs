@@ -163,12 +163,6 @@ impl EventHub {
         usage
     }
 
-    /// Returns the bytes of the shared budget that buffered subscriber and webhook events use, by
-    /// namespace.
-    pub fn waiting_bytes_by_namespace(&self) -> Vec<(CompactString, u64)> {
-        self.inner.budget.lock().usage()
-    }
-
     pub(super) fn unsubscribe(&self, interest: &Interest, mailbox: &Arc<Mailbox>) {
         self.change(|all| all.remove(interest, mailbox));
     }

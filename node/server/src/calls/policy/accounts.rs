@@ -80,7 +80,8 @@ impl<T: Account> Accounts<T> {
     }
 
     /// Returns the number of accounts per namespace, including idle ones that await eviction.
-    pub(super) fn usage(&self) -> Vec<(CompactString, u64)> {
+    #[cfg(test)]
+    fn usage(&self) -> Vec<(CompactString, u64)> {
         self.0.read().shares.usage()
     }
 }

@@ -66,7 +66,8 @@ impl CopySlots {
         is_taken.then(|| CopySlot { shares: Arc::clone(&self.0), namespace: namespace.into() })
     }
 
-    pub(super) fn usage(&self) -> Vec<(CompactString, u64)> {
+    #[cfg(test)]
+    fn usage(&self) -> Vec<(CompactString, u64)> {
         self.0.lock().usage()
     }
 }

@@ -172,21 +172,6 @@ impl Policies {
         self.inner.states.samples.usage()
     }
 
-    /// Returns the number of copies in flight on this node, by namespace.
-    pub fn copy_usage(&self) -> Vec<(CompactString, u64)> {
-        self.inner.states.copies.usage()
-    }
-
-    /// Returns the number of usage counters that `limit` rules keep on this node, by namespace.
-    pub fn limit_account_usage(&self) -> Vec<(CompactString, u64)> {
-        self.inner.states.usages.usage()
-    }
-
-    /// Returns the number of circuit breakers that `breaker` rules keep on this node, by namespace.
-    pub fn breaker_account_usage(&self) -> Vec<(CompactString, u64)> {
-        self.inner.states.breakers.usage()
-    }
-
     /// Returns the number of policies in the cluster, by namespace.
     pub fn policy_usage(&self) -> Vec<(CompactString, u64)> {
         self.inner.view.all_group_policies(GroupPolicies::usage).unwrap_or_default()
