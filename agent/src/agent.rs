@@ -169,7 +169,7 @@ impl AgentBuilder {
         // panic.
         let state =
             site.first_state().unwrap_or_else(|| watch::channel(AgentState::Stopped(StopReason::Shutdown)).1);
-        let emitter = site.first_emitter().unwrap_or_else(Emitter::of_nobody);
+        let emitter = site.first_emitter().unwrap_or_else(Emitter::disconnected);
         AgentHandle { site, state, emitter }
     }
 }

@@ -84,8 +84,8 @@ struct Inner {
     intake: AtomicU8,
     /// The byte budget for queued events, one permit per KiB. Shared by all devices on the
     /// connection.
-    room: Arc<Semaphore>,
-    /// The queue to the worker. The `room` semaphore bounds its length.
+    budget: Arc<Semaphore>,
+    /// The queue to the worker. The `budget` semaphore bounds its length.
     queue: mpsc::UnboundedSender<Emitted>,
 }
 
@@ -106,11 +106,11 @@ pub(crate) struct Emitted {
     pub(crate) device: usize,
     pub(crate) event: wire::Event,
     /// The event's share of the queue budget, released when it is written to the send buffer.
-    pub(crate) room: OwnedSemaphorePermit,
+    pub(crate) budget: OwnedSemaphorePermit,
 }
 
 /// Accepted events waiting for their device's next session. While a device moves to another node,
-/// the old session can end before the new one is confirmed. Each event keeps its `room` permit,
+/// the old session can end before the new one is confirmed. Each event keeps its `budget` permit,
 /// which bounds the total.
 #[derive(Debug, Default)]
 pub(crate) struct HeldEvents {
@@ -136,19 +136,19 @@ impl Emitter {
     /// Creates one emitter for each device of a connection, and the receiver of their events.
     pub(crate) fn for_devices(devices: usize) -> (Vec<Self>, mpsc::UnboundedReceiver<Emitted>) {
         let (queue, emitted) = mpsc::unbounded_channel();
-        let room = Arc::new(Semaphore::new(EVENTS_WAITING_KIB));
-        let emitter = |device| Self::new(device, Arc::clone(&room), queue.clone());
+        let budget = Arc::new(Semaphore::new(EVENTS_WAITING_KIB));
+        let emitter = |device| Self::new(device, Arc::clone(&budget), queue.clone());
         ((0..devices).map(emitter).collect(), emitted)
     }
 
     /// Creates an emitter that always fails with `NotConnected`.
-    pub(crate) fn of_nobody() -> Self {
+    pub(crate) fn disconnected() -> Self {
         Self::new(0, Arc::new(Semaphore::new(0)), mpsc::unbounded_channel().0)
     }
 
-    fn new(device: usize, room: Arc<Semaphore>, queue: mpsc::UnboundedSender<Emitted>) -> Self {
+    fn new(device: usize, budget: Arc<Semaphore>, queue: mpsc::UnboundedSender<Emitted>) -> Self {
         let intake = AtomicU8::new(Intake::NotConnected as u8);
-        Self { inner: Arc::new(Inner { device, intake, room, queue }) }
+        Self { inner: Arc::new(Inner { device, intake, budget, queue }) }
     }
 
     /// Publishes an event to the subscribers of `topic`, without blocking.
@@ -168,10 +168,10 @@ impl Emitter {
         }
         // `check_event` has bounded the length, so the conversion cannot fail.
         let kib = u32::try_from(1 + payload.len() / 1024).unwrap_or(u32::MAX);
-        let room = Arc::clone(&self.inner.room).try_acquire_many_owned(kib);
-        let room = room.map_err(|_full| EmitError::QueueFull)?;
+        let budget = Arc::clone(&self.inner.budget).try_acquire_many_owned(kib);
+        let budget = budget.map_err(|_full| EmitError::QueueFull)?;
         let event = wire::Event { name, payload, content_type };
-        let emitted = Emitted { device: self.inner.device, event, room };
+        let emitted = Emitted { device: self.inner.device, event, budget };
         self.inner.queue.send(emitted).map_err(|_stopped| EmitError::NotConnected)
     }
 

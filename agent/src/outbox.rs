@@ -90,20 +90,24 @@ impl Outbox {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a control frame or an event. An event's `room` permit is released once the event is in
-    /// the send buffer.
+    /// Adds a control frame or an event. An event's `budget` permit is released once the event is
+    /// in the send buffer.
     ///
     /// # Errors
     /// Returns [`Full`] if too many frames are queued.
-    pub(crate) fn push(&self, frame: AttachRequest, room: Option<OwnedSemaphorePermit>) -> Result<(), Full> {
+    pub(crate) fn push(
+        &self,
+        frame: AttachRequest,
+        budget: Option<OwnedSemaphorePermit>,
+    ) -> Result<(), Full> {
         let mut state = self.lock();
         if state.can_bypass_queue() {
             write(frame, &mut state.ready);
             return Ok(());
         }
-        state.check_room()?;
-        match room {
-            Some(room) => state.queue.push_reported(frame, Taken::Event(room)),
+        state.check_capacity()?;
+        match budget {
+            Some(budget) => state.queue.push_reported(frame, Taken::Event(budget)),
             None => state.queue.push(frame),
         }
         Ok(())
@@ -125,7 +129,7 @@ impl Outbox {
             result.write(slot, &mut state.ready);
             return Ok(call);
         }
-        state.check_room()?;
+        state.check_capacity()?;
         state.queue.push_result(slot, call.map(Taken::Result), result.into_message());
         Ok(None)
     }
@@ -208,7 +212,7 @@ impl Outbox {
             match taken {
                 // The receiver is only dropped when the agent has stopped.
                 Some(Taken::Result(call)) => drop(self.written.send(call)),
-                Some(Taken::Event(room)) => drop(room),
+                Some(Taken::Event(budget)) => drop(budget),
                 None => {}
             }
         }
@@ -224,7 +228,7 @@ impl State {
         self.queue.is_idle() && self.ready.len() < bytes
     }
 
-    fn check_room(&self) -> Result<(), Full> {
+    fn check_capacity(&self) -> Result<(), Full> {
         if self.queue.queued_small() < limits::OUTBOX_FRAMES { Ok(()) } else { Err(Full) }
     }
 }

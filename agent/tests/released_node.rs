@@ -31,14 +31,14 @@ impl Record {
         writeln!(self.0, "{sender} {slot} {bytes}").expect("writing to a String cannot fail");
     }
 
-    async fn node_says(&mut self, connection: &Connection, slot: u32, frame: Frame) {
+    async fn send_node_frame(&mut self, connection: &Connection, slot: u32, frame: Frame) {
         self.add("node", slot, &AttachResponse { slot, frame: Some(frame.clone()) });
         connection.send(slot, frame).await;
     }
 
     /// Records the agent's next `frames` frames, normalising the random instance ID and the
     /// human-readable refusal message.
-    async fn agent_says(&mut self, connection: &mut Connection, frames: usize) {
+    async fn record_agent_frames(&mut self, connection: &mut Connection, frames: usize) {
         for _ in 0..frames {
             let (slot, mut frame) = connection.next().await;
             match &mut frame {
@@ -125,37 +125,37 @@ async fn agent_frames_match_recorded_release() {
     let mut record = Record::default();
 
     let mut first = node.connection().await;
-    record.agent_says(&mut first, 1).await;
-    record.node_says(&first, 0, Frame::Welcome(welcome())).await;
-    record.agent_says(&mut first, 1).await;
-    record.node_says(&first, 1, attached(false)).await;
-    record.node_says(&first, 0, Frame::Ping(wire::Ping { number: 1 })).await;
-    record.agent_says(&mut first, 1).await;
+    record.record_agent_frames(&mut first, 1).await;
+    record.send_node_frame(&first, 0, Frame::Welcome(welcome())).await;
+    record.record_agent_frames(&mut first, 1).await;
+    record.send_node_frame(&first, 1, attached(false)).await;
+    record.send_node_frame(&first, 0, Frame::Ping(wire::Ping { number: 1 })).await;
+    record.record_agent_frames(&mut first, 1).await;
     // Send a small call, a large call that needs credit in both directions, and a call that is
     // refused.
-    record.node_says(&first, 1, call(1, "echo", "short")).await;
-    record.agent_says(&mut first, 1).await;
-    record.node_says(&first, 1, call(2, "echo", "a payload of thirty characters")).await;
-    record.agent_says(&mut first, 1).await;
-    record.node_says(&first, 1, chunk(2, "rty characters")).await;
-    record.agent_says(&mut first, 1).await;
-    record.node_says(&first, 1, credit(2)).await;
-    record.agent_says(&mut first, 1).await;
-    record.node_says(&first, 1, call(3, "play", "")).await;
-    record.agent_says(&mut first, 1).await;
+    record.send_node_frame(&first, 1, call(1, "echo", "short")).await;
+    record.record_agent_frames(&mut first, 1).await;
+    record.send_node_frame(&first, 1, call(2, "echo", "a payload of thirty characters")).await;
+    record.record_agent_frames(&mut first, 1).await;
+    record.send_node_frame(&first, 1, chunk(2, "rty characters")).await;
+    record.record_agent_frames(&mut first, 1).await;
+    record.send_node_frame(&first, 1, credit(2)).await;
+    record.record_agent_frames(&mut first, 1).await;
+    record.send_node_frame(&first, 1, call(3, "play", "")).await;
+    record.record_agent_frames(&mut first, 1).await;
 
     // Drop the connection. The agent reconnects and replays its results.
     drop(first);
     let mut second = node.connection().await;
-    record.agent_says(&mut second, 1).await;
-    record.node_says(&second, 0, Frame::Welcome(welcome())).await;
-    record.agent_says(&mut second, 1).await;
-    record.node_says(&second, 1, attached(true)).await;
-    record.agent_says(&mut second, 2).await;
-    record.node_says(&second, 1, credit(0)).await;
-    record.agent_says(&mut second, 1).await;
+    record.record_agent_frames(&mut second, 1).await;
+    record.send_node_frame(&second, 0, Frame::Welcome(welcome())).await;
+    record.record_agent_frames(&mut second, 1).await;
+    record.send_node_frame(&second, 1, attached(true)).await;
+    record.record_agent_frames(&mut second, 2).await;
+    record.send_node_frame(&second, 1, credit(0)).await;
+    record.record_agent_frames(&mut second, 1).await;
     tokio::join!(agent.shutdown(), async {
-        record.agent_says(&mut second, 1).await;
+        record.record_agent_frames(&mut second, 1).await;
         drop(second);
     });
 

@@ -4,13 +4,13 @@ use std::{ops::Range, time::Duration};
 
 /// Number of clusters that may always run concurrently, across all test processes. Two clusters do
 /// not starve each other on two CPUs.
-pub(crate) const CLUSTERS_AT_ONCE: usize = 2;
+pub(crate) const CONCURRENT_CLUSTERS: usize = 2;
 /// Maximum number of concurrent clusters while the CPUs are idle. Clusters spend about half of
 /// their time waiting for timeouts.
 pub(crate) const CLUSTERS_AT_MOST: usize = 3;
 /// How long CPU usage is measured before starting an extra cluster. This is long enough for the
 /// previous cluster to have started.
-pub(crate) const LOOK_AT_PROCESSORS: Duration = Duration::from_secs(2);
+pub(crate) const CPU_SAMPLE_TIME: Duration = Duration::from_secs(2);
 /// The idle share of CPU time required for an extra cluster, about the cost of starting one.
 pub(crate) const IDLE_FOR_ANOTHER: f64 = 0.4;
 /// Ports for nodes. They are below Linux's ephemeral range, so that outgoing connections cannot

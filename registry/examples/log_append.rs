@@ -27,15 +27,15 @@ async fn main() -> anyhow::Result<()> {
     for in_flight in [1, 2] {
         println!("{in_flight} in flight");
         for batch in [1, 10, 100, 1_000] {
-            let folder = tempfile::tempdir_in(&parent)?;
-            measure(folder.path(), batch, in_flight, Duration::from_secs(seconds)).await?;
+            let directory = tempfile::tempdir_in(&parent)?;
+            measure(directory.path(), batch, in_flight, Duration::from_secs(seconds)).await?;
         }
     }
     Ok(())
 }
 
-async fn measure(folder: &Path, batch: u64, in_flight: usize, time: Duration) -> anyhow::Result<()> {
-    let log = SledLog::open(&DataDir::open(folder, "bench")?)?;
+async fn measure(directory: &Path, batch: u64, in_flight: usize, time: Duration) -> anyhow::Result<()> {
+    let log = SledLog::open(&DataDir::open(directory, "bench")?)?;
     let content = bytes::Bytes::from(vec![7; ENTRY_BYTES]);
     let (sender, latencies) = mpsc::channel();
     let permits = std::sync::Arc::new(tokio::sync::Semaphore::new(in_flight));
@@ -69,7 +69,7 @@ async fn measure(folder: &Path, batch: u64, in_flight: usize, time: Duration) ->
         percentile(50),
         percentile(99),
         resident_mib()?,
-        folder_bytes(folder)? >> 20,
+        directory_bytes(directory)? >> 20,
     );
     log.close().await?;
     Ok(())
@@ -85,11 +85,15 @@ fn resident_mib() -> anyhow::Result<u64> {
     Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? / 1024)
 }
 
-fn folder_bytes(folder: &Path) -> anyhow::Result<u64> {
-    fs::read_dir(folder)?
+fn directory_bytes(directory: &Path) -> anyhow::Result<u64> {
+    fs::read_dir(directory)?
         .map(|item| {
             let item = item?;
-            if item.file_type()?.is_dir() { folder_bytes(&item.path()) } else { Ok(item.metadata()?.len()) }
+            if item.file_type()?.is_dir() {
+                directory_bytes(&item.path())
+            } else {
+                Ok(item.metadata()?.len())
+            }
         })
         .sum()
 }

@@ -63,7 +63,7 @@ impl Registry {
     /// On error, this node is still a member, or may be.
     pub async fn leave_for_good(&self, timeout: Duration) -> Result<(), MembershipError> {
         let deadline = Instant::now() + timeout;
-        let removal = MembershipChange::Remove(self.inner.folder.name().to_owned());
+        let removal = MembershipChange::Remove(self.inner.directory.name().to_owned());
         loop {
             let error = match self.change_membership(&removal).await {
                 Ok(_) | Err(MembershipError::Refused { refusal: Refusal::UnknownNode, .. }) => break,
@@ -75,7 +75,7 @@ impl Registry {
             }
             sleep(LEAVE_RETRY).await;
         }
-        if let Err(error) = self.inner.folder.mark_left() {
+        if let Err(error) = self.inner.directory.mark_left() {
             // This is not fatal. On its next start the node learns of the removal from its peers
             // and archives the old data.
             tracing::warn!(%error, "failed to mark the data directory as removed from the cluster");

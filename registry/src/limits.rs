@@ -61,7 +61,7 @@ pub const LIST_SAMPLE: usize = 256;
 /// Maximum size of a group that is listed through the group index. The apply loop is blocked during
 /// the read, which takes about a millisecond at this size. Larger groups are listed by scanning all
 /// rows.
-pub const GROUP_ROWS_AT_ONCE: usize = 10_000;
+pub const GROUP_INDEX_LIST_ROWS: usize = 10_000;
 /// Maximum number of attempts to read a group's member list. A read is retried if rows moved
 /// meanwhile, for example because a shard grew, since it may then have missed members.
 pub const MEMBERS_TRIES: usize = 4;
@@ -121,10 +121,10 @@ pub const DEVICE_COMMAND_HEAD_BYTES: u64 = 320;
 pub const DEVICE_COMMAND_BYTES: u64 = 256 * 1024 * 1024;
 /// Maximum number of device commands changed by one entry. Like a batch, such an entry takes a few
 /// milliseconds to apply.
-pub const COMMANDS_AT_ONCE: usize = 2_000;
+pub const COMMANDS_PER_ENTRY: usize = 2_000;
 /// Retention period of an ended device command, unless it is evicted earlier. Long enough for a
 /// service that was down overnight to collect the results.
-pub const ENDED_COMMANDS_KEPT: Duration = Duration::from_secs(24 * 3_600);
+pub const ENDED_COMMAND_RETENTION: Duration = Duration::from_secs(24 * 3_600);
 /// Maximum size of the stored access rules, enough for about a thousand roles. Every update writes
 /// the whole text to every node's log.
 pub const ACCESS_RULES_BYTES: usize = 64 * 1024;
@@ -219,7 +219,7 @@ pub const LOG_RELEASE_WAIT: Duration = Duration::from_secs(5);
 /// larger one is treated as corrupt.
 pub const BACKUP_MANIFEST_BYTES: usize = 1024 * 1024;
 /// Maximum number of concurrent backups per node. Each reads a whole snapshot twice.
-pub const BACKUPS_AT_ONCE: usize = 2;
+pub const CONCURRENT_BACKUPS: usize = 2;
 /// How long a backup waits for this node to apply the leader's read index.
 pub const BACKUP_APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a backup waits for its snapshot to be built.
@@ -253,7 +253,7 @@ pub const LEAVE_RETRY: Duration = Duration::from_millis(250);
 const _: () = assert!(BATCH_BYTES < LOG_ENTRY_BYTES);
 const _: () = assert!(LOG_ENTRY_BYTES <= LOG_READ_BYTES);
 const _: () = assert!(BATCH_CHANGES <= 1 << EPOCH_POSITION_BITS);
-const _: () = assert!(COMMANDS_AT_ONCE <= 1 << EPOCH_POSITION_BITS);
+const _: () = assert!(COMMANDS_PER_ENTRY <= 1 << EPOCH_POSITION_BITS);
 const _: () = assert!(LEASE_HEARTBEAT.as_millis() * 3 <= LEASE_TTL.as_millis());
 const _: () = assert!(LEASE_MARGIN.as_millis() < LEASE_HEARTBEAT.as_millis());
 
@@ -304,7 +304,7 @@ pub const ELECTION_HOLD_FACTOR: u32 = 4;
 pub const ELECTION_HOLD_MAX: Duration = Duration::from_secs(12);
 /// The longest silence of its leader that a voter with a slow disk waits out. The first leases end
 /// after this time, whether or not there is an election.
-pub const LEADER_PATIENCE_MAX: Duration = Duration::from_millis(2_500);
+pub const MAX_SILENT_LEADER_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// Minimum election timeout.
 ///
 /// openraft adds the timeout to the leader lease, which lasts [`RAFT_ELECTION_MAX`], so a follower
@@ -317,7 +317,7 @@ pub const RAFT_ELECTION_MAX: Duration = Duration::from_millis(650);
 /// heartbeats. Covers a heartbeat that times out, and the round trip of the next.
 pub const QUORUM_RETRY_CHECKS: u32 = 5;
 /// For how many checks it then suspends them, so that followers that can reach each other elect a new
-/// leader. Covers [`LEADER_PATIENCE_MAX`] and an election timeout.
+/// leader. Covers [`MAX_SILENT_LEADER_TIMEOUT`] and an election timeout.
 pub const QUORUM_QUIET_CHECKS: u32 = 13;
 /// Number of entries that triggers a snapshot when the state is small. See
 /// [`SNAPSHOT_BYTES_PER_ENTRY`].
@@ -377,7 +377,7 @@ pub const ROLLBACK_CHECK_EVERY: Duration = Duration::from_millis(200);
 const _: () = assert!(RAFT_HEARTBEAT.as_millis() * 4 <= RAFT_ELECTION_MIN.as_millis());
 const _: () = assert!(RAFT_ELECTION_MAX.as_millis() < LEASE_TTL.as_millis());
 const _: () = assert!(
-    LEADER_PATIENCE_MAX.as_millis() + RAFT_ELECTION_MAX.as_millis()
+    MAX_SILENT_LEADER_TIMEOUT.as_millis() + RAFT_ELECTION_MAX.as_millis()
         <= LEADER_TASKS_EVERY.as_millis() * QUORUM_QUIET_CHECKS as u128
 );
 // The last lease granted by a deposed leader must expire before a new leader can end that
@@ -454,7 +454,7 @@ pub const PEER_REPORT_FRESH: Duration = Duration::from_secs(1);
 /// has not missed a renewal.
 pub const LEASE_FRESH: Duration = Duration::from_secs(2);
 /// A node is impaired after this long without a message from a leader, if its peers are serving.
-/// Longer than an election and than [`LEADER_PATIENCE_MAX`].
+/// Longer than an election and than [`MAX_SILENT_LEADER_TIMEOUT`].
 pub const LEADER_SILENT: Duration = Duration::from_secs(3);
 /// A node is impaired if a write has waited this long, while a majority has healthy disks.
 pub const DISK_STALLED: Duration = Duration::from_secs(5);
@@ -477,10 +477,10 @@ pub const STEP_DOWN_OPTIONAL_AFTER: Duration = Duration::from_secs(3);
 /// Interval at which a node checks that its data directory still exists.
 pub const DATA_DIR_CHECK: Duration = Duration::from_secs(1);
 /// How long the last clock reading of an unreachable voter still counts towards the cluster's time.
-pub const CLOCK_SAMPLE_KEPT: Duration = Duration::from_secs(60);
+pub const CLOCK_SAMPLE_LIFETIME: Duration = Duration::from_secs(60);
 /// A node uses its own wall clock while that is this close to the median of the voters' clocks.
 pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(1);
 
 const _: () = assert!(PEER_CONNECT_TIMEOUT.as_millis() <= PROBE_TIMEOUT.as_millis());
 const _: () = assert!(LEASE_HEARTBEAT.as_millis() < PEER_SILENT.as_millis());
-const _: () = assert!(LEADER_PATIENCE_MAX.as_millis() < LEADER_SILENT.as_millis());
+const _: () = assert!(MAX_SILENT_LEADER_TIMEOUT.as_millis() < LEADER_SILENT.as_millis());

@@ -18,7 +18,7 @@ use crate::{
     handle::{ApplyObserver, ChangeError, Opened, ReadError, Registrar},
     health::{Health, Impairment, Standing},
     leases::node_lease::NodeLease,
-    limits::{BACKUPS_AT_ONCE, VOTERS},
+    limits::{CONCURRENT_BACKUPS, VOTERS},
     membership::{
         change::{MembershipChange, MembershipChanged, MembershipError},
         identity_file::IdentityFile,
@@ -129,7 +129,7 @@ pub struct Registry {
 
 pub(crate) struct Inner {
     pub(crate) config: RegistryConfig,
-    pub(crate) folder: Arc<IdentityFile>,
+    pub(crate) directory: Arc<IdentityFile>,
     pub(crate) view: RegistryView,
     pub(crate) observers: Observers,
     pub(crate) history: WatchHistory,
@@ -172,7 +172,7 @@ impl Registry {
         let registry = Self {
             inner: Arc::new(Inner {
                 config,
-                folder: Arc::new(opened.folder),
+                directory: Arc::new(opened.directory),
                 view: opened.machine.view(),
                 observers: opened.observers,
                 history,
@@ -183,7 +183,7 @@ impl Registry {
                 log: opened.log.backend().clone(),
                 watching: watching.abort_handle(),
                 snapshots: opened.snapshots,
-                backups: Arc::new(Semaphore::new(BACKUPS_AT_ONCE)),
+                backups: Arc::new(Semaphore::new(CONCURRENT_BACKUPS)),
                 parts: Mutex::new(Some((opened.log, opened.machine))),
                 raft_node: OnceCell::new(),
             }),
@@ -278,7 +278,7 @@ impl Registry {
 
     /// Returns whether this node has been removed from its cluster.
     pub fn was_removed(&self) -> bool {
-        self.inner.folder.is_removed()
+        self.inner.directory.is_removed()
     }
 
     /// Waits for a fatal error, after which the node must stop.
@@ -351,7 +351,7 @@ impl Registrar for Registry {
 }
 
 struct Parts {
-    folder: IdentityFile,
+    directory: IdentityFile,
     log: Log,
     machine: Machine,
     snapshots: raft::Snapshots,
@@ -388,17 +388,17 @@ fn open(config: &RegistryConfig) -> Result<Parts, StartError> {
     if let Some(reason) = level::refusal(machine.view().feature_level(), config.max_feature_level) {
         return Err(StartError::Refused(reason));
     }
-    let folder = IdentityFile::open(dir, &config.name)?;
-    if folder.name() != config.name {
+    let directory = IdentityFile::open(dir, &config.name)?;
+    if directory.name() != config.name {
         return Err(StartError::Refused(format!(
             "the data directory {} belongs to node {}, but this node is named {}: \
              correct the name, or use a different data directory",
             config.data_dir.display(),
-            folder.name(),
+            directory.name(),
             config.name
         )));
     }
-    Ok(Parts { folder, log, machine, snapshots, observers })
+    Ok(Parts { directory, log, machine, snapshots, observers })
 }
 
 fn check(config: &RegistryConfig) -> Result<(), StartError> {
@@ -433,8 +433,11 @@ fn check(config: &RegistryConfig) -> Result<(), StartError> {
 impl Inner {
     pub(crate) fn status(&self) -> ClusterStatus {
         let known = ClusterStatus {
-            cluster_id: self.view.cluster_id().or(self.folder.member_id().map(|member_id| member_id.cluster)),
-            name: self.folder.name().to_owned(),
+            cluster_id: self
+                .view
+                .cluster_id()
+                .or(self.directory.member_id().map(|member_id| member_id.cluster)),
+            name: self.directory.name().to_owned(),
             applied: self.view.applied_index(),
             lease_held: self.lease.held(BootInstant::now()),
             feature_level: self.view.feature_level(),

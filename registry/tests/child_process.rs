@@ -8,11 +8,11 @@ use std::{
 };
 
 /// The environment variable that passes the working directory to the child.
-pub(crate) const FOLDER: &str = "ROLLCALL_TEST_FOLDER";
+pub(crate) const DIRECTORY: &str = "ROLLCALL_TEST_FOLDER";
 
 /// Returns the directory to use if this is the child process.
-pub(crate) fn folder() -> Option<PathBuf> {
-    env::var_os(FOLDER).map(PathBuf::from)
+pub(crate) fn directory() -> Option<PathBuf> {
+    env::var_os(DIRECTORY).map(PathBuf::from)
 }
 
 /// Returns the arguments that make the child run only `test`.

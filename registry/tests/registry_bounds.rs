@@ -10,7 +10,7 @@ use rollcall_registry::{
     model::profile::Profile,
 };
 
-use crate::cluster::{Node, NodeSetup, device, folder_bytes, open_session, setups, start, wait_until};
+use crate::cluster::{Node, NodeSetup, device, directory_bytes, open_session, setups, start, wait_until};
 
 const MIB: u64 = 1024 * 1024;
 /// The tolerance for the estimated log size, which can be off by 1 MiB at each end of the log.
@@ -53,7 +53,7 @@ async fn log_with_few_large_entries_stays_within_byte_limit() {
         wait_until("the log is within its limit", || node.registry.status().log_bytes <= limit).await;
     }
     wait_until("the data directory is within its limit", || {
-        folder_bytes(&setup.dir) <= limit * SPACE_AMPLIFICATION
+        directory_bytes(&setup.dir) <= limit * SPACE_AMPLIFICATION
     })
     .await;
     node.stop().await;
@@ -83,14 +83,14 @@ async fn one_time_devices_do_not_grow_directory_or_snapshots() {
     for number in 1..=5 {
         connect_new_devices(&node, number).await;
         node.compact().await;
-        let has_grown = |limit: u64| folder_bytes(&setup.dir) > limit;
+        let has_grown = |limit: u64| directory_bytes(&setup.dir) > limit;
         if let Some((_, disk)) = after.first() {
             wait_until("the data directory has shrunk to its previous size", || {
                 !has_grown(disk + SEGMENT_OVERHEAD)
             })
             .await;
         }
-        after.push((folder_bytes(&setup.dir.join("snapshots")), folder_bytes(&setup.dir)));
+        after.push((directory_bytes(&setup.dir.join("snapshots")), directory_bytes(&setup.dir)));
     }
     // Allow a small difference in snapshot size, because encoded indexes and epochs occasionally
     // grow by a byte.

@@ -13,8 +13,8 @@ use rollcall_registry::{Registrar, Registry, model::ids::LogIndex};
 use tokio::task::JoinHandle;
 
 use crate::cluster::{
-    Node, NodeSetup, SlowProxy, cluster, device, folder_bytes, open_session, remove_follower, setups, start,
-    stop_all, wait_until,
+    Node, NodeSetup, SlowProxy, cluster, device, directory_bytes, open_session, remove_follower, setups,
+    start, stop_all, wait_until,
 };
 
 /// A workload that opens and closes sessions of several devices until stopped.
@@ -103,7 +103,7 @@ async fn new_and_restarted_nodes_catch_up_despite_compaction_under_load() {
     let mut sizes = Vec::new();
     for _ in 0..3 {
         grow_and_compact(&nodes, 200).await;
-        sizes.push(folder_bytes(&founders[0].dir));
+        sizes.push(directory_bytes(&founders[0].dir));
     }
     assert!(sizes[2] <= sizes[0] * 2 + 4 * 1024 * 1024, "log grew while a voter was down: {sizes:?}");
 
@@ -155,7 +155,7 @@ async fn repeated_compaction_bounds_log_size() {
     let mut sizes = Vec::new();
     for _ in 0..6 {
         grow_and_compact(&nodes, 400).await;
-        sizes.push(folder_bytes(&setup.dir));
+        sizes.push(directory_bytes(&setup.dir));
     }
     load.stop().await;
     // Without compaction, the last size would be six times the first.

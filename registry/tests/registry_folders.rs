@@ -7,7 +7,7 @@ use rollcall_registry::{
     storage::{DataDir, identity},
 };
 
-use crate::cluster::{cluster, open_folder, serve, setups, start, stop_all, wait_until};
+use crate::cluster::{cluster, open_directory, serve, setups, start, stop_all, wait_until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_directory_of_another_node_is_rejected() {
@@ -17,7 +17,7 @@ async fn data_directory_of_another_node_is_rejected() {
 
     let mut renamed = setup.clone();
     renamed.name = "n2".to_owned();
-    let Err(StartError::Refused(reason)) = open_folder(&renamed).await else {
+    let Err(StartError::Refused(reason)) = open_directory(&renamed).await else {
         panic!("renamed node should refuse to start")
     };
     assert!(reason.contains("belongs to node n1, but this node is named n2"), "{reason}");

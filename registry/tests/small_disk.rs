@@ -11,16 +11,16 @@ impl SmallDisk {
     /// Mounts the file system. If the process lacks permission, reports the test as not run and
     /// returns `None`.
     pub(crate) fn mount() -> Option<Self> {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let mount = Command::new("mount")
             .args(["-t", "tmpfs", "-o", "size=8m", "rollcall-test"])
-            .arg(folder.path())
+            .arg(directory.path())
             .output();
         let is_mounted = mount.is_ok_and(|output| output.status.success());
         if !is_mounted {
             report_not_run("failed to mount a tmpfs");
         }
-        is_mounted.then_some(Self(folder))
+        is_mounted.then_some(Self(directory))
     }
 
     pub(crate) fn path(&self) -> &Path {

@@ -19,8 +19,8 @@ const APPENDS: u64 = 40;
 const VOTES: u64 = 10;
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
-async fn write_to_the_log(folder: &Path) {
-    let log = SledLog::open(&DataDir::open(folder, "n1").unwrap()).unwrap();
+async fn write_to_the_log(directory: &Path) {
+    let log = SledLog::open(&DataDir::open(directory, "n1").unwrap()).unwrap();
     for index in 0..APPENDS {
         let entry = |index| StoredEntry {
             log_id: StoredLogId { term: 1, leader: 1, index },
@@ -45,8 +45,8 @@ async fn write_to_the_log(folder: &Path) {
 }
 
 /// Writes without syncing, to prove that the check detects it.
-fn write_without_sync(folder: &Path) {
-    let mut file = fs::File::create(folder.join("db")).unwrap();
+fn write_without_sync(directory: &Path) {
+    let mut file = fs::File::create(directory.join("db")).unwrap();
     file.sync_data().unwrap();
     for index in 0..APPENDS {
         report("requested", index);
@@ -57,17 +57,17 @@ fn write_without_sync(folder: &Path) {
 
 #[test]
 fn child_writes() {
-    let Some(folder) = child_process::folder() else { return };
+    let Some(directory) = child_process::directory() else { return };
     match env::var(WRITER).as_deref() {
-        Ok("without sync") => write_without_sync(&folder),
-        _ => write_to_the_log(&folder),
+        Ok("without sync") => write_without_sync(&directory),
+        _ => write_to_the_log(&directory),
     }
 }
 
 /// Returns the system call trace of a writer, or `None` if tracing is unavailable.
 fn trace(writer: &str) -> Option<String> {
-    let folder = tempfile::tempdir().unwrap();
-    let trace = folder.path().join("trace");
+    let directory = tempfile::tempdir().unwrap();
+    let trace = directory.path().join("trace");
     let mut strace = Command::new("strace");
     // `.ci/run` keeps optional tools off `PATH`.
     strace.envs(env::var_os("TEST_TOOLS_PATH").map(|path| ("PATH", path)));
@@ -85,8 +85,11 @@ fn trace(writer: &str) -> Option<String> {
     ]);
     strace.arg(&trace).arg(env::current_exe().unwrap());
     strace.args(child_process::arguments("storage_fsync::child_writes"));
-    strace.env(child_process::FOLDER, folder.path().join("data")).env(WRITER, writer).stdout(Stdio::null());
-    fs::create_dir(folder.path().join("data")).unwrap();
+    strace
+        .env(child_process::DIRECTORY, directory.path().join("data"))
+        .env(WRITER, writer)
+        .stdout(Stdio::null());
+    fs::create_dir(directory.path().join("data")).unwrap();
     let ran = match strace.output() {
         Ok(ran) => ran,
         Err(error) => {

@@ -35,8 +35,8 @@ async fn append(log: &SledLog, index: u64) -> Result<(), String> {
 }
 
 #[tokio::main]
-async fn write_until_full(folder: &Path) {
-    let log = SledLog::open(&DataDir::open(folder, "n1").unwrap()).unwrap();
+async fn write_until_full(directory: &Path) {
+    let log = SledLog::open(&DataDir::open(directory, "n1").unwrap()).unwrap();
     for index in 0..100_000 {
         if let Err(refused) = append(&log, index).await {
             timeout(TIMEOUT, log.poisoned()).await.expect("log should report the write failure");
@@ -52,27 +52,27 @@ async fn write_until_full(folder: &Path) {
 
 #[test]
 fn child_writes_until_the_disk_is_full() {
-    if let Some(folder) = child_process::folder() {
-        write_until_full(&folder);
+    if let Some(directory) = child_process::directory() {
+        write_until_full(&directory);
     }
 }
 
-fn run_with_full_disk(folder: &Path) -> Output {
+fn run_with_full_disk(directory: &Path) -> Output {
     // With `SIGXFSZ` ignored, a write beyond the limit fails as it would on a full disk.
     let program = env::current_exe().unwrap();
     Command::new("sh")
         .args(["-c", "trap '' XFSZ; ulimit -f 6000; exec \"$0\" \"$@\""])
         .arg(program)
         .args(child_process::arguments("storage_full_disk::child_writes_until_the_disk_is_full"))
-        .env(child_process::FOLDER, folder)
+        .env(child_process::DIRECTORY, directory)
         .output()
         .unwrap()
 }
 
 #[tokio::test]
 async fn full_disk_poisons_log_without_losing_acknowledged_entries() {
-    let folder = tempfile::tempdir().unwrap();
-    let output = run_with_full_disk(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let output = run_with_full_disk(directory.path());
     let stdout_text = String::from_utf8_lossy(&output.stdout);
     assert!(stdout_text.contains("\nend"), "{stdout_text}{}", String::from_utf8_lossy(&output.stderr));
     let refused = stdout_text.lines().find_map(|line| line.strip_prefix("refused: ")).unwrap();
@@ -80,7 +80,7 @@ async fn full_disk_poisons_log_without_losing_acknowledged_entries() {
     assert!(refused.contains("the log store has failed"), "{refused}");
     let last = stdout_text.lines().filter_map(parse_report).next_back().unwrap().1;
 
-    let log = SledLog::open(&DataDir::open(folder.path(), "n1").unwrap()).unwrap();
+    let log = SledLog::open(&DataDir::open(directory.path(), "n1").unwrap()).unwrap();
     let entries = log.read(0..last + 1, usize::MAX).await.unwrap();
     assert!(entries == (0..=last).map(entry).collect::<Vec<_>>(), "an acknowledged entry is missing");
     append(&log, log.state().next_index()).await.unwrap();

@@ -23,8 +23,8 @@ fn entry(index: u64) -> StoredEntry {
 
 /// Appends, votes, purges and truncates until killed, reporting each acknowledgement to the parent.
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
-async fn write_until_killed(folder: &Path) {
-    let log = SledLog::open(&DataDir::open(folder, "n1").unwrap()).unwrap();
+async fn write_until_killed(directory: &Path) {
+    let log = SledLog::open(&DataDir::open(directory, "n1").unwrap()).unwrap();
     for round in 1_u64.. {
         let next = log.state().next_index();
         let entries: Vec<StoredEntry> = (next..next + 1 + round * 7 % 120).map(entry).collect();
@@ -76,18 +76,18 @@ impl Reported {
     }
 }
 
-fn spawn(folder: &Path) -> Child {
+fn spawn(directory: &Path) -> Child {
     Command::new(env::current_exe().unwrap())
         .args(child_process::arguments("storage_kill::child_writes_until_it_is_killed"))
-        .env(child_process::FOLDER, folder)
+        .env(child_process::DIRECTORY, directory)
         .stdout(Stdio::piped())
         .spawn()
         .unwrap()
 }
 
 /// Runs the workload in a child process, kills it after `after`, and returns its reports.
-fn run_and_kill(folder: &Path, after: Duration) -> Reported {
-    let mut child = spawn(folder);
+fn run_and_kill(directory: &Path, after: Duration) -> Reported {
+    let mut child = spawn(directory);
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let mut reported = Reported::default();
     let mut deadline = None;
@@ -106,8 +106,8 @@ fn run_and_kill(folder: &Path, after: Duration) -> Reported {
     reported
 }
 
-async fn check(folder: &Path, reported: &Reported) {
-    let log = SledLog::open(&DataDir::open(folder, "n1").unwrap()).unwrap();
+async fn check(directory: &Path, reported: &Reported) {
+    let log = SledLog::open(&DataDir::open(directory, "n1").unwrap()).unwrap();
     let state = log.state();
     assert!(
         state.next_index() > reported.acknowledged,
@@ -131,19 +131,20 @@ async fn check(folder: &Path, reported: &Reported) {
 
 #[test]
 fn child_writes_until_it_is_killed() {
-    if let Some(folder) = child_process::folder() {
-        write_until_killed(&folder);
+    if let Some(directory) = child_process::directory() {
+        write_until_killed(&directory);
     }
 }
 
 #[test]
 fn acknowledged_entries_survive_process_kill() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let mut acknowledged = 0;
     for cycle in 0..CYCLES {
-        let reported = run_and_kill(folder.path(), Duration::from_millis(60 + u64::from(cycle * 37 % 250)));
-        runtime.block_on(check(folder.path(), &reported));
+        let reported =
+            run_and_kill(directory.path(), Duration::from_millis(60 + u64::from(cycle * 37 % 250)));
+        runtime.block_on(check(directory.path(), &reported));
         assert!(reported.acknowledged > 0);
         acknowledged = reported.acknowledged;
     }

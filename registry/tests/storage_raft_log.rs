@@ -39,14 +39,14 @@ fn large(index: u64) -> Entry {
     Entry { log_id: log_id(index), payload: EntryPayload::Membership(Membership::from(members)) }
 }
 
-fn open(folder: &Path) -> RaftLog<SledLog> {
-    RaftLog::new(SledLog::open(&DataDir::open(folder, "n1").unwrap()).unwrap())
+fn open(directory: &Path) -> RaftLog<SledLog> {
+    RaftLog::new(SledLog::open(&DataDir::open(directory, "n1").unwrap()).unwrap())
 }
 
-async fn reopened(folder: &Path, log: RaftLog<SledLog>) -> RaftLog<SledLog> {
+async fn reopened(directory: &Path, log: RaftLog<SledLog>) -> RaftLog<SledLog> {
     log.backend().close().await.unwrap();
     drop(log);
-    open(folder)
+    open(directory)
 }
 
 async fn append(log: &mut RaftLog<SledLog>, entries: Vec<Entry>) {
@@ -61,8 +61,8 @@ async fn streamed(log: &mut RaftLog<SledLog>, range: Range<u64>) -> Vec<Entry> {
 
 #[tokio::test]
 async fn replication_reads_respect_byte_limit_from_memory_and_disk() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut log = open(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let mut log = open(directory.path());
     let entries: Vec<Entry> = (0..40).map(large).collect();
     append(&mut log, entries.clone()).await;
     let bytes = rollcall_registry::raft::log::entry_codec::encode_entry(&entries[0]).len();
@@ -72,14 +72,14 @@ async fn replication_reads_respect_byte_limit_from_memory_and_disk() {
         assert!(read == entries[3..3 + expected], "read {} entries, expected {expected}", read.len());
         assert!(streamed(&mut log, 0..40).await == entries);
         assert!(log.try_get_log_entries(1..39).await.unwrap() == entries[1..39]);
-        log = reopened(folder.path(), log).await;
+        log = reopened(directory.path(), log).await;
     }
 }
 
 #[tokio::test]
 async fn log_state_survives_restart() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut log = open(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let mut log = open(directory.path());
     let vote = Vote { leader_id: LeaderId { term: 4, node_id: 1 }, committed: true };
     log.save_vote(&vote).await.unwrap();
     append(&mut log, (0..3_000).map(small).collect()).await;
@@ -87,7 +87,7 @@ async fn log_state_survives_restart() {
     log.purge(log_id(999)).await.unwrap();
     log.truncate_after(Some(log_id(2_799))).await.unwrap();
 
-    let mut log = reopened(folder.path(), log).await;
+    let mut log = reopened(directory.path(), log).await;
     assert_eq!(log.read_vote().await.unwrap(), Some(vote));
     assert_eq!(log.read_committed().await.unwrap(), Some(log_id(2_500)));
     let state = log.get_log_state().await.unwrap();
@@ -100,8 +100,8 @@ async fn log_state_survives_restart() {
 
 #[tokio::test]
 async fn truncated_entries_are_never_read_from_cache() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut log = open(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let mut log = open(directory.path());
     append(&mut log, (0..10).map(small).collect()).await;
     log.truncate_after(Some(log_id(4))).await.unwrap();
     assert_eq!(log.try_get_log_entries(0..10).await.unwrap().len(), 5);

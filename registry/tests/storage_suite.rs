@@ -100,9 +100,9 @@ struct OnDisk;
 
 impl StoreBuilder<TypeConfig, RaftLog<SledLog>, Progress, TempDir> for OnDisk {
     async fn build(&self) -> Result<(TempDir, RaftLog<SledLog>, Progress), SuiteError> {
-        let folder = tempfile::tempdir().unwrap();
-        let log = SledLog::open(&DataDir::open(folder.path(), "n1").unwrap()).unwrap();
-        Ok((folder, RaftLog::new(log), Progress::default()))
+        let directory = tempfile::tempdir().unwrap();
+        let log = SledLog::open(&DataDir::open(directory.path(), "n1").unwrap()).unwrap();
+        Ok((directory, RaftLog::new(log), Progress::default()))
     }
 }
 

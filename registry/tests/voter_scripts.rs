@@ -10,7 +10,7 @@ use rollcall_registry::{
     limits::PROMOTE_STABLE,
     membership::{
         promotion::{Learner, PromotionTracker},
-        zones::{VoteExchange, ZonedMember, exchange, voters_beside},
+        zones::{VoteExchange, ZonedMember, exchange, voters_in_domain},
     },
     model::ids::{Incarnation, NodeId},
 };
@@ -81,7 +81,7 @@ impl Cluster {
             incarnation: Incarnation(1),
             matched: Some(1),
             eligible: true,
-            voters_beside: voters_beside(&member.zone, &self.voters),
+            voters_in_domain: voters_in_domain(&member.zone, &self.voters),
         };
         let learners: Vec<Learner> = self.learners.iter().map(learner).collect();
         let (mut promotions, begun) = (PromotionTracker::default(), BootInstant::from_millis(0));

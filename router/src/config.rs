@@ -59,7 +59,7 @@ pub enum Isolation {
     /// Serve no calls.
     Fence,
     /// Serve calls that originate on this node, for devices that were active within
-    /// [`RouterConfig::heard_within`].
+    /// [`RouterConfig::max_active_silence`].
     #[default]
     ServeLocal,
     /// Also serve forwarded calls. The device is then responsible for refusing calls to a session
@@ -93,7 +93,7 @@ impl Default for RouterConfig {
 impl RouterConfig {
     /// Returns the longest silence after which a device still counts as recently active: one
     /// heartbeat interval, plus half an interval for network delay.
-    pub fn heard_within(&self) -> Duration {
+    pub fn max_active_silence(&self) -> Duration {
         self.heartbeat_interval * 3 / 2
     }
 

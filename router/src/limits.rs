@@ -44,10 +44,10 @@ pub const UNRETURNED: Duration = Duration::from_secs(5);
 /// paused phone or a lost packet.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Minimum delay between two probes of a device. The delay doubles while the device is ejected.
-pub const PROBE_PAUSE: Duration = Duration::from_secs(1);
+pub const MIN_PROBE_DELAY: Duration = Duration::from_secs(1);
 /// Maximum delay between two probes of an ejected device, which bounds how long a recovered device
 /// stays ejected.
-pub const MAX_PROBE_PAUSE: Duration = Duration::from_secs(30);
+pub const MAX_PROBE_DELAY: Duration = Duration::from_secs(30);
 /// Number of consecutive failures of one action after which a device is failing. Fewer occur by
 /// chance in a large fleet.
 pub const FAILING_STREAK: u32 = 5;
@@ -266,9 +266,9 @@ pub const RETURNED_CALLS: usize = 2 * CAPACITY as usize;
 /// Maximum number of late results queued for unreachable nodes. A late result is one that cannot
 /// return along its call's route, because the device reconnected or the link broke. Beyond this
 /// limit, the oldest is dropped.
-pub const QUEUED_ANSWERS: usize = 4_096;
+pub const QUEUED_LATE_RESULTS: usize = 4_096;
 /// Maximum total payload size of the queued late results.
-pub const QUEUED_ANSWER_BYTES: u64 = 64 * 1024 * 1024;
+pub const QUEUED_LATE_RESULT_BYTES: u64 = 64 * 1024 * 1024;
 /// Maximum number of chunked late results being reassembled on one link. Each device sends one at a
 /// time, so this covers many devices. Further ones are dropped.
 pub const ARRIVING_REPLAYS: usize = 256;
@@ -304,7 +304,7 @@ pub const MOVE_ROUND_TRIPS: u32 = 16;
 pub const PROGRESS_BYTES: u32 = 400;
 /// Maximum number of sessions re-announced concurrently after a lease loss, equal to one registry
 /// batch.
-pub const ANNOUNCED_AT_ONCE: usize = 1_000;
+pub const CONCURRENT_ANNOUNCEMENTS: usize = 1_000;
 /// Interval between attempts to re-announce sessions after a lease loss, while their devices have
 /// not responded or the cluster has no leader.
 pub const ANNOUNCE_AGAIN: Duration = Duration::from_millis(100);
@@ -393,7 +393,7 @@ pub const EVACUATION_BACKOFF_MAX: Duration = Duration::from_secs(240);
 /// reset is up again before the second check.
 pub const DETOUR_CHECK: Duration = Duration::from_millis(500);
 /// How long an unused relayed link stays open, in case the direct link fails again.
-pub const DETOUR_KEPT: Duration = Duration::from_secs(5);
+pub const DETOUR_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between link heartbeats.
 pub const LINK_HEARTBEAT: Duration = Duration::from_millis(200);
 /// A link that has received nothing for this long stops accepting new calls.
@@ -492,7 +492,7 @@ pub const BROADCAST_HELD_BYTES: u64 = 32 * 1024 * 1024;
 pub const BROADCAST_ATTEMPTS: u32 = 3;
 /// Delay before a broadcast retries a device. It is long enough for an agent's first reconnect
 /// attempt.
-pub const BROADCAST_PAUSE: Duration = Duration::from_secs(1);
+pub const BROADCAST_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Maximum number of devices waiting for a retry in one broadcast. Further failures are final.
 pub const BROADCAST_AGAIN: usize = 65_536;
 /// Capacity of the channel between a broadcast and its transport.
@@ -507,7 +507,7 @@ const _: () = assert!(CHUNK_BYTES <= PAYLOAD_BYTES);
 const _: () = assert!(PACKET_BYTES + CHUNK_BYTES + REPLY_HEADERS_BYTES < LINK_MESSAGE_BYTES);
 const _: () = assert!(PACKET_BYTES + CHUNK_BYTES < LINK_FRAME_BYTES as usize);
 const _: () = assert!(LINK_CHUNK_WINDOW_BYTES as u64 * 16 <= LINK_CREDIT_BYTES);
-const _: () = assert!(PROBE_PAUSE.as_millis() < PROBE_TIMEOUT.as_millis());
+const _: () = assert!(MIN_PROBE_DELAY.as_millis() < PROBE_TIMEOUT.as_millis());
 const _: () = assert!(MAX_TAKEOVER_KEEP.as_secs() < TAKEOVER_MEMORY.as_secs());
 const _: () = assert!(LIVENESS_INTERVAL.as_secs() < TAKEOVER_RETRY_MAX.as_secs());
 const _: () = assert!(LIVENESS_TIMEOUT.as_secs() < PEER_LIVENESS_TIMEOUT.as_secs());

@@ -19,7 +19,7 @@ use crate::{
 /// Takes a sample every `limits::PRESSURE_SAMPLE` until the router is dropped.
 pub(crate) async fn sample<R: Registrar>(
     sessions: Weak<DeviceSessions<R>>,
-    late_answers: Weak<LateResults<R>>,
+    late_results: Weak<LateResults<R>>,
 ) {
     let (mut pressure, mut ended_before, mut rate) = (Pressure::default(), 0, 0.0);
     let (mut since, mut aged) = (Instant::now(), Instant::now());
@@ -27,7 +27,7 @@ pub(crate) async fn sample<R: Registrar>(
         let due = Instant::now() + limits::PRESSURE_SAMPLE;
         sleep_until(due).await;
         let now = Instant::now();
-        let (Some(sessions), Some(late_answers)) = (sessions.upgrade(), late_answers.upgrade()) else {
+        let (Some(sessions), Some(late_results)) = (sessions.upgrade(), late_results.upgrade()) else {
             return;
         };
         let context = Arc::clone(&sessions.table.context);
@@ -52,7 +52,7 @@ pub(crate) async fn sample<R: Registrar>(
         metrics.in_flight.set(context.calls.total() as f64);
         metrics.device_calls.set(context.device_calls.load(Ordering::Relaxed) as f64);
         metrics.idempotent_runs.set(sessions.local_calls.idempotent.running() as f64);
-        metrics.orphaned_calls.set(late_answers.orphaned_calls() as f64);
-        metrics.held_replays.set(late_answers.held() as f64);
+        metrics.orphaned_calls.set(late_results.orphaned_calls() as f64);
+        metrics.held_replays.set(late_results.held() as f64);
     }
 }

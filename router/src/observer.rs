@@ -26,7 +26,7 @@ use crate::{
 /// The router's [`ApplyObserver`].
 pub(crate) struct Observer<R> {
     sessions: Weak<DeviceSessions<R>>,
-    late_answers: Weak<LateResults<R>>,
+    late_results: Weak<LateResults<R>>,
     orphans: mpsc::Sender<(DeviceKey, Epoch)>,
     /// Notified whenever a node is added, removed, up or down.
     nodes: Arc<Notify>,
@@ -36,13 +36,13 @@ impl<R: Registrar> Observer<R> {
     /// Creates the observer and spawns the task that closes orphaned sessions.
     pub(crate) fn new(
         sessions: &Arc<DeviceSessions<R>>,
-        late_answers: &Arc<LateResults<R>>,
+        late_results: &Arc<LateResults<R>>,
         nodes: Arc<Notify>,
     ) -> Self {
         let (orphans, queue) = mpsc::channel(limits::ORPHANS);
         let sessions = Arc::downgrade(sessions);
         tokio::spawn(critical_task(close_orphans(Weak::clone(&sessions), queue)));
-        Self { sessions, late_answers: Arc::downgrade(late_answers), orphans, nodes }
+        Self { sessions, late_results: Arc::downgrade(late_results), orphans, nodes }
     }
 
     fn opened(
@@ -61,8 +61,8 @@ impl<R: Registrar> Observer<R> {
             let same_instance = replaced.instance == session.instance;
             table.superseded(replaced.epoch, Supersession { winner: session.epoch, same_instance });
         }
-        if let Some(late_answers) = self.late_answers.upgrade() {
-            late_answers.device_returned(device, session);
+        if let Some(late_results) = self.late_results.upgrade() {
+            late_results.device_returned(device, session);
         }
         if session.node == me && table.orphan_of(device) == Some(session.epoch) {
             // The attach was abandoned, so queue its session for closing. If the queue is full, the

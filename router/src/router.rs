@@ -67,7 +67,7 @@ struct Inner<R> {
     engine: Arc<Engine<R>>,
     sessions: Arc<DeviceSessions<R>>,
     peers: Arc<Peers<R>>,
-    late_answers: Arc<LateResults<R>>,
+    late_results: Arc<LateResults<R>>,
     nodes: Arc<Notify>,
     is_evacuating: Arc<AtomicBool>,
 }
@@ -91,12 +91,12 @@ impl<R: Registrar> Router<R> {
         let context = Arc::new(RouterContext::new(config));
         let peers = Arc::new(Peers::new(Arc::clone(&registry), Arc::clone(&context)));
         let table = SessionTable::new(registry, context);
-        let late_answers = LateResults::new(Arc::clone(&table), Arc::clone(&peers));
-        let sessions = DeviceSessions::new(table, Arc::clone(&late_answers) as Arc<dyn OtherNodes>);
+        let late_results = LateResults::new(Arc::clone(&table), Arc::clone(&peers));
+        let sessions = DeviceSessions::new(table, Arc::clone(&late_results) as Arc<dyn OtherNodes>);
         let nodes = Arc::new(Notify::new());
         let lapsed = Arc::clone(&sessions.table.lapsed);
         let announcing = announce::announce(Arc::downgrade(&sessions.attaches), lapsed);
-        let sampling = sample(Arc::downgrade(&sessions), Arc::downgrade(&late_answers));
+        let sampling = sample(Arc::downgrade(&sessions), Arc::downgrade(&late_results));
         let is_evacuating = Arc::<AtomicBool>::default();
         let tasks = [
             tokio::spawn(critical_task(evacuation::run(
@@ -112,7 +112,7 @@ impl<R: Registrar> Router<R> {
         ];
         let tasks = tasks.iter().map(|task| task.abort_handle()).collect();
         let engine = Arc::new(Engine::new(Arc::clone(&sessions), Arc::clone(&peers), tasks));
-        Self { inner: Arc::new(Inner { engine, sessions, peers, late_answers, nodes, is_evacuating }) }
+        Self { inner: Arc::new(Inner { engine, sessions, peers, late_results, nodes, is_evacuating }) }
     }
 
     /// Returns an observer that must be registered with the registry before the first device
@@ -121,15 +121,15 @@ impl<R: Registrar> Router<R> {
     /// It ends sessions that were superseded or closed elsewhere, wakes calls that are waiting for
     /// a device, and detects changes to peers.
     pub fn observer(&self) -> Arc<dyn ApplyObserver> {
-        let Inner { sessions, late_answers, nodes, .. } = &*self.inner;
-        Arc::new(Observer::new(sessions, late_answers, Arc::clone(nodes)))
+        let Inner { sessions, late_results, nodes, .. } = &*self.inner;
+        Arc::new(Observer::new(sessions, late_results, Arc::clone(nodes)))
     }
 
     /// Returns the gRPC service that accepts links, to be served on the peer listener.
     pub fn link_service(&self) -> LinkServer<R> {
         LinkServer {
             sessions: Arc::clone(&self.inner.sessions),
-            late_answers: Arc::clone(&self.inner.late_answers),
+            late_results: Arc::clone(&self.inner.late_results),
             peers: Arc::clone(&self.inner.peers),
         }
     }

@@ -104,7 +104,7 @@ async fn retry_after_link_failure_joins_running_execution() {
     let received = agent.next_call().await;
     cluster.cut(2);
     wait_until("the link is down", || cluster.router(1).link(NodeId(2)).is_some_and(|link| !link.up)).await;
-    cluster.mend(2);
+    cluster.restore_links(2);
     wait_until("the link is up", || cluster.router(1).link(NodeId(2)).is_some_and(|link| link.up)).await;
     assert!(agent.hears_nothing().await, "device should receive neither a Cancel nor a duplicate call");
     agent.answer(1, &received, Bytes::from_static(b"y")).await;
@@ -122,7 +122,7 @@ async fn retry_through_another_origin_joins_running_execution() {
     cluster.cut(2);
     wait_until("the link is down", || cluster.router(1).link(NodeId(2)).is_some_and(|link| !link.up)).await;
     lost.abort();
-    cluster.mend(2);
+    cluster.restore_links(2);
     wait_until("the link is up", || cluster.router(3).link(NodeId(2)).is_some_and(|link| link.up)).await;
     let again = invoke(cluster.router(3), named("r", "x"));
     assert!(agent.hears_nothing().await, "duplicate of a running call should not reach the device");

@@ -365,7 +365,7 @@ async fn cut_link_refuses_new_calls_and_running_calls_still_complete() {
     // The result returns as a late result, over the holder's own links to the origin.
     agent.answer(1, &received, Bytes::from_static(b"x")).await;
     assert_eq!(&reply(executing).await.payload[..], b"x");
-    cluster.mend(2);
+    cluster.restore_links(2);
     wait_until("the link is up again", || cluster.router(1).link(NodeId(2)).is_some_and(|link| link.up))
         .await;
     let waiting = invoke(cluster.router(1), call_to("d"));

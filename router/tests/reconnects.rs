@@ -194,7 +194,7 @@ async fn resume_report_does_not_settle_calls_sent_after_attach() {
     let received = agent.next_call().await;
     cluster.cut(2);
     wait_until("the link is down", || cluster.router(1).link(NodeId(2)).is_some_and(|link| !link.up)).await;
-    cluster.mend(2);
+    cluster.restore_links(2);
     wait_until("the link is up again", || cluster.router(1).link(NodeId(2)).is_some_and(|link| link.up))
         .await;
     // The session continues on the same connection with a new epoch.

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// The delay before retrying a line when the device is disconnected or the event queue is full.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Keeps lines below the node's rate limit for a device's events.
 #[derive(Debug, Default)]
@@ -87,7 +87,7 @@ impl Lines {
                     self.pace.charge(bytes, Instant::now());
                     self.first = None;
                 }
-                Err(EmitError::NotConnected | EmitError::QueueFull) => sleep(PAUSE).await,
+                Err(EmitError::NotConnected | EmitError::QueueFull) => sleep(RETRY_DELAY).await,
                 Err(error) => {
                     tracing::warn!(%error, topic = self.topic, "failed to emit a line of standard input");
                     self.first = None;

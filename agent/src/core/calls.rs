@@ -225,7 +225,7 @@ impl Calls {
             let free = self.checked.insert(by.device);
             return if free { Ok(Permit::Reserved) } else { Err("a health call is already running".into()) };
         }
-        let is_tunnel = by.tunnel_capacity > 0 && asks_for_tunnel(call);
+        let is_tunnel = by.tunnel_capacity > 0 && requests_tunnel(call);
         if is_tunnel && self.streams.tunnels(by.device) >= by.tunnel_capacity as usize {
             return Err(format!("the device is at its tunnel capacity of {}", by.tunnel_capacity));
         }
@@ -456,7 +456,7 @@ impl Calls {
     }
 }
 
-fn asks_for_tunnel(call: &IncomingCall) -> bool {
+fn requests_tunnel(call: &IncomingCall) -> bool {
     call.opening.as_ref().is_some_and(|opening| opening.kind == StreamKind::Tunnel)
 }
 
@@ -466,7 +466,7 @@ fn check_tunnel(
     handler: &str,
     by: &Admission<'_>,
 ) -> Result<(), (RefusedReason, String)> {
-    let (reason, problem) = match (by.tunnels.iter().any(|tunnel| tunnel == handler), asks_for_tunnel(call)) {
+    let (reason, problem) = match (by.tunnels.iter().any(|tunnel| tunnel == handler), requests_tunnel(call)) {
         (true, true) if call.payload_bytes > 0 || !call.payload.is_empty() => {
             (RefusedReason::TooLarge, "is a tunnel, whose opening call takes no payload")
         }

@@ -76,7 +76,7 @@ pub(crate) struct Connection {
     pub(crate) node: String,
     pub(crate) cluster_id: String,
     pub(crate) heartbeat: Duration,
-    pub(crate) heard: Duration,
+    pub(crate) last_received: Duration,
     pub(crate) max_payload: u64,
     pub(crate) flow: Flow,
     /// Whether the node supports events.
@@ -99,7 +99,7 @@ impl Connection {
             node: String::new(),
             cluster_id: String::new(),
             heartbeat: limits::HEARTBEAT_INTERVAL,
-            heard: now,
+            last_received: now,
             max_payload: limits::PAYLOAD_BYTES,
             flow: Flow::Free,
             takes_events: false,
@@ -163,7 +163,7 @@ impl Connection {
 
     /// Returns the time at which the connection times out, and the reason to report.
     pub(crate) fn timeout(&self) -> Option<(Duration, &'static str)> {
-        let silent = self.heard + self.heartbeat * limits::SILENT_INTERVALS;
+        let silent = self.last_received + self.heartbeat * limits::SILENT_INTERVALS;
         let overdue = self.slots.iter().filter_map(|slot| match slot {
             Slot::Attaching { until } => Some(*until),
             Slot::Free | Slot::Attached { .. } | Slot::Superseded => None,

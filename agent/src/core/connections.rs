@@ -26,8 +26,8 @@ impl Core {
             .filter(|connection| matches!(connection.phase, Phase::Dialling { .. }))
         {
             connection.phase = Phase::Greeting { until: now + limits::WELCOME_TIMEOUT };
-            self.dial_duration = now.saturating_sub(connection.heard).min(limits::DIAL_TIMEOUT);
-            connection.heard = now;
+            self.dial_duration = now.saturating_sub(connection.last_received).min(limits::DIAL_TIMEOUT);
+            connection.last_received = now;
         }
     }
 

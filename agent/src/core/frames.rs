@@ -126,13 +126,13 @@ impl Core {
     fn note_received(&mut self, id: ConnectionId, now: Duration) -> bool {
         let open = |connection: &&mut Connection| !matches!(connection.phase, Phase::Ending { .. });
         let connection = self.connections.get_mut(&id).filter(open);
-        connection.map(|connection| connection.heard = now).is_some()
+        connection.map(|connection| connection.last_received = now).is_some()
     }
 
     /// Records that part of a frame arrived on `id` at the time `at`, which counts as a heartbeat.
     pub(crate) fn bytes_received(&mut self, id: ConnectionId, at: Duration) {
         if let Some(connection) = self.connections.get_mut(&id) {
-            connection.heard = connection.heard.max(at);
+            connection.last_received = connection.last_received.max(at);
         }
     }
 
@@ -264,7 +264,7 @@ impl Core {
     /// Names the calls of `resend` that never arrived, unless they still can.
     fn report_missing(&self, id: ConnectionId, device: usize, resend: &wire::Resend, out: &mut Vec<Effect>) {
         let tokens = self.calls.unknown(device, &resend.tokens);
-        if !tokens.is_empty() && !self.is_used_beside(id, device) {
+        if !tokens.is_empty() && !self.is_used_except_on(id, device) {
             let missing = wire::Missing { tokens, epoch: resend.epoch };
             out.push(Effect::send(id, slot_of(device), attach_request::Frame::Missing(missing)));
         }
@@ -314,7 +314,7 @@ impl Core {
         if self.sessions[device].stopped {
             return;
         }
-        if was_open && self.is_engaged_beside(id, device) {
+        if was_open && self.is_engaged_except_on(id, device) {
             // Expected, because the device has moved to another connection.
             if let Some(connection) = self.connections.get_mut(&id) {
                 connection.slots[device] = Slot::Superseded;
@@ -371,7 +371,7 @@ impl Core {
         let used = |connection: &&mut Connection| connection.engages(device);
         let Some(connection) = self.connections.get_mut(&id).filter(used) else { return };
         connection.slots[device] = Slot::Superseded;
-        if !self.is_engaged_beside(id, device) {
+        if !self.is_engaged_except_on(id, device) {
             // This agent created a newer session, but lost that connection before `Attached`
             // arrived. Dial again to get a free slot for the device. The current connection stays
             // open meanwhile, for its calls and other devices.

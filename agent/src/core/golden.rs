@@ -274,7 +274,7 @@ fn effect(effect: Effect) -> String {
     }
 }
 
-fn play(script: &str) -> String {
+fn run_script(script: &str) -> String {
     let mut core = core(1, 2, "work");
     let mut text = String::new();
     for line in script.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
@@ -312,7 +312,7 @@ fn golden_scripts_produce_expected_effects() {
     for path in golden::scripts(&package_path!("golden")) {
         golden::check_file(&path, |contents| {
             let script = contents.split_once("---\n").map_or(contents, |(script, _)| script);
-            format!("{script}---\n{}", play(script))
+            format!("{script}---\n{}", run_script(script))
         });
     }
 }
@@ -343,7 +343,7 @@ fn executed_call_is_listed_once_however_long_its_result_was_uploading() {
         [too_large_to_replay, pings(1, 2..100), reconnect(100, 2)].concat(),
         [replayed, pings(2, 3..100), reconnect(100, 3)].concat(),
     ] {
-        let effects = play(&script);
+        let effects = run_script(&script);
         let attach = effects.lines().rfind(|line| line.contains(" attach d1 ")).unwrap();
         assert!(attach.ends_with("running [] finished [] gone [t1] all"), "{effects}");
     }

@@ -288,7 +288,7 @@ impl Core {
                 if !is_due || !self.needs_session(device) {
                     continue;
                 }
-                let alone = !self.is_used_beside(id, device);
+                let alone = !self.is_used_except_on(id, device);
                 let Some(connection) = self.connections.get_mut(&id) else { break };
                 let session = &self.sessions[device];
                 connection.slots[device] = Slot::Attaching { until: at.now + limits::ATTACH_TIMEOUT };
@@ -369,7 +369,7 @@ impl Core {
     }
 
     /// Returns whether a connection other than `id` may still carry calls or results for `device`.
-    fn is_used_beside(&self, id: ConnectionId, device: usize) -> bool {
+    fn is_used_except_on(&self, id: ConnectionId, device: usize) -> bool {
         let beside = |(other, connection): (&ConnectionId, &Connection)| {
             *other != id
                 && !matches!(connection.phase, Phase::Ending { .. })
@@ -379,7 +379,7 @@ impl Core {
     }
 
     /// Returns whether `device` is attached or attaching on a connection other than `id`.
-    fn is_engaged_beside(&self, id: ConnectionId, device: usize) -> bool {
+    fn is_engaged_except_on(&self, id: ConnectionId, device: usize) -> bool {
         let beside = |(other, connection): (&ConnectionId, &Connection)| {
             *other != id && !matches!(connection.phase, Phase::Ending { .. }) && connection.engages(device)
         };

@@ -99,15 +99,15 @@ fn results_beyond_ready_limit_do_not_count_as_written() {
 #[test]
 fn queued_event_holds_permit_until_transport_takes_it() {
     let (outbox, _reports) = outbox();
-    let room = Arc::new(Semaphore::new(1));
-    let permit = || Some(Arc::clone(&room).try_acquire_owned().expect("permit should be available"));
+    let budget = Arc::new(Semaphore::new(1));
+    let permit = || Some(Arc::clone(&budget).try_acquire_owned().expect("permit should be available"));
     outbox.push(pong(1), permit()).expect("outbox should have capacity");
-    assert_eq!(room.available_permits(), 1);
+    assert_eq!(budget.available_permits(), 1);
     outbox.push_result(1, None, result(1, limits::CHUNK_BYTES * 2)).expect("outbox should have capacity");
     outbox.push(pong(2), permit()).expect("outbox should have capacity");
-    assert_eq!(room.available_permits(), 0);
+    assert_eq!(budget.available_permits(), 0);
     take_all(&outbox);
-    assert_eq!(room.available_permits(), 1);
+    assert_eq!(budget.available_permits(), 1);
 }
 
 #[test]

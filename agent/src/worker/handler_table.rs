@@ -196,7 +196,7 @@ mod tests {
             call: Box::default(),
             namespace: "default".into(),
             device_id: "d".into(),
-            emitter: Emitter::of_nobody(),
+            emitter: Emitter::disconnected(),
             deadline: None,
             compress_up_to: 0,
             link: None,

@@ -167,8 +167,8 @@ impl Worker {
         let Some((connection, slot)) = self.core.event_route(emitted.device) else {
             return self.held_events.hold(emitted, self.at.now);
         };
-        let Emitted { event, room, .. } = emitted;
-        self.send(connection, AttachRequest { slot, frame: Some(Frame::Event(event)) }, Some(room));
+        let Emitted { event, budget, .. } = emitted;
+        self.send(connection, AttachRequest { slot, frame: Some(Frame::Event(event)) }, Some(budget));
     }
 
     /// Passes `input` to the core and performs the resulting effects.
@@ -257,8 +257,8 @@ impl Worker {
     }
 
     /// Queues a frame. If the outbox is full, marks the connection to be dropped.
-    fn send(&mut self, connection: ConnectionId, frame: AttachRequest, room: Option<OwnedSemaphorePermit>) {
-        if let Some(Err(Full)) = self.outbox(connection).map(|outbox| outbox.push(frame, room)) {
+    fn send(&mut self, connection: ConnectionId, frame: AttachRequest, budget: Option<OwnedSemaphorePermit>) {
+        if let Some(Err(Full)) = self.outbox(connection).map(|outbox| outbox.push(frame, budget)) {
             self.unread.push(connection);
         }
     }
@@ -297,7 +297,7 @@ impl Worker {
             call,
             namespace: Arc::clone(&owner.namespace),
             device_id: Arc::clone(&owner.id),
-            emitter: self.emitters.get(device).cloned().unwrap_or_else(Emitter::of_nobody),
+            emitter: self.emitters.get(device).cloned().unwrap_or_else(Emitter::disconnected),
             deadline: deadline.map(|deadline| self.started + deadline),
         });
     }

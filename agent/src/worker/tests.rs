@@ -81,7 +81,7 @@ async fn blocking_handler_does_not_stall_connection_or_other_calls() {
         next_result(&mut connection, tag).await;
     }
     assert!(
-        began.elapsed() < node::PATIENCE,
+        began.elapsed() < node::WAIT_TIMEOUT,
         "calls were delayed by the blocked handler: {:?}",
         began.elapsed()
     );

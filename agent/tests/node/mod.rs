@@ -17,7 +17,7 @@ use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Request, Response, Status, Streaming, transport::Server};
 
 /// The timeout for anything that a test waits for.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The chunk size that the node announces in `Welcome`.
 pub(crate) const CHUNK_BYTES: u32 = 64 * 1024;
 
@@ -233,14 +233,14 @@ impl Connection {
     }
 }
 
-/// Awaits `future`, panicking after `PATIENCE`.
+/// Awaits `future`, panicking after `WAIT_TIMEOUT`.
 pub(crate) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future)
+    tokio::time::timeout(WAIT_TIMEOUT, future)
         .await
-        .unwrap_or_else(|_| panic!("{what}: timed out after {PATIENCE:?}"))
+        .unwrap_or_else(|_| panic!("{what}: timed out after {WAIT_TIMEOUT:?}"))
 }
 
-/// Polls until `holds` returns true, panicking after `PATIENCE`.
+/// Polls until `holds` returns true, panicking after `WAIT_TIMEOUT`.
 pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     within(what, async {
         while !holds() {

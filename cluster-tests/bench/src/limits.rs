@@ -68,7 +68,7 @@ pub(crate) const EVENT_CONNECTIONS: usize = 24;
 /// Approximate number of events in flight: half of a node's buffer for one subscriber.
 pub(crate) const EVENTS_OUTSTANDING: u64 = 8_192;
 /// Number of events requested from the emitters in one command.
-pub(crate) const EVENTS_AT_ONCE: u64 = 1_024;
+pub(crate) const EVENTS_PER_COMMAND: u64 = 1_024;
 /// Number of devices on the node that is killed in `bench storm`.
 pub(crate) const STORM_DEVICES: usize = 10_000;
 /// Number of `bench storm` devices that connect concurrently during setup.
@@ -149,7 +149,7 @@ pub(crate) const ATTACHING_CONNECTIONS: usize = 2;
 pub(crate) const ATTACH_AGAIN: Duration = Duration::from_secs(1);
 /// Devices registered per command to the child process. One such command takes at most a tenth of
 /// [`CHILD_TIMEOUT`].
-pub(crate) const RECORDS_AT_ONCE: usize = 1_000_000;
+pub(crate) const RECORDS_PER_COMMAND: usize = 1_000_000;
 /// Memory used by one connected device, in its node and the simulating process together.
 pub(crate) const SESSION_BYTES: u64 = 3 * 1024;
 /// Connected devices may use at most the free memory divided by this value. Snapshots and listings

@@ -192,7 +192,7 @@ impl Node {
             .with_context(|| format!("{} was started without failpoint support", self.name))?;
         faults.write(on)?;
         if self.is_running() {
-            faults.heard(on).await.with_context(|| format!("node {}", self.name))?;
+            faults.acknowledged(on).await.with_context(|| format!("node {}", self.name))?;
         }
         Ok(())
     }

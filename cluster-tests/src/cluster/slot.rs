@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context, bail};
 use fs4::fs_std::FileExt;
 
-use crate::{host::idle_processors::IdleLook, limits, wait::wait_until};
+use crate::{host::idle_processors::IdleMeasurement, limits, wait::wait_until};
 
 /// A permit to run one cluster, released on drop.
 #[derive(Debug)]
@@ -22,22 +22,22 @@ impl ClusterSlot {
     pub(crate) async fn acquire() -> anyhow::Result<Self> {
         let mut look = None;
         wait_until("a cluster slot is free", limits::SLOT_TIMEOUT, async || {
-            if let Some(slot) = Self::free(0..limits::CLUSTERS_AT_ONCE)? {
+            if let Some(slot) = Self::free(0..limits::CONCURRENT_CLUSTERS)? {
                 return Ok(slot);
             }
             if look.is_none() {
-                look = IdleLook::begin()?;
+                look = IdleMeasurement::begin()?;
             }
-            let idle = look.as_ref().map(IdleLook::result).transpose()?.flatten();
+            let idle = look.as_ref().map(IdleMeasurement::result).transpose()?.flatten();
             if idle == Some(true)
-                && let Some(slot) = Self::free(limits::CLUSTERS_AT_ONCE..limits::CLUSTERS_AT_MOST)?
+                && let Some(slot) = Self::free(limits::CONCURRENT_CLUSTERS..limits::CLUSTERS_AT_MOST)?
             {
                 return Ok(slot);
             }
             if idle.is_some() {
                 look = None;
             }
-            bail!("{} clusters are running and the CPUs are busy", limits::CLUSTERS_AT_ONCE)
+            bail!("{} clusters are running and the CPUs are busy", limits::CONCURRENT_CLUSTERS)
         })
         .await
     }

@@ -259,7 +259,7 @@ impl TestDevice {
     }
 
     /// Returns the peak number of concurrent handlers.
-    pub fn most_at_once(&self) -> usize {
+    pub fn peak_concurrency(&self) -> usize {
         self.counts.peak_running.load(SeqCst)
     }
 

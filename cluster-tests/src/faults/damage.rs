@@ -51,7 +51,7 @@ impl Damage {
     }
 
     /// Returns a fragment of the error that the node reports for this damage.
-    pub fn said(self) -> &'static str {
+    pub fn error_fragment(self) -> &'static str {
         match self {
             Self::Empty => "lost its disk",
             Self::Log | Self::LogCut => "the log",

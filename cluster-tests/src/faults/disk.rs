@@ -36,7 +36,7 @@ impl SmallDisk {
     }
 
     /// Removes the ballast file.
-    pub fn relieve(&self) -> anyhow::Result<()> {
+    pub fn remove_ballast(&self) -> anyhow::Result<()> {
         fs::remove_file(self.ballast()).context("failed to remove the ballast file")
     }
 

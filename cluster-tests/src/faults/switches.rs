@@ -31,13 +31,14 @@ impl FaultFile {
     }
 
     /// Waits until the node has acknowledged exactly these faults.
-    pub(crate) async fn heard(&self, on: &[Failpoint]) -> anyhow::Result<()> {
+    pub(crate) async fn acknowledged(&self, on: &[Failpoint]) -> anyhow::Result<()> {
         let mut seen = self.0.clone().into_os_string();
         seen.push(".seen");
         let wanted = words(on);
         wait_until("the node has acknowledged the failpoints", limits::SPREAD_TIMEOUT, async || {
-            let heard = std::fs::read_to_string(&seen).context("failed to read the acknowledgement file")?;
-            ensure!(heard == wanted, "node acknowledged {heard:?}, expected {wanted:?}");
+            let acknowledged =
+                std::fs::read_to_string(&seen).context("failed to read the acknowledgement file")?;
+            ensure!(acknowledged == wanted, "node acknowledged {acknowledged:?}, expected {wanted:?}");
             Ok(())
         })
         .await

@@ -12,13 +12,13 @@ use crate::{cluster::slot::try_lock, limits};
 /// A running measurement of CPU idle time. A machine-wide lock allows one measurement at a time, so
 /// that each measurement includes the load of the most recently admitted cluster.
 #[derive(Debug)]
-pub(crate) struct IdleLook {
+pub(crate) struct IdleMeasurement {
     since: Instant,
     from: Ticks,
     _locked: File,
 }
 
-impl IdleLook {
+impl IdleMeasurement {
     /// Starts a measurement, or returns `None` if another test is measuring.
     pub(crate) fn begin() -> anyhow::Result<Option<Self>> {
         let Some(locked) = try_lock("look")? else { return Ok(None) };
@@ -28,7 +28,7 @@ impl IdleLook {
     /// Returns whether the idle share exceeds `IDLE_FOR_ANOTHER`, or `None` if the measurement
     /// period has not elapsed.
     pub(crate) fn result(&self) -> anyhow::Result<Option<bool>> {
-        if self.since.elapsed() < limits::LOOK_AT_PROCESSORS {
+        if self.since.elapsed() < limits::CPU_SAMPLE_TIME {
             return Ok(None);
         }
         let now = Ticks::now()?;

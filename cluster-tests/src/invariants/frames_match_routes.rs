@@ -35,10 +35,10 @@ fn wrong(call: &CallRecord, routes: &[&ReplicaRead]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::testing::{answered, call, replica_sight};
+    use crate::invariants::testing::{answered, call, replica_read};
 
     fn observation(at: u64, epoch: u64) -> ReplicaRead {
-        replica_sight("n1", at, epoch)
+        replica_read("n1", at, epoch)
     }
 
     #[test]

@@ -43,18 +43,18 @@ fn open_by_index(observations: &[ReplicaRead]) -> HashMap<&str, Vec<(u64, u64)>>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::testing::replica_sight;
+    use crate::invariants::testing::replica_read;
 
     #[test]
     fn detects_read_below_min_index() {
-        let valid = ReplicaRead { min_index: 7, index: 7, ..replica_sight("n1", 0, 1) };
+        let valid = ReplicaRead { min_index: 7, index: 7, ..replica_read("n1", 0, 1) };
         assert_eq!(reads_reach_their_index(std::slice::from_ref(&valid)), []);
         assert_eq!(reads_reach_their_index(&[ReplicaRead { index: 6, ..valid }]).len(), 1);
     }
 
     #[test]
     fn detects_older_session_at_newer_index() {
-        let at = |by, at, epoch, index| ReplicaRead { index, ..replica_sight(by, at, epoch) };
+        let at = |by, at, epoch, index| ReplicaRead { index, ..replica_read(by, at, epoch) };
         let shown = [at("n1", 0, 5, 10), at("n1", 1, 5, 12)];
         let and = |observation| reads_reach_their_index(&[&shown[..], &[observation]].concat());
         assert_eq!(and(at("n2", 2, 5, 12)), []);

@@ -53,7 +53,7 @@ pub(super) fn observation(from: u64, to: u64, observation: Observation) -> Owner
 }
 
 /// Builds a replica read in which device `d` has a session with `epoch`.
-pub(super) fn replica_sight(by: &str, at: u64, epoch: u64) -> ReplicaRead {
+pub(super) fn replica_read(by: &str, at: u64, epoch: u64) -> ReplicaRead {
     ReplicaRead {
         by: by.into(),
         device_id: "d".into(),

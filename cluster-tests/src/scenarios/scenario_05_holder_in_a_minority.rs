@@ -49,7 +49,7 @@ async fn stale_route(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let load = testbed.load(LoadPlan::new(testbed.others(&caller), all)).await?;
     caller.switch(&[Failpoint::RaftCut]).await?;
     // Reattach to the same holder, so that only the epoch check keeps the call from the device.
-    testbed.background.opens_anew(&holder, &holder).await?;
+    testbed.background.opens_new_session(&holder, &holder).await?;
     let stale = testbed.background.call_for(&holder, &caller).await?;
     caller.switch(&[]).await?;
 

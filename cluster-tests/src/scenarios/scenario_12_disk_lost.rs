@@ -37,7 +37,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let lost_at = testbed.journal.now();
     damage.strike(&lost, &testbed.devices[0].device_id).await?;
     lost.start()?;
-    let refused = refused(&lost, damage.said()).await;
+    let refused = refused(&lost, damage.error_fragment()).await;
     let since = Instant::now();
     runbook::replace(&lost, &through[0]).await?;
     let replaced = since.elapsed();

@@ -45,7 +45,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     disk.fill()?;
     let (mut acknowledged, stopped_full) =
         write_until_exit(testbed, &full, &healthy, "No space left", &mut violations).await?;
-    disk.relieve()?;
+    disk.remove_ballast()?;
     full.start()?;
     testbed.cluster.settled(HEAL_TIMEOUT).await?;
 

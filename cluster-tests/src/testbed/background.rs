@@ -163,12 +163,12 @@ impl BackgroundTraffic {
         let is_in_flight = calls.iter().any(|call| names.contains(&call.request_id) && call.ended.is_none());
         ensure!(is_in_flight, "no call to {} was in flight when {} was lost", device.device_id, lost.name);
         self.long_calls.lock().left_behind.extend(names);
-        self.opens_anew(lost, to).await
+        self.opens_new_session(lost, to).await
     }
 
     /// Opens a new session on the node `to` for the device whose home node is `home`, and leaves
     /// the device's previous stream open. `to` and `home` may be the same node.
-    pub async fn opens_anew(&self, home: &Node, to: &Arc<Node>) -> anyhow::Result<()> {
+    pub async fn opens_new_session(&self, home: &Node, to: &Arc<Node>) -> anyhow::Result<()> {
         let (device, since) = (self.device_of(home)?, self.journal.now());
         device.moves_to(to).await;
         wait_until("the device has opened a new session", SPREAD_TIMEOUT, async || {

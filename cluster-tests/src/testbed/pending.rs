@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// Waits until no running node lists a connected device.
-pub(super) async fn nobody_left(cluster: &Cluster) -> anyhow::Result<()> {
+pub(super) async fn all_disconnected(cluster: &Cluster) -> anyhow::Result<()> {
     wait_until("no node lists a connected device", HEAL_TIMEOUT, async || {
         for node in cluster.running() {
             let request = ListDevicesRequest { connected_only: true, ..Default::default() };

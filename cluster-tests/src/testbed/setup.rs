@@ -12,7 +12,7 @@ use rollcall_proto::api::InvokeRequest;
 use rollcall_registry::model::state::State;
 use tokio::task::JoinHandle;
 
-use super::{BackgroundTraffic, Environment, Load, LoadPlan, pending::nobody_left};
+use super::{BackgroundTraffic, Environment, Load, LoadPlan, pending::all_disconnected};
 use crate::{
     Cluster, DeviceBuilder, FORM_TIMEOUT, HEAL_TIMEOUT, Network, Node, SPREAD_TIMEOUT, Scratch, SmallDisk,
     TestDevice, call, faults::distance::LongLink, history::Journal, wait_until,
@@ -273,7 +273,7 @@ impl TestBed {
     pub async fn finish(mut self) -> anyhow::Result<()> {
         join_all(self.devices.drain(..).map(TestDevice::shutdown)).await;
         self.background = BackgroundTraffic::default();
-        nobody_left(&self.cluster).await?;
+        all_disconnected(&self.cluster).await?;
         self.cluster.finish().await?;
         match self.disk {
             Some((disk, scratch)) => {

@@ -13,30 +13,30 @@ pub(crate) struct Block {
     pub(crate) place: String,
     /// The info string of the opening fence.
     pub(crate) language: String,
-    pub(crate) fate: Fate,
+    pub(crate) marker: Marker,
     pub(crate) text: String,
 }
 
 /// The marker of a block.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum Marker {
     /// `run: HOW`.
     Run(String),
     /// `not run: WHY`.
     Left(String),
     /// The block has no marker.
-    Unsaid,
+    Missing,
 }
 
-impl Fate {
+impl Marker {
     fn parse(line: &str) -> Self {
         let Some(comment) = comment(line) else {
-            return Self::Unsaid;
+            return Self::Missing;
         };
         match comment.split_once("run: ") {
             Some(("", how)) => Self::Run(how.to_owned()),
             Some(("not ", why)) => Self::Left(why.to_owned()),
-            _ => Self::Unsaid,
+            _ => Self::Missing,
         }
     }
 }
@@ -61,10 +61,10 @@ pub(crate) fn blocks(document: &str, text: &str) -> anyhow::Result<Vec<Block>> {
             let mut block = Block {
                 place: format!("{document}:{number}"),
                 language: language.to_owned(),
-                fate: Fate::parse(before),
+                marker: Marker::parse(before),
                 text: inside.map(|line| format!("{}\n", line.strip_prefix(indent).unwrap_or(line))).collect(),
             };
-            if let Fate::Run(_) = block.fate {
+            if let Marker::Run(_) = block.marker {
                 // The last comment is the marker.
                 comments.pop();
                 for comment in comments.drain(..) {
@@ -77,7 +77,7 @@ pub(crate) fn blocks(document: &str, text: &str) -> anyhow::Result<Vec<Block>> {
             found.push(Block {
                 place: format!("{document}:{number}"),
                 language: "sh".to_owned(),
-                fate: Fate::Unsaid,
+                marker: Marker::Missing,
                 text: format!("{indented}\n"),
             });
         }
@@ -95,8 +95,8 @@ fn marker_applies_to_next_block() {
     let text = "a\n```sh\none\n```\n\n    set off\n<!-- after: end -->\n  <!-- run: sh -->\n  ```sh\n  two\n    three\n  ```\n\
                 <!-- not run: it takes days -->\n```sh\nfour\n```\n";
     let found = blocks("d", text).expect("the document is valid");
-    let fates: Vec<_> = found.iter().map(|block| &block.fate).collect();
-    let marked = [&Fate::Run("sh".into()), &Fate::Left("it takes days".into())];
-    assert_eq!(fates, [&[&Fate::Unsaid; 2][..], &marked].concat());
+    let markers: Vec<_> = found.iter().map(|block| &block.marker).collect();
+    let marked = [&Marker::Run("sh".into()), &Marker::Left("it takes days".into())];
+    assert_eq!(markers, [&[&Marker::Missing; 2][..], &marked].concat());
     assert_eq!((found[2].text.as_str(), found[2].place.as_str()), ("two\n  three\nend\n", "d:9"));
 }

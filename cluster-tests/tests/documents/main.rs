@@ -21,7 +21,7 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
-use blocks::{Block, Fate, blocks};
+use blocks::{Block, Marker, blocks};
 use play::{Meaning, run};
 use rollcall_agent::{Agent, AgentHandle, Call, Reply};
 use rollcall_cluster_tests::{Cluster, DeviceBuilder, SPREAD_TIMEOUT, Scratch, TestDevice};
@@ -56,8 +56,8 @@ fn read(document: &str) -> anyhow::Result<Vec<Block>> {
 fn to_run(document: &str, ways: &[&str]) -> anyhow::Result<Vec<(Block, String)>> {
     let found: Vec<_> = read(document)?
         .into_iter()
-        .filter_map(|block| match block.fate.clone() {
-            Fate::Run(how) if ways.contains(&how.as_str()) => Some((block, how)),
+        .filter_map(|block| match block.marker.clone() {
+            Marker::Run(how) if ways.contains(&how.as_str()) => Some((block, how)),
             _ => None,
         })
         .collect();
@@ -227,12 +227,12 @@ fn every_shell_block_is_run_or_explicitly_skipped() -> anyhow::Result<()> {
             .find(|(name, _)| document.starts_with(name))
             .map_or(&[][..], |(_, ways)| *ways);
         for block in read(&document)?.into_iter().filter(|block| block.language == "sh") {
-            match &block.fate {
-                Fate::Left(_) => {}
-                Fate::Run(how) => {
+            match &block.marker {
+                Marker::Left(_) => {}
+                Marker::Run(how) => {
                     ensure!(ways.contains(&how.as_str()), "{}: no test handles the marker {how}", block.place)
                 }
-                Fate::Unsaid => {
+                Marker::Missing => {
                     bail!(
                         "{}: the block must be preceded by <!-- run: HOW --> or <!-- not run: WHY -->",
                         block.place

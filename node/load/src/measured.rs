@@ -211,8 +211,8 @@ impl Measurements {
     }
 
     fn target(&mut self, name: &str) -> &mut CallStats {
-        let has_room = self.targets.len() < TARGETS || self.targets.contains_key(name);
-        let name = if has_room { name } else { OTHER };
+        let has_capacity = self.targets.len() < TARGETS || self.targets.contains_key(name);
+        let name = if has_capacity { name } else { OTHER };
         self.targets.entry(name.to_owned()).or_default()
     }
 }

@@ -45,7 +45,7 @@ impl TargetCluster {
     }
 
     /// Returns the reason why `demand` requires confirmation, or `None` if it does not.
-    pub fn objection(&self, demand: Demand) -> Option<String> {
+    pub fn confirmation_reason(&self, demand: Demand) -> Option<String> {
         let Demand { rate, in_flight, devices, neighbours } = demand;
         if self.is_for_trials() {
             return None;
@@ -102,15 +102,15 @@ mod tests {
     fn heavy_load_on_non_trial_cluster_requires_confirmation() {
         let at = |rate| Demand { rate: Some(rate), in_flight: 10_000, ..Demand::default() };
         let (trial, real) = (cluster(true, &["127.0.0.1:7400"]), cluster(true, &["h1:7400"]));
-        assert_eq!(trial.objection(at(1e6)), None);
-        assert_eq!(real.objection(at(CALM_RATE)), None);
+        assert_eq!(trial.confirmation_reason(at(1e6)), None);
+        assert_eq!(real.confirmation_reason(at(CALM_RATE)), None);
         for (demand, expected) in [
             (at(CALM_RATE + 1.0), "more than 1000 calls per second"),
             (Demand { in_flight: 9, ..Demand::default() }, "more than 8 calls in flight"),
             (Demand { devices: 1_001, ..at(1.0) }, "more than 1000 simulated devices"),
             (Demand { neighbours: 3, devices: 1, ..at(1.0) }, "3 devices are connected"),
         ] {
-            let reason = real.objection(demand).expect(expected);
+            let reason = real.confirmation_reason(demand).expect(expected);
             assert!(reason.contains(expected), "{reason}");
         }
     }

@@ -67,15 +67,15 @@ async fn measure() -> anyhow::Result<()> {
 struct Subject {
     client: Client,
     _device: AgentHandle,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl Subject {
     async fn start(name: &str, metrics: PrometheusHandle) -> anyhow::Result<Self> {
-        let folder = TempDir::new()?;
+        let directory = TempDir::new()?;
         let mut given = vec![
             (&table::NAME, name.to_owned()),
-            (&table::DATA_DIR, folder.path().display().to_string()),
+            (&table::DATA_DIR, directory.path().display().to_string()),
             (&table::BOOTSTRAP_EXPECT, "1".to_owned()),
             (&table::INSECURE, "true".to_owned()),
         ];
@@ -99,7 +99,7 @@ impl Subject {
         device.attached().await?;
         let client = Client::builder([format!("http://{api}")]).build()?;
         client.invoke(echo()).await.context("the first call")?;
-        Ok(Self { client, _device: device, _folder: folder })
+        Ok(Self { client, _device: device, _directory: directory })
     }
 
     /// Measures calls per second after a warm-up.

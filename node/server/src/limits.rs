@@ -53,7 +53,7 @@ pub const STREAM_CALLS: usize = 10_000;
 pub const STREAM_BURST: usize = 128;
 /// The maximum number of results queued on an `InvokeStream`. Beyond it, the client is sending
 /// without reading, and the stream is closed.
-pub const STREAM_ANSWERS: usize = 2 * STREAM_CALLS;
+pub const STREAM_RESULTS: usize = 2 * STREAM_CALLS;
 /// The capacity, in messages, of the channel from an `InvokeStream` task to its transport.
 pub const STREAM_CHANNEL: usize = 256;
 /// The maximum number of results batched in one `InvokeStream` message. Larger batches gain
@@ -111,13 +111,13 @@ pub const WEBHOOK_BATCH_WAIT: Duration = Duration::from_secs(1);
 /// The timeout of a webhook request.
 pub const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How much of a webhook's response body is read. Draining it allows the connection to be reused.
-pub const WEBHOOK_ANSWER_BYTES: usize = 16 * 1024;
+pub const WEBHOOK_RESPONSE_BYTES: usize = 16 * 1024;
 /// The maximum number of delivery attempts per batch. With backoff, they span a few minutes.
 pub const WEBHOOK_ATTEMPTS: u32 = 10;
-/// The initial backoff after a webhook failure. It doubles up to [`MAX_WEBHOOK_PAUSE`].
-pub const MIN_WEBHOOK_PAUSE: Duration = Duration::from_millis(500);
+/// The initial backoff after a webhook failure. It doubles up to [`MAX_WEBHOOK_BACKOFF`].
+pub const MIN_WEBHOOK_BACKOFF: Duration = Duration::from_millis(500);
 /// The maximum backoff after a webhook failure.
-pub const MAX_WEBHOOK_PAUSE: Duration = Duration::from_secs(60);
+pub const MAX_WEBHOOK_BACKOFF: Duration = Duration::from_secs(60);
 /// The timeout for opening an event stream to another node.
 pub const RELAY_DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The initial backoff after an event stream fails. It doubles up to [`RELAY_BACKOFF_MAX`].
@@ -126,14 +126,14 @@ pub const RELAY_BACKOFF_MIN: Duration = Duration::from_millis(50);
 pub const RELAY_BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// The retry delay for a node whose version does not support events. It can be long, because an
 /// upgraded node registers again and is then dialled immediately.
-pub const RELAY_OLD_NODE_PAUSE: Duration = Duration::from_secs(60);
+pub const RELAY_OLD_NODE_DELAY: Duration = Duration::from_secs(60);
 /// How often event streams are reconciled with the list of nodes, in addition to every change.
 pub const RELAY_REVIEW: Duration = Duration::from_secs(1);
 /// The number of disconnect events published per batch for the sessions of a lost node.
-pub const LOST_SESSIONS_AT_ONCE: u64 = 1_000;
+pub const LOST_SESSIONS_PER_BATCH: u64 = 1_000;
 /// The delay between two batches of disconnect events, long enough for subscribers to read more
 /// than one batch.
-pub const LOST_SESSIONS_PAUSE: Duration = Duration::from_millis(20);
+pub const LOST_SESSIONS_BATCH_DELAY: Duration = Duration::from_millis(20);
 
 /// The maximum payload size of a device command or its reply. Every node holds both in memory until
 /// the command is removed.
@@ -175,7 +175,7 @@ pub const COMMANDS_READ: usize = 50_000;
 /// The number of Raft entries with command changes retained for slow watchers. A watcher that falls
 /// further behind receives all commands again. An entry can hold 2,000 changes of 300 bytes, so a
 /// stalled watcher of a large group can pin 150 MB.
-pub const COMMAND_CHANGES_KEPT: usize = 256;
+pub const RETAINED_COMMAND_CHANGES: usize = 256;
 /// How long a stopping node waits for its last command results to commit, which takes a few
 /// entries.
 pub const COMMANDS_SETTLE: Duration = Duration::from_secs(2);
@@ -199,7 +199,7 @@ pub const DEADLINE_SLACK_SHARE: u32 = 20;
 pub const RATE_BURST: Duration = Duration::from_secs(1);
 /// The maximum number of entries per rate limit table, at about 100 bytes each. Further callers or
 /// groups share one entry until others become idle.
-pub const RATES_KEPT: usize = 10_000;
+pub const RATE_TABLE_ENTRIES: usize = 10_000;
 /// The maximum debt of a rate limit, expressed as time at the sustained rate. Debt accumulates when
 /// other nodes admit more calls than the limit allows, so this bounds how long such a burst can
 /// block later calls.
@@ -224,7 +224,7 @@ pub const SEKIRO_BYTES_PER_SECOND: u64 = 16 * 1024;
 
 /// How often a node polls the registry for changed access rules. A poll is a single read from
 /// memory, and changes should apply within a second.
-pub const STORED_RULES_LOOK: Duration = Duration::from_millis(200);
+pub const STORED_RULES_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The interval of HTTP/2 pings on idle connections, which detect dead peers and refresh NAT state.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
@@ -250,7 +250,7 @@ pub const GROUP_POLICY_BYTES: usize = 16 * 1024;
 /// The maximum number of attempts of a partial policy update that conflicts with concurrent ones.
 pub const POLICY_CHANGE_ATTEMPTS: u32 = 5;
 /// The number of policy changes from one request that are proposed concurrently.
-pub const POLICY_CHANGES_AT_ONCE: usize = 32;
+pub const CONCURRENT_POLICY_CHANGES: usize = 32;
 /// The maximum number of rules with a dedicated metric series. The rest are counted as `_other`.
 pub const RULES_SHOWN: usize = 1_000;
 /// The load, in percent, at which low-priority calls are shed. It is below the load at which
@@ -280,7 +280,7 @@ pub const SAMPLE_PAYLOAD_BYTES: usize = 16 * 1024;
 pub const GROUPS_SHOWN: usize = 200;
 /// The number of groups without devices that get dedicated call metrics, in addition to
 /// [`GROUPS_SHOWN`]. This is enough to reveal mistyped group names.
-pub const GROUPS_OF_NOBODY_SHOWN: usize = 20;
+pub const EMPTY_GROUPS_SHOWN: usize = 20;
 /// The capacity of the log queue, in lines. Further lines are dropped and counted.
 pub const LOG_LINES: usize = 16_384;
 /// Histogram buckets for durations in seconds, from a call with no network delay to the longest
@@ -305,10 +305,10 @@ pub const CLOCK_SKEW: Duration = Duration::from_secs(30);
 /// The length at which a display name or a quoted claim is cut. Any email address fits.
 pub const DISPLAY_NAME_CHARS: usize = 256;
 /// The capacity of the identity cache, at about 2 KiB per entry. A miss costs a signature check.
-pub const IDENTITIES_KEPT: usize = 20_000;
+pub const IDENTITY_CACHE_ENTRIES: usize = 20_000;
 /// How often a stream compares its credential's expiry with the wall clock. This bounds how long it
 /// can outlive the credential if the clock jumps.
-pub const CREDENTIAL_LOOK: Duration = Duration::from_secs(15);
+pub const CREDENTIAL_CHECK_INTERVAL: Duration = Duration::from_secs(15);
 /// The period over which streams verify their credentials again after a rule change. It spreads out
 /// the signature checks for many devices.
 pub const REVIEW_SPREAD: Duration = Duration::from_secs(5);
@@ -365,7 +365,7 @@ pub const MAX_NETWORKS: usize = 64;
 pub const JSON_REQUEST_BYTES: usize = 256 * 1024;
 /// The maximum size of a message that is converted to or from JSON on a runtime thread. Larger ones
 /// take milliseconds and would delay other requests.
-pub const JSON_AT_ONCE_BYTES: usize = 64 * 1024;
+pub const JSON_INLINE_BYTES: usize = 64 * 1024;
 /// The maximum size, including headers, of an HTTP/1.1 call on the fast path that bypasses hyper.
 /// Each connection has a buffer of this size, the same as hyper's.
 pub const SMALL_CALL_BYTES: usize = 8 * 1024;
@@ -378,7 +378,7 @@ pub const PIPELINED_AHEAD: usize = 32;
 /// The maximum number of query parameters of an HTTP call: one per field, plus [`LABELS`].
 pub const CALL_PARAMETERS: usize = 8 + LABELS;
 /// How long a browser may cache a CORS preflight response. This is Chromium's maximum.
-pub const PREFLIGHT_KEPT: Duration = Duration::from_secs(7_200);
+pub const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(7_200);
 /// The maximum number of patterns in `allowed_origins`. Each browser request is checked against all
 /// of them.
 pub const MAX_ORIGINS: usize = 64;
@@ -503,7 +503,7 @@ pub const MQTT_BACKLOG_BYTES: usize = 256 * 1024;
 /// the rate limit, in 64 KiB.
 pub const MQTT_DELAYED_EVENTS: usize = 8_192;
 /// How long they are remembered after the last one, which exceeds the round trip of a congested link.
-pub const MQTT_DELAYED_EVENTS_KEPT: Duration = Duration::from_secs(30);
+pub const MQTT_DELAYED_EVENT_RETENTION: Duration = Duration::from_secs(30);
 /// The part of a device's burst of events that acknowledged MQTT events leave unused. It covers the
 /// will, and the delay until the router applies its own limit.
 pub const MQTT_EVENT_RESERVE: Duration = Duration::from_secs(1);
@@ -654,7 +654,7 @@ pub const EXPIRES_SOON: Duration = Duration::from_secs(14 * 86_400);
 /// How often a node with `rebalance = auto` checks its share of the devices. It rebalances only if
 /// the set of nodes is unchanged since the previous check. The interval is long enough for a failed
 /// node's devices to reconnect.
-pub const BALANCE_LOOK: Duration = Duration::from_secs(15);
+pub const BALANCE_CHECK_INTERVAL: Duration = Duration::from_secs(15);
 /// The capacity of the span export queue, a few megabytes. Further spans are dropped.
 pub const TRACE_QUEUE: usize = 8_192;
 /// The maximum number of spans per export request, well below the common 4 MiB collector limit.
@@ -662,7 +662,7 @@ pub const TRACE_BATCH: usize = 512;
 /// The timeout of an export request, and how long a stopping node waits for the final export.
 pub const TRACE_EXPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long spans accumulate between exports.
-pub const TRACE_PAUSE: Duration = Duration::from_secs(1);
+pub const TRACE_EXPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long call statistics are retained.
 pub const CALL_HISTORY: Duration = Duration::from_secs(3_600);
@@ -690,7 +690,7 @@ pub const LOST_DEVICE_WINDOW: Duration = Duration::from_secs(900);
 pub const MISSING_GROUPS: usize = 1_000;
 /// The delay between two counts of the missing devices, per record. Counting a record takes about a
 /// hundredth of this.
-pub const MISSING_SCAN_PAUSE: Duration = Duration::from_micros(20);
+pub const MISSING_SCAN_DELAY: Duration = Duration::from_micros(20);
 /// The maximum number of label columns in an exported CSV file. Devices choose their label keys, and
 /// each key adds a cell to every row.
 pub const LABEL_COLUMNS: usize = 256;
@@ -710,7 +710,7 @@ const _: () = assert!(PAGE_DEFAULT <= MAX_PAGE_SIZE);
 // The documentation promises that streams end within 20 s of their credential's expiry or of a rule
 // change, and hence within 50 s of a token's `exp`.
 const _: () = {
-    let after_expiry = CREDENTIAL_LOOK.as_secs() + CREDENTIAL_END_GRACE.as_secs();
+    let after_expiry = CREDENTIAL_CHECK_INTERVAL.as_secs() + CREDENTIAL_END_GRACE.as_secs();
     let after_a_change =
         CERTIFICATES_INTERVAL.as_secs() + REVIEW_SPREAD.as_secs() + CREDENTIAL_END_GRACE.as_secs();
     assert!(after_expiry <= 20 && after_a_change <= 20 && CLOCK_SKEW.as_secs() <= 30);

@@ -20,7 +20,7 @@ use std::{
 use tokio::time::Instant;
 
 use crate::{
-    limits::{RATE_BURST, RATES_KEPT},
+    limits::{RATE_BURST, RATE_TABLE_ENTRIES},
     name_table::NameTable,
 };
 
@@ -123,7 +123,7 @@ pub(crate) struct RateLimiter {
 
 impl Default for RateLimiter {
     fn default() -> Self {
-        Self { began: Instant::now(), names: NameTable::new(RATES_KEPT) }
+        Self { began: Instant::now(), names: NameTable::new(RATE_TABLE_ENTRIES) }
     }
 }
 

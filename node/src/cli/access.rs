@@ -69,7 +69,7 @@ impl AccessCommand {
             Self::Set { file, etag, common } => {
                 let text = read(&file)?;
                 for warning in rollcall_server::access::lint(&text) {
-                    output::tell(&format!("rollcall: warning: {warning}"));
+                    output::print_stderr(&format!("rollcall: warning: {warning}"));
                 }
                 common.set(text, etag).await
             }

@@ -71,13 +71,13 @@ impl Broadcast {
         };
         let progress = progress::devices(answers.start().targets);
         if form == Format::Text {
-            progress.suspend(|| output::say(&row("DEVICE", "OUTCOME", "NODE", "TIME", "ANSWER")))?;
+            progress.suspend(|| output::print_line(&row("DEVICE", "OUTCOME", "NODE", "TIME", "ANSWER")))?;
         }
         while let Some(item) = answers.next().await? {
             match item {
                 BroadcastItem::Result { device_id, result } => {
                     progress.suspend(|| match form {
-                        Format::Text => output::say(&result_row(&device_id, &result)),
+                        Format::Text => output::print_line(&result_row(&device_id, &result)),
                         Format::Json => output::print_json_line(&result_json(&device_id, &result)),
                     })?;
                     progress.inc(1);
@@ -85,14 +85,14 @@ impl Broadcast {
                 BroadcastItem::Summary(summary) => {
                     progress.finish_and_clear();
                     match form {
-                        Format::Text => output::tell(&in_words(&summary)),
+                        Format::Text => output::print_stderr(&in_words(&summary)),
                         Format::Json => output::print_json_line(&summary_json(&summary))?,
                     }
                     if summary.reasons.contains_key("ACTION_UNKNOWN") {
                         let group = Some(group.as_str()).filter(|group| !group.is_empty());
                         let lookup = async |names: Names| names.unknown_action(&action, group, None).await;
                         if let Some(hint) = names::hint(&nodes, &namespace, lookup).await {
-                            output::tell(&format!("  hint: {hint}"));
+                            output::print_stderr(&format!("  hint: {hint}"));
                         }
                     }
                     let all = summary.answered == summary.targets;

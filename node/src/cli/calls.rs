@@ -66,9 +66,9 @@ impl Source {
         let name = escape(&self.node.name);
         match (std::mem::replace(&mut self.is_failing, problem.is_some()), problem) {
             (false, Some(problem)) => {
-                output::tell(&format!("rollcall: the calls of {name} are missing: {problem}"))
+                output::print_stderr(&format!("rollcall: the calls of {name} are missing: {problem}"))
             }
-            (true, None) => output::tell(&format!("rollcall: {name} responds again")),
+            (true, None) => output::print_stderr(&format!("rollcall: {name} responds again")),
             (false, None) | (true, Some(_)) => {}
         }
     }

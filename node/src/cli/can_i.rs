@@ -83,10 +83,10 @@ impl CanI {
         let is_allowed = operation.is_allowed_for(&caller);
         match self.common.form() {
             Format::Json => output::print_json(&json!({ "allowed": is_allowed, "name": caller.name }))?,
-            Format::Text if is_allowed => output::say("yes")?,
+            Format::Text if is_allowed => output::print_line("yes")?,
             Format::Text => {
-                output::say("no")?;
-                output::tell(&format!(
+                output::print_line("no")?;
+                output::print_stderr(&format!(
                     "rollcall: no rule allows {} to {}\n  hint: `rollcall whoami` lists your permissions",
                     escape(&caller.name),
                     describe(&operation, &caller)

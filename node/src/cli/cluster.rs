@@ -92,7 +92,7 @@ async fn transfer_leadership(to: String, nodes: client::Nodes, output: Output) -
             let answer = json!({ "from": answer.from, "to": answer.to, "term": answer.term });
             output::print_json(&answer)?;
         }
-        Format::Text => output::say(&format!("{} is the leader (term {})", answer.to, answer.term))?,
+        Format::Text => output::print_line(&format!("{} is the leader (term {})", answer.to, answer.term))?,
     }
     Ok(())
 }

@@ -42,7 +42,7 @@ pub(super) const EXAMPLES: &[&str] = &[
 ];
 
 /// How long a rollout waits for a cluster that is unreachable or has no leader.
-const ROLLOUT_PATIENCE: Duration = Duration::from_secs(60);
+const ROLLOUT_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Subcommand)]
 pub enum Commands {
@@ -244,7 +244,7 @@ impl SendArgs {
             if request.key.is_empty() {
                 return Err(CliError::Usage("--waves and --max-failed require --command-key".to_owned()));
             }
-            let connection = Connection::open(self.common.nodes, ROLLOUT_PATIENCE).await?;
+            let connection = Connection::open(self.common.nodes, ROLLOUT_RETRY_TIMEOUT).await?;
             let max_failed = self.max_failed.unwrap_or(MaxFailed::Commands(0));
             let rollout = Rollout { connection, request, max_failed, form };
             return Box::pin(rollout.run(self.waves.unwrap_or_default())).await;
@@ -260,7 +260,7 @@ impl SendArgs {
                 "index": sent.index,
                 "cluster_id": sent.cluster_id,
             }))?,
-            Format::Text => output::say(&match &sent.command {
+            Format::Text => output::print_line(&match &sent.command {
                 Some(command) => in_words(command),
                 None => count_in_words(&sent),
             })?,
@@ -330,7 +330,7 @@ impl Cancel {
         let command = cancelled.command.unwrap_or_default();
         match form {
             Format::Json => output::print_json(&as_json(&command))?,
-            Format::Text => output::say(&in_words(&command))?,
+            Format::Text => output::print_line(&in_words(&command))?,
         }
         Ok(())
     }
@@ -361,7 +361,7 @@ impl Cancel {
                 "cluster_id": done.cluster_id,
             }))?,
             Format::Text => {
-                output::say(&format!(
+                output::print_line(&format!(
                     "cancelled {} of {} commands with key {key}",
                     done.cancelled, done.commands
                 ))?;

@@ -65,7 +65,7 @@ impl Connection {
                 return Err(status.into());
             }
             if !std::mem::replace(&mut is_reported, true) {
-                output::tell(&format!("rollcall: {}; retrying", status.message()));
+                output::print_stderr(&format!("rollcall: {}; retrying", status.message()));
             }
             sleep(RETRY_DELAY).await;
             self.reconnect().await;

@@ -37,7 +37,7 @@ pub(super) async fn run(nodes: Nodes, request: WatchCommandsRequest, form: Forma
             if earlier.remove(&command.command_id).as_ref() != Some(&version) {
                 match form {
                     Format::Json => output::print_json_line(&as_json(&command))?,
-                    Format::Text => output::say(&in_words(&command))?,
+                    Format::Text => output::print_line(&in_words(&command))?,
                 }
             }
             printed.insert(command.command_id, version);

@@ -251,8 +251,8 @@ impl Rollout {
     /// Prints progress. With JSON output it goes to stderr, so that stdout holds a single document.
     fn report(&self, line: &str) -> Result<(), CliError> {
         match self.form {
-            Format::Text => output::say(line)?,
-            Format::Json => output::tell(line),
+            Format::Text => output::print_line(line)?,
+            Format::Json => output::print_stderr(line),
         }
         Ok(())
     }

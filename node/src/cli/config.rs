@@ -88,7 +88,7 @@ impl Print {
 
 impl Check {
     async fn run(self) -> Result<(), CliError> {
-        let NextStart { mut problems, mut warnings } = self.look().await;
+        let NextStart { mut problems, mut warnings } = self.inspect().await;
         // The variable has no `ROLLCALL_` prefix because the Helm chart also sets it for older
         // images, which reject unknown variables with that prefix.
         let from_variable = std::env::var_os("POLICIES_FILE").filter(|path| !path.is_empty());
@@ -101,10 +101,10 @@ impl Check {
         match self.output.output {
             Format::Json => output::print_json(&json!({ "findings": problems, "warnings": warnings }))?,
             Format::Text => {
-                problems.iter().try_for_each(|problem| output::say(problem))?;
-                warnings.iter().try_for_each(|warning| output::say(&format!("warning: {warning}")))?;
+                problems.iter().try_for_each(|problem| output::print_line(problem))?;
+                warnings.iter().try_for_each(|warning| output::print_line(&format!("warning: {warning}")))?;
                 if problems.is_empty() && warnings.is_empty() {
-                    output::say("Nothing is wrong.")?;
+                    output::print_line("Nothing is wrong.")?;
                 }
             }
         }
@@ -118,7 +118,7 @@ impl Check {
         Err(CliError::Local(Exit::Usage, message))
     }
 
-    async fn look(&self) -> NextStart {
+    async fn inspect(&self) -> NextStart {
         let settings = match config::validate(&self.flags, &Environment::of_process()) {
             Ok(settings) => settings,
             Err(problems) => {
@@ -129,7 +129,7 @@ impl Check {
         if self.without_files {
             return NextStart::default();
         }
-        let mut found = NextStart::look(&settings, SystemTime::now());
+        let mut found = NextStart::inspect(&settings, SystemTime::now());
         if let AccessSource::File(path) = &settings.security.access
             && self.nodes.is_explicit()
         {
@@ -154,7 +154,7 @@ pub(super) fn printed(layers: &Layers, form: Format) -> String {
             let rows = table::ALL.iter().flat_map(|setting| {
                 let value = layers.get(setting);
                 // Repeat the setting under its previous names, which scripts may still look up.
-                let names = iter::once(&setting.key).chain(setting.former_keys);
+                let names = iter::once(&setting.key).chain(setting.deprecated_keys);
                 names.map(move |name| as_json(name, &value))
             });
             format!("{:#}", Value::from(rows.collect::<Vec<_>>()))

@@ -258,7 +258,7 @@ impl List {
         if devices.is_empty()
             && let Some(hint) = self.filter.unknown_name(nodes, namespace).await
         {
-            output::tell(&format!("rollcall: {hint}"));
+            output::print_stderr(&format!("rollcall: {hint}"));
         }
         match self.common.form() {
             Format::Json => {
@@ -319,7 +319,7 @@ impl Get {
         };
         let device = client.get_device(request).await?.into_inner().device.unwrap_or_default();
         if let (None, Some(session)) = (format::health(&device), &device.session) {
-            output::tell(&format!(
+            output::print_stderr(&format!(
                 "rollcall: the health is unknown: {} did not respond, or a node's version does not report it",
                 escape(&session.node)
             ));
@@ -369,7 +369,7 @@ impl Watch {
             match form {
                 _ if change.kind() == DeviceEventKind::Unspecified => {}
                 Format::Json => output::print_json_line(&as_json(&change))?,
-                Format::Text => output::say(&in_words(&change))?,
+                Format::Text => output::print_line(&in_words(&change))?,
             }
         }
     }
@@ -432,7 +432,9 @@ impl Disconnect {
                 "index": ended.index,
                 "cluster_id": ended.cluster_id,
             }))?,
-            Format::Text => output::say(&format!("{}: disconnected (epoch {})", self.device, ended.epoch))?,
+            Format::Text => {
+                output::print_line(&format!("{}: disconnected (epoch {})", self.device, ended.epoch))?
+            }
         }
         Ok(())
     }

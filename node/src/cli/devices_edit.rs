@@ -112,7 +112,7 @@ impl Create {
             disabled: self.disabled,
         };
         let created = self.common.client().await?.create_device(request).await?.into_inner();
-        say(form, &created.device.unwrap_or_default(), "registered")
+        print_change(form, &created.device.unwrap_or_default(), "registered")
     }
 }
 
@@ -137,7 +137,7 @@ impl Update {
             ..UpdateDeviceRequest::default()
         };
         let updated = self.common.client().await?.update_device(request).await?.into_inner();
-        say(form, &updated.device.unwrap_or_default(), "updated")
+        print_change(form, &updated.device.unwrap_or_default(), "updated")
     }
 }
 
@@ -155,7 +155,7 @@ fn unique(pairs: Vec<(String, String)>) -> Result<Labels, CliError> {
 /// Warns of flag values that look like lists. They are not split, because names may contain commas.
 fn warn_of_lists(groups: &[String], labels: &[(String, String)]) {
     for group in groups.iter().filter(|group| group.contains(',')) {
-        output::tell(&format!(
+        output::print_stderr(&format!(
             "rollcall: `{}` is one group: repeat --group to assign several",
             escape(group)
         ));
@@ -163,15 +163,18 @@ fn warn_of_lists(groups: &[String], labels: &[(String, String)]) {
     let is_list = |value: &str| value.split(',').skip(1).any(|part| part.contains('='));
     for (key, value) in labels.iter().filter(|(_, value)| is_list(value)) {
         let label = format!("{key}={value}");
-        output::tell(&format!("rollcall: `{}` is one label: use -l to assign a list", escape(&label)));
+        output::print_stderr(&format!(
+            "rollcall: `{}` is one label: use -l to assign a list",
+            escape(&label)
+        ));
     }
 }
 
 /// Prints the result of a change to one device.
-pub(super) fn say(form: Format, device: &Device, done: &str) -> Result<(), CliError> {
+pub(super) fn print_change(form: Format, device: &Device, done: &str) -> Result<(), CliError> {
     match form {
         Format::Json => output::print_json(&format::device(device))?,
-        Format::Text => output::say(&format!("{}: {done}, etag {}", device.device_id, device.etag))?,
+        Format::Text => output::print_line(&format!("{}: {done}, etag {}", device.device_id, device.etag))?,
     }
     Ok(())
 }
@@ -185,7 +188,7 @@ impl Policy {
             // Not an error, because scripts pass the same flags to every `devices` command.
             if !matches!(self.common.namespace.as_str(), "" | "default") {
                 let namespace = escape(&self.common.namespace);
-                output::tell(&format!(
+                output::print_stderr(&format!(
                     "rollcall: this policy applies to all namespaces, not only to `{namespace}`"
                 ));
             }

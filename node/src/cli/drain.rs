@@ -120,7 +120,7 @@ impl ProgressPrinter {
         match self.form {
             Format::Json if step != last => output::print_json_line(&as_json(name, step))?,
             // Without a terminal the spinner is hidden.
-            Format::Text if changed && self.bar.is_hidden() => output::say(&text)?,
+            Format::Text if changed && self.bar.is_hidden() => output::print_line(&text)?,
             Format::Json | Format::Text => {}
         }
         Ok(())
@@ -130,7 +130,7 @@ impl ProgressPrinter {
     fn drained(&self, name: &str, last: &DrainNodeResponse) -> Result<(), CliError> {
         if self.form == Format::Text {
             let left = in_numbers(last);
-            output::say(&format!("{name} has drained and is stopping ({left} left)"))?;
+            output::print_line(&format!("{name} has drained and is stopping ({left} left)"))?;
         }
         Ok(())
     }

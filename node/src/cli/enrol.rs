@@ -140,7 +140,7 @@ impl Token {
             Some(path) => match write_secret(path, &made.token) {
                 Ok(()) => format!("in {}", path.display()),
                 Err(error) => {
-                    output::tell(&format!("rollcall: {error}"));
+                    output::print_stderr(&format!("rollcall: {error}"));
                     made.token.clone()
                 }
             },
@@ -223,7 +223,7 @@ impl Revoke {
             }))?,
             Format::Text => {
                 let what = self.device.or(self.token).unwrap_or_default();
-                output::say(&format!("{what}: revoked"))?;
+                output::print_line(&format!("{what}: revoked"))?;
             }
         }
         Ok(())

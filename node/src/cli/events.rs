@@ -90,7 +90,7 @@ impl Events {
                 None => reopen::after(end, || self.subscribe()).await?,
             };
             if has_gap {
-                output::tell(
+                output::print_stderr(
                     "rollcall: resubscribed after the node ended the stream; some events may be missing",
                 );
             }
@@ -140,14 +140,14 @@ fn show(
     let SubscribeEventsResponse { event, lost, .. } = message;
     match form {
         Format::Json if lost > 0 => output::print_json_line(&json!({ "lost": lost }))?,
-        Format::Text if lost > 0 => output::tell(&format!(
+        Format::Text if lost > 0 => output::print_stderr(&format!(
             "rollcall: {lost} events were lost: they were not read fast enough, or a device exceeded its rate"
         )),
         Format::Json | Format::Text => {}
     }
     match (form, event.filter(is_new)) {
         (Format::Json, Some(event)) => output::print_json_line(&as_json(&event))?,
-        (Format::Text, Some(event)) => output::say(&in_words(&event))?,
+        (Format::Text, Some(event)) => output::print_line(&in_words(&event))?,
         (_, None) => {}
     }
     Ok(())

@@ -12,7 +12,7 @@ use rollcall_server::api::error::status::code_name;
 pub(super) use rollcall_server::device_files::export::health;
 use serde_json::{Value, json};
 
-use super::{exit, limits::TABLE_ANSWER_CHARS};
+use super::{exit, limits::TABLE_REPLY_CHARS};
 
 pub(super) fn device(device: &Device) -> Value {
     json!({
@@ -150,8 +150,8 @@ pub(super) fn payload(bytes: &[u8]) -> (&'static str, Value) {
 pub(super) fn first_line(payload: &[u8]) -> String {
     let Ok(text) = std::str::from_utf8(payload) else { return format!("({} bytes)", payload.len()) };
     let first = text.lines().next().unwrap_or_default();
-    let mut shown: String = first.chars().filter(|c| !is_control(*c)).take(TABLE_ANSWER_CHARS).collect();
-    if first.chars().count() > TABLE_ANSWER_CHARS || text.lines().count() > 1 {
+    let mut shown: String = first.chars().filter(|c| !is_control(*c)).take(TABLE_REPLY_CHARS).collect();
+    if first.chars().count() > TABLE_REPLY_CHARS || text.lines().count() > 1 {
         shown.push('…');
     }
     shown

@@ -185,7 +185,7 @@ impl List {
         if groups.is_empty()
             && let Some(hint) = names::hint(&self.common.nodes, &self.common.namespace, lookup).await
         {
-            output::tell(&format!("rollcall: {hint}"));
+            output::print_stderr(&format!("rollcall: {hint}"));
         }
         match form {
             Format::Json => {
@@ -280,7 +280,7 @@ impl Policy {
         };
         let policy = policy.unwrap_or_default();
         if self.none && policy.quotas.is_some() {
-            output::tell(
+            output::print_stderr(
                 "rollcall: the quotas were kept: only an administrator of the whole cluster may remove them",
             );
         }
@@ -328,7 +328,7 @@ async fn remove_literal_star(client: &mut Client, namespace: &str) -> Result<(),
     if stored.is_some_and(|policy| !policy.etag.is_empty()) {
         let policy = Some(GroupPolicy { namespace, group, ..GroupPolicy::default() });
         client.set_group_policy(SetGroupPolicyRequest { policy, update_mask: Some(mask("*")) }).await?;
-        output::tell("rollcall: also removed the policy of the group that is literally named `*`");
+        output::print_stderr("rollcall: also removed the policy of the group that is literally named `*`");
     }
     Ok(())
 }

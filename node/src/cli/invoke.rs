@@ -86,7 +86,7 @@ impl Invoke {
             Format::Json => output::print_json(&as_json(&response))?,
             Format::Text => {
                 output::until_read(write_payload(&response.payload))?;
-                output::tell(&summary(&response));
+                output::print_stderr(&summary(&response));
             }
         }
         Ok(())

@@ -18,7 +18,7 @@ pub(super) const DOCTOR_TIMEOUT: Duration = Duration::from_secs(10);
 /// choose their new node themselves and can overload it.
 pub(super) const REBALANCE_ROUNDS: u32 = 5;
 /// How often `rollcall rebalance` polls for progress.
-pub(super) const REBALANCE_LOOK: Duration = Duration::from_millis(500);
+pub(super) const REBALANCE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long `rollcall rebalance` keeps waiting after the last scheduled device move. An agent needs
 /// a few seconds to connect to its new node and leave the old one.
 pub(super) const REBALANCE_SETTLE: Duration = Duration::from_secs(15);
@@ -34,7 +34,7 @@ pub(super) const MIN_DISK_FREE_PERCENT: u64 = 10;
 /// How long connecting to one node may make no progress.
 pub(super) const CLIENT_CONNECT: Duration = Duration::from_secs(3);
 /// The maximum number of characters of a reply shown in a table.
-pub(super) const TABLE_ANSWER_CHARS: usize = 60;
+pub(super) const TABLE_REPLY_CHARS: usize = 60;
 /// The maximum length of `ROLLCALL_TOKEN`. Linux allows no longer variable.
 pub(super) const TOKEN_VARIABLE_BYTES: usize = 128 * 1024;
 /// How long a failed command may spend on finding the cause.

@@ -48,10 +48,10 @@ impl Log {
                 &json!({ "node": answer.node, "former": answer.former, "filter": answer.filter }),
             )?,
             Format::Text if answer.former == answer.filter => {
-                output::say(&format!("{}: log level is {}", answer.node, answer.filter))?;
+                output::print_line(&format!("{}: log level is {}", answer.node, answer.filter))?;
             }
             Format::Text => {
-                output::say(&format!(
+                output::print_line(&format!(
                     "{}: log level is {} (was {})",
                     answer.node, answer.filter, answer.former
                 ))?;

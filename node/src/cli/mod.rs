@@ -80,7 +80,7 @@ use self::advice::Subject;
 use crate::dev::{self, DevArgs};
 
 pub use exit::{CliError, Exit};
-pub use output::tell;
+pub use output::print_stderr;
 
 /// The example shell commands of all CLI commands. Each works in a new `rollcall dev` cluster, apart
 /// from the few that `tests/node/examples.rs` lists.
@@ -327,7 +327,7 @@ pub fn run_process() -> ExitCode {
     let runtime = match builder.enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            tell(&format!("rollcall: cannot start the async runtime: {error}"));
+            print_stderr(&format!("rollcall: cannot start the async runtime: {error}"));
             return ExitCode::FAILURE;
         }
     };
@@ -344,7 +344,7 @@ pub fn run_process() -> ExitCode {
             if let Some(subject) = subject {
                 error = runtime.block_on(subject.explain(error));
             }
-            tell(&format!("rollcall: {error}"));
+            print_stderr(&format!("rollcall: {error}"));
             error.exit().into()
         }
     }

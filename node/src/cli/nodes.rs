@@ -138,7 +138,7 @@ impl Named {
                 "index": index,
                 "cluster_id": cluster_id,
             }))?,
-            Format::Text => output::say(&format!("{} (node {node_id}) {done}", self.name))?,
+            Format::Text => output::print_line(&format!("{} (node {node_id}) {done}", self.name))?,
         }
         Ok(())
     }

@@ -76,7 +76,7 @@ async fn show_every(
             write(CLEAR)?;
         }
         if let Err(error) = show().await {
-            tell(&format!("rollcall: {error}"));
+            print_stderr(&format!("rollcall: {error}"));
         }
         sleep(interval).await;
     }
@@ -139,7 +139,7 @@ pub(super) fn facts<'a>(facts: impl IntoIterator<Item = (&'a str, String)>) -> S
 
 /// Prints one line to stdout, escaping any line breaks in it because it may contain untrusted
 /// names.
-pub(super) fn say(line: &str) -> io::Result<()> {
+pub(super) fn print_line(line: &str) -> io::Result<()> {
     write(&format!("{}\n", escape(line)))
 }
 
@@ -173,7 +173,7 @@ pub(super) fn until_read(written: io::Result<()>) -> io::Result<()> {
 }
 
 /// Prints lines to stderr. Write errors are ignored, since the exit code still reports the result.
-pub fn tell(lines: &str) {
+pub fn print_stderr(lines: &str) {
     let _ = writeln!(io::stderr().lock(), "{}", escape_lines(lines));
 }
 

@@ -144,7 +144,7 @@ fn print_reason(reason: String, waits_for: &mut String) -> io::Result<()> {
         return Ok(());
     }
     *waits_for = reason;
-    output::say(&format!("waiting: {waits_for}"))
+    output::print_line(&format!("waiting: {waits_for}"))
 }
 
 /// Prints the node's reasons for waiting. Returns `true` when the node may be stopped, or `false`

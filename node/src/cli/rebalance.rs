@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     CliError, Exit, client,
-    limits::{REBALANCE_LOOK, REBALANCE_ROUNDS, REBALANCE_SETTLE},
+    limits::{REBALANCE_POLL_INTERVAL, REBALANCE_ROUNDS, REBALANCE_SETTLE},
     nodes,
     output::{self, Format, Output},
 };
@@ -124,7 +124,7 @@ impl Rebalance {
                 bar.finish_and_clear();
                 return Ok(now);
             }
-            sleep(REBALANCE_LOOK).await;
+            sleep(REBALANCE_POLL_INTERVAL).await;
         }
     }
 

@@ -50,9 +50,9 @@ impl Recover {
         if self.at_next_start {
             return self.order().await;
         }
-        let folder = self.data_dir.clone();
-        let survivor = waiting("reading the data directory", move || Survivor::examine(&folder)).await??;
-        output::tell(&in_words(survivor.report()));
+        let directory = self.data_dir.clone();
+        let survivor = waiting("reading the data directory", move || Survivor::examine(&directory)).await??;
+        output::print_stderr(&in_words(survivor.report()));
         if !self.yes && !blocking(confirmed).await?? {
             return Err(CliError::Io("not confirmed: nothing was changed".to_owned()));
         }
@@ -61,7 +61,7 @@ impl Recover {
     }
 
     async fn order(self) -> Result<(), CliError> {
-        output::tell(ORDERED);
+        output::print_stderr(ORDERED);
         if !self.yes && !blocking(confirmed).await?? {
             return Err(CliError::Io("not confirmed: nothing was changed".to_owned()));
         }
@@ -69,7 +69,9 @@ impl Recover {
         match self.output.output {
             Format::Json => output::print_json(&json!({ "order": order }))?,
             Format::Text => {
-                output::say(&format!("Restart the node to recover. To cancel before then, remove {order}"))?;
+                output::print_line(&format!(
+                    "Restart the node to recover. To cancel before then, remove {order}"
+                ))?;
             }
         }
         Ok(())

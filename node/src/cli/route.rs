@@ -78,7 +78,7 @@ impl Route {
         };
         let route = RegistryServiceClient::new(channel).explain_route(request).await?.into_inner();
         if route.caller.is_empty() {
-            output::tell(
+            output::print_stderr(
                 "rollcall: warning: this node runs version 0.1, which checks neither rules nor the device's health",
             );
         }

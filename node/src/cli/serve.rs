@@ -46,7 +46,7 @@ impl Serve {
         }
         tokio::spawn(reload_on_hangup(self.flags, layers, signal(SignalKind::hangup())?));
         if let Ended::Removed(reason) = Box::pin(lifecycle::serve(settings, metrics, stop)).await? {
-            output::tell(&format!("rollcall: {reason}"));
+            output::print_stderr(&format!("rollcall: {reason}"));
         }
         Ok(())
     }
@@ -57,7 +57,7 @@ impl Serve {
 fn disable_core_dumps() {
     let limit = getrlimit(Resource::Core);
     if let Err(error) = setrlimit(Resource::Core, Rlimit { current: Some(0), ..limit }) {
-        output::tell(&format!(
+        output::print_stderr(&format!(
             "rollcall: cannot disable core dumps, so a crash may write keys to disk: {error}"
         ));
     }

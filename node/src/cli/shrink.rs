@@ -62,7 +62,7 @@ impl Shrink {
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("not finished after {}", humantime::format_duration(SHRINK_TIMEOUT)),
         };
-        output::tell(&format!("not all voters were demoted: {problem}"));
+        output::print_stderr(&format!("not all voters were demoted: {problem}"));
         Ok(())
     }
 
@@ -70,14 +70,14 @@ impl Shrink {
         let to = self.to.parse().map_err(|_| CliError::Usage("--to: not a number".to_owned()))?;
         let channel = match self.nodes.connect().await {
             Err(CliError::Unreachable(problems)) if self.if_reachable => {
-                output::tell(&format!("check skipped: {}", CliError::Unreachable(problems)));
+                output::print_stderr(&format!("check skipped: {}", CliError::Unreachable(problems)));
                 return Ok(());
             }
             connected => connected?,
         };
         let nodes = match nodes::all(channel.clone()).await {
             Err(error) if self.if_reachable => {
-                output::tell(&format!("check skipped: {error}"));
+                output::print_stderr(&format!("check skipped: {error}"));
                 return Ok(());
             }
             listed => listed?,
@@ -103,7 +103,7 @@ impl Shrink {
         for name in &surplus {
             demote(channel.clone(), name).await?;
             if self.output.output == Format::Text {
-                output::say(&format!("{name} demoted"))?;
+                output::print_line(&format!("{name} demoted"))?;
             }
         }
         match self.output.output {

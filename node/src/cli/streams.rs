@@ -66,7 +66,7 @@ async fn list(List { device, common }: List) -> Result<(), CliError> {
     let listed =
         StreamServiceClient::new(common.nodes.connect().await?).list_streams(request).await?.into_inner();
     for warning in &listed.warnings {
-        output::tell(&format!("rollcall: warning: some streams may be missing: {warning}"));
+        output::print_stderr(&format!("rollcall: warning: some streams may be missing: {warning}"));
     }
     match common.form() {
         Format::Json => {
@@ -99,7 +99,9 @@ async fn end(End { device, id, common }: End) -> Result<(), CliError> {
     let stream = ended.into_inner().stream.unwrap_or_default();
     match common.form() {
         Format::Json => output::print_json(&as_json(&stream))?,
-        Format::Text => output::say(&format!("Ended the stream of {} to {}", stream.caller, stream.action))?,
+        Format::Text => {
+            output::print_line(&format!("Ended the stream of {} to {}", stream.caller, stream.action))?
+        }
     }
     Ok(())
 }

@@ -107,7 +107,7 @@ impl Top {
         };
         statistics.recent_failures.truncate(self.limit as usize);
         for node in &statistics.unanswered {
-            output::tell(&format!("rollcall: warning: some calls are missing: {}", node.problem));
+            output::print_stderr(&format!("rollcall: warning: some calls are missing: {}", node.problem));
         }
         match self.common.form() {
             Format::Json => output::print_json(&as_json(&statistics))?,

@@ -98,15 +98,15 @@ impl Children {
     /// Sends SIGTERM to all nodes, and kills those that do not exit in time.
     pub(super) async fn stop(&mut self, terminal: &Terminal) {
         for child in &mut self.children {
-            child.ask_to_stop();
+            child.request_stop();
         }
         for child in &mut self.children {
             if !child.stopped_within(limits::STOP_TIMEOUT).await {
-                terminal.say(format!("{} did not stop in time; killing it", child.name));
+                terminal.print_line(format!("{} did not stop in time; killing it", child.name));
                 let _ = child.process.kill().await;
             }
         }
-        terminal.say("all nodes have stopped".to_owned());
+        terminal.print_line("all nodes have stopped".to_owned());
     }
 
     /// Returns the last lines of each node's log.
@@ -132,7 +132,7 @@ impl Child {
         Ok(Self { name, pid, process, arguments, log, ended: false, _lifeline })
     }
 
-    fn ask_to_stop(&mut self) {
+    fn request_stop(&mut self) {
         if let (Ok(None), Some(pid)) = (self.process.try_wait(), self.process.id())
             && let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw)
         {

@@ -44,7 +44,7 @@ impl DemoDevices {
             devices.seen_everywhere(layout).await
         })
         .await?;
-        terminal.say(format!("{} demo devices attached", devices.agents.len()));
+        terminal.print_line(format!("{} demo devices attached", devices.agents.len()));
         Ok(devices)
     }
 

@@ -20,7 +20,7 @@ pub(super) async fn forever(
     terminal: &Terminal,
 ) {
     let mut seen = Seen { leader: leader(layout).await, devices: devices.states().into_iter().collect() };
-    let mut ticks = interval(limits::LOOK_EVERY * 3);
+    let mut ticks = interval(limits::POLL_INTERVAL * 3);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut restarts = DelayQueue::<String>::new();
     loop {
@@ -28,21 +28,21 @@ pub(super) async fn forever(
             (name, pid, status) = children.one_ended() => {
                 let exited = format!("{name} (pid {pid}) has exited ({status})");
                 if status.signal() == Some(Signal::KILL.as_raw()) {
-                    terminal.say(format!("{exited}; restarting it in {:?}", limits::RESTART_DELAY));
+                    terminal.print_line(format!("{exited}; restarting it in {:?}", limits::RESTART_DELAY));
                     restarts.insert(name, limits::RESTART_DELAY);
                 } else {
-                    terminal.say(format!("{exited}. To restart it:"));
+                    terminal.print_line(format!("{exited}. To restart it:"));
                     terminal.show(&format!("    {}\n", children.command(&name).unwrap_or_default()));
                 }
             }
             Some(due) = restarts.next() => {
                 let name = due.into_inner();
-                terminal.say(match children.restart(&name) {
+                terminal.print_line(match children.restart(&name) {
                     Ok(pid) => format!("restarted {name} (pid {pid})"),
                     Err(error) => format!("cannot restart {name}: {error:#}"),
                 });
             }
-            _ = ticks.tick() => seen.look(layout, devices, terminal).await,
+            _ = ticks.tick() => seen.refresh(layout, devices, terminal).await,
         }
     }
 }
@@ -54,16 +54,16 @@ struct Seen {
 }
 
 impl Seen {
-    async fn look(&mut self, layout: &Layout, devices: &DemoDevices, terminal: &Terminal) {
+    async fn refresh(&mut self, layout: &Layout, devices: &DemoDevices, terminal: &Terminal) {
         for (name, state) in devices.states() {
             if self.devices.get(&name) != Some(&state) {
-                terminal.say(format!("{name} {state}"));
+                terminal.print_line(format!("{name} {state}"));
                 self.devices.insert(name, state);
             }
         }
         let leader = leader(layout).await;
         if leader != self.leader {
-            terminal.say(match &leader {
+            terminal.print_line(match &leader {
                 Some(name) => format!("{name} is the leader"),
                 None => "the cluster has no leader".to_owned(),
             });
@@ -74,6 +74,6 @@ impl Seen {
 
 /// Returns the leader according to the first node that responds, if it has a quorum.
 async fn leader(layout: &Layout) -> Option<String> {
-    let overview = overview::look(layout).await.ok()?;
+    let overview = overview::fetch(layout).await.ok()?;
     Some(overview.cluster.leader).filter(|name| !name.is_empty() && overview.cluster.has_quorum)
 }

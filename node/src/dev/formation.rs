@@ -33,7 +33,7 @@ pub(super) async fn wait(
         leader = formed => leader?,
         (name, pid, status) = children.one_ended() => bail!("{name} (pid {pid}) exited ({status})"),
     };
-    terminal.say(format!("cluster formed; the leader is {leader}"));
+    terminal.print_line(format!("cluster formed; the leader is {leader}"));
     Ok(())
 }
 
@@ -61,13 +61,13 @@ fn status_error(name: &str, status: &tonic::Status) -> anyhow::Error {
 /// Creates a lazily connected channel to a node's API.
 pub(super) fn channel(node: &NodePorts) -> anyhow::Result<Channel> {
     let endpoint = Endpoint::from_shared(node.api_url()).context("invalid API URL")?;
-    Ok(endpoint.connect_timeout(limits::ASK_TIMEOUT).connect_lazy())
+    Ok(endpoint.connect_timeout(limits::STATUS_TIMEOUT).connect_lazy())
 }
 
 /// Wraps `message` in a request with a short timeout, because the node may be dead.
 pub(super) fn quick<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
-    request.set_timeout(limits::ASK_TIMEOUT);
+    request.set_timeout(limits::STATUS_TIMEOUT);
     request
 }
 
@@ -93,9 +93,9 @@ pub(super) async fn until<T>(
         }
         let line = format!("waiting until {what}: {observed:#}");
         if line != last_printed || last_printed_at.elapsed() > limits::STILL_WAITING {
-            terminal.say(line.clone());
+            terminal.print_line(line.clone());
             (last_printed, last_printed_at) = (line, Instant::now());
         }
-        sleep(limits::LOOK_EVERY).await;
+        sleep(limits::POLL_INTERVAL).await;
     }
 }

@@ -64,8 +64,9 @@ impl Layout {
              that uses it (another `rollcall dev`?), pass the --port that the directory was created with, \
              or omit --data-dir"
         );
-        terminal
-            .say(format!("port {taken} is in use (by another `rollcall dev`?): using free ports instead"));
+        terminal.print_line(format!(
+            "port {taken} is in use (by another `rollcall dev`?): using free ports instead"
+        ));
         Self::on_free_ports()
     }
 

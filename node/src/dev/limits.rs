@@ -10,9 +10,9 @@ pub(super) const ATTACH_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for a demo call.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for a status request, which is short because the node may be dead.
-pub(super) const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The polling interval while waiting for a condition.
-pub(super) const LOOK_EVERY: Duration = Duration::from_millis(100);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often an unchanged reason for waiting is printed again.
 pub(super) const STILL_WAITING: Duration = Duration::from_secs(2);
 /// The nodes' `drain_grace`, which is short because demo calls are not worth waiting for.

@@ -35,7 +35,7 @@ use self::{
     children::Children, demo_devices::DemoDevices, lan::Lan, layout::Layout, programs::Programs,
     terminal::Terminal,
 };
-use crate::cli::{Exit, tell};
+use crate::cli::{Exit, print_stderr};
 
 /// Examples shown in `--help`.
 pub(crate) const EXAMPLES: &[&str] = &[
@@ -83,7 +83,7 @@ pub async fn run(args: DevArgs) -> anyhow::Result<ExitCode> {
     };
     layout.lan = args.lan.map(|given| lan::address::choose(given, &terminal)).transpose()?;
     let programs = Programs::provide()?;
-    let home = DataFolder::open(args.data_dir.as_deref())?;
+    let home = DataDirectory::open(args.data_dir.as_deref())?;
     let lan = match layout.lan {
         Some(address) => Some(Lan::open(address, &layout, home.path(), &terminal).await?),
         None => {
@@ -91,11 +91,12 @@ pub async fn run(args: DevArgs) -> anyhow::Result<ExitCode> {
             None
         }
     };
-    terminal.say(format!("starting three local nodes; data and logs are in {}", home.path().display()));
+    terminal
+        .print_line(format!("starting three local nodes; data and logs are in {}", home.path().display()));
     // Install the signal handlers before starting any process, so that a signal leaves no orphans.
     let mut interrupt = Interrupt::catch()?;
     let mut children = Children::start(&layout, home.path())?;
-    terminal.say(format!("started {}", children.pids()));
+    terminal.print_line(format!("started {}", children.pids()));
 
     let shown = tokio::select! {
         shown = show(&args, &layout, &mut children, &programs, lan.as_ref(), &terminal) => shown.map(Some),
@@ -118,7 +119,7 @@ pub async fn run(args: DevArgs) -> anyhow::Result<ExitCode> {
     };
     children.stop(&terminal).await;
     ended.or_else(|error| {
-        tell(&format!(
+        print_stderr(&format!(
             "rollcall dev: {error:#}\n{}the data and full logs are in {}",
             children.log_tails(),
             home.keep().display()
@@ -138,20 +139,20 @@ async fn show(
 ) -> anyhow::Result<DemoDevices> {
     formation::wait(layout, children, terminal).await?;
     if let Some(first) = layout.nodes.first() {
-        terminal.say(format!("the console is at {}", first.console_url()));
+        terminal.print_line(format!("the console is at {}", first.console_url()));
     }
     if let Some(lan) = lan {
         lan.check_stored_rules(layout).await?;
     }
     let devices = DemoDevices::attach(layout, lan.map(|lan| lan.token.file.as_path()), terminal).await?;
-    let overview = overview::look(layout).await?;
+    let overview = overview::fetch(layout).await?;
     terminal.show(&overview::nodes(&overview, layout, children, terminal));
     terminal.show(&overview::devices(&overview, terminal));
     let calls = demo_calls::call_through_every_node(layout, &overview).await?;
     terminal.show(&overview::calls(&calls, terminal));
     if args.check {
         terminal.show("\n");
-        terminal.say("all checks passed".to_owned());
+        terminal.print_line("all checks passed".to_owned());
     } else {
         terminal.show(&guide::text(layout, children, programs, lan, terminal)?);
     }
@@ -159,16 +160,16 @@ async fn show(
 }
 
 /// The directory for data and logs. A temporary one is deleted on drop.
-enum DataFolder {
+enum DataDirectory {
     Given(PathBuf),
     Temporary(TempDir),
 }
 
-impl DataFolder {
+impl DataDirectory {
     fn open(given: Option<&Path>) -> anyhow::Result<Self> {
         let Some(path) = given else {
-            let folder = tempfile::Builder::new().prefix("rollcall-dev-").tempdir();
-            return Ok(Self::Temporary(folder.context("cannot create a temporary directory")?));
+            let directory = tempfile::Builder::new().prefix("rollcall-dev-").tempdir();
+            return Ok(Self::Temporary(directory.context("cannot create a temporary directory")?));
         };
         std::fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))?;
         Ok(Self::Given(path.canonicalize()?))
@@ -177,14 +178,14 @@ impl DataFolder {
     fn path(&self) -> &Path {
         match self {
             Self::Given(path) => path,
-            Self::Temporary(folder) => folder.path(),
+            Self::Temporary(directory) => directory.path(),
         }
     }
 
     fn keep(self) -> PathBuf {
         match self {
             Self::Given(path) => path,
-            Self::Temporary(folder) => folder.keep(),
+            Self::Temporary(directory) => directory.keep(),
         }
     }
 }

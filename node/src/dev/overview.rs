@@ -45,7 +45,7 @@ impl Overview {
 }
 
 /// Fetches an overview from the first node that responds.
-pub(super) async fn look(layout: &Layout) -> anyhow::Result<Overview> {
+pub(super) async fn fetch(layout: &Layout) -> anyhow::Result<Overview> {
     let mut last = None;
     for node in &layout.nodes {
         match fetch_from(node).await {

@@ -13,7 +13,7 @@ use std::{
 use anyhow::Context;
 use tempfile::TempDir;
 
-use crate::cli::tell;
+use crate::cli::print_stderr;
 
 const CLI: &str = "rollcall";
 const AGENT: &str = "rollcall-agent";
@@ -65,7 +65,7 @@ pub(super) fn quoted(path: &Path) -> String {
 pub(crate) fn run_if_agent() -> Option<ExitCode> {
     Path::new(&env::args_os().next()?).ends_with(AGENT).then(|| {
         rollcall_agent::cli::run_process().unwrap_or_else(|error| {
-            tell(&format!("{AGENT}: {error:#}"));
+            print_stderr(&format!("{AGENT}: {error:#}"));
             ExitCode::FAILURE
         })
     })

@@ -20,7 +20,7 @@ impl Terminal {
     }
 
     /// Prints a progress line, prefixed with the elapsed time.
-    pub(super) fn say(&self, line: String) {
+    pub(super) fn print_line(&self, line: String) {
         let seconds = self.begun.elapsed().as_secs_f32();
         self.show(&format!("{} {line}\n", self.dim(&format!("{seconds:6.1} s"))));
     }

@@ -82,7 +82,7 @@ impl<K: Copy + Eq + Hash> ReceiveCredit<K> {
     /// Immediately grants credit for a payload that will be discarded as it arrives. Without
     /// credit, the sender would keep the payload queued forever. Has no effect on a payload that
     /// was passed to [`Self::begin`].
-    pub fn let_pass(&mut self, key: K, missing: u64) {
+    pub fn grant_for_discard(&mut self, key: K, missing: u64) {
         if missing == 0 {
             return;
         }

@@ -134,13 +134,13 @@ pub(super) enum Answer {
 /// # Errors
 ///
 /// Fails if the message is malformed. `found` may already have been called for some frames.
-pub(super) fn each_answer(message: &Bytes, mut found: impl FnMut(u64, Answer)) -> Result<(), DecodeError> {
-    let (tag, answer) = read_answer(message, message, true)?;
+pub(super) fn each_result(message: &Bytes, mut found: impl FnMut(u64, Answer)) -> Result<(), DecodeError> {
+    let (tag, answer) = read_result(message, message, true)?;
     found(tag, answer);
     for field in Fields::of(message) {
-        // Errors can be ignored here, because `read_answer` has validated the message.
+        // Errors can be ignored here, because `read_result` has validated the message.
         if let Ok((result::MORE, Value::Bytes(further))) = field {
-            let (tag, answer) = read_answer(further, message, false)?;
+            let (tag, answer) = read_result(further, message, false)?;
             found(tag, answer);
         }
     }
@@ -149,8 +149,8 @@ pub(super) fn each_answer(message: &Bytes, mut found: impl FnMut(u64, Answer)) -
 
 /// Decodes the frame `answer`, a slice of `buffer`, ignoring its `more` field. Only the first frame
 /// of a message is expected to set `more`.
-fn read_answer(answer: &[u8], buffer: &Bytes, is_first: bool) -> Result<(u64, Answer), DecodeError> {
-    read_usual_answer(answer, buffer, is_first).or_else(|Unusual| {
+fn read_result(answer: &[u8], buffer: &Bytes, is_first: bool) -> Result<(u64, Answer), DecodeError> {
+    read_usual_result(answer, buffer, is_first).or_else(|Unusual| {
         let InvokeStreamResponse { tag, result, .. } = InvokeStreamResponse::decode(answer)?;
         let answer = match result {
             Some(End::Response(response)) => Answer::Response(response.encode_to_vec().into()),
@@ -161,7 +161,7 @@ fn read_answer(answer: &[u8], buffer: &Bytes, is_first: bool) -> Result<(u64, An
     })
 }
 
-fn read_usual_answer(answer: &[u8], buffer: &Bytes, is_first: bool) -> Result<(u64, Answer), Unusual> {
+fn read_usual_result(answer: &[u8], buffer: &Bytes, is_first: bool) -> Result<(u64, Answer), Unusual> {
     let (mut tag, mut end) = (0, None);
     for field in Fields::of(answer) {
         let read = match field? {
@@ -297,7 +297,7 @@ mod tests {
     /// Decodes the frames of `message` with the hand-written decoder.
     fn read(message: &Bytes) -> Option<Vec<InvokeStreamResponse>> {
         let mut all = Vec::new();
-        let read = each_answer(message, |tag, answer| {
+        let read = each_result(message, |tag, answer| {
             let result = match answer {
                 Answer::Response(response) => {
                     read_response(&response).map(|read| Some(End::Response(read.into())))
@@ -403,7 +403,7 @@ mod tests {
         let message =
             InvokeStreamResponse { tag: 9, result: Some(End::Failure(failure.clone().into())), more: vec![] };
         let mut found = Vec::new();
-        each_answer(&message.encode_to_vec().into(), |tag, answer| found.push((tag, answer)))
+        each_result(&message.encode_to_vec().into(), |tag, answer| found.push((tag, answer)))
             .expect("message should be valid");
         assert_eq!(found, [(9, Answer::Failure(failure.into()))]);
     }

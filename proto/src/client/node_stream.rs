@@ -24,7 +24,7 @@ use tonic::{
 
 use super::{
     CallError,
-    call_frames::{EncodedCall, each_answer, read_response},
+    call_frames::{EncodedCall, each_result, read_response},
     call_table::{CallId, CallTable, Failed, for_good},
     limits::LATE_CALLS_INTERVAL,
     stream::Credit,
@@ -210,7 +210,7 @@ async fn read(mut reader: Reader, mut answers: Streaming<Bytes>) {
             message = answers.message() => {
                 let read = match message {
                     Ok(Some(message)) => {
-                        table.change(|table| each_answer(&message, |tag, answer| table.answer(tag, answer)))
+                        table.change(|table| each_result(&message, |tag, answer| table.answer(tag, answer)))
                     }
                     Ok(None) => break Status::unavailable("the node ended the stream"),
                     Err(status) => break status,

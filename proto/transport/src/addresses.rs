@@ -8,7 +8,7 @@ use tokio::{
     time::sleep,
 };
 
-use crate::limits::ADDRESS_PAUSE;
+use crate::limits::NEXT_ADDRESS_DELAY;
 
 type Connecting = Pin<Box<dyn Future<Output = io::Result<TcpStream>> + Send>>;
 
@@ -36,9 +36,9 @@ impl Addresses {
         self.left.len() + self.connecting.len()
     }
 
-    /// Starts connecting to the next address, and to a further one every `ADDRESS_PAUSE`, so that
-    /// an unresponsive address causes little delay. Returns the first attempt to finish, or `None`
-    /// if no addresses are left.
+    /// Starts connecting to the next address, and to a further one every `NEXT_ADDRESS_DELAY`, so
+    /// that an unresponsive address causes little delay. Returns the first attempt to finish, or
+    /// `None` if no addresses are left.
     ///
     /// # Cancel safety
     ///
@@ -49,7 +49,7 @@ impl Addresses {
             let is_last = self.left.len() == 0;
             tokio::select! {
                 connected = self.connecting.next() => return connected,
-                () = sleep(ADDRESS_PAUSE), if !is_last => {}
+                () = sleep(NEXT_ADDRESS_DELAY), if !is_last => {}
             }
         }
     }

@@ -64,7 +64,7 @@ impl ReloadSource for ClientFiles {
         let mut contents = contents.iter().map(Vec::as_slice);
         let mut next = || contents.next().unwrap_or_default();
         let verified = match &self.trust {
-            Trust::System => builder(Path::new("the system"))?.with_root_certificates(system_authorities()?),
+            Trust::System => builder(Path::new("the system"))?.with_root_certificates(system_cas()?),
             Trust::Authorities(path) => builder(path)?.with_root_certificates(authorities(path, next())?),
             Trust::Pinned(path) => {
                 let certificate = certificates(path, next())?.swap_remove(0);
@@ -102,7 +102,7 @@ fn builder(path: &Path) -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, Tl
 }
 
 /// Loads the system's CA certificates, skipping malformed ones.
-fn system_authorities() -> Result<Arc<RootCertStore>, TlsError> {
+fn system_cas() -> Result<Arc<RootCertStore>, TlsError> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     if roots.is_empty() { Err(TlsError::NoSystemAuthorities) } else { Ok(Arc::new(roots)) }

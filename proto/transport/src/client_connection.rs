@@ -40,7 +40,7 @@ pub struct ClientConnection {
 
 impl ClientConnection {
     /// Wraps `connection` without waiting for the server.
-    pub(crate) fn at_once(connection: Connection) -> Self {
+    pub(crate) fn without_waiting(connection: Connection) -> Self {
         Self { connection, sent: 0, received: Bytes::new(), loss: None }
     }
 
@@ -147,6 +147,6 @@ impl AsyncWrite for ClientConnection {
 impl HttpConnection for ClientConnection {
     fn connected(&self) -> Connected {
         let connected = Connected::new();
-        if self.connection.speaks_http2() { connected.negotiated_h2() } else { connected }
+        if self.connection.negotiated_http2() { connected.negotiated_h2() } else { connected }
     }
 }

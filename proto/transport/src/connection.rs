@@ -228,7 +228,7 @@ impl Connection {
     }
 
     /// Returns true if ALPN negotiated HTTP/2.
-    pub(crate) fn speaks_http2(&self) -> bool {
+    pub(crate) fn negotiated_http2(&self) -> bool {
         matches!(&self.stream, Stream::Tls(stream) if stream.get_ref().1.alpn_protocol() == Some(b"h2"))
     }
 

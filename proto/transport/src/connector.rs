@@ -247,7 +247,8 @@ impl Tls {
         let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
         let is_refusal = matches!(cause, Some(rustls::Error::InvalidCertificate(_)));
         let mut last_refusal = self.last_refusal.lock();
-        if is_refusal && last_refusal.is_none_or(|last| last.elapsed() >= limits::CERTIFICATE_REFUSALS_PAUSE)
+        if is_refusal
+            && last_refusal.is_none_or(|last| last.elapsed() >= limits::CERTIFICATE_REFUSALS_LOG_INTERVAL)
         {
             *last_refusal = Some(Instant::now());
             tracing::warn!(target: "audit", server, why = %error, "rejected the TLS certificate of a node");
@@ -389,7 +390,7 @@ impl Connector {
         reached.advance(Step::FirstFrame);
         match self.protocols {
             Protocols::Grpc => ClientConnection::after_first_frame(connection).await,
-            Protocols::Web => Ok(ClientConnection::at_once(connection)),
+            Protocols::Web => Ok(ClientConnection::without_waiting(connection)),
         }
     }
 

@@ -31,7 +31,7 @@ use crate::{
     TlsError,
     files::{key, unusable},
     last_session::LastSession,
-    limits::{CLOCK_OFF, PROOF_LIFE},
+    limits::{CLOCK_OFF, PROOF_LIFETIME},
     reloading,
 };
 
@@ -122,7 +122,8 @@ impl DeviceKey {
     /// Signs a new token and returns it as an `authorization` header.
     pub(crate) fn header(&self) -> Option<HeaderValue> {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let end = (now + PROOF_LIFE).as_secs().saturating_add_signed(self.ahead_s.load(Ordering::Relaxed));
+        let end =
+            (now + PROOF_LIFETIME).as_secs().saturating_add_signed(self.ahead_s.load(Ordering::Relaxed));
         let current = self.current.load();
         let mut claims = json!({ "aud": "rollcall", "exp": end });
         if let Some(session) = current.last_session.claim() {
@@ -193,8 +194,8 @@ mod tests {
 
     #[test]
     fn key_file_is_private_and_signs_device_token() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("key.pem");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("key.pem");
         DeviceKey::make(&path).unwrap();
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert!(DeviceKey::make(&path).is_err(), "existing key should not be overwritten");
@@ -211,8 +212,8 @@ mod tests {
 
     #[test]
     fn clock_skew_is_corrected_once() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("key.pem");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("key.pem");
         DeviceKey::make(&path).unwrap();
         let key = DeviceKey::load(&path, "default", "phone").unwrap();
         let before = end_of(&key.header().unwrap());
@@ -225,8 +226,8 @@ mod tests {
 
     #[test]
     fn reloading_replaced_key_discards_previous_session() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("key.pem");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("key.pem");
         DeviceKey::make(&path).unwrap();
         let key = DeviceKey::load(&path, "default", "phone").unwrap();
         let claims = |key: &DeviceKey| {

@@ -22,7 +22,7 @@ pub const CLIENT_REREAD: Duration = Duration::from_secs(1);
 pub const TOKEN_REREAD: Duration = Duration::from_millis(10);
 /// The lifetime of a token that a device signs with its key. The token is used immediately and is
 /// renewed before it expires.
-pub const PROOF_LIFE: Duration = Duration::from_secs(600);
+pub const PROOF_LIFETIME: Duration = Duration::from_secs(600);
 /// The clock skew above which a device assumes that skew caused its token to be rejected.
 pub const CLOCK_OFF: Duration = Duration::from_secs(30);
 /// The default connect timeout. It must exceed [`QUEUE_WAIT`], for which a node may queue a
@@ -39,7 +39,7 @@ pub const TUNNEL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of the head of a proxy's response to `CONNECT`.
 pub const TUNNEL_RESPONSE_BYTES: usize = 16 * 1024;
 /// The delay before the next address of a host is tried in parallel, as recommended by RFC 8305.
-pub const ADDRESS_PAUSE: Duration = Duration::from_millis(250);
+pub const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 /// The idle time before TCP keepalive probes, which keep NAT mappings alive.
 pub const TCP_KEEPALIVE: Duration = Duration::from_secs(20);
 /// The burst allowance of the per-address rate limit: an address may open this period's worth of
@@ -86,7 +86,7 @@ pub const UNAUTHENTICATED_REQUESTS: u32 = 100;
 /// token does not reach it.
 pub const BAD_CREDENTIALS: u32 = 20;
 /// The interval between authentication attempts on a throttled connection.
-pub const BAD_CREDENTIALS_PAUSE: Duration = Duration::from_secs(1);
+pub const BAD_CREDENTIALS_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a client may stop reading while data is waiting for it. It exceeds any transient
 /// network stall; heartbeats detect lost devices and peers much sooner.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -101,7 +101,7 @@ pub const STREAM_LINGERING: Duration = Duration::from_secs(60);
 /// proxy terminated, including its certificate.
 pub const PROXY_HEADER_BYTES: usize = 4 * 1024;
 /// The minimum interval between log lines about invalid headers from trusted proxies.
-pub const PROXY_ERRORS_PAUSE: Duration = Duration::from_secs(10);
+pub const PROXY_ERRORS_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The rate limit for refusals in the audit log, so that a port scan cannot fill the disk.
 pub const LOGGED_REFUSALS_PER_SECOND: u32 = 20;
 /// How long each end of a tunnel keeps delivering the bytes that preceded a reset.
@@ -114,7 +114,7 @@ pub const LIMIT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The minimum interval between log lines about the file descriptor limit.
 pub const OPEN_FILES_PAUSE: Duration = Duration::from_secs(10);
 /// The minimum interval between log lines about rejected certificates of other nodes.
-pub const CERTIFICATE_REFUSALS_PAUSE: Duration = Duration::from_secs(10);
+pub const CERTIFICATE_REFUSALS_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum number of subject alternative names read from a certificate. Node certificates have
 /// only a few.
 pub const CERTIFICATE_NAMES: usize = 64;

@@ -49,7 +49,7 @@ impl TrustedProxies {
     pub(crate) fn log(&self, listener: &'static str, proxy: Option<SocketAddr>, error: &BadHeader) {
         let now = Instant::now();
         let mut logged = self.logged.lock();
-        if logged.is_none_or(|last| now.duration_since(last) >= limits::PROXY_ERRORS_PAUSE) {
+        if logged.is_none_or(|last| now.duration_since(last) >= limits::PROXY_ERRORS_LOG_INTERVAL) {
             *logged = Some(now);
             tracing::warn!(
                 listener,

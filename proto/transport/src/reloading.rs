@@ -165,8 +165,8 @@ mod tests {
 
     #[test]
     fn invalid_change_keeps_old_value_and_is_reported_once() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("number");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("number");
         fs::write(&path, "1").unwrap();
         let reloading = Reloading::load(Number(path.clone())).unwrap();
         assert_eq!(reloading.refresh(), Ok(Reloaded::Unchanged));
@@ -184,8 +184,8 @@ mod tests {
     #[test]
     fn concurrent_reloads_never_restore_older_contents() {
         const LAST: u32 = 300;
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("number");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("number");
         fs::write(&path, "0").unwrap();
         let reloading = Reloading::load(Number(path.clone())).unwrap();
         let reload_until_last = || {
@@ -201,7 +201,7 @@ mod tests {
             for _ in 0..4 {
                 scope.spawn(reload_until_last);
             }
-            let next = folder.path().join("next");
+            let next = directory.path().join("next");
             for number in 1..=LAST {
                 fs::write(&next, number.to_string()).unwrap();
                 fs::rename(&next, &path).unwrap();
@@ -212,8 +212,8 @@ mod tests {
 
     #[test]
     fn oversized_file_is_rejected() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("number");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("number");
         fs::write(&path, vec![b'1'; limits::FILE_BYTES as usize + 1]).unwrap();
         assert!(Reloading::load(Number(path)).is_err());
     }

@@ -24,7 +24,7 @@ use crate::{
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Clients {
     /// No client certificate is requested.
-    NotAsked,
+    NotRequested,
     /// A client certificate is optional, but must be issued by a CA in this file if presented.
     Optional(PathBuf),
     /// A node certificate is required: issued by a CA in this file, and valid for both server and
@@ -75,7 +75,7 @@ pub struct ServerSide {
     /// The SHA-256 of the client CA file.
     authorities: [u8; 32],
     /// The latest expiry among the client CAs, if there are any.
-    authorities_end: Option<SystemTime>,
+    client_ca_expiry: Option<SystemTime>,
 }
 
 impl ServerSide {
@@ -89,11 +89,11 @@ impl ServerSide {
     /// Returns when handshakes will start to fail unless a file is replaced: the expiry of the
     /// server certificate or of the last client CA, whichever comes first.
     pub fn expires(&self) -> SystemTime {
-        self.authorities_end.map_or(self.certificate.not_after, |end| end.min(self.certificate.not_after))
+        self.client_ca_expiry.map_or(self.certificate.not_after, |end| end.min(self.certificate.not_after))
     }
 
     /// Returns true if this configuration would accept the client certificate at the current time.
-    pub fn vouches_for(&self, certificate: &PeerCertificate) -> bool {
+    pub fn trusts_certificate(&self, certificate: &PeerCertificate) -> bool {
         let verify = |clients: &Arc<dyn ClientCertVerifier>| {
             clients.verify_client_cert(certificate.der(), &certificate.between, UnixTime::now())
         };
@@ -113,7 +113,7 @@ impl ReloadSource for ServerFiles {
     fn files(&self) -> Vec<PathBuf> {
         let mut files = vec![self.identity.certificate.clone(), self.identity.key.clone()];
         match &self.clients {
-            Clients::NotAsked => {}
+            Clients::NotRequested => {}
             Clients::Optional(ca) | Clients::Nodes(ca) => files.push(ca.clone()),
         }
         files
@@ -141,14 +141,14 @@ impl ReloadSource for ServerFiles {
         let authorities = Sha256::digest(ca).into();
         let read = certificates(path, ca).unwrap_or_default();
         let ends = read.iter().filter_map(PeerCertificate::read).map(|authority| authority.not_after);
-        let authorities_end = ends.max();
+        let client_ca_expiry = ends.max();
         Ok(ServerSide {
             config: Arc::new(config),
             mqtt_config,
             certificate,
             clients,
             authorities,
-            authorities_end,
+            client_ca_expiry,
         })
     }
 
@@ -161,7 +161,7 @@ impl ServerFiles {
     /// Builds the client certificate verifier, or returns `None` if no certificate is requested.
     fn verifier(&self, ca: &[u8]) -> Result<Option<Arc<dyn ClientCertVerifier>>, TlsError> {
         let (path, is_optional) = match &self.clients {
-            Clients::NotAsked => return Ok(None),
+            Clients::NotRequested => return Ok(None),
             Clients::Optional(path) => (path, true),
             Clients::Nodes(path) => (path, false),
         };

@@ -51,6 +51,6 @@ impl TestFiles {
 
 /// Loads a listener's TLS configuration for `identity`.
 pub(crate) fn server(identity: IdentityFiles) -> Result<Arc<ServerTls>, TlsError> {
-    let files = ServerFiles { identity, clients: Clients::NotAsked, protocols: Protocols::Grpc };
+    let files = ServerFiles { identity, clients: Clients::NotRequested, protocols: Protocols::Grpc };
     ServerTls::load(files).map(Arc::new)
 }

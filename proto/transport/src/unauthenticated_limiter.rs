@@ -12,7 +12,7 @@ use std::{
     time::Instant,
 };
 
-use crate::limits::{BAD_CREDENTIALS, BAD_CREDENTIALS_PAUSE, UNAUTHENTICATED_REQUESTS};
+use crate::limits::{BAD_CREDENTIALS, BAD_CREDENTIALS_INTERVAL, UNAUTHENTICATED_REQUESTS};
 
 /// The counters of one connection.
 #[derive(Debug)]
@@ -67,7 +67,7 @@ impl UnauthenticatedLimiter {
         }
         let now = u64::try_from(self.since.elapsed().as_millis()).unwrap_or(u64::MAX);
         let next = self.next_ms.load(Relaxed);
-        let pause = BAD_CREDENTIALS_PAUSE.as_millis() as u64;
+        let pause = BAD_CREDENTIALS_INTERVAL.as_millis() as u64;
         now >= next && self.next_ms.compare_exchange(next, now + pause, Relaxed, Relaxed).is_ok()
     }
 }

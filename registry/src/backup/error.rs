@@ -34,12 +34,12 @@ pub enum BackupError {
     Damaged { path: PathBuf, corruption: Corruption },
     /// The target directory is not empty.
     #[error(
-        "{folder} is not empty (it contains {found}): restore the backup into an empty directory",
-        folder = folder.display(),
+        "{directory} is not empty (it contains {found}): restore the backup into an empty directory",
+        directory = directory.display(),
         found = found.display()
     )]
     NotEmpty {
-        folder: PathBuf,
+        directory: PathBuf,
         /// The first entry found in the directory.
         found: PathBuf,
     },
@@ -53,11 +53,11 @@ pub enum BackupError {
         found: PathBuf,
     },
     /// The directory does not contain the data of a cluster member.
-    #[error("{folder} contains no cluster data: there is nothing to recover", folder = folder.display())]
-    NoMember { folder: PathBuf },
+    #[error("{directory} contains no cluster data: there is nothing to recover", directory = directory.display())]
+    NoMember { directory: PathBuf },
     /// There is a gap between the snapshot and the log, or a log entry cannot be applied.
-    #[error("the log of {folder} {problem}", folder = folder.display())]
-    Log { folder: PathBuf, problem: String },
+    #[error("the log of {directory} {problem}", directory = directory.display())]
+    Log { directory: PathBuf, problem: String },
     /// Epochs, indexes or node ids would overflow. Each restore skips a large range of epochs and
     /// indexes.
     #[error("the cluster has run out of {0}")]

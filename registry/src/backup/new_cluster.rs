@@ -54,20 +54,24 @@ pub(super) struct SourceCluster<'a> {
 }
 
 impl SourceCluster<'_> {
-    /// Writes the log, snapshot and identity of the new cluster into the empty directory `folder`.
+    /// Writes the log, snapshot and identity of the new cluster into the empty `directory`.
     /// Performs blocking I/O.
     ///
     /// # Errors
     /// Fails on a corrupt record or a storage error. The directory must then be discarded.
-    pub(super) fn found(&self, folder: &DataDir, body: &mut impl BufRead) -> Result<NewCluster, BackupError> {
+    pub(super) fn found(
+        &self,
+        directory: &DataDir,
+        body: &mut impl BufRead,
+    ) -> Result<NewCluster, BackupError> {
         let (new, epoch_base) = self.plan()?;
         let storage = StorageId(rand::random());
         // Use a term above every term in the old log, so that an old entry cannot be mistaken for a
         // new one.
         let term = self.last_log_id.term.saturating_add(1);
         let at = StoredLogId { term, leader: new.node.0, index: new.index.0 };
-        write_log(folder, at)?;
-        let snapshots = SnapshotStore::open(folder)?;
+        write_log(directory, at)?;
+        let snapshots = SnapshotStore::open(directory)?;
         let header = header(at, &new, &self.addresses);
         let rewriter = RecordRewriter {
             at: crate::clock::unix_now(),
@@ -86,10 +90,10 @@ impl SourceCluster<'_> {
         let written = raft::snapshot::write_records(&snapshots, &header, at, |writer| {
             rewriter.rewrite(body, writer).map_err(io::Error::other)
         });
-        let written = written.map_err(StorageError::io("write the snapshot of", folder.path()))?;
-        check(&written, &new).map_err(StorageError::io("read back the snapshot of", folder.path()))?;
+        let written = written.map_err(StorageError::io("write the snapshot of", directory.path()))?;
+        check(&written, &new).map_err(StorageError::io("read back the snapshot of", directory.path()))?;
         identity::save(
-            folder,
+            directory,
             &NodeIdentity {
                 format: identity::FORMAT,
                 name: new.name.clone(),
@@ -135,15 +139,15 @@ impl SourceCluster<'_> {
 
 /// Writes an empty log that ends at the snapshot, and an initial vote. The only voter then starts
 /// an election in the next term.
-fn write_log(folder: &DataDir, at: StoredLogId) -> Result<(), StorageError> {
-    let log = SledLog::open(folder)?;
+fn write_log(directory: &DataDir, at: StoredLogId) -> Result<(), StorageError> {
+    let log = SledLog::open(directory)?;
     futures::executor::block_on(async {
         log.save_vote(StoredVote { term: at.term, node: at.leader, committed: false }).await?;
         log.purge(at).await?;
         log.close().await
     })?;
     drop(log);
-    SledLog::wait_released(folder);
+    SledLog::wait_released(directory);
     Ok(())
 }
 

@@ -70,15 +70,15 @@ impl Survivor {
     ///
     /// # Errors
     /// Fails if the directory is in use, is corrupt, or does not belong to a cluster member.
-    pub fn examine(folder: &Path) -> Result<Self, BackupError> {
-        let none = || BackupError::NoMember { folder: folder.to_owned() };
-        if !folder.is_dir() {
+    pub fn examine(directory: &Path) -> Result<Self, BackupError> {
+        let none = || BackupError::NoMember { directory: directory.to_owned() };
+        if !directory.is_dir() {
             return Err(none());
         }
         // `DataDir` needs the node name for its error messages. Open the directory with a
         // placeholder to read the name, then reopen it.
-        let identity = identity::load(&DataDir::open(folder, "of this folder")?)?.ok_or_else(none)?;
-        let dir = DataDir::open(folder, &identity.name)?;
+        let identity = identity::load(&DataDir::open(directory, "of this folder")?)?.ok_or_else(none)?;
+        let dir = DataDir::open(directory, &identity.name)?;
         let replica = Replica::read(&dir)?;
         let cluster = replica.state.view().cluster_id().ok_or_else(none)?;
         let report = survivor_report(&identity, cluster, &replica);
@@ -95,8 +95,8 @@ impl Survivor {
     /// # Errors
     /// Fails on a storage error, leaving the directory unchanged.
     pub fn recover(self) -> Result<NewCluster, BackupError> {
-        let folder = incoming::begin(self.dir.path(), &self.report.name)?;
-        let spool = folder.path().join("records");
+        let directory = incoming::begin(self.dir.path(), &self.report.name)?;
+        let spool = directory.path().join("records");
         self.spool(&spool).map_err(StorageError::io("write", &spool))?;
         let open = || File::open(&spool).map(BufReader::new).map_err(StorageError::io("open", &spool));
         let scan = RecordScan::of(&mut open()?)
@@ -108,9 +108,9 @@ impl Survivor {
             name: &self.report.name,
             addresses: addresses.unwrap_or_default(),
         };
-        let mut new = origin.found(&folder, &mut open()?)?;
+        let mut new = origin.found(&directory, &mut open()?)?;
         fs::remove_file(&spool).map_err(StorageError::io("remove", &spool))?;
-        incoming::publish(&self.dir, folder, new.cluster)?;
+        incoming::publish(&self.dir, directory, new.cluster)?;
         new.archive = incoming::archive(&self.dir, new.cluster);
         Ok(new)
     }
@@ -193,7 +193,7 @@ impl Replica {
     /// Applies every log entry after the snapshot. This includes entries not known to be committed,
     /// because the leader may have acknowledged any of them.
     async fn replay(&mut self, dir: &DataDir, log: &SledLog) -> Result<(), BackupError> {
-        let fail = |problem| BackupError::Log { folder: dir.path().to_owned(), problem };
+        let fail = |problem| BackupError::Log { directory: dir.path().to_owned(), problem };
         let state = log.state();
         self.committed = log.committed().map(|at| LogIndex(at.index));
         let mut next = self.snapshot.map_or(0, |at| at.0 + 1);

@@ -29,7 +29,7 @@ pub struct RestoreTarget {
 pub fn restore(backup: &BackupFile, target: &RestoreTarget) -> Result<NewCluster, BackupError> {
     let dir = DataDir::open(&target.data_dir, &target.name)?;
     if let Some(found) = incoming::first_content(&dir)? {
-        return Err(BackupError::NotEmpty { folder: dir.path().to_owned(), found });
+        return Err(BackupError::NotEmpty { directory: dir.path().to_owned(), found });
     }
     let (built, new) = build(backup, target)?;
     incoming::publish(&dir, built, new.cluster)?;

@@ -156,7 +156,7 @@ impl Registry {
         }
         let file = raft_node.snapshot_at(index).await;
         let file = file.map_err(|error| SaveError::Build(error.to_string()))?;
-        let (version, saved_by) = (self.inner.config.version.clone(), self.inner.folder.name().to_owned());
+        let (version, saved_by) = (self.inner.config.version.clone(), self.inner.directory.name().to_owned());
         let built = tokio::task::spawn_blocking(move || of_snapshot(&file, version, saved_by)).await;
         let built = built.map_err(|panic| SaveError::Snapshot(panic.to_string()))?;
         let mut backup = built.map_err(|error| SaveError::Snapshot(error.to_string()))?;

@@ -25,30 +25,30 @@ const FILE: &str = "recover-at-next-start";
 ///
 /// # Errors
 /// Fails if the directory does not belong to a cluster member, or on a storage error.
-pub fn schedule_recovery(folder: &Path) -> Result<PathBuf, BackupError> {
-    if !folder.join("identity").is_file() {
-        return Err(BackupError::NoMember { folder: folder.to_owned() });
+pub fn schedule_recovery(directory: &Path) -> Result<PathBuf, BackupError> {
+    if !directory.join("identity").is_file() {
+        return Err(BackupError::NoMember { directory: directory.to_owned() });
     }
-    let file = folder.join(FILE);
-    let written = File::create(&file).and_then(|_| sync(folder));
+    let file = directory.join(FILE);
+    let written = File::create(&file).and_then(|_| sync(directory));
     written.map_err(StorageError::io("write", &file))?;
     Ok(file)
 }
 
 /// Runs a scheduled recovery, if there is one. Performs blocking I/O, and must be called on a
 /// thread that belongs to a Tokio runtime.
-pub(crate) fn recover_if_scheduled(folder: &Path) -> Result<(), BackupError> {
-    let file = folder.join(FILE);
+pub(crate) fn recover_if_scheduled(directory: &Path) -> Result<(), BackupError> {
+    let file = directory.join(FILE);
     let Ok(scheduled) = fs::metadata(&file).and_then(|file| file.modified()) else {
         return Ok(());
     };
     let remove =
-        || fs::remove_file(&file).and_then(|()| sync(folder)).map_err(StorageError::io("remove", &file));
+        || fs::remove_file(&file).and_then(|()| sync(directory)).map_err(StorageError::io("remove", &file));
     if scheduled.elapsed().is_ok_and(|age| age > EXPIRES_AFTER) {
         tracing::warn!(order = %file.display(), "ignoring a scheduled recovery that is more than an hour old");
         return Ok(remove()?);
     }
-    let survivor = Survivor::examine(folder)?;
+    let survivor = Survivor::examine(directory)?;
     let report = survivor.report().clone();
     let new = survivor.recover()?;
     tracing::warn!(
@@ -60,6 +60,6 @@ pub(crate) fn recover_if_scheduled(folder: &Path) -> Result<(), BackupError> {
     Ok(remove()?)
 }
 
-fn sync(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
+fn sync(directory: &Path) -> io::Result<()> {
+    File::open(directory)?.sync_all()
 }

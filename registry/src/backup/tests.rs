@@ -138,19 +138,19 @@ fn bytes(state: &State) -> Vec<u8> {
     bytes
 }
 
-fn saved(folder: &Path, state: &State) -> BackupFile {
-    let path = folder.join("registry.backup");
+fn saved(directory: &Path, state: &State) -> BackupFile {
+    let path = directory.join("registry.backup");
     fs::write(&path, bytes(state)).unwrap();
     BackupFile::open(&path).unwrap()
 }
 
-fn target(folder: &Path) -> RestoreTarget {
-    RestoreTarget { data_dir: folder.join("data"), name: "n9".to_owned(), peer_addr: "h9:7402".to_owned() }
+fn target(directory: &Path) -> RestoreTarget {
+    RestoreTarget { data_dir: directory.join("data"), name: "n9".to_owned(), peer_addr: "h9:7402".to_owned() }
 }
 
 /// Loads the state and membership that a restored node starts with.
-fn restored_state(folder: &Path) -> (State, storage::SnapshotHeader) {
-    let dir = DataDir::open(folder, "n9").unwrap();
+fn restored_state(directory: &Path) -> (State, storage::SnapshotHeader) {
+    let dir = DataDir::open(directory, "n9").unwrap();
     let file = SnapshotStore::open(&dir).unwrap().newest().unwrap();
     let (header, mut records) = raft::snapshot::open_records(&file).unwrap();
     let mut state = State::restore(&mut records).unwrap();
@@ -169,8 +169,8 @@ fn highest_epoch(state: &State) -> Epoch {
 
 #[test]
 fn manifest_describes_backup() {
-    let folder = tempfile::tempdir().unwrap();
-    let backup = saved(folder.path(), &state(&[vec![1, 2, 3], vec![2]]));
+    let directory = tempfile::tempdir().unwrap();
+    let backup = saved(directory.path(), &state(&[vec![1, 2, 3], vec![2]]));
     let manifest = backup.manifest();
     assert_eq!((manifest.cluster(), manifest.index(), manifest.term()), (CLUSTER, LogIndex(5), TERM));
     assert_eq!(
@@ -185,9 +185,9 @@ fn manifest_describes_backup() {
 
 #[test]
 fn any_flipped_byte_is_rejected() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let good = bytes(&state(&[vec![1, 2], vec![2]]));
-    let path = folder.path().join("flipped");
+    let path = directory.path().join("flipped");
     for at in 0..good.len() {
         for bit in [0x01, 0x80] {
             let mut bad = good.clone();
@@ -204,9 +204,9 @@ fn any_flipped_byte_is_rejected() {
 
 #[test]
 fn truncated_or_extended_backup_is_rejected() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let good = bytes(&state(&[vec![1, 2]]));
-    let path = folder.path().join("cut");
+    let path = directory.path().join("cut");
     for length in 0..good.len() {
         fs::write(&path, &good[..length]).unwrap();
         assert!(
@@ -237,18 +237,18 @@ fn backup_read_from_pipe_is_validated() {
 
 #[test]
 fn non_backup_file_is_rejected() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("letter");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("letter");
     fs::write(&path, "Dear Sir or Madam, ...........").unwrap();
     assert!(BackupFile::open(&path).unwrap_err().to_string().contains("does not start with a backup header"));
-    let missing = BackupFile::open(&folder.path().join("none")).unwrap_err();
+    let missing = BackupFile::open(&directory.path().join("none")).unwrap_err();
     assert!(matches!(missing, BackupError::Storage(StorageError::Io { .. })), "{missing}");
 }
 
 #[test]
 fn format_1_stays_readable() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("format_1.backup");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("format_1.backup");
     fs::write(&path, include_bytes!("format_1.backup")).unwrap();
     let backup = BackupFile::open(&path).unwrap();
     assert_eq!((backup.manifest().cluster(), backup.manifest().index()), (CLUSTER, LogIndex(5)));
@@ -256,8 +256,8 @@ fn format_1_stays_readable() {
         (backup.manifest().nodes(), backup.manifest().devices(), backup.manifest().sessions()),
         (3, 2, 2)
     );
-    restore(&backup, &target(folder.path())).unwrap();
-    let (restored, _) = restored_state(&folder.path().join("data"));
+    restore(&backup, &target(directory.path())).unwrap();
+    let (restored, _) = restored_state(&directory.path().join("data"));
     let keys: Vec<_> = views(&restored).into_iter().map(|view| view.key).collect();
     assert_eq!(keys, [device(1), device(2)]);
 }
@@ -269,10 +269,10 @@ proptest! {
     fn restore_keeps_records_drops_sessions_and_raises_epochs(
         batches in vec(vec(0_u8..20, 0..6), 1..6),
     ) {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let old = state(&batches);
-        let new = restore(&saved(folder.path(), &old), &target(folder.path())).unwrap();
-        let (mut state, header) = restored_state(&folder.path().join("data"));
+        let new = restore(&saved(directory.path(), &old), &target(directory.path())).unwrap();
+        let (mut state, header) = restored_state(&directory.path().join("data"));
 
         let record = |view: DeviceView| (view.key, view.profile, view.enabled);
         let records = |state: &State| views(state).into_iter().map(record).collect::<Vec<_>>();
@@ -322,9 +322,10 @@ proptest! {
 
 #[test]
 fn restored_cluster_rejects_stale_attach() {
-    let folder = tempfile::tempdir().unwrap();
-    let new = restore(&saved(folder.path(), &state(&[vec![1], vec![1]])), &target(folder.path())).unwrap();
-    let (mut state, _) = restored_state(&folder.path().join("data"));
+    let directory = tempfile::tempdir().unwrap();
+    let new =
+        restore(&saved(directory.path(), &state(&[vec![1], vec![1]])), &target(directory.path())).unwrap();
+    let (mut state, _) = restored_state(&directory.path().join("data"));
     let storage = state.view().nodes()[0].storage;
     let up = NodeUp {
         node: new.node,
@@ -351,9 +352,9 @@ fn restored_cluster_rejects_stale_attach() {
 
 #[test]
 fn restored_directory_has_single_voter_and_uncommitted_vote() {
-    let folder = tempfile::tempdir().unwrap();
-    let new = restore(&saved(folder.path(), &state(&[vec![1]])), &target(folder.path())).unwrap();
-    let dir = DataDir::open(&folder.path().join("data"), "n9").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let new = restore(&saved(directory.path(), &state(&[vec![1]])), &target(directory.path())).unwrap();
+    let dir = DataDir::open(&directory.path().join("data"), "n9").unwrap();
     let log = SledLog::open(&dir).unwrap();
     let at = StoredLogId { term: TERM + 1, leader: 4, index: 4 + INDEX_LEAP };
     assert_eq!((log.state().purged, log.state().last), (Some(at), Some(at)));
@@ -365,9 +366,9 @@ fn restored_directory_has_single_voter_and_uncommitted_vote() {
 
 #[test]
 fn restore_requires_empty_directory() {
-    let folder = tempfile::tempdir().unwrap();
-    let backup = saved(folder.path(), &state(&[vec![1]]));
-    let target = target(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let backup = saved(directory.path(), &state(&[vec![1]]));
+    let target = target(directory.path());
     restore(&backup, &target).unwrap();
     assert!(matches!(restore(&backup, &target), Err(BackupError::NotEmpty { .. })));
     let _running = DataDir::open(&target.data_dir, "n9").unwrap();
@@ -377,8 +378,8 @@ fn restore_requires_empty_directory() {
 
 #[test]
 fn directory_in_use_is_restored_at_next_start() {
-    let folder = tempfile::tempdir().unwrap();
-    let (backup, target) = (saved(folder.path(), &state(&[vec![1]])), target(folder.path()));
+    let directory = tempfile::tempdir().unwrap();
+    let (backup, target) = (saved(directory.path(), &state(&[vec![1]])), target(directory.path()));
     let former = restore(&backup, &target).unwrap();
     let running = DataDir::open(&target.data_dir, "n9").unwrap();
     let new = restore_at_next_start(&backup, &target).unwrap();

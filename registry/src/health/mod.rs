@@ -204,7 +204,7 @@ impl Health {
         let now = BootInstant::now();
         let leader_silence = now.since(self.state.lock().leader_contact);
         let writes = self.writes();
-        writes.is_election_in_progress(now) || leader_silence < writes.leader_patience(now)
+        writes.is_election_in_progress(now) || leader_silence < writes.silent_leader_timeout(now)
     }
 
     pub(crate) fn set_data_lost(&self, is_data_lost: bool) {

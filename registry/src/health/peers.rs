@@ -12,7 +12,8 @@ use super::{
 use crate::{
     clock::BootInstant,
     limits::{
-        CLOCK_SAMPLE_KEPT, DISK_HEALTHY, FLAP_WINDOW, PEER_REPORT_FRESH, PEER_SILENT, PROBE_ROUND_TRIPS_KEPT,
+        CLOCK_SAMPLE_LIFETIME, DISK_HEALTHY, FLAP_WINDOW, PEER_REPORT_FRESH, PEER_SILENT,
+        PROBE_ROUND_TRIPS_KEPT,
     },
     model::ids::{NodeId, UnixMillis},
 };
@@ -298,7 +299,7 @@ impl Peers {
     /// Returns what the wall clocks of the other voters read at `now`.
     pub(crate) fn voter_clocks(&self, now: BootInstant) -> Vec<UnixMillis> {
         let clock = |peer: &Peer| {
-            let age = Some(now.since(peer.path.responded()?)).filter(|age| *age < CLOCK_SAMPLE_KEPT)?;
+            let age = Some(now.since(peer.path.responded()?)).filter(|age| *age < CLOCK_SAMPLE_LIFETIME)?;
             let elapsed = age + *peer.round_trips.iter().min()? / 2;
             Some(UnixMillis(peer.report.as_ref()?.clock.0.saturating_add(elapsed.as_millis() as u64)))
         };

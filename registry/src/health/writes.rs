@@ -4,7 +4,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use crate::{
     clock::BootInstant,
-    limits::{ELECTION_HOLD_FACTOR, ELECTION_HOLD_MAX, LEADER_PATIENCE_MAX},
+    limits::{ELECTION_HOLD_FACTOR, ELECTION_HOLD_MAX, MAX_SILENT_LEADER_TIMEOUT},
 };
 
 /// A vote's term and candidate.
@@ -65,8 +65,8 @@ impl Writes {
 
     /// Returns how long to wait for a silent leader: about as long as replacing it would take. No
     /// lease is renewed during an election, so waiting out a shorter stall fences fewer nodes.
-    pub(crate) fn leader_patience(&self, now: BootInstant) -> Duration {
-        (self.latency(now) * ELECTION_HOLD_FACTOR).min(LEADER_PATIENCE_MAX)
+    pub(crate) fn silent_leader_timeout(&self, now: BootInstant) -> Duration {
+        (self.latency(now) * ELECTION_HOLD_FACTOR).min(MAX_SILENT_LEADER_TIMEOUT)
     }
 
     /// Returns whether a heartbeat from `leader` may be acknowledged ahead of unfinished writes.

@@ -212,7 +212,7 @@ mod tests {
             incarnation: Incarnation(1),
             matched,
             eligible: true,
-            voters_beside: 0,
+            voters_in_domain: 0,
         };
         let check = |matched, reachable, voters| {
             refusal(check_promotion("n4", &learner(matched), reachable, voters, 3, 1_000))

@@ -25,8 +25,8 @@ pub struct Learner {
     /// remain a learner, and has not been demoted by an operator.
     pub eligible: bool,
     /// The number of voters in the learner's failure domain. See
-    /// [`voters_beside`](super::zones::voters_beside).
-    pub voters_beside: usize,
+    /// [`voters_in_domain`](super::zones::voters_in_domain).
+    pub voters_in_domain: usize,
 }
 
 impl Learner {
@@ -79,7 +79,7 @@ impl PromotionTracker {
         ready
             .into_iter()
             .filter(|learner| self.is_stable(learner.id, now))
-            .max_by_key(|learner| (Reverse(learner.voters_beside), learner.matched, Reverse(learner.id)))
+            .max_by_key(|learner| (Reverse(learner.voters_in_domain), learner.matched, Reverse(learner.id)))
             .map(|learner| learner.id)
     }
 
@@ -120,7 +120,7 @@ mod tests {
             incarnation: Incarnation(1),
             matched: Some(matched),
             eligible: true,
-            voters_beside: 0,
+            voters_in_domain: 0,
         }
     }
 
@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     fn promotion_prefers_zone_with_fewest_voters() {
-        let beside = |voters_beside, learner| Learner { voters_beside, ..learner };
+        let beside = |voters_in_domain, learner| Learner { voters_in_domain, ..learner };
         let learners = [beside(1, learner(4, 1_000)), beside(0, learner(5, 990)), beside(0, learner(6, 995))];
         assert_eq!(promoted(2, &learners), Some(NodeId(6)));
         assert_eq!(

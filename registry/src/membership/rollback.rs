@@ -48,7 +48,7 @@ pub struct Expected {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rollback {
     /// The storage id differs.
-    OtherFolder,
+    OtherStorage,
     /// The cluster has already seen this boot counter or a higher one.
     Boot {
         /// The boot counter known to the cluster.
@@ -78,7 +78,7 @@ pub enum Rollback {
 /// Returns the first sign that the directory has lost state.
 pub fn check(found: &DiskClaim, expected: &Expected) -> Result<(), Rollback> {
     if found.storage != expected.storage {
-        return Err(Rollback::OtherFolder);
+        return Err(Rollback::OtherStorage);
     }
     if found.boot <= expected.boot {
         return Err(Rollback::Boot { seen: expected.boot, counted: found.boot });
@@ -96,7 +96,7 @@ pub fn check(found: &DiskClaim, expected: &Expected) -> Result<(), Rollback> {
 impl fmt::Display for Rollback {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::OtherFolder => f.write_str("it is not the directory that the node joined with"),
+            Self::OtherStorage => f.write_str("it is not the directory that the node joined with"),
             Self::Boot { seen, counted } => {
                 write!(f, "its boot counter is {counted}, but the cluster has already seen boot {seen}")
             }
@@ -157,6 +157,6 @@ mod tests {
     #[test]
     fn different_storage_id_is_rejected() {
         let found = DiskClaim { storage: StorageId(8), ..SOUND };
-        assert_eq!(check(&found, &EXPECTED), Err(Rollback::OtherFolder));
+        assert_eq!(check(&found, &EXPECTED), Err(Rollback::OtherStorage));
     }
 }

@@ -26,7 +26,7 @@ pub struct VoteExchange {
 
 /// Returns the number of voters that may fail together with a member of `zone`. A member without a
 /// zone is assumed to share a failure domain with every voter.
-pub fn voters_beside(zone: &str, voters: &[ZonedMember]) -> usize {
+pub fn voters_in_domain(zone: &str, voters: &[ZonedMember]) -> usize {
     if zone.is_empty() {
         return voters.len();
     }
@@ -43,7 +43,7 @@ pub fn exchange(voters: &[ZonedMember], learners: &[ZonedMember], leader: NodeId
     if voters.iter().any(|voter| voter.zone.is_empty()) {
         return None;
     }
-    let beside = |member: &ZonedMember| voters_beside(&member.zone, voters);
+    let beside = |member: &ZonedMember| voters_in_domain(&member.zone, voters);
     let learner = learners.iter().min_by_key(|learner| (beside(learner), learner.id))?;
     // Excluding the leader never prevents an exchange: the voter's zone must have at least two
     // voters, so one of them is not the leader.
@@ -67,7 +67,7 @@ mod tests {
 
     /// Returns the highest number of voters in any zone.
     fn most_in_one_zone(voters: &[ZonedMember]) -> usize {
-        voters.iter().map(|voter| voters_beside(&voter.zone, voters)).max().unwrap_or(0)
+        voters.iter().map(|voter| voters_in_domain(&voter.zone, voters)).max().unwrap_or(0)
     }
 
     /// Returns the lowest achievable `most_in_one_zone` for a given number of voters.
@@ -93,7 +93,7 @@ mod tests {
     fn cluster_without_zones_makes_no_exchanges() {
         let no_zone = |id| ZonedMember { id: NodeId(id), zone: "".into() };
         let (voters, learners) = ([1, 2, 3].map(no_zone), [4, 5].map(no_zone));
-        assert!(learners.iter().all(|learner| voters_beside(&learner.zone, &voters) == 3));
+        assert!(learners.iter().all(|learner| voters_in_domain(&learner.zone, &voters) == 3));
         assert_eq!(exchange(&voters, &learners, LEADER), None);
     }
 

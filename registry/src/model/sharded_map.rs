@@ -107,11 +107,11 @@ mod tests {
             let mut copies = Vec::new();
             for (key, value) in steps {
                 copies.push((sharded.clone(), plain.clone()));
-                let (former, expected) = match value {
+                let (previous, expected) = match value {
                     Some(value) => (sharded.insert(key, value), plain.insert(key, value)),
                     None => (sharded.remove(&key), plain.remove(&key)),
                 };
-                prop_assert_eq!(former.as_deref().copied(), expected);
+                prop_assert_eq!(previous.as_deref().copied(), expected);
                 prop_assert_eq!(sharded.get(&key).map(|value| **value), value);
             }
             copies.push((sharded, plain));

@@ -77,14 +77,14 @@ pub(super) async fn start_once(inner: &Arc<Inner>) -> Result<&RaftNode, StartErr
 }
 
 async fn start(inner: &Arc<Inner>) -> Result<RaftNode, StartError> {
-    let member_id = inner.folder.member_id();
+    let member_id = inner.directory.member_id();
     let member_id =
         member_id.ok_or_else(|| StartError::Consensus("this node has not joined a cluster".to_owned()))?;
     let parts = inner.parts.lock().take();
     let (log, machine) = parts.ok_or_else(|| StartError::Consensus("Raft was already started".to_owned()))?;
     let channels = Channels::new(inner.config.connector.clone());
     let view = inner.view.clone();
-    let removal = RemovalHandler { folder: Arc::clone(&inner.folder), fatal: inner.fatal.clone() };
+    let removal = RemovalHandler { directory: Arc::clone(&inner.directory), fatal: inner.fatal.clone() };
     let floor = PurgeFloor::default();
     let factory = NetworkFactory {
         member_id,
@@ -104,7 +104,7 @@ async fn start(inner: &Arc<Inner>) -> Result<RaftNode, StartError> {
     // they receive its `NodeUp` event.
     inner.observers.add_first(Arc::new(LocalObserver {
         node: member_id.node,
-        boot: inner.folder.boot(),
+        boot: inner.directory.boot(),
         view: view.clone(),
         lease: Arc::clone(&inner.lease),
         batcher: batcher.clone(),
@@ -132,7 +132,7 @@ async fn start(inner: &Arc<Inner>) -> Result<RaftNode, StartError> {
     let participation = Participation::new();
     let rollback_check = RollbackCheck {
         leader: leader.clone(),
-        folder: Arc::clone(&inner.folder),
+        directory: Arc::clone(&inner.directory),
         join: inner.config.join.clone(),
         participation: participation.clone(),
         fatal: inner.fatal.clone(),
@@ -142,8 +142,8 @@ async fn start(inner: &Arc<Inner>) -> Result<RaftNode, StartError> {
         leader: leader.clone(),
         lease: Arc::clone(&inner.lease),
         changed: Arc::clone(&inner.changed),
-        storage: inner.folder.storage(),
-        boot: inner.folder.boot(),
+        storage: inner.directory.storage(),
+        boot: inner.directory.boot(),
         addresses: inner.config.advertise.clone(),
         version: inner.config.version.clone(),
         feature_level: inner.config.max_feature_level,
@@ -152,7 +152,7 @@ async fn start(inner: &Arc<Inner>) -> Result<RaftNode, StartError> {
     };
     let registration = tokio::spawn(critical_task(registration.run())).abort_handle();
     let learner_ttl = inner.config.learner_ttl;
-    let leading = tasks::run(consensus.clone(), view, Arc::clone(&inner.folder), membership, learner_ttl);
+    let leading = tasks::run(consensus.clone(), view, Arc::clone(&inner.directory), membership, learner_ttl);
     let leading = tokio::spawn(critical_task(leading));
     let compactor = Compactor {
         consensus: consensus.clone(),
@@ -163,7 +163,7 @@ async fn start(inner: &Arc<Inner>) -> Result<RaftNode, StartError> {
     };
     let compacting = tokio::spawn(critical_task(compactor.clone().run()));
     let watching = tokio::spawn(critical_task(report_end(consensus, inner.fatal.clone())));
-    let monitoring = tokio::spawn(critical_task(monitor::run(leader.clone(), inner.folder.dir().clone())));
+    let monitoring = tokio::spawn(critical_task(monitor::run(leader.clone(), inner.directory.dir().clone())));
     let tasks = [leading, compacting, watching, checking, monitoring].map(|task| task.abort_handle());
     let other_tasks = tasks.into_iter().chain([batching, granting]).collect();
     Ok(RaftNode { leader, batcher, registration, participation, compactor, other_tasks })

@@ -72,9 +72,9 @@ impl<T> Sender<T> {
 
     /// See [`watch::Sender::send_replace`].
     pub fn send_replace(&self, value: T) -> T {
-        let former = self.value.send_replace(value);
+        let previous = self.value.send_replace(value);
         self.changed.0.notify_waiters();
-        former
+        previous
     }
 
     /// See [`watch::Sender::send_if_modified`].

@@ -67,12 +67,12 @@ fn delete(path: &Path) -> Result<(), StorageError> {
 
 /// Returns an unused path, so that the archives of two removals within one second do not overwrite
 /// each other.
-fn free_name(folder: &Path, name: &str) -> PathBuf {
+fn free_name(directory: &Path, name: &str) -> PathBuf {
     let numbered = (0..).map(|number| match number {
-        0 => folder.join(name),
-        _ => folder.join(format!("{name}.{number}")),
+        0 => directory.join(name),
+        _ => directory.join(format!("{name}.{number}")),
     });
-    numbered.into_iter().find(|path| !path.exists()).unwrap_or_else(|| folder.join(name))
+    numbered.into_iter().find(|path| !path.exists()).unwrap_or_else(|| directory.join(name))
 }
 
 fn move_into(path: &Path, archive: &Path) -> Result<(), StorageError> {
@@ -98,20 +98,20 @@ mod tests {
         identity.name == "new" && identity.was_member && identity.node_id == 0 && !dir.log_path().exists()
     }
 
-    fn folder(removed: bool, left: bool) -> (tempfile::TempDir, DataDir) {
-        let folder = tempfile::tempdir().unwrap();
-        let dir = DataDir::open(folder.path(), "n1").unwrap();
+    fn directory(removed: bool, left: bool) -> (tempfile::TempDir, DataDir) {
+        let directory = tempfile::tempdir().unwrap();
+        let dir = DataDir::open(directory.path(), "n1").unwrap();
         let identity =
             NodeIdentity { name: "n1".to_owned(), node_id: 7, removed, left, ..NodeIdentity::default() };
         identity::save(&dir, &identity).unwrap();
         fs::create_dir(dir.log_path()).unwrap();
         fs::write(dir.log_path().join("db"), b"entries").unwrap();
-        (folder, dir)
+        (directory, dir)
     }
 
     #[test]
     fn removed_node_data_is_fully_archived() {
-        let (_folder, dir) = folder(true, false);
+        let (_folder, dir) = directory(true, false);
         let archive = archived(&dir);
         assert_eq!(fs::read(archive.join("log").join("db")).unwrap(), b"entries");
         assert!(archive.join("identity").exists() && has_only_new_identity(&dir));
@@ -127,24 +127,24 @@ mod tests {
 
     #[test]
     fn departed_node_data_is_deleted_but_older_archive_remains() {
-        let (folder, dir) = folder(true, true);
-        fs::create_dir(folder.path().join("removed-3-1")).unwrap();
+        let (directory, dir) = directory(true, true);
+        fs::create_dir(directory.path().join("removed-3-1")).unwrap();
         assert_eq!(archive_removed_data(&dir), Some(RemovedData::Deleted));
         assert!(has_only_new_identity(&dir));
-        assert!(folder.path().join("removed-3-1").exists());
+        assert!(directory.path().join("removed-3-1").exists());
         assert!(archive_removed_data(&dir).is_none(), "emptied data directory should be treated as new");
     }
 
     #[test]
     fn member_data_is_not_archived() {
-        let (_folder, dir) = folder(false, false);
+        let (_folder, dir) = directory(false, false);
         assert!(archive_removed_data(&dir).is_none());
         assert!(dir.log_path().join("db").exists());
     }
 
     #[test]
     fn interrupted_archiving_completes_at_next_start() {
-        let (_folder, dir) = folder(true, false);
+        let (_folder, dir) = directory(true, false);
         fs::remove_dir_all(dir.log_path()).unwrap();
         let archive = archived(&dir);
         assert!(archive.join("identity").exists() && has_only_new_identity(&dir));

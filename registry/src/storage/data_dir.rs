@@ -104,7 +104,7 @@ impl DataDir {
             part: part.to_owned(),
             detail,
             node: self.inner.node.clone(),
-            folder: self.inner.path.clone(),
+            directory: self.inner.path.clone(),
         }))
     }
 }
@@ -128,8 +128,8 @@ fn create(path: &Path) -> Result<(), StorageError> {
 /// Removes a directory's permission bits for "other" users. Group permissions are kept, because the
 /// node may need them to access its volume.
 fn make_private(path: &Path) {
-    let closed = fs::metadata(path).and_then(|folder| {
-        let mode = folder.permissions().mode();
+    let closed = fs::metadata(path).and_then(|directory| {
+        let mode = directory.permissions().mode();
         if mode & OTHER_USERS == 0 {
             Ok(())
         } else {
@@ -183,17 +183,17 @@ mod tests {
 
     #[test]
     fn world_access_is_revoked_and_new_files_are_private() {
-        let folder = tempfile::tempdir().unwrap();
-        let inside = folder.path().join("snapshots");
+        let directory = tempfile::tempdir().unwrap();
+        let inside = directory.path().join("snapshots");
         fs::create_dir(&inside).unwrap();
-        for path in [folder.path(), &inside] {
+        for path in [directory.path(), &inside] {
             fs::set_permissions(path, Permissions::from_mode(0o755)).unwrap();
         }
-        let dir = DataDir::open(folder.path(), "n1").unwrap();
+        let dir = DataDir::open(directory.path(), "n1").unwrap();
         create_inside(&inside).unwrap();
         create_inside(&dir.log_path()).unwrap();
         atomic_file::replace(&dir.identity_path(), b"a key").unwrap();
-        assert_eq!([mode(folder.path()), mode(&inside)], [0o750, 0o750]);
+        assert_eq!([mode(directory.path()), mode(&inside)], [0o750, 0o750]);
         assert_eq!([mode(&dir.log_path()), mode(&dir.identity_path())], [0o700, 0o600]);
     }
 }

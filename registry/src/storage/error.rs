@@ -91,7 +91,7 @@ pub struct Damage {
     pub detail: String,
     /// The name of the node that owns the directory.
     pub node: String,
-    pub folder: PathBuf,
+    pub directory: PathBuf,
 }
 
 impl fmt::Display for Damage {
@@ -99,13 +99,13 @@ impl fmt::Display for Damage {
         write!(
             f,
             "{part} of node {node} is damaged: {detail}. The node cannot start, because it may have lost \
-             votes or entries that its peers rely on. Restore the data directory {folder} from an exact \
+             votes or entries that its peers rely on. Restore the data directory {directory} from an exact \
              copy, or remove node {node} from the cluster (rollcall nodes remove {node}), then start it with \
              an empty data directory",
             part = self.part,
             detail = self.detail,
             node = self.node,
-            folder = self.folder.display()
+            directory = self.directory.display()
         )
     }
 }

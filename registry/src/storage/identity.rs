@@ -58,9 +58,9 @@ pub fn load(dir: &DataDir) -> Result<Option<NodeIdentity>, StorageError> {
 }
 
 /// Reads the identity without locking the directory. Returns `None` if it is missing or unreadable.
-pub fn peek(folder: &Path) -> Option<NodeIdentity> {
+pub fn peek(directory: &Path) -> Option<NodeIdentity> {
     let mut sealed = Vec::new();
-    File::open(folder.join(FILE)).ok()?.take(limits::IDENTITY_BYTES).read_to_end(&mut sealed).ok()?;
+    File::open(directory.join(FILE)).ok()?.take(limits::IDENTITY_BYTES).read_to_end(&mut sealed).ok()?;
     NodeIdentity::decode(unseal(FORMAT, &sealed).ok()?).ok()
 }
 
@@ -73,8 +73,8 @@ pub fn save(dir: &DataDir, identity: &NodeIdentity) -> Result<(), StorageError> 
 }
 
 /// Like [`save`], for any directory.
-pub(super) fn save_in(folder: &Path, identity: &NodeIdentity) -> Result<(), StorageError> {
-    atomic_file::replace(&folder.join(FILE), &seal(FORMAT, &identity.encode_to_vec()))
+pub(super) fn save_in(directory: &Path, identity: &NodeIdentity) -> Result<(), StorageError> {
+    atomic_file::replace(&directory.join(FILE), &seal(FORMAT, &identity.encode_to_vec()))
 }
 
 #[cfg(test)]
@@ -95,19 +95,23 @@ mod tests {
 
     #[test]
     fn identity_round_trips() {
-        let folder = tempfile::tempdir().unwrap();
-        let dir = DataDir::open(folder.path(), "n1").unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let dir = DataDir::open(directory.path(), "n1").unwrap();
         assert!(load(&dir).unwrap().is_none());
         save(&dir, &identity()).unwrap();
         save(&dir, &identity()).unwrap();
         assert_eq!(load(&dir).unwrap(), Some(identity()));
-        assert_eq!(peek(folder.path()), Some(identity()), "peek should work while the directory is locked");
+        assert_eq!(
+            peek(directory.path()),
+            Some(identity()),
+            "peek should work while the directory is locked"
+        );
     }
 
     #[test]
     fn flipped_byte_fails_with_recovery_instructions() {
-        let folder = tempfile::tempdir().unwrap();
-        let dir = DataDir::open(folder.path(), "n1").unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let dir = DataDir::open(directory.path(), "n1").unwrap();
         save(&dir, &identity()).unwrap();
         let good = fs::read(dir.identity_path()).unwrap();
         for at in 0..good.len() {
@@ -122,27 +126,27 @@ mod tests {
 
     #[test]
     fn newer_format_is_rejected_with_version_number() {
-        let folder = tempfile::tempdir().unwrap();
-        let dir = DataDir::open(folder.path(), "n1").unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let dir = DataDir::open(directory.path(), "n1").unwrap();
         fs::write(dir.identity_path(), seal(9, b"")).unwrap();
         assert!(matches!(load(&dir), Err(StorageError::UnknownFormat { found: 9, known: 1, .. })));
     }
 
     #[test]
     fn second_open_reports_directory_in_use() {
-        let folder = tempfile::tempdir().unwrap();
-        let first = DataDir::open(&folder.path().join("data"), "n1").unwrap();
-        let error = DataDir::open(&folder.path().join("data"), "n2").unwrap_err().to_string();
+        let directory = tempfile::tempdir().unwrap();
+        let first = DataDir::open(&directory.path().join("data"), "n1").unwrap();
+        let error = DataDir::open(&directory.path().join("data"), "n2").unwrap_err().to_string();
         assert!(error.contains("data is in use by another process"), "{error}");
         drop(first);
-        DataDir::open(&folder.path().join("data"), "n1").unwrap();
+        DataDir::open(&directory.path().join("data"), "n1").unwrap();
     }
 
     #[test]
     fn new_directory_is_accessible_only_to_owner() {
         use std::os::unix::fs::PermissionsExt;
-        let folder = tempfile::tempdir().unwrap();
-        let dir = DataDir::open(&folder.path().join("a").join("b"), "n1").unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let dir = DataDir::open(&directory.path().join("a").join("b"), "n1").unwrap();
         assert_eq!(fs::metadata(dir.path()).unwrap().permissions().mode() & 0o777, 0o700);
     }
 }

@@ -21,8 +21,8 @@ const PARTS: [&str; 4] = ["snapshots", "log.mark", "log", "identity"];
 const IGNORED: [&str; 3] = ["lock", BUILDING, "lost+found"];
 
 /// Creates the staging directory, discarding any earlier attempt.
-pub(crate) fn begin(folder: &Path, node: &str) -> Result<DataDir, StorageError> {
-    let path = folder.join(BUILDING);
+pub(crate) fn begin(directory: &Path, node: &str) -> Result<DataDir, StorageError> {
+    let path = directory.join(BUILDING);
     if path.exists() {
         fs::remove_dir_all(&path).map_err(StorageError::io("remove", &path))?;
     }
@@ -39,7 +39,7 @@ pub(crate) fn publish(dir: &DataDir, built: DataDir, cluster: ClusterId) -> Resu
 /// Like [`publish`], but defers the replacement until the directory is next opened, because another
 /// process may be using it.
 pub(crate) fn publish_at_next_open(
-    folder: &Path,
+    directory: &Path,
     built: DataDir,
     cluster: ClusterId,
 ) -> Result<(), StorageError> {
@@ -48,28 +48,28 @@ pub(crate) fn publish_at_next_open(
     let lock = path.join("lock");
     fs::remove_file(&lock).map_err(StorageError::io("remove", &lock))?;
     atomic_file::sync_dir(&path)?;
-    atomic_file::publish(&path, &folder.join(format!("{READY}{cluster}")))
+    atomic_file::publish(&path, &directory.join(format!("{READY}{cluster}")))
 }
 
 /// Returns the path of staged data that takes effect when the directory is next opened.
-pub(crate) fn pending(folder: &Path) -> Result<Option<PathBuf>, StorageError> {
-    let ready = names(folder)?.into_iter().find(|name| name.starts_with(READY));
-    Ok(ready.map(|name| folder.join(name)))
+pub(crate) fn pending(directory: &Path) -> Result<Option<PathBuf>, StorageError> {
+    let ready = names(directory)?.into_iter().find(|name| name.starts_with(READY));
+    Ok(ready.map(|name| directory.join(name)))
 }
 
 /// Completes a committed replacement, if there is one. The directory must be locked.
-pub(super) fn finish(folder: &Path) -> Result<(), StorageError> {
-    for name in names(folder)? {
+pub(super) fn finish(directory: &Path) -> Result<(), StorageError> {
+    for name in names(directory)? {
         if let Some(cluster) = name.strip_prefix(READY) {
-            replace(folder, &folder.join(&name), &archive_path(folder, cluster))?;
+            replace(directory, &directory.join(&name), &archive_path(directory, cluster))?;
         }
     }
     Ok(())
 }
 
-fn replace(folder: &Path, incoming: &Path, archive: &Path) -> Result<(), StorageError> {
+fn replace(directory: &Path, incoming: &Path, archive: &Path) -> Result<(), StorageError> {
     for part in PARTS {
-        let (new, current) = (incoming.join(part), folder.join(part));
+        let (new, current) = (incoming.join(part), directory.join(part));
         if !new.exists() {
             continue;
         }
@@ -79,10 +79,10 @@ fn replace(folder: &Path, incoming: &Path, archive: &Path) -> Result<(), Storage
             atomic_file::sync_dir(archive)?;
         }
         rename(&new, &current)?;
-        atomic_file::sync_dir(folder)?;
+        atomic_file::sync_dir(directory)?;
     }
     fs::remove_dir_all(incoming).map_err(StorageError::io("remove", incoming))?;
-    atomic_file::sync_dir(folder)
+    atomic_file::sync_dir(directory)
 }
 
 /// Returns the first entry that makes the directory non-empty, if any.
@@ -96,13 +96,13 @@ pub(crate) fn archive(dir: &DataDir, cluster: ClusterId) -> Option<PathBuf> {
     Some(archive_path(dir.path(), &cluster.to_string())).filter(|path| path.is_dir())
 }
 
-fn archive_path(folder: &Path, cluster: &str) -> PathBuf {
-    folder.join(format!("before-{cluster}"))
+fn archive_path(directory: &Path, cluster: &str) -> PathBuf {
+    directory.join(format!("before-{cluster}"))
 }
 
-fn names(folder: &Path) -> Result<Vec<String>, StorageError> {
-    let listed = fs::read_dir(folder).and_then(|names| names.collect::<Result<Vec<_>, io::Error>>());
-    let names = listed.map_err(StorageError::io("list", folder))?;
+fn names(directory: &Path) -> Result<Vec<String>, StorageError> {
+    let listed = fs::read_dir(directory).and_then(|names| names.collect::<Result<Vec<_>, io::Error>>());
+    let names = listed.map_err(StorageError::io("list", directory))?;
     Ok(names.iter().map(|name| name.file_name().to_string_lossy().into_owned()).collect())
 }
 
@@ -125,8 +125,8 @@ mod tests {
         fs::write(dir.identity_path(), content).unwrap();
     }
 
-    fn content(folder: &Path) -> [String; 4] {
-        let read = |path: &str| fs::read_to_string(folder.join(path)).unwrap();
+    fn content(directory: &Path) -> [String; 4] {
+        let read = |path: &str| fs::read_to_string(directory.join(path)).unwrap();
         ["snapshots/file", "log/file", "log.mark", "identity"].map(read)
     }
 
@@ -136,22 +136,22 @@ mod tests {
         for moved in 0..=PARTS.len() * 2 {
             let root = tempfile::tempdir().unwrap();
             let dir = DataDir::open(root.path(), "n1").unwrap();
-            let folder = dir.path().to_owned();
+            let directory = dir.path().to_owned();
             fill(&dir, "old");
             fill(&begin(dir.path(), "n1").unwrap(), "new");
             drop(dir);
             let (ready, archive) =
-                (folder.join(format!("{READY}{CLUSTER}")), archive_path(&folder, &CLUSTER.to_string()));
-            fs::rename(folder.join(BUILDING), &ready).unwrap();
+                (directory.join(format!("{READY}{CLUSTER}")), archive_path(&directory, &CLUSTER.to_string()));
+            fs::rename(directory.join(BUILDING), &ready).unwrap();
             for step in 0..moved {
                 let part = PARTS[step / 2];
                 fs::create_dir_all(&archive).unwrap();
                 match step % 2 {
-                    0 => fs::rename(folder.join(part), archive.join(part)).unwrap(),
-                    _ => fs::rename(ready.join(part), folder.join(part)).unwrap(),
+                    0 => fs::rename(directory.join(part), archive.join(part)).unwrap(),
+                    _ => fs::rename(ready.join(part), directory.join(part)).unwrap(),
                 }
             }
-            let dir = DataDir::open(&folder, "n1").unwrap();
+            let dir = DataDir::open(&directory, "n1").unwrap();
             assert_eq!(
                 content(dir.path()),
                 ["new"; 4],

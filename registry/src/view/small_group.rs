@@ -4,7 +4,7 @@
 use compact_str::CompactString;
 
 use super::{device_class::DeviceClass, tables::Tables};
-use crate::{limits::GROUP_ROWS_AT_ONCE, model::ids::LogIndex};
+use crate::{limits::GROUP_INDEX_LIST_ROWS, model::ids::LogIndex};
 
 impl Tables {
     /// Returns the applied index and the ids of the group's devices in the selected classes, in
@@ -29,7 +29,7 @@ impl Tables {
                 size += class.count() as usize;
                 classes.push(class);
             }
-            if size > GROUP_ROWS_AT_ONCE {
+            if size > GROUP_INDEX_LIST_ROWS {
                 return None;
             }
         }
@@ -59,7 +59,7 @@ mod tests {
     #[test]
     fn devices_of_small_and_large_groups_are_found() {
         let mut writer = Writer::new();
-        for number in 0..=GROUP_ROWS_AT_ONCE {
+        for number in 0..=GROUP_INDEX_LIST_ROWS {
             let key = DeviceKey::new("", &format!("{number:05}"));
             let groups = if number % 4_000 == 7 { vec!["all", "few"] } else { vec!["all"] };
             let content = RowContent {
@@ -85,6 +85,6 @@ mod tests {
         let view = RegistryView::over(Arc::clone(writer.tables()));
         assert_eq!(view.group_devices("", "few", &[("site", "one")]), ["00007", "04007", "08007"]);
         assert_eq!(view.group_devices("", "few", &[("site", "two")]), [""; 0]);
-        assert_eq!(view.group_devices("", "all", &[]).len(), GROUP_ROWS_AT_ONCE + 1);
+        assert_eq!(view.group_devices("", "all", &[]).len(), GROUP_INDEX_LIST_ROWS + 1);
     }
 }

@@ -93,7 +93,7 @@ pub(crate) async fn serve(setup: &NodeSetup, join: &[NodeSetup], expect: usize) 
 }
 
 /// Opens a node's data directory without starting a server.
-pub(crate) async fn open_folder(setup: &NodeSetup) -> Result<Registry, StartError> {
+pub(crate) async fn open_directory(setup: &NodeSetup) -> Result<Registry, StartError> {
     start_when_free(config(setup, std::slice::from_ref(setup), 1)).await
 }
 
@@ -243,10 +243,10 @@ pub(crate) async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 /// Returns the total size of the files in a directory.
-pub(crate) fn folder_bytes(folder: &Path) -> u64 {
-    let entries = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap());
+pub(crate) fn directory_bytes(directory: &Path) -> u64 {
+    let entries = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap());
     let bytes = entries.map(|entry| match entry.metadata() {
-        Ok(found) if found.is_dir() => folder_bytes(&entry.path()),
+        Ok(found) if found.is_dir() => directory_bytes(&entry.path()),
         Ok(found) => found.len(),
         // The file was deleted concurrently.
         Err(_) => 0,

@@ -77,8 +77,8 @@ pub(crate) enum Step {
         known: Option<bool>,
     },
     /// Checks which feature level the members support, as the leader does.
-    JudgeLevel,
-    /// Raises the feature level based on the last `JudgeLevel` step.
+    CheckLevel,
+    /// Raises the feature level based on the last `CheckLevel` step.
     RaiseLevel,
     AccessRules {
         expect: Expecting,
@@ -229,7 +229,7 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(device, for_any, key)| Step::Enrol { device, for_any, key }),
         1 => (0..DEVICES).prop_map(|device| Step::Revoke { device }),
         1 => (0..100_u64, 0..100_u64).prop_map(|(cutoff, at)| Step::Expire { cutoff, at }),
-        1 => Just(Step::JudgeLevel),
+        1 => Just(Step::CheckLevel),
         1 => Just(Step::RaiseLevel),
         1 => Just(Step::Sweep),
         5 => (command_step(), 0..20_usize)

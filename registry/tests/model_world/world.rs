@@ -212,7 +212,7 @@ impl World {
             Step::Revoke { device: number } => {
                 Command::RevokeEnrolment(RevokeEnrolment::Device(device(*number)))
             }
-            Step::JudgeLevel => {
+            Step::CheckLevel => {
                 self.pending_raise = self.check_levels();
                 return None;
             }

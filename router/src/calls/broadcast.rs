@@ -261,7 +261,7 @@ impl Permit {
             return Ok(permit);
         }
         let message = format!("too many concurrent broadcasts on this node (limit {})", limits::BROADCASTS);
-        Err(Failure::not_executed(Reason::Overloaded, message).retry_after(limits::BROADCAST_PAUSE))
+        Err(Failure::not_executed(Reason::Overloaded, message).retry_after(limits::BROADCAST_RETRY_DELAY))
     }
 }
 
@@ -316,7 +316,7 @@ fn bounds(broadcast: &Broadcast) -> Bounds {
         held_bytes: limits::BROADCAST_HELD_BYTES,
         again: limits::BROADCAST_AGAIN,
         attempts: limits::BROADCAST_ATTEMPTS,
-        pause: limits::BROADCAST_PAUSE,
+        pause: limits::BROADCAST_RETRY_DELAY,
     }
 }
 

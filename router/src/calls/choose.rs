@@ -127,7 +127,7 @@ impl<R: Registrar> Engine<R> {
         if failure.device_id.is_none() {
             failure.device_id = active.device().map(Into::into);
         }
-        let verdict = judge(active, target, &mut failure);
+        let verdict = decide_retry(active, target, &mut failure);
         active.call.attempt_failed(active.route.began, &failure);
         self.act_on(verdict, &active.call, target, failure)
     }
@@ -168,7 +168,7 @@ impl<R: Registrar> Engine<R> {
         if table.arrivals.wait_for(until, || has_moved() && !is_opening()).await || target.session.is_none() {
             return Next::Attempt;
         }
-        let verdict = judge(active, target, &mut refused);
+        let verdict = decide_retry(active, target, &mut refused);
         self.act_on(verdict, &active.call, target, refused)
     }
 
@@ -198,7 +198,7 @@ impl<R: Registrar> Engine<R> {
     }
 }
 
-fn judge(active: &mut ActiveCall, target: Target, failure: &mut Failure) -> Verdict {
+fn decide_retry(active: &mut ActiveCall, target: Target, failure: &mut Failure) -> Verdict {
     let selection = match active.keyed.as_deref() {
         _ if active.pinned.is_some() => return Verdict::Final,
         _ if active.call.device_id.is_some() => Selection::Name,

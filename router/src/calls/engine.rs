@@ -23,7 +23,7 @@ use super::{
     active_call::ActiveCall,
     choose::{GroupCache, Next, Saturation},
     deliver::SentAttempt,
-    retry_rules::is_nobody_there,
+    retry_rules::found_no_device,
 };
 use crate::{
     context::RouterContext,
@@ -234,7 +234,7 @@ impl<R: Registrar> Engine<R> {
     pub(crate) fn final_failure(&self, call: &Call, failure: Failure) -> Failure {
         // If the device is missing because most devices of its site disconnected together, report
         // `SITE_LOST` instead.
-        if is_nobody_there(&failure) { self.sessions.table.sum_up_site(call, failure) } else { failure }
+        if found_no_device(&failure) { self.sessions.table.sum_up_site(call, failure) } else { failure }
     }
 }
 

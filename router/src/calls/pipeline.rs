@@ -292,7 +292,7 @@ impl<R: Registrar> Pipeline<R> {
                     return Poll::Ready(finished);
                 }
             }
-            let progress = self.take_answers(cx) | self.end_waiting(cx) | self.end_late(cx);
+            let progress = self.take_results(cx) | self.end_waiting(cx) | self.end_late(cx);
             if !progress {
                 return Poll::Pending;
             }
@@ -300,7 +300,7 @@ impl<R: Registrar> Pipeline<R> {
     }
 
     /// Takes the next batch of results from the inbox. Returns `true` if there are any.
-    fn take_answers(&mut self, cx: &Context<'_>) -> bool {
+    fn take_results(&mut self, cx: &Context<'_>) -> bool {
         self.inbox.take(&mut self.received, cx);
         if self.received.is_empty() {
             return false;

@@ -18,7 +18,7 @@ use super::{
     choose::{Next, Search, no_device},
     engine::Engine,
     limits::too_late,
-    retry_rules::{Repeatable, RetryDecision, is_nobody_there, judge, may_have_moved, sum_up},
+    retry_rules::{Repeatable, RetryDecision, decide_retry, found_no_device, may_have_moved, sum_up},
 };
 use crate::{
     limits,
@@ -56,7 +56,7 @@ impl<R: Registrar> Engine<R> {
                 // Also wait if the device may have moved. Right after a node fails, the registry
                 // still lists it as the holder of its devices.
                 Err(failure)
-                    if is_nobody_there(&failure) || failure.retryable() && may_have_moved(&failure) =>
+                    if found_no_device(&failure) || failure.retryable() && may_have_moved(&failure) =>
                 {
                     failure
                 }
@@ -93,7 +93,7 @@ impl<R: Registrar> Engine<R> {
                 Err(failure) => failure,
                 answered => return answered,
             };
-            let decision = judge(&failure, repeatable, uncertain.as_ref());
+            let decision = decide_retry(&failure, repeatable, uncertain.as_ref());
             match decision {
                 RetryDecision::Final => return Err(sum_up(failure, uncertain)),
                 RetryDecision::AsBefore => {}

@@ -27,7 +27,11 @@ pub(crate) enum RetryDecision {
 
 /// Decides whether to retry after `failure`. `uncertain` is the failure of an earlier attempt that
 /// may have been executed.
-pub(crate) fn judge(failure: &Failure, repeatable: Repeatable, uncertain: Option<&Failure>) -> RetryDecision {
+pub(crate) fn decide_retry(
+    failure: &Failure,
+    repeatable: Repeatable,
+    uncertain: Option<&Failure>,
+) -> RetryDecision {
     match (repeatable, failure.outcome) {
         (Repeatable::No, _) | (Repeatable::Yes, Outcome::Executed) => RetryDecision::Final,
         (Repeatable::Yes, Outcome::Unknown) => match failure.reason {
@@ -37,7 +41,7 @@ pub(crate) fn judge(failure: &Failure, repeatable: Repeatable, uncertain: Option
             _ => RetryDecision::Final,
         },
         (Repeatable::Yes, Outcome::NotExecuted) => {
-            let may_change = failure.retryable() || is_nobody_there(failure);
+            let may_change = failure.retryable() || found_no_device(failure);
             if uncertain.is_some() && may_change { RetryDecision::AsBefore } else { RetryDecision::Final }
         }
     }
@@ -67,7 +71,7 @@ pub(super) fn may_have_moved(failure: &Failure) -> bool {
 }
 
 /// Returns `true` if the call failed because no matching device is connected.
-pub(super) fn is_nobody_there(failure: &Failure) -> bool {
+pub(super) fn found_no_device(failure: &Failure) -> bool {
     failure.outcome == Outcome::NotExecuted
         && matches!(failure.reason, Reason::NoDevice | Reason::NotConnected)
 }
@@ -125,12 +129,12 @@ mod tests {
                 Outcome::ALL.map(|outcome| Failure::new(reason, outcome, ""));
             assert_eq!(not_executed.retryable(), elsewhere, "{reason}");
             assert!(!unknown.retryable() && !executed.retryable(), "{reason}");
-            let decision = judge(&unknown, Repeatable::Yes, None);
+            let decision = decide_retry(&unknown, Repeatable::Yes, None);
             assert_eq!(decision == RetryDecision::Again, idempotent, "{reason}");
             for failure in [&not_executed, &unknown, &executed] {
-                assert_eq!(judge(failure, Repeatable::No, None), RetryDecision::Final, "{reason}");
+                assert_eq!(decide_retry(failure, Repeatable::No, None), RetryDecision::Final, "{reason}");
             }
-            assert_eq!(judge(&executed, Repeatable::Yes, None), RetryDecision::Final, "{reason}");
+            assert_eq!(decide_retry(&executed, Repeatable::Yes, None), RetryDecision::Final, "{reason}");
         }
     }
 
@@ -143,7 +147,7 @@ mod tests {
             let (mut may_have_run, mut uncertain) = (0, None);
             for failure in failures {
                 may_have_run += u32::from(failure.outcome != Outcome::NotExecuted);
-                match judge(&failure, repeatable, uncertain.as_ref()) {
+                match decide_retry(&failure, repeatable, uncertain.as_ref()) {
                     RetryDecision::Again => uncertain = Some(failure),
                     RetryDecision::AsBefore => {}
                     RetryDecision::Final => {

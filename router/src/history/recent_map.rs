@@ -31,11 +31,11 @@ impl<K: Eq + Hash, V: Default> RecentMap<K, V> {
     /// Returns a mutable reference to the value for `key`, inserting a default if necessary, and
     /// moves the entry to the younger generation.
     pub(crate) fn write(&mut self, key: K) -> &mut V {
-        let former = self.older.remove(&key);
+        let previous = self.older.remove(&key);
         if self.younger.len() >= self.generation && !self.younger.contains_key(&key) {
             self.older = std::mem::take(&mut self.younger);
         }
-        self.younger.entry(key).or_insert_with(|| former.unwrap_or_default())
+        self.younger.entry(key).or_insert_with(|| previous.unwrap_or_default())
     }
 
     pub(crate) fn remove<Q: Eq + Hash + ?Sized>(&mut self, key: &Q)

@@ -168,7 +168,7 @@ impl<R: Registrar> Dialer<R> {
                     if let Some(detour) = &self.detour {
                         if detour.review(&self.registry, relay) || !self.link.is_idle() {
                             needed_at = due;
-                        } else if due > needed_at + limits::DETOUR_KEPT {
+                        } else if due > needed_at + limits::DETOUR_IDLE_TIMEOUT {
                             return DETOUR_UNUSED;
                         }
                     }

@@ -53,8 +53,8 @@ impl LoadHints {
 
 impl CountedCall {
     /// Records the peer's report that `calls` calls are in flight on its devices in the group.
-    pub(crate) fn heard(&self, calls: u64, now: Instant) {
-        self.0.lock().heard(calls, now);
+    pub(crate) fn apply_report(&self, calls: u64, now: Instant) {
+        self.0.lock().apply_report(calls, now);
     }
 }
 

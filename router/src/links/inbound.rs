@@ -126,7 +126,7 @@ impl InboundLink {
             Some(call_frame::Kind::Beat(beat)) => {
                 let beat = LinkBeat { number: beat.number, ..own };
                 self.push(|state| state.push_control(0, reply_frame::Kind::Beat(beat)));
-                self.say_chosen(now);
+                self.report_picked_devices(now);
             }
             Some(call_frame::Kind::CreditBytes(bytes)) => {
                 self.push(|state| state.outbox.add_credit(call_id, bytes));
@@ -273,9 +273,9 @@ impl InboundLink {
             if !state.closed
                 && let Some(call) = state.calls.get_mut(&call_id)
             {
-                let chosen_here = load.is_some();
+                let chosen_locally = load.is_some();
                 *call = Call::Running(ticket, token, load);
-                if chosen_here {
+                if chosen_locally {
                     state.chosen.push_back((call_id, now));
                 }
                 return;
@@ -289,7 +289,7 @@ impl InboundLink {
     /// Reports to the origin which device was picked for each group call older than
     /// `limits::PICKED_AFTER`. If this node fails, the origin accepts a late result only from that
     /// device.
-    fn say_chosen(&self, now: Instant) {
+    fn report_picked_devices(&self, now: Instant) {
         let waker = {
             let mut state = self.state.lock();
             while let Some((call_id, since)) = state.chosen.front().copied()

@@ -75,7 +75,8 @@ impl LateResultQueue {
         let mut held = self.held.lock();
         held.bytes += bytes(&replayed);
         held.answers.push_back((until, replayed));
-        while (held.answers.len() > limits::QUEUED_ANSWERS || held.bytes > limits::QUEUED_ANSWER_BYTES)
+        while (held.answers.len() > limits::QUEUED_LATE_RESULTS
+            || held.bytes > limits::QUEUED_LATE_RESULT_BYTES)
             && let Some((_, given_up)) = held.answers.pop_front()
         {
             held.bytes -= bytes(&given_up);
@@ -336,7 +337,7 @@ impl<R: Registrar> LateResults<R> {
             let until = (session.node != peer.id).then(|| now + self.table.context.config.resume_window);
             for link in &peer.links {
                 for (former_epoch, tokens) in
-                    link.came_back(device, session.epoch, session.instance, until, now)
+                    link.on_new_session(device, session.epoch, session.instance, until, now)
                 {
                     let (device, epoch) = (device.clone(), session.epoch);
                     let question = FormerCallsQuery { device, epoch, former_epoch, tokens, confirm: true };

@@ -145,7 +145,7 @@ impl OutboundLink {
             let (frame_sent, orphaned) = (pending.frame_sent, pending.orphaned.is_some());
             if frame_sent && !orphaned {
                 let cancel = CancelForward { deadline: why == CancelReason::Deadline, answered: false };
-                state.tell_cancel(call_id, cancel);
+                state.send_cancel(call_id, cancel);
             }
             // After a deadline, keep the call pending so that the holder can report the stage in
             // which it expired.
@@ -176,7 +176,7 @@ impl OutboundLink {
         let mut state = self.state.lock();
         state.sessions += 1;
         state.session = state.sessions;
-        state.last_heard = Instant::now();
+        state.last_received = Instant::now();
         state.heartbeats = Heartbeats::default();
         self.up.store(true, Ordering::Release);
         state.session
@@ -235,8 +235,8 @@ impl OutboundLink {
     pub(crate) fn tick(&self, own: LinkBeat, late: Duration) -> bool {
         let now = Instant::now();
         let mut state = self.state.lock();
-        state.last_heard = (state.last_heard + late).min(now);
-        let silence = now.saturating_duration_since(state.last_heard);
+        state.last_received = (state.last_received + late).min(now);
+        let silence = now.saturating_duration_since(state.last_received);
         self.up.store(silence < limits::LINK_SILENT, Ordering::Release);
         if state
             .heartbeats

@@ -34,7 +34,7 @@ pub(super) struct State {
     pub(super) replays: u64,
     /// Flow control for incoming chunked replies.
     pub(super) credit: ReceiveCredit<u64>,
-    pub(super) last_heard: Instant,
+    pub(super) last_received: Instant,
     pub(super) heartbeats: Heartbeats,
     pub(super) waker: Option<Waker>,
     /// The reference time from which packet timestamps are measured.
@@ -51,7 +51,7 @@ impl State {
             orphans: Orphans::default(),
             replays: 0,
             credit: ReceiveCredit::new(limits::LINK_CREDIT_BYTES),
-            last_heard: Instant::now(),
+            last_received: Instant::now(),
             heartbeats: Heartbeats::default(),
             waker: None,
             born: Instant::now(),
@@ -79,11 +79,11 @@ impl State {
     /// Grants credit for a reply that will be discarded. Without credit, the holder would keep the
     /// reply queued indefinitely.
     fn drop_reply(&mut self, call_id: u64, bytes: u64) {
-        self.credit.let_pass(call_id, bytes);
-        self.tell_credit();
+        self.credit.grant_for_discard(call_id, bytes);
+        self.send_credit();
     }
 
-    fn tell_credit(&mut self) {
+    fn send_credit(&mut self) {
         while let Some((call_id, bytes)) = self.credit.next_credit() {
             let kind = Some(call_frame::Kind::CreditBytes(bytes));
             self.outbox.push_control(&CallFrame { call_id, kind });
@@ -110,7 +110,7 @@ impl State {
         pending.partial = Some(Box::new(PartialReply { reply, assembly, payload_bytes }));
         // `begin` never fails with `Flow::OnCredit`.
         let _ = self.credit.begin(call_id, missing, Flow::OnCredit);
-        self.tell_credit();
+        self.send_credit();
         Ok(FrameStatus::Expected)
     }
 
@@ -131,7 +131,7 @@ impl State {
             Assembled::Whole => {
                 let whole = pending.partial.take();
                 self.credit.end(call_id);
-                self.tell_credit();
+                self.send_credit();
                 if let Some(pending) = self.remove(call_id)
                     && let Some(whole) = whole
                 {
@@ -158,7 +158,7 @@ impl State {
     }
 
     /// Discards the unsent payload of a call and queues a cancel frame for the holder.
-    pub(super) fn tell_cancel(&mut self, call_id: u64, cancel: CancelForward) {
+    pub(super) fn send_cancel(&mut self, call_id: u64, cancel: CancelForward) {
         self.outbox.drop_payload(call_id);
         self.outbox.push_control(&CallFrame { call_id, kind: Some(call_frame::Kind::Cancel(cancel)) });
     }

@@ -23,15 +23,15 @@ pub(crate) struct Peers<R> {
     table: RwLock<SeededMap<NodeId, Arc<Peer>>>,
     /// Peers that were removed or changed their address. Each stays listed while calls still refer
     /// to it, so that those calls can receive late results.
-    former: RwLock<Vec<Weak<Peer>>>,
+    previous: RwLock<Vec<Weak<Peer>>>,
     /// See [`Self::near_nodes`].
     near_nodes: AtomicU64,
 }
 
 impl<R: Registrar> Peers<R> {
     pub(crate) fn new(registry: Arc<R>, context: Arc<RouterContext>) -> Self {
-        let (table, former) = (RwLock::default(), RwLock::default());
-        Self { registry, context, table, former, near_nodes: AtomicU64::new(0) }
+        let (table, previous) = (RwLock::default(), RwLock::default());
+        Self { registry, context, table, previous, near_nodes: AtomicU64::new(0) }
     }
 
     pub(crate) fn get(&self, node: NodeId) -> Option<Arc<Peer>> {
@@ -53,7 +53,7 @@ impl<R: Registrar> Peers<R> {
     /// receive late results.
     pub(crate) fn all(&self) -> Vec<Arc<Peer>> {
         let mut peers: Vec<_> = self.table.read().values().cloned().collect();
-        peers.extend(self.former.read().iter().filter_map(Weak::upgrade));
+        peers.extend(self.previous.read().iter().filter_map(Weak::upgrade));
         peers
     }
 
@@ -104,12 +104,12 @@ impl<R: Registrar> Peers<R> {
         let moved = |peer: &&Arc<Peer>| fresh.get(&peer.id).is_none_or(|known| !Arc::ptr_eq(known, peer));
         let moved: Vec<_> = self.table.read().values().filter(moved).map(Arc::downgrade).collect();
         {
-            let mut former = self.former.write();
-            former.retain(|peer| peer.strong_count() > 0);
-            former.extend(moved);
+            let mut previous = self.previous.write();
+            previous.retain(|peer| peer.strong_count() > 0);
+            previous.extend(moved);
         }
-        let former = std::mem::replace(&mut *self.table.write(), fresh);
-        for gone in former.values().filter(|peer| !names.contains(&peer.name)) {
+        let previous = std::mem::replace(&mut *self.table.write(), fresh);
+        for gone in previous.values().filter(|peer| !names.contains(&peer.name)) {
             self.context.metrics.link_gone(&gone.name);
         }
     }

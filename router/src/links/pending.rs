@@ -81,7 +81,7 @@ impl PendingCall {
     pub(crate) fn answer(self, answer: DeliveryResult, group_calls: Option<u64>, now: Instant) {
         let Self { sent, waiter, .. } = self;
         if let (Some(hint), Some(calls)) = (&sent.hint, group_calls) {
-            hint.heard(calls, now);
+            hint.apply_report(calls, now);
         }
         // Remove the call from the load estimate before sending the result, because the caller may
         // immediately make another call.

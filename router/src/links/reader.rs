@@ -106,17 +106,17 @@ impl<R: Registrar> LinkReader<R> {
             let usual: Bytes = frame.encode_to_vec().into();
             return self.frame(&usual, &usual, since, now);
         }
-        let LinkServer { sessions, late_answers, peers } = &self.server;
+        let LinkServer { sessions, late_results, peers } = &self.server;
         match self.link.received(frame, wire::beat(&sessions.table.context), now)? {
             Some(ReceivedMessage::Replay(replayed)) => {
                 let through = peers.get(self.source).map(|peer| peer.name.clone());
-                late_answers.arrived(*replayed, &through.unwrap_or_default());
+                late_results.arrived(*replayed, &through.unwrap_or_default());
             }
             Some(ReceivedMessage::Doubt(device, epoch)) => {
                 tokio::spawn(Arc::clone(&sessions.table).end_if_silent(device, epoch));
             }
             Some(ReceivedMessage::FormerCallsQuery(question)) => {
-                tokio::spawn(Arc::clone(late_answers).answer(question));
+                tokio::spawn(Arc::clone(late_results).answer(question));
             }
             None => {}
         }

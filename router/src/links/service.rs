@@ -43,7 +43,7 @@ use crate::sessions::{device_sessions::DeviceSessions, other_nodes::OtherNodes};
 /// The gRPC service that accepts links from peers.
 pub struct LinkServer<R> {
     pub(crate) sessions: Arc<DeviceSessions<R>>,
-    pub(crate) late_answers: Arc<LateResults<R>>,
+    pub(crate) late_results: Arc<LateResults<R>>,
     pub(crate) peers: Arc<Peers<R>>,
 }
 
@@ -51,7 +51,7 @@ impl<R> Clone for LinkServer<R> {
     fn clone(&self) -> Self {
         Self {
             sessions: Arc::clone(&self.sessions),
-            late_answers: Arc::clone(&self.late_answers),
+            late_results: Arc::clone(&self.late_results),
             peers: Arc::clone(&self.peers),
         }
     }
@@ -72,7 +72,7 @@ impl<R: Registrar> Service<Request<Body>> for LinkServer<R> {
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         match self.route(&request) {
-            Ok(Route::Here) => ready(Ok(self.link(request))).boxed(),
+            Ok(Route::Local) => ready(Ok(self.link(request))).boxed(),
             Ok(Route::Onward(address)) => {
                 let connector = self.sessions.table.context.config.connector.clone();
                 relay::pass_on(connector, address, request).map(Ok).boxed()
@@ -84,7 +84,7 @@ impl<R: Registrar> Service<Request<Body>> for LinkServer<R> {
 
 /// Where an accepted link ends.
 enum Route {
-    Here,
+    Local,
     /// At the peer with this address, for which this node is the relay.
     Onward(String),
 }
@@ -92,7 +92,7 @@ enum Route {
 impl<R: Registrar> LinkServer<R> {
     fn link(&self, request: Request<Body>) -> Response<Body> {
         let config = &self.sessions.table.context.config;
-        let late = Arc::clone(&self.late_answers) as Arc<dyn OtherNodes>;
+        let late = Arc::clone(&self.late_results) as Arc<dyn OtherNodes>;
         let link = Arc::new(InboundLink::new(config.node_name.clone(), config.max_payload_bytes, late));
         let source = node_id(request.headers(), wire::SOURCE_ID);
         let reader = LinkReader { server: self.clone(), link: Arc::clone(&link), source };
@@ -131,7 +131,7 @@ impl<R: Registrar> LinkServer<R> {
             ));
         }
         if !is_relayed {
-            return Ok(Route::Here);
+            return Ok(Route::Local);
         }
         let target = self.peers.get(node_id(metadata, wire::TARGET_ID)).filter(|peer| peer.has_direct_link());
         let target =

@@ -25,7 +25,7 @@ pub(crate) enum Intake {
 
 impl Load {
     /// Returns `true` if the device can start a call immediately.
-    pub(crate) fn has_room(self) -> bool {
+    pub(crate) fn has_capacity(self) -> bool {
         self.intake == Intake::Calls && self.calls < self.capacity
     }
 
@@ -47,8 +47,8 @@ impl Best {
         }
     }
 
-    fn with_room(&self) -> Option<(usize, Load)> {
-        self.0.filter(|(_, load)| load.has_room())
+    fn with_free_capacity(&self) -> Option<(usize, Load)> {
+        self.0.filter(|(_, load)| load.has_capacity())
     }
 }
 
@@ -85,13 +85,18 @@ pub(crate) fn least_loaded(
             Intake::Calls if load.calls == 0 => return Some((position, Readiness::Ready)),
             Intake::Calls => best.see(position, load),
         }
-        if seen + 1 >= PICK_SAMPLE && (best.with_room().is_some() || weak.with_room().is_some()) {
+        if seen + 1 >= PICK_SAMPLE
+            && (best.with_free_capacity().is_some() || weak.with_free_capacity().is_some())
+        {
             break;
         }
     }
-    let with_room = best.with_room().or(weak.with_room()).map(|(position, _)| (position, Readiness::Ready));
+    let with_free_capacity = best
+        .with_free_capacity()
+        .or(weak.with_free_capacity())
+        .map(|(position, _)| (position, Readiness::Ready));
     let without = || best.0.or(weak.0).map(|(position, _)| (position, Readiness::Busy));
-    with_room.or_else(without).or_else(|| out.map(|position| (position, Readiness::Ejected)))
+    with_free_capacity.or_else(without).or_else(|| out.map(|position| (position, Readiness::Ejected)))
 }
 
 /// Whether the picked device can start a call.

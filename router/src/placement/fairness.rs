@@ -80,14 +80,14 @@ impl World {
         {
             self.running.pop();
             self.nodes[holder].devices[device].calls -= 1;
-            self.tell(origin, holder, due);
+            self.report_load(origin, holder, due);
             self.nodes[origin].hints[holder].ended();
         }
     }
 
-    fn tell(&mut self, origin: usize, holder: usize, time: u64) {
+    fn report_load(&mut self, origin: usize, holder: usize, time: u64) {
         let (calls, now) = (self.nodes[holder].calls(), self.at(time));
-        self.nodes[origin].hints[holder].heard(calls, now);
+        self.nodes[origin].hints[holder].apply_report(calls, now);
     }
 
     fn call(&mut self, origin: usize, time: u64, lasts: u64) {
@@ -102,7 +102,7 @@ impl World {
                 self.nodes[origin].hints[holder].sent();
                 return self.running.push(Reverse((time + lasts, (origin, holder, device))));
             }
-            self.tell(origin, holder, time);
+            self.report_load(origin, holder, time);
             tried.push(holder);
         }
         self.refused += 1;
@@ -111,8 +111,8 @@ impl World {
     fn place(&mut self, origin: usize, tried: &[usize], time: u64) -> Option<usize> {
         let (now, other) = (self.at(time), self.random());
         let me = &self.nodes[origin];
-        let has_room = matches!(me.pick(me.turn), Some((_, Readiness::Ready)));
-        let own = LocalDevices { capacity: me.capacity(), has_room };
+        let has_capacity = matches!(me.pick(me.turn), Some((_, Readiness::Ready)));
+        let own = LocalDevices { capacity: me.capacity(), has_capacity };
         let reachable = |node: &usize| *node != origin && !tried.contains(node);
         let holders: Vec<Holder> = (0..self.nodes.len())
             .filter(reachable)
@@ -133,8 +133,8 @@ impl World {
             again: !tried.is_empty(),
         };
         match nodes::choose(input, me.draws.next(), other) {
-            Placement::Here => Some(origin),
-            Placement::There(node) => Some(node.0 as usize),
+            Placement::Local => Some(origin),
+            Placement::Remote(node) => Some(node.0 as usize),
             Placement::Nowhere => None,
         }
     }

@@ -49,7 +49,7 @@ pub(crate) enum HealthAction {
     /// Stop sending calls to the device.
     Eject,
     /// Readmit the device, with slow start.
-    LetBack,
+    Readmit,
 }
 
 /// The result of a probe.
@@ -73,7 +73,7 @@ impl Health {
             timeouts: 0,
             probed: None,
             next_probe: None,
-            pause: limits::PROBE_PAUSE,
+            pause: limits::MIN_PROBE_DELAY,
             probes: 0,
             probe_unsupported: false,
         }
@@ -131,10 +131,10 @@ impl Health {
         match (self.state, end) {
             (state, ProbeResult::Alive) => {
                 self.timeouts = 0;
-                self.pause = limits::PROBE_PAUSE;
+                self.pause = limits::MIN_PROBE_DELAY;
                 self.next_probe = Some(now + self.pause);
                 self.state = HealthState::Well;
-                (state == HealthState::Ejected).then_some(HealthAction::LetBack)
+                (state == HealthState::Ejected).then_some(HealthAction::Readmit)
             }
             (HealthState::Suspect, ProbeResult::Failed) => Some(self.eject(now)),
             (HealthState::Well | HealthState::Ejected, ProbeResult::Failed) | (_, ProbeResult::Refused) => {
@@ -143,7 +143,7 @@ impl Health {
             (state, ProbeResult::Unknown) => {
                 self.probe_unsupported = true;
                 self.state = HealthState::Well;
-                (state == HealthState::Ejected).then_some(HealthAction::LetBack)
+                (state == HealthState::Ejected).then_some(HealthAction::Readmit)
             }
         }
     }
@@ -167,7 +167,7 @@ impl Health {
         self.probes = self.probes.wrapping_add(1);
         self.next_probe = Some(now + self.pause);
         if self.state == HealthState::Ejected {
-            self.pause = (self.pause * 2).min(limits::MAX_PROBE_PAUSE);
+            self.pause = (self.pause * 2).min(limits::MAX_PROBE_DELAY);
         }
         Some(HealthAction::Probe(self.probes))
     }

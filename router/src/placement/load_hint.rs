@@ -27,7 +27,7 @@ impl LoadHint {
     }
 
     /// Records the peer's report of the group's call count, which includes calls from all origins.
-    pub(crate) fn heard(&mut self, calls: u64, now: Instant) {
+    pub(crate) fn apply_report(&mut self, calls: u64, now: Instant) {
         // No real count exceeds this cap, and a larger value could overflow later arithmetic.
         self.reported = Some((calls.min(u32::MAX.into()), now));
         self.sent_since = 0;
@@ -60,11 +60,11 @@ mod tests {
         let now = Instant::now();
         let mut hint = LoadHint::default();
         hint.sent();
-        hint.heard(5, now);
+        hint.apply_report(5, now);
         hint.sent();
         assert_eq!(hint.estimate(now), 6);
         hint.ended();
-        hint.heard(0, now);
+        hint.apply_report(0, now);
         assert_eq!(hint.estimate(now), 1, "estimate should include this node's calls in flight");
     }
 
@@ -72,7 +72,7 @@ mod tests {
     fn stale_hint_is_ignored() {
         let now = Instant::now();
         let mut hint = LoadHint::default();
-        hint.heard(1_000, now);
+        hint.apply_report(1_000, now);
         assert_eq!(hint.estimate(now + LOAD_HINT_FRESH / 2), 1_000);
         assert_eq!(hint.estimate(now + LOAD_HINT_FRESH), 0);
         assert!(!hint.is_idle(now) && hint.is_idle(now + Duration::from_secs(61)));

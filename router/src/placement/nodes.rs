@@ -38,7 +38,7 @@ pub(crate) struct LocalDevices {
     /// Their total capacity.
     pub(crate) capacity: u64,
     /// Whether any of them can start a call immediately.
-    pub(crate) has_room: bool,
+    pub(crate) has_capacity: bool,
 }
 
 /// The inputs to [`choose`].
@@ -60,9 +60,9 @@ pub(crate) struct PlacementInput<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Placement {
     /// This node.
-    Here,
+    Local,
     /// A peer.
-    There(NodeId),
+    Remote(NodeId),
     /// No candidate is available.
     Nowhere,
 }
@@ -114,7 +114,7 @@ pub(crate) fn choose(input: PlacementInput<'_>, draw: u64, other: u64) -> Placem
     }
     let is_near = |holder: &Holder| holder.is_near && !holder.is_busy();
     let is_far = |holder: &Holder| !holder.is_near && !holder.is_busy();
-    let own = input.own.filter(|own| own.has_room).map_or(0, |own| own.capacity.max(1));
+    let own = input.own.filter(|own| own.has_capacity).map_or(0, |own| own.capacity.max(1));
     let near = own + capacity_of(input.holders, is_near);
     if near == 0 {
         return choose_among(input, whole_cluster(input), |_| true, draw, other);
@@ -129,7 +129,7 @@ pub(crate) fn choose(input: PlacementInput<'_>, draw: u64, other: u64) -> Placem
             let far = |holder: &Holder| if is_far(holder) { holder.capacity } else { 0 };
             with_surplus(input.holders, far, cluster, draw, other)
                 .or_else(|| better_of_two(input.holders, far, draw, other))
-                .map_or(Placement::Nowhere, Placement::There)
+                .map_or(Placement::Nowhere, Placement::Remote)
         }
         Ok(draw) | Err(draw) => {
             let pool = if near * input.nodes > all * near_nodes { cluster } else { zone };
@@ -189,19 +189,19 @@ fn choose_among(
     let capacity = |holder: &Holder| if is_choice(holder) { holder.capacity } else { 0 };
     let by_capacity = |draw| better_of_two(input.holders, capacity, draw, other);
     let own = match input.own {
-        Some(LocalDevices { has_room: false, .. }) => {
-            return by_capacity(draw).map_or(Placement::Here, Placement::There);
+        Some(LocalDevices { has_capacity: false, .. }) => {
+            return by_capacity(draw).map_or(Placement::Local, Placement::Remote);
         }
-        Some(_) if input.again => return Placement::Here,
-        None if input.again => return by_capacity(draw).map_or(Placement::Nowhere, Placement::There),
+        Some(_) if input.again => return Placement::Local,
+        None if input.again => return by_capacity(draw).map_or(Placement::Nowhere, Placement::Remote),
         Some(own) => own.capacity,
         None => 0,
     };
-    let Err(draw) = divide(draw, own * pool.nodes, pool.capacity) else { return Placement::Here };
+    let Err(draw) = divide(draw, own * pool.nodes, pool.capacity) else { return Placement::Local };
     match with_surplus(input.holders, capacity, pool, draw, other) {
-        Some(node) => Placement::There(node),
-        None if input.own.is_some() => Placement::Here,
-        None => by_capacity(draw).map_or(Placement::Nowhere, Placement::There),
+        Some(node) => Placement::Remote(node),
+        None if input.own.is_some() => Placement::Local,
+        None => by_capacity(draw).map_or(Placement::Nowhere, Placement::Remote),
     }
 }
 
@@ -265,44 +265,44 @@ mod tests {
     fn less_loaded_of_two_candidates_is_chosen() {
         let holders = [holder(1, 10, 9), holder(2, 10, 1)];
         let chosen = |draw, other| choose(without_own(&holders), draw, other);
-        assert_eq!(chosen(LOW, HIGH), Placement::There(NodeId(2)));
-        assert_eq!(chosen(HIGH, LOW), Placement::There(NodeId(2)));
-        assert_eq!(chosen(LOW, LOW), Placement::There(NodeId(1)));
+        assert_eq!(chosen(LOW, HIGH), Placement::Remote(NodeId(2)));
+        assert_eq!(chosen(HIGH, LOW), Placement::Remote(NodeId(2)));
+        assert_eq!(chosen(LOW, LOW), Placement::Remote(NodeId(1)));
     }
 
     #[test]
     fn load_is_relative_to_capacity() {
         let holders = [holder(1, 100, 20), holder(2, 10, 5)];
-        assert_eq!(choose(without_own(&holders), LOW, HIGH), Placement::There(NodeId(1)));
+        assert_eq!(choose(without_own(&holders), LOW, HIGH), Placement::Remote(NodeId(1)));
     }
 
     #[test]
     fn overloaded_node_is_avoided_regardless_of_device_load() {
         let holders = [Holder { pressed: Overload::Yes, ..holder(1, 10, 0) }, holder(2, 10, 9)];
-        assert_eq!(choose(without_own(&holders), LOW, HIGH), Placement::There(NodeId(2)));
+        assert_eq!(choose(without_own(&holders), LOW, HIGH), Placement::Remote(NodeId(2)));
     }
 
     #[test]
     fn local_node_with_free_capacity_and_fair_share_is_preferred() {
         let holders = [holder(2, 10, 0), holder(3, 10, 0)];
-        let own = Some(LocalDevices { capacity: 10, has_room: true });
+        let own = Some(LocalDevices { capacity: 10, has_capacity: true });
         let input = PlacementInput { own, ..without_own(&holders) };
         for draw in [LOW, HIGH / 2, HIGH] {
-            assert_eq!(choose(input, draw, draw), Placement::Here);
+            assert_eq!(choose(input, draw, draw), Placement::Local);
         }
-        let full = PlacementInput { own: Some(LocalDevices { capacity: 10, has_room: false }), ..input };
-        assert_eq!(choose(full, LOW, LOW), Placement::There(NodeId(2)));
-        assert_eq!(choose(PlacementInput { holders: &[], ..full }, LOW, LOW), Placement::Here);
+        let full = PlacementInput { own: Some(LocalDevices { capacity: 10, has_capacity: false }), ..input };
+        assert_eq!(choose(full, LOW, LOW), Placement::Remote(NodeId(2)));
+        assert_eq!(choose(PlacementInput { holders: &[], ..full }, LOW, LOW), Placement::Local);
     }
 
     #[test]
     fn node_with_few_devices_forwards_calls_above_its_share() {
         let holders = [holder(2, 30, 0)];
-        let own = Some(LocalDevices { capacity: 10, has_room: true });
+        let own = Some(LocalDevices { capacity: 10, has_capacity: true });
         let input = PlacementInput { own, nodes: 2, ..without_own(&holders) };
-        assert_eq!(choose(input, HIGH / 2 - 1, 0), Placement::Here);
-        assert_eq!(choose(input, HIGH / 2 + 1, 0), Placement::There(NodeId(2)));
-        assert_eq!(choose(PlacementInput { again: true, ..input }, HIGH, 0), Placement::Here);
+        assert_eq!(choose(input, HIGH / 2 - 1, 0), Placement::Local);
+        assert_eq!(choose(input, HIGH / 2 + 1, 0), Placement::Remote(NodeId(2)));
+        assert_eq!(choose(PlacementInput { again: true, ..input }, HIGH, 0), Placement::Local);
     }
 
     #[test]
@@ -311,43 +311,43 @@ mod tests {
             let holders = [near(2, 10, load), holder(3, 10, 0)];
             choose(PlacementInput { own, nodes: 4, near_nodes: 2, ..without_own(&holders) }, draw, draw)
         };
-        let own = |has_room| Some(LocalDevices { capacity: 10, has_room });
+        let own = |has_capacity| Some(LocalDevices { capacity: 10, has_capacity });
         for draw in [LOW, HIGH / 2, HIGH] {
-            assert_eq!(chosen(5, None, draw), Placement::There(NodeId(2)));
-            assert_eq!(chosen(5, own(false), draw), Placement::There(NodeId(2)));
+            assert_eq!(chosen(5, None, draw), Placement::Remote(NodeId(2)));
+            assert_eq!(chosen(5, own(false), draw), Placement::Remote(NodeId(2)));
             assert_eq!(
                 chosen(5, own(true), draw),
-                Placement::Here,
+                Placement::Local,
                 "node with its share of the zone's capacity should keep the call"
             );
-            assert_eq!(chosen(6, own(true), draw), Placement::Here);
+            assert_eq!(chosen(6, own(true), draw), Placement::Local);
         }
-        assert_eq!(chosen(6, None, HIGH), Placement::There(NodeId(3)));
-        assert_eq!(chosen(6, own(false), HIGH), Placement::There(NodeId(3)));
+        assert_eq!(chosen(6, None, HIGH), Placement::Remote(NodeId(3)));
+        assert_eq!(chosen(6, own(false), HIGH), Placement::Remote(NodeId(3)));
     }
 
     #[test]
     fn node_with_few_devices_forwards_only_within_its_zone() {
         let holders = [near(2, 30, 0), holder(3, 20, 0)];
-        let own = Some(LocalDevices { capacity: 10, has_room: true });
+        let own = Some(LocalDevices { capacity: 10, has_capacity: true });
         let input = PlacementInput { own, near_nodes: 2, ..without_own(&holders) };
-        assert_eq!(choose(input, HIGH / 2 - 1, 0), Placement::Here);
-        assert_eq!(choose(input, HIGH / 2 + 1, 0), Placement::There(NodeId(2)));
+        assert_eq!(choose(input, HIGH / 2 - 1, 0), Placement::Local);
+        assert_eq!(choose(input, HIGH / 2 + 1, 0), Placement::Remote(NodeId(2)));
         let alone = PlacementInput { holders: &holders[1..], near_nodes: 1, ..input };
-        assert_eq!(choose(alone, HIGH, 0), Placement::Here);
+        assert_eq!(choose(alone, HIGH, 0), Placement::Local);
     }
 
     #[test]
     fn zone_with_few_devices_forwards_calls_above_its_share() {
         let holders = [holder(2, 45, 0), holder(3, 45, 0)];
-        let own = Some(LocalDevices { capacity: 10, has_room: true });
+        let own = Some(LocalDevices { capacity: 10, has_capacity: true });
         // Three nodes in three zones. The first node's share is 30% of the calls that it receives.
         let input = PlacementInput { own, near_nodes: 1, ..without_own(&holders) };
         let tenth = HIGH / 10;
-        assert_eq!(choose(input, tenth * 3 - 9, 0), Placement::Here);
-        assert_eq!(choose(input, tenth * 3 + 9, 0), Placement::There(NodeId(2)));
-        assert_eq!(choose(input, HIGH, HIGH), Placement::There(NodeId(3)));
-        assert_eq!(choose(PlacementInput { again: true, ..input }, HIGH, HIGH), Placement::Here);
+        assert_eq!(choose(input, tenth * 3 - 9, 0), Placement::Local);
+        assert_eq!(choose(input, tenth * 3 + 9, 0), Placement::Remote(NodeId(2)));
+        assert_eq!(choose(input, HIGH, HIGH), Placement::Remote(NodeId(3)));
+        assert_eq!(choose(PlacementInput { again: true, ..input }, HIGH, HIGH), Placement::Local);
     }
 
     #[test]
@@ -363,14 +363,14 @@ mod tests {
                         ..holder(at as u64, capacity, 0)
                     })
                     .collect();
-                let own = (capacity > 0).then_some(LocalDevices { capacity, has_room: true });
+                let own = (capacity > 0).then_some(LocalDevices { capacity, has_capacity: true });
                 let near_nodes = nodes.iter().filter(|(_, of)| *of == zone).count() as u64;
                 let input = PlacementInput { own, near_nodes, ..without_own(&holders) };
                 let draws = WeylSequence::new(7);
                 for _ in 0..10_000 {
                     match choose(input, draws.next(), 0) {
-                        Placement::Here => calls[caller] += 1,
-                        Placement::There(node) => calls[node.0 as usize] += 1,
+                        Placement::Local => calls[caller] += 1,
+                        Placement::Remote(node) => calls[node.0 as usize] += 1,
                         Placement::Nowhere => unreachable!("placement should find a node with devices"),
                     }
                 }
@@ -391,15 +391,15 @@ mod tests {
             let holders: Vec<_> = holders.iter().zip(2..).map(|(&(capacity, load, is_near), node)| {
                 Holder { is_near, ..holder(node, capacity, load) }
             }).collect();
-            let own = own.map(|(capacity, has_room)| LocalDevices { capacity, has_room });
+            let own = own.map(|(capacity, has_capacity)| LocalDevices { capacity, has_capacity });
             let near_nodes = 1 + holders.iter().filter(|holder| holder.is_near).count() as u64;
             let input = PlacementInput { own, holders: &holders, nodes, near_nodes, again };
             let free = |is_near| capacity_of(&holders, |holder| holder.is_near == is_near && !holder.is_busy());
-            let near = own.filter(|own| own.has_room).map_or(0, |own| own.capacity) + free(true);
+            let near = own.filter(|own| own.has_capacity).map_or(0, |own| own.capacity) + free(true);
             let has_share = near * nodes >= (near + free(false)) * near_nodes.min(nodes);
             match choose(input, draw, other) {
-                Placement::Here => prop_assert!(own.is_some()),
-                Placement::There(node) => {
+                Placement::Local => prop_assert!(own.is_some()),
+                Placement::Remote(node) => {
                     let chosen = holders.iter().find(|holder| holder.node == node).expect("chosen node should be a holder");
                     prop_assert!(chosen.is_near || near == 0 || !has_share && !again, "{:?}", chosen);
                 }
@@ -413,10 +413,10 @@ mod tests {
             own in prop::option::of((1..100u64, any::<bool>())), nodes in 1..10u64, again: bool,
         ) {
             let holders: Vec<_> = capacities.iter().zip(2..).map(|(&capacity, node)| holder(node, capacity, load)).collect();
-            let own = own.map(|(capacity, has_room)| LocalDevices { capacity, has_room });
+            let own = own.map(|(capacity, has_capacity)| LocalDevices { capacity, has_capacity });
             match choose(PlacementInput { own, holders: &holders, nodes, near_nodes: 0, again }, draw, other) {
-                Placement::Here => prop_assert!(own.is_some()),
-                Placement::There(node) => prop_assert!(holders.iter().any(|holder| holder.node == node)),
+                Placement::Local => prop_assert!(own.is_some()),
+                Placement::Remote(node) => prop_assert!(holders.iter().any(|holder| holder.node == node)),
                 Placement::Nowhere => prop_assert!(own.is_none() && holders.is_empty()),
             }
         }

@@ -23,7 +23,7 @@ pub(crate) struct AttachRequest {
     /// The profile as reported by the device.
     pub(crate) profile: Arc<Profile>,
     /// The device's previous session, if it claims one.
-    pub(crate) former: Option<Box<FormerSession>>,
+    pub(crate) previous: Option<Box<PreviousSession>>,
     /// The attach's priority for admission control.
     pub(crate) work: Work,
     /// Whether the agent is stopping, and must not displace another process.
@@ -32,7 +32,7 @@ pub(crate) struct AttachRequest {
 
 /// The previous session claimed by an attach. Untrusted until the resume token has been verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct FormerSession {
+pub(crate) struct PreviousSession {
     /// ID of the cluster that issued `epoch`.
     pub(crate) cluster_id: String,
     /// Epoch of the agent's latest session.
@@ -43,7 +43,7 @@ pub(crate) struct FormerSession {
     pub(crate) resume_report: Arc<ResumeReport>,
 }
 
-fn former(attach: &device::Attach) -> Option<Box<FormerSession>> {
+fn previous(attach: &device::Attach) -> Option<Box<PreviousSession>> {
     if attach.newest_epoch == 0 || attach.resume_token.is_empty() {
         return None;
     }
@@ -55,7 +55,7 @@ fn former(attach: &device::Attach) -> Option<Box<FormerSession>> {
     let reported = lists.into_iter().flat_map(|(tokens, reported)| {
         tokens.iter().filter_map(move |token| Some((CallToken::from_bytes(token)?, reported)))
     });
-    Some(Box::new(FormerSession {
+    Some(Box::new(PreviousSession {
         cluster_id: attach.cluster_id.clone(),
         epoch: Epoch(attach.newest_epoch),
         resume_token: attach.resume_token.clone(),
@@ -75,14 +75,14 @@ pub(crate) fn check_attach(attach: device::Attach) -> Result<AttachRequest, Stri
     if attach.instance == 0 {
         return Err("instance: must not be 0".to_owned());
     }
-    let former = former(&attach);
+    let previous = previous(&attach);
     let work = match &attach {
         attach if !attach.running.is_empty() || !attach.finished.is_empty() => Work::Unfinished,
         attach if attach.newest_epoch > 0 => Work::Returning,
         _ => Work::NewDevice,
     };
     Ok(AttachRequest {
-        former,
+        previous,
         work,
         is_stopping: attach.stopping,
         key: DeviceKey::new(&attach.namespace, &attach.device_id),

@@ -179,11 +179,11 @@ impl Connection {
     /// See [`State::renewed`].
     pub(crate) fn renewed(
         self: &Arc<Self>,
-        former: Epoch,
+        previous: Epoch,
         live: Arc<LiveSession>,
         attached: device::Attached,
     ) -> bool {
-        self.step(|state, now, effects| state.renewed(former, live, attached, now, effects))
+        self.step(|state, now, effects| state.renewed(previous, live, attached, now, effects))
     }
 
     /// See [`State::probe`].
@@ -256,32 +256,32 @@ impl Connection {
         self.step(|state, now, effects| state.answered_elsewhere(live, token, answer, now, effects))
     }
 
-    /// Moves the session `former` onto this connection as `live`. Returns `false` if the session
+    /// Moves the session `previous` onto this connection as `live`. Returns `false` if the session
     /// has ended or changed, or the attach was abandoned.
     pub(crate) fn adopt(
         self: &Arc<Self>,
         opening: u64,
-        former: &Arc<LiveSession>,
+        previous: &Arc<LiveSession>,
         live: &Arc<LiveSession>,
         attached: device::Attached,
         resume_report: &ResumeReport,
     ) -> bool {
         // Sessions move only to newer connections. The two locks below are therefore always
         // acquired in the same order, which prevents deadlock.
-        if former.connection.id >= self.id {
+        if previous.connection.id >= self.id {
             return false;
         }
         let (now, mut effects) = (Instant::now(), Effects::default());
         let adopted = {
-            let mut theirs = former.connection.state.lock();
+            let mut theirs = previous.connection.state.lock();
             let mut mine = self.state.lock();
             // The table decides last, because the registry can end the session without either lock.
-            let resumed = Event::Resumed { from: former.connection.id, session: Arc::clone(live) };
+            let resumed = Event::Resumed { from: previous.connection.id, session: Arc::clone(live) };
             let may_move = mine.awaits(live.slot, opening)
-                && theirs.holds(former)
+                && theirs.holds(previous)
                 && self.host.apply(live.epoch, resumed) == Applied::Done;
             let open =
-                may_move.then(|| theirs.hand_on(former, (self, live.slot), now, &mut effects)).flatten();
+                may_move.then(|| theirs.hand_on(previous, (self, live.slot), now, &mut effects)).flatten();
             let adopted = open.is_some();
             if let Some(open) = open {
                 mine.adopt(open, Arc::clone(live), attached, resume_report, now, &mut effects);

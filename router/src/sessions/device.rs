@@ -62,7 +62,7 @@ pub(crate) struct Device<W, C> {
     carried: SeededMap<CallToken, Tag>,
     /// The part of `occupied` taken by running calls that are not in `calls`, mostly those of
     /// previous sessions.
-    former: u32,
+    previous: u32,
     /// The part of `occupied` taken by open streams, as reported by the device.
     streams: u32,
     /// The number of stream requests in `calls`.
@@ -168,7 +168,7 @@ impl<W, C> Device<W, C> {
             queue: Queue::new(queue_capacity),
             calls: CallTable::new(),
             carried: SeededMap::default(),
-            former: 0,
+            previous: 0,
             streams: 0,
             stream_requests: 0,
             tunnel_capacity: 0,
@@ -206,7 +206,7 @@ impl<W, C> Device<W, C> {
         u32::try_from(self.slow_start.of(self.capacity as usize, now)).unwrap_or(u32::MAX)
     }
 
-    fn has_room(&self, now: Instant) -> bool {
+    fn has_capacity(&self, now: Instant) -> bool {
         self.occupied < self.limit(now) && self.mode != SessionMode::Moving
     }
 
@@ -282,7 +282,7 @@ impl<W, C> Device<W, C> {
             SessionMode::Retiring => return Err(Refusal::Superseded),
             SessionMode::Detached => return Err(Refusal::Detached),
         }
-        if self.has_room(now) && self.queue.len() == 0 {
+        if self.has_capacity(now) && self.queue.len() == 0 {
             return Ok(Start::Immediately);
         }
         if queueing != Queueing::Reserved {
@@ -303,7 +303,7 @@ impl<W, C> Device<W, C> {
     ///
     /// After any input that may have freed capacity, call this until it returns `None`.
     pub(crate) fn promote(&mut self, now: Instant, ended: &mut Vec<EndedCall<W>>) -> Option<Tag> {
-        while self.has_room(now) {
+        while self.has_capacity(now) {
             match self.queue.pop(now)? {
                 QueuedCall::Late(tag) => self.end_late(tag, ended),
                 QueuedCall::Due(tag) => {
@@ -465,7 +465,7 @@ impl<W, C> Device<W, C> {
     pub(crate) fn end(&mut self, ended: &mut Vec<EndedCall<W>>) {
         self.mode = SessionMode::Retiring;
         self.occupied = 0;
-        self.former = 0;
+        self.previous = 0;
         self.streams = 0;
         self.stream_requests = 0;
         self.carried.clear();

@@ -132,7 +132,7 @@ pub(crate) fn ejected() -> Failure {
         Reason::DeviceEjected,
         "the device's handlers are unresponsive; it is ejected until a health check succeeds",
     )
-    .retry_after(limits::PROBE_PAUSE)
+    .retry_after(limits::MIN_PROBE_DELAY)
 }
 
 /// Returns the failure for a call to a device whose site is considered lost.

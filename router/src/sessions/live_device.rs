@@ -45,7 +45,7 @@ pub(crate) struct LiveSession {
     pub(crate) site: Option<CompactString>,
     /// Whether the device is returning after a previous session, in which case it gets a slow
     /// start.
-    pub(crate) came_back: bool,
+    pub(crate) is_returning: bool,
     /// The session's slot on `connection`.
     pub(crate) slot: u32,
     pub(crate) status: Arc<SessionStatus>,

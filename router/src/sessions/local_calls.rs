@@ -69,7 +69,7 @@ impl<R: Registrar> LocalCalls<R> {
             Isolation::ServeLocal => origin == registry.node(),
             Isolation::ServeAll => true,
         };
-        registry.lease_held() || (isolated() && silence <= config.heard_within())
+        registry.lease_held() || (isolated() && silence <= config.max_active_silence())
     }
 
     /// Delivers a call to the session with `epoch`, which the caller named or `key` selected.
@@ -208,14 +208,14 @@ impl<R: Registrar> LocalCalls<R> {
                 }
             }
         }
-        let mut failure = refused.unwrap_or_else(|| self.no_device_here());
+        let mut failure = refused.unwrap_or_else(|| self.no_local_device());
         // The node has no device with room, so the origin need not ask for another one.
         failure.device_id.take_if(|_| failure.reason == Reason::DeviceBusy);
         Err((reply, failure))
     }
 
     /// Returns the failure for a group call that matches no live session on this node.
-    fn no_device_here(&self) -> Failure {
+    fn no_local_device(&self) -> Failure {
         match (self.table.context.is_draining(), self.table.entries.resumable_count()) {
             (true, _) => {
                 Failure::not_executed(Reason::HolderDraining, "the device's node is draining before shutdown")

@@ -214,7 +214,7 @@ impl FuzzedAgent {
             tag: self.tag(script),
             token: self.token(script),
             epoch: self.call(script).map_or(0, |call| call.epoch),
-            payload_bytes: script.said_length(&payload),
+            payload_bytes: script.declared_length(&payload),
             payload,
             error: script.flag().then(|| device::HandlerError { message: script.name() }),
             ..Default::default()

@@ -185,10 +185,10 @@ fn call(script: &mut Script<'_>, stage: &FuzzEnvironment) -> ForwardCall {
         epoch,
         route_index: script.number(),
         remaining: match seconds {
-            0 => script.said_duration(),
+            0 => script.declared_duration(),
             _ => Some(prost_types::Duration { seconds, nanos: 0 }),
         },
-        payload_bytes: script.said_length(&payload),
+        payload_bytes: script.declared_length(&payload),
         payload,
         request_id: script.name(),
         idempotent: script.flag(),
@@ -205,7 +205,7 @@ fn replay(script: &mut Script<'_>, stage: &FuzzEnvironment, tokens: &[CallToken]
         Answer::Failure(rollcall_proto::api::Failure {
             reason: script.number() as i32,
             outcome: script.number() as i32,
-            retry_after: script.said_duration(),
+            retry_after: script.declared_duration(),
             ..Default::default()
         })
     };
@@ -222,13 +222,13 @@ fn replay(script: &mut Script<'_>, stage: &FuzzEnvironment, tokens: &[CallToken]
 pub(super) fn reply(script: &mut Script<'_>) -> ForwardReply {
     let payload = script.payload();
     ForwardReply {
-        payload_bytes: script.said_length(&payload),
+        payload_bytes: script.declared_length(&payload),
         payload,
         device_id: script.name(),
         epoch: script.number(),
-        queue: script.said_duration(),
-        write: script.said_duration(),
-        device: script.said_duration(),
+        queue: script.declared_duration(),
+        write: script.declared_duration(),
+        device: script.declared_duration(),
         ..Default::default()
     }
 }

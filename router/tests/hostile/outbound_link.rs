@@ -88,7 +88,7 @@ pub(crate) fn outbound_link(bytes: &[u8]) -> usize {
             }
         }
         server.abort();
-        link.heard.len()
+        link.received_ids.len()
     })
 }
 
@@ -145,7 +145,7 @@ impl LinkService for Holder {
         request: Request<Streaming<LinkRequest>>,
     ) -> Result<Response<Self::LinkStream>, Status> {
         let (answers, sent) = mpsc::channel(64);
-        let link = Link { calls: request.into_inner(), answers, heard: Vec::new() };
+        let link = Link { calls: request.into_inner(), answers, received_ids: Vec::new() };
         self.opened.send(link).await.map_err(|_| Status::unavailable("the fuzz run has ended"))?;
         Ok(Response::new(ReceiverStream::new(sent)))
     }
@@ -156,7 +156,7 @@ struct Link {
     calls: Streaming<LinkRequest>,
     answers: mpsc::Sender<Result<LinkResponse, Status>>,
     /// IDs of the calls received so far.
-    heard: Vec<u64>,
+    received_ids: Vec<u64>,
 }
 
 impl Link {
@@ -165,7 +165,7 @@ impl Link {
             let Ok(Ok(Some(packet))) = timeout(IDLE_TIMEOUT, self.calls.message()).await else { return };
             for CallFrame { call_id, kind } in packet.frames {
                 match kind {
-                    Some(call_frame::Kind::Call(_)) => self.heard.push(call_id),
+                    Some(call_frame::Kind::Call(_)) => self.received_ids.push(call_id),
                     Some(call_frame::Kind::Beat(beat)) => {
                         let kind = Some(Kind::Beat(beat));
                         let beat = ReplyFrame { call_id, kind, group_calls: None };
@@ -184,8 +184,8 @@ impl Link {
     }
 
     fn frame(&self, script: &mut Script<'_>) -> ReplyFrame {
-        let heard = self.heard.iter().nth_back(script.one_of(4)).copied();
-        let call_id = heard.filter(|_| script.byte() < 230).unwrap_or_else(|| script.number());
+        let received_ids = self.received_ids.iter().nth_back(script.one_of(4)).copied();
+        let call_id = received_ids.filter(|_| script.byte() < 230).unwrap_or_else(|| script.number());
         let kind = match script.one_of(16) {
             0..=5 => Kind::Reply(Box::new(reply(script))),
             6..=9 => Kind::Chunk(LinkChunk { data: script.payload(), last: script.flag() }),
@@ -193,7 +193,7 @@ impl Link {
             11 | 12 => Kind::Failure(Box::new(rollcall_proto::api::Failure {
                 reason: script.number() as i32,
                 outcome: script.number() as i32,
-                retry_after: script.said_duration(),
+                retry_after: script.declared_duration(),
                 ..Default::default()
             })),
             13 => Kind::Beat(LinkBeat {

@@ -81,7 +81,7 @@ impl<'a> Script<'a> {
     }
 
     /// Returns the length to declare for `payload`, which may be wrong.
-    pub(crate) fn said_length(&mut self, payload: &Bytes) -> u64 {
+    pub(crate) fn declared_length(&mut self, payload: &Bytes) -> u64 {
         let length = payload.len() as u64;
         match self.byte() {
             0..=149 => length,
@@ -91,7 +91,7 @@ impl<'a> Script<'a> {
     }
 
     /// Returns a protobuf duration, which may be invalid.
-    pub(crate) fn said_duration(&mut self) -> Option<prost_types::Duration> {
+    pub(crate) fn declared_duration(&mut self) -> Option<prost_types::Duration> {
         let (seconds, nanos) = (self.number() as i64, self.number() as i32);
         Some(prost_types::Duration { seconds, nanos })
     }

@@ -170,7 +170,7 @@ impl Cluster {
     }
 
     /// Allows links to node `id` again after `cut`.
-    pub(crate) fn mend(&self, id: u64) {
+    pub(crate) fn restore_links(&self, id: u64) {
         self.nodes[id as usize - 1].proxy.set(ProxyMode::Forward);
     }
 

@@ -336,7 +336,7 @@ impl Calls {
         if !stream.output.is_idle() {
             responses.extend(stream.watch.take().map(|watch| (watch.request, status(Status::Done))));
         }
-        if stream.handler == HandlerState::Paused && stream.output.has_room() {
+        if stream.handler == HandlerState::Paused && stream.output.has_capacity() {
             stream.handler = HandlerState::Running;
             out.push(Effect::Resume(id));
         }

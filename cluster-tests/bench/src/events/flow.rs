@@ -19,7 +19,7 @@ use tokio::{
 
 use crate::{
     children::Helper,
-    limits::{END_TIMEOUT, EVENT_CONNECTIONS, EVENTS_AT_ONCE, EVENTS_OUTSTANDING, SAMPLE, WARM_UP},
+    limits::{END_TIMEOUT, EVENT_CONNECTIONS, EVENTS_OUTSTANDING, EVENTS_PER_COMMAND, SAMPLE, WARM_UP},
 };
 
 /// Interval for polling the number of received events.
@@ -101,7 +101,7 @@ impl Flow {
         let begun = Instant::now();
         while begun.elapsed() < time {
             while self.emitted < self.received_by_all() + EVENTS_OUTSTANDING {
-                self.emit(EVENTS_AT_ONCE).await?;
+                self.emit(EVENTS_PER_COMMAND).await?;
             }
             self.pause().await?;
         }

@@ -25,7 +25,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     children::{Helper, commands, send},
-    limits::{ATTACH_AGAIN, ATTACHING_CONNECTIONS, RECORDS_AT_ONCE, SLOTS},
+    limits::{ATTACH_AGAIN, ATTACHING_CONNECTIONS, RECORDS_PER_COMMAND, SLOTS},
 };
 
 /// Returns a 20-byte device ID.
@@ -49,8 +49,8 @@ impl Devices {
     /// second.
     pub(super) async fn create(&mut self, devices: u64) -> anyhow::Result<f64> {
         let mut seconds = 0.0;
-        for first in (0..devices).step_by(RECORDS_AT_ONCE) {
-            let end = devices.min(first + RECORDS_AT_ONCE as u64);
+        for first in (0..devices).step_by(RECORDS_PER_COMMAND) {
+            let end = devices.min(first + RECORDS_PER_COMMAND as u64);
             seconds += self.run(&format!("create {first} {end}")).await?;
         }
         Ok(devices as f64 / seconds)

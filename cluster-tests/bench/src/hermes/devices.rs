@@ -52,7 +52,7 @@ impl Sites {
     }
 
     /// Restores the access point by resuming the site's process.
-    pub(super) fn mend_access_point(&self) -> anyhow::Result<()> {
+    pub(super) fn restore_access_point(&self) -> anyhow::Result<()> {
         self.signal(Signal::CONT)
     }
 

@@ -73,7 +73,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     tally.enter(Phase::Dead);
     sites.kill_access_point()?;
     sleep(Duration::from_secs(options.dead_s)).await;
-    sites.mend_access_point()?;
+    sites.restore_access_point()?;
     tally.enter(Phase::After);
     sleep(HERMES_AFTER).await;
     load.finish().await;

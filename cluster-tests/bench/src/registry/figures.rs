@@ -48,9 +48,9 @@ const P50: &str = "one change at 1,000/s, p50";
 const P99: &str = "one change at 1,000/s, p99";
 const ATTACHES: &str = "attaches over 6 device connections";
 const READS: &str = "single reads in no order, of as much memory";
-const LOOK_UPS: &str = "route look-ups, one core, 1,000,000 sessions";
-const LOOK_UPS_TOGETHER: &str = "the same, sixteen at a time";
-const LOOK_UPS_BESIDE: &str = "route look-ups while batches are applied";
+const LOOKUPS: &str = "route look-ups, one core, 1,000,000 sessions";
+const BATCHED_LOOKUPS: &str = "the same, sixteen at a time";
+const LOOKUPS_WHILE_APPLYING: &str = "route look-ups while batches are applied";
 const OPENS: &str = "opens applied to the tables";
 const ROW: &str = "memory per session row, with its indexes";
 const PAUSE: &str = "snapshot of 1,000,000 sessions: apply pause";
@@ -81,9 +81,9 @@ pub(crate) fn declared() -> Vec<Figure> {
         Figure::new(P99, "µs").goal(AtMost(15_000.0)),
         Figure::new(ATTACHES, "attaches/s"),
         Figure::new(READS, "/s"),
-        Figure::new(LOOK_UPS, "/s").beside(READS),
-        Figure::new(LOOK_UPS_TOGETHER, "/s"),
-        Figure::new(LOOK_UPS_BESIDE, "/s"),
+        Figure::new(LOOKUPS, "/s").beside(READS),
+        Figure::new(BATCHED_LOOKUPS, "/s"),
+        Figure::new(LOOKUPS_WHILE_APPLYING, "/s"),
         Figure::new(OPENS, "/s"),
         Figure::new(ROW, "bytes").goal(AtMost(120.0)),
         Figure::new(PAUSE, "ms").goal(AtMost(50.0)),
@@ -191,7 +191,7 @@ pub(crate) async fn tables(report: &mut Report) -> anyhow::Result<()> {
     let number =
         |value: &Value| value.as_f64().context("expected a number in the output of the tables process");
     for (name, key) in
-        [(READS, "reads_per_s"), (LOOK_UPS, "look_ups_per_s"), (LOOK_UPS_TOGETHER, "look_ups_together_per_s")]
+        [(READS, "reads_per_s"), (LOOKUPS, "look_ups_per_s"), (BATCHED_LOOKUPS, "look_ups_together_per_s")]
     {
         for look_ups in
             output[key].as_array().context("the output of the tables process has no lookup rates")?
@@ -201,7 +201,7 @@ pub(crate) async fn tables(report: &mut Report) -> anyhow::Result<()> {
     }
     let snapshot = &output["snapshot"];
     let figures = [
-        (LOOK_UPS_BESIDE, &output["look_ups_beside_per_s"]),
+        (LOOKUPS_WHILE_APPLYING, &output["look_ups_beside_per_s"]),
         (OPENS, &output["opens_per_s"]),
         (ROW, &output["row_bytes"]),
         (PAUSE, &snapshot["pause_ms"]),

@@ -57,7 +57,7 @@ pub(crate) fn measure(sessions: u64) -> anyhow::Result<()> {
         look_ups.push(look_up(&log, &ids, round)?);
     }
     let together =
-        (0..5).map(|round| look_up_together(&log, &ids, round)).collect::<anyhow::Result<Vec<_>>>()?;
+        (0..5).map(|round| look_up_batched(&log, &ids, round)).collect::<anyhow::Result<Vec<_>>>()?;
     let snapshot = snapshot(&mut log, &ids, &profiles)?;
     let beside = look_up_while_applying(log, ids, profiles)?;
     send(json!({
@@ -185,7 +185,7 @@ fn look_up(log: &Log, ids: &[String], round: usize) -> anyhow::Result<f64> {
 }
 
 /// Like `look_up`, but in batches. Calls do not use batched lookups yet.
-fn look_up_together(log: &Log, ids: &[String], round: usize) -> anyhow::Result<f64> {
+fn look_up_batched(log: &Log, ids: &[String], round: usize) -> anyhow::Result<f64> {
     let view = log.state.view();
     let lookup_ids: Vec<compact_str::CompactString> =
         walk(ids, round).take(LOOKUPS).map(Into::into).collect();

@@ -40,7 +40,7 @@ use crate::report::{Bound, Figure, Report};
 pub(super) const RAW: &str = "raw tonic echo, 256 callers";
 pub(super) const REMOTE: &str = "unary, device on another node";
 pub(super) const LOCAL: &str = "unary, device on the same node";
-pub(super) const NOBODY: &str = "unary, empty group";
+pub(super) const EMPTY_GROUP: &str = "unary, empty group";
 pub(super) const RAW_ALONE: &str = "raw tonic echo, one caller, p50";
 pub(super) const REMOTE_ALONE: &str = "one caller, device on another node, p50";
 pub(super) const LOCAL_ALONE: &str = "one caller, device on the same node, p50";
@@ -49,7 +49,7 @@ pub(super) const STREAM: &str = "InvokeStream, another node, 256 in flight";
 pub(super) const NATS_DEEP: &str = "NATS request/reply, another server, 1,024";
 pub(super) const STREAM_DEEP: &str = "InvokeStream, another node, 1,024 in flight";
 pub(super) const STREAM_LOCAL: &str = "InvokeStream, same node, 1,024 in flight";
-pub(super) const STREAM_NOBODY: &str = "InvokeStream, empty group, 1,024 in flight";
+pub(super) const STREAM_EMPTY_GROUP: &str = "InvokeStream, empty group, 1,024 in flight";
 pub(super) const REDIS_LOCK: &str = "dispatcher with a Redis lock, 20 workers";
 pub(super) const ADDED: &str = "added latency at half the rate, p99";
 pub(super) const RAW_LARGE: &str = "raw tonic echo of 500 KB";
@@ -100,7 +100,7 @@ pub(crate) fn declared() -> Vec<Figure> {
         Figure::new(RAW, "calls/s"),
         Figure::new(REMOTE, "calls/s").against(RAW, AtLeast(0.7)),
         Figure::new(LOCAL, "calls/s").against(RAW, AtLeast(0.85)),
-        Figure::new(NOBODY, "calls/s").against(RAW, AtLeast(0.9)),
+        Figure::new(EMPTY_GROUP, "calls/s").against(RAW, AtLeast(0.9)),
         Figure::new(RAW_ALONE, "µs"),
         Figure::new(REMOTE_ALONE, "µs").against(RAW_ALONE, AtMost(3.3)),
         Figure::new(LOCAL_ALONE, "µs").beside(RAW_ALONE),
@@ -113,7 +113,7 @@ pub(crate) fn declared() -> Vec<Figure> {
             .against(REDIS_LOCK, AtLeast(20.0))
             .beside(RAW),
         Figure::new(STREAM_LOCAL, "calls/s").beside(RAW),
-        Figure::new(STREAM_NOBODY, "calls/s").goal(AtLeast(300_000.0)),
+        Figure::new(STREAM_EMPTY_GROUP, "calls/s").goal(AtLeast(300_000.0)),
         Figure::new(ADDED, "µs").goal(AtMost(10_000.0)),
         Figure::new(RAW_LARGE, "calls/s"),
         Figure::new(RAW_LARGE_REPLY, "calls/s"),
@@ -153,11 +153,12 @@ pub(crate) fn all() -> Vec<Together> {
     let rounds = |names, measure| Together { names, once: false, measure };
     let once = |names, measure| Together { names, once: true, measure };
     vec![
-        rounds(&[RAW, REMOTE, LOCAL, NOBODY], |s, r| Box::pin(rates::measure(s, r))),
+        rounds(&[RAW, REMOTE, LOCAL, EMPTY_GROUP], |s, r| Box::pin(rates::measure(s, r))),
         rounds(&[RAW_ALONE, REMOTE_ALONE, LOCAL_ALONE], |s, r| Box::pin(latency::measure(s, r))),
-        rounds(&[NATS, STREAM, NATS_DEEP, STREAM_DEEP, STREAM_LOCAL, STREAM_NOBODY, REDIS_LOCK], |s, r| {
-            Box::pin(streams::measure(s, r))
-        }),
+        rounds(
+            &[NATS, STREAM, NATS_DEEP, STREAM_DEEP, STREAM_LOCAL, STREAM_EMPTY_GROUP, REDIS_LOCK],
+            |s, r| Box::pin(streams::measure(s, r)),
+        ),
         rounds(&[ADDED], |s, r| Box::pin(overhead::measure(s, r))),
         rounds(&[RAW_LARGE, RAW_LARGE_REPLY, LARGE], |s, r| Box::pin(large::measure(s, r))),
         rounds(&[RAW_SMALL, RAW_BESIDE, SMALL, BESIDE, ALLOWED, FACTOR], |s, r| {

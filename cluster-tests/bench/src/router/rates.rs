@@ -1,7 +1,7 @@
 //! Measures the throughput of unary calls from many concurrent callers.
 
 use super::{
-    figures::{LOCAL, NOBODY, RAW, REMOTE},
+    figures::{EMPTY_GROUP, LOCAL, RAW, REMOTE},
     setup::Setup,
     unary::{self, UnaryCaller},
 };
@@ -24,11 +24,11 @@ pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Resul
             report.add(name, load::rate(callers, SAMPLE).await?);
         }
     }
-    if setup.wants(NOBODY) {
+    if setup.wants(EMPTY_GROUP) {
         let nobody =
             UnaryCaller::many(&setup.entry, &unary::echo("nobody"), CALLERS, connections.ours).await?;
         let nobody = nobody.into_iter().map(UnaryCaller::refused).collect();
-        report.add(NOBODY, load::rate(nobody, SAMPLE).await?);
+        report.add(EMPTY_GROUP, load::rate(nobody, SAMPLE).await?);
     }
     Ok(())
 }

@@ -30,7 +30,7 @@ use crate::{limits, load::rate_of};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Expected {
     Replied,
-    NobodyThere,
+    EmptyGroup,
 }
 
 /// Returns the calls per second over `streams` streams, each on a dedicated connection, with
@@ -117,7 +117,7 @@ impl CallStream {
                 let expected = self.calls.request.payload.len();
                 ensure!(answer.payload.len() == expected, "the reply length differs from the request length");
             }
-            (Some(StreamResult::Failure(failure)), Expected::NobodyThere) => {
+            (Some(StreamResult::Failure(failure)), Expected::EmptyGroup) => {
                 ensure!(failure.reason() == Reason::NoDevice, "{failure:?}");
             }
             (other, _) => bail!("unexpected result: {other:?}"),

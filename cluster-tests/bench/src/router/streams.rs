@@ -2,7 +2,7 @@
 //! dispatcher that takes a Redis lock for each call.
 
 use super::{
-    figures::{NATS, NATS_DEEP, REDIS_LOCK, STREAM, STREAM_DEEP, STREAM_LOCAL, STREAM_NOBODY},
+    figures::{NATS, NATS_DEEP, REDIS_LOCK, STREAM, STREAM_DEEP, STREAM_EMPTY_GROUP, STREAM_LOCAL},
     setup::Setup,
     stream::{self, Expected},
     unary,
@@ -19,7 +19,7 @@ pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Resul
     nats(setup, report, NATS_DEEP, PIPELINED).await?;
     ours(setup, report, STREAM_DEEP, &setup.remote(), Expected::Replied, PIPELINED).await?;
     ours(setup, report, STREAM_LOCAL, &setup.local(), Expected::Replied, PIPELINED).await?;
-    ours(setup, report, STREAM_NOBODY, "nobody", Expected::NobodyThere, PIPELINED).await?;
+    ours(setup, report, STREAM_EMPTY_GROUP, "nobody", Expected::EmptyGroup, PIPELINED).await?;
     if let Some(dispatcher) = setup.redis_lock.as_ref().filter(|_| setup.wants(REDIS_LOCK)) {
         report.add(REDIS_LOCK, load::rate(dispatcher.workers().await?, SAMPLE).await?);
     }

@@ -142,9 +142,9 @@ async fn one_device_runs_thousand_concurrent_calls() -> anyhow::Result<()> {
     let answers = try_join_all(calls).await?;
     ensure!(answers.len() == 1_000, "expected 1000 replies, got {}", answers.len());
     ensure!(
-        device.most_at_once() == 1_000,
+        device.peak_concurrency() == 1_000,
         "expected 1000 concurrent handlers, got {}",
-        device.most_at_once()
+        device.peak_concurrency()
     );
     cluster.finish().await
 }
@@ -160,9 +160,9 @@ async fn concurrent_calls_never_exceed_device_capacity() -> anyhow::Result<()> {
     let answers = futures::future::join_all(calls).await;
     let (done, refused): (Vec<_>, Vec<_>) = answers.into_iter().partition(Result::is_ok);
     ensure!(
-        device.most_at_once() == 3,
+        device.peak_concurrency() == 3,
         "expected a peak of 3 concurrent handlers, got {}",
-        device.most_at_once()
+        device.peak_concurrency()
     );
     ensure!(
         device.started() == done.len(),

@@ -96,9 +96,9 @@ async fn stream_limits_concurrency_to_its_credits() -> anyhow::Result<()> {
     let stream = client_for(&[&cluster.nodes[0]])?.stream(5).await?;
     let answers = try_join_all((0..40).map(|_| stream.call(sleep_for("credited", 50)))).await?;
     ensure!(
-        answers.len() == 40 && device.most_at_once() == 5,
+        answers.len() == 40 && device.peak_concurrency() == 5,
         "expected 40 replies and a peak of 5 concurrent handlers, got a peak of {}",
-        device.most_at_once()
+        device.peak_concurrency()
     );
     cluster.finish().await
 }

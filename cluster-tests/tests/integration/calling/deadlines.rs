@@ -282,7 +282,7 @@ async fn in_flight_gauge_returns_to_zero_after_calls_end() -> anyhow::Result<()>
         );
     }
     wait_until("a handler has started", SPREAD_TIMEOUT, async || {
-        ensure!(device.most_at_once() > 0, "no handler has started");
+        ensure!(device.peak_concurrency() > 0, "no handler has started");
         Ok(())
     })
     .await?;

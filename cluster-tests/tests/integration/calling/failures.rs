@@ -19,7 +19,10 @@ const RESUME_WINDOW: Duration = Duration::from_millis(12_200);
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
 
 /// Sends `request` through every node, and checks that each rejects it immediately.
-async fn refused_at_once(cluster: &SharedClusterGuard, request: &InvokeRequest) -> anyhow::Result<Refused> {
+async fn refused_immediately(
+    cluster: &SharedClusterGuard,
+    request: &InvokeRequest,
+) -> anyhow::Result<Refused> {
     let mut last = None;
     for node in &cluster.nodes {
         let api = node.api()?;
@@ -42,7 +45,7 @@ async fn refused_at_once(cluster: &SharedClusterGuard, request: &InvokeRequest) 
 #[tokio::test(flavor = "multi_thread")]
 async fn call_to_empty_group_fails_immediately() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
-    let refused = refused_at_once(&cluster, &call("nobody", "echo")).await?;
+    let refused = refused_immediately(&cluster, &call("nobody", "echo")).await?;
     ensure!(refused.brief() == (Code::FailedPrecondition, "NO_DEVICE", "NOT_EXECUTED"), "{refused:?}");
     cluster.finish().await
 }
@@ -61,10 +64,10 @@ async fn call_to_detached_device_fails_as_not_connected() -> anyhow::Result<()> 
     })
     .await?;
     let named = InvokeRequest { device_id: "left".into(), ..call("leaving", "echo") };
-    let refused = refused_at_once(&cluster, &named).await?;
+    let refused = refused_immediately(&cluster, &named).await?;
     ensure!(refused.brief() == (Code::FailedPrecondition, "NOT_CONNECTED", "NOT_EXECUTED"), "{refused:?}");
     ensure!(refused.metadata.get("device_id").is_some_and(|id| id == "left"), "{refused:?}");
-    let any = refused_at_once(&cluster, &call("leaving", "echo")).await?;
+    let any = refused_immediately(&cluster, &call("leaving", "echo")).await?;
     ensure!(any.reason == "NO_DEVICE", "{any:?}");
     cluster.finish().await
 }
@@ -76,7 +79,7 @@ async fn unsupported_action_fails_with_action_unknown() -> anyhow::Result<()> {
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     for device_id in ["", "dull"] {
         let request = InvokeRequest { device_id: device_id.into(), ..call("dull", "dance") };
-        let refused = refused_at_once(&cluster, &request).await?;
+        let refused = refused_immediately(&cluster, &request).await?;
         ensure!(refused.brief() == (Code::Unimplemented, "ACTION_UNKNOWN", "NOT_EXECUTED"), "{refused:?}");
     }
     cluster.finish().await

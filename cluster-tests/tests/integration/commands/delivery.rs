@@ -80,9 +80,9 @@ async fn commands_run_in_stored_order() -> anyhow::Result<()> {
     let time = |at: &Option<prost_types::Timestamp>| at.map(|at| (at.seconds, at.nanos));
     ensure!(done.is_sorted_by_key(|command| time(&command.send_time)), "{done:?}");
     ensure!(
-        (awake.started(), awake.most_at_once()) == (COMMANDS, 1),
+        (awake.started(), awake.peak_concurrency()) == (COMMANDS, 1),
         "commands should run once each and one at a time, peak concurrency was {}",
-        awake.most_at_once()
+        awake.peak_concurrency()
     );
     awake.shutdown().await;
     cluster.finish().await

@@ -15,7 +15,7 @@ async fn voter_with_damaged_disk_refuses_to_start_and_is_replaced() -> anyhow::R
         let (leader, damaged, _) = cluster.leader_and_two_others().await?;
         damage.strike(&damaged, "written-once").await?;
         damaged.start()?;
-        runbook::refuses_its_disk(&damaged, damage.said()).await?;
+        runbook::refuses_its_disk(&damaged, damage.error_fragment()).await?;
         runbook::replace(&damaged, &leader).await?;
         cluster.settled(HEAL_TIMEOUT).await?;
         let record = damaged.api()?.device("written-once").await?;

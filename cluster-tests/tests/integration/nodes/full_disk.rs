@@ -35,7 +35,7 @@ async fn full_disk_stops_only_its_node_without_data_loss() -> anyhow::Result<()>
 
     let late = DeviceBuilder::new("with-two", "disk").attach(&servers).await?;
     acknowledged.push(late);
-    disk.relieve()?;
+    disk.remove_ballast()?;
     full.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
     cluster.caught_up(HEAL_TIMEOUT).await?;

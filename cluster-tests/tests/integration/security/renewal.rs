@@ -15,7 +15,7 @@ use rollcall_testkit::load::ClosedLoop;
 /// Two tests corrupt certificates in this cluster, each on a different node.
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3).secured());
 
-const AUTHORITIES: [&str; 2] = ["ca.pem", "client-ca.pem"];
+const CA_FILES: [&str; 2] = ["ca.pem", "client-ca.pem"];
 
 /// Starts two callers for each node, one of which makes idempotent calls.
 fn keep_calling(cluster: &Cluster, access: &Access) -> anyhow::Result<ClosedLoop> {
@@ -79,9 +79,9 @@ async fn wait_for_reconnects(cluster: &Cluster, wanted: f64) -> anyhow::Result<(
 
 /// Rotates the CA in three steps: all nodes and clients trust both CAs, then switch to certificates
 /// from the new CA, then trust only the new CA.
-async fn replace_authorities(cluster: &Cluster, new: &Certificates, names: &[&str]) -> anyhow::Result<()> {
+async fn rotate_cas(cluster: &Cluster, new: &Certificates, names: &[&str]) -> anyhow::Result<()> {
     let ours = cluster.certificates()?;
-    for name in AUTHORITIES {
+    for name in CA_FILES {
         let both = [fs::read(ours.file(name))?, fs::read(new.file(name))?].concat();
         let beside = cluster.scratch().path().join(name);
         fs::write(&beside, both)?;
@@ -100,7 +100,7 @@ async fn replace_authorities(cluster: &Cluster, new: &Certificates, names: &[&st
     try_join(wait_for_reloads(cluster, 2.0, false), wait_for_reconnects(cluster, 3.0))
         .await
         .context("failed to switch to the new certificates")?;
-    for name in AUTHORITIES {
+    for name in CA_FILES {
         fs::rename(new.file(name), ours.file(name))?;
     }
     wait_for_reloads(cluster, 3.0, true).await.context("failed to remove the old CAs")?;
@@ -132,7 +132,7 @@ async fn renew_under_load() -> anyhow::Result<()> {
 
     let load = keep_calling(&cluster, &ours.access(Some("harness"))?)?;
     let replaced = async {
-        replace_authorities(&cluster, &new, &names).await?;
+        rotate_cas(&cluster, &new, &names).await?;
         // The CA of the device's certificate is no longer trusted, so the node asks the device to
         // reconnect.
         wait_until("the device has reconnected with its new certificate", HEAL_TIMEOUT, async || {

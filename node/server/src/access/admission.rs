@@ -317,7 +317,7 @@ impl Admission {
             identity,
             credential,
             is_administrative: requirement.is_administrative(),
-            is_device: requirement == Requirement::Somewhere(Verb::Attach),
+            is_device: requirement == Requirement::InAnyGroup(Verb::Attach),
         })
     }
 
@@ -347,7 +347,7 @@ impl Admission {
     ) -> AccessDenied {
         let refused = Refused { who, from: head.address(), what: head.method, why };
         audit::refused_with_name(&refused, display_name);
-        if head.requirement == Requirement::Somewhere(Verb::Invoke)
+        if head.requirement == Requirement::InAnyGroup(Verb::Invoke)
             && let Some(calls) = &self.denied_calls
         {
             calls.record(head.uri, Caller::new(&recent_refusals::sender(&refused), refused.from), denied);

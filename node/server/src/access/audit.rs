@@ -66,13 +66,13 @@ pub(crate) fn tunnel_opened(caller: &Identity, from: Option<IpAddr>, call: &Call
 }
 
 /// Logs an administrative action by the local Unix user with ID `user`.
-pub(crate) fn done_here(user: u32, what: &str, outcome: &str) {
+pub(crate) fn done_locally(user: u32, what: &str, outcome: &str) {
     let who = local_user_name(user);
     tracing::info!(target: "audit", who, what, object = "", outcome, "administrative action");
 }
 
 /// Records that a request by the local Unix user with ID `user` was denied.
-pub(crate) fn refused_here(user: u32, what: &str) {
+pub(crate) fn refused_locally(user: u32, what: &str) {
     refused(&Refused { who: &local_user_name(user), from: None, what, why: "not permitted" });
 }
 

@@ -51,7 +51,7 @@ impl StreamCaller {
     /// the calls that lose their permission. Returns `None` if access control is disabled.
     pub fn review_each_call(&self) -> Option<RuleChanges> {
         let (credential, versions) = self.credential.as_ref()?;
-        credential.needs(|now| now.may_somewhere(Verb::Invoke));
+        credential.needs(|now| now.may_in_any_scope(Verb::Invoke));
         Some(RuleChanges { versions: versions.clone(), reviewed: Arc::clone(&self.identity), wakeup: None })
     }
 
@@ -84,7 +84,7 @@ impl RuleChanges {
         }
         let now = caller.identity();
         // A caller without any permission loses the whole stream, with the precise cause.
-        (*now != self.reviewed && now.may_somewhere(Verb::Invoke))
+        (*now != self.reviewed && now.may_in_any_scope(Verb::Invoke))
             .then(|| std::mem::replace(&mut self.reviewed, Arc::clone(now)))
     }
 }

@@ -26,7 +26,7 @@ use super::{
     rule_set::{CredentialError, RuleSet},
 };
 use crate::{
-    limits::{IDENTITIES_KEPT, KEYS_WAIT, KEYS_WAITERS},
+    limits::{IDENTITY_CACHE_ENTRIES, KEYS_WAIT, KEYS_WAITERS},
     telemetry::metric_names::ACCESS_RELOADS,
 };
 
@@ -210,7 +210,7 @@ impl AccessControl {
     }
 
     /// Signals that a round of key fetches has completed and taken effect.
-    pub(super) fn tell_fetches(&self) {
+    pub(super) fn notify_keys_fetched(&self) {
         self.inner.fetches.send_replace(false);
     }
 
@@ -292,7 +292,7 @@ impl AccessControl {
         }
         // Read the version first, so that a result based on outdated rules is not cached.
         let version = *self.inner.version.borrow();
-        let verified = self.judge(&rules.current(), presented)?;
+        let verified = self.evaluate(&rules.current(), presented)?;
         let identity = check_expiry(Arc::new(verified))?;
         let mut cache = self.inner.cache.write();
         // Devices sign a new token for every connection, so caching those would be useless.
@@ -303,13 +303,13 @@ impl AccessControl {
         Ok(identity)
     }
 
-    fn judge(&self, policy: &RuleSet, presented: CredentialRef<'_>) -> Result<Identity, CredentialError> {
+    fn evaluate(&self, policy: &RuleSet, presented: CredentialRef<'_>) -> Result<Identity, CredentialError> {
         if let CredentialRef::Certificate(certificate) = presented
-            && !self.inner.vouches_for(certificate)
+            && !self.inner.trusts_certificate(certificate)
         {
             return Err(CredentialError::Authority);
         }
-        policy.judge(presented, &self.inner.enrolled).inspect_err(|unknown| {
+        policy.evaluate(presented, &self.inner.enrolled).inspect_err(|unknown| {
             if *unknown == CredentialError::Key {
                 self.inner.key_missed.notify_one();
             }
@@ -320,8 +320,8 @@ impl AccessControl {
 impl Inner {
     /// Returns whether the current CAs trust `certificate`. They may have changed since the TLS
     /// handshake.
-    fn vouches_for(&self, certificate: &PeerCertificate) -> bool {
-        self.listeners.as_ref().is_some_and(|tls| tls.current().vouches_for(certificate))
+    fn trusts_certificate(&self, certificate: &PeerCertificate) -> bool {
+        self.listeners.as_ref().is_some_and(|tls| tls.current().trusts_certificate(certificate))
     }
 }
 
@@ -345,7 +345,7 @@ impl IdentityCache {
     /// Inserts an identity. A full cache is cleared, which costs one more verification per
     /// credential.
     fn keep(&mut self, presented: CredentialRef<'_>, identity: &Arc<Identity>) {
-        if self.tokens.len() + self.certificates.len() >= IDENTITIES_KEPT {
+        if self.tokens.len() + self.certificates.len() >= IDENTITY_CACHE_ENTRIES {
             *self = Self::default();
         }
         let identity = Arc::clone(identity);

@@ -114,10 +114,10 @@ impl DeviceAccess {
                 }
                 // Slots beyond the limit need no entry: the router refuses them, and an update for
                 // an unknown slot closes the connection.
-                let has_room = devices.slots.len() < self.max_devices;
+                let has_capacity = devices.slots.len() < self.max_devices;
                 devices.may_be_incomplete |=
-                    devices.slots.get(&request.slot).map_or(!has_room, |old| **old != device);
-                if has_room {
+                    devices.slots.get(&request.slot).map_or(!has_capacity, |old| **old != device);
+                if has_capacity {
                     devices.slots.insert(request.slot, Box::new(device));
                 }
                 FrameDecision::Pass

@@ -102,7 +102,7 @@ impl DeviceKeys {
     }
 
     /// Verifies a device token. Returns `None` if `token` is not a device token.
-    pub(super) fn judge(&self, token: &str) -> Option<Result<KeyProof, CredentialError>> {
+    pub(super) fn evaluate(&self, token: &str) -> Option<Result<KeyProof, CredentialError>> {
         if let Some(password) = DevicePassword::parse(token) {
             return Some(self.verify_password(&password));
         }
@@ -175,7 +175,7 @@ impl DeviceKeys {
     }
 
     /// Returns whether the key that signed `proof` is still enrolled.
-    pub(super) fn vouch_for(&self, proof: &KeyProof) -> bool {
+    pub(super) fn is_still_enrolled(&self, proof: &KeyProof) -> bool {
         self.key_of(&proof.device).is_some_and(|enrolment| enrolment == proof.enrolment)
     }
 }

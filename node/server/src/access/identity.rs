@@ -151,7 +151,7 @@ impl Identity {
     }
 
     /// Returns whether any rule grants `verb`, in any scope.
-    pub fn may_somewhere(&self, verb: Verb) -> bool {
+    pub fn may_in_any_scope(&self, verb: Verb) -> bool {
         self.every_rule().any(|rule| rule.may.contains(&verb))
     }
 

@@ -86,7 +86,7 @@ impl Issuer {
     }
 
     /// Verifies `token` against this issuer's keys.
-    pub(super) fn judge(&self, token: &str) -> TokenCheck {
+    pub(super) fn evaluate(&self, token: &str) -> TokenCheck {
         let Ok(header) = decode_header(token) else { return TokenCheck::Bad };
         // Unknown critical extensions must be rejected (RFC 7515, section 4.1.11), and none is
         // supported here.

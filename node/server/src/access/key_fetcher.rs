@@ -31,7 +31,7 @@ impl AccessControl {
             // Concurrently, so that an issuer that is down does not delay the keys of the others.
             let results = join_all(urls.iter().map(|remote| self.update(rules, remote))).await;
             let all_fetched = results.into_iter().all(|is_fetched| is_fetched);
-            self.tell_fetches();
+            self.notify_keys_fetched();
             failures = if all_fetched { 0 } else { failures + 1 };
             let (min_delay, pause) = match failures {
                 0 => (MIN_KEYS_INTERVAL, KEYS_INTERVAL),

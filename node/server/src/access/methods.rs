@@ -17,7 +17,7 @@ pub(super) enum Requirement {
     /// Any valid credential.
     Identified,
     /// The given permission for at least one group. The service checks the specific group.
-    Somewhere(Verb),
+    InAnyGroup(Verb),
     /// `invoke` for at least one group, to manage device commands. Unlike calls, these requests
     /// count against the request rate limit.
     Storing,
@@ -35,7 +35,7 @@ pub(super) fn requirement(path: &str) -> Requirement {
         "/rollcall.v1.InvokeService/Invoke"
         | "/rollcall.v1.StreamService/StreamReply"
         | "/rollcall.v1.InvokeService/InvokeStream"
-        | "/rollcall.v1.InvokeService/Broadcast" => Requirement::Somewhere(Verb::Invoke),
+        | "/rollcall.v1.InvokeService/Broadcast" => Requirement::InAnyGroup(Verb::Invoke),
         // Rate-limited as ordinary requests, because the resulting calls happen later.
         "/rollcall.v1.CommandService/SendCommand"
         | "/rollcall.v1.CommandService/CancelCommand"
@@ -59,10 +59,10 @@ pub(super) fn requirement(path: &str) -> Requirement {
         | "/rollcall.v1.DiagnosisService/ListNamespaces"
         | "/rollcall.v1.ClusterService/GetCluster"
         | "/rollcall.v1.ClusterService/ListNodes"
-        | "/rollcall.v1.ClusterService/GetActivity" => Requirement::Somewhere(Verb::Read),
+        | "/rollcall.v1.ClusterService/GetActivity" => Requirement::InAnyGroup(Verb::Read),
         "/rollcall.v1.CommandService/WatchCommands"
         | "/rollcall.v1.RegistryService/WatchDevices"
-        | "/rollcall.v1.EventService/SubscribeEvents" => Requirement::Somewhere(Verb::Watch),
+        | "/rollcall.v1.EventService/SubscribeEvents" => Requirement::InAnyGroup(Verb::Watch),
         "/rollcall.v1.RegistryService/CreateDevice"
         | "/rollcall.v1.RegistryService/UpdateDevice"
         | "/rollcall.v1.RegistryService/DeleteDevice"
@@ -75,8 +75,8 @@ pub(super) fn requirement(path: &str) -> Requirement {
         | "/rollcall.v1.StreamService/EndStream"
         | "/rollcall.v1.RegistryService/InviteDevice"
         | "/rollcall.v1.RegistryService/RevokeEnrolment"
-        | "/rollcall.v1.RegistryService/DisconnectDevice" => Requirement::Somewhere(Verb::Administer),
-        "/rollcall.device.v1.DeviceService/Attach" => Requirement::Somewhere(Verb::Attach),
+        | "/rollcall.v1.RegistryService/DisconnectDevice" => Requirement::InAnyGroup(Verb::Administer),
+        "/rollcall.device.v1.DeviceService/Attach" => Requirement::InAnyGroup(Verb::Attach),
         _ if path.starts_with("/grpc.reflection.") => Requirement::Identified,
         _ => Requirement::Everywhere(Verb::Administer),
     }
@@ -86,19 +86,19 @@ impl Requirement {
     pub(super) fn allows(self, identity: &Identity) -> bool {
         match self {
             Self::Nothing | Self::Identified => true,
-            Self::Somewhere(verb) => identity.may_somewhere(verb),
-            Self::Storing => identity.may_somewhere(Verb::Invoke),
+            Self::InAnyGroup(verb) => identity.may_in_any_scope(verb),
+            Self::Storing => identity.may_in_any_scope(Verb::Invoke),
             Self::Everywhere(verb) => identity.may_everywhere(verb),
         }
     }
 
     /// Returns whether the request rate limit applies. Calls and devices have separate limits.
     pub(super) fn is_no_call(self) -> bool {
-        !matches!(self, Self::Nothing | Self::Somewhere(Verb::Invoke | Verb::Attach))
+        !matches!(self, Self::Nothing | Self::InAnyGroup(Verb::Invoke | Verb::Attach))
     }
 
     pub(super) fn is_administrative(self) -> bool {
-        matches!(self, Self::Somewhere(Verb::Administer) | Self::Everywhere(Verb::Administer))
+        matches!(self, Self::InAnyGroup(Verb::Administer) | Self::Everywhere(Verb::Administer))
     }
 }
 

@@ -171,13 +171,15 @@ fn read_sources(
     current: &[Issuer],
 ) -> Result<SourceSnapshot, AccessError> {
     let parsed = file::read(text)?;
-    let folder = path.parent().map(PathBuf::from).unwrap_or_default();
+    let directory = path.parent().map(PathBuf::from).unwrap_or_default();
     let (mut keys, mut urls) = (Vec::new(), Vec::new());
     for issuer in &parsed.issuers {
-        let ca = issuer.keys_ca.as_ref().map(|ca| folder.join(ca));
+        let ca = issuer.keys_ca.as_ref().map(|ca| directory.join(ca));
         let mut sources = Vec::from_iter(issuer.endpoints());
         keys.push(match issuer.keys() {
-            Keys::File(name) => IssuerKeys { set: read(&folder.join(name))?.into(), ..IssuerKeys::default() },
+            Keys::File(name) => {
+                IssuerKeys { set: read(&directory.join(name))?.into(), ..IssuerKeys::default() }
+            }
             Keys::Remote(source) => {
                 let known = fetched.lock().get(&source).cloned();
                 sources.push(source);
@@ -217,8 +219,8 @@ mod tests {
 
     #[test]
     fn invalid_change_keeps_previous_rules_and_is_reported_once() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("access.toml");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("access.toml");
         fs::write(&path, "").unwrap();
         let rules = RuleFiles::load(path.clone()).unwrap();
         assert_eq!(rules.refresh().unwrap(), Reloaded::Unchanged);
@@ -235,8 +237,8 @@ mod tests {
 
     #[test]
     fn stored_rules_override_file_until_removed() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("access.toml");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("access.toml");
         let token = |name: &str| format!("[[tokens]]\nname = \"{name}\"\nsha256 = \"{}\"", "0a".repeat(32));
         fs::write(&path, token("file")).unwrap();
         let rules = RuleFiles::load(path.clone()).unwrap();
@@ -254,8 +256,8 @@ mod tests {
 
     #[test]
     fn revocation_without_kind_applies_on_load_but_fails_check() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("access.toml");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("access.toml");
         let secret = format!("{:x}", Sha256::digest(b"secret"));
         let role = "[[roles]]\nname = \"all\"\nmembers = [\"*\"]\nallow = [{ may = [\"read\"] }]";
         let rules = |revoked: &str| {
@@ -265,7 +267,7 @@ mod tests {
         let authenticate = |text: String| {
             fs::write(&path, &text).unwrap();
             let loaded = RuleFiles::load(path.clone()).unwrap();
-            let identity = loaded.current().judge(CredentialRef::Token("secret"), &DeviceKeys::default());
+            let identity = loaded.current().evaluate(CredentialRef::Token("secret"), &DeviceKeys::default());
             (identity.map(|it| it.name).ok(), loaded.check(&text).err().map(|error| error.to_string()))
         };
         assert_eq!(authenticate(rules("\"token:other\"")), (Some("token:shop".to_owned()), None));
@@ -287,8 +289,8 @@ mod tests {
 
     #[test]
     fn parse_error_includes_line_number() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("access.toml");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("access.toml");
         fs::write(&path, "").unwrap();
         let wrong = RuleFiles::load(path).unwrap().check("[[roles]]\nname = \"a\"\nmember = []").unwrap_err();
         assert!(wrong.to_string().contains("line 3"), "{wrong}");
@@ -296,8 +298,8 @@ mod tests {
 
     #[test]
     fn issuer_loads_before_fetch_and_rejects_invalid_key_sources() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("access.toml");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("access.toml");
         let issuer = |keys: &str| {
             format!("[[issuers]]\nname = \"a\"\nissuer = \"b\"\naudience = \"c\"\nkeys = \"{keys}\"")
         };

@@ -118,7 +118,7 @@ impl Principal {
 
 impl RuleSet {
     /// Authenticates a credential and returns its identity with all applicable rules.
-    pub(super) fn judge(
+    pub(super) fn evaluate(
         &self,
         presented: CredentialRef<'_>,
         enrolled: &DeviceKeys,
@@ -160,7 +160,7 @@ impl RuleSet {
     /// Explains the configured claims that have no effect for `token`, if it is a valid JWT.
     pub(super) fn explain_claims(&self, token: &str) -> Vec<String> {
         let grants = |claimed: &Claimed| self.roles.iter().any(|role| role.is_claimed(claimed));
-        let notes = self.issuers.iter().find_map(|issuer| match issuer.judge(token) {
+        let notes = self.issuers.iter().find_map(|issuer| match issuer.evaluate(token) {
             TokenCheck::Good(claims) => Some(issuer.entry.explain(&claims.all, grants)),
             TokenCheck::UnknownKey | TokenCheck::Bad => None,
         });
@@ -173,11 +173,13 @@ impl RuleSet {
         enrolled: &DeviceKeys,
     ) -> Result<Principal, CredentialError> {
         Ok(match presented {
-            CredentialRef::Token(token) => match enrolled.judge(token) {
+            CredentialRef::Token(token) => match enrolled.evaluate(token) {
                 Some(proof) => Principal::device(Arc::new(proof?)),
                 None => self.by_token(token)?,
             },
-            CredentialRef::Proof(proof) if !enrolled.vouch_for(proof) => return Err(CredentialError::NoKey),
+            CredentialRef::Proof(proof) if !enrolled.is_still_enrolled(proof) => {
+                return Err(CredentialError::NoKey);
+            }
             CredentialRef::Proof(proof) => Principal::device(Arc::clone(proof)),
             CredentialRef::Certificate(certificate) => {
                 let own = certificate.common_name.clone().ok_or(CredentialError::Nameless)?;
@@ -219,7 +221,7 @@ impl RuleSet {
         }
         let mut unknown = CredentialError::Token;
         for issuer in &self.issuers {
-            match issuer.judge(token) {
+            match issuer.evaluate(token) {
                 TokenCheck::Good(claims) => {
                     return Ok(Principal {
                         name: format!("jwt:{}/{}", issuer.entry.name, claims.subject),
@@ -276,7 +278,7 @@ mod tests {
         };
         let authenticate = |members: &str| {
             let policy = RuleSet { roles: vec![role(members)], ..RuleSet::default() };
-            policy.judge(CredentialRef::Nothing, &DeviceKeys::default()).map(|identity| identity.name)
+            policy.evaluate(CredentialRef::Nothing, &DeviceKeys::default()).map(|identity| identity.name)
         };
         assert_eq!(authenticate("*"), Err(CredentialError::Nothing));
         assert_eq!(authenticate("anyone").as_deref(), Ok(ANYONE));

@@ -18,7 +18,7 @@ use super::{
     identity::{CallScope, Identity, Verb},
     rule_set::{CredentialError, Role},
 };
-use crate::limits::{CLOCK_SKEW, CREDENTIAL_LOOK, REVIEW_SPREAD};
+use crate::limits::{CLOCK_SKEW, CREDENTIAL_CHECK_INTERVAL, REVIEW_SPREAD};
 
 /// The credential of a long-lived stream and its identity. Clones share their state, so the task
 /// that monitors the credential observes renewals.
@@ -123,7 +123,7 @@ impl SessionCredential {
         let Some(rules) = self.control.rules() else { return Ok(false) };
         let policy = rules.check(text)?;
         let current = self.current.borrow().clone();
-        let identity = policy.judge(current.credential.shown(), self.control.enrolled());
+        let identity = policy.evaluate(current.credential.shown(), self.control.enrolled());
         Ok(identity.is_ok_and(|identity| identity.may_everywhere(Verb::Administer)))
     }
 
@@ -188,7 +188,7 @@ impl SessionCredential {
                     return CredentialEnd::Expired;
                 }
                 tokio::select! {
-                    () = tokio::time::sleep(left.unwrap_or(CREDENTIAL_LOOK).min(CREDENTIAL_LOOK)) => {}
+                    () = tokio::time::sleep(left.unwrap_or(CREDENTIAL_CHECK_INTERVAL).min(CREDENTIAL_CHECK_INTERVAL)) => {}
                     changed = renewed.changed() => {
                         if changed.is_err() {
                             return CredentialEnd::Revoked;
@@ -263,8 +263,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn token_that_is_revoked_during_renewal_ends_the_stream() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("access.toml");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("access.toml");
         fs::write(&path, rules(&["old", "new"])).unwrap();
         let control = AccessControl::load(path.clone(), None).unwrap();
         let identity = control.identify(CredentialRef::Token("old")).unwrap();

@@ -52,7 +52,10 @@ fn rules(fields: &str, members: &str, keys: String) -> RuleSet {
 
 fn identify(fields: &str, members: &str, claims: &Value) -> (Identity, Vec<String>) {
     let (rules, token) = (rules(fields, members, key_set()), token(claims));
-    (rules.judge(CredentialRef::Token(&token), &DeviceKeys::default()).unwrap(), rules.explain_claims(&token))
+    (
+        rules.evaluate(CredentialRef::Token(&token), &DeviceKeys::default()).unwrap(),
+        rules.explain_claims(&token),
+    )
 }
 
 #[test]
@@ -68,7 +71,7 @@ fn claims_grant_roles_in_the_shapes_that_providers_send() {
         ("groups_claim = 'hd'", "'claim:corp/example.com'", json!({"hd": "example.com"})),
     ] {
         let (identity, notes) = identify(fields, members, &claims);
-        assert!(identity.may_somewhere(Verb::Read) && notes.is_empty(), "{fields} {claims}: {notes:?}");
+        assert!(identity.may_in_any_scope(Verb::Read) && notes.is_empty(), "{fields} {claims}: {notes:?}");
     }
 }
 
@@ -87,7 +90,7 @@ fn claim_that_grants_nothing_is_explained() {
         ("name_claim = 'email'", "", json!({"email": 7}), "not a string"),
     ] {
         let (identity, notes) = identify(fields, members, &claims);
-        assert!(!identity.may_somewhere(Verb::Read), "{fields} {claims}");
+        assert!(!identity.may_in_any_scope(Verb::Read), "{fields} {claims}");
         assert!(matches!(&notes[..], [one] if one.contains(note)), "{fields} {claims}: {notes:?}");
     }
 }
@@ -111,15 +114,15 @@ fn documented_recipes_grant_a_role_and_a_name() {
         claims["aud"] = json!(parsed.issuers[0].audience);
         let rules =
             file::policy(parsed, &[IssuerKeys { set: key_set().into(), ..IssuerKeys::default() }]).unwrap();
-        let identity = rules.judge(CredentialRef::Token(&token(&claims)), &DeviceKeys::default()).unwrap();
-        assert!(identity.may_somewhere(Verb::Read) && identity.display_name.is_some(), "{heading}");
+        let identity = rules.evaluate(CredentialRef::Token(&token(&claims)), &DeviceKeys::default()).unwrap();
+        assert!(identity.may_in_any_scope(Verb::Read) && identity.display_name.is_some(), "{heading}");
     }
 }
 
 #[test]
 fn display_name_is_bounded_text_that_rules_do_not_match() {
     let named = |name: &str| identify("name_claim = 'email'", "'jwt:corp/root'", &json!({"email": name})).0;
-    assert!(!named("root").may_somewhere(Verb::Read));
+    assert!(!named("root").may_in_any_scope(Verb::Read));
     let shown = named(&format!("a\n\x1b[2J{}", "é".repeat(5_000))).display_name.unwrap();
     assert!(shown.chars().count() < 300 && !shown.contains(char::is_control), "{shown:?}");
 }
@@ -127,7 +130,7 @@ fn display_name_is_bounded_text_that_rules_do_not_match() {
 #[test]
 fn only_its_own_tokens_wait_for_the_keys_of_an_issuer() {
     let rules = rules("", "", String::new());
-    let error = |claims| rules.judge(CredentialRef::Token(&token(&claims)), &DeviceKeys::default()).err();
+    let error = |claims| rules.evaluate(CredentialRef::Token(&token(&claims)), &DeviceKeys::default()).err();
     assert_eq!(error(json!({})), Some(CredentialError::Key));
     assert_eq!(error(json!({"iss": "https://other.test"})), Some(CredentialError::Token));
 }
@@ -236,7 +239,7 @@ async fn unknown_key_waits_for_a_fetch_that_is_running() {
     let mut wait = control.next_keys().unwrap();
     control.begin_fetches();
     assert!(timeout(2 * KEYS_WAIT, &mut wait).await.is_err());
-    control.tell_fetches();
+    control.notify_keys_fetched();
     assert!(timeout(KEYS_WAIT, wait).await.is_ok());
 }
 

@@ -14,7 +14,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use super::error::{Refusal, json::Failure};
 use crate::{
     access::{AccessDenied, Origins},
-    limits::PREFLIGHT_KEPT,
+    limits::PREFLIGHT_MAX_AGE,
 };
 
 /// Middleware that handles CORS preflight requests and applies [`add_headers`] to every response.
@@ -67,7 +67,7 @@ fn preflight(request: &HeaderMap, is_allowed: bool) -> Response {
     *response.status_mut() = StatusCode::NO_CONTENT;
     let headers = response.headers_mut();
     headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("POST"));
-    headers.insert(header::ACCESS_CONTROL_MAX_AGE, HeaderValue::from(PREFLIGHT_KEPT.as_secs()));
+    headers.insert(header::ACCESS_CONTROL_MAX_AGE, HeaderValue::from(PREFLIGHT_MAX_AGE.as_secs()));
     // Metadata headers can have arbitrary names, so allow every requested header.
     if let Some(names) = request.get(header::ACCESS_CONTROL_REQUEST_HEADERS) {
         headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, names.clone());

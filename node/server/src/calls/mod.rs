@@ -56,10 +56,10 @@ mod tests {
     #[test]
     fn calls_access_and_events_are_transport_independent() {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-        let mut folders = ["calls", "access", "events"].map(|folder| source.join(folder)).to_vec();
+        let mut folders = ["calls", "access", "events"].map(|directory| source.join(directory)).to_vec();
         let mut files = 0;
-        while let Some(folder) = folders.pop() {
-            for entry in fs::read_dir(folder).unwrap() {
+        while let Some(directory) = folders.pop() {
+            for entry in fs::read_dir(directory).unwrap() {
                 let path = entry.unwrap().path();
                 if path.is_dir() {
                     folders.push(path);

@@ -320,7 +320,7 @@ fn unknown(name: String, place: String, spelling: impl Fn(&Setting) -> String) -
     let nearest = table::ALL
         .iter()
         .flat_map(|setting| {
-            std::iter::once(&setting.key).chain(setting.former_keys).map(move |known| (known, setting))
+            std::iter::once(&setting.key).chain(setting.deprecated_keys).map(move |known| (known, setting))
         })
         .map(|(known, setting)| (strsim::damerau_levenshtein(known, &key), setting))
         .filter(|(edits, setting)| *edits <= MAX_EDITS.min(setting.key.len() / 3))

@@ -15,7 +15,7 @@ pub struct Setting {
     /// environment variable is `ROLLCALL_KEY_NAME`.
     pub key: &'static str,
     /// Deprecated aliases, which still work as file keys, variables and flags.
-    pub former_keys: &'static [&'static str],
+    pub deprecated_keys: &'static [&'static str],
     pub audience: Audience,
     /// The value placeholder in `--help`.
     pub metavar: &'static str,
@@ -64,8 +64,8 @@ impl Setting {
     }
 
     /// Returns the flag names of the deprecated aliases.
-    pub fn former_flags(&self) -> impl Iterator<Item = String> {
-        self.former_keys.iter().map(|key| flag(key))
+    pub fn deprecated_flags(&self) -> impl Iterator<Item = String> {
+        self.deprecated_keys.iter().map(|key| flag(key))
     }
 
     /// Returns the name of the environment variable.
@@ -75,7 +75,7 @@ impl Setting {
 
     /// Returns whether `key` is a deprecated alias of this setting.
     fn was_called(&self, key: &str) -> bool {
-        self.former_keys.contains(&key)
+        self.deprecated_keys.contains(&key)
     }
 
     /// Formats the default for `--help` and the settings reference.
@@ -156,7 +156,7 @@ macro_rules! settings {
 
             $($(#[$doc])* pub static $name: Setting = Setting {
                 key: $key,
-                former_keys: &[$($($former),+)?],
+                deprecated_keys: &[$($($former),+)?],
                 audience: Audience::$audience,
                 metavar: $metavar,
                 default: $default,
@@ -223,7 +223,7 @@ pub fn find(key: &str) -> Option<&'static Setting> {
 /// Looks up a setting by its environment variable or that of a deprecated alias.
 pub(super) fn find_variable(name: &str) -> Option<&'static Setting> {
     let is_named = |setting: &&Setting| {
-        variable(setting.key) == name || setting.former_keys.iter().any(|key| variable(key) == name)
+        variable(setting.key) == name || setting.deprecated_keys.iter().any(|key| variable(key) == name)
     };
     ALL.iter().copied().find(is_named)
 }

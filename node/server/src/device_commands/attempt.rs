@@ -144,7 +144,7 @@ impl Attempts {
     /// Counts an attempt before anything is sent, so that a command is never sent more often than
     /// the registry records. Returns `None` if the command must not be sent now.
     async fn count(&self, command: DeviceCommandId, epoch: Epoch, after: AttemptId) -> Option<Counted> {
-        self.writer.write_surely(DeviceCommandChange::Send { command, epoch, after }).await;
+        self.writer.commit_with_retries(DeviceCommandChange::Send { command, epoch, after }).await;
         let current = self.cluster.view().device_command(command)?;
         let attempt = current.last_attempt.as_ref()?;
         let is_counted =
@@ -226,7 +226,7 @@ impl Attempts {
         // The changes are written in this order, usually in one Raft entry.
         let (_, next) = tokio::join!(
             biased;
-            self.writer.write_surely(end_attempt(command.id, previous.id, failure)),
+            self.writer.commit_with_retries(end_attempt(command.id, previous.id, failure)),
             self.count(command.id, session.epoch, previous.id),
         );
         self.writer.note(DeviceCommandChange::Start { command: command.id, attempt: next?.id });
@@ -243,9 +243,9 @@ impl Attempts {
         let result = match result {
             Ok(reply) => {
                 let cluster = self.cluster.view().cluster_id().map(|id| id.to_string()).unwrap_or_default();
-                stored_result::kept_reply(reply, command, cluster)
+                stored_result::encode_reply(reply, command, cluster)
             }
-            Err(failure) if is_final(&failure) => stored_result::kept_failure(failure),
+            Err(failure) if is_final(&failure) => stored_result::encode_failure(failure),
             Err(failure) => {
                 let backoff = match failure.outcome {
                     Outcome::NotExecuted => failure.retry_after.unwrap_or(NOT_EXECUTED_RETRY),
@@ -269,7 +269,7 @@ impl Attempts {
     }
 
     async fn write_end(&self, command: DeviceCommandId, change: DeviceCommandChange) {
-        if self.writer.write_surely(change).await {
+        if self.writer.commit_with_retries(change).await {
             self.sent.lock().remove(&command);
         }
     }

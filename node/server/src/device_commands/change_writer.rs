@@ -5,7 +5,7 @@ use rollcall_registry::{
     AdminError, Registrar, Registry,
     clock::unix_now,
     commands::{ChangeDeviceCommands, Command, DeviceCommandChange},
-    limits::{BATCH_BYTES, COMMANDS_AT_ONCE},
+    limits::{BATCH_BYTES, COMMANDS_PER_ENTRY},
     model::ids::LogIndex,
 };
 use rollcall_transport::critical_task;
@@ -60,7 +60,7 @@ impl ChangeWriter {
 
     /// Commits a change, retrying for as long as there is no leader or the outcome is unknown.
     /// Returns `false` if the registry rejects it.
-    pub(super) async fn write_surely(&self, change: DeviceCommandChange) -> bool {
+    pub(super) async fn commit_with_retries(&self, change: DeviceCommandChange) -> bool {
         loop {
             match self.write(change.clone()).await {
                 Ok(_) | Err(AdminError::Behind(_) | AdminError::Stopping) => return true,
@@ -95,7 +95,7 @@ async fn write(cluster: Registry, mut queue: mpsc::Receiver<Waiting>) {
         let mut entry = Entry::default();
         entry.add(first);
         while let Ok(next) = queue.try_recv() {
-            if !entry.has_room_for(&next.change) {
+            if !entry.has_capacity_for(&next.change) {
                 left_over = Some(next);
                 break;
             }
@@ -109,8 +109,9 @@ async fn write(cluster: Registry, mut queue: mpsc::Receiver<Waiting>) {
     }
 }
 
-/// Commits changes to at most [`COMMANDS_AT_ONCE`] commands as one entry, and waits until this node
-/// has applied it. Callers that already have a full batch use this directly, bypassing the queue.
+/// Commits changes to at most [`COMMANDS_PER_ENTRY`] commands as one entry, and waits until this
+/// node has applied it. Callers that already have a full batch use this directly, bypassing the
+/// queue.
 ///
 /// # Errors
 /// Fails like [`Registry::administer`].
@@ -137,8 +138,8 @@ struct Entry {
 }
 
 impl Entry {
-    fn has_room_for(&self, change: &DeviceCommandChange) -> bool {
-        self.commands + change.commands() <= COMMANDS_AT_ONCE
+    fn has_capacity_for(&self, change: &DeviceCommandChange) -> bool {
+        self.commands + change.commands() <= COMMANDS_PER_ENTRY
             && self.bytes + change.encoded_bytes() <= BATCH_BYTES
     }
 

@@ -13,7 +13,7 @@ use rollcall_registry::{
 };
 use tokio::sync::broadcast;
 
-use crate::{limits::COMMAND_CHANGES_KEPT, telemetry::metric_names::DEVICE_COMMANDS_ENDED};
+use crate::{limits::RETAINED_COMMAND_CHANGES, telemetry::metric_names::DEVICE_COMMANDS_ENDED};
 
 /// The effect of one Raft entry on device commands.
 #[derive(Debug, Clone, Default)]
@@ -40,7 +40,7 @@ struct Observer(Weak<ChangeFeed>);
 
 impl ChangeFeed {
     pub(super) fn observe(cluster: &Registry) -> Arc<Self> {
-        let changes = broadcast::Sender::new(COMMAND_CHANGES_KEPT);
+        let changes = broadcast::Sender::new(RETAINED_COMMAND_CHANGES);
         let feed = Arc::new(Self { cluster: cluster.clone(), changes });
         cluster.observe(Arc::new(Observer(Arc::downgrade(&feed))));
         feed

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use rollcall_registry::{
     Registrar,
     commands::DeviceCommandChange,
-    limits::COMMANDS_AT_ONCE,
+    limits::COMMANDS_PER_ENTRY,
     model::{
         device_command::{DeviceCommand, DeviceCommandState},
         feature_level::FeatureLevel,
@@ -79,7 +79,7 @@ struct Running {
 struct Scan {
     /// The last device of the previous batch.
     after: Option<DeviceKey>,
-    is_under_way: bool,
+    is_in_flight: bool,
     /// When the next pass begins, once this one is complete.
     next_at: Instant,
 }
@@ -105,7 +105,7 @@ impl Delivery {
             progress_sender,
             holds: HashMap::new(),
             hold_writer: JoinSet::new(),
-            scan: Scan { after: None, is_under_way: false, next_at: now },
+            scan: Scan { after: None, is_in_flight: false, next_at: now },
             in_flight,
             next_tick: now,
         }
@@ -134,7 +134,7 @@ impl Delivery {
                     }
                 }
                 Some(_) = self.hold_writer.join_next() => {}
-                () = yield_now(), if self.scan.is_under_way => self.scan_batch(),
+                () = yield_now(), if self.scan.is_in_flight => self.scan_batch(),
                 () = sleep_until(wake_at) => {}
                 () = draining.cancelled() => break,
             }
@@ -161,8 +161,8 @@ impl Delivery {
             self.scan.next_at = now;
             self.withdraw_denied();
         }
-        if !self.scan.is_under_way && self.scan.next_at <= now {
-            self.scan = Scan { after: None, is_under_way: true, next_at: now + COMMAND_SCAN };
+        if !self.scan.is_in_flight && self.scan.next_at <= now {
+            self.scan = Scan { after: None, is_in_flight: true, next_at: now + COMMAND_SCAN };
             self.scheduler.forget_idle_lines(now);
             self.context.forget_quotas();
         }
@@ -230,7 +230,7 @@ impl Delivery {
     fn scan_batch(&mut self) {
         let view = self.attempts.cluster.view();
         let devices = view.devices_with_commands(self.scan.after.as_ref(), COMMAND_SCAN_DEVICES);
-        self.scan.is_under_way = devices.len() == COMMAND_SCAN_DEVICES;
+        self.scan.is_in_flight = devices.len() == COMMAND_SCAN_DEVICES;
         let now = Instant::now();
         devices.iter().for_each(|device| self.scheduler.wake(device, &self.context, now));
         self.scan.after = devices.into_iter().next_back();
@@ -297,7 +297,7 @@ impl Delivery {
         if self.holds.is_empty() || !self.hold_writer.is_empty() {
             return;
         }
-        let batch = self.holds.extract_if(|_, _| true).take(COMMANDS_AT_ONCE);
+        let batch = self.holds.extract_if(|_, _| true).take(COMMANDS_PER_ENTRY);
         let changes = batch.map(|(command, rule)| DeviceCommandChange::Hold { command, rule }).collect();
         let cluster = self.attempts.cluster.clone();
         self.hold_writer.spawn(async move {

@@ -84,7 +84,7 @@ impl Gates {
 
 impl Gate {
     /// Returns whether a command is waiting, and wakes the task when the next one does.
-    pub(crate) fn is_asked(&self, cx: &Context<'_>) -> bool {
+    pub(crate) fn has_waiting_command(&self, cx: &Context<'_>) -> bool {
         let mut state = self.state.lock();
         state.connection.get_or_insert_with(|| cx.waker().clone()).clone_from(cx.waker());
         state.attempt.is_some()

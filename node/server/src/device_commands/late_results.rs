@@ -60,7 +60,7 @@ impl DeviceCommands {
         let Some(attempt) = &command.last_attempt else { return };
         let result = if let Some(error) = result.error {
             let failure = Failure::new(Reason::DeviceError, Outcome::Executed, error.message);
-            stored_result::kept_failure(failure.on_device(command.device.clone()))
+            stored_result::encode_failure(failure.on_device(command.device.clone()))
         } else {
             let reply = Reply {
                 payload: result.payload,
@@ -72,7 +72,7 @@ impl DeviceCommands {
                 index: view.applied_index(),
                 timings: Timings::default(),
             };
-            stored_result::kept_reply(
+            stored_result::encode_reply(
                 reply,
                 id,
                 view.cluster_id().map(|id| id.to_string()).unwrap_or_default(),
@@ -87,7 +87,7 @@ impl DeviceCommands {
                 tokio::time::sleep(COMMAND_RETRY).await;
             }
             if inner.cluster.view().device_command(id).is_some_and(|command| command.state.takes_result()) {
-                inner.writer.write_surely(DeviceCommandChange::Finish { command: id, result }).await;
+                inner.writer.commit_with_retries(DeviceCommandChange::Finish { command: id, result }).await;
             }
         });
     }

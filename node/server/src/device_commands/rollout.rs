@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rollcall_registry::{
     AdminError, Registrar, RegistryView,
     commands::DeviceCommandChange,
-    limits::COMMANDS_AT_ONCE,
+    limits::COMMANDS_PER_ENTRY,
     model::{
         device_command::{DeviceCommand, DeviceCommandState},
         ids::{DeviceCommandId, LogIndex},
@@ -95,7 +95,7 @@ impl DeviceCommands {
             }
             // Cancel the newest commands first. Cancelling a running command frees a slot, which
             // would otherwise let the next queued command start.
-            for batch in commands.rchunks(COMMANDS_AT_ONCE) {
+            for batch in commands.rchunks(COMMANDS_PER_ENTRY) {
                 let changes = batch.iter().map(|command| DeviceCommandChange::Cancel(command.id)).collect();
                 done.index = change_writer::commit(cluster, changes).await?;
                 let states = batch.iter().filter_map(|command| Some(view.device_command(command.id)?.state));

@@ -7,7 +7,7 @@ use rollcall_registry::{
     AdminError, Registrar, RegistryView,
     clock::unix_now,
     commands::{DeviceCommandChange, StoredRequest},
-    limits::{COMMANDS_AT_ONCE, DEVICE_COMMAND_HEAD_BYTES},
+    limits::{COMMANDS_PER_ENTRY, DEVICE_COMMAND_HEAD_BYTES},
     model::{
         device_command::{DeviceCommand, DeviceCommandRequest},
         feature_level::FeatureLevel,
@@ -104,7 +104,7 @@ impl DeviceCommands {
         check_share(view, &request, devices.len())?;
         let mut index = view.applied_index();
         let mut same_as = None;
-        for devices in devices.chunks(COMMANDS_AT_ONCE) {
+        for devices in devices.chunks(COMMANDS_PER_ENTRY) {
             // Write the payload to the log only once. Later chunks refer to a command of the first
             // chunk.
             let stored = match same_as.filter(|command| view.device_command(*command).is_some()) {

@@ -12,7 +12,11 @@ use crate::{
 };
 
 /// Encodes a reply for storage. An oversized reply is stored as a `PAYLOAD_TOO_LARGE` failure.
-pub(super) fn kept_reply(reply: Reply, command: DeviceCommandId, cluster_id: String) -> DeviceCommandResult {
+pub(super) fn encode_reply(
+    reply: Reply,
+    command: DeviceCommandId,
+    cluster_id: String,
+) -> DeviceCommandResult {
     let (bytes, device) = (reply.payload.len(), reply.device_id.clone());
     let message = response(reply, command_request_id(command), cluster_id);
     if bytes <= COMMAND_PAYLOAD_BYTES && message.encoded_len() - bytes <= 2 * METADATA_BYTES {
@@ -22,11 +26,11 @@ pub(super) fn kept_reply(reply: Reply, command: DeviceCommandId, cluster_id: Str
         "the reply or its metadata is too large to store: the payload has {bytes} bytes, and the limit \
          for a device command is {COMMAND_PAYLOAD_BYTES} bytes"
     );
-    kept_failure(Failure::new(Reason::PayloadTooLarge, Outcome::Executed, problem).on_device(device))
+    encode_failure(Failure::new(Reason::PayloadTooLarge, Outcome::Executed, problem).on_device(device))
 }
 
 /// Encodes a failure as a command's final result.
-pub(super) fn kept_failure(failure: Failure) -> DeviceCommandResult {
+pub(super) fn encode_failure(failure: Failure) -> DeviceCommandResult {
     DeviceCommandResult::Failure(encoded(failure))
 }
 

@@ -94,7 +94,7 @@ impl AccessCheck {
     }
 
     /// Asks the device for a new token if the current one expires soon.
-    fn ask_for_token(&mut self) {
+    fn request_token(&mut self) {
         if let Some(reauth) = self.access.reauth() {
             // If the queue is full, the request is repeated later.
             let _ = self.answers.try_send(Box::new(reauth));
@@ -181,7 +181,7 @@ impl DeviceReader {
             let mut next = tokio::select! {
                 frame = requests.next() => frame,
                 Some(()) = OptionFuture::from(reauth) => {
-                    self.access.as_deref_mut().map(AccessCheck::ask_for_token);
+                    self.access.as_deref_mut().map(AccessCheck::request_token);
                     continue;
                 }
                 () = self.connection.over() => return gone.await,

@@ -23,7 +23,7 @@ impl<T> Buffer<T> {
     }
 
     /// Returns whether an event of `bytes` fits.
-    pub(super) fn has_room(&self, bytes: usize) -> bool {
+    pub(super) fn has_capacity(&self, bytes: usize) -> bool {
         self.events.len() < self.bounds.events && self.bytes + bytes <= self.bounds.bytes
     }
 
@@ -37,7 +37,7 @@ impl<T> Buffer<T> {
         self.bytes
     }
 
-    /// Appends an event. The caller must have checked [`Self::has_room`].
+    /// Appends an event. The caller must have checked [`Self::has_capacity`].
     pub(super) fn push(&mut self, event: T, bytes: usize) {
         self.bytes += bytes;
         self.events.push_back((event, bytes));
@@ -64,11 +64,11 @@ mod tests {
     fn buffer_enforces_event_and_byte_limits() {
         let mut buffer = Buffer::new(Bounds { events: 3, bytes: 10 });
         let add = |buffer: &mut Buffer<usize>, bytes| {
-            let has_room = buffer.has_room(bytes);
-            if has_room {
+            let has_capacity = buffer.has_capacity(bytes);
+            if has_capacity {
                 buffer.push(bytes, bytes);
             }
-            has_room
+            has_capacity
         };
         assert_eq!([1, 2, 3, 0].map(|bytes| add(&mut buffer, bytes)), [true, true, true, false]);
         assert_eq!(buffer.pop(), Some(1));

@@ -21,7 +21,7 @@ use super::{
 #[derive(Debug, Default)]
 pub(super) struct Directory {
     pub(super) routes: RoutingTable,
-    pub(super) here: HashMap<InterestId, Subscribers>,
+    pub(super) local: HashMap<InterestId, Subscribers>,
     pub(super) nodes: HashMap<NodeId, Arc<NodeOutbox>>,
     /// The queues whose last local member has recently left, with the IDs that they had.
     pub(super) departed_queues: VecDeque<(InterestId, Arc<Interest>)>,
@@ -55,8 +55,8 @@ impl Directory {
     /// Reports `events` lost events to the subscribers with `interest` on `holder`.
     pub(super) fn lose(&self, (holder, interest): (Holder, InterestId), events: u64) {
         match holder {
-            Holder::Here => {
-                if let Some(subscribers) = self.here.get(&interest) {
+            Holder::Local => {
+                if let Some(subscribers) = self.local.get(&interest) {
                     subscribers.lose(events);
                 }
             }

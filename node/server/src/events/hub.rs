@@ -221,8 +221,8 @@ impl EventHub {
                 self.inner.lost_by_nodes.increment(1);
             }
         }
-        if !listeners.here.is_empty() {
-            self.deliver(&directory, listeners.here, event);
+        if !listeners.local.is_empty() {
+            self.deliver(&directory, listeners.local, event);
         }
     }
 
@@ -230,7 +230,7 @@ impl EventHub {
         let mut event = EncodedEvent::from(event);
         let mut interests = interests.into_iter().peekable();
         while let Some(interest) = interests.next() {
-            let Some(subscribers) = directory.here.get(&interest) else {
+            let Some(subscribers) = directory.local.get(&interest) else {
                 directory.lose_for_departed(interest, 1);
                 continue;
             };
@@ -252,7 +252,7 @@ impl EventHub {
     /// Reports that another node dropped `events` events for `interest`.
     pub(crate) fn lost(&self, interest: InterestId, events: u64) {
         let directory = self.inner.directory.read();
-        match directory.here.get(&interest) {
+        match directory.local.get(&interest) {
             Some(subscribers) => {
                 subscribers.lose(events);
             }

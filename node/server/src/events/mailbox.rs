@@ -72,7 +72,7 @@ impl Mailbox {
         let waker = {
             let mut contents = self.contents.lock();
             let before = contents.events.bytes();
-            if !contents.events.has_room(bytes)
+            if !contents.events.has_capacity(bytes)
                 || !self.handles.account.try_charge(charged(before + bytes) - charged(before))
             {
                 self.set_behind(true);

@@ -75,12 +75,12 @@ impl NodeOutbox {
 
     /// Adds an event for `interests`. Returns `false` if it was dropped.
     pub(super) fn add(&self, interests: Vec<InterestId>, event: &Bytes) -> bool {
-        let (has_room, waker) = {
+        let (has_capacity, waker) = {
             let mut contents = self.contents.lock();
             let next = Waiting { lost: mem::take(&mut contents.lost), interests, event: event.clone() };
             let bytes = next.bytes();
-            let has_room = contents.events.has_room(bytes);
-            if has_room {
+            let has_capacity = contents.events.has_capacity(bytes);
+            if has_capacity {
                 contents.events.push(next, bytes);
             } else {
                 contents.lost = next.lost;
@@ -88,12 +88,12 @@ impl NodeOutbox {
                     *contents.lost.entry(interest).or_default() += 1;
                 }
             }
-            (has_room, contents.waker.take())
+            (has_capacity, contents.waker.take())
         };
         if let Some(waker) = waker {
             waker.wake();
         }
-        has_room
+        has_capacity
     }
 
     /// Counts events for an interest that were lost before they reached this outbox.

@@ -29,7 +29,7 @@ use tokio::{
 };
 
 use super::{EventHub, assignments::Assignments, occurrence::Occurrence};
-use crate::limits::{LOST_SESSIONS_AT_ONCE, LOST_SESSIONS_PAUSE};
+use crate::limits::{LOST_SESSIONS_BATCH_DELAY, LOST_SESSIONS_PER_BATCH};
 
 /// How long a newly registered node waits before it publishes disconnect events for the sessions of
 /// nodes that went down. This gives its webhooks time to start, and other nodes time to send their
@@ -213,8 +213,8 @@ impl Presence {
             if let Event::Closed { device, session, profile, .. } = &change.event {
                 self.publish_disconnect(reason, (device, session, profile), timing);
             }
-            if published % LOST_SESSIONS_AT_ONCE == 0 {
-                sleep(LOST_SESSIONS_PAUSE).await;
+            if published % LOST_SESSIONS_PER_BATCH == 0 {
+                sleep(LOST_SESSIONS_BATCH_DELAY).await;
             }
         }
     }

@@ -49,7 +49,7 @@ pub enum TooManySubscribers {
 /// All registered interests, guarded by the hub's lock.
 #[derive(Debug, Default)]
 pub(super) struct Registrations {
-    here: BTreeMap<Interest, (InterestId, Vec<Arc<Mailbox>>)>,
+    local: BTreeMap<Interest, (InterestId, Vec<Arc<Mailbox>>)>,
     nodes: BTreeMap<NodeId, (Arc<NodeOutbox>, Vec<Claim>)>,
     departed_queues: VecDeque<(InterestId, Arc<Interest>)>,
     last_id: u64,
@@ -92,7 +92,7 @@ impl Registrations {
     /// Replaces all taps, the node-local subscriptions that feed webhooks. They are limited by the
     /// number of webhooks, and do not count as subscribers.
     pub(super) fn set_taps(&mut self, taps: impl IntoIterator<Item = (Interest, Arc<Mailbox>)>) {
-        self.here.retain(|interest, _| interest.scope != Scope::Node);
+        self.local.retain(|interest, _| interest.scope != Scope::Node);
         for (interest, mailbox) in taps {
             self.insert(Interest { scope: Scope::Node, ..interest }, mailbox);
         }
@@ -100,20 +100,20 @@ impl Registrations {
 
     /// Iterates over the namespace and subscriber count of each interest, sorted by namespace.
     pub(super) fn subscribers(&self) -> impl Iterator<Item = (&CompactString, u64)> {
-        let subscribed = self.here.iter().filter(|(interest, _)| interest.scope == Scope::Cluster);
+        let subscribed = self.local.iter().filter(|(interest, _)| interest.scope == Scope::Cluster);
         subscribed.map(|(interest, (_, mailboxes))| (&interest.namespace, mailboxes.len() as u64))
     }
 
     fn insert(&mut self, interest: Interest, mailbox: Arc<Mailbox>) {
         let next = InterestId(self.last_id + 1);
-        let (id, mailboxes) = self.here.entry(interest).or_insert_with(|| (next, Vec::new()));
+        let (id, mailboxes) = self.local.entry(interest).or_insert_with(|| (next, Vec::new()));
         self.last_id = self.last_id.max(id.0);
         mailboxes.push(mailbox);
     }
 
     /// Removes a subscriber of this node.
     pub(super) fn remove(&mut self, interest: &Interest, mailbox: &Arc<Mailbox>) {
-        let Some((id, mailboxes)) = self.here.get_mut(interest) else { return };
+        let Some((id, mailboxes)) = self.local.get_mut(interest) else { return };
         mailboxes.retain(|known| !Arc::ptr_eq(known, mailbox));
         if !mailboxes.is_empty() {
             return;
@@ -122,7 +122,7 @@ impl Registrations {
             self.departed_queues.truncate(DEPARTED_QUEUES - 1);
             self.departed_queues.push_front((*id, Arc::new(interest.clone())));
         }
-        self.here.remove(interest);
+        self.local.remove(interest);
     }
 
     /// Sets the interests of another node. The node's previous outbox, if it is a different one, is
@@ -151,7 +151,7 @@ impl Registrations {
     }
 
     fn claims(&self) -> impl Iterator<Item = Claim> {
-        self.here.iter().map(|(interest, (id, mailboxes))| {
+        self.local.iter().map(|(interest, (id, mailboxes))| {
             let shares = !interest.queue.is_empty();
             let available = mailboxes.iter().filter(|mailbox| mailbox.is_available());
             let subscribers = if shares { u32::try_from(available.count()).unwrap_or(u32::MAX) } else { 1 };
@@ -163,19 +163,19 @@ impl Registrations {
     /// subscription rebuilds the directory. If that happened more often than events arrive, a fixed
     /// start would give all events to a queue's first member.
     pub(super) fn directory(&self) -> Directory {
-        let here: Vec<_> = self.claims().map(|claim| (Holder::Here, claim)).collect();
+        let local: Vec<_> = self.claims().map(|claim| (Holder::Local, claim)).collect();
         let there = self
             .nodes
             .iter()
             .flat_map(|(node, (_, claims))| claims.iter().map(move |claim| (Holder::Node(*node), claim)));
-        let all = here.iter().map(|(holder, claim)| (*holder, claim)).chain(there);
-        let subscribers = self.here.iter().map(|(interest, (id, mailboxes))| {
+        let all = local.iter().map(|(holder, claim)| (*holder, claim)).chain(there);
+        let subscribers = self.local.iter().map(|(interest, (id, mailboxes))| {
             (*id, Subscribers::new(!interest.queue.is_empty(), mailboxes.clone(), rand::random()))
         });
         Directory {
             wants_presence: all.clone().any(|(_, claim)| claim.interest.is_about_presence()),
             routes: RoutingTable::new(all, rand::random()),
-            here: subscribers.collect(),
+            local: subscribers.collect(),
             departed_queues: self.departed_queues.clone(),
             nodes: self.nodes.iter().map(|(node, (outbox, _))| (*node, Arc::clone(outbox))).collect(),
         }
@@ -241,8 +241,8 @@ mod tests {
             let directory = registrations.directory();
             let listeners = directory.routes.listeners("", "door", &Profile::unknown(), |_| false);
             elsewhere += listeners.nodes.len();
-            for id in listeners.here {
-                assert_eq!(directory.here[&id].deliver(&Bytes::from_static(b"event").into()), 0);
+            for id in listeners.local {
+                assert_eq!(directory.local[&id].deliver(&Bytes::from_static(b"event").into()), 0);
             }
         }
         let context = Context::from_waker(Waker::noop());

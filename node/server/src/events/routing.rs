@@ -33,7 +33,7 @@ pub(crate) struct Claim {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Holder {
     /// This node.
-    Here,
+    Local,
     /// Another node.
     Node(NodeId),
 }
@@ -43,18 +43,18 @@ pub(super) enum Holder {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Listeners {
     /// The interests of local subscribers.
-    pub(super) here: SmallVec<[InterestId; 4]>,
+    pub(super) local: SmallVec<[InterestId; 4]>,
     /// The interests of other nodes.
     pub(super) nodes: SmallVec<[(NodeId, Vec<InterestId>); 4]>,
 }
 
 impl Listeners {
     pub(super) fn is_empty(&self) -> bool {
-        self.here.is_empty() && self.nodes.is_empty()
+        self.local.is_empty() && self.nodes.is_empty()
     }
 
     fn add(&mut self, claimed: &Claimed) {
-        let Holder::Node(node) = claimed.holder else { return self.here.push(claimed.id) };
+        let Holder::Node(node) = claimed.holder else { return self.local.push(claimed.id) };
         match self.nodes.iter_mut().find(|(known, _)| *known == node) {
             Some((_, interests)) => interests.push(claimed.id),
             None => self.nodes.push((node, vec![claimed.id])),
@@ -181,7 +181,7 @@ impl Route {
     fn next_in_turn(&self, is_backlogged: impl Fn(NodeId) -> bool) -> Option<&Claimed> {
         let weight = |claimed: &Claimed| match claimed.holder {
             Holder::Node(node) if is_backlogged(node) => 0,
-            Holder::Node(_) | Holder::Here => claimed.subscribers,
+            Holder::Node(_) | Holder::Local => claimed.subscribers,
         };
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         let by_weight = turn.checked_rem(self.claimed.iter().map(weight).sum()).and_then(|mut turn| {
@@ -231,11 +231,11 @@ mod tests {
             (Holder::Node(NodeId(3)), claim(1, interest("phones", "light", ""), 1)),
             (Holder::Node(NodeId(4)), claim(7, labelled("hz1"), 1)),
             (Holder::Node(NodeId(5)), claim(7, labelled("hz2"), 1)),
-            (Holder::Here, claim(9, interest("hz", "", ""), 1)),
+            (Holder::Local, claim(9, interest("hz", "", ""), 1)),
         ];
         let table = RoutingTable::new(claims.iter().map(|(holder, claim)| (*holder, claim)), 0);
         let listeners = table.listeners("default", "door", &phone(), |_| false);
-        assert_eq!(listeners.here[..], [InterestId(9)]);
+        assert_eq!(listeners.local[..], [InterestId(9)]);
         assert_eq!(listeners.nodes.len(), 2);
         assert_eq!((ids(&listeners, 2), ids(&listeners, 4)), (vec![1, 2], vec![7]));
         assert!(table.listeners("blue", "door", &phone(), |_| false).is_empty());
@@ -245,16 +245,16 @@ mod tests {
     #[test]
     fn queue_weights_nodes_by_subscriber_count() {
         let queue = || interest("phones", "door", "workers");
-        let claims = [(Holder::Here, claim(1, queue(), 1)), (Holder::Node(NodeId(2)), claim(5, queue(), 3))];
+        let claims = [(Holder::Local, claim(1, queue(), 1)), (Holder::Node(NodeId(2)), claim(5, queue(), 3))];
         let table = RoutingTable::new(claims.iter().map(|(holder, claim)| (*holder, claim)), 0);
-        let (mut here, mut there) = (0, 0);
+        let (mut local, mut there) = (0, 0);
         for _ in 0..400 {
             let listeners = table.listeners("default", "door", &phone(), |_| false);
-            assert_eq!(listeners.here.len() + listeners.nodes.len(), 1);
-            here += listeners.here.len();
+            assert_eq!(listeners.local.len() + listeners.nodes.len(), 1);
+            local += listeners.local.len();
             there += ids(&listeners, 2).len();
         }
-        assert_eq!((here, there), (100, 300));
+        assert_eq!((local, there), (100, 300));
     }
 
     #[test]

@@ -102,7 +102,7 @@ fn event_is_relayed_once_for_all_subscribers_of_node() {
 fn queue_across_two_nodes_receives_each_event_once() {
     let (n1, n2) = (EventHub::new("n1"), EventHub::new("n2"));
     let relay = Relay { from: &n1, to: &n2, outbox: Arc::new(NodeOutbox::new()) };
-    let mut here = n1.subscribe(interest("door", "alarms"), None).expect("subscription should be accepted");
+    let mut local = n1.subscribe(interest("door", "alarms"), None).expect("subscription should be accepted");
     let mut there = [(); 2]
         .map(|()| n2.subscribe(interest("door", "alarms"), None).expect("subscription should be accepted"));
     relay.sync_interests();
@@ -110,7 +110,7 @@ fn queue_across_two_nodes_receives_each_event_once() {
         emit_event(&n1, "door");
     }
     assert_eq!(relay.forward(), 20);
-    assert_eq!(received(&mut here).len(), 10);
+    assert_eq!(received(&mut local).len(), 10);
     assert_eq!(there.each_mut().map(|subscription| received(subscription).len()), [10, 10]);
 }
 

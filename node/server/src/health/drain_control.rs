@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     peers,
-    quorum_check::{OtherVoter, VoterStatus, nobody_stays, waits_for},
+    quorum_check::{OtherVoter, VoterStatus, all_others_leave, waits_for},
     readiness::Progress,
     scale_down::ScaleDown,
 };
@@ -169,7 +169,7 @@ impl DrainControl {
             voters_least -= scale_down.count_removed_pods(voters_least).await;
         }
         let is_one_missing = status.voters.len() < voters_least;
-        let mut is_last = nobody_stays(&seen, is_one_missing);
+        let mut is_last = all_others_leave(&seen, is_one_missing);
         if !status.has_quorum {
             return QuorumCheck::Wait {
                 reasons: vec!["this node has no leader with a quorum".to_owned()],

@@ -46,17 +46,17 @@ pub struct NameFound {
     pub took: Duration,
 }
 
-/// Measures the disk by writing and syncing an anonymous temporary file in `folder`.
+/// Measures the disk by writing and syncing an anonymous temporary file in `directory`.
 ///
 /// # Errors
 /// Fails on any I/O error.
-pub async fn disk(folder: PathBuf) -> io::Result<Disk> {
-    let measured = tokio::task::spawn_blocking(move || measure(&folder)).await;
+pub async fn disk(directory: PathBuf) -> io::Result<Disk> {
+    let measured = tokio::task::spawn_blocking(move || measure(&directory)).await;
     measured.unwrap_or_else(|panic| Err(io::Error::other(panic)))
 }
 
-fn measure(folder: &Path) -> io::Result<Disk> {
-    let mut file = tempfile::tempfile_in(folder)?;
+fn measure(directory: &Path) -> io::Result<Disk> {
+    let mut file = tempfile::tempfile_in(directory)?;
     let mut times = Vec::with_capacity(FSYNC_TRIES);
     while times.len() < FSYNC_TRIES && times.iter().sum::<Duration>() < EXAMINE_DISK_BUDGET {
         let began = Instant::now();
@@ -66,7 +66,7 @@ fn measure(folder: &Path) -> io::Result<Disk> {
         times.push(began.elapsed());
     }
     times.sort_unstable();
-    let space = statvfs(folder)?;
+    let space = statvfs(directory)?;
     Ok(Disk {
         fsync: times[times.len() / 2],
         free_bytes: space.f_bavail.saturating_mul(space.f_frsize),
@@ -101,11 +101,11 @@ mod tests {
 
     #[tokio::test]
     async fn disk_probe_reports_capacity_and_fsync_time() {
-        let folder = tempfile::tempdir().expect("failed to create a temporary directory");
-        let disk = disk(folder.path().to_owned()).await.expect("disk probe should succeed");
+        let directory = tempfile::tempdir().expect("failed to create a temporary directory");
+        let disk = disk(directory.path().to_owned()).await.expect("disk probe should succeed");
         assert!(disk.fsync > Duration::ZERO && disk.free_bytes <= disk.bytes && disk.bytes > 0, "{disk:?}");
         assert_eq!(
-            fs::read_dir(folder.path()).expect("failed to list the directory").count(),
+            fs::read_dir(directory.path()).expect("failed to list the directory").count(),
             0,
             "disk probe should leave no files behind"
         );

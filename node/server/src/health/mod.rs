@@ -14,4 +14,4 @@ pub mod tolerance;
 pub use drain_control::DrainControl;
 pub use next_start::{Expiry, NextStart, ends_soon, without_effect};
 pub use quorum_check::{OtherVoter, VoterStatus, waits_for};
-pub use readiness::{Observation, Readiness, judge};
+pub use readiness::{Observation, Readiness, next_readiness};

@@ -28,7 +28,7 @@ pub struct NextStart {
 
 impl NextStart {
     /// Checks the certificates, access rules, webhook secrets, data directory and listen addresses.
-    pub fn look(settings: &Settings, now: SystemTime) -> Self {
+    pub fn inspect(settings: &Settings, now: SystemTime) -> Self {
         let certificates = Certificates::load(settings);
         let listeners = certificates.as_ref().ok().and_then(|loaded| loaded.services.clone());
         let access = security::access(settings, listeners);
@@ -55,7 +55,7 @@ impl NextStart {
         found.problems.extend(WebhookTargets::load(&settings.webhooks).err().map(|error| error.to_string()));
         // A real start reaches these checks only if the earlier ones pass.
         if found.problems.is_empty() {
-            found.problems.extend(folder(settings).into_iter().chain(addresses(settings)));
+            found.problems.extend(directory(settings).into_iter().chain(addresses(settings)));
         }
         found
     }
@@ -108,7 +108,7 @@ pub(crate) fn no_cluster_message(data_dir: &str) -> String {
 }
 
 /// Returns the reason that this node cannot start from its data directory, if any.
-fn folder(settings: &Settings) -> Option<String> {
+fn directory(settings: &Settings) -> Option<String> {
     let data_dir = settings.data_dir.display();
     if settings.data_dir.exists() && !settings.data_dir.is_dir() {
         return Some(format!("{data_dir} is not a directory"));
@@ -150,19 +150,19 @@ mod tests {
     use super::*;
     use crate::config::{Environment, Layers, SettingFlags, table, table::Setting};
 
-    fn look(given: &[(&'static Setting, &str)]) -> NextStart {
+    fn inspect(given: &[(&'static Setting, &str)]) -> NextStart {
         let given = given.iter().map(|(setting, value)| (*setting, value.to_string())).collect();
         let environment = Environment { hostname: "n1".to_owned(), ..Environment::default() };
         let layers = Layers::gather(&SettingFlags { config: None, given }, &environment).unwrap();
-        NextStart::look(&Settings::from_layers(&layers).unwrap(), SystemTime::now())
+        NextStart::inspect(&Settings::from_layers(&layers).unwrap(), SystemTime::now())
     }
 
     #[test]
     fn settings_that_would_fail_startup_are_reported() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().display().to_string();
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().display().to_string();
         let base = [(&table::INSECURE, "true"), (&table::DATA_DIR, path.as_str())];
-        let with = |more: &[(&'static Setting, &str)]| look(&[&base[..], more].concat());
+        let with = |more: &[(&'static Setting, &str)]| inspect(&[&base[..], more].concat());
         assert_eq!(with(&[(&table::BOOTSTRAP_EXPECT, "1")]), NextStart::default());
         assert!(with(&[]).problems[0].contains("belongs to no cluster yet"));
         let elsewhere = [(&table::BOOTSTRAP_EXPECT, "1"), (&table::API_ADDR, "192.0.2.1:7400")];

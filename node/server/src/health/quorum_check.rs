@@ -42,7 +42,7 @@ pub fn waits_for(applied: u64, others: &[OtherVoter]) -> Vec<String> {
 /// Returns whether all other voters are down or stopping, and at least one has already stopped or
 /// left the cluster. In that case, either a rolling restart will bring a voter back soon, or the
 /// whole cluster is shutting down.
-pub(super) fn nobody_stays(others: &[OtherVoter], has_one_left: bool) -> bool {
+pub(super) fn all_others_leave(others: &[OtherVoter], has_one_left: bool) -> bool {
     let has_stopped = |other: &OtherVoter| !other.up || other.answer.is_none();
     let is_stopping = |other: &OtherVoter| other.draining || other.is_stop_requested();
     (has_one_left || others.iter().any(has_stopped))
@@ -91,22 +91,25 @@ mod tests {
         };
         let down = OtherVoter { up: false, answer: None, ..healthy("n2") };
         let silent = OtherVoter { answer: None, draining: true, ..healthy("n2") };
-        assert!(nobody_stays(&[down.clone(), to_stop("n3")], false));
+        assert!(all_others_leave(&[down.clone(), to_stop("n3")], false));
         assert!(
-            nobody_stays(&[silent, to_stop("n3")], false),
+            all_others_leave(&[silent, to_stop("n3")], false),
             "unresponsive draining voter should count as stopped even if not marked down"
         );
-        assert!(nobody_stays(&[down.clone(), OtherVoter { draining: true, ..healthy("n3") }], false));
+        assert!(all_others_leave(&[down.clone(), OtherVoter { draining: true, ..healthy("n3") }], false));
         assert!(
-            !nobody_stays(&[down, healthy("n3")], true),
+            !all_others_leave(&[down, healthy("n3")], true),
             "rollout with one node down should not count as a full shutdown"
         );
         assert!(
-            !nobody_stays(&[to_stop("n2"), to_stop("n3")], false),
+            !all_others_leave(&[to_stop("n2"), to_stop("n3")], false),
             "voters should take turns while none has stopped"
         );
-        assert!(nobody_stays(&[to_stop("n2")], true), "voter that left the cluster should count as stopped");
-        assert!(!nobody_stays(&[], false), "single voter should not count as a full shutdown");
+        assert!(
+            all_others_leave(&[to_stop("n2")], true),
+            "voter that left the cluster should count as stopped"
+        );
+        assert!(!all_others_leave(&[], false), "single voter should not count as a full shutdown");
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Decides whether the node is ready for calls.
 //!
 //! A background task periodically collects an [`Observation`] and passes it to the pure function
-//! [`judge`]. To become ready, a node must have joined its cluster, have a leader and a valid
-//! lease, keep up with the log, and have a working disk.
+//! [`next_readiness`]. To become ready, a node must have joined its cluster, have a leader and a
+//! valid lease, keep up with the log, and have a working disk.
 //!
 //! Losing the leader is treated specially. If a peer still has one, this node is partitioned and
 //! should receive no traffic. If no peer has one, the cluster has lost its quorum. The node then
@@ -104,7 +104,7 @@ pub struct Observation {
 /// A ready node that loses its leader stays ready unless a peer still has one. Otherwise, losing
 /// the quorum would take every node out of service, and stop calls that need no quorum. The first
 /// node to detect the loss is not ready until its peers have detected it too.
-pub fn judge(before: &Readiness, seen: &Observation) -> Readiness {
+pub fn next_readiness(before: &Readiness, seen: &Observation) -> Readiness {
     let mut reasons = Vec::new();
     let mut add = |holds: bool, reason: String| {
         if holds {
@@ -164,7 +164,7 @@ pub(crate) async fn keep_judging(
         seen.level_pending = now.joined
             && joined_at.get_or_insert_with(Instant::now).elapsed() < LEVEL_WAIT
             && level_may_rise(cluster.view());
-        let next_state = judge(&readiness.borrow(), &seen);
+        let next_state = next_readiness(&readiness.borrow(), &seen);
         update_metrics(&next_state);
         readiness.send_if_modified(|current| {
             let changed = *current != next_state;
@@ -245,7 +245,7 @@ mod tests {
 
     #[test]
     fn node_becomes_ready_with_leader_and_lease() {
-        assert_eq!(judge(&not_ready(), &healthy()), Readiness::Ready);
+        assert_eq!(next_readiness(&not_ready(), &healthy()), Readiness::Ready);
         for lacking in [
             Observation { joined: false, ..healthy() },
             Observation { has_quorum: false, ..healthy() },
@@ -254,65 +254,67 @@ mod tests {
             Observation { apply_lag: MAX_APPLY_LAG + 1, ..healthy() },
             Observation { writing_for: MAX_WRITE_TIME * 2, ..healthy() },
         ] {
-            assert!(!judge(&not_ready(), &lacking).is_ready(), "{lacking:?}");
+            assert!(!next_readiness(&not_ready(), &lacking).is_ready(), "{lacking:?}");
         }
     }
 
     #[test]
     fn pending_feature_level_delays_but_never_revokes_readiness() {
         let pending = Observation { level_pending: true, ..healthy() };
-        assert!(!judge(&not_ready(), &pending).is_ready());
-        assert_eq!(judge(&Readiness::Ready, &pending), Readiness::Ready);
+        assert!(!next_readiness(&not_ready(), &pending).is_ready());
+        assert_eq!(next_readiness(&Readiness::Ready, &pending), Readiness::Ready);
     }
 
     #[test]
     fn cluster_wide_quorum_loss_degrades_ready_node() {
         let alone = Observation { has_quorum: false, lease_held: false, ..healthy() };
-        let next_state = judge(&Readiness::Ready, &alone);
+        let next_state = next_readiness(&Readiness::Ready, &alone);
         assert_eq!(next_state.to_string(), "degraded\nno leader with a quorum\nthe node has no valid lease");
-        assert!(judge(&next_state, &alone).is_ready(), "degraded node should stay ready");
-        assert_eq!(judge(&next_state, &healthy()), Readiness::Ready);
+        assert!(next_readiness(&next_state, &alone).is_ready(), "degraded node should stay ready");
+        assert_eq!(next_readiness(&next_state, &healthy()), Readiness::Ready);
     }
 
     #[test]
     fn node_partitioned_from_live_leader_is_not_ready() {
         let cut_off = Observation { has_quorum: false, peer_has_leader: true, ..healthy() };
-        assert_eq!(judge(&Readiness::Ready, &cut_off).to_string(), "no leader with a quorum");
+        assert_eq!(next_readiness(&Readiness::Ready, &cut_off).to_string(), "no leader with a quorum");
         let lapsed = Observation { lease_held: false, ..healthy() };
-        assert!(!judge(&Readiness::Ready, &lapsed).is_ready());
+        assert!(!next_readiness(&Readiness::Ready, &lapsed).is_ready());
     }
 
     #[test]
     fn follower_with_stalled_disk_is_not_ready() {
         let slow = Observation { writing_for: MAX_WRITE_TIME, ..healthy() };
-        assert_eq!(judge(&Readiness::Ready, &slow), Readiness::Ready);
+        assert_eq!(next_readiness(&Readiness::Ready, &slow), Readiness::Ready);
         let stuck = Observation { writing_for: Duration::from_secs(7), ..healthy() };
-        let next_state = judge(&Readiness::Ready, &stuck);
+        let next_state = next_readiness(&Readiness::Ready, &stuck);
         assert_eq!(next_state, Readiness::NotReady(vec!["a disk write has been stalled for 7 s".into()]));
     }
 
     #[test]
     fn node_stays_ready_while_all_disks_are_slow() {
         let slow = Observation { writing_for: MAX_WRITE_TIME * 2, is_another_disk_slow: true, ..healthy() };
-        assert_eq!(judge(&Readiness::Ready, &slow), Readiness::Ready);
+        assert_eq!(next_readiness(&Readiness::Ready, &slow), Readiness::Ready);
     }
 
     #[test]
     fn impaired_node_is_never_ready() {
         let impaired = Observation { impairment: Some(Impairment::DataLost), ..healthy() };
-        assert!(!judge(&Readiness::Ready, &impaired).is_ready());
-        assert!(!judge(&Readiness::Ready, &Observation { has_quorum: false, ..impaired }).is_ready());
+        assert!(!next_readiness(&Readiness::Ready, &impaired).is_ready());
+        assert!(
+            !next_readiness(&Readiness::Ready, &Observation { has_quorum: false, ..impaired }).is_ready()
+        );
     }
 
     #[test]
     fn node_is_ready_again_once_all_peers_lose_quorum() {
         let first = Observation { has_quorum: false, peer_has_leader: true, ..healthy() };
-        let cut_off = judge(&Readiness::Ready, &first);
+        let cut_off = next_readiness(&Readiness::Ready, &first);
         assert!(!cut_off.is_ready());
         let all = Observation { peer_has_leader: false, lease_held: false, ..first };
-        assert!(judge(&cut_off, &all).is_ready());
+        assert!(next_readiness(&cut_off, &all).is_ready());
         assert!(
-            !judge(&not_ready(), &all).is_ready(),
+            !next_readiness(&not_ready(), &all).is_ready(),
             "node that starts without a quorum should not be ready"
         );
     }
@@ -320,6 +322,9 @@ mod tests {
     #[test]
     fn draining_node_is_never_ready() {
         let draining = Observation { draining: true, has_quorum: false, ..healthy() };
-        assert_eq!(judge(&Readiness::Ready, &draining).to_string(), "draining\nno leader with a quorum");
+        assert_eq!(
+            next_readiness(&Readiness::Ready, &draining).to_string(),
+            "draining\nno leader with a quorum"
+        );
     }
 }

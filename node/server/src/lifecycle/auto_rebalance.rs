@@ -9,12 +9,12 @@ use rollcall_registry::{
 use rollcall_router::Router;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use crate::limits::BALANCE_LOOK;
+use crate::limits::BALANCE_CHECK_INTERVAL;
 
 /// Periodically moves surplus devices, at `per_second` devices per second. Never returns.
 pub(super) async fn rebalance_forever(cluster: Registry, router: Router<Registry>, per_second: u32) {
     let mut node_set = NodeSetTracker::default();
-    let mut ticks = interval(BALANCE_LOOK);
+    let mut ticks = interval(BALANCE_CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;

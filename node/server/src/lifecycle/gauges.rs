@@ -11,7 +11,7 @@ use tokio::{
 
 use crate::{
     health::tolerance::failure_tolerance,
-    limits::{MISSING_GROUPS, MISSING_SCAN_PAUSE, PROCESS_SHOWN, READINESS_INTERVAL},
+    limits::{MISSING_GROUPS, MISSING_SCAN_DELAY, PROCESS_SHOWN, READINESS_INTERVAL},
     telemetry::{ClusterGauges, RegistryFigures, metric_names, show_process, show_process_start},
 };
 
@@ -59,7 +59,7 @@ pub(super) async fn keep_gauges_of_missing_devices(view: RegistryView) {
     let mut missing = Missing::new();
     loop {
         let records = u32::try_from(view.counts().devices).unwrap_or(u32::MAX);
-        sleep(PROCESS_SHOWN.max(MISSING_SCAN_PAUSE * records)).await;
+        sleep(PROCESS_SHOWN.max(MISSING_SCAN_DELAY * records)).await;
         let view = view.clone();
         // The task fails only while the runtime shuts down.
         missing = spawn_blocking(move || recount(&view, missing)).await.unwrap_or_default();

@@ -29,7 +29,7 @@ use crate::{
 /// The final line, which signals that the node can be stopped.
 pub const GO: &str = "go";
 /// The name of the request in the audit log.
-const WHAT: &str = "prestop";
+const AUDIT_NAME: &str = "prestop";
 
 /// Returns the socket's name. It is derived from the HTTP listener's address, which is unique among
 /// the nodes on a machine.
@@ -67,7 +67,7 @@ async fn answer(client: UnixStream, drain_control: DrainControl) {
     let Ok(user) = client.peer_cred().map(|peer| peer.uid()) else { return };
     let (mut closed, mut client) = client.into_split();
     if !is_permitted(user) {
-        audit::refused_here(user, WHAT);
+        audit::refused_locally(user, AUDIT_NAME);
         return drop(client.write_all(b"only root and the node's own user may stop it\n").await);
     }
     // Acknowledge the request immediately, since the next line may have to wait for a commit.
@@ -99,13 +99,13 @@ async fn answer(client: UnixStream, drain_control: DrainControl) {
         }
     }
     tracing::info!("this node can now be stopped safely");
-    audit::done_here(user, WHAT, "let go");
+    audit::done_locally(user, AUDIT_NAME, "let go");
     drain_control.stop_node_after(STOP_EXPECTED_WITHIN);
     drop(client.write_all(format!("{GO}\n").as_bytes()).await);
 }
 
 fn gave_up(user: u32) {
-    audit::done_here(user, WHAT, "given up");
+    audit::done_locally(user, AUDIT_NAME, "given up");
     tracing::warn!(
         "`rollcall prestop` gave up waiting: if this node is stopped now, the cluster may lose its quorum"
     );

@@ -8,7 +8,7 @@ use rollcall_transport::critical_task;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::{access::AccessControl, limits::STORED_RULES_LOOK};
+use crate::{access::AccessControl, limits::STORED_RULES_POLL_INTERVAL};
 
 /// Applies the stored rules to `access`, and spawns a task that applies their changes and key
 /// revocations until `stop` is cancelled. Does nothing if access control is disabled.
@@ -22,7 +22,7 @@ pub(super) async fn follow(view: RegistryView, access: AccessControl, stop: Canc
     let mut applied = Applied { revocations: view.revocations(), etag: None };
     applied.update(&view, &access).await;
     tokio::spawn(critical_task(async move {
-        while stop.run_until_cancelled(sleep(STORED_RULES_LOOK)).await.is_some() {
+        while stop.run_until_cancelled(sleep(STORED_RULES_POLL_INTERVAL)).await.is_some() {
             applied.update(&view, &access).await;
         }
     }));

@@ -84,7 +84,7 @@ mod tests {
 
     use super::*;
 
-    async fn says_close(ending: Option<CloseSignal>) -> bool {
+    async fn sends_close(ending: Option<CloseSignal>) -> bool {
         let response = ready(Ok::<_, Infallible>(Response::new(())));
         let response = LastResponse::new(response, ending, None).await.unwrap();
         response.headers().get(CONNECTION).is_some_and(|value| value == "close")
@@ -95,14 +95,14 @@ mod tests {
         let age = Instant::now() + Duration::from_secs(60);
         for by_age in [false, true] {
             let ending = CloseSignal { stop: CancellationToken::new(), retires_at: Some(age) };
-            assert!(!says_close(Some(ending.clone())).await);
+            assert!(!sends_close(Some(ending.clone())).await);
             match by_age {
                 true => sleep_until(age).await,
                 false => ending.stop.cancel(),
             }
             ending.begun().await;
-            assert!(says_close(Some(ending)).await);
+            assert!(sends_close(Some(ending)).await);
         }
-        assert!(!says_close(None).await);
+        assert!(!sends_close(None).await);
     }
 }

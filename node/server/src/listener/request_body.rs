@@ -34,7 +34,7 @@ pub(crate) enum BodyError {
         "the partially received requests on this connection exceed `connection_bytes`: send fewer \
          large requests concurrently"
     )]
-    NoRoom,
+    NoCapacity,
     /// The client disconnected or violated HTTP.
     #[error("failed to read the request body: {0}")]
     Broken(String),
@@ -45,11 +45,11 @@ impl From<BodyError> for Failure {
         let reason = match error {
             BodyError::TooLarge { .. } => Reason::PayloadTooLarge,
             BodyError::TooSlow => Reason::Deadline,
-            BodyError::NoRoom => Reason::RateLimited,
+            BodyError::NoCapacity => Reason::RateLimited,
             BodyError::Broken(_) => Reason::InvalidArgument,
         };
         let failure = Self::not_executed(reason, error.to_string());
-        if error == BodyError::NoRoom { failure.retry_after(IN_FLIGHT_RETRY_AFTER) } else { failure }
+        if error == BodyError::NoCapacity { failure.retry_after(IN_FLIGHT_RETRY_AFTER) } else { failure }
     }
 }
 
@@ -142,7 +142,7 @@ impl RequestBody {
         }
         self.arriving.resize(bytes.max(self.declared) as u64).map_err(|_over_limit| {
             counter!(TOO_HEAVY, "what" => "request").increment(1);
-            BodyError::NoRoom
+            BodyError::NoCapacity
         })
     }
 }
@@ -210,6 +210,6 @@ mod tests {
     async fn body_exceeding_connection_budget_is_refused() {
         let full = ConnectionBudget::new(Some(64 * 1024));
         let body = Body::from(vec![7; 65 * 1024]);
-        assert_eq!(RequestBody::new(body, TIMEOUT, full).whole(1 << 20).await, Err(BodyError::NoRoom));
+        assert_eq!(RequestBody::new(body, TIMEOUT, full).whole(1 << 20).await, Err(BodyError::NoCapacity));
     }
 }

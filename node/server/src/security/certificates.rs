@@ -63,9 +63,10 @@ impl Certificates {
         let security = &settings.security;
         refuse_plain(security)?;
         let listeners = security.listeners.as_ref();
-        let client_auth = security.client_ca.clone().map_or(Clients::NotAsked, Clients::Optional);
+        let client_auth = security.client_ca.clone().map_or(Clients::NotRequested, Clients::Optional);
         let services = listeners.map(|files| server(files, client_auth, Protocols::Web)).transpose()?;
-        let pages = listeners.map(|files| server(files, Clients::NotAsked, Protocols::Web)).transpose()?;
+        let pages =
+            listeners.map(|files| server(files, Clients::NotRequested, Protocols::Web)).transpose()?;
         let (peers, connector) = match &security.peers {
             None => (None, Connector::default()),
             Some(PeerFiles { identity, ca }) => {

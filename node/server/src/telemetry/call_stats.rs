@@ -24,7 +24,7 @@ use super::{
     recent_failures::{RecentFailure, RecentFailures},
 };
 use crate::{
-    limits::{CALL_HISTORY, DENIED_CALL_LINES, GROUPS_OF_NOBODY_SHOWN, GROUPS_SHOWN},
+    limits::{CALL_HISTORY, DENIED_CALL_LINES, EMPTY_GROUPS_SHOWN, GROUPS_SHOWN},
     minute_log::{MinuteLog, Minutes},
 };
 
@@ -160,12 +160,9 @@ impl CallStats {
             return Some(Arc::clone(added));
         }
         let with_devices = groups.by_name.len() - groups.without_devices;
-        let has_room = if exists {
-            with_devices < GROUPS_SHOWN
-        } else {
-            groups.without_devices < GROUPS_OF_NOBODY_SHOWN
-        };
-        if !has_room {
+        let has_capacity =
+            if exists { with_devices < GROUPS_SHOWN } else { groups.without_devices < EMPTY_GROUPS_SHOWN };
+        if !has_capacity {
             return None;
         }
         groups.without_devices += usize::from(!exists);
@@ -259,7 +256,7 @@ mod tests {
         let recorder = PrometheusBuilder::new().build_recorder();
         let page = metrics::with_local_recorder(&recorder, || {
             let stats = CallStats::new(AccessLog { lines_per_second: 0, slow: Duration::MAX }, None);
-            for number in 0..GROUPS_OF_NOBODY_SHOWN + 7 {
+            for number in 0..EMPTY_GROUPS_SHOWN + 7 {
                 count_reply(&stats, &format!("unknown-{number}"), false);
             }
             for number in 0..GROUPS_SHOWN + 5 {
@@ -270,6 +267,6 @@ mod tests {
         let others = format!("{GROUP_CALLS}{{group=\"{OTHER}\",fault=\"\"}} 12");
         assert!(page.contains(&others), "{page}");
         let answered = page.lines().filter(|line| line.contains("fault=\"\""));
-        assert_eq!(answered.count(), GROUPS_SHOWN + GROUPS_OF_NOBODY_SHOWN + 1);
+        assert_eq!(answered.count(), GROUPS_SHOWN + EMPTY_GROUPS_SHOWN + 1);
     }
 }

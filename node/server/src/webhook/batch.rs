@@ -12,13 +12,13 @@ use tokio::time::Instant;
 
 use super::sender::Rejection;
 use crate::limits::{
-    MAX_WEBHOOK_PAUSE, MIN_WEBHOOK_PAUSE, WEBHOOK_ATTEMPTS, WEBHOOK_BATCH_BYTES, WEBHOOK_BATCH_EVENTS,
+    MAX_WEBHOOK_BACKOFF, MIN_WEBHOOK_BACKOFF, WEBHOOK_ATTEMPTS, WEBHOOK_BATCH_BYTES, WEBHOOK_BATCH_EVENTS,
     WEBHOOK_BATCH_WAIT,
 };
 
 /// The backoff after failed requests.
 const BACKOFF: Backoff =
-    Backoff { min: MIN_WEBHOOK_PAUSE, max: MAX_WEBHOOK_PAUSE, jitter: Backoff::HALF_RANDOM };
+    Backoff { min: MIN_WEBHOOK_BACKOFF, max: MAX_WEBHOOK_BACKOFF, jitter: Backoff::HALF_RANDOM };
 
 /// The longest `Retry-After` that is honoured, so that one wrong header cannot silence a webhook
 /// for days.
@@ -166,7 +166,7 @@ impl Batch {
 
     /// Prepares for shutdown: stops waiting for more events and resets the backoff. `Retry-After`
     /// still applies.
-    pub(super) fn hurry(&mut self) {
+    pub(super) fn prepare_for_shutdown(&mut self) {
         self.is_last = true;
         (self.server.failures, self.server.backoff_until) = (0, None);
     }
@@ -247,7 +247,7 @@ mod tests {
             now = due;
         }
         assert_eq!((given_up, pauses.len() as u32), (Some(2), WEBHOOK_ATTEMPTS));
-        assert!(pauses.is_sorted() && pauses[0] == MIN_WEBHOOK_PAUSE, "{pauses:?}");
+        assert!(pauses.is_sorted() && pauses[0] == MIN_WEBHOOK_BACKOFF, "{pauses:?}");
         batch.add(Some(EVENT), 0, now);
         let body = request(&mut batch);
         assert_eq!((&body["lost"], body["events"].as_array().map(Vec::len)), (&json!(4), Some(1)));
@@ -262,7 +262,7 @@ mod tests {
         batch.failed(&rejection(false, None), now, 1.0);
         assert_eq!(
             batch.due(),
-            Some(now + MIN_WEBHOOK_PAUSE),
+            Some(now + MIN_WEBHOOK_BACKOFF),
             "successful delivery should reset the backoff"
         );
     }
@@ -280,14 +280,14 @@ mod tests {
     #[test]
     fn retry_after_survives_shutdown_but_not_url_change() {
         for (requested, granted) in
-            [(0, MIN_WEBHOOK_PAUSE), (90, Duration::from_secs(90)), (u64::MAX, MAX_RETRY_AFTER)]
+            [(0, MIN_WEBHOOK_BACKOFF), (90, Duration::from_secs(90)), (u64::MAX, MAX_RETRY_AFTER)]
         {
             let (mut batch, now) = (Batch::default(), Instant::now());
             batch.add(Some(EVENT), 0, now);
             batch.begin_request();
             batch.failed(&rejection(false, Some(requested)), now, 1.0);
             assert_eq!(batch.due(), Some(now + granted));
-            batch.hurry();
+            batch.prepare_for_shutdown();
             assert_eq!(batch.due(), Some(if requested == 0 { now } else { now + granted }));
             batch.change_server();
             assert_eq!((batch.due(), batch.begin_request()), (Some(now), false));

@@ -33,7 +33,7 @@ use super::{
 };
 use crate::{
     events::{EventHub, Interest, Tap},
-    limits::{STORED_RULES_LOOK, WEBHOOK_TIMEOUT, WEBHOOKS},
+    limits::{STORED_RULES_POLL_INTERVAL, WEBHOOK_TIMEOUT, WEBHOOKS},
 };
 
 /// The minimum interval between reloads. Each reload decodes all policies, and one request can
@@ -121,7 +121,7 @@ impl Posters {
             }
             self.pass_on_losses();
             // A timeout means that nothing has changed.
-            let _ = cluster.wait_applied(next, STORED_RULES_LOOK).await;
+            let _ = cluster.wait_applied(next, STORED_RULES_POLL_INTERVAL).await;
         }
     }
 

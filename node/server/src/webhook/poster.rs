@@ -125,7 +125,7 @@ impl Poster {
         }
         if order.deadline != newest.deadline {
             order.deadline = newest.deadline;
-            batch.hurry();
+            batch.prepare_for_shutdown();
         }
     }
 

@@ -12,7 +12,7 @@ use crate::{calls::InvalidField, limits::WEBHOOKS};
 /// A change of one policy's webhook.
 pub(crate) struct WebhookChange<'a> {
     /// The policy's field path in the request, for error messages.
-    pub(crate) place: &'a str,
+    pub(crate) field_path: &'a str,
     pub(crate) namespace: &'a str,
     /// The webhook before and after the change.
     pub(crate) webhooks: [Option<Webhook>; 2],
@@ -30,10 +30,10 @@ pub(crate) fn check_count<'a>(
     changes: impl IntoIterator<Item = WebhookChange<'a>>,
 ) -> Result<(), InvalidField> {
     let mut gains: BTreeMap<&str, (i64, &str)> = BTreeMap::new();
-    for WebhookChange { place, namespace, webhooks } in changes {
+    for WebhookChange { field_path, namespace, webhooks } in changes {
         let (gain, last) = gains.entry(namespace).or_default();
         match webhooks.map(|webhook| webhook.as_ref().is_some_and(posts)) {
-            [false, true] => (*gain, *last) = (*gain + 1, place),
+            [false, true] => (*gain, *last) = (*gain + 1, field_path),
             [true, false] => *gain -= 1,
             _ => {}
         }
@@ -44,7 +44,7 @@ pub(crate) fn check_count<'a>(
     let before = BTreeMap::from_iter(usage());
     let total_used =
         before.values().sum::<u64>().saturating_add_signed(gains.values().map(|(gain, _)| gain).sum());
-    for (namespace, (gain, place)) in gains.into_iter().filter(|(_, (gain, _))| *gain > 0) {
+    for (namespace, (gain, field_path)) in gains.into_iter().filter(|(_, (gain, _))| *gain > 0) {
         let used = before.get(namespace).copied().unwrap_or_default().saturating_add_signed(gain);
         let limit = Share { capacity: WEBHOOKS as u64, total_used, used, quota: quota(namespace) }.limit();
         if used > limit {
@@ -53,7 +53,7 @@ pub(crate) fn check_count<'a>(
                  the cluster's {WEBHOOKS}: use one policy for all groups of the namespace, or have \
                  an operator raise `quotas.webhooks` in the namespace's policy"
             );
-            return Err(InvalidField::new("webhook", problem).within(place));
+            return Err(InvalidField::new("webhook", problem).within(field_path));
         }
     }
     Ok(())
@@ -72,7 +72,7 @@ mod tests {
         let changes = iter::repeat_n([None, posting.clone()], added)
             .chain(iter::repeat_n([posting.clone(), None], removed))
             .chain([[None, Some(Webhook::default())], [posting.clone(), posting]])
-            .map(|webhooks| WebhookChange { place: "policy", namespace: "red", webhooks });
+            .map(|webhooks| WebhookChange { field_path: "policy", namespace: "red", webhooks });
         let usage = || usage.iter().map(|(namespace, count)| ((*namespace).into(), *count)).collect();
         check_count(usage, |_| quota, changes).is_ok()
     }

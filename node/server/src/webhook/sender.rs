@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::targets::Target;
 use crate::{
     causes::innermost,
-    limits::{WEBHOOK_ANSWER_BYTES, WEBHOOK_TIMEOUT},
+    limits::{WEBHOOK_RESPONSE_BYTES, WEBHOOK_TIMEOUT},
 };
 
 /// How long to spend draining a response body so that its connection can be reused. After that, a
@@ -71,7 +71,7 @@ impl WebhookSender {
         let response =
             response.map_err(|_| "the request timed out".to_owned())?.map_err(|error| innermost(&error))?;
         let (head, body) = response.into_parts();
-        let _ = timeout(BODY_TIMEOUT, Limited::new(body, WEBHOOK_ANSWER_BYTES).collect()).await;
+        let _ = timeout(BODY_TIMEOUT, Limited::new(body, WEBHOOK_RESPONSE_BYTES).collect()).await;
         let problem = match head.status {
             status if status.is_success() => return Ok(()),
             status if status.is_redirection() => {

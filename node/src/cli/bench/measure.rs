@@ -134,12 +134,15 @@ impl Bench {
         };
         let names: Vec<&str> = cluster.nodes.iter().map(|node| &*node.name).collect();
         let nodes = if names.is_empty() { String::new() } else { format!(" ({})", names.join(", ")) };
-        output::tell(&format!("cluster {}{nodes}: {kind}", cluster.id));
-        load.iter().for_each(|line| output::tell(&format!("  {line}")));
+        output::print_stderr(&format!("cluster {}{nodes}: {kind}", cluster.id));
+        load.iter().for_each(|line| output::print_stderr(&format!("  {line}")));
         let neighbours = neighbours(channel, &plan.devices, &self.ids(&plan.devices)).await;
-        match cluster.objection(plan.demand(self.join.unwrap_or(1), neighbours)).filter(|_| !self.yes) {
-            Some(objection) => {
-                Err(CliError::Usage(format!("{objection}: add --yes to confirm; nothing was sent")))
+        match cluster
+            .confirmation_reason(plan.demand(self.join.unwrap_or(1), neighbours))
+            .filter(|_| !self.yes)
+        {
+            Some(confirmation_reason) => {
+                Err(CliError::Usage(format!("{confirmation_reason}: add --yes to confirm; nothing was sent")))
             }
             None => Ok(()),
         }
@@ -156,7 +159,7 @@ impl Bench {
         let shown = RefCell::<String>::default();
         let show = |line: String| {
             if *shown.borrow() != line {
-                output::tell(&format!("  {line}"));
+                output::print_stderr(&format!("  {line}"));
                 shown.replace(line);
             }
         };
@@ -226,7 +229,7 @@ async fn neighbours(channel: AuthorizedChannel, groups: &[DeviceGroup], ids: &De
         };
         match counted {
             Ok(devices) => found += devices,
-            Err(status) => output::tell(&format!(
+            Err(status) => output::print_stderr(&format!(
                 "  cannot check for other connected devices in {}/{}: {}",
                 group.namespace,
                 group.group,
@@ -319,7 +322,7 @@ async fn call(load: Load, caller: Caller, interrupt: &mut Interrupt) -> Result<R
 
 /// Keeps the simulated devices available to other callers for `length`, or until interrupted.
 async fn hold(length: Option<Duration>, interrupt: &mut Interrupt) -> Run {
-    output::tell("  the devices run until Ctrl-C or the end of --duration");
+    output::print_stderr("  the devices run until Ctrl-C or the end of --duration");
     let start = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let end = async {
         match length {

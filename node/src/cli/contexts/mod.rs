@@ -133,7 +133,9 @@ impl Add {
         if self.select {
             return report_current(Some(&name));
         }
-        Ok(output::say(&format!("saved the context {name}: select it with `rollcall context use {name}`"))?)
+        Ok(output::print_line(&format!(
+            "saved the context {name}: select it with `rollcall context use {name}`"
+        ))?)
     }
 }
 
@@ -154,7 +156,7 @@ async fn replace(
     })?;
     if let Some(store) = unused {
         store.delete().await?;
-        output::tell(&format!("rollcall: deleted the sign-in of the context {name}"));
+        output::print_stderr(&format!("rollcall: deleted the sign-in of the context {name}"));
     }
     Ok(())
 }
@@ -184,7 +186,7 @@ fn select(name: Option<String>) -> Result<(), CliError> {
 }
 
 fn report_current(name: Option<&str>) -> Result<(), CliError> {
-    output::say(
+    output::print_line(
         &name.map_or("no context is current".to_owned(), |it| format!("the current context is {it}")),
     )?;
     warn_if_overridden();
@@ -195,7 +197,7 @@ fn warn_if_overridden() {
     let environment = Environment::of_process();
     for variable in [ADDR_VARIABLE, CONTEXT_VARIABLE] {
         if environment.variable(variable).is_some() {
-            output::tell(&format!("rollcall: {variable} is set, and overrides the current context"));
+            output::print_stderr(&format!("rollcall: {variable} is set, and overrides the current context"));
         }
     }
 }
@@ -208,7 +210,7 @@ async fn remove(name: &str) -> Result<(), CliError> {
         Ok(())
     })
     .await?;
-    Ok(output::say(&format!("removed the context {name}"))?)
+    Ok(output::print_line(&format!("removed the context {name}"))?)
 }
 
 fn list(form: Format) -> Result<(), CliError> {

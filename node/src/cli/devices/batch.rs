@@ -130,7 +130,7 @@ impl Batch {
             }
             match form {
                 Format::Json => documents.push(change.as_json(&result)),
-                Format::Text => bar.suspend(|| output::say(&change.in_words(&result, mode)))?,
+                Format::Text => bar.suspend(|| output::print_line(&change.in_words(&result, mode)))?,
             }
             bar.inc(1);
         }
@@ -164,9 +164,11 @@ impl Batch {
         }
         match (form, mode) {
             (Format::Json, _) => {}
-            (Format::Text, Mode::Apply) => output::tell(&format!("{changed} changed, {unchanged} unchanged")),
+            (Format::Text, Mode::Apply) => {
+                output::print_stderr(&format!("{changed} changed, {unchanged} unchanged"))
+            }
             (Format::Text, Mode::DryRun) => {
-                output::tell(&format!("dry run: {changed} to change, {unchanged} unchanged"))
+                output::print_stderr(&format!("dry run: {changed} to change, {unchanged} unchanged"))
             }
         }
         Ok(())

@@ -48,7 +48,7 @@ impl Export {
         if devices.is_empty()
             && let Some(hint) = self.filter.unknown_name(&self.nodes, &self.namespace).await
         {
-            output::tell(&format!("rollcall: {hint}"));
+            output::print_stderr(&format!("rollcall: {hint}"));
         }
         if self.assigned {
             for device in &mut devices {

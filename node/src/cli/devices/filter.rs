@@ -154,7 +154,7 @@ pub(super) async fn list(
     let effect = if request.health.is_empty() { "have no health state" } else { "are left out" };
     for (node, problem) in unanswered {
         let (node, problem) = (escape(&node), escape(&problem));
-        output::tell(&format!("rollcall: the devices connected to {node} {effect}: {problem}"));
+        output::print_stderr(&format!("rollcall: the devices connected to {node} {effect}: {problem}"));
     }
     Ok(devices)
 }

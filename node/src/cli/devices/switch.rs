@@ -99,7 +99,7 @@ impl Switch {
     async fn update_one(&self, device_id: &str, state: State) -> Result<(), CliError> {
         let common = &self.selection.common;
         let updated = common.client().await?.update_device(self.update(device_id, state)).await?.into_inner();
-        devices_edit::say(common.form(), &updated.device.unwrap_or_default(), state.as_str())
+        devices_edit::print_change(common.form(), &updated.device.unwrap_or_default(), state.as_str())
     }
 
     async fn delete_one(&self, device_id: &str) -> Result<(), CliError> {
@@ -112,11 +112,11 @@ impl Switch {
                 "cluster_id": deleted.cluster_id,
                 "has_key": deleted.has_key,
             }))?,
-            Format::Text if deleted.has_key => output::say(&format!(
+            Format::Text if deleted.has_key => output::print_line(&format!(
                 "{device_id}: deleted. The device is still enrolled and can reconnect: run `rollcall enrol \
                  revoke` to revoke its key"
             ))?,
-            Format::Text => output::say(&format!("{device_id}: deleted"))?,
+            Format::Text => output::print_line(&format!("{device_id}: deleted"))?,
         }
         Ok(())
     }

@@ -75,7 +75,7 @@ impl Passwords {
         let channels = try_join_all(connecting).await?;
         let passwords = self.saved_passwords(&ids)?;
         self.enrol_all(&channels, token, &passwords).await?;
-        Ok(output::say(&format!(
+        Ok(output::print_line(&format!(
             "enrolled {0} of {0}; the passwords are in {1}",
             ids.len(),
             self.out.display()

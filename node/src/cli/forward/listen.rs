@@ -37,12 +37,12 @@ pub(super) async fn listen(ports: Vec<(String, SocketAddr)>, opener: Opener) -> 
     for (action, listener) in &listeners {
         let address = listener.local_addr()?;
         if !address.ip().to_canonical().is_loopback() {
-            output::tell(
+            output::print_stderr(
                 "warning: everybody who can reach this address can use the tunnel, with your credentials",
             );
         }
         let purpose = if ports.len() > 1 { format!(" for {action}") } else { String::new() };
-        output::say(&format!("Listening on {address}{purpose}"))?;
+        output::print_line(&format!("Listening on {address}{purpose}"))?;
     }
     let mut incoming = stream::SelectAll::new();
     for (action, listener) in listeners {
@@ -54,25 +54,25 @@ pub(super) async fn listen(ports: Vec<(String, SocketAddr)>, opener: Opener) -> 
     let mut connections = JoinSet::new();
     let stop = CancellationToken::new();
     loop {
-        let has_room = connections.len() < CONNECTIONS.into();
-        if !has_room {
+        let has_capacity = connections.len() < CONNECTIONS.into();
+        if !has_capacity {
             at_limit
                 .print(&format!("{CONNECTIONS} connections are open, which is the limit; further ones wait"));
         }
         tokio::select! {
             _ = &mut interrupted => break,
             Some(_) = connections.join_next() => {}
-            Some((action, accepted)) = incoming.next(), if has_room => match accepted {
+            Some((action, accepted)) = incoming.next(), if has_capacity => match accepted {
                 Ok((socket, peer)) => {
                     let (opener, stop) = (Arc::clone(&opener), stop.clone());
                     connections.spawn(async move {
                         if let Err(error) = serve(socket, &opener, &action, &stop).await {
-                            output::tell(&format!("connection from {peer}: {error}"));
+                            output::print_stderr(&format!("connection from {peer}: {error}"));
                         }
                     });
                 }
                 Err(error) => {
-                    output::tell(&format!("cannot accept a connection: {error}"));
+                    output::print_stderr(&format!("cannot accept a connection: {error}"));
                     sleep(ACCEPT_BACKOFF).await;
                 }
             },

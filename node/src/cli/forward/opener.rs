@@ -48,7 +48,7 @@ impl Notice {
             && printed.is_none_or(|at| at.elapsed() >= NOTICE_INTERVAL)
         {
             *printed = Some(Instant::now());
-            output::tell(&format!("rollcall: {message}"));
+            output::print_stderr(&format!("rollcall: {message}"));
         }
     }
 }
@@ -117,7 +117,9 @@ impl Opener {
         if is_mistake {
             return Err(CliError::Local(error.exit(), format!("cannot forward to {action:?}: {error}")));
         }
-        output::tell(&format!("rollcall: warning: cannot forward to {action:?} at the moment: {error}"));
+        output::print_stderr(&format!(
+            "rollcall: warning: cannot forward to {action:?} at the moment: {error}"
+        ));
         Ok(())
     }
 

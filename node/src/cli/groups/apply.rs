@@ -95,7 +95,7 @@ impl Upload<'_> {
         for batch in batches {
             let sent = self.send(batch.clone(), dry_run).await;
             if sent.is_err() && !dry_run && batch.start > 0 {
-                output::tell(&format!(
+                output::print_stderr(&format!(
                     "rollcall: the first {} policies in the file were applied",
                     batch.start
                 ));
@@ -115,7 +115,7 @@ impl Upload<'_> {
                     check_supported_before_quotas(self.policies)?;
                     self.mask.paths.retain(|path| path != "quotas");
                 }
-                Err(status) => return Err(with_place_in_file(status, batch.start).into()),
+                Err(status) => return Err(with_index_in_file(status, batch.start).into()),
             }
         }
     }
@@ -170,7 +170,7 @@ fn batches(policies: &[GroupPolicy]) -> Vec<Range<usize>> {
 
 /// Rewrites a leading `policies[N]` in an error so that `N` is the index in the file rather than in
 /// the request.
-fn with_place_in_file(status: Status, first: usize) -> Status {
+fn with_index_in_file(status: Status, first: usize) -> Status {
     let place = status.message().strip_prefix("policies[").and_then(|rest| rest.split_once(']'));
     let Some((Ok(at), rest)) = place.map(|(at, rest)| (at.parse::<usize>(), rest)) else { return status };
     let message = format!("policies[{}]{rest}", first + at);

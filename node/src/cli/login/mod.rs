@@ -129,14 +129,14 @@ impl Login {
             "" => caller.name.clone(),
             display_name => format!("{display_name} ({})", caller.name),
         };
-        output::say(&format!("signed in to {name} as {user}"))?;
+        output::print_line(&format!("signed in to {name} as {user}"))?;
         warn_of_obstacles(&caller, &session, &target);
         Ok(())
     }
 }
 
 fn show_code(url: &str, code: &str) {
-    output::tell(&format!(
+    output::print_stderr(&format!(
         "Open this page in a browser on any device:\n\n  {}\n\nEnter or confirm the code {}. Waiting for your approval...",
         escape(url),
         escape(code)
@@ -162,10 +162,10 @@ async fn identify(address: &str, access: &Access, token: &str) -> Result<WhoAmIR
 /// Prints the reasons why later commands may fail although the sign-in has succeeded.
 fn warn_of_obstacles(caller: &WhoAmIResponse, session: &Session, target: &Target) {
     if caller.rules.is_empty() {
-        output::tell("warning: no access rule grants you any permission: see `rollcall whoami`");
+        output::print_stderr("warning: no access rule grants you any permission: see `rollcall whoami`");
     }
     if session.refresh_token.is_none() {
-        output::tell(&format!(
+        output::print_stderr(&format!(
             "warning: the provider issued no refresh token, so this sign-in ends in {}; most providers require \
              `offline_access` in the issuer's `login.scopes`",
             humantime::format_duration(session.lifetime)
@@ -173,7 +173,7 @@ fn warn_of_obstacles(caller: &WhoAmIResponse, session: &Session, target: &Target
     }
     let credentials = &target.credentials;
     if !credentials.are_saved && (credentials.token.is_some() || credentials.identity.is_some()) {
-        output::tell(
+        output::print_stderr(
             "warning: ROLLCALL_TOKEN, ROLLCALL_TOKEN_FILE or ROLLCALL_CERT is set, and overrides this sign-in",
         );
     }
@@ -184,7 +184,7 @@ impl Logout {
         let (name, _) = self.context.resolve()?;
         let token_file = Contexts::saved()?.get(&name)?.token_file.as_deref();
         let Some(store) = token_file.and_then(Store::of_token_file) else {
-            return Ok(output::say(&format!("not signed in to {name}"))?);
+            return Ok(output::print_line(&format!("not signed in to {name}"))?);
         };
         let locked = store.lock().await?;
         let session = store.read();
@@ -194,7 +194,7 @@ impl Logout {
             }
             locked.delete()
         })?;
-        output::say(&format!("signed out of {name}"))?;
+        output::print_line(&format!("signed out of {name}"))?;
         let Ok(Session { provider, refresh_token: Some(token), .. }) = session else { return Ok(()) };
         let revoked = provider.revoke(&token).await;
         revoked.map_err(|error| refused(format!("the refresh token was deleted, but not revoked: {error}")))

@@ -83,7 +83,7 @@ async fn keep_renewing(store: Store, mut problem: Option<String>, stop: Cancella
         match &latest {
             _ if latest == problem => {}
             Some(latest) => warn(latest),
-            None => output::tell("rollcall: your sign-in has been renewed"),
+            None => output::print_stderr("rollcall: your sign-in has been renewed"),
         }
         problem = latest;
     }
@@ -143,10 +143,10 @@ async fn with_notice<T>(renewal: impl Future<Output = T>) -> T {
     if let Ok(result) = timeout(LOGIN_NOTICE, &mut renewal).await {
         return result;
     }
-    output::tell("rollcall: waiting for the identity provider to renew your sign-in");
+    output::print_stderr("rollcall: waiting for the identity provider to renew your sign-in");
     renewal.await
 }
 
 fn warn(problem: &str) {
-    output::tell(&format!("rollcall: cannot renew your sign-in: {problem}"));
+    output::print_stderr(&format!("rollcall: cannot renew your sign-in: {problem}"));
 }

@@ -53,7 +53,7 @@ impl Source {
             ));
         }
         let identity = IdentityFiles { certificate, key };
-        let files = ServerFiles { identity, clients: Clients::NotAsked, protocols: Protocols::Web };
+        let files = ServerFiles { identity, clients: Clients::NotRequested, protocols: Protocols::Web };
         let needed = format!("{shown} needs a certificate for {host} in fullchain.pem, and its privkey.pem");
         let loaded = ServerTls::load(files).map_err(|error| format!("{needed}: {error}"))?.current();
         if !loaded.certificate.covers(host) {
@@ -90,5 +90,5 @@ pub(super) fn renew(directory: &Directory) -> Result<(), CliError> {
         (Source::Own, "peer certificate")
     };
     issue(directory, source, &settings.name, &hosts.join(","))?;
-    Ok(output::say(&format!("renewed the {renewed} for {DAYS} days; the node needs no restart"))?)
+    Ok(output::print_line(&format!("renewed the {renewed} for {DAYS} days; the node needs no restart"))?)
 }

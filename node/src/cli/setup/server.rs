@@ -198,7 +198,7 @@ impl Server {
     }
 
     fn check(&self) -> Result<(), CliError> {
-        let problems = NextStart::look(&self.directory.settings()?, SystemTime::now()).problems;
+        let problems = NextStart::inspect(&self.directory.settings()?, SystemTime::now()).problems;
         if problems.is_empty() { Ok(()) } else { Err(CliError::Usage(problems.join("; "))) }
     }
 
@@ -209,7 +209,7 @@ impl Server {
             format!("start it with: rollcall serve --config {}", shell_words::quote(&shown(SETTINGS)))
         } else {
             if lookup_host((self.host.as_str(), 0)).await.is_err() {
-                output::tell(&format!(
+                output::print_stderr(&format!(
                     "rollcall: warning: {} does not resolve: check the name and its DNS record",
                     self.host
                 ));

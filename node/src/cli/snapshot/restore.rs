@@ -49,8 +49,8 @@ impl Restore {
         let place = RestoreTarget { data_dir: self.data_dir, name: self.name, peer_addr: self.peer_addr };
         let mut file = open(&self.file)?;
         if is_piped(&self.file) {
-            let folder = place.data_dir.clone();
-            file = waiting("reading", move || spool(file, &folder)).await??;
+            let directory = place.data_dir.clone();
+            file = waiting("reading", move || spool(file, &directory)).await??;
         }
         let (backup, make) =
             (file.try_clone()?, if self.at_next_start { restore_at_next_start } else { restore });
@@ -61,9 +61,9 @@ impl Restore {
 
 /// Copies a pipe to an anonymous temporary file, because a backup is read twice. The file is
 /// created in the data directory, which may be the only writable location. Blocks.
-fn spool(mut pipe: File, folder: &Path) -> io::Result<File> {
-    fs::create_dir_all(folder)?;
-    let mut file = tempfile::tempfile_in(folder)?;
+fn spool(mut pipe: File, directory: &Path) -> io::Result<File> {
+    fs::create_dir_all(directory)?;
+    let mut file = tempfile::tempfile_in(directory)?;
     io::copy(&mut pipe, &mut file)?;
     file.rewind()?;
     Ok(file)

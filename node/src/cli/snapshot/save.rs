@@ -68,7 +68,7 @@ impl Save {
         let mut parts = client.save_snapshot(request).await?.into_inner();
         if is_piped(&self.file) {
             let saved = receive(&mut parts, &mut io::stdout()).await?;
-            output::tell(&format!(
+            output::print_stderr(&format!(
                 "saved {} devices at index {}: {} bytes",
                 saved.devices, saved.index, saved.file_bytes
             ));
@@ -76,14 +76,14 @@ impl Save {
         }
         let target = if is_folder { self.file.join(name_at(SystemTime::now())) } else { self.file };
         let named = target.parent().filter(|path| !path.as_os_str().is_empty());
-        let folder = named.unwrap_or(Path::new(".")).to_owned();
+        let directory = named.unwrap_or(Path::new(".")).to_owned();
         let mut file =
-            tempfile::Builder::new().prefix(".rollcall-").suffix(".partial").tempfile_in(&folder)?;
+            tempfile::Builder::new().prefix(".rollcall-").suffix(".partial").tempfile_in(&directory)?;
         receive(&mut parts, &mut file).await?;
         let saved = blocking(move || {
-            let saved = publish(file, &target, &folder)?;
+            let saved = publish(file, &target, &directory)?;
             if let Some(keep) = self.keep {
-                remove_oldest(&folder, keep.into())?;
+                remove_oldest(&directory, keep.into())?;
             }
             Ok::<_, CliError>(saved)
         })
@@ -111,11 +111,11 @@ async fn receive(
 }
 
 /// Verifies the backup as `inspect` does, then durably renames it to `target`. Blocks.
-fn publish(file: NamedTempFile, target: &Path, folder: &Path) -> Result<BackupFile, CliError> {
+fn publish(file: NamedTempFile, target: &Path, directory: &Path) -> Result<BackupFile, CliError> {
     file.as_file().sync_all()?;
     let checked = BackupFile::open(file.path())?;
     file.persist(target).map_err(|error| CliError::Io(error.to_string()))?;
-    File::open(folder)?.sync_all()?;
+    File::open(directory)?.sync_all()?;
     Ok(checked.moved_to(target))
 }
 
@@ -126,17 +126,17 @@ fn name_at(time: SystemTime) -> String {
 }
 
 /// Deletes all but the newest `keep` backups named by [`name_at`]. Other files are left alone.
-fn remove_oldest(folder: &Path, keep: usize) -> Result<(), CliError> {
+fn remove_oldest(directory: &Path, keep: usize) -> Result<(), CliError> {
     let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'T' || byte == b'Z');
     let is_ours = |name: &str| {
         let time = name.strip_prefix("rollcall-").and_then(|rest| rest.strip_suffix(".backup"));
         time.is_some_and(|time| time.len() == "20260131T000000Z".len() && digits(time))
     };
-    let names = fs::read_dir(folder)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+    let names = fs::read_dir(directory)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     let mut backups: Vec<String> = names.filter(|name| is_ours(name)).collect();
     backups.sort_unstable();
     for oldest in &backups[..backups.len().saturating_sub(keep)] {
-        fs::remove_file(folder.join(oldest))?;
+        fs::remove_file(directory.join(oldest))?;
     }
     Ok(())
 }
@@ -149,15 +149,15 @@ mod tests {
 
     #[test]
     fn retention_removes_only_oldest_backups() {
-        let folder = tempfile::tempdir().expect("failed to create a temporary directory");
+        let directory = tempfile::tempdir().expect("failed to create a temporary directory");
         let day = |number: u64| name_at(SystemTime::UNIX_EPOCH + Duration::from_secs(number * 86_400));
         assert_eq!(day(0), "rollcall-19700101T000000Z.backup");
         let others = ["rollcall-before-upgrade.backup".to_owned(), "notes".to_owned()];
         for name in (0..5).map(day).chain(others.clone()) {
-            File::create(folder.path().join(name)).expect("failed to create a test file");
+            File::create(directory.path().join(name)).expect("failed to create a test file");
         }
-        remove_oldest(folder.path(), 2).expect("failed to remove the oldest backups");
-        let left = fs::read_dir(folder.path()).expect("failed to list the directory");
+        remove_oldest(directory.path(), 2).expect("failed to remove the oldest backups");
+        let left = fs::read_dir(directory.path()).expect("failed to list the directory");
         let mut left: Vec<String> = left
             .map(|entry| {
                 entry
@@ -171,6 +171,6 @@ mod tests {
         let mut expected = [vec![day(3), day(4)], others.to_vec()].concat();
         expected.sort_unstable();
         assert_eq!(left, expected);
-        remove_oldest(folder.path(), 9).expect("pruning should succeed with nothing to remove");
+        remove_oldest(directory.path(), 9).expect("pruning should succeed with nothing to remove");
     }
 }

@@ -83,7 +83,7 @@ impl Init {
         for leaf in &self.client {
             clients.issue(&self.folder, leaf, self.days)?;
         }
-        output::say(&format!("wrote test certificates to {}", self.folder.display()))?;
+        output::print_line(&format!("wrote test certificates to {}", self.folder.display()))?;
         Ok(())
     }
 }

@@ -46,7 +46,7 @@ pub(in crate::dev) fn choose(given: Option<Ipv4Addr>, terminal: &Terminal) -> an
         )
     })?;
     if found.len() > 1 {
-        terminal.say(format!("using {chosen}; --lan ADDRESS chooses among {listed}"));
+        terminal.print_line(format!("using {chosen}; --lan ADDRESS chooses among {listed}"));
     }
     Ok(*chosen)
 }

@@ -96,7 +96,7 @@ where
             }
             Ok(_) => {}
             // Do not spin while the process is out of file descriptors.
-            Err(_) => sleep(limits::LOOK_EVERY).await,
+            Err(_) => sleep(limits::POLL_INTERVAL).await,
         }
     }
 }

@@ -42,7 +42,7 @@ impl Relay {
     pub(super) async fn carry(self, client: TcpStream) -> anyhow::Result<()> {
         if self.admits_anyone().await? {
             if !self.warned.swap(true, Ordering::Relaxed) {
-                self.terminal.say(format!(
+                self.terminal.print_line(format!(
                     "refusing connections from the local network, because the access rules let `anyone` \
                      attach: correct {LAN_FILE}, or remove stored rules with `rollcall access clear`"
                 ));

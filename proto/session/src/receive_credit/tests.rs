@@ -20,7 +20,7 @@ fn credit_grants_match_golden_script() {
                     effects.push(format!("{name} is refused"));
                 }
             }
-            ["pass", name, bytes] => credit.let_pass(key(name), script::number(bytes)),
+            ["pass", name, bytes] => credit.grant_for_discard(key(name), script::number(bytes)),
             ["end", name] => credit.end(key(name)),
             _ => panic!("unknown input {input:?}"),
         }

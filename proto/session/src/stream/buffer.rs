@@ -77,7 +77,7 @@ impl<R> StreamBuffer<R> {
     }
 
     /// Returns whether the handler may produce more output.
-    pub fn has_room(&self) -> bool {
+    pub fn has_capacity(&self) -> bool {
         self.uncut_bytes + self.part_bytes < self.window
     }
 

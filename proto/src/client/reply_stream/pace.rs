@@ -38,7 +38,7 @@ impl Pace {
     }
 
     /// Returns whether another part may be requested beside `parts` parts of `bytes` in total.
-    pub(super) fn has_room(&self, parts: usize, bytes: usize) -> bool {
+    pub(super) fn has_capacity(&self, parts: usize, bytes: usize) -> bool {
         parts < self.parts() && bytes < self.window
     }
 

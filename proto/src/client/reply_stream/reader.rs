@@ -82,7 +82,7 @@ async fn read(
         // One read is enough to notice the end of a long pause.
         let is_idle = waits >= WAITS_UNTIL_IDLE;
         while reads.is_empty()
-            || !is_idle && pace.has_room(reads.len(), reads.iter().map(|(_, bytes)| bytes).sum())
+            || !is_idle && pace.has_capacity(reads.len(), reads.iter().map(|(_, bytes)| bytes).sum())
         {
             let read = Read { part: received + reads.len() as u64, received, max_bytes: pace.part_bytes() };
             let (requests, turn) = (requests.clone(), recovery.turn(read.part));

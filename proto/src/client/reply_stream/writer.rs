@@ -63,7 +63,7 @@ impl TunnelWriter {
     /// If the future is dropped, a prefix of `bytes` may still be sent.
     pub async fn write(&mut self, mut bytes: Bytes) -> Result<(), CallError> {
         while !bytes.is_empty() {
-            self.make_room().await?;
+            self.wait_for_capacity().await?;
             let allowed = self.pace.part_bytes().min(self.max_bytes);
             self.start(bytes.split_to(bytes.len().min(allowed)), allowed);
         }
@@ -77,7 +77,7 @@ impl TunnelWriter {
     ///
     /// Fails if any bytes may not have been written.
     pub async fn finish(mut self) -> Result<(), CallError> {
-        self.make_room().await?;
+        self.wait_for_capacity().await?;
         self.start(Bytes::new(), self.max_bytes);
         self.flush().await
     }
@@ -110,7 +110,7 @@ impl TunnelWriter {
         self.error.get_or_insert_with(cause).clone()
     }
 
-    async fn make_room(&mut self) -> Result<(), CallError> {
+    async fn wait_for_capacity(&mut self) -> Result<(), CallError> {
         self.error.clone().map_or(Ok(()), Err)?;
         while let Some((oldest, ..)) = self.writes.front() {
             let bytes: usize = self.writes.iter().map(|(_, bytes, _)| bytes).sum();

@@ -38,7 +38,7 @@ fn apply(state: &mut State, change: DeviceCommandChange) {
 
 #[test]
 fn restored_cluster_resends_sent_command() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut old = state(&[vec![1]]);
     apply(&mut old, store());
     let command = old.view().open_device_commands(&device(1))[0].id;
@@ -49,8 +49,8 @@ fn restored_cluster_resends_sent_command() {
     let sent = old.view().device_command(command).unwrap();
     assert_eq!((sent.state, sent.attempts), (DeviceCommandState::Sent, 1));
 
-    let new = restore(&saved(folder.path(), &old), &target(folder.path())).unwrap();
-    let (mut state, _) = restored_state(&folder.path().join("data"));
+    let new = restore(&saved(directory.path(), &old), &target(directory.path())).unwrap();
+    let (mut state, _) = restored_state(&directory.path().join("data"));
     assert_eq!(state.view().device_command(command), Some(Arc::clone(&sent)));
     assert_eq!(state.view().device_command_counts(), old.view().device_command_counts());
 

@@ -6,8 +6,8 @@ use super::*;
 use crate::{codec::command_to_proto, storage::StoredEntry};
 
 /// Creates a data directory whose log contains `batches`, with the last entry uncommitted.
-async fn write_folder(folder: &Path, batches: &[Vec<u8>]) {
-    let dir = DataDir::open(folder, "n2").unwrap();
+async fn write_directory(directory: &Path, batches: &[Vec<u8>]) {
+    let dir = DataDir::open(directory, "n2").unwrap();
     let member = storage::NodeIdentity {
         format: identity::FORMAT,
         name: "n2".to_owned(),
@@ -45,9 +45,9 @@ fn entry(index: u64, payload: storage::entry::Payload) -> StoredEntry {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn recovery_reports_possible_losses_and_keeps_all_records() {
-    let folder = tempfile::tempdir().unwrap();
-    write_folder(folder.path(), &[vec![1, 2], vec![3]]).await;
-    let path = folder.path().to_owned();
+    let directory = tempfile::tempdir().unwrap();
+    write_directory(directory.path(), &[vec![1, 2], vec![3]]).await;
+    let path = directory.path().to_owned();
     let recovered = tokio::task::spawn_blocking(move || {
         let survivor = Survivor::examine(&path).unwrap();
         let report = survivor.report().clone();
@@ -62,7 +62,7 @@ async fn recovery_reports_possible_losses_and_keeps_all_records() {
         survivor.recover().unwrap()
     });
     let recovered = recovered.await.unwrap();
-    let (state, header) = restored_state(folder.path());
+    let (state, header) = restored_state(directory.path());
     let names: Vec<_> = views(&state).iter().map(|view| view.key.device.to_string()).collect();
     assert_eq!(
         names,
@@ -83,9 +83,9 @@ async fn recovery_reports_possible_losses_and_keeps_all_records() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn examine_is_read_only_and_recovery_is_repeatable() {
-    let folder = tempfile::tempdir().unwrap();
-    write_folder(folder.path(), &[vec![1]]).await;
-    let path = folder.path().to_owned();
+    let directory = tempfile::tempdir().unwrap();
+    write_directory(directory.path(), &[vec![1]]).await;
+    let path = directory.path().to_owned();
     let (first, second) = tokio::task::spawn_blocking(move || {
         let report = Survivor::examine(&path).unwrap().report().clone();
         assert_eq!(Survivor::examine(&path).unwrap().report(), &report);
@@ -101,9 +101,9 @@ async fn examine_is_read_only_and_recovery_is_repeatable() {
 
 #[tokio::test]
 async fn directory_without_member_cannot_be_recovered() {
-    let folder = tempfile::tempdir().unwrap();
-    let none = folder.path().join("none");
+    let directory = tempfile::tempdir().unwrap();
+    let none = directory.path().join("none");
     assert!(matches!(Survivor::examine(&none), Err(BackupError::NoMember { .. })));
     assert!(!none.exists());
-    assert!(matches!(Survivor::examine(folder.path()), Err(BackupError::NoMember { .. })));
+    assert!(matches!(Survivor::examine(directory.path()), Err(BackupError::NoMember { .. })));
 }

@@ -28,7 +28,7 @@ pub use change::{DeviceCommandChange, StoredRequest};
 pub struct ChangeDeviceCommands {
     /// The proposer's wall-clock time.
     pub at: UnixMillis,
-    /// The changes in order, affecting at most [`crate::limits::COMMANDS_AT_ONCE`] commands in
+    /// The changes in order, affecting at most [`crate::limits::COMMANDS_PER_ENTRY`] commands in
     /// total.
     pub changes: Vec<DeviceCommandChange>,
 }

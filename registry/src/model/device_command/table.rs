@@ -213,7 +213,7 @@ impl DeviceCommandTable {
 
     /// Returns a copy with all indexes rebuilt, for
     /// [`crate::model::invariants::device_commands_are_indexed`].
-    pub(crate) fn indexed_anew(&self) -> Self {
+    pub(crate) fn reindexed(&self) -> Self {
         let mut table = Self::default();
         for (_, command) in self.all.sorted() {
             table.insert(DeviceCommand::clone(command));
@@ -331,7 +331,7 @@ mod tests {
         assert!(table.add(command(1_002, "d1", &request), Eviction::Oldest).is_some());
         assert!(table.get(DeviceCommandId(7)).is_none(), "ended command should have been evicted");
         assert!(table.add(command(1_003, "d1", &request), Eviction::Oldest).is_none());
-        assert_eq!(table, table.indexed_anew());
+        assert_eq!(table, table.reindexed());
     }
 
     #[test]
@@ -365,7 +365,7 @@ mod tests {
         assert!(table.get(DeviceCommandId(2)).is_none());
         assert!(!add(&mut table, capacity_limit + 4));
         assert!(table.bytes() <= DEVICE_COMMAND_BYTES);
-        assert_eq!(table, table.indexed_anew());
+        assert_eq!(table, table.reindexed());
     }
 
     #[test]
@@ -382,7 +382,7 @@ mod tests {
             }
             assert_eq!(table.get(DeviceCommandId(1)).is_some(), is_kept, "{eviction:?}");
             assert!(table.get(DeviceCommandId(2)).is_none() && table.bytes() <= DEVICE_COMMAND_BYTES);
-            assert_eq!(table, table.indexed_anew());
+            assert_eq!(table, table.reindexed());
         }
     }
 

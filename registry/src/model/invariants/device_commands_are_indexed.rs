@@ -10,5 +10,5 @@ use crate::model::state::State;
 /// Fails if they differ.
 pub fn device_commands_are_indexed(state: &State) -> Result<(), Violation> {
     let table = state.writer.tables().device_commands.read();
-    ensure(*table == table.indexed_anew(), || "the device command indexes are inconsistent".into())
+    ensure(*table == table.reindexed(), || "the device command indexes are inconsistent".into())
 }

@@ -4,7 +4,7 @@
 use crate::{
     clock::expiry_now,
     commands::{ChangeDeviceCommands, Command},
-    limits::{ENDED_COMMANDS_KEPT, GC_ENTRIES, GC_ROWS},
+    limits::{ENDED_COMMAND_RETENTION, GC_ENTRIES, GC_ROWS},
     model::ids::UnixMillis,
     raft::consensus::Consensus,
     view::RegistryView,
@@ -14,7 +14,7 @@ use crate::{
 pub(super) async fn tick(consensus: &Consensus, view: &RegistryView) {
     for _ in 0..GC_ENTRIES {
         let at = expiry_now();
-        let ended_before = UnixMillis(at.0.saturating_sub(ENDED_COMMANDS_KEPT.as_millis() as u64));
+        let ended_before = UnixMillis(at.0.saturating_sub(ENDED_COMMAND_RETENTION.as_millis() as u64));
         let changes = view.overdue_device_commands(at, ended_before, GC_ROWS);
         if changes.is_empty() {
             return;

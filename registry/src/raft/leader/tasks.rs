@@ -31,7 +31,7 @@ use crate::{
 pub(crate) async fn run(
     consensus: Consensus,
     view: RegistryView,
-    folder: Arc<IdentityFile>,
+    directory: Arc<IdentityFile>,
     membership: MembershipChanger,
     learner_ttl: Duration,
 ) {
@@ -46,7 +46,7 @@ pub(crate) async fn run(
             reaper.clear();
             gc.clear();
         } else if view.cluster_id().is_none() {
-            found_cluster(&consensus, &folder).await;
+            found_cluster(&consensus, &directory).await;
         } else {
             promote_learner(&membership, &mut promotions).await;
             exchange_votes(&membership, &promotions, learner_ttl).await;
@@ -59,8 +59,8 @@ pub(crate) async fn run(
     }
 }
 
-async fn found_cluster(consensus: &Consensus, folder: &IdentityFile) {
-    let Some(founding) = folder.founding() else {
+async fn found_cluster(consensus: &Consensus, directory: &IdentityFile) {
+    let Some(founding) = directory.founding() else {
         return;
     };
     match consensus.write(Command::FoundCluster(founding.cluster)).await {

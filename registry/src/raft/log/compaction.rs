@@ -44,13 +44,13 @@ impl LogSize {
     pub(crate) fn needs_snapshot(&self) -> bool {
         let entries = self.applied.saturating_sub(self.snapshot);
         let bytes = self.bounds.snapshot_every_bytes.max(self.snapshot_bytes);
-        entries >= SNAPSHOT_EVERY_ENTRIES.max(self.entries_worth_a_snapshot())
+        entries >= SNAPSHOT_EVERY_ENTRIES.max(self.break_even_entries())
             || (entries > 0 && self.bytes_since >= bytes)
     }
 
     /// Returns the number of entries that take as long to replay as the newest snapshot takes to
     /// restore.
-    fn entries_worth_a_snapshot(&self) -> u64 {
+    fn break_even_entries(&self) -> u64 {
         self.snapshot_bytes / SNAPSHOT_BYTES_PER_ENTRY
     }
 
@@ -62,7 +62,7 @@ impl LogSize {
     /// Returns the last index to purge, or 0 for none. `kept_after` is the index after which the
     /// retained entries fit within [`Self::bytes_kept`].
     pub(crate) fn purge_upto(&self, kept_after: u64) -> u64 {
-        let kept = SNAPSHOT_KEEP_ENTRIES.max(self.entries_worth_a_snapshot());
+        let kept = SNAPSHOT_KEEP_ENTRIES.max(self.break_even_entries());
         self.snapshot.saturating_sub(kept).max(kept_after).min(self.snapshot)
     }
 }

@@ -41,13 +41,13 @@ pub(crate) async fn join(registry: &Registry) -> Result<(), StartError> {
     let raft_node = node::start_once(inner).await?;
     let member_id = raft_node.member_id();
     bootstrap.check_cluster(member_id).await?;
-    if let Some(founding) = inner.folder.founding()
-        && founding.candidate == inner.folder.name()
+    if let Some(founding) = inner.directory.founding()
+        && founding.candidate == inner.directory.name()
     {
         bootstrap.found(&founding, &raft_node.leader.consensus).await;
     }
     bootstrap.wait_registered(member_id).await?;
-    inner.folder.joined(member_id)?;
+    inner.directory.joined(member_id)?;
     Ok(())
 }
 
@@ -69,14 +69,14 @@ impl Bootstrap {
     /// Fails on an error that retrying cannot resolve.
     async fn find_cluster(&mut self) -> Result<(), StartError> {
         loop {
-            if self.context.inner.folder.member_id().is_some() {
+            if self.context.inner.directory.member_id().is_some() {
                 return Ok(());
             }
-            let answers = self.ask_all().await;
+            let answers = self.describe_peers().await;
             let expect = self.context.inner.config.bootstrap_expect;
-            let must_join = expect == 1 && self.context.inner.folder.was_member();
+            let must_join = expect == 1 && self.context.inner.directory.was_member();
             match next_step(&self.context.describe(), if must_join { 0 } else { expect }, &answers) {
-                BootstrapStep::Join { addresses } => self.ask_members(addresses).await?,
+                BootstrapStep::Join { addresses } => self.try_members(addresses).await?,
                 BootstrapStep::Propose(members) => self.propose(&members)?,
                 BootstrapStep::Wait(_) if must_join => self.log_wait(MUST_JOIN.to_owned()),
                 BootstrapStep::Wait(reason) => self.log_wait(reason),
@@ -91,7 +91,7 @@ impl Bootstrap {
     /// # Errors
     /// Fails if one does, which means that either the join list or the data directory is wrong.
     async fn check_cluster(&self, member_id: MemberId) -> Result<(), StartError> {
-        for (address, answer) in self.ask_all().await {
+        for (address, answer) in self.describe_peers().await {
             let other = answer.and_then(|it| it.member_of).map(|(cluster, _)| cluster);
             if let Some(other) = other.filter(|other| *other != member_id.cluster) {
                 return Err(StartError::Refused(format!(
@@ -109,9 +109,9 @@ impl Bootstrap {
     async fn found(&mut self, founding: &Founding, consensus: &Consensus) {
         while !consensus.is_initialized().await {
             let members =
-                founding.cluster.members.iter().filter(|it| it.name != self.context.inner.folder.name());
+                founding.cluster.members.iter().filter(|it| it.name != self.context.inner.directory.name());
             let asked = members.map(|member| {
-                ask_consent(&self.context.inner.config.connector, &member.addresses.peer, founding)
+                request_consent(&self.context.inner.config.connector, &member.addresses.peer, founding)
             });
             let refused: Vec<String> = join_all(asked).await.into_iter().filter_map(Result::err).collect();
             if refused.is_empty() {
@@ -156,7 +156,7 @@ impl Bootstrap {
         }
     }
 
-    async fn ask_all(&self) -> Vec<(String, Option<PeerDescription>)> {
+    async fn describe_peers(&self) -> Vec<(String, Option<PeerDescription>)> {
         let config = &self.context.inner.config;
         // A node that founds a cluster alone does not need to list itself in `join`.
         let itself =
@@ -178,7 +178,7 @@ impl Bootstrap {
             addresses: member.addresses.clone(),
         });
         let founding = Founding {
-            candidate: self.context.inner.folder.name().to_owned(),
+            candidate: self.context.inner.directory.name().to_owned(),
             cluster: FoundCluster {
                 cluster_id: ClusterId(rng::random()),
                 members: members.collect(),
@@ -188,22 +188,22 @@ impl Bootstrap {
             },
         };
         tracing::info!(cluster = %founding.cluster.cluster_id, "proposing to found a cluster");
-        self.context.inner.folder.consent(&founding)?;
+        self.context.inner.directory.consent(&founding)?;
         Ok(())
     }
 
     /// Tries each member in turn, because the first may be partitioned from the leader.
-    async fn ask_members(&mut self, members: Vec<String>) -> Result<(), StartError> {
+    async fn try_members(&mut self, members: Vec<String>) -> Result<(), StartError> {
         for member in members {
-            self.ask_to_join(member).await?;
-            if self.context.inner.folder.member_id().is_some() {
+            self.request_join(member).await?;
+            if self.context.inner.directory.member_id().is_some() {
                 return Ok(());
             }
         }
         Ok(())
     }
 
-    async fn ask_to_join(&mut self, member: String) -> Result<(), StartError> {
+    async fn request_join(&mut self, member: String) -> Result<(), StartError> {
         let mut address = member.clone();
         // Follow a few redirects to the leader. If leadership keeps changing, the next round
         // retries.
@@ -231,8 +231,8 @@ impl Bootstrap {
 
     async fn join_at(&self, address: &str) -> Result<Option<join_response::Result>, String> {
         let request = peer::JoinRequest {
-            name: self.context.inner.folder.name().to_owned(),
-            storage_id: self.context.inner.folder.storage().to_bytes().to_vec().into(),
+            name: self.context.inner.directory.name().to_owned(),
+            storage_id: self.context.inner.directory.storage().to_bytes().to_vec().into(),
             addresses: Some(codec::addresses_to_proto(&self.context.inner.config.advertise)),
             feature_level: self.context.inner.config.max_feature_level.0,
             ephemeral: self.context.inner.config.ephemeral,
@@ -248,11 +248,11 @@ impl Bootstrap {
             .ok_or_else(|| StartError::Refused("the cluster sent a malformed join response".to_owned()))?;
         let member_id = MemberId { cluster, node: NodeId(admitted.node_id) };
         tracing::info!(cluster = %member_id.cluster, node = %member_id.node, "admitted to the cluster");
-        Ok(self.context.inner.folder.joined(member_id)?)
+        Ok(self.context.inner.directory.joined(member_id)?)
     }
 }
 
-async fn ask_consent(connector: &Connector, address: &str, founding: &Founding) -> Result<(), String> {
+async fn request_consent(connector: &Connector, address: &str, founding: &Founding) -> Result<(), String> {
     let request = peer::ConsentRequest { founding: Some(founding_to_proto(founding)) };
     let asked = ask(connector, address, |mut client| async move { client.consent(request).await });
     let response = asked.await?;

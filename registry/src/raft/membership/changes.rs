@@ -20,7 +20,7 @@ use crate::{
         change::{MembershipChange, MembershipChanged, MembershipError, Refusal, Voters, check_promotion},
         promotion::{Learner, PromotionTracker},
         reaper::LearnerReaper,
-        zones::voters_beside,
+        zones::voters_in_domain,
     },
     model::{
         ids::{Incarnation, LogIndex, NodeId},
@@ -227,7 +227,7 @@ impl MembershipChanger {
             incarnation: node.incarnation,
             matched: None,
             eligible: false,
-            voters_beside: 0,
+            voters_in_domain: 0,
         };
         let learner = view.learners.iter().find(|learner| learner.id == node.id).unwrap_or(&unseen);
         let reachable = self.consensus.reaches(node.id);
@@ -373,7 +373,7 @@ impl MembershipChanger {
     async fn wait_for_voters(&self, requested_at: Instant) {
         let all_responded = async {
             let voters: Vec<u64> = self.consensus.metrics().membership_config.voter_ids().collect();
-            while !voters.iter().all(|id| self.consensus.heard_since(NodeId(*id), requested_at)) {
+            while !voters.iter().all(|id| self.consensus.has_responded_since(NodeId(*id), requested_at)) {
                 tokio::time::sleep(CHECK_EVERY).await;
             }
         };
@@ -395,14 +395,15 @@ impl MembershipChanger {
             return Err(in_progress().into());
         }
         let all: BTreeSet<NodeId> = membership.voter_ids().map(NodeId).collect();
-        let reachable = all.iter().copied().filter(|id| self.consensus.heard_since(*id, since)).collect();
+        let reachable =
+            all.iter().copied().filter(|id| self.consensus.has_responded_since(*id, since)).collect();
         let voters = self.zoned(all.iter().copied());
         let learner = |id| Learner {
             id: NodeId(id),
             incarnation: self.view.node(NodeId(id)).map_or(Incarnation(0), |node| node.incarnation),
             matched: replication.get(&id).and_then(|at| at.as_ref()).map(|log_id| log_id.index),
             eligible: self.consensus.reaches(NodeId(id)) && self.may_vote(NodeId(id)),
-            voters_beside: voters_beside(&self.view.zone_of(NodeId(id)), &voters),
+            voters_in_domain: voters_in_domain(&self.view.zone_of(NodeId(id)), &voters),
         };
         Ok(MembershipView {
             voters: Voters { all, reachable },

@@ -56,7 +56,7 @@ impl Consensus {
     }
 
     /// Returns whether `node` is this node or has responded to a message sent at or after `since`.
-    pub(super) fn heard_since(&self, node: NodeId, since: tokio::time::Instant) -> bool {
+    pub(super) fn has_responded_since(&self, node: NodeId, since: tokio::time::Instant) -> bool {
         self.last_response_at(node).is_some_and(|at| at >= since) || node == self.member_id().node
     }
 

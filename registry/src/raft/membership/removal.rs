@@ -15,7 +15,7 @@ use crate::{
 /// Reacts to this node's removal. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct RemovalHandler {
-    pub(crate) folder: Arc<IdentityFile>,
+    pub(crate) directory: Arc<IdentityFile>,
     pub(crate) fatal: FatalSender,
 }
 
@@ -30,13 +30,13 @@ impl RemovalHandler {
 
     /// Marks the data directory as removed and stops the node. Idempotent.
     pub(crate) fn on_removed(&self) {
-        if self.folder.is_removed() {
+        if self.directory.is_removed() {
             return;
         }
-        let node = self.folder.member_id().map_or(0, |member_id| member_id.node.0);
-        if let Err(error) = self.folder.mark_removed() {
+        let node = self.directory.member_id().map_or(0, |member_id| member_id.node.0);
+        if let Err(error) = self.directory.mark_removed() {
             tracing::error!(%error, "failed to mark the data directory as removed from the cluster");
         }
-        self.fatal.stop(FatalReason::Removed { name: self.folder.name().to_owned(), node });
+        self.fatal.stop(FatalReason::Removed { name: self.directory.name().to_owned(), node });
     }
 }

@@ -68,7 +68,7 @@ enum VoterResponse {
 /// The task that asks the peers to check this node's disk.
 pub(crate) struct RollbackCheck {
     pub(crate) leader: LeaderClient,
-    pub(crate) folder: Arc<IdentityFile>,
+    pub(crate) directory: Arc<IdentityFile>,
     /// The join list, needed if the log contains no members or only members that no longer exist.
     pub(crate) join: Vec<String>,
     pub(crate) participation: Participation,
@@ -80,7 +80,7 @@ impl RollbackCheck {
     pub(crate) async fn run(self) {
         let mut rounds = 0_u64;
         loop {
-            match self.ask_peers().await {
+            match self.query_peers().await {
                 Ok(true) => return self.participation.allow(&self.leader.consensus),
                 Ok(false) => {}
                 Err(reason) => return self.fatal.stop(FatalReason::Refused(reason)),
@@ -100,15 +100,15 @@ impl RollbackCheck {
     ///
     /// # Errors
     /// Returns a human-readable reason if any peer detected a rollback.
-    async fn ask_peers(&self) -> Result<bool, String> {
+    async fn query_peers(&self) -> Result<bool, String> {
         let Ok(disk) = self.leader.consensus.disk_state().await else { return Ok(false) };
         if !self.may_have_voted(&disk) {
             return Ok(true);
         }
         let me = self.leader.consensus.member_id().node;
         let claim = peer::CompareRequest {
-            storage_id: self.folder.storage().to_bytes().to_vec().into(),
-            boot_counter: self.folder.boot().0,
+            storage_id: self.directory.storage().to_bytes().to_vec().into(),
+            boot_counter: self.directory.boot().0,
             vote_term: disk.vote_term,
             last_log_index: disk.last_log.0,
         };
@@ -136,8 +136,8 @@ impl RollbackCheck {
 
     /// Returns whether an earlier process on this directory may have voted or acknowledged entries.
     fn may_have_voted(&self, disk: &DiskState) -> bool {
-        let founding_is_pending = self.folder.founding().is_some() && disk.members.is_empty();
-        self.folder.boot() > BootCounter(1) && !founding_is_pending
+        let founding_is_pending = self.directory.founding().is_some() && disk.members.is_empty();
+        self.directory.boot() > BootCounter(1) && !founding_is_pending
     }
 
     /// Returns the peers to query and their addresses: the latest membership in the log, plus any

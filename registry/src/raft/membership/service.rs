@@ -240,18 +240,18 @@ async fn remove_predecessor(
     admit: &AdmitNode,
     is_ephemeral: bool,
 ) -> Result<Option<String>, MembershipChangeError> {
-    let former = leader.view.node_by_name(&admit.name).filter(|node| node.storage != admit.storage);
-    let Some(former) = former.filter(|node| is_ephemeral || leader.consensus.is_learner(node.id)) else {
+    let previous = leader.view.node_by_name(&admit.name).filter(|node| node.storage != admit.storage);
+    let Some(previous) = previous.filter(|node| is_ephemeral || leader.consensus.is_learner(node.id)) else {
         return Ok(None);
     };
-    if former.up {
-        let name = &former.name;
+    if previous.up {
+        let name = &previous.name;
         return Ok(Some(format!(
             "{name} is up with a different data directory; it can be replaced once it is down"
         )));
     }
-    tracing::info!(node = %former.id, name = %former.name, "replacing a member that has returned with a new data directory");
-    leader.membership.change(MembershipChange::Remove(former.name.to_string())).await?;
+    tracing::info!(node = %previous.id, name = %previous.name, "replacing a member that has returned with a new data directory");
+    leader.membership.change(MembershipChange::Remove(previous.name.to_string())).await?;
     Ok(None)
 }
 

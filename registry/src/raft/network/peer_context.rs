@@ -77,14 +77,14 @@ impl PeerContext {
 
     /// Returns this node's response to `Describe`.
     pub(crate) fn describe(&self) -> PeerDescription {
-        let folder = &self.inner.folder;
+        let directory = &self.inner.directory;
         // Report membership even before the log has been replayed. Otherwise other nodes could
         // found a second cluster while this one starts.
-        let (founding, founded) = (folder.founding(), self.inner.view.cluster_id());
-        let member = folder.member_id().filter(|id| founding.is_none() || founded == Some(id.cluster));
+        let (founding, founded) = (directory.founding(), self.inner.view.cluster_id());
+        let member = directory.member_id().filter(|id| founding.is_none() || founded == Some(id.cluster));
         PeerDescription {
-            name: folder.name().to_owned(),
-            storage: folder.storage(),
+            name: directory.name().to_owned(),
+            storage: directory.storage(),
             addresses: self.inner.config.advertise.clone(),
             member_of: member.map(|id| (id.cluster, id.node)),
             consented_to: founding.map(|founding| founding.candidate),
@@ -94,7 +94,7 @@ impl PeerContext {
     /// Validates a founding proposal, consents to it and starts Raft. Returns a human-readable
     /// reason on rejection.
     pub(crate) async fn consent(&self, founding: &Founding) -> Result<(), String> {
-        let me = self.inner.folder.name();
+        let me = self.inner.directory.name();
         let expected = self.inner.config.bootstrap_expect;
         if expected == 0 {
             return Err(format!("{me} does not found clusters (bootstrap_expect = 0)"));
@@ -109,13 +109,13 @@ impl PeerContext {
         let Some(mine) = mine else {
             return Err(format!("the proposal does not include {me}"));
         };
-        if mine.storage != self.inner.folder.storage() {
+        if mine.storage != self.inner.directory.storage() {
             return Err(format!(
                 "the data directory of {me} was emptied after the proposal was made: empty the data \
                  directories of all founding nodes and restart them"
             ));
         }
-        match self.inner.folder.consent(founding) {
+        match self.inner.directory.consent(founding) {
             Ok(true) => node::start_once(&self.inner).await.map(drop).map_err(|error| error.to_string()),
             Ok(false) => Err(format!("{me} already belongs to a cluster or has accepted another proposal")),
             Err(error) => Err(error.to_string()),

@@ -41,7 +41,7 @@ struct Inner {
     path: PathBuf,
     /// The snapshot directory, kept open so that a finished snapshot can be published even if the
     /// process has run out of file descriptors.
-    folder: File,
+    directory: File,
     newest: Mutex<Option<SnapshotFile>>,
     failures: Failures,
     /// A counter for naming temporary files.
@@ -72,7 +72,7 @@ impl SnapshotStore {
         let newest = newest(dir, &path)?;
         let inner = Inner {
             dir: dir.clone(),
-            folder: File::open(&path).map_err(StorageError::io("open", &path))?,
+            directory: File::open(&path).map_err(StorageError::io("open", &path))?,
             path,
             newest: Mutex::new(newest.clone()),
             failures: Failures::default(),

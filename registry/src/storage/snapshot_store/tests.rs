@@ -29,8 +29,8 @@ fn files(dir: &DataDir) -> usize {
 
 #[test]
 fn only_newest_snapshot_is_kept() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = DataDir::open(folder.path(), "n1").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let dir = DataDir::open(directory.path(), "n1").unwrap();
     let store = SnapshotStore::open(&dir).unwrap();
     assert!(store.newest().is_none());
     write(&store, 9, b"nine");
@@ -46,8 +46,8 @@ fn only_newest_snapshot_is_kept() {
 
 #[test]
 fn late_older_snapshot_does_not_replace_newer_one() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = DataDir::open(folder.path(), "n1").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let dir = DataDir::open(directory.path(), "n1").unwrap();
     let store = SnapshotStore::open(&dir).unwrap();
     write(&store, 10, b"ten");
     write(&store, 9, b"nine");
@@ -57,8 +57,8 @@ fn late_older_snapshot_does_not_replace_newer_one() {
 
 #[test]
 fn unfinished_snapshot_leaves_no_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = DataDir::open(folder.path(), "n1").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let dir = DataDir::open(directory.path(), "n1").unwrap();
     let store = SnapshotStore::open(&dir).unwrap();
     write(&store, 9, b"nine");
     drop(store.begin().unwrap());
@@ -70,8 +70,8 @@ fn unfinished_snapshot_leaves_no_file() {
 
 #[test]
 fn snapshot_with_flipped_byte_is_rejected() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = DataDir::open(folder.path(), "n1").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let dir = DataDir::open(directory.path(), "n1").unwrap();
     let file = write(&SnapshotStore::open(&dir).unwrap(), 9, b"nine");
     let good = fs::read(file.path()).unwrap();
     for at in 0..good.len() {
@@ -89,8 +89,8 @@ fn snapshot_with_flipped_byte_is_rejected() {
 
 #[test]
 fn truncated_snapshot_is_rejected() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = DataDir::open(folder.path(), "n1").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let dir = DataDir::open(directory.path(), "n1").unwrap();
     let file = write(&SnapshotStore::open(&dir).unwrap(), 9, b"nine");
     let good = fs::read(file.path()).unwrap();
     for length in 0..good.len() {
@@ -104,8 +104,8 @@ fn truncated_snapshot_is_rejected() {
 
 #[test]
 fn replaced_snapshot_remains_readable() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = DataDir::open(folder.path(), "n1").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let dir = DataDir::open(directory.path(), "n1").unwrap();
     let store = SnapshotStore::open(&dir).unwrap();
     write(&store, 9, b"nine");
     let (found, mut reader) = (store.newest().unwrap(), store.newest().unwrap().open().unwrap());

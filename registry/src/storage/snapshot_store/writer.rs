@@ -71,7 +71,7 @@ impl SnapshotWriter {
     pub fn commit(mut self, at: StoredLogId) -> Result<SnapshotFile, StorageError> {
         self.complete()?;
         let file = SnapshotFile::new(&self.store, at, self.head, Arc::clone(self.file.get_ref()));
-        atomic_file::publish_in(&self.store.inner.folder, &self.tmp, &file.path())?;
+        atomic_file::publish_in(&self.store.inner.directory, &self.tmp, &file.path())?;
         self.state = State::Committed;
         self.store.adopt(&file);
         Ok(file)

@@ -128,14 +128,14 @@ impl<R: Registrar> Engine<R> {
                 .map(|_| Best { node: me, session: None, is_only: true })
                 .ok_or_else(unreachable);
         }
-        let has_room = || self.sessions.table.entries.groups.has_room(query);
-        let own = nodes.own.map(|capacity| LocalDevices { capacity, has_room: has_room() });
+        let has_capacity = || self.sessions.table.entries.groups.has_capacity(query);
+        let own = nodes.own.map(|capacity| LocalDevices { capacity, has_capacity: has_capacity() });
         let is_only = holders.len() == 1 && own.is_none();
         let near_nodes = self.peers.near_nodes();
         let input = PlacementInput { own, holders, nodes: nodes.peers_up as u64 + 1, near_nodes, again };
         let node = match nodes::choose(input, self.draws.next(), rng::random()) {
-            Placement::Here => me,
-            Placement::There(node) => node,
+            Placement::Local => me,
+            Placement::Remote(node) => node,
             Placement::Nowhere => return Err(unreachable()),
         };
         nodes.sent(node);
@@ -146,7 +146,7 @@ impl<R: Registrar> Engine<R> {
         let me = self.registry.node();
         let peers_up = self.peers.up();
         // With no peers up, the session table is as accurate as the registry, so skip the lookup.
-        if peers_up == 0 && !skip.node(me) && self.sessions.table.entries.groups.has_room(query) {
+        if peers_up == 0 && !skip.node(me) && self.sessions.table.entries.groups.has_capacity(query) {
             return Ok(GroupNodes { own: Some(1), others: Vec::new(), peers_up });
         }
         let mut found = self.holders(query)?;

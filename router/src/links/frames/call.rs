@@ -264,7 +264,7 @@ mod tests {
     }
 
     /// Returns the expected result of decoding `message`.
-    fn understood(message: &ForwardCall) -> ForwardedCall<'_> {
+    fn expected_decoding(message: &ForwardCall) -> ForwardedCall<'_> {
         let mut labels: Vec<(&str, &str)> =
             message.labels.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
         labels.sort_unstable();
@@ -297,7 +297,7 @@ mod tests {
         let mut read = ForwardedCall::read(bytes).expect("failed to decode the call");
         assert_eq!(read.headers(), Headers::new(message.content_type.clone(), message.metadata.clone()));
         read.metadata.clear();
-        assert_eq!(read, understood(message));
+        assert_eq!(read, expected_decoding(message));
     }
 
     proptest! {

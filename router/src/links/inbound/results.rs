@@ -38,7 +38,7 @@ impl InboundLink {
         let Some(call) = state.calls.remove(&call_id) else { return };
         if state.closed {
             drop(state);
-            return self.answer_late(call, answer);
+            return self.deliver_late(call, answer);
         }
         let group_calls = match call {
             Call::Running(_, _, load) | Call::Refused(load) => load.map(|load| load.calls()),
@@ -48,13 +48,13 @@ impl InboundLink {
             }
             Call::CatchingUp | Call::Starting => None,
         };
-        self.push_answer(&mut state, call_id, group_calls, answer);
+        self.push_result(&mut state, call_id, group_calls, answer);
         let waker = state.waker.take();
         drop(state);
         wake(waker);
     }
 
-    fn push_answer(&self, state: &mut State, call_id: u64, group_calls: Option<u64>, answer: DeliveryResult) {
+    fn push_result(&self, state: &mut State, call_id: u64, group_calls: Option<u64>, answer: DeliveryResult) {
         match answer {
             Ok(mut reply) => {
                 let payload = std::mem::take(&mut reply.payload);
@@ -70,7 +70,7 @@ impl InboundLink {
         }
     }
 
-    fn answer_late(&self, call: Call, answer: DeliveryResult) {
+    fn deliver_late(&self, call: Call, answer: DeliveryResult) {
         if let Call::Running(Ticket::Own(place), token, _) = call {
             let (device, epoch) = (place.live.key.clone(), place.live.epoch);
             let answer = answer.map_err(|failure| failure.on_node(self.node_name.as_str()));

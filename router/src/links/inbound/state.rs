@@ -41,7 +41,7 @@ pub(crate) struct PartialCall {
 pub(super) struct State {
     pub(super) calls: SeededMap<u64, Call>,
     /// IDs and start times of the calls whose device this node picked, oldest first.
-    /// `InboundLink::say_chosen` reports those devices to the origin.
+    /// `InboundLink::report_picked_devices` reports those devices to the origin.
     pub(super) chosen: VecDeque<(u64, Instant)>,
     pub(super) replays: Replays,
     pub(super) outbox: Outbox,
@@ -69,16 +69,16 @@ impl State {
     pub(super) fn await_payload(&mut self, call_id: u64, missing: u64) {
         // `begin` never fails with `Flow::OnCredit`.
         let _ = self.credit.begin(call_id, missing, Flow::OnCredit);
-        self.tell_credit();
+        self.send_credit();
     }
 
     /// Releases the credit of a payload that is complete or was abandoned.
     pub(super) fn end_payload(&mut self, call_id: u64) {
         self.credit.end(call_id);
-        self.tell_credit();
+        self.send_credit();
     }
 
-    fn tell_credit(&mut self) {
+    fn send_credit(&mut self) {
         while let Some((call_id, bytes)) = self.credit.next_credit() {
             self.push_control(call_id, reply_frame::Kind::CreditBytes(bytes));
         }

@@ -100,7 +100,7 @@ impl OutboundLink {
                 return Some(answer);
             };
             if pending.frame_sent && pending.orphaned.is_none() {
-                state.tell_cancel(token.call, CancelForward { deadline: false, answered: true });
+                state.send_cancel(token.call, CancelForward { deadline: false, answered: true });
             }
             answers.push(pending.waiter, answer);
             state.waker.take()
@@ -124,7 +124,7 @@ impl OutboundLink {
     /// Orphans that were sent to a different agent process fail. Returns the remaining ones,
     /// grouped by the epoch they were sent to, so that the new session can be queried about them.
     /// If `until` is set, it becomes the end of their resume window.
-    pub(crate) fn came_back(
+    pub(crate) fn on_new_session(
         &self,
         device: &DeviceKey,
         epoch: Epoch,
@@ -139,9 +139,9 @@ impl OutboundLink {
             let State { orphans, pending: table, .. } = &mut *state;
             for call_id in orphans.by_device.get(device).into_iter().flatten() {
                 let Some(pending) = table.get_mut(*call_id) else { continue };
-                let Some((former, was)) = pending.sent.target.session else { continue };
+                let Some((previous, was)) = pending.sent.target.session else { continue };
                 let Some(orphaned) = &mut pending.orphaned else { continue };
-                if epoch > former
+                if epoch > previous
                     && let Some(until) = until
                 {
                     orphaned.until = until;
@@ -150,7 +150,7 @@ impl OutboundLink {
                 // been detached when it arrived.
                 let is_asked =
                     |(of, at): (Epoch, Instant)| of == epoch && now < at + limits::QUESTION_TIMEOUT;
-                if epoch <= former || orphaned.asked.is_some_and(is_asked) {
+                if epoch <= previous || orphaned.asked.is_some_and(is_asked) {
                     continue;
                 }
                 if was != instance {
@@ -166,9 +166,9 @@ impl OutboundLink {
                     incarnation: pending.sent.incarnation,
                     call: pending.call_id(),
                 };
-                match questions.iter_mut().find(|(epoch, _)| *epoch == former) {
+                match questions.iter_mut().find(|(epoch, _)| *epoch == previous) {
                     Some((_, tokens)) => tokens.push(token),
-                    None => questions.push((former, vec![token])),
+                    None => questions.push((previous, vec![token])),
                 }
             }
         }

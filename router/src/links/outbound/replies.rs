@@ -35,7 +35,7 @@ impl OutboundLink {
     /// Returns a description of the protocol violation. The link must then be closed.
     pub(crate) fn received(&self, packet: &Bytes, now: Instant) -> Result<FrameCounts, &'static str> {
         let mut received = FrameCounts::default();
-        self.state.lock().last_heard = now;
+        self.state.lock().last_received = now;
         let checked = frames::frames(packet).try_for_each(|frame| {
             match self.reply_frame(packet, frame?, now)? {
                 FrameStatus::Expected => {}
@@ -80,7 +80,7 @@ impl OutboundLink {
             let mut state = self.state.lock();
             let pending = state.pending.get(call_id);
             if let (Some(hint), Some(calls)) = (pending.and_then(|it| it.sent.hint.as_ref()), group_calls) {
-                hint.heard(calls, now);
+                hint.apply_report(calls, now);
             }
             return state.begin_reply(call_id, reply, payload_bytes);
         }

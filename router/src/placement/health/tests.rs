@@ -109,14 +109,14 @@ proptest! {
                     let silent = asked.is_some_and(|at| now - at >= limits::PROBE_TIMEOUT);
                     prop_assert!(before == HealthState::Suspect && (failed || silent), "{input:?}");
                 }
-                Some(HealthAction::LetBack) => {
+                Some(HealthAction::Readmit) => {
                     prop_assert!(before == HealthState::Ejected && matches!(input, Input::Probed(ProbeResult::Alive)));
                 }
                 None => {}
             }
             if matches!(input, Input::Probed(_)) { asked = None; }
             prop_assert!(before != HealthState::Ejected || health.state() == HealthState::Ejected
-                || order == Some(HealthAction::LetBack), "device left the ejected state without being readmitted");
+                || order == Some(HealthAction::Readmit), "device left the ejected state without being readmitted");
         }
     }
 

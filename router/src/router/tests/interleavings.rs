@@ -107,7 +107,7 @@ fn update(node: &Node, session: &Arc<LiveSession>) -> Operation {
 
 fn expect_device_in_group(node: &Node) -> Operation {
     let node = node.clone();
-    Box::new(move || assert!(node.group_has_room(), "the device was missing from its group"))
+    Box::new(move || assert!(node.group_has_capacity(), "the device was missing from its group"))
 }
 
 #[test]

@@ -283,8 +283,9 @@ impl Node {
         (node, session)
     }
 
-    /// Opens a connection and sends the attach with `attach_number`, which resumes `former` if given.
-    pub(super) fn connect(&self, attach_number: u64, former: Option<Epoch>) -> Attaching {
+    /// Opens a connection and sends the attach with `attach_number`, which resumes `previous` if
+    /// given.
+    pub(super) fn connect(&self, attach_number: u64, previous: Option<Epoch>) -> Attaching {
         let profile = device::Profile {
             groups: vec!["g".into()],
             actions: vec!["echo".into()],
@@ -297,8 +298,8 @@ impl Node {
             attach_number,
             profile: Some(profile),
             cluster_id: CLUSTER.to_string(),
-            newest_epoch: former.unwrap_or_default().0,
-            resume_token: former
+            newest_epoch: previous.unwrap_or_default().0,
+            resume_token: previous
                 .map(|epoch| resume_token(&TOKEN_KEY, CLUSTER, &key(), epoch))
                 .unwrap_or_default(),
             lists_all: true,
@@ -328,7 +329,7 @@ impl Node {
     }
 
     /// Returns whether the group has a live session.
-    pub(super) fn group_has_room(&self) -> bool {
-        self.sessions.table.entries.groups.has_room(Call::new("g", "echo", "").query(&[]))
+    pub(super) fn group_has_capacity(&self) -> bool {
+        self.sessions.table.entries.groups.has_capacity(Call::new("g", "echo", "").query(&[]))
     }
 }

@@ -71,7 +71,9 @@ impl<R: Registrar> Attaches<R> {
     async fn announce_answered(&self, left: &[Arc<LiveSession>], within: Duration) {
         let answered = left.iter().filter(|live| live.connection.silence() < within);
         let announcements = futures::stream::iter(answered);
-        announcements.for_each_concurrent(limits::ANNOUNCED_AT_ONCE, |live| self.announce_one(live)).await;
+        announcements
+            .for_each_concurrent(limits::CONCURRENT_ANNOUNCEMENTS, |live| self.announce_one(live))
+            .await;
     }
 
     pub(crate) async fn announce_one(&self, live: &Arc<LiveSession>) {
@@ -103,16 +105,16 @@ impl<R: Registrar> Attaches<R> {
     }
 
     /// Switches the session to its new epoch and notifies the agent with an `Attached` frame.
-    fn announced(&self, former: &LiveSession, incarnation: Incarnation, opened: Opened) {
-        let profile = self.table.registered_profile(&former.key, opened.epoch);
+    fn announced(&self, previous: &LiveSession, incarnation: Incarnation, opened: Opened) {
+        let profile = self.table.registered_profile(&previous.key, opened.epoch);
         let live = Arc::new(LiveSession {
             epoch: opened.epoch,
             incarnation,
-            profile: profile.unwrap_or_else(|| Arc::clone(&former.profile)),
-            ..former.clone()
+            profile: profile.unwrap_or_else(|| Arc::clone(&previous.profile)),
+            ..previous.clone()
         });
         let attached = self.attached(&live, SessionStart::Continued);
-        if live.connection.renewed(former.epoch, Arc::clone(&live), attached) {
+        if live.connection.renewed(previous.epoch, Arc::clone(&live), attached) {
             tracing::debug!(device = %live.key, epoch = %live.epoch, "re-registered device session");
             self.table.compare(&live);
         }

@@ -71,11 +71,11 @@ impl<R: Registrar> Attaches<R> {
         let process = process.map(|device| device.session.map(|session| session.instance));
         // A slow start would refuse the calls that have waited for the device during a move.
         let has_moved = process.flatten().is_some() && connection.moves_as_new_instance();
-        let came_back = !has_moved && process.is_some_and(|process| process != Some(attach.instance));
+        let is_returning = !has_moved && process.is_some_and(|process| process != Some(attach.instance));
         if process.flatten().is_some_and(|process| process != attach.instance) {
             // A different agent process holds the session, and this one may have copied its resume
             // token. Ignore the claimed previous session and its report on the device's calls.
-            attach.former = None;
+            attach.previous = None;
         }
         let opened = match self.admit(&attach) {
             Err(refused) => Err(refused),
@@ -88,7 +88,7 @@ impl<R: Registrar> Attaches<R> {
         };
         self.waiting.fetch_sub(1, Ordering::Relaxed);
         match opened {
-            Ok(opened) => self.opened(&connection, slot, opening, attach, (opened, came_back)),
+            Ok(opened) => self.opened(&connection, slot, opening, attach, (opened, is_returning)),
             Err(refused) => {
                 attach_refused(refused.code());
                 tracing::debug!(device = %attach.key, reason = refused.message, "attach refused");
@@ -146,7 +146,7 @@ impl<R: Registrar> Attaches<R> {
     fn own_epoch(&self, attach: &AttachRequest) -> Epoch {
         let session = self.table.registry.view().device(&attach.key).and_then(|device| device.session);
         let recorded = session.filter(|it| it.instance == attach.instance).map(|it| it.epoch);
-        recorded.max(self.believed(attach).map(|former| former.epoch)).unwrap_or(Epoch(u64::MAX))
+        recorded.max(self.verified_previous(attach).map(|previous| previous.epoch)).unwrap_or(Epoch(u64::MAX))
     }
 
     /// Makes a committed session callable and sends `Attached` to the agent.
@@ -156,7 +156,7 @@ impl<R: Registrar> Attaches<R> {
         slot: u32,
         opening: u64,
         attach: AttachRequest,
-        (opened, came_back): (Opened, bool),
+        (opened, is_returning): (Opened, bool),
     ) {
         let site = site_of(&attach.profile);
         let registered_profile = self.table.registered_profile(&attach.key, opened.epoch);
@@ -168,14 +168,16 @@ impl<R: Registrar> Attaches<R> {
             instance: attach.instance,
             attach_number: attach.attach_number,
             incarnation: self.table.registry.incarnation(),
-            resume_report: self.believed(&attach).map(|former| Arc::clone(&former.resume_report)),
+            resume_report: self
+                .verified_previous(&attach)
+                .map(|previous| Arc::clone(&previous.resume_report)),
             own: one_copy(attach.profile, &profile),
             profile,
             connection: Arc::clone(connection),
             since: Instant::now(),
             slot,
             site,
-            came_back,
+            is_returning,
             status: Arc::default(),
             counted: GroupCount::default(),
         });

@@ -12,7 +12,7 @@ use super::{
     resume_rules::{Decision, HeldSession, ProfileChange, ResumeClaim, Streams, TokenCheck, decide},
 };
 use crate::sessions::{
-    attach_request::{AttachRequest, FormerSession},
+    attach_request::{AttachRequest, PreviousSession},
     connection::{Connection, state::refusal},
     live_device::LiveSession,
     resume_token::is_genuine,
@@ -28,7 +28,7 @@ impl<R: Registrar> Attaches<R> {
         opening: u64,
         attach: &AttachRequest,
     ) -> Option<Result<(), device::AttachRefused>> {
-        let former = self.believed(attach)?;
+        let previous = self.verified_previous(attach)?;
         if self.table.context.is_draining() || !self.table.registry.lease_held() {
             return None;
         }
@@ -36,16 +36,16 @@ impl<R: Registrar> Attaches<R> {
         let claim = ResumeClaim {
             instance: attach.instance,
             attach_number: attach.attach_number,
-            epoch: former.epoch,
+            epoch: previous.epoch,
             cluster: Some(cluster),
             token: TokenCheck::Genuine,
-            streams: if former.resume_report.lists_all() { Streams::One } else { Streams::Several },
+            streams: if previous.resume_report.lists_all() { Streams::One } else { Streams::Several },
         };
-        let current = || self.table.entries.session(former.epoch).filter(|live| live.key == attach.key);
+        let current = || self.table.entries.session(previous.epoch).filter(|live| live.key == attach.key);
         let mut live = current()?;
         loop {
             match decide(&claim, &self.held(&live, attach), cluster) {
-                Decision::OpenAnew => return None,
+                Decision::OpenNew => return None,
                 Decision::Outdated => {
                     let message = "superseded by a later attach from the same agent".to_owned();
                     return Some(Err(refusal(CloseCode::Superseded, message)));
@@ -58,12 +58,12 @@ impl<R: Registrar> Attaches<R> {
                 slot,
                 attach_number: attach.attach_number,
                 attached_as: live.epoch,
-                resume_report: Some(Arc::clone(&former.resume_report)),
+                resume_report: Some(Arc::clone(&previous.resume_report)),
                 ..(*live).clone()
             });
             let attached =
                 device::Attached { replay: true, ..self.attached(&resumed, SessionStart::Continued) };
-            if connection.adopt(opening, &live, &resumed, attached, &former.resume_report) {
+            if connection.adopt(opening, &live, &resumed, attached, &previous.resume_report) {
                 // The record's profile, or this node's incarnation, may have changed while the session
                 // was detached.
                 self.table.compare(&resumed);
@@ -80,24 +80,24 @@ impl<R: Registrar> Attaches<R> {
             instance: live.instance,
             attach_number: live.attach_number,
             epoch: live.epoch,
-            row: self.row_here(live),
+            row: self.local_record_epoch(live),
             profile: if live.own == attach.profile { ProfileChange::Same } else { ProfileChange::Changed },
         }
     }
 
     /// Returns the previous session claimed by `attach` if its resume token is valid.
-    pub(crate) fn believed<'a>(&self, attach: &'a AttachRequest) -> Option<&'a FormerSession> {
-        let former = attach.former.as_deref()?;
+    pub(crate) fn verified_previous<'a>(&self, attach: &'a AttachRequest) -> Option<&'a PreviousSession> {
+        let previous = attach.previous.as_deref()?;
         let view = self.table.registry.view();
         let (cluster, key) = (view.cluster_id()?, view.token_key()?);
-        let genuine = former.cluster_id == cluster.to_string()
-            && is_genuine(&former.resume_token, &key, cluster, &attach.key, former.epoch);
-        genuine.then_some(former)
+        let genuine = previous.cluster_id == cluster.to_string()
+            && is_genuine(&previous.resume_token, &key, cluster, &attach.key, previous.epoch);
+        genuine.then_some(previous)
     }
 
     /// Returns the epoch in the device's registry record. Returns `None` unless the record's
     /// session is on this node and has the same incarnation as `live`.
-    fn row_here(&self, live: &LiveSession) -> Option<Epoch> {
+    fn local_record_epoch(&self, live: &LiveSession) -> Option<Epoch> {
         let session = self.table.registry.view().device(&live.key)?.session?;
         let here = session.node == self.table.registry.node() && session.incarnation == live.incarnation;
         here.then_some(session.epoch)

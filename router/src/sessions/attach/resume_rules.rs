@@ -61,7 +61,7 @@ pub(crate) enum Decision {
     /// Resume the session with its current epoch.
     Resume,
     /// Open a new session.
-    OpenAnew,
+    OpenNew,
     /// Refuse the attach, because the agent has made a later one.
     Outdated,
 }
@@ -71,14 +71,14 @@ pub(crate) enum Decision {
 pub(crate) fn decide(claim: &ResumeClaim, held: &HeldSession, cluster: ClusterId) -> Decision {
     let same = claim.epoch == held.epoch && claim.cluster == Some(cluster) && claim.instance == held.instance;
     if !same || claim.token == TokenCheck::Wrong || held.row != Some(held.epoch) {
-        return Decision::OpenAnew;
+        return Decision::OpenNew;
     }
     if claim.attach_number <= held.attach_number {
         return Decision::Outdated;
     }
     match (claim.streams, held.profile) {
         (Streams::One, ProfileChange::Same) => Decision::Resume,
-        (Streams::Several, _) | (_, ProfileChange::Changed) => Decision::OpenAnew,
+        (Streams::Several, _) | (_, ProfileChange::Changed) => Decision::OpenNew,
     }
 }
 
@@ -126,7 +126,7 @@ mod tests {
             ResumeClaim { streams: Streams::Several, ..claim() },
         ];
         for claim in claims {
-            assert_eq!(decide(&claim, &held(), CLUSTER), Decision::OpenAnew, "{claim:?}");
+            assert_eq!(decide(&claim, &held(), CLUSTER), Decision::OpenNew, "{claim:?}");
         }
         let sessions = [
             HeldSession { row: Some(Epoch(91)), ..held() },
@@ -134,7 +134,7 @@ mod tests {
             HeldSession { profile: ProfileChange::Changed, ..held() },
         ];
         for held in sessions {
-            assert_eq!(decide(&claim(), &held, CLUSTER), Decision::OpenAnew, "{held:?}");
+            assert_eq!(decide(&claim(), &held, CLUSTER), Decision::OpenNew, "{held:?}");
         }
     }
 
@@ -148,7 +148,7 @@ mod tests {
         let stolen = ResumeClaim { token: TokenCheck::Wrong, ..overtaken };
         assert_eq!(
             decide(&stolen, &held(), CLUSTER),
-            Decision::OpenAnew,
+            Decision::OpenNew,
             "outdated attach with a wrong token should be left to the registry"
         );
     }

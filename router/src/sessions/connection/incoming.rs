@@ -60,7 +60,7 @@ pub struct DeviceResult {
     /// The call's tag, or 0 if the call was sent on an earlier connection.
     pub(crate) tag: Tag,
     /// Identifies the call if `tag` is 0. `None` if the token is malformed.
-    pub(crate) former: Option<Box<FormerCall>>,
+    pub(crate) previous: Option<Box<PreviousCall>>,
     /// The payload, or its first part.
     pub(crate) payload: Bytes,
     /// Total length of the payload.
@@ -75,7 +75,7 @@ const _: () = assert!(size_of::<IncomingFrame>() <= 96);
 
 /// Identifies a call that was sent on an earlier connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct FormerCall {
+pub(crate) struct PreviousCall {
     pub(crate) token: CallToken,
     /// Epoch of the session that received the call.
     pub(crate) epoch: Epoch,
@@ -121,7 +121,7 @@ impl DeviceResult {
         Self {
             slot,
             tag: Tag(result.tag),
-            former: former_call(result.tag, &result.token, result.epoch),
+            previous: previous_call(result.tag, &result.token, result.epoch),
             payload: kept(&result.payload, &result.payload),
             payload_bytes: result.payload_bytes,
             headers: Headers::new(result.content_type, result.metadata),
@@ -161,7 +161,7 @@ impl DeviceResult {
         Ok(Self {
             slot,
             tag: Tag(tag),
-            former: former_call(tag, token, epoch),
+            previous: previous_call(tag, token, epoch),
             payload: kept(request, payload),
             payload_bytes,
             headers: Headers::new(content_type.to_owned(), metadata),
@@ -189,9 +189,9 @@ fn kept(received: &Bytes, part: &[u8]) -> Bytes {
     }
 }
 
-fn former_call(tag: u64, token: &[u8], epoch: u64) -> Option<Box<FormerCall>> {
+fn previous_call(tag: u64, token: &[u8], epoch: u64) -> Option<Box<PreviousCall>> {
     let token = if tag == 0 { CallToken::from_bytes(token)? } else { return None };
-    Some(Box::new(FormerCall { token, epoch: Epoch(epoch) }))
+    Some(Box::new(PreviousCall { token, epoch: Epoch(epoch) }))
 }
 
 #[cfg(test)]
@@ -262,7 +262,7 @@ mod tests {
             let frame = Bytes::from(request.encode_to_vec());
             let read = DeviceResult::read(&frame).expect("typical result should decode on the fast path");
             assert_eq!(
-                (read.slot, read.tag, read.former, read.payload.len()),
+                (read.slot, read.tag, read.previous, read.payload.len()),
                 (7, Tag(1 << 40), None, length)
             );
             assert_eq!(frame.is_unique(), length <= limits::COPIED_PAYLOAD_BYTES);

@@ -29,7 +29,7 @@ pub(crate) use self::{
 use self::{events::SessionEvents, results::PartialResult};
 use super::{
     effects::Effects,
-    incoming::{DeviceResult, FormerCall},
+    incoming::{DeviceResult, PreviousCall},
     outgoing_frame::OutgoingCall,
 };
 use crate::{
@@ -93,7 +93,7 @@ const _: () = assert!(size_of::<OpenSlot>() <= 384);
 
 /// A partially received result for a call from an earlier connection.
 struct Replay {
-    call: FormerCall,
+    call: PreviousCall,
     result: DeviceResult,
     assembly: Assembly,
 }
@@ -101,7 +101,7 @@ struct Replay {
 impl OpenSlot {
     pub(crate) fn new(live: Arc<LiveSession>, context: &Arc<RouterContext>, now: Instant) -> Self {
         let mut device = Device::new(live.profile.capacity.max(1), context.config.device_queue);
-        if live.came_back {
+        if live.is_returning {
             device.start_slowly(now);
         }
         let slot = Self {
@@ -222,7 +222,7 @@ impl OpenSlot {
             CancelResult::Sent(reply) => {
                 effects
                     .answer(reply, Err(self.name(failures::given_up(why, Stage::Device, Outcome::Unknown))));
-                self.tell_cancel(tag, outbox);
+                self.send_cancel(tag, outbox);
                 if why == CancelReason::Deadline {
                     self.timed_out(tag, now, outbox, effects);
                 }
@@ -337,7 +337,7 @@ impl OpenSlot {
         for ended in ended {
             let failure = self.name(failure(&ended));
             if let Some(tag) = ended.cancel {
-                self.tell_cancel(tag, outbox);
+                self.send_cancel(tag, outbox);
             }
             effects.answer(ended.waiter, Err(failure));
         }
@@ -355,7 +355,7 @@ impl OpenSlot {
         self.report(late, outbox, effects, Self::too_late);
     }
 
-    fn tell_cancel(&self, tag: Tag, outbox: &mut Outbox) {
+    fn send_cancel(&self, tag: Tag, outbox: &mut Outbox) {
         if self.detachment.is_some() {
             // Send no `Cancel` frame for a detached session, because another session may be using
             // its slot.

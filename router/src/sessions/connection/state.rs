@@ -117,7 +117,7 @@ pub(crate) struct State {
     openings: u32,
     pings: u32,
     last_ping: Instant,
-    last_heard: Instant,
+    last_received: Instant,
     /// Whether the agent has been sent a `GoAway` asking it to move.
     sent_away: bool,
     /// Whether the agent handles stream requests.
@@ -160,7 +160,7 @@ impl State {
             openings: 0,
             pings: 0,
             last_ping: now.checked_sub(quiet).unwrap_or(now),
-            last_heard: now,
+            last_received: now,
             sent_away: false,
             has_streams: false,
             resends: false,
@@ -175,7 +175,7 @@ impl State {
 
     /// Returns the time since the last frame was received.
     pub(crate) fn silence(&self, now: Instant) -> Duration {
-        now.saturating_duration_since(self.last_heard)
+        now.saturating_duration_since(self.last_received)
     }
 
     pub(crate) fn was_sent_away(&self) -> bool {

@@ -107,15 +107,15 @@ impl<W, C> Device<W, C> {
         let here = resume_report
             .running()
             .filter(|token| resume_report.lists_all() && !self.carried.contains_key(token));
-        let former = u32::try_from(here.count()).unwrap_or(u32::MAX);
-        self.occupied = self.occupied - self.former + former;
-        self.former = former;
+        let previous = u32::try_from(here.count()).unwrap_or(u32::MAX);
+        self.occupied = self.occupied - self.previous + previous;
+        self.previous = previous;
     }
 
     /// Frees the capacity reserved for `token`, if `resume_report` listed that call as running.
     pub(crate) fn release(&mut self, token: CallToken, resume_report: &ResumeReport) {
-        if self.former > 0 && resume_report.runs(token) {
-            self.former -= 1;
+        if self.previous > 0 && resume_report.runs(token) {
+            self.previous -= 1;
             self.occupied -= 1;
         }
     }

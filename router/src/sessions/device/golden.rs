@@ -55,7 +55,7 @@ impl Script {
         }
     }
 
-    fn say(&mut self, effect: std::fmt::Arguments<'_>) {
+    fn record_effect(&mut self, effect: std::fmt::Arguments<'_>) {
         writeln!(self.effects, "{effect}").expect("writing to a String cannot fail");
     }
 
@@ -93,26 +93,28 @@ impl Script {
             }
             ["take", name] => match self.device.take(self.tags[name], now) {
                 CallToWrite::Call((), left) => {
-                    self.say(format_args!("written {name}, {} ms left", left.as_millis()))
+                    self.record_effect(format_args!("written {name}, {} ms left", left.as_millis()))
                 }
-                CallToWrite::Late(name) => self.say(format_args!("late {name} at write")),
-                CallToWrite::Gone => self.say(format_args!("nothing to write")),
+                CallToWrite::Late(name) => self.record_effect(format_args!("late {name} at write")),
+                CallToWrite::Gone => self.record_effect(format_args!("nothing to write")),
             },
             ["done", name] => match self.device.finish(self.tags[name], now) {
-                Some((name, spent)) => self.say(format_args!(
+                Some((name, spent)) => self.record_effect(format_args!(
                     "answered {name}: queue {}, write {}, device {}",
                     spent.queue.as_millis(),
                     spent.write.as_millis(),
                     spent.device.as_millis()
                 )),
-                None => self.say(format_args!("nobody waits")),
+                None => self.record_effect(format_args!("nobody waits")),
             },
             ["cancel", name] => match self.device.cancel(self.tags[name], now) {
-                CancelResult::Gone => self.say(format_args!("over already")),
+                CancelResult::Gone => self.record_effect(format_args!("over already")),
                 CancelResult::Unsent(name, stage) => {
-                    self.say(format_args!("{name} was never sent, it stood at {}", stage.as_str()));
+                    self.record_effect(format_args!("{name} was never sent, it stood at {}", stage.as_str()));
                 }
-                CancelResult::Sent(name) => self.say(format_args!("tell the device to cancel {name}")),
+                CancelResult::Sent(name) => {
+                    self.record_effect(format_args!("tell the device to cancel {name}"))
+                }
             },
             ["told", name] => {
                 let token = self.token(name);
@@ -147,7 +149,7 @@ impl Script {
         unwanted.sort_unstable();
         settled.sort_by(|a, b| a.waiter.cmp(&b.waiter));
         for settled in settled {
-            self.say(format_args!("settled {}: {:?}", settled.waiter, settled.disposition));
+            self.record_effect(format_args!("settled {}: {:?}", settled.waiter, settled.disposition));
         }
         for token in unwanted {
             let name = self
@@ -157,7 +159,7 @@ impl Script {
                 .expect("token should belong to a named call")
                 .0
                 .clone();
-            self.say(format_args!("tell the device to cancel {name} by its token"));
+            self.record_effect(format_args!("tell the device to cancel {name} by its token"));
         }
     }
 
@@ -168,9 +170,9 @@ impl Script {
                 self.tags.insert(name.to_owned(), tag);
                 self.names.insert(tag, name.to_owned());
                 let mode = if matches!(admitted, AcceptedCall::Ready(_)) { "ready" } else { "queued" };
-                self.say(format_args!("{mode} {name}"));
+                self.record_effect(format_args!("{mode} {name}"));
             }
-            Err((name, refusal)) => self.say(format_args!("refused {name}: {refusal:?}")),
+            Err((name, refusal)) => self.record_effect(format_args!("refused {name}: {refusal:?}")),
         }
     }
 
@@ -181,7 +183,7 @@ impl Script {
             self.report(ended);
             let Some(tag) = promoted else { return };
             let name = self.names[&tag].clone();
-            self.say(format_args!("ready {name}"));
+            self.record_effect(format_args!("ready {name}"));
         }
     }
 
@@ -194,7 +196,7 @@ impl Script {
     fn report(&mut self, ended: Vec<EndedCall<String>>) {
         for EndedCall { waiter, stage, outcome, cancel } in ended {
             let reported = if cancel.is_some() { ", tell the device" } else { "" };
-            self.say(format_args!("ended {waiter} at {}, {outcome}{reported}", stage.as_str()));
+            self.record_effect(format_args!("ended {waiter} at {}, {outcome}{reported}", stage.as_str()));
         }
     }
 }

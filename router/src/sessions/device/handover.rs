@@ -23,12 +23,12 @@ impl<W, C: Clone> Device<W, C> {
         let since = since.checked_sub(queued + write).unwrap_or(now);
         entry.phase = Phase::Queued { content: entry.copy.clone()?, since };
         self.queue.put_back(tag, entry.deadline);
-        self.former += 1;
-        Some(self.former)
+        self.previous += 1;
+        Some(self.previous)
     }
 
     /// Frees the capacity that is reserved for calls of previous sessions. Call [`Self::promote`] next.
     pub(crate) fn release_all(&mut self) {
-        self.occupied -= std::mem::take(&mut self.former);
+        self.occupied -= std::mem::take(&mut self.previous);
     }
 }

@@ -34,7 +34,7 @@ enum Input {
     Cancel(usize),
     Tick,
     Eject,
-    LetBack,
+    Readmit,
     Retire,
     /// The connection drops and the device resumes. The bit masks select which written calls it
     /// received, finished and evicted. Its report is complete.
@@ -53,7 +53,7 @@ fn inputs() -> impl Strategy<Value = Input> {
         20 => any::<usize>().prop_map(Input::Cancel),
         10 => Just(Input::Tick),
         2 => Just(Input::Eject),
-        4 => Just(Input::LetBack),
+        4 => Just(Input::Readmit),
         1 => Just(Input::Retire),
         3 => any::<(u64, u64, u64)>().prop_map(|(got, finished, gone)| Input::Flap { got, finished, gone }),
     ]
@@ -185,7 +185,7 @@ impl Model {
             }
             Input::Tick => self.device.expire(now, &mut ended),
             Input::Eject => self.device.eject(&mut ended),
-            Input::LetBack => self.device.readmit(now),
+            Input::Readmit => self.device.readmit(now),
             Input::Retire => self.device.retire(&mut ended),
             Input::Flap { got, finished, gone } => self.flap(number, [got, finished, gone], &mut ended),
             Input::Take(_) | Input::Done(_) | Input::Cancel(_) => {}

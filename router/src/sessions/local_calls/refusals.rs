@@ -33,7 +33,7 @@ impl<R: Registrar> LocalCalls<R> {
             _ if mismatch.is_some() => Fitness::Unsuitable,
             Intake::Nothing => Fitness::Unusable,
             Intake::Calls if load.calls as usize >= room => Fitness::QueueFull,
-            Intake::Calls if load.has_room() => Fitness::Ready,
+            Intake::Calls if load.has_capacity() => Fitness::Ready,
             Intake::Calls => Fitness::Busy,
         }
     }

@@ -29,9 +29,9 @@ impl<R: Registrar> SessionTable<R> {
         self.connection_ended(live, reason(&live.status, code));
     }
 
-    /// Records that the session `former` was resumed while its old connection still seemed open.
-    pub(super) fn connection_replaced(&self, former: &LiveSession) {
-        self.connection_ended(former, or_credential_ended(&former.status, EndReason::Reconnected));
+    /// Records that the session `previous` was resumed while its old connection still seemed open.
+    pub(super) fn connection_replaced(&self, previous: &LiveSession) {
+        self.connection_ended(previous, or_credential_ended(&previous.status, EndReason::Reconnected));
     }
 
     fn connection_ended(&self, live: &LiveSession, reason: EndReason) {

@@ -99,10 +99,10 @@ impl GroupIndex {
         if let Some(live) = after {
             live.counted.join(live.profile.groups.iter().map(|group| self.join(live, group)).collect());
         }
-        let Some(former) = before else { return };
-        for group in &former.profile.groups {
+        let Some(previous) = before else { return };
+        for group in &previous.profile.groups {
             if !after.is_some_and(|live| live.profile.belongs_to(group)) {
-                self.leave(former, group);
+                self.leave(previous, group);
             }
         }
     }
@@ -144,7 +144,7 @@ impl GroupIndex {
 
     /// Returns `true` if a device that matches `query` can start a call immediately. Does not
     /// advance the rotation.
-    pub(crate) fn has_room(&self, query: GroupQuery<'_>) -> bool {
+    pub(crate) fn has_capacity(&self, query: GroupQuery<'_>) -> bool {
         let groups = self.groups(query.namespace, query.group).read();
         let members = groups.get(&GroupRef { namespace: query.namespace, group: query.group });
         let picked =

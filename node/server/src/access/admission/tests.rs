@@ -41,8 +41,8 @@ fn issued() -> (Bytes, String) {
     (keys.to_string().into(), format!("{signed}.{signature}"))
 }
 
-fn control(folder: &Path) -> AccessControl {
-    let path = folder.join("access.toml");
+fn control(directory: &Path) -> AccessControl {
+    let path = directory.join("access.toml");
     fs::write(&path, RULES).unwrap();
     AccessControl::load(path, None).unwrap()
 }
@@ -64,21 +64,21 @@ fn admit(control: &AccessControl, token: &str) -> BoxFuture<'static, Result<Admi
 
 #[tokio::test(start_paused = true)]
 async fn token_signed_by_new_key_waits_for_next_fetch() {
-    let folder = tempfile::tempdir().unwrap();
-    let (control, (keys, token)) = (control(folder.path()), issued());
+    let directory = tempfile::tempdir().unwrap();
+    let (control, (keys, token)) = (control(directory.path()), issued());
     let mut admitted = admit(&control, &token);
     assert!((&mut admitted).now_or_never().is_none(), "admission should wait until the keys are fetched");
     let fetched = Fetched { keys: IssuerKeys { set: keys, ..IssuerKeys::default() }, ..Fetched::default() };
     assert!(control.rules().unwrap().fetched(&Source::KeySet(KEYS.to_owned()), Ok(fetched)));
     control.refresh().unwrap();
-    control.tell_fetches();
+    control.notify_keys_fetched();
     assert_eq!(admitted.await.unwrap().identity.name, "jwt:corp/alice");
 }
 
 #[tokio::test(start_paused = true)]
 async fn key_wait_times_out_and_skips_malformed_tokens() {
-    let folder = tempfile::tempdir().unwrap();
-    let (control, (_, token)) = (control(folder.path()), issued());
+    let directory = tempfile::tempdir().unwrap();
+    let (control, (_, token)) = (control(directory.path()), issued());
     let begun = tokio::time::Instant::now();
     assert_eq!(admit(&control, &token).await.err(), Some(AccessDenied::Unauthenticated));
     assert_eq!(begun.elapsed(), crate::limits::KEYS_WAIT);
@@ -90,8 +90,8 @@ async fn key_wait_times_out_and_skips_malformed_tokens() {
 
 #[tokio::test]
 async fn fetched_keys_are_in_effect_before_waiting_requests_are_checked_again() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("access.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("access.toml");
     let issuer = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     fs::write(&path, RULES.replace(KEYS, &format!("http://{}/keys", issuer.local_addr().unwrap()))).unwrap();
     let control = AccessControl::load(path, None).unwrap();
@@ -111,8 +111,8 @@ async fn fetched_keys_are_in_effect_before_waiting_requests_are_checked_again() 
 
 #[tokio::test]
 async fn keys_of_stored_rules_are_fetched_right_after_startup() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("access.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("access.toml");
     fs::write(&path, "").unwrap();
     let control = AccessControl::load(path, None).unwrap();
     let (keys, token) = issued();

@@ -27,7 +27,7 @@ fn issuer(keys: &str) -> Issuer {
     Issuer::read(toml::from_str(ISSUER).unwrap(), &keys).unwrap()
 }
 
-fn judge(keys: &str, header: Value, exp: Value) -> TokenCheck {
+fn evaluate(keys: &str, header: Value, exp: Value) -> TokenCheck {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs_f64();
     let claims = json!({
         "iss": "https://corp.test", "aud": "rollcall", "sub": "bob", "exp": exp, "iat": now - 0.5, "nbf": now - 0.5,
@@ -35,32 +35,32 @@ fn judge(keys: &str, header: Value, exp: Value) -> TokenCheck {
     let signed =
         format!("{}.{}", encode(header.to_string().as_bytes()), encode(claims.to_string().as_bytes()));
     let token = format!("{signed}.{}", encode(key().sign(signed.as_bytes()).as_ref()));
-    issuer(keys).judge(&token)
+    issuer(keys).evaluate(&token)
 }
 
 #[test]
 fn fractional_expiry_is_accepted() {
     let header = || json!({ "alg": "EdDSA" });
-    let TokenCheck::Good(claims) = judge(&keys(), header(), json!(4_102_444_800.25)) else {
+    let TokenCheck::Good(claims) = evaluate(&keys(), header(), json!(4_102_444_800.25)) else {
         panic!("token with a fractional expiry was refused")
     };
     let end = SystemTime::UNIX_EPOCH + Duration::from_millis(4_102_444_800_250) + CLOCK_SKEW;
     assert_eq!(claims.expires, end);
     for exp in [json!(1_000.5), json!(-1.5), json!(1e300), json!("4102444800")] {
-        assert!(matches!(judge(&keys(), header(), exp.clone()), TokenCheck::Bad), "{exp}");
+        assert!(matches!(evaluate(&keys(), header(), exp.clone()), TokenCheck::Bad), "{exp}");
     }
 }
 
 #[test]
 fn token_with_critical_extensions_is_refused() {
     let header = json!({ "alg": "EdDSA", "crit": ["b64"], "b64": true });
-    assert!(matches!(judge(&keys(), header, json!(4_102_444_800_u64)), TokenCheck::Bad));
+    assert!(matches!(evaluate(&keys(), header, json!(4_102_444_800_u64)), TokenCheck::Bad));
 }
 
 #[test]
 fn key_set_accepts_bom_and_crlf_but_not_pem() {
     let good = |keys: String| {
-        matches!(judge(&keys, json!({ "alg": "EdDSA" }), json!(4_102_444_800_u64)), TokenCheck::Good(_))
+        matches!(evaluate(&keys, json!({ "alg": "EdDSA" }), json!(4_102_444_800_u64)), TokenCheck::Good(_))
     };
     assert!(good(format!("\u{feff}{}\r\n", keys())));
     let pem = usable_keys(b"-----BEGIN PUBLIC KEY-----").err().unwrap();
@@ -77,6 +77,6 @@ fn unsigned_token_with_many_claims_takes_linear_work() {
         format!("{part}.{part}.{}", encode(&[0; 64]))
     };
     crate::scaling::assert_linear("JWT", 200, token, |token| {
-        assert!(matches!(issuer.judge(token), TokenCheck::Bad))
+        assert!(matches!(issuer.evaluate(token), TokenCheck::Bad))
     });
 }

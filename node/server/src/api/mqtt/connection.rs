@@ -204,7 +204,7 @@ impl Device {
 
     /// Opens the gate for a waiting device command once the client is ready for it.
     fn admit_command(&mut self, cx: &mut Context<'_>) {
-        if !self.gate.is_asked(cx) {
+        if !self.gate.has_waiting_command(cx) {
             return;
         }
         let now = Instant::now();

@@ -158,7 +158,7 @@ pub(super) struct Session {
     /// The time of CONNECT while attaching, and of CONNACK afterwards.
     since: Instant,
     /// The start of the keep-alive timeout.
-    last_heard: Instant,
+    keep_alive_start: Instant,
     /// When the client last sent bytes.
     last_received: Instant,
     /// Whether a call has timed out during the client's current silence.
@@ -212,7 +212,7 @@ impl Session {
             encoder: Encoder::new(connect.version, max_packet_bytes),
             options,
             since: now,
-            last_heard: now,
+            keep_alive_start: now,
             last_received: now,
             is_asleep: false,
             resend_wait: None,
@@ -260,7 +260,7 @@ impl Session {
             return Duration::ZERO;
         }
         self.keep_alive_deadline()
-            .map_or(MQTT_CLONE_WATCH, |deadline| MQTT_CLONE_WATCH.min(deadline - self.last_heard))
+            .map_or(MQTT_CLONE_WATCH, |deadline| MQTT_CLONE_WATCH.min(deadline - self.keep_alive_start))
     }
 
     /// Returns the size of the largest packet that the client accepts.
@@ -281,7 +281,7 @@ impl Session {
     /// Handles bytes from the client. Part of a packet also counts as a sign of life.
     pub(super) fn receive(&mut self, bytes: &[u8], now: Instant, effects: &mut Effects) {
         self.decoder.extend(bytes);
-        self.last_heard = now;
+        self.keep_alive_start = now;
         self.last_received = now;
         self.is_asleep = false;
         let frames_before = effects.frames.len() + effects.events.len();
@@ -304,7 +304,7 @@ impl Session {
     /// Records that the client has read bytes for which the connection was waiting. A client that is
     /// downloading a large call may be unable to send anything.
     pub(super) fn output_progressed(&mut self, now: Instant) {
-        self.last_heard = now;
+        self.keep_alive_start = now;
     }
 
     fn packet(&mut self, packet: Packet, now: Instant, effects: &mut Effects) {
@@ -433,7 +433,7 @@ impl Session {
         if let Some(deadline) = self.keep_alive_deadline().filter(|deadline| *deadline <= now) {
             if now - deadline > MQTT_KEEP_ALIVE_SLACK {
                 // The process was paused, and may not have read the client's packets yet.
-                self.last_heard += now - deadline + MQTT_KEEP_ALIVE_SLACK;
+                self.keep_alive_start += now - deadline + MQTT_KEEP_ALIVE_SLACK;
                 return;
             }
             let seconds = self.options.keep_alive.as_secs();
@@ -536,7 +536,8 @@ impl Session {
     /// Returns when the client will have been silent for one and a half keep-alive intervals.
     fn keep_alive_deadline(&self) -> Option<Instant> {
         let interval = self.options.keep_alive;
-        (!interval.is_zero()).then(|| self.last_heard + interval + MQTT_KEEP_ALIVE_SLACK.max(interval / 2))
+        (!interval.is_zero())
+            .then(|| self.keep_alive_start + interval + MQTT_KEEP_ALIVE_SLACK.max(interval / 2))
     }
 
     /// Returns when to give up waiting for a sign of life. A device that is running a call gets more

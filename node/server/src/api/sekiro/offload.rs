@@ -8,7 +8,7 @@ use tokio::{
     task::{coop::consume_budget, spawn_blocking},
 };
 
-use crate::limits::JSON_AT_ONCE_BYTES;
+use crate::limits::JSON_INLINE_BYTES;
 
 /// The size to pass to [`run`] for work that is always expensive, or whose size is not known in
 /// advance.
@@ -21,7 +21,7 @@ static JOBS: LazyLock<Semaphore> =
 /// Runs `work`, whose cost is linear in `bytes`: inline if that is small, or else on a blocking
 /// thread.
 pub(super) async fn run<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> T {
-    if bytes <= JSON_AT_ONCE_BYTES {
+    if bytes <= JSON_INLINE_BYTES {
         // Yield periodically, so that many small jobs from one read buffer do not starve other
         // tasks.
         consume_budget().await;
@@ -50,7 +50,7 @@ mod tests {
     #[tokio::test]
     async fn only_large_jobs_leave_the_runtime_thread() {
         let thread = || thread::current().id();
-        assert_eq!(run(JSON_AT_ONCE_BYTES, thread).await, thread());
-        assert_ne!(run(JSON_AT_ONCE_BYTES + 1, thread).await, thread());
+        assert_eq!(run(JSON_INLINE_BYTES, thread).await, thread());
+        assert_ne!(run(JSON_INLINE_BYTES + 1, thread).await, thread());
     }
 }

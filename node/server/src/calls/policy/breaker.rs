@@ -120,7 +120,7 @@ enum Phase {
 
 /// Whether a breaker admitted a call normally or as a probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Passage {
+pub(super) enum AdmittedAs {
     /// The breaker was closed.
     Usual,
     /// The call is a probe of a half-open breaker.
@@ -153,36 +153,36 @@ impl Breaker {
     ///
     /// # Errors
     /// Returns the delay before a retry if the breaker is open or has no probes left.
-    pub(super) fn begin(&self, config: &BreakerConfig, now: Duration) -> Result<Passage, Duration> {
+    pub(super) fn begin(&self, config: &BreakerConfig, now: Duration) -> Result<AdmittedAs, Duration> {
         match config.forced_open {
             Some(true) => return Err(config.pause),
-            Some(false) => return Ok(Passage::Usual),
+            Some(false) => return Ok(AdmittedAs::Usual),
             None => {}
         }
         let mut state = self.0.lock();
         let is_over = match state.phase {
-            Phase::Closed => return Ok(Passage::Usual),
+            Phase::Closed => return Ok(AdmittedAs::Usual),
             Phase::Open { until } if now < until => return Err(until - now),
             Phase::Open { .. } => true,
             // Slow or abandoned probes must not block the breaker forever, so start new ones.
             Phase::HalfOpen { left: 0, since, .. } => now >= since + config.pause,
             Phase::HalfOpen { left, answered, since } => {
                 state.phase = Phase::HalfOpen { left: left - 1, answered, since };
-                return Ok(Passage::Probe);
+                return Ok(AdmittedAs::Probe);
             }
         };
         if !is_over {
             return Err(config.pause);
         }
         state.phase = Phase::HalfOpen { left: BREAKER_PROBES - 1, answered: 0, since: now };
-        Ok(Passage::Probe)
+        Ok(AdmittedAs::Probe)
     }
 
     /// Records the result of an admitted call. Returns whether it opened the breaker.
     pub(super) fn ended(
         &self,
         config: &BreakerConfig,
-        passage: Passage,
+        admitted_as: AdmittedAs,
         has_failed: Option<bool>,
         now: Duration,
     ) -> bool {
@@ -193,7 +193,7 @@ impl Breaker {
         let opens = match (state.phase, has_failed) {
             (Phase::Open { .. }, _) | (Phase::Closed, None) => false,
             // The call started before the breaker opened, so it is not a probe.
-            (Phase::HalfOpen { .. }, _) if passage == Passage::Usual => false,
+            (Phase::HalfOpen { .. }, _) if admitted_as == AdmittedAs::Usual => false,
             (Phase::Closed, Some(has_failed)) => state.count(config, has_failed, now),
             (Phase::HalfOpen { left, answered, since }, None) => {
                 state.phase = Phase::HalfOpen { left: left + 1, answered, since };
@@ -260,9 +260,9 @@ mod tests {
         let rule = api::BreakerRule { failure_percent: 50, min_calls: 2, ..Default::default() };
         let (config, breaker) = (BreakerConfig::read(&rule).unwrap(), Breaker::default());
         assert!(breaker.is_idle(Duration::ZERO));
-        assert!(!breaker.ended(&config, Passage::Usual, Some(true), Duration::ZERO));
+        assert!(!breaker.ended(&config, AdmittedAs::Usual, Some(true), Duration::ZERO));
         assert!(!breaker.is_idle(9 * SECOND) && breaker.is_idle(10 * SECOND));
-        assert!(breaker.ended(&config, Passage::Usual, Some(true), SECOND));
+        assert!(breaker.ended(&config, AdmittedAs::Usual, Some(true), SECOND));
         assert!(!breaker.is_idle(15 * SECOND) && breaker.is_idle(16 * SECOND));
     }
 }

@@ -110,7 +110,7 @@ impl Script {
                             usages: vec![usage],
                             ..Default::default()
                         };
-                        self.peers.heard(report, &self.states, now);
+                        self.peers.apply_report(report, &self.states, now);
                     }
                     ["samples"] => {
                         let samples = self.states.samples.after("default", 0);

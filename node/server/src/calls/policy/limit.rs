@@ -50,8 +50,8 @@ impl Limit {
         (RATE_BURST / nodes.max(1)).max(interval)
     }
 
-    fn has_slot(&self, here: u32, elsewhere: u32) -> bool {
-        self.in_flight == 0 || here.saturating_add(elsewhere) < self.in_flight
+    fn has_slot(&self, local: u32, elsewhere: u32) -> bool {
+        self.in_flight == 0 || local.saturating_add(elsewhere) < self.in_flight
     }
 
     /// Returns the pieces of the suffix for the name under which `call` is counted. The suffix

@@ -188,8 +188,8 @@ impl Policies {
     }
 
     /// Applies a usage report from another node.
-    pub fn heard(&self, report: peer::ReportUsageRequest) {
-        self.inner.reports.heard(report, &self.inner.states, Instant::now());
+    pub fn apply_report(&self, report: peer::ReportUsageRequest) {
+        self.inner.reports.apply_report(report, &self.inner.states, Instant::now());
     }
 
     /// Stops counting the calls in flight of nodes whose reports have expired.

@@ -55,7 +55,7 @@ struct PeerReport {
 
 impl PeerReports {
     /// Charges a report's started calls, and replaces the sender's calls in flight.
-    pub(super) fn heard(&self, report: ReportUsageRequest, states: &RuleStates, now: Instant) {
+    pub(super) fn apply_report(&self, report: ReportUsageRequest, states: &RuleStates, now: Instant) {
         let ReportUsageRequest { node_id, usages, incarnation, number } = report;
         let mut in_flight = InFlight::new();
         for peer::Usage { name, calls, per_second, in_flight: count } in
@@ -128,14 +128,18 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_latest_report_of_each_node_counts() {
         let (states, reports, now) = (RuleStates::default(), PeerReports::default(), Instant::now());
-        let hear = |incarnation, number, counts: &[(&str, u32)]| {
+        let receive = |incarnation, number, counts: &[(&str, u32)]| {
             let usage = |(name, in_flight): &(&str, u32)| peer::Usage {
                 name: (*name).to_owned(),
                 in_flight: *in_flight,
                 ..peer::Usage::default()
             };
             let usages = counts.iter().map(usage).collect();
-            reports.heard(ReportUsageRequest { node_id: 2, usages, incarnation, number }, &states, now);
+            reports.apply_report(
+                ReportUsageRequest { node_id: 2, usages, incarnation, number },
+                &states,
+                now,
+            );
         };
         let limit = Limit::read(&LimitRule { in_flight: 3, ..LimitRule::default() })
             .expect("limit rule should be valid");
@@ -147,18 +151,18 @@ mod tests {
             begun
         };
         assert_eq!((free("a"), free("b")), (3, 3));
-        hear(7, 1, &[("a", 1), ("b", 2)]);
-        hear(7, 2, &[("a", 2)]);
+        receive(7, 1, &[("a", 1), ("b", 2)]);
+        receive(7, 2, &[("a", 2)]);
         assert_eq!((free("a"), free("b")), (1, 3));
-        hear(7, 1, &[("a", 1), ("b", 2)]);
+        receive(7, 1, &[("a", 1), ("b", 2)]);
         assert_eq!((free("a"), free("b")), (1, 3), "out-of-order report should be ignored");
-        hear(9, 1, &[("b", 1)]);
+        receive(9, 1, &[("b", 1)]);
         assert_eq!(
             (free("a"), free("b")),
             (3, 2),
             "report after a restart should replace the previous usage"
         );
-        hear(7, 3, &[("a", 3)]);
+        receive(7, 3, &[("a", 3)]);
         assert_eq!((free("a"), free("b")), (3, 2), "report from a previous incarnation should be ignored");
         reports.forget_silent(now + 2 * USAGE_EXPIRES);
         assert_eq!((free("a"), free("b")), (3, 3));

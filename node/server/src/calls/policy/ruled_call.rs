@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::{
     access::{self, CallPath},
     accounts::Accounts,
-    breaker::{Breaker, Passage, TimeAllowed, has_failed},
+    breaker::{AdmittedAs, Breaker, TimeAllowed, has_failed},
     chain::{Chain, ChainSource},
     copy::{CopySlot, CopySlots},
     fallback::{MARK, Source, may_run_elsewhere, stored_reply},
@@ -28,7 +28,7 @@ use super::{
 use crate::{
     access::{CallScope, Identity},
     calls::CallContext,
-    limits::{LOW_PRIORITY_PRESSURE, LOW_PRIORITY_RETRY_AFTER, RATES_KEPT},
+    limits::{LOW_PRIORITY_PRESSURE, LOW_PRIORITY_RETRY_AFTER, RATE_TABLE_ENTRIES},
     rate_limit::nanoseconds,
 };
 
@@ -49,8 +49,8 @@ impl Default for RuleStates {
     fn default() -> Self {
         Self {
             began: Instant::now(),
-            usages: Accounts::new(RATES_KEPT),
-            breakers: Accounts::new(RATES_KEPT),
+            usages: Accounts::new(RATE_TABLE_ENTRIES),
+            breakers: Accounts::new(RATE_TABLE_ENTRIES),
             nodes: AtomicU32::new(1),
             copies: CopySlots::default(),
             samples: Samples::default(),
@@ -99,7 +99,7 @@ pub(in crate::calls) struct RuledCall {
     /// The limits that the call was charged to.
     usages: Vec<(Limit, Arc<Usage>)>,
     /// The breakers that the call passed, each with its index in `chain.breakers`.
-    breakers: Vec<(usize, Arc<Breaker>, Passage)>,
+    breakers: Vec<(usize, Arc<Breaker>, AdmittedAs)>,
     time_allowed: TimeAllowed,
     /// The index of the `steer` rule that was applied.
     steered: Option<usize>,
@@ -337,11 +337,11 @@ impl RuledCall {
             } else {
                 states.breakers.get(&name, states.since(now))
             };
-            let passage = breaker.begin(&rule.does, states.since(now)).map_err(|pause| {
+            let admitted_as = breaker.begin(&rule.does, states.since(now)).map_err(|pause| {
                 let message = "refused this call: its circuit breaker is open";
                 rule.fails(not_executed, Reason::DeviceEjected, message).retry_after(pause)
             })?;
-            breakers.push((at, breaker, passage));
+            breakers.push((at, breaker, admitted_as));
         }
         self.charge_limits(call, view, now)
     }
@@ -377,9 +377,9 @@ impl RuledCall {
     /// sample. A fallback may replace `result` or request another call.
     pub(in crate::calls) fn ended(&mut self, result: &mut Result<Reply, Failure>, now: Instant) -> Next {
         let told = has_failed(result, self.time_allowed).filter(|_| !self.is_dry_run);
-        for (at, breaker, passage) in std::mem::take(&mut self.breakers) {
+        for (at, breaker, admitted_as) in std::mem::take(&mut self.breakers) {
             let rule = &self.chain.breakers[at];
-            if breaker.ended(&rule.does, passage, told, self.states.since(now)) {
+            if breaker.ended(&rule.does, admitted_as, told, self.states.since(now)) {
                 tracing::warn!(
                     group = &*self.group,
                     rule = &*rule.name,
@@ -492,9 +492,9 @@ impl Drop for RuledCall {
     fn drop(&mut self) {
         self.usages.iter().for_each(|(_, usage)| usage.end());
         // Release any probes of a call that was abandoned or refused by a later rule.
-        for (at, breaker, passage) in &self.breakers {
+        for (at, breaker, admitted_as) in &self.breakers {
             let now = self.states.since(Instant::now());
-            breaker.ended(&self.chain.breakers[*at].does, *passage, None, now);
+            breaker.ended(&self.chain.breakers[*at].does, *admitted_as, None, now);
         }
     }
 }

@@ -35,7 +35,7 @@ struct World {
     denies: bool,
     /// The `limit` rule refuses this many times, and then admits.
     refusals: u64,
-    admissions_asked: u64,
+    admission_requests: u64,
     quota: Option<u64>,
 }
 
@@ -68,7 +68,7 @@ impl Context for World {
     }
 
     fn admit(&mut self, command: &DeviceCommand) -> Result<(), Refusal> {
-        self.admissions_asked += 1;
+        self.admission_requests += 1;
         if command.request.action != LIMITED || self.refusals == 0 {
             return Ok(());
         }
@@ -497,7 +497,7 @@ fn held_commands_skip_pacing_and_are_not_polled_individually() {
     simulation.roll_out("", "a", LIMITED, 1_000);
     simulation.roll_out("", "a", FREE, 1);
     assert_eq!(simulation.attempts.len(), 1);
-    simulation.world.admissions_asked = 0;
+    simulation.world.admission_requests = 0;
     simulation.wait(10 * RETRY);
-    assert_eq!(simulation.world.admissions_asked, 10);
+    assert_eq!(simulation.world.admission_requests, 10);
 }

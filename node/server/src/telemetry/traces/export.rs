@@ -20,7 +20,7 @@ use tonic::transport::Endpoint;
 
 use super::{Recording, TraceSettings, Traces};
 use crate::{
-    limits::{TRACE_BATCH, TRACE_EXPORT_TIMEOUT, TRACE_PAUSE, TRACE_QUEUE},
+    limits::{TRACE_BATCH, TRACE_EXPORT_INTERVAL, TRACE_EXPORT_TIMEOUT, TRACE_QUEUE},
     telemetry::metric_names::TRACES_DROPPED,
 };
 
@@ -98,7 +98,7 @@ async fn export(exporter: SpanExporter, mut spans: mpsc::Receiver<SpanData>) {
         }
         // Waiting yields larger batches, and fewer requests to an unavailable collector.
         if spans.len() < TRACE_BATCH {
-            tokio::time::sleep(TRACE_PAUSE).await;
+            tokio::time::sleep(TRACE_EXPORT_INTERVAL).await;
         }
     }
 }

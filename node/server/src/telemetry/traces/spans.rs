@@ -32,7 +32,7 @@ pub(super) fn of(trace: &CallTrace, call: &CallMetadata, result: &Result<Reply, 
     };
     let rpc = of_rpc(trace.method, result.as_ref().err());
     let mut spans = vec![whole.span(when, [rpc, of_call(call), of_end(result)].concat())];
-    let place = place(result);
+    let location = location(result);
     let has_device = result.as_ref().err().is_none_or(|failure| failure.device_id.is_some());
     if !has_device && failed.is_empty() {
         return spans;
@@ -49,7 +49,7 @@ pub(super) fn of(trace: &CallTrace, call: &CallMetadata, result: &Result<Reply, 
         failed: result.as_ref().err(),
     };
     let error = result.as_ref().err().map(error_type);
-    let attributes = place.iter().cloned().chain(error).collect();
+    let attributes = location.iter().cloned().chain(error).collect();
     spans.push(delivery.span((first, end.duration_since(first).unwrap_or_default()), attributes));
     if failed.len() + usize::from(result.is_ok()) > 1 {
         let attempt = |when: SpanTiming, attributes, failed| {
@@ -64,10 +64,10 @@ pub(super) fn of(trace: &CallTrace, call: &CallMetadata, result: &Result<Reply, 
         };
         spans.extend(failed.iter().map(|one| {
             let error = vec![error_type(&one.failure)];
-            let attributes = [place_of_failure(&one.failure), error, of_failure(&one.failure)].concat();
+            let attributes = [failure_location(&one.failure), error, of_failure(&one.failure)].concat();
             attempt((began(one), one.took), attributes, Some(&one.failure))
         }));
-        spans.extend(result.is_ok().then(|| attempt(last, place, None)));
+        spans.extend(result.is_ok().then(|| attempt(last, location, None)));
     }
     spans
 }
@@ -201,10 +201,10 @@ fn text(key: &'static str, value: &str) -> KeyValue {
 
 /// Returns the attributes for the node and device that handled the call, and the timings of a
 /// reply.
-fn place(result: &Result<Reply, Failure>) -> Vec<KeyValue> {
+fn location(result: &Result<Reply, Failure>) -> Vec<KeyValue> {
     match result {
         Ok(reply) => {
-            let mut place =
+            let mut location =
                 vec![text("rollcall.node", &reply.node), text("rollcall.device_id", &reply.device_id)];
             let parts = [
                 ("rollcall.queue_ms", reply.timings.queue),
@@ -213,17 +213,17 @@ fn place(result: &Result<Reply, Failure>) -> Vec<KeyValue> {
                 ("rollcall.device_ms", reply.timings.device),
             ];
             let milliseconds = |part: Duration| part.as_secs_f64() * 1_000.0;
-            place.extend(
+            location.extend(
                 parts.into_iter().filter_map(|(key, part)| Some(KeyValue::new(key, milliseconds(part?)))),
             );
-            place
+            location
         }
-        Err(failure) => place_of_failure(failure),
+        Err(failure) => failure_location(failure),
     }
 }
 
 /// Returns the attributes for the device, node and stage of a failure, as far as they are known.
-fn place_of_failure(failure: &Failure) -> Vec<KeyValue> {
+fn failure_location(failure: &Failure) -> Vec<KeyValue> {
     let device = failure.device_id.as_deref().map(|device| text("rollcall.device_id", device));
     let node = failure.node.as_deref().map(|node| text("rollcall.node", node));
     let stage = failure.stage.map(|stage| text("rollcall.stage", stage.as_str()));

@@ -66,7 +66,7 @@ impl Import {
         let caller = permissions::who_am_i(channel.clone()).await?;
         let mut client = RegistryServiceClient::new(channel).max_decoding_message_size(IMPORT_BYTES as usize);
         let plan = self.plan(&mut client, &caller, request, file).await?;
-        plan.notes.iter().for_each(|note| output::tell(&format!("rollcall: {}", escape(note))));
+        plan.notes.iter().for_each(|note| output::print_stderr(&format!("rollcall: {}", escape(note))));
         if !plan.errors.is_empty() {
             return Err(self.report(&plan.errors)?);
         }
@@ -112,7 +112,7 @@ impl Import {
                     .await?
                     .into_inner());
             }
-            output::tell(
+            output::print_stderr(
                 "rollcall: the file is too large or the node too old to check in advance whether an id belongs \
                  to another group",
             );

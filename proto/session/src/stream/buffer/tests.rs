@@ -46,7 +46,7 @@ fn replies_match_golden_script() {
             }
             ["cancel", name] => drop(buffer.remove_reads(|read| read == name)),
             ["pass", seconds] => now += Duration::from_secs(script::number(seconds)),
-            ["room"] => effects.push(if buffer.has_room() { "room" } else { "full" }.to_owned()),
+            ["room"] => effects.push(if buffer.has_capacity() { "room" } else { "full" }.to_owned()),
             _ => panic!("unknown input {input:?}"),
         }
         effects.extend(std::iter::from_fn(|| buffer.next_reply(now)).map(describe));
@@ -66,7 +66,7 @@ proptest! {
         let (mut buffer, mut unsent, mut pieces) = (StreamBuffer::new(WINDOW), output.clone(), pieces.into_iter());
         let (mut arrived, mut received, mut delivered) = (BTreeMap::new(), 0, Vec::new());
         'reading: for (ahead, max_bytes, is_lost) in reads.into_iter().chain([(0, 6_000, false); 400]) {
-            if buffer.has_room() {
+            if buffer.has_capacity() {
                 match pieces.next() {
                     Some(length) => buffer.push(unsent.split_to(length)),
                     None => buffer.end(Ok(())),

@@ -20,24 +20,24 @@ use crate::storage::{
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) struct TestFolder {
-    pub(super) folder: TempDir,
+pub(super) struct TestDirectory {
+    pub(super) directory: TempDir,
 }
 
-impl TestFolder {
+impl TestDirectory {
     pub(super) fn new() -> Self {
-        Self { folder: tempfile::tempdir().unwrap() }
+        Self { directory: tempfile::tempdir().unwrap() }
     }
 
     /// Uses a memory-backed file system if available, for write-heavy tests that need no real disk.
     pub(super) fn in_memory() -> Self {
         let memory = std::path::Path::new("/dev/shm");
-        let folder = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
-        Self { folder: folder.unwrap() }
+        let directory = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
+        Self { directory: directory.unwrap() }
     }
 
     pub(super) fn dir(&self) -> DataDir {
-        DataDir::open(self.folder.path(), "n1").unwrap()
+        DataDir::open(self.directory.path(), "n1").unwrap()
     }
 
     pub(super) fn open(&self) -> Result<SledLog, StorageError> {

@@ -17,8 +17,8 @@ fn vote(term: u64) -> StoredVote {
 
 #[tokio::test]
 async fn writes_are_acknowledged_only_after_sync() {
-    let (folder, sync, completions) = (TestFolder::new(), ControlledSync::new(), Completions::new());
-    let log = folder.open_with(&sync);
+    let (directory, sync, completions) = (TestDirectory::new(), ControlledSync::new(), Completions::new());
+    let log = directory.open_with(&sync);
     sync.set(SyncMode::Block);
     log.append(entries(1, 0..3), completions.with(|result| result.is_ok())).await.unwrap();
     assert_eq!(all(&log).await, entries(1, 0..3), "entries should be readable before the sync");
@@ -38,8 +38,8 @@ async fn writes_are_acknowledged_only_after_sync() {
 
 #[tokio::test]
 async fn completions_run_in_append_order() {
-    let (folder, completions) = (TestFolder::new(), Completions::new());
-    let log = folder.open().unwrap();
+    let (directory, completions) = (TestDirectory::new(), Completions::new());
+    let log = directory.open().unwrap();
     for index in 0..500 {
         let number = completions.with(move |result| result.map(|()| index).unwrap());
         log.append(entries(1, index..index + 1), number).await.unwrap();
@@ -51,8 +51,8 @@ async fn completions_run_in_append_order() {
 
 #[tokio::test]
 async fn appends_queue_for_a_blocked_disk_until_the_backlog_is_full() {
-    let (folder, sync, completions) = (TestFolder::new(), ControlledSync::new(), Completions::new());
-    let log = folder.open_with(&sync);
+    let (directory, sync, completions) = (TestDirectory::new(), ControlledSync::new(), Completions::new());
+    let log = directory.open_with(&sync);
     sync.set(SyncMode::Block);
     for index in 0..5 {
         let queued = log.append(entries(1, index..index + 1), completions.with(drop));
@@ -73,8 +73,9 @@ async fn appends_queue_for_a_blocked_disk_until_the_backlog_is_full() {
 #[tokio::test]
 async fn io_error_poisons_store_and_fails_pending_writes() {
     for errno in [ENOSPC, EIO] {
-        let (folder, sync, completions) = (TestFolder::new(), ControlledSync::new(), Completions::new());
-        let log = folder.open_with(&sync);
+        let (directory, sync, completions) =
+            (TestDirectory::new(), ControlledSync::new(), Completions::new());
+        let log = directory.open_with(&sync);
         append(&log, entries(1, 0..1)).await.unwrap();
         sync.set(SyncMode::Block);
         log.append(entries(1, 1..2), completions.with(|result| result)).await.unwrap();
@@ -100,8 +101,8 @@ async fn io_error_poisons_store_and_fails_pending_writes() {
 
 #[tokio::test]
 async fn non_contiguous_append_is_rejected() {
-    let folder = TestFolder::new();
-    let log = folder.open().unwrap();
+    let directory = TestDirectory::new();
+    let log = directory.open().unwrap();
     append(&log, entries(1, 0..1)).await.unwrap();
     assert!(matches!(
         append(&log, entries(1, 5..6)).await,
@@ -112,20 +113,20 @@ async fn non_contiguous_append_is_rejected() {
 
 #[tokio::test]
 async fn committed_index_is_persisted_on_close() {
-    let folder = TestFolder::new();
-    let log = folder.open().unwrap();
+    let directory = TestDirectory::new();
+    let log = directory.open().unwrap();
     append(&log, entries(1, 0..3)).await.unwrap();
     log.save_committed(Some(id(1, 2))).unwrap();
     assert_eq!(log.committed(), Some(id(1, 2)));
     log.close().await.unwrap();
     drop(log);
-    assert_eq!(folder.open().unwrap().committed(), Some(id(1, 2)));
+    assert_eq!(directory.open().unwrap().committed(), Some(id(1, 2)));
 }
 
 #[tokio::test]
 async fn closed_log_rejects_writes() {
-    let folder = TestFolder::new();
-    let log = folder.open().unwrap();
+    let directory = TestDirectory::new();
+    let log = directory.open().unwrap();
     log.close().await.unwrap();
     assert!(matches!(append(&log, entries(1, 0..1)).await, Err(StorageError::Closed)));
     assert!(matches!(log.save_vote(vote(1)).await, Err(StorageError::Closed)));
@@ -133,12 +134,12 @@ async fn closed_log_rejects_writes() {
 
 #[tokio::test]
 async fn open_waits_for_previous_lock_release() {
-    let folder = TestFolder::new();
-    let log = folder.open().unwrap();
+    let directory = TestDirectory::new();
+    let log = directory.open().unwrap();
     append(&log, entries(1, 0..1)).await.unwrap();
     log.close().await.unwrap();
     drop(log);
-    let dir = folder.dir();
+    let dir = directory.dir();
     let held = std::fs::File::open(dir.log_path().join("db")).unwrap();
     assert!(fs4::fs_std::FileExt::try_lock_exclusive(&held).unwrap());
     let opening = tokio::task::spawn_blocking(move || SledLog::open(&dir));

@@ -136,10 +136,10 @@ async fn write(log: SledLog, acknowledged: Acknowledged, mut rng: StdRng) {
 }
 
 /// Runs the workload for `seed` and returns the resulting cuts.
-fn cut_repeatedly(folder: &TestFolder, seed: u64) -> Receiver<Cut> {
+fn cut_repeatedly(directory: &TestDirectory, seed: u64) -> Receiver<Cut> {
     let (sender, cuts) = sync_channel(1);
     let acknowledged = Acknowledged::default();
-    let dir = folder.dir();
+    let dir = directory.dir();
     let cutter = Cutter {
         path: dir.log_path().join("db"),
         acknowledged: acknowledged.clone(),
@@ -159,7 +159,7 @@ fn cut_repeatedly(folder: &TestFolder, seed: u64) -> Receiver<Cut> {
 
 /// Opens the log as left by `cut`. Returns an error if an acknowledged entry is missing.
 async fn check_after_cut(log_path: &Path, cut: &Cut) -> Result<(), String> {
-    let after = TestFolder::in_memory();
+    let after = TestDirectory::in_memory();
     let dir: DataDir = after.dir();
     fs::create_dir(dir.log_path()).unwrap();
     for name in fs::read_dir(log_path).unwrap() {
@@ -188,9 +188,9 @@ async fn acknowledged_entries_survive_power_failure() {
     let (mut lost, mut seed) = (Vec::new(), 0);
     let mut left = wanted;
     while left > 0 {
-        let folder = TestFolder::in_memory();
-        let log_path = folder.dir().log_path();
-        let cuts = cut_repeatedly(&folder, seed);
+        let directory = TestDirectory::in_memory();
+        let log_path = directory.dir().log_path();
+        let cuts = cut_repeatedly(&directory, seed);
         for cut in cuts.iter().take(left.min(CUTS / 2)) {
             left -= 1;
             if let Err(what) = check_after_cut(&log_path, &cut).await {

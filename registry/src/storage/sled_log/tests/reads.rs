@@ -8,22 +8,22 @@ use crate::{
     storage::{LogBackend, LogState, MemoryDisk, MemoryLog, SledLog, StoredEntry, memory::SyncPolicy},
 };
 
-async fn reopened(folder: &TestFolder, log: SledLog) -> SledLog {
+async fn reopened(directory: &TestDirectory, log: SledLog) -> SledLog {
     log.close().await.unwrap();
     drop(log);
-    folder.open().unwrap()
+    directory.open().unwrap()
 }
 
 #[tokio::test]
 async fn entries_of_all_sizes_can_be_read() {
-    let folder = TestFolder::new();
-    let log = folder.open().unwrap();
+    let directory = TestDirectory::new();
+    let log = directory.open().unwrap();
     let sizes = [0, 1, 200, 6_000, 6_117, 6_118, 6_144, 7_000, 100_000, limits::LOG_ENTRY_BYTES, 5];
     let written: Vec<StoredEntry> =
         sizes.iter().zip(0..).map(|(&bytes, index)| entry_of(1, index, bytes)).collect();
     append(&log, written.clone()).await.unwrap();
     assert_eq!(all(&log).await, written);
-    let log = reopened(&folder, log).await;
+    let log = reopened(&directory, log).await;
     assert_eq!(all(&log).await, written);
     for (index, entry) in written.iter().enumerate() {
         let index = index as u64;
@@ -33,36 +33,36 @@ async fn entries_of_all_sizes_can_be_read() {
 
 #[tokio::test]
 async fn sled_values_stay_within_size_limit() {
-    let folder = TestFolder::new();
-    let log = folder.open().unwrap();
+    let directory = TestDirectory::new();
+    let log = directory.open().unwrap();
     for (index, bytes) in [50_000, 6_144, 6_000, 3_000, 3_000, 3_000].into_iter().enumerate() {
         append(&log, vec![entry_of(1, index as u64, bytes)]).await.unwrap();
     }
     append(&log, (6..200).map(|index| entry_of(1, index, 200)).collect()).await.unwrap();
     log.close().await.unwrap();
     drop(log);
-    folder.with_tree(|tree| {
+    directory.with_tree(|tree| {
         let largest = tree.iter().values().map(|value| value.unwrap().len()).max();
         assert!(largest.unwrap() <= limits::LOG_VALUE_BYTES);
     });
-    let blobs = std::fs::read_dir(folder.dir().log_path().join("blobs")).unwrap().count();
+    let blobs = std::fs::read_dir(directory.dir().log_path().join("blobs")).unwrap().count();
     assert_eq!(blobs, 0, "sled should create no blobs, because blobs are never synced");
 }
 
 #[tokio::test]
 async fn oversized_entry_is_rejected_and_log_stays_usable() {
-    let folder = TestFolder::new();
-    let log = folder.open().unwrap();
+    let directory = TestDirectory::new();
+    let log = directory.open().unwrap();
     assert!(append(&log, vec![entry_of(1, 0, limits::LOG_ENTRY_BYTES + 1)]).await.is_err());
     append(&log, entries(1, 0..1)).await.unwrap();
 }
 
 #[tokio::test]
 async fn read_respects_limit_but_returns_at_least_one_entry() {
-    let folder = TestFolder::new();
-    let log = folder.open().unwrap();
+    let directory = TestDirectory::new();
+    let log = directory.open().unwrap();
     append(&log, entries(1, 0..100)).await.unwrap();
-    let log = reopened(&folder, log).await;
+    let log = reopened(&directory, log).await;
     assert_eq!(log.read(10..90, 1_050).await.unwrap(), entries(1, 10..20));
     assert_eq!(log.read(10..90, 0).await.unwrap(), entries(1, 10..11));
     assert_eq!(log.read(90..200, usize::MAX).await.unwrap(), entries(1, 90..100));
@@ -71,59 +71,59 @@ async fn read_respects_limit_but_returns_at_least_one_entry() {
 
 #[tokio::test]
 async fn truncated_tail_can_be_rewritten() {
-    let folder = TestFolder::new();
-    let log = folder.open().unwrap();
+    let directory = TestDirectory::new();
+    let log = directory.open().unwrap();
     append(&log, entries(1, 0..100)).await.unwrap();
     log.truncate_after(Some(id(1, 40))).await.unwrap();
     assert_eq!(log.state(), LogState { purged: None, last: Some(id(1, 40)) });
-    let log = reopened(&folder, log).await;
+    let log = reopened(&directory, log).await;
     assert_eq!(all(&log).await, entries(1, 0..41));
     append(&log, entries(2, 41..50)).await.unwrap();
-    let log = reopened(&folder, log).await;
+    let log = reopened(&directory, log).await;
     assert_eq!(all(&log).await, [entries(1, 0..41), entries(2, 41..50)].concat());
     log.truncate_after(None).await.unwrap();
     assert_eq!(all(&log).await, []);
-    let log = reopened(&folder, log).await;
+    let log = reopened(&directory, log).await;
     assert_eq!(log.state(), LogState::default());
 }
 
 #[tokio::test]
 async fn purged_entries_in_retained_chunk_are_not_returned() {
-    let folder = TestFolder::new();
-    let log = folder.open().unwrap();
+    let directory = TestDirectory::new();
+    let log = directory.open().unwrap();
     append(&log, entries(1, 0..100)).await.unwrap();
     log.purge(id(1, 40)).await.unwrap();
     assert_eq!(all(&log).await, entries(1, 41..100));
-    let log = reopened(&folder, log).await;
+    let log = reopened(&directory, log).await;
     assert_eq!(log.state(), LogState { purged: Some(id(1, 40)), last: Some(id(1, 99)) });
     assert_eq!(all(&log).await, entries(1, 41..100));
 }
 
 #[tokio::test]
 async fn purge_may_extend_past_last_entry() {
-    let folder = TestFolder::new();
-    let log = folder.open().unwrap();
+    let directory = TestDirectory::new();
+    let log = directory.open().unwrap();
     append(&log, entries(1, 0..10)).await.unwrap();
     log.purge(id(3, 500)).await.unwrap();
     append(&log, entries(3, 501..503)).await.unwrap();
-    let log = reopened(&folder, log).await;
+    let log = reopened(&directory, log).await;
     assert_eq!(log.state(), LogState { purged: Some(id(3, 500)), last: Some(id(3, 502)) });
     assert_eq!(all(&log).await, entries(3, 501..503));
     log.purge(id(3, 502)).await.unwrap();
-    let log = reopened(&folder, log).await;
+    let log = reopened(&directory, log).await;
     assert_eq!(log.state(), LogState { purged: Some(id(3, 502)), last: Some(id(3, 502)) });
 }
 
 #[tokio::test]
 async fn empty_log_may_start_at_any_index() {
-    let folder = TestFolder::new();
-    let log = folder.open().unwrap();
+    let directory = TestDirectory::new();
+    let log = directory.open().unwrap();
     append(&log, entries(1, 7..9)).await.unwrap();
-    let log = reopened(&folder, log).await;
+    let log = reopened(&directory, log).await;
     assert_eq!(all(&log).await, entries(1, 7..9));
     log.truncate_after(None).await.unwrap();
     append(&log, entries(1, 0..9)).await.unwrap();
-    let log = reopened(&folder, log).await;
+    let log = reopened(&directory, log).await;
     assert_eq!(all(&log).await, entries(1, 0..9));
 }
 
@@ -169,12 +169,12 @@ async fn run(log: &impl LogBackend, term: u64, step: &Step) {
 }
 
 async fn compare_with_memory(steps: Vec<Step>) {
-    let folder = TestFolder::new();
-    let mut log = folder.open().unwrap();
+    let directory = TestDirectory::new();
+    let mut log = directory.open().unwrap();
     let model = MemoryLog::open(&MemoryDisk::new(SyncPolicy::EachWrite));
     for (step, term) in steps.iter().zip(1..) {
         if matches!(step, Step::Reopen) {
-            log = reopened(&folder, log).await;
+            log = reopened(&directory, log).await;
         }
         run(&log, term, step).await;
         run(&model, term, step).await;
@@ -182,7 +182,7 @@ async fn compare_with_memory(steps: Vec<Step>) {
         let expected = model.read(0..u64::MAX, usize::MAX).await.unwrap();
         assert_eq!(all(&log).await, expected);
     }
-    let log = reopened(&folder, log).await;
+    let log = reopened(&directory, log).await;
     assert_eq!(log.state(), model.state());
     assert_eq!(all(&log).await, model.read(0..u64::MAX, usize::MAX).await.unwrap());
 }

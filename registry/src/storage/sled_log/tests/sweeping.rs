@@ -24,8 +24,8 @@ fn chunks(tree: &sled::Tree) -> usize {
 }
 
 /// Writes [`CHUNKS`] chunks, then purges all but the last ten entries while syncs are blocked.
-async fn purged(folder: &TestFolder, sync: &ControlledSync) -> SledLog {
-    let log = folder.open_with(sync);
+async fn purged(directory: &TestDirectory, sync: &ControlledSync) -> SledLog {
+    let log = directory.open_with(sync);
     for start in (0..CHUNKS).step_by(500) {
         let entries = (start..CHUNKS.min(start + 500)).map(|index| entry_of(1, index, BYTES));
         append(&log, entries.collect()).await.unwrap();
@@ -48,8 +48,8 @@ async fn swept(log: &SledLog) {
 
 #[tokio::test]
 async fn append_waits_for_at_most_one_sweep_step() {
-    let (folder, sync, completions) = (TestFolder::new(), ControlledSync::new(), Completions::new());
-    let log = purged(&folder, &sync).await;
+    let (directory, sync, completions) = (TestDirectory::new(), ControlledSync::new(), Completions::new());
+    let log = purged(&directory, &sync).await;
     let tree = log.shared.tree.clone();
     let left = completions.with(move |result| result.map(|()| chunks(&tree)).unwrap());
     log.append(vec![entry_of(1, CHUNKS, BYTES)], left).await.unwrap();
@@ -67,8 +67,8 @@ async fn append_waits_for_at_most_one_sweep_step() {
 
 #[tokio::test]
 async fn interrupted_sweep_resumes_after_reopen() {
-    let (folder, sync) = (TestFolder::new(), ControlledSync::new());
-    let log = purged(&folder, &sync).await;
+    let (directory, sync) = (TestDirectory::new(), ControlledSync::new());
+    let log = purged(&directory, &sync).await;
     let closing = tokio::spawn({
         let log = log.clone();
         async move { log.close().await }
@@ -80,7 +80,7 @@ async fn interrupted_sweep_resumes_after_reopen() {
     assert!(left > 15 * LOG_SWEEP_KEYS, "only {left} chunks are left, so the sweep was not interrupted");
     drop(log);
 
-    let log = folder.open().unwrap();
+    let log = directory.open().unwrap();
     let kept: Vec<_> = (CHUNKS - 10..CHUNKS).map(|index| entry_of(1, index, BYTES)).collect();
     assert_eq!(log.state(), LogState { purged: Some(id(1, CHUNKS - 11)), last: Some(id(1, CHUNKS - 1)) });
     assert_eq!(all(&log).await, kept);
@@ -90,8 +90,8 @@ async fn interrupted_sweep_resumes_after_reopen() {
 
 #[tokio::test]
 async fn sweeping_outpaces_appends() {
-    let (folder, sync) = (TestFolder::new(), ControlledSync::new());
-    let log = purged(&folder, &sync).await;
+    let (directory, sync) = (TestDirectory::new(), ControlledSync::new());
+    let log = purged(&directory, &sync).await;
     sync.set(SyncMode::Succeed);
     let mut next = CHUNKS;
     let mut max_chunks = 0;

@@ -34,7 +34,7 @@ impl Script {
         Self { start, schedule, out: HashMap::new(), effects: String::new() }
     }
 
-    fn say(&mut self, effect: std::fmt::Arguments<'_>) {
+    fn record_effect(&mut self, effect: std::fmt::Arguments<'_>) {
         writeln!(self.effects, "{effect}").expect("writing to a String cannot fail");
     }
 
@@ -66,13 +66,13 @@ impl Script {
             match self.schedule.step(now) {
                 Step::Send(attempt) => {
                     self.out.insert(attempt.target, attempt);
-                    self.say(format_args!("call {}, attempt {}", attempt.target, attempt.number));
+                    self.record_effect(format_args!("call {}, attempt {}", attempt.target, attempt.number));
                 }
-                Step::GiveUp(target) => self.say(format_args!("give up {target}")),
-                Step::Wait(None) => return self.say(format_args!("wait")),
+                Step::GiveUp(target) => self.record_effect(format_args!("give up {target}")),
+                Step::Wait(None) => return self.record_effect(format_args!("wait")),
                 Step::Wait(Some(until)) => {
                     let until = (until - self.start).as_millis();
-                    return self.say(format_args!("wait until {until}"));
+                    return self.record_effect(format_args!("wait until {until}"));
                 }
                 Step::Over => return self.over(),
             }
@@ -82,7 +82,7 @@ impl Script {
     fn over(&mut self) {
         let counts = self.schedule.counts().clone();
         let [not_executed, unknown, executed] = Outcome::ALL.map(|outcome| counts.failures(outcome));
-        self.say(format_args!(
+        self.record_effect(format_args!(
             "over: {} answered, {not_executed} not executed, {unknown} unknown, {executed} executed",
             counts.answers()
         ));
@@ -95,7 +95,7 @@ impl Script {
         let outcome =
             Outcome::ALL.into_iter().find(|one| one.as_str() == outcome).expect("unknown outcome in script");
         let verdict = self.schedule.failed(attempt, &Failure::new(reason, outcome, ""), now);
-        self.say(format_args!("{verdict:?} {device}"));
+        self.record_effect(format_args!("{verdict:?} {device}"));
     }
 }
 

@@ -218,7 +218,7 @@ fn group(states: &'static [State], nodes: u64, devices: usize) -> impl Strategy<
 
 /// Checks that the call starts immediately if it can, or else queues if it can, and that a key selects
 /// the first such device.
-fn check_finds_room(group: &Group) -> Result<(), TestCaseError> {
+fn check_finds_capacity(group: &Group) -> Result<(), TestCaseError> {
     let run = group.run();
     match (group.first(State::Idle).or(group.first(State::Busy)), &run.result) {
         (Some(best), Ok(device)) => {
@@ -235,7 +235,7 @@ fn check_finds_room(group: &Group) -> Result<(), TestCaseError> {
 proptest! {
     #[test]
     fn call_is_refused_only_if_no_device_has_room(group in group(&STATES, 3, 8)) {
-        check_finds_room(&group)?;
+        check_finds_capacity(&group)?;
     }
 
     #[test]
@@ -246,7 +246,7 @@ proptest! {
         if let Some(idle) = idle {
             idle.get_mut(&mut group.devices).state = State::Idle;
         }
-        check_finds_room(&group)?;
+        check_finds_capacity(&group)?;
         // Each node refuses at most three times before the call queues, and three times afterwards.
         prop_assert!(group.run().log.len() <= 3 * 6 + 1);
     }

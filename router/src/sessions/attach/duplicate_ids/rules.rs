@@ -66,7 +66,7 @@ pub(crate) struct Flap {
 pub(crate) enum TakeoverLog {
     Now,
     /// Skip it, because another was logged recently.
-    LoggedLately,
+    LoggedRecently,
 }
 
 impl TakeoverHistory {
@@ -157,7 +157,7 @@ impl DuplicateIds {
         let recently =
             |logged: Instant| now.saturating_duration_since(logged) < limits::TAKEOVER_LOG_INTERVAL;
         let log =
-            if history.logged.is_some_and(recently) { TakeoverLog::LoggedLately } else { TakeoverLog::Now };
+            if history.logged.is_some_and(recently) { TakeoverLog::LoggedRecently } else { TakeoverLog::Now };
         if log == TakeoverLog::Now {
             history.logged = Some(now);
         }

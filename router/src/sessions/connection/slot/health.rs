@@ -53,7 +53,7 @@ impl OpenSlot {
                 self.device.eject(&mut ended);
                 self.report(ended, outbox, effects, |_| failures::ejected());
             }
-            HealthAction::LetBack => {
+            HealthAction::Readmit => {
                 metrics.ejected_now.decrement(1.0);
                 tracing::info!(device = %self.live.key, "readmitting device after a successful health check");
                 self.device.readmit(now);

@@ -26,7 +26,7 @@ use crate::{
         connection::{
             effects::Effects,
             host::Request,
-            incoming::{DeviceResult, FormerCall},
+            incoming::{DeviceResult, PreviousCall},
             result_window::ResultWindow,
         },
         device::calls::Tag,
@@ -189,7 +189,7 @@ impl OpenSlot {
                 receiving.end(key);
                 let memory = std::mem::replace(&mut partial.memory, ResultMemory::None);
                 if !matches!(memory, ResultMemory::Reserved(_)) && flow == Flow::OnCredit {
-                    receiving.let_pass(key, partial.chunk_bytes);
+                    receiving.grant_for_discard(key, partial.chunk_bytes);
                 }
             }
         }
@@ -230,7 +230,7 @@ impl OpenSlot {
         let failure = Failure::new(Reason::Cancelled, outcome, "the agent cancelled the call");
         if cancelled.tag == 0 {
             let Some(token) = CallToken::from_bytes(&cancelled.token) else { return FrameStatus::Late };
-            return self.replayed_answer(FormerCall { token, epoch: Epoch(0) }, Err(failure), inbox);
+            return self.replayed_answer(PreviousCall { token, epoch: Epoch(0) }, Err(failure), inbox);
         }
         // An agent cancels a call by itself when the call's time is up.
         if cancelled.executed {
@@ -283,7 +283,7 @@ impl OpenSlot {
                 "a chunked result with tag 0 started before the previous one was complete",
             );
         }
-        let Some(call) = result.former.as_deref().copied() else { return FrameStatus::Late };
+        let Some(call) = result.previous.as_deref().copied() else { return FrameStatus::Late };
         if is_too_large(&result, inbox.max_payload_bytes) {
             let message = "the device's reply exceeds the size limit";
             let failure = Failure::new(Reason::PayloadTooLarge, Outcome::Executed, message);
@@ -321,7 +321,7 @@ impl OpenSlot {
 
     fn replayed_whole(
         &mut self,
-        call: FormerCall,
+        call: PreviousCall,
         result: DeviceResult,
         payload: Payload,
         inbox: FrameContext<'_>,
@@ -344,11 +344,11 @@ impl OpenSlot {
     /// routes its result to the origin.
     fn replayed_answer(
         &mut self,
-        call: FormerCall,
+        call: PreviousCall,
         answer: DeliveryResult,
         inbox: FrameContext<'_>,
     ) -> FrameStatus {
-        let FormerCall { token, epoch } = call;
+        let PreviousCall { token, epoch } = call;
         if let Some(tag) = self.device.tag_of(token) {
             return self.finish(tag, inbox, |timings| answer.map(|reply| DeviceReply { timings, ..reply }));
         }

@@ -175,21 +175,21 @@ impl State {
         }
         match then {
             CallsAfterClose::End => {
-                self.close_slot_saying(live.slot, EndCause::Closed, code, message, effects)
+                self.close_slot_with_message(live.slot, EndCause::Closed, code, message, effects)
             }
             CallsAfterClose::Wait => {
-                self.say_closed(live.slot, code, message);
+                self.send_closed(live.slot, code, message);
                 self.leave(live.slot, code, now, effects);
             }
         }
     }
 
-    fn say_closed(&mut self, slot: u32, code: CloseCode, message: String) {
+    fn send_closed(&mut self, slot: u32, code: CloseCode, message: String) {
         let closed = device::Closed { code: code.into(), message, retry_after: None };
         self.outbox.push_control(frame(slot, Frame::Closed(closed)));
     }
 
-    pub(crate) fn close_slot_saying(
+    pub(crate) fn close_slot_with_message(
         &mut self,
         slot: u32,
         cause: EndCause,
@@ -197,7 +197,7 @@ impl State {
         message: String,
         effects: &mut Effects,
     ) {
-        self.say_closed(slot, code, message);
+        self.send_closed(slot, code, message);
         self.close_slot(slot, cause, code, effects);
     }
 

@@ -31,7 +31,7 @@ impl State {
             return closed.event(event, &self.context, now, effects);
         }
         let mut has_dropped = false;
-        self.hear(slot, now, effects, |open, inbox| {
+        self.with_session(slot, now, effects, |open, inbox| {
             let status = open.event(event, inbox);
             has_dropped = open.has_dropped_events();
             status
@@ -85,7 +85,13 @@ impl State {
         }
         let open: Vec<u32> = self.open_devices().map(|open| open.live.slot).collect();
         for slot in open {
-            self.close_slot_saying(slot, EndCause::Lost, CloseCode::GoingAway, message.to_owned(), effects);
+            self.close_slot_with_message(
+                slot,
+                EndCause::Lost,
+                CloseCode::GoingAway,
+                message.to_owned(),
+                effects,
+            );
         }
     }
 

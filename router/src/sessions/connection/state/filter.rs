@@ -27,7 +27,7 @@ impl State {
     /// Sets or removes the filter of the connection's current and future sessions.
     pub(crate) fn set_filter(&mut self, filter: Option<&Arc<dyn CallFilter>>) {
         self.release_held_calls();
-        let due = self.filtered.take().and_then(|former| former.due);
+        let due = self.filtered.take().and_then(|previous| previous.due);
         self.filtered =
             filter.map(|filter| Box::new(Filtered { filter: Arc::clone(filter), held: Vec::new(), due }));
         self.open_devices().for_each(|open| open.live.status.set_filter(filter.cloned()));

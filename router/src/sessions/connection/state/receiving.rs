@@ -84,9 +84,9 @@ impl State {
             Phase::Talking => {
                 let (part, missing) = ((result.slot, result.tag), result.missing());
                 self.liveness.result_received(part, now);
-                self.hear(result.slot, now, effects, |slot, inbox| slot.result(result, inbox));
+                self.with_session(result.slot, now, effects, |slot, inbox| slot.result(result, inbox));
                 if self.outbox.flow() == Flow::OnCredit {
-                    self.receiving.let_pass(part, missing);
+                    self.receiving.grant_for_discard(part, missing);
                 }
             }
             Phase::Ending => {}
@@ -130,22 +130,22 @@ impl State {
                 self.result(DeviceResult::new(slot, *result), now, effects)
             }
             (Phase::Talking, In::Chunk(chunk)) => {
-                self.hear(slot, now, effects, |slot, inbox| slot.chunk(chunk, inbox))
+                self.with_session(slot, now, effects, |slot, inbox| slot.chunk(chunk, inbox))
             }
             (Phase::Talking, In::Cancelled(cancelled)) => {
-                self.hear(slot, now, effects, |slot, inbox| slot.cancelled(cancelled, inbox));
+                self.with_session(slot, now, effects, |slot, inbox| slot.cancelled(cancelled, inbox));
             }
             (Phase::Talking, In::Refused(refused)) => {
-                self.hear(slot, now, effects, |slot, inbox| slot.refused(refused, inbox));
+                self.with_session(slot, now, effects, |slot, inbox| slot.refused(refused, inbox));
             }
             (Phase::Talking, In::Missing(missing)) => {
-                self.hear(slot, now, effects, |slot, inbox| slot.missing(&missing, inbox.effects));
+                self.with_session(slot, now, effects, |slot, inbox| slot.missing(&missing, inbox.effects));
             }
             (Phase::Talking, In::Started(started)) => {
-                self.hear(slot, now, effects, |slot, inbox| slot.started(&started, inbox));
+                self.with_session(slot, now, effects, |slot, inbox| slot.started(&started, inbox));
             }
             (Phase::Talking, In::Streams(streams)) => {
-                self.hear(slot, now, effects, |slot, inbox| {
+                self.with_session(slot, now, effects, |slot, inbox| {
                     slot.device.set_tunnel_capacity(streams.tunnel_capacity);
                     slot.streams(streams, inbox)
                 });
@@ -241,14 +241,14 @@ impl State {
                 profile: Arc::new(profile),
             }),
             Err(message) => {
-                self.close_slot_saying(slot, EndCause::Closed, CloseCode::Invalid, message, effects)
+                self.close_slot_with_message(slot, EndCause::Closed, CloseCode::Invalid, message, effects)
             }
         }
     }
 
     /// Runs the handler `frame` on the session in `slot`. The caller is responsible for publishing
     /// the session's load.
-    pub(super) fn hear(
+    pub(super) fn with_session(
         &mut self,
         slot: u32,
         now: Instant,

@@ -11,24 +11,24 @@ use super::{Phase, State, frame};
 use crate::sessions::{connection::effects::Effects, live_device::LiveSession, table::transition::Event};
 
 impl State {
-    /// Replaces the session with the epoch `former` by its re-announced version `live`, and queues
-    /// `Attached`. Returns `false` if the session has ended or was superseded.
+    /// Replaces the session with the epoch `previous` by its re-announced version `live`, and
+    /// queues `Attached`. Returns `false` if the session has ended or was superseded.
     pub(crate) fn renewed(
         &mut self,
-        former: Epoch,
+        previous: Epoch,
         live: Arc<LiveSession>,
         attached: device::Attached,
         now: Instant,
         effects: &mut Effects,
     ) -> bool {
         let slot = live.slot;
-        let Some((outbox, open)) = self.open_slot(slot, former) else { return false };
+        let Some((outbox, open)) = self.open_slot(slot, previous) else { return false };
         if open.has_successor {
             return false;
         }
         // Add the new epoch first, so that the device is never missing from its groups.
         effects.changes.push((live.epoch, Event::Renewed(Arc::clone(&live))));
-        effects.changes.push((former, Event::Replaced(Arc::clone(&open.live))));
+        effects.changes.push((previous, Event::Replaced(Arc::clone(&open.live))));
         outbox.push_control(frame(slot, Frame::Attached(attached)));
         open.renew(live, now, outbox, effects);
         open.publish();

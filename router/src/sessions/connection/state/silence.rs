@@ -24,7 +24,7 @@ impl State {
 
     /// Records that a frame has arrived.
     pub(super) fn frame_received(&mut self, now: Instant) {
-        self.last_heard = now;
+        self.last_received = now;
         if self.liveness.frame_received() {
             for open in self.open_devices() {
                 tracing::info!(device = %open.live.key, "silent device is responding again");
@@ -40,9 +40,9 @@ impl State {
         now: Instant,
         effects: &mut Effects,
     ) {
-        let last_heard = self.last_heard;
+        let last_received = self.last_received;
         self.receive(frames, None, now, effects);
-        self.last_heard = last_heard;
+        self.last_received = last_received;
     }
 
     /// Updates the round-trip time if the pong's `number` matches the latest ping. An unprompted pong

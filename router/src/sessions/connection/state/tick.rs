@@ -21,7 +21,7 @@ impl State {
             self.liveness.allow_for_congestion(now);
         }
         if is_receiving && self.silence(now) >= interval {
-            self.last_heard = now;
+            self.last_received = now;
         }
         let has_heartbeats = self.transport.has_heartbeats();
         let may_time_out = has_heartbeats && sweep == Sweep::Strict;

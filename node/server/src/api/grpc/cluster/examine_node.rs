@@ -113,7 +113,7 @@ async fn peers(cluster: &Registry, router: &Router<Registry>) -> Vec<PeerConnect
 
 /// Returns the problems that this node would have if it restarted now.
 async fn next_start(running: Settings) -> NextStart {
-    let look = move || {
+    let inspect = move || {
         let settings = match config::reload() {
             Some(Ok(settings)) => settings,
             Some(Err(problems)) => {
@@ -123,10 +123,10 @@ async fn next_start(running: Settings) -> NextStart {
             None => running,
         };
         // Suppress startup warnings, which would be misleading in the log of a running node.
-        with_default(NoSubscriber::default(), || NextStart::look(&settings, wall_clock()))
+        with_default(NoSubscriber::default(), || NextStart::inspect(&settings, wall_clock()))
     };
     // The check reads files, so it can block. If it panics, no problems are reported.
-    spawn_blocking(look).await.unwrap_or_default()
+    spawn_blocking(inspect).await.unwrap_or_default()
 }
 
 /// Returns the addresses to resolve: the join list and the addresses that nodes advertise.

@@ -31,7 +31,7 @@ use crate::{
         error::Refusal,
         grpc::{
             consistency::cluster_id, convert, page::Page, peer::other_nodes::OtherNodes,
-            registry::route_explanation::asked_here,
+            registry::route_explanation::check_addressed_node,
         },
     },
     calls::InvalidField,
@@ -222,7 +222,7 @@ impl ClusterService for ClusterApi {
     ) -> Result<Response<Self::DrainNodeStream>, Status> {
         about_node(&request, &request.get_ref().name);
         let request = request.into_inner();
-        asked_here(&self.cluster, &request.name)?;
+        check_addressed_node(&self.cluster, &request.name)?;
         let drain = Drain {
             cluster: self.cluster.clone(),
             router: self.router.clone(),
@@ -239,7 +239,7 @@ impl ClusterService for ClusterApi {
     ) -> Result<Response<RebalanceNodeResponse>, Status> {
         about_node(&request, &request.get_ref().name);
         let request = request.into_inner();
-        asked_here(&self.cluster, &request.name)?;
+        check_addressed_node(&self.cluster, &request.name)?;
         Ok(Response::new(rebalance_node::rebalance(&self.cluster, &self.router, &request)))
     }
 
@@ -248,7 +248,7 @@ impl ClusterService for ClusterApi {
         request: Request<ExamineNodeRequest>,
     ) -> Result<Response<ExamineNodeResponse>, Status> {
         about_node(&request, &request.get_ref().name);
-        asked_here(&self.cluster, &request.into_inner().name)?;
+        check_addressed_node(&self.cluster, &request.into_inner().name)?;
         let readiness = self.readiness.borrow().clone();
         let examined =
             examine_node::examine(&self.cluster, &self.router, &self.calls, &self.settings, readiness)
@@ -262,7 +262,7 @@ impl ClusterService for ClusterApi {
     ) -> Result<Response<SetLogFilterResponse>, Status> {
         about_node(&request, &request.get_ref().name);
         let request = request.into_inner();
-        asked_here(&self.cluster, &request.name)?;
+        check_addressed_node(&self.cluster, &request.name)?;
         let former = logging::filter();
         if !request.filter.is_empty() {
             logging::set_filter(&request.filter)

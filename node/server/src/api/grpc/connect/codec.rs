@@ -6,7 +6,7 @@ use prost_reflect::{DynamicMessage, MessageDescriptor};
 use serde_json::Deserializer;
 
 pub(super) use crate::api::grpc::framing::{COMPRESSED, END, Frames, frame};
-use crate::{descriptors, field_limit, limits::JSON_AT_ONCE_BYTES};
+use crate::{descriptors, field_limit, limits::JSON_INLINE_BYTES};
 
 /// Returns an upper bound on the memory that [`to_proto`] needs for the structure of `json`.
 ///
@@ -61,7 +61,7 @@ async fn offload_if_large<T: Send + 'static>(
     bytes: usize,
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {
-    if bytes <= JSON_AT_ONCE_BYTES {
+    if bytes <= JSON_INLINE_BYTES {
         return work();
     }
     tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?
@@ -109,7 +109,7 @@ mod tests {
         let leaf = prop_oneof![prop::sample::select(frames.to_vec()).prop_map(str::to_owned), metadata];
         leaf.prop_recursive(8, 32, 2, |frame| {
             (frame, 1..40_usize).prop_map(|(frame, count)| {
-                let count = count.min(JSON_AT_ONCE_BYTES / 2 / frame.len()).max(1);
+                let count = count.min(JSON_INLINE_BYTES / 2 / frame.len()).max(1);
                 format!(r#"{{"packet":{{"frames":[{}]}}}}"#, vec![frame; count].join(","))
             })
         })

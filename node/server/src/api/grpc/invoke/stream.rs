@@ -34,7 +34,7 @@ use crate::{
         Arrival, CallContext, CallError, CallNames, CallPipeline, CallRequest, CallService, InvalidCall,
         InvalidField,
     },
-    limits::{STREAM_ANSWERS, STREAM_BURST, STREAM_CALLS},
+    limits::{STREAM_BURST, STREAM_CALLS, STREAM_RESULTS},
     telemetry::traces::Method,
     when_woken::when_woken,
 };
@@ -119,7 +119,7 @@ impl InvokeStream {
                 let refusal = self.cut_short();
                 return self.end(refusal).await;
             }
-            if self.answers.len() > STREAM_ANSWERS {
+            if self.answers.len() > STREAM_RESULTS {
                 return self.end(not_reading()).await;
             }
         }
@@ -281,7 +281,7 @@ impl InvokeStream {
 
 fn not_reading() -> Refusal {
     let message = format!(
-        "closing the stream because more than {STREAM_ANSWERS} results are unread: read results \
+        "closing the stream because more than {STREAM_RESULTS} results are unread: read results \
          while sending calls"
     );
     Refusal::of_reason(Reason::Overloaded, Outcome::Unknown, message)

@@ -78,7 +78,8 @@ impl OtherNodes {
         let (nodes, ask) = (self.cluster.view().nodes(), &ask);
         let others = nodes.iter().filter(|node| node.id != self.cluster.node());
         let asked = others.map(|node| async move {
-            let answer = self.ask_one(node, question.clone(), PEER_QUESTION, ask).await.map_err(String::from);
+            let answer =
+                self.query_one(node, question.clone(), PEER_QUESTION, ask).await.map_err(String::from);
             NodeResponse { node: node.name.clone(), answer }
         });
         join_all(asked).await
@@ -98,7 +99,7 @@ impl OtherNodes {
     {
         let mut nodes = self.cluster.view().nodes();
         nodes.retain(|node| node.id != self.cluster.node() && selected(node));
-        let asked = nodes.iter().map(|node| self.ask_one(node, request.clone(), PEER_SCAN_TIMEOUT, &ask));
+        let asked = nodes.iter().map(|node| self.query_one(node, request.clone(), PEER_SCAN_TIMEOUT, &ask));
         let results = join_all(asked).await;
         let mut responses = Responses { answers: Vec::new(), unanswered: Vec::new() };
         for (node, result) in nodes.iter().zip(results) {
@@ -115,7 +116,7 @@ impl OtherNodes {
     }
 
     /// Sends `request` to one node, and waits at most [`PEER_SCAN_TIMEOUT`] for the response.
-    pub(crate) async fn ask_node<Q, A, F>(
+    pub(crate) async fn query_node<Q, A, F>(
         &self,
         node: NodeId,
         request: Q,
@@ -126,10 +127,10 @@ impl OtherNodes {
     {
         let removed = || NoResponse::Unavailable("the node is no longer a member".to_owned());
         let node = self.cluster.view().node(node).ok_or_else(removed)?;
-        self.ask_one(&node, request, PEER_SCAN_TIMEOUT, ask).await
+        self.query_one(&node, request, PEER_SCAN_TIMEOUT, ask).await
     }
 
-    async fn ask_one<Q, A, F>(
+    async fn query_one<Q, A, F>(
         &self,
         node: &NodeView,
         question: Q,

@@ -20,7 +20,7 @@ impl UsageService for UsageApi {
         request: Request<ReportUsageRequest>,
     ) -> Result<Response<ReportUsageResponse>, Status> {
         check_cluster(&self.cluster, request.metadata())?;
-        self.policies.heard(request.into_inner());
+        self.policies.apply_report(request.into_inner());
         Ok(Response::new(ReportUsageResponse {}))
     }
 }

@@ -68,7 +68,7 @@ pub(super) async fn search(
             .await;
     let covered: HashSet<NodeId> = responses.answers.iter().map(|(node, _)| *node).collect();
     let mut results =
-        search_here(cluster, router, &request, |holder| holder.is_none_or(|it| !covered.contains(&it)));
+        search_local(cluster, router, &request, |holder| holder.is_none_or(|it| !covered.contains(&it)));
     for (_, response) in responses.answers {
         response.devices.into_iter().for_each(|device| results.keep(device));
         response.health_counts.iter().for_each(|count| results.count(count.health, count.devices));
@@ -83,11 +83,11 @@ pub(in crate::api::grpc) fn search_held(
     router: &Router<Registry>,
     request: &SearchDevicesRequest,
 ) -> SearchDevicesResponse {
-    search_here(cluster, router, request, |holder| holder == Some(cluster.node())).finish()
+    search_local(cluster, router, request, |holder| holder == Some(cluster.node())).finish()
 }
 
 /// Searches the local replica for the devices whose holder satisfies `covers`.
-fn search_here(
+fn search_local(
     cluster: &Registry,
     router: &Router<Registry>,
     request: &SearchDevicesRequest,

@@ -45,7 +45,7 @@ use crate::{
         validate,
     },
     descriptors::API,
-    limits::{GROUP_POLICY_BYTES, POLICY_CHANGE_ATTEMPTS, POLICY_CHANGES_AT_ONCE},
+    limits::{CONCURRENT_POLICY_CHANGES, GROUP_POLICY_BYTES, POLICY_CHANGE_ATTEMPTS},
     webhook::{self, WebhookChange, WebhookTargets},
 };
 
@@ -92,7 +92,7 @@ pub(crate) async fn set(
         replaced: &replaced,
         webhooks,
         author,
-        place: "policy".to_owned(),
+        field_path: "policy".to_owned(),
     };
     let check = || check_counts(&[(wanted(), wanted().change(cluster.view())?)], cluster.view());
     if let Err(refusal) = check() {
@@ -122,12 +122,17 @@ pub(crate) async fn apply(
     }
     let (view, mut changes, mut groups) = (cluster.view(), Vec::new(), HashSet::new());
     for (at, policy) in request.policies.iter().enumerate() {
-        let wanted =
-            WantedPolicy { policy, replaced: &replaced, webhooks, author, place: format!("policies[{at}]") };
+        let wanted = WantedPolicy {
+            policy,
+            replaced: &replaced,
+            webhooks,
+            author,
+            field_path: format!("policies[{at}]"),
+        };
         let change = wanted.change(view)?;
         if !groups.insert(change.group.clone()) {
             let problem = format!("`{}` appears more than once", policy.group);
-            return Err(InvalidField::new("group", problem).within(&wanted.place).into());
+            return Err(InvalidField::new("group", problem).within(&wanted.field_path).into());
         }
         if change.before != change.policy {
             change.check(view)?;
@@ -144,7 +149,7 @@ pub(crate) async fn apply(
         for policies in [first, others] {
             // Store concurrently, so that the Raft log batches the entries into one disk write.
             let stores: Vec<_> = policies.iter().map(|(wanted, _)| wanted.store(cluster)).collect();
-            let mut stores = stream::iter(stores).buffered(POLICY_CHANGES_AT_ONCE);
+            let mut stores = stream::iter(stores).buffered(CONCURRENT_POLICY_CHANGES);
             while let Some((_, stored)) = stores.try_next().await? {
                 index = index.max(stored);
             }
@@ -213,7 +218,7 @@ fn check_counts(changes: &[(WantedPolicy<'_>, Change)], view: &RegistryView) -> 
         changed.map_or_else(|| view.quotas(namespace), |(_, change)| change.policy.quotas()).webhooks
     };
     let webhooks = changes.iter().map(|(wanted, change)| WebhookChange {
-        place: &wanted.place,
+        field_path: &wanted.field_path,
         namespace: &change.group.namespace,
         webhooks: change.webhooks(),
     });
@@ -228,13 +233,13 @@ struct WantedPolicy<'a> {
     webhooks: &'a WebhookTargets,
     author: &'a Identity,
     /// The policy's field path in the request, for error messages.
-    place: String,
+    field_path: String,
 }
 
 impl WantedPolicy<'_> {
     /// Computes and validates the change relative to the local replica.
     fn change(&self, view: &RegistryView) -> Result<Change, Refusal> {
-        let within = |invalid: InvalidField| invalid.within(&self.place);
+        let within = |invalid: InvalidField| invalid.within(&self.field_path);
         let replaced = quotas::replaceable_by(self.author, self.replaced, self.policy);
         let change = Change::read(self.policy, &replaced, view).map_err(within)?;
         quotas::authorize(self, &change)?;

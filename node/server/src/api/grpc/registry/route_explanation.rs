@@ -50,7 +50,7 @@ static METHOD: Method =
 ///
 /// # Errors
 /// Fails if `from` names another node. If that node exists, the error includes its API address.
-pub(crate) fn asked_here(cluster: &Registry, from: &str) -> Result<(), Refusal> {
+pub(crate) fn check_addressed_node(cluster: &Registry, from: &str) -> Result<(), Refusal> {
     if from.is_empty() || from == cluster.status().name {
         return Ok(());
     }
@@ -91,7 +91,7 @@ impl RouteExplainer {
         }
         validate::name("namespace", &request.namespace)?;
         validate::group(self.cluster.view(), &request.namespace, &request.group)?;
-        asked_here(&self.cluster, &request.from)?;
+        check_addressed_node(&self.cluster, &request.from)?;
         let sender = Identity::of(extensions);
         let device = self.visible_device(&request, &sender);
         let mut explained = ExplainRouteResponse {
@@ -329,7 +329,7 @@ impl RouteExplainer {
             Ok(check_delivery(&self.router, request))
         } else {
             let ask = |mut node: StatusClient, request| async move { node.check_delivery(request).await };
-            self.others.ask_node(candidate.node, request, ask).await
+            self.others.query_node(candidate.node, request, ask).await
         };
         let failure = match response {
             Ok(CheckDeliveryResponse { failure: None, device_id, waits }) => {

@@ -22,16 +22,16 @@ pub(super) fn holder_step(
     cluster: &Registry,
     held: &SessionView,
     holder: &str,
-    held_here: bool,
+    held_locally: bool,
 ) -> RouteStep {
-    if held_here && !cluster.lease_held() {
+    if held_locally && !cluster.lease_held() {
         return step(
             "holder",
             true,
             format!("{holder}, this node, without its lease: `isolation` determines which calls it accepts"),
         );
     }
-    if held_here {
+    if held_locally {
         return step("holder", true, format!("{holder}, this node"));
     }
     match cluster.view().node(held.node) {

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use crate::{
     api::mqtt::encode::PublishResult,
     limits::{
-        MQTT_BACKLOG_BYTES, MQTT_DELAYED_EVENTS, MQTT_DELAYED_EVENTS_KEPT, MQTT_EVENT_RESERVE,
+        MQTT_BACKLOG_BYTES, MQTT_DELAYED_EVENT_RETENTION, MQTT_DELAYED_EVENTS, MQTT_EVENT_RESERVE,
         MQTT_HEAD_BYTES,
     },
 };
@@ -80,7 +80,7 @@ impl Backlog {
         let may_pass = match (&message.event, message.qos) {
             (None, QosPid::Level0) => true,
             (None, _) | (_, QosPid::Level0) => self.waiting.is_empty(),
-            _ => self.waiting.is_empty() && self.has_room(now),
+            _ => self.waiting.is_empty() && self.has_capacity(now),
         };
         if may_pass {
             self.charge(&message, now);
@@ -94,7 +94,7 @@ impl Backlog {
     /// Removes the oldest message if it is due.
     pub(super) fn next_due(&mut self, now: Instant) -> Option<Message> {
         self.delayed.take_if(|delayed| delayed.until <= now);
-        let message = self.has_room(now).then(|| self.waiting.pop_front())??;
+        let message = self.has_capacity(now).then(|| self.waiting.pop_front())??;
         self.bytes -= message.bytes();
         self.remember(&message, now);
         self.charge(&message, now);
@@ -141,7 +141,7 @@ impl Backlog {
         else {
             return;
         };
-        let until = now + MQTT_DELAYED_EVENTS_KEPT;
+        let until = now + MQTT_DELAYED_EVENT_RETENTION;
         let delayed =
             self.delayed.get_or_insert_with(|| Box::new(Delayed { fingerprints: VecDeque::new(), until }));
         delayed.until = until;
@@ -149,7 +149,7 @@ impl Backlog {
         delayed.fingerprints.push_front(fingerprint);
     }
 
-    fn has_room(&self, now: Instant) -> bool {
+    fn has_capacity(&self, now: Instant) -> bool {
         self.used_until + MQTT_EVENT_RESERVE <= now + EVENT_BURST
     }
 

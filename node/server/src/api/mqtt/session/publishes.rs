@@ -56,7 +56,7 @@ impl Session {
     pub(super) fn release_backlog(&mut self, now: Instant, effects: &mut Effects) {
         while let Some(message) = self.backlog.next_due(now) {
             // The client may be blocked until it receives this acknowledgement.
-            self.last_heard = now;
+            self.keep_alive_start = now;
             self.resends_progressed(now);
             self.pass_on(message, effects);
         }

@@ -57,7 +57,7 @@ impl Callers {
         let connection = caller.connection.clone();
         let (reply, rest) = self.invoke(caller, call, &traced, &BY_HTTP).await;
         let Some(rest) = rest else {
-            return counted_answer(reply, crate::gzip::is_accepted(&head.headers), &connection).await;
+            return charged_response(reply, crate::gzip::is_accepted(&head.headers), &connection).await;
         };
         let (content_type, first) = reply.into_http();
         response(&content_type, Body::from_stream(in_parts(first, rest)))
@@ -121,7 +121,7 @@ impl Callers {
         // Keep the body charged to the connection until it is parsed, because it may have to wait
         // for a blocking thread.
         let mut waiting = PartialRequest::new(connection.clone());
-        waiting.resize(body.len() as u64).map_err(|_over_limit| BodyError::NoRoom)?;
+        waiting.resize(body.len() as u64).map_err(|_over_limit| BodyError::NoCapacity)?;
         offload::run(format.cost(&body), move || {
             parameters.merge(format.parse(&body, limit)?)?;
             Ok(Call::from(parameters))
@@ -132,12 +132,12 @@ impl Callers {
 
 /// Converts a complete reply to a response.
 pub(super) async fn answer(reply: Reply, takes_gzip: bool) -> Response {
-    counted_answer(reply, takes_gzip, &ConnectionBudget::UNCOUNTED).await
+    charged_response(reply, takes_gzip, &ConnectionBudget::UNCOUNTED).await
 }
 
 /// Converts a complete reply to a response, which is charged to `connection` until the caller has
 /// read it.
-async fn counted_answer(reply: Reply, takes_gzip: bool, connection: &ConnectionBudget) -> Response {
+async fn charged_response(reply: Reply, takes_gzip: bool, connection: &ConnectionBudget) -> Response {
     let failure = reply.failure;
     let (content_type, body) = reply.into_http();
     let compressed = if takes_gzip { gzip::compressed(&body).await } else { None };

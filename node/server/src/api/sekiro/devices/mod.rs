@@ -112,8 +112,12 @@ impl Devices {
         let decision = self.admission.decide_as(&access::request_of(&peer, None), ATTACH);
         match access::settled(decision).await {
             Ok(admitted) => {
-                let (session, node) =
-                    self.connect(registration, UnknownActions::Perhaps, Some(&peer), admitted.credential);
+                let (session, node) = self.connect(
+                    registration,
+                    UnknownActions::Undetermined,
+                    Some(&peer),
+                    admitted.credential,
+                );
                 packets.codec_mut().limit = self.message_bytes + HEAD_BYTES;
                 carry(packets, Packets { most: self.message_bytes }, session, node).await;
             }

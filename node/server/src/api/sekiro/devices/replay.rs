@@ -37,7 +37,7 @@ fn replay<D: Dialect>(
     most: usize,
 ) -> Vec<device::Result> {
     let registration = Registration { group: "group".to_owned(), client_id: "client".to_owned() };
-    let mut session = Session::new(registration, 2, most, UnknownActions::Perhaps, 1);
+    let mut session = Session::new(registration, 2, most, UnknownActions::Undetermined, 1);
     let mut effects = Effects::default();
     let now = Instant::now();
     for (tag, metadata) in [(2, CallMark::new().headers().into_parts().1), (3, Default::default())] {

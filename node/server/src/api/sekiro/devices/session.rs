@@ -68,7 +68,7 @@ impl Registration {
 pub(super) enum UnknownActions {
     Answered,
     /// Not yet known: some clients reply, and others ignore the call.
-    Perhaps,
+    Undetermined,
 }
 
 /// A message for the device.
@@ -111,7 +111,7 @@ pub(super) struct Effects {
 }
 
 impl Effects {
-    fn tell_node(&mut self, frame: Frame) {
+    fn send_to_node(&mut self, frame: Frame) {
         let slot = if matches!(frame, Frame::Hello(_) | Frame::Pong(_)) { 0 } else { SLOT };
         self.frames.push(AttachRequest { slot, frame: Some(frame) });
     }
@@ -210,7 +210,7 @@ impl Session {
             Some(NodeFrame::Chunk(chunk)) => self.continued(chunk, now, effects),
             Some(NodeFrame::Cancel(cancel)) => self.cancelled(cancel.tag, now, effects),
             Some(NodeFrame::Ping(ping)) if self.takes_one_at_a_time() && !self.calls.is_empty() => {
-                effects.tell_node(Frame::Pong(Pong { number: ping.number }));
+                effects.send_to_node(Frame::Pong(Pong { number: ping.number }));
             }
             Some(NodeFrame::Ping(ping)) => {
                 self.heartbeat = Some((ping.number, now));
@@ -244,7 +244,7 @@ impl Session {
     pub(super) fn message(&mut self, message: FromDevice, now: Instant, effects: &mut Effects) {
         // Any message proves that the device is alive.
         if let Some((number, _)) = self.heartbeat.take() {
-            effects.tell_node(Frame::Pong(Pong { number }));
+            effects.send_to_node(Frame::Pong(Pong { number }));
             effects.messages.extend(self.held.drain(..));
         }
         match message {

@@ -48,7 +48,8 @@ pub(super) fn authorize(wanted: &WantedPolicy<'_>, change: &Change) -> Result<()
     }
     let what = format!("change the quotas of namespace `{}`", change.group.namespace);
     audit::refused_to(wanted.author, None, &what, "not permitted");
-    let message = format!("{}.quotas: only an administrator of the whole cluster may {what}", wanted.place);
+    let message =
+        format!("{}.quotas: only an administrator of the whole cluster may {what}", wanted.field_path);
     Err(Refusal::not_executed(Reason::PermissionDenied, message))
 }
 

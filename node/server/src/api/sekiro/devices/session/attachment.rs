@@ -107,7 +107,7 @@ impl Attachment {
 impl Session {
     /// Sends the initial `Hello` and `Attach` frames.
     pub(in crate::api::sekiro::devices) fn begin(&mut self, effects: &mut Effects) {
-        effects.tell_node(Frame::Hello(Hello {
+        effects.send_to_node(Frame::Hello(Hello {
             protocol_min: 1,
             protocol_max: 1,
             agent: "sekiro".to_owned(),
@@ -125,7 +125,7 @@ impl Session {
             capacity: self.capacity,
             ..Profile::default()
         };
-        effects.tell_node(Frame::Attach(Attach {
+        effects.send_to_node(Frame::Attach(Attach {
             device_id: self.registration.device_id(),
             instance: self.attachment.instance,
             attach_number: self.attachment.attaches,
@@ -191,7 +191,7 @@ impl Session {
             && (is_overdue || self.calls.is_empty() && self.parts.is_empty())
         {
             attachment.state = State::Detached;
-            effects.tell_node(Frame::Detach(Detach { reason: "the device is disconnecting".to_owned() }));
+            effects.send_to_node(Frame::Detach(Detach { reason: "the device is disconnecting".to_owned() }));
         }
         effects.ends |=
             attachment.state == State::Detached && (is_overdue || !attachment.is_device_initiated);

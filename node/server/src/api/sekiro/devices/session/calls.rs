@@ -83,7 +83,7 @@ impl CallRef {
     pub(super) fn reply(&self, content: Content, effects: &mut Effects) {
         let Content { payload, content_type, metadata } = content;
         let payload_bytes = payload.len() as u64;
-        effects.tell_node(Frame::Result(Box::new(CallResult {
+        effects.send_to_node(Frame::Result(Box::new(CallResult {
             payload,
             payload_bytes,
             content_type,
@@ -95,17 +95,17 @@ impl CallRef {
     /// Reports a handler error to the node.
     pub(super) fn fail(&self, message: String, effects: &mut Effects) {
         let error = Some(HandlerError { message });
-        effects.tell_node(Frame::Result(Box::new(CallResult { error, ..self.result() })));
+        effects.send_to_node(Frame::Result(Box::new(CallResult { error, ..self.result() })));
     }
 
     fn refuse(&self, reason: RefusedReason, message: &str, effects: &mut Effects) {
         let refused = Refused { tag: self.tag, reason: reason.into(), message: message.to_owned() };
-        effects.tell_node(Frame::Refused(refused));
+        effects.send_to_node(Frame::Refused(refused));
     }
 
     /// Confirms the call's cancellation to the node.
     pub(super) fn cancelled(&self, executed: bool, effects: &mut Effects) {
-        effects.tell_node(Frame::Cancelled(Cancelled { tag: self.tag, executed, token: Bytes::new() }));
+        effects.send_to_node(Frame::Cancelled(Cancelled { tag: self.tag, executed, token: Bytes::new() }));
     }
 }
 

@@ -93,7 +93,7 @@ fn answer(data: &'static str) -> DeviceReply {
 
 #[test]
 fn call_parameters_always_include_group_and_action() {
-    let mut harness = Harness::new(15, UnknownActions::Perhaps);
+    let mut harness = Harness::new(15, UnknownActions::Undetermined);
     for (number, payload, expected) in [
         (2, r#"{"group":"demo","action":"echo","b":1.0}"#, r#"{"group":"demo","action":"echo","b":1.0}"#),
         (3, r#"{"b":1,"__sekiro_seq__":9}"#, r#"{"b":1,"group":"demo","action":"echo"}"#),
@@ -113,7 +113,7 @@ fn call_parameters_always_include_group_and_action() {
 
 #[test]
 fn sekiro_callers_get_number_of_lost_or_late_call() {
-    let mut harness = Harness::new(15, UnknownActions::Perhaps);
+    let mut harness = Harness::new(15, UnknownActions::Undetermined);
     let (late, lost_call) = (CallMark::new(), CallMark::new());
     harness.call(1, "{}", Some(&late));
     harness.call(2, "{}", Some(&lost_call));
@@ -135,7 +135,7 @@ fn sekiro_callers_get_number_of_lost_or_late_call() {
 
 #[test]
 fn call_number_lookup_is_refused_for_unresponsive_device() {
-    let mut harness = Harness::new(15, UnknownActions::Perhaps);
+    let mut harness = Harness::new(15, UnknownActions::Undetermined);
     let mark = CallMark::new();
     for tag in 1..4 {
         harness.call(tag, "{}", Some(&mark));
@@ -149,7 +149,7 @@ fn call_number_lookup_is_refused_for_unresponsive_device() {
 
 #[test]
 fn multipart_reply_is_streamed_or_joined() {
-    let mut harness = Harness::new(15, UnknownActions::Perhaps);
+    let mut harness = Harness::new(15, UnknownActions::Undetermined);
     let part =
         |text: &'static str| DeviceReply::Packet { content_type: "text/plain".to_owned(), data: text.into() };
     let (mark, more) = (CallMark::new(), FromDevice::Reply);
@@ -239,7 +239,7 @@ fn health_call_is_sent_as_unknown_action() {
     let health = |tag| {
         NodeFrame::Call(Box::new(Call { tag, action: "rollcall.health".to_owned(), ..Call::default() }))
     };
-    let mut harness = Harness::new(15, UnknownActions::Perhaps);
+    let mut harness = Harness::new(15, UnknownActions::Undetermined);
     assert_eq!(
         called(harness.node(health(1))),
         (2, r#"{"group":"demo","action":"rollcall.health"}"#.to_owned())
@@ -269,7 +269,7 @@ fn health_call_is_sent_as_unknown_action() {
 
 #[test]
 fn single_capacity_device_gets_one_message_at_a_time() {
-    let mut harness = Harness::new(1, UnknownActions::Perhaps);
+    let mut harness = Harness::new(1, UnknownActions::Undetermined);
     let ping = || NodeFrame::Ping(Ping { number: 9 });
     assert_eq!(harness.node(ping()).messages, [ToDevice::Heartbeat]);
     assert_eq!(harness.call(1, "{}", None), Effects::default());
@@ -329,7 +329,7 @@ fn incomplete_replies_share_one_buffer_per_device() {
 
 #[test]
 fn unfinished_stream_count_is_bounded() {
-    let mut harness = Harness::new(15, UnknownActions::Perhaps);
+    let mut harness = Harness::new(15, UnknownActions::Undetermined);
     let mut number = 1;
     let mut begin = |harness: &mut Harness| {
         number += 1;
@@ -346,7 +346,7 @@ fn unfinished_stream_count_is_bounded() {
 
 #[test]
 fn empty_parts_count_against_stream_limit() {
-    let mut harness = Harness::new(15, UnknownActions::Perhaps);
+    let mut harness = Harness::new(15, UnknownActions::Undetermined);
     let mark = CallMark::new();
     harness.call(1, "{}", Some(&mark));
     let problem =
@@ -356,7 +356,7 @@ fn empty_parts_count_against_stream_limit() {
 
 #[test]
 fn stream_with_lost_part_fails() {
-    let mut harness = Harness::new(15, UnknownActions::Perhaps);
+    let mut harness = Harness::new(15, UnknownActions::Undetermined);
     let mark = CallMark::new();
     for (number, mark) in [(2, None), (3, None), (4, Some(&mark))] {
         harness.call(1, "{}", mark);
@@ -371,7 +371,7 @@ fn stream_with_lost_part_fails() {
 
 #[test]
 fn envelope_stream_is_joined_for_rollcall_caller() {
-    let mut harness = Harness::new(15, UnknownActions::Perhaps);
+    let mut harness = Harness::new(15, UnknownActions::Undetermined);
     harness.call(1, "{}", None);
     harness.device(FromDevice::Reply(2, answer("[1]"), true));
     harness.device(FromDevice::Reply(2, answer("[2]"), true));
@@ -381,7 +381,7 @@ fn envelope_stream_is_joined_for_rollcall_caller() {
 #[test]
 fn streams_and_cancelled_calls_take_linear_work() {
     let run = |count: &i32| {
-        let mut harness = Harness::new(15, UnknownActions::Perhaps);
+        let mut harness = Harness::new(15, UnknownActions::Undetermined);
         let mark = CallMark::new();
         harness.call(1, "{}", Some(&mark));
         harness.call(2, "{}", None);
