@@ -115,8 +115,8 @@ fn number(text: &str) -> Result<f64, String> {
 }
 
 fn seconds(text: &str) -> Result<f64, String> {
-    let time =
-        humantime::parse_duration(text).map_err(|_| format!("`{text}` is not a duration such as 50ms"))?;
+    let time = rollcall_server::duration_text::parse(text)
+        .map_err(|_| format!("`{text}` is not a duration such as 50ms"))?;
     Ok(time.as_secs_f64())
 }
 
