@@ -3,6 +3,7 @@
 //! Feeds mutated input to each decoder and to the ports of a real node. Invalid input must be
 //! rejected without a panic, and the node must keep working.
 
+mod caller_seeds;
 mod contracts;
 mod corpus;
 mod credentials;
@@ -56,7 +57,7 @@ const EXCLUDED_METHODS: [&str; 4] = [
 /// A decoder's name (also the name of its fuzz target), its function and its seeds.
 type Reader = (&'static str, fn(&[u8]) -> bool, Seeds);
 
-fn all_readers() -> anyhow::Result<[Reader; 19]> {
+fn all_readers() -> anyhow::Result<[Reader; 23]> {
     let contracts = Contracts::read()?;
     let also_requests = |package, seeds| with_requests(&contracts, package, numbered(seeds));
     Ok([
@@ -83,6 +84,10 @@ fn all_readers() -> anyhow::Result<[Reader; 19]> {
         ("sekiro_request", readers::sekiro_request, numbered(sekiro_seeds::requests())),
         ("sekiro_packets", readers::sekiro_packets, numbered(sekiro_seeds::packets())),
         ("sekiro_page", readers::sekiro_page, numbered(sekiro_seeds::pages())),
+        ("invoke_stream", readers::invoke_stream, numbered(caller_seeds::invoke_streams()?)),
+        ("http_call", readers::http_call, numbered(caller_seeds::http_calls())),
+        ("device_file", readers::device_file, numbered(caller_seeds::device_files()?)),
+        ("policy_file", readers::policy_file, numbered(caller_seeds::policy_files())),
     ])
 }
 
@@ -127,7 +132,7 @@ fn seeds_are_valid_and_present_in_corpus() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks the source text of the targets, because only `.ci/long` compiles them. Each target is a
+/// Checks the source text of the targets, because only `.ci/fuzz` compiles them. Each target is a
 /// single function call.
 #[test]
 fn every_decoder_has_fuzz_target() -> anyhow::Result<()> {

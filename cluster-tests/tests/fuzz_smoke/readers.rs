@@ -15,7 +15,7 @@ use std::{path::Path, sync::LazyLock};
 use bytes::Bytes;
 use futures::executor::block_on;
 use prost::Message;
-use rollcall_proto::{peer, storage};
+use rollcall_proto::{api, peer, storage};
 use rollcall_registry::{
     backup::Manifest,
     codec::command_from_proto,
@@ -26,8 +26,10 @@ use rollcall_registry::{
 };
 use rollcall_server::{
     access,
+    api::{grpc, http},
     config::{Environment, Layers, Settings},
-    mqtt_fuzz, sekiro_fuzz,
+    device_files::{DeviceFile, Origin, Planner},
+    mqtt_fuzz, policy_file, sekiro_fuzz,
 };
 use rollcall_transport::{PeerCertificate, proxy_protocol};
 use rustls_pki_types::CertificateDer;
@@ -160,4 +162,43 @@ pub(crate) fn sekiro_packets(bytes: &[u8]) -> bool {
 /// Parses the messages of a Sekiro web device, one per line.
 pub(crate) fn sekiro_page(bytes: &[u8]) -> bool {
     sekiro_fuzz::page(bytes)
+}
+
+/// Decodes the body of an `InvokeStream` with the node's hand-written decoders.
+pub(crate) fn invoke_stream(bytes: &[u8]) -> bool {
+    grpc::fuzz::stream(bytes)
+}
+
+/// Parses HTTP/1.1 calls on the fast path, including their queries and metadata.
+pub(crate) fn http_call(bytes: &[u8]) -> bool {
+    http::fuzz::connection(bytes)
+}
+
+/// Returns the record with which [`device_file`] compares its input, and that record's cluster.
+pub(crate) fn imported_device() -> (api::Device, Origin) {
+    let labels = [("serial", "123456789012"), ("since", "2025-03-04")];
+    let labels = labels.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
+    let device =
+        api::Device { device_id: "007".into(), groups: vec!["a".into()], labels, ..Default::default() };
+    (device, Origin::new("cluster", "default"))
+}
+
+/// Parses a CSV or JSON file of devices, and plans its import.
+pub(crate) fn device_file(bytes: &[u8]) -> bool {
+    let request = api::PlanDeviceImportRequest { file: Bytes::copy_from_slice(bytes), ..Default::default() };
+    let Ok(file) = DeviceFile::parse(&request, 100) else { return false };
+    let (device, origin) = imported_device();
+    let existing = [(device.device_id.clone(), device)].into();
+    let check_permission = |_: &str, _: &[String]| Ok(());
+    Planner { namespace: "default", origin, existing: &existing, check_permission }.plan(file);
+    true
+}
+
+/// Parses a file of group policies, and checks that they are unchanged by writing and reading them.
+pub(crate) fn policy_file(bytes: &[u8]) -> bool {
+    let Ok(Ok(mut policies)) = std::str::from_utf8(bytes).map(policy_file::read) else { return false };
+    policies.iter_mut().for_each(|policy| policy.etag.clear());
+    let written = policy_file::write(&policies);
+    assert_eq!(written.and_then(|text| policy_file::read(&text)), Ok(policies));
+    true
 }

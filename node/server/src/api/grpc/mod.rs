@@ -34,6 +34,8 @@ pub use events::codec::JsonMessages;
 pub use events::relay::EventRelayApi;
 pub use events::service::EventApi;
 pub use health_service::HealthApi;
+#[doc(hidden)]
+pub use invoke::fuzz;
 pub use invoke::server::{INVOKE_STREAM, InvokeServer};
 pub use invoke::service::InvokeApi;
 pub use invoke::stream_service::StreamApi;

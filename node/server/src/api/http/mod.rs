@@ -9,5 +9,7 @@ mod metadata;
 mod reply_headers;
 mod streamed_body;
 
+#[doc(hidden)]
+pub use call_connection::fuzz;
 pub(crate) use call_route::CallRoute;
 pub(crate) use denied_calls::DeniedCallRecorder;

@@ -2,6 +2,7 @@
 
 mod call_message;
 mod caller_frames;
+pub mod fuzz;
 mod reply_message;
 mod request_message;
 mod result_queue;

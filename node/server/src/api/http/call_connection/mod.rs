@@ -8,6 +8,7 @@
 //! At the first request that is not a small call, the connection and its unread bytes are handed to
 //! hyper, which serves it from then on.
 
+pub mod fuzz;
 mod head;
 mod response;
 #[cfg(test)]
