@@ -1,5 +1,6 @@
 //! Runs the Java library in `agent/java` against real clusters, including the first example in
 //! `docs/devices/java.md`. Most tests use the program `ClusterDevice` from the library's tests.
+//! `nodes::released` runs the `check_` functions with the class path of a released library.
 //!
 //! The tests report NOT RUN without JDK 9 or later.
 
@@ -29,6 +30,10 @@ const MAX_PAYLOAD: usize = 16 * 1024 * 1024;
 #[tokio::test(flavor = "multi_thread")]
 async fn java_device_handles_calls_commands_and_events() -> anyhow::Result<()> {
     let Some(classes) = classes().await? else { return Ok(()) };
+    check_calls_commands_and_events(classes).await
+}
+
+pub(crate) async fn check_calls_commands_and_events(classes: &str) -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
     let node = &cluster.nodes[0];
     let api = node.api()?;
@@ -85,6 +90,10 @@ async fn java_device_handles_calls_commands_and_events() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn java_device_keeps_running_calls_when_its_node_is_killed_or_drained() -> anyhow::Result<()> {
     let Some(classes) = classes().await? else { return Ok(()) };
+    check_running_calls(classes).await
+}
+
+pub(crate) async fn check_running_calls(classes: &str) -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let device = JavaDevice::start(&cluster, classes, "board-1", &[])?;
     for (execution, fault) in [("1", "kill"), ("2", "drain")] {
@@ -119,8 +128,12 @@ async fn java_device_keeps_running_calls_when_its_node_is_killed_or_drained() ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn java_device_continues_a_stream_when_its_node_is_killed() -> anyhow::Result<()> {
-    const BYTES: usize = 20_000_000;
     let Some(classes) = classes().await? else { return Ok(()) };
+    check_stream(classes).await
+}
+
+pub(crate) async fn check_stream(classes: &str) -> anyhow::Result<()> {
+    const BYTES: usize = 20_000_000;
     let cluster = Cluster::start(3).await?;
     let device = JavaDevice::start(&cluster, classes, "board-1", &[])?;
     device.printed("attached").await?;
@@ -176,6 +189,10 @@ async fn java_device_verifies_the_node_and_authenticates() -> anyhow::Result<()>
 #[tokio::test(flavor = "multi_thread")]
 async fn java_devices_enrol_with_one_token_and_keep_their_keys() -> anyhow::Result<()> {
     let Some(classes) = classes().await? else { return Ok(()) };
+    check_enrolment(classes).await
+}
+
+pub(crate) async fn check_enrolment(classes: &str) -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).secured().access(&super::rules(), &[]).start().await?;
     let node = &cluster.nodes[0];
     let path = |name: &str| cluster.scratch().path().join(name);
@@ -310,7 +327,7 @@ async fn build(javac: PathBuf, jar: PathBuf) -> anyhow::Result<String> {
     Ok(classes)
 }
 
-async fn run(command: &mut Command) -> anyhow::Result<()> {
+pub(crate) async fn run(command: &mut Command) -> anyhow::Result<()> {
     let output = command.kill_on_drop(true).output().await?;
     ensure!(output.status.success(), "{command:?} failed: {}", String::from_utf8_lossy(&output.stderr));
     Ok(())

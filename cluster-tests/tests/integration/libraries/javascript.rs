@@ -67,13 +67,23 @@ async fn enrol(runtime: &str, variables: &[(&str, &str)]) -> anyhow::Result<()> 
 
 /// Runs one of the package's test files against `cluster`.
 async fn run(cluster: &Cluster, tests: &str, more: &[(&str, &str)]) -> anyhow::Result<()> {
+    run_in(Path::new(PACKAGE), cluster, tests, more).await
+}
+
+/// Like [`run`], for the copy of the package in the directory `package`.
+pub(crate) async fn run_in(
+    package: &Path,
+    cluster: &Cluster,
+    tests: &str,
+    more: &[(&str, &str)],
+) -> anyhow::Result<()> {
     let Some(node) = require_node_js() else { return Ok(()) };
     let api: Vec<_> = cluster.nodes.iter().map(|node| node.api_url()).collect();
     let devices: Vec<_> = cluster.device_urls().iter().map(|url| url.replacen("http", "ws", 1)).collect();
     let mut node = Command::new(node);
     node.args(["--test", "--test-reporter=tap"])
         .arg(format!("tests/{tests}"))
-        .current_dir(PACKAGE)
+        .current_dir(package)
         .envs([("ROLLCALL_API", api.join(",")), ("ROLLCALL_DEVICES", devices.join(","))])
         .envs(more.iter().copied())
         .stdin(Stdio::null())

@@ -1,16 +1,16 @@
 //! Tests the Java library and the JavaScript and Python packages against real nodes.
 
-mod java;
-mod javascript;
+pub(crate) mod java;
+pub(crate) mod javascript;
 mod link_matrix;
-mod python;
+pub(crate) mod python;
 
 use rollcall_cluster_tests::{cluster::secured_cluster::OPERATOR_ROLE, tokens::sha256};
 
 /// Returns the access rules for the examples in `docs/calling` and `docs/devices`: the device
 /// `board-1` may attach, and the caller `shop` may call it. The token of `NAME` is
 /// `the-token-of-NAME`.
-fn rules() -> String {
+pub(crate) fn rules() -> String {
     let token = |name: &str| {
         format!("[[tokens]]\nname = \"{name}\"\nsha256 = \"{}\"\n", sha256(&format!("the-token-of-{name}")))
     };

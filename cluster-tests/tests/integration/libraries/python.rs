@@ -4,7 +4,7 @@
 //! The tests report NOT RUN without a Python that has `websockets` and `pytest`. See
 //! [`python_for_package`].
 
-use std::{process::Stdio, time::Duration};
+use std::{path::Path, process::Stdio, time::Duration};
 
 use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{
@@ -51,6 +51,17 @@ async fn device_events_are_forwarded_to_nats() -> anyhow::Result<()> {
 
 /// Runs one of the package's test files against `cluster`, with a Python that has `modules`.
 async fn run(cluster: &Cluster, tests: &str, modules: &str, more: &[(&str, &str)]) -> anyhow::Result<()> {
+    run_in(Path::new(PACKAGE), cluster, tests, modules, more).await
+}
+
+/// Like [`run`], for the copy of the package in the directory `package`.
+pub(crate) async fn run_in(
+    package: &Path,
+    cluster: &Cluster,
+    tests: &str,
+    modules: &str,
+    more: &[(&str, &str)],
+) -> anyhow::Result<()> {
     let Some(python) = python_for_package(modules).await else {
         not_run(format!("{tests} requires Python with websockets 15, {modules}"));
         return Ok(());
@@ -61,7 +72,7 @@ async fn run(cluster: &Cluster, tests: &str, modules: &str, more: &[(&str, &str)
     pytest
         .args(["-m", "pytest", "-q", "--tb=short", "-p", "no:cacheprovider"])
         .arg(format!("tests/cluster/{tests}"))
-        .current_dir(PACKAGE)
+        .current_dir(package)
         .envs([("ROLLCALL_API", api.join(" ")), ("ROLLCALL_DEVICES", devices.join(" "))])
         .envs(more.iter().copied())
         .env("PYTHONDONTWRITEBYTECODE", "1")
