@@ -44,11 +44,12 @@ pub use clients::subscriber::Subscriber;
 pub use clients::web_site::WebSite;
 pub use cluster::Cluster;
 pub use cluster::binaries::{
-    Binaries, binaries, binaries_of, binaries_with_faults, build_under_test, contains, shipped_node,
+    Binaries, binaries, binaries_with_faults, build_under_test, contains, shipped_node,
 };
 pub use cluster::certificates::{Certificates, ForgedCertificate};
 pub use cluster::node::{Addresses, Node};
 pub use cluster::plan::ClusterPlan;
+pub use cluster::release::Release;
 pub use cluster::shared::{SharedCluster, SharedClusterGuard};
 pub use devices::agents::{AgentProcess, DeviceBuilder, TestDevice};
 pub use devices::mqtt::{MqttCall, MqttConnect, MqttDevice};

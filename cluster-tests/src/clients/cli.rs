@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context, ensure};
 use serde_json::Value;
 
-use crate::{Node, Process, Scratch, binaries, host::process::forget_settings};
+use crate::{Binaries, Node, Process, Scratch, binaries, host::process::forget_settings};
 
 /// The `rollcall` binary under test.
 #[derive(Debug, Clone)]
@@ -39,7 +39,12 @@ impl CliOutput {
 impl Cli {
     /// Locates the binary, building it if necessary.
     pub async fn new() -> anyhow::Result<Self> {
-        Ok(Self { program: binaries().await?.rollcall.clone() })
+        Ok(Self::of(binaries().await?))
+    }
+
+    /// Uses the CLI of another build, such as an earlier release.
+    pub fn of(binaries: &Binaries) -> Self {
+        Self { program: binaries.rollcall.clone() }
     }
 
     /// Returns a command without arguments, for tests that handle its input and output themselves.

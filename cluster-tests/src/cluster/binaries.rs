@@ -40,8 +40,9 @@ const ALLOCATOR: (&[&str], &str) = if cfg!(feature = "jemalloc") {
 const FAST_BUILD_ENV: &[(&str, &str)] =
     &[("CARGO_PROFILE_DIST_LTO", "off"), ("CARGO_PROFILE_DIST_CODEGEN_UNITS", "16")];
 
-/// Disables linting and debug information when building a released commit.
-const OLD_RELEASE_ENV: &[(&str, &str)] = &[("RUSTC_WORKSPACE_WRAPPER", ""), ("CARGO_PROFILE_DEV_DEBUG", "0")];
+/// Disables linting, debug information and incremental compilation when building a released commit.
+const OLD_RELEASE_ENV: &[(&str, &str)] =
+    &[("RUSTC_WORKSPACE_WRAPPER", ""), ("CARGO_PROFILE_DEV_DEBUG", "0"), ("CARGO_INCREMENTAL", "0")];
 
 /// Builds the binaries with this test's profile on first use, and prints a description of the
 /// build.
@@ -68,22 +69,9 @@ pub fn shipped_node() -> anyhow::Result<PathBuf> {
     executable(&cargo_build(&what, &target)?, "rollcall")
 }
 
-/// Builds the binaries of an earlier commit in a subdirectory of the target directory. This takes
-/// minutes.
-pub fn binaries_of(commit: &str) -> anyhow::Result<Binaries> {
-    let folder = TargetDir::of_this_test()?.target_dir.join("released").join(commit);
-    let (archive, sources) = (folder.join("sources.tar"), folder.join("sources"));
-    std::fs::create_dir_all(&sources)?;
-    let mut git = Command::new("git");
-    git.current_dir(workspace_root()?).args(["archive", commit, "--output"]).arg(&archive);
-    ensure!(git.status().context("failed to run git")?.success(), "this clone has no commit {commit}");
-    let unpacked = Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&sources).status();
-    ensure!(unpacked.context("failed to run tar")?.success(), "cannot unpack {}", archive.display());
-    let target = TargetDir {
-        target_dir: folder.join("target"),
-        profile: "dev".to_owned(),
-        variables: OLD_RELEASE_ENV,
-    };
+/// Builds the binaries of another checkout in `target_dir`. This takes minutes.
+pub(super) fn build_checkout(sources: &Path, target_dir: PathBuf) -> anyhow::Result<[PathBuf; 2]> {
+    let target = TargetDir { target_dir, profile: "dev".to_owned(), variables: OLD_RELEASE_ENV };
     let manifest = sources.join("Cargo.toml").display().to_string();
     let what = [
         "--locked",
@@ -95,11 +83,12 @@ pub fn binaries_of(commit: &str) -> anyhow::Result<Binaries> {
         "rollcall-agent",
     ];
     let messages = cargo_build(&what, &target)?;
-    Ok(Binaries {
-        rollcall: executable(&messages, "rollcall")?,
-        agent: executable(&messages, "rollcall-agent")?,
-        origin: format!("commit {commit} (dev)"),
-    })
+    Ok([executable(&messages, "rollcall")?, executable(&messages, "rollcall-agent")?])
+}
+
+/// Returns the target directory in which this binary was built.
+pub(super) fn target_dir() -> anyhow::Result<PathBuf> {
+    Ok(TargetDir::of_this_test()?.target_dir)
 }
 
 /// Returns whether the binary at `program` contains `text`.
@@ -230,7 +219,7 @@ impl TargetDir {
     }
 }
 
-fn workspace_root() -> anyhow::Result<&'static Path> {
+pub(super) fn workspace_root() -> anyhow::Result<&'static Path> {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the crate directory has no parent")
 }
 

@@ -125,7 +125,7 @@ impl Certificates {
     }
 
     /// Returns the CLI flags that trust the node CA and present the `harness` certificate.
-    pub(crate) fn operator_flags(&self) -> Vec<String> {
+    pub fn operator_flags(&self) -> Vec<String> {
         let files = [("--ca", "ca.pem"), ("--cert", "harness.pem"), ("--key", "harness-key.pem")];
         files
             .into_iter()

@@ -9,6 +9,7 @@ pub(crate) mod certificates;
 pub(crate) mod node;
 mod node_disk;
 pub(crate) mod plan;
+pub(crate) mod release;
 pub mod runbook;
 pub mod secured_cluster;
 pub(crate) mod shared;

@@ -1,13 +1,10 @@
-//! Tests compatibility with the binaries of a released commit. Nodes are upgraded or rolled back
-//! one at a time on their existing data, while old and new agents are connected.
-
-use std::path::Path;
+//! Tests every combination of an old or new origin node, holder and agent, with each kind of call.
+//! Nodes are upgraded or rolled back one at a time, and each agent stays with its node.
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use rollcall_cluster_tests::{
-    Binaries, Cluster, ClusterPlan, FORM_TIMEOUT, HEAL_TIMEOUT, Node, Process, binaries, binaries_of, call,
-    wait_until,
+    Binaries, Cluster, ClusterPlan, FORM_TIMEOUT, HEAL_TIMEOUT, Node, Process, binaries, call, wait_until,
 };
 use rollcall_proto::{
     api::{
@@ -17,31 +14,13 @@ use rollcall_proto::{
 };
 use rollcall_registry::model::feature_level::FeatureLevel;
 
-/// The commit of the first release, which is the oldest version that must remain compatible.
-const FIRST_RELEASE: &str = "e50a214";
-/// The feature level of [`FIRST_RELEASE`].
-const FIRST_LEVEL: u32 = 3;
-/// The environment variable that selects a different release: a commit, or the absolute path of a
-/// directory with its binaries.
-const RELEASE_VARIABLE: &str = "CLUSTER_TESTS_RELEASE";
+use super::release;
+
 const GROUP: &str = "mixed";
 /// A device that is registered but never connects.
 const REGISTERED: &str = "in-stock";
 /// Payload sizes: one that fits in a single frame, and one that is sent in chunks.
 const PAYLOAD_BYTES: [usize; 2] = [100, 3_000_000];
-
-/// Returns the binaries for a value of [`RELEASE_VARIABLE`].
-fn released(release: &str) -> anyhow::Result<Binaries> {
-    let dir = Path::new(release);
-    if !dir.is_absolute() {
-        return binaries_of(release);
-    }
-    Ok(Binaries {
-        rollcall: dir.join("rollcall"),
-        agent: dir.join("rollcall-agent"),
-        origin: release.to_owned(),
-    })
-}
 
 /// Starts an agent that has only the address of `node`.
 fn start_agent(cluster: &Cluster, node: &Node, programs: &Binaries, device: &str) -> anyhow::Result<Process> {
@@ -165,8 +144,8 @@ async fn all_answer(cluster: &Cluster, devices: &[(String, Process)]) -> anyhow:
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "builds the binaries of a released commit"]
 async fn rolling_upgrade_stays_compatible_with_released_nodes_and_agents() -> anyhow::Result<()> {
-    let release = std::env::var(RELEASE_VARIABLE).unwrap_or_else(|_| FIRST_RELEASE.to_owned());
-    let (old, new) = (&released(&release)?, binaries().await?);
+    let old = &release().await?.binaries;
+    let new = binaries().await?;
     let cluster = ClusterPlan::of(3).secured().prepare().await?;
     for node in &cluster.nodes {
         node.start_program(&old.rollcall, &[])?;
@@ -182,10 +161,6 @@ async fn rolling_upgrade_stays_compatible_with_released_nodes_and_agents() -> an
         }
     }
     let level = founded.feature_level;
-    ensure!(
-        release != FIRST_RELEASE || level == FIRST_LEVEL,
-        "unexpected feature level {level} for the first release"
-    );
     for (step, (node, programs)) in [(0, new), (0, old), (0, new), (1, new), (2, new)].into_iter().enumerate()
     {
         let node = &cluster.nodes[node];

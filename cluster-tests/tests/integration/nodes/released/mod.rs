@@ -1,0 +1,25 @@
+//! Tests compatibility with a released commit: its nodes, data, agent, CLI and libraries.
+//!
+//! `CLUSTER_TESTS_RELEASE` selects the commit. The tests are ignored by default because they build
+//! it.
+
+mod call_paths;
+mod cli;
+mod fleet;
+mod journal;
+mod libraries;
+mod under_load;
+mod writes;
+
+use rollcall_cluster_tests::Release;
+use tokio::{sync::OnceCell, task::spawn_blocking};
+
+/// The commit of the first release, which is the oldest version that must remain compatible.
+const FIRST_RELEASE: &str = "e50a214";
+
+/// Returns the release under test, and builds it on first use.
+async fn release() -> anyhow::Result<&'static Release> {
+    static RELEASE: OnceCell<Release> = OnceCell::const_new();
+    let commit = std::env::var("CLUSTER_TESTS_RELEASE").unwrap_or_else(|_| FIRST_RELEASE.to_owned());
+    RELEASE.get_or_try_init(|| async { spawn_blocking(move || Release::build(&commit)).await? }).await
+}
