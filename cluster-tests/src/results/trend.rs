@@ -5,22 +5,34 @@ const GROWTH_PERCENT: f64 = 10.0;
 /// Absolute growth that still counts as flat, because small sizes have large relative changes.
 const GROWTH_BYTES: u64 = 8 << 20;
 
-/// The peak sizes in the second and last thirds of a run. By the second third, several snapshots
+/// The peaks or medians of a size in the second and last thirds of a run. By the second third, several snapshots
 /// and log purges have occurred.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Trend {
-    /// The peak of the second third, in bytes.
+    /// The value for the second third.
     pub before: u64,
-    /// The peak of the last third, in bytes.
+    /// The value for the last third.
     pub last: u64,
 }
 
 impl Trend {
-    /// Computes the trend of evenly spaced samples, or returns `None` if there are too few.
+    /// Compares the peaks of evenly spaced samples, or returns `None` if there are too few.
     pub fn of(samples: &[u64]) -> Option<Self> {
+        Self::by(samples, |third| third.iter().copied().max())
+    }
+
+    /// Like [`Self::of`], but compares medians.
+    pub fn of_medians(samples: &[u64]) -> Option<Self> {
+        Self::by(samples, |third| {
+            let mut sorted = third.to_vec();
+            sorted.sort_unstable();
+            sorted.get(sorted.len() / 2).copied()
+        })
+    }
+
+    fn by(samples: &[u64], summary: fn(&[u64]) -> Option<u64>) -> Option<Self> {
         let third = samples.len() / 3;
-        let peak = |of: &[u64]| of.iter().copied().max();
-        Some(Self { before: peak(&samples[third..2 * third])?, last: peak(&samples[2 * third..])? })
+        Some(Self { before: summary(&samples[third..2 * third])?, last: summary(&samples[2 * third..])? })
     }
 
     /// Returns the growth from the second third to the last.
@@ -28,9 +40,14 @@ impl Trend {
         (self.last as f64 / self.before.max(1) as f64 - 1.0) * 100.0
     }
 
-    /// Returns whether the growth is within the relative or the absolute tolerance.
+    /// Returns whether a size in bytes is within the default tolerances.
     pub fn is_flat(&self) -> bool {
-        self.growth_percent() <= GROWTH_PERCENT || self.last.saturating_sub(self.before) <= GROWTH_BYTES
+        self.is_within(GROWTH_PERCENT, GROWTH_BYTES)
+    }
+
+    /// Returns whether the growth is within the relative or the absolute tolerance.
+    pub fn is_within(&self, percent: f64, absolute: u64) -> bool {
+        self.growth_percent() <= percent || self.last.saturating_sub(self.before) <= absolute
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{NodeUsage, Resource};
+use super::{NodeUsage, Resource, churn::MAX_COMMAND_BYTES};
 
 /// Relative memory tolerance. An allocator releases a page only when everything on it is freed, so
 /// retention depends on the allocation order.
@@ -62,6 +62,8 @@ fn most(resource: Resource, before: u64, churn: Duration) -> u64 {
         Resource::Pending => 0,
         Resource::Data => before + (before * DATA_PERCENT / 100).max(DATA_BYTES),
         Resource::Log => before + LOG_BYTES_PER_SECOND * churn.as_secs().max(1),
+        // Ended commands outlive the test.
+        Resource::Commands => MAX_COMMAND_BYTES,
     }
 }
 
@@ -82,18 +84,18 @@ mod tests {
 
     #[test]
     fn usage_within_tolerance_of_baseline_is_not_growth() {
-        let before = usage([200 << 20, 80 << 20, 60, 150, 0, 80 << 20, 1 << 20]);
+        let before = usage([200 << 20, 80 << 20, 60, 150, 0, 80 << 20, 1 << 20, 0]);
         assert_eq!(grown(&before, &before), []);
-        let nearly = usage([220 << 20, 90 << 20, 62, 160, 0, 100 << 20, 20 << 20]);
+        let nearly = usage([220 << 20, 90 << 20, 62, 160, 0, 100 << 20, 20 << 20, 0]);
         assert_eq!(grown(&before, &nearly), []);
-        let restarted = usage([90 << 20, 40 << 20, 55, 140, 0, 80 << 20, 1 << 10]);
+        let restarted = usage([90 << 20, 40 << 20, 55, 140, 0, 80 << 20, 1 << 10, 0]);
         assert_eq!(grown(&before, &restarted), []);
     }
 
     #[test]
     fn growth_of_each_resource_is_reported() {
-        let before = usage([200 << 20, 80 << 20, 60, 150, 0, 80 << 20, 1 << 20]);
-        let leaks = [300 << 20, 150 << 20, 400, 1_000, 1, 500 << 20, 1 << 30];
+        let before = usage([200 << 20, 80 << 20, 60, 150, 0, 80 << 20, 1 << 20, 0]);
+        let leaks = [300 << 20, 150 << 20, 400, 1_000, 1, 500 << 20, 1 << 30, 20 << 20];
         for (targets, leak) in leaks.into_iter().enumerate() {
             let mut after = before.clone();
             after.values[targets] = leak;
@@ -103,13 +105,13 @@ mod tests {
 
     #[test]
     fn pending_work_is_reported_even_if_in_baseline() {
-        let left = usage([0, 0, 0, 0, 3, 0, 0]);
+        let left = usage([0, 0, 0, 0, 3, 0, 0, 0]);
         assert_eq!(grown(&left, &left), [Resource::Pending]);
     }
 
     #[test]
     fn unreported_heap_size_is_not_compared() {
-        let without = usage([200 << 20, 0, 60, 150, 0, 80 << 20, 1 << 20]);
+        let without = usage([200 << 20, 0, 60, 150, 0, 80 << 20, 1 << 20, 0]);
         let compared = compare(&without, &without, HOUR);
         assert!(compared.iter().all(|one| one.resource != Resource::Heap));
         assert_eq!(compared.len(), Resource::ALL.len() - 1);

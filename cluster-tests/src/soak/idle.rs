@@ -22,6 +22,7 @@ pub(super) async fn idle_usage(
     quiet: Duration,
 ) -> anyhow::Result<Vec<NodeUsage>> {
     cluster.settled(TIMEOUT).await?;
+    // The leader has more connections, so it must be the same node in both measurements.
     transfer_leadership_to(cluster, leader).await?;
     // Ignore a timeout, because the report lists any work that is still pending.
     let _ = wait_until("no node has pending work", PENDING_TIMEOUT, async || {
@@ -50,9 +51,8 @@ async fn look(cluster: &Cluster) -> anyhow::Result<Vec<NodeUsage>> {
     Ok(usage)
 }
 
-/// Transfers leadership to `leader`. The leader has more connections, so it must be the same node
-/// in both measurements.
-async fn transfer_leadership_to(cluster: &Cluster, leader: &Arc<Node>) -> anyhow::Result<()> {
+/// Transfers leadership to `leader`, and waits until all nodes follow it.
+pub(super) async fn transfer_leadership_to(cluster: &Cluster, leader: &Arc<Node>) -> anyhow::Result<()> {
     wait_until(&format!("{} is the leader", leader.name), TIMEOUT, async || {
         let current_leader = cluster.leader(TIMEOUT).await?;
         if current_leader.name != leader.name {

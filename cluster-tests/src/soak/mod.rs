@@ -1,14 +1,16 @@
 //! The soak test, which detects resource leaks.
 //!
-//! It measures three idle nodes, churns devices, callers, administrators and nodes for an hour, and
-//! measures again. Every node's usage must return to its baseline, within a tolerance.
+//! It measures three idle nodes, churns devices, callers, administrators and nodes for two hours,
+//! and measures again. Every node's usage must level off under the load, and then return to its
+//! baseline.
 //!
-//! `churn` generates the workload, `idle` waits for it to drain, `usage` samples a node and
-//! `comparison` applies the tolerances.
+//! `churn` generates the workload, and `usage` samples a node. `progress` records the samples under
+//! load, which `levelling` checks. `idle` takes those of idle nodes, which `comparison` checks.
 
 mod churn;
 mod comparison;
 mod idle;
+mod levelling;
 mod progress;
 pub mod report;
 mod run;
@@ -18,6 +20,7 @@ use std::time::Duration;
 
 pub use churn::ChurnEvent;
 pub use comparison::{Comparison, compare};
+pub use levelling::Levelling;
 pub use report::{HEADING, check_section, report, section};
 pub use run::{Soak, SoakReport, cluster_plan};
 pub use usage::{NodeUsage, Resource};

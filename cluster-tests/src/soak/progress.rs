@@ -1,9 +1,10 @@
-//! Writes the resource usage of the node that is never restarted to a TSV progress file.
+//! Writes the resource usage of every node to a TSV file, as a time series.
 
 use std::{
     fs::File,
     io::Write,
     path::Path,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -11,7 +12,7 @@ use anyhow::Context;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::{NodeUsage, Resource};
-use crate::{Node, build_under_test, results::Trend};
+use crate::{Node, build_under_test};
 
 /// The progress file and the samples of the current phase.
 pub(super) struct Progress {
@@ -25,7 +26,11 @@ impl Progress {
     pub(super) fn begin(path: &Path) -> anyhow::Result<Self> {
         let mut file = File::create(path).with_context(|| format!("cannot write {}", path.display()))?;
         writeln!(file, "# {}", build_under_test()?)?;
-        writeln!(file, "seconds\t{}", Resource::ALL.map(|resource| resource.to_string()).join("\t"))?;
+        writeln!(
+            file,
+            "seconds\tnode\tpid\t{}",
+            Resource::ALL.map(|resource| resource.to_string()).join("\t")
+        )?;
         Ok(Self { file, begun: Instant::now(), seen: Vec::new() })
     }
 
@@ -37,24 +42,25 @@ impl Progress {
         Ok(writeln!(self.file, "{line}")?)
     }
 
-    /// Writes a sample at the interval `every`. Returns only on a write error.
-    pub(super) async fn follow(&mut self, node: &Node, every: Duration) -> anyhow::Result<()> {
+    /// Samples each node at the interval `every`. Returns only on a write error.
+    pub(super) async fn follow(&mut self, nodes: &[Arc<Node>], every: Duration) -> anyhow::Result<()> {
         let mut pace = interval(every);
         pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             pace.tick().await;
-            // Skip the sample if the node is too busy to respond.
-            let Ok(usage) = NodeUsage::look(node).await else { continue };
-            let figures = Resource::ALL.map(|resource| usage.of(resource).to_string()).join("\t");
-            let line = format!("{}\t{figures}", self.begun.elapsed().as_secs());
-            writeln!(self.file, "{line}")?;
-            eprintln!("{line}");
-            self.seen.push(usage);
+            for node in nodes {
+                // Skip the sample if the node is restarting or too busy to respond.
+                let Ok(usage) = NodeUsage::look(node).await else { continue };
+                let figures = Resource::ALL.map(|resource| usage.of(resource).to_string()).join("\t");
+                let seconds = self.begun.elapsed().as_secs();
+                writeln!(self.file, "{seconds}\t{}\t{}\t{figures}", usage.node, usage.pid)?;
+                self.seen.push(usage);
+            }
         }
     }
 
-    /// Returns a resource's trend in the current phase, or `None` if there are too few samples.
-    pub(super) fn trend(&self, resource: Resource) -> Option<Trend> {
-        Trend::of(&self.seen.iter().map(|usage| usage.of(resource)).collect::<Vec<_>>())
+    /// Returns the samples of the current phase, oldest first.
+    pub(super) fn samples(&self) -> &[NodeUsage] {
+        &self.seen
     }
 }

@@ -25,19 +25,9 @@ pub fn report(soaked: &SoakReport) -> String {
         let grew = if one.has_grown() { " **GREW**" } else { "" };
         let _ = writeln!(text, "| {} | {} | {before} | {after}{grew} | {most} |", one.node, one.resource);
     }
-    text.push('\n');
-    for (resource, trend) in &soaked.trends {
-        let _ = match trend {
-            Some(trend) => writeln!(
-                text,
-                "- {resource} of the node that was never restarted: peak of {} in the second third of the run, {} in the last third: {:+.1} %{}",
-                resource.show(trend.before),
-                resource.show(trend.last),
-                trend.growth_percent(),
-                if trend.is_flat() { "" } else { " **GREW**" }
-            ),
-            None => writeln!(text, "- {resource}: the run was too short to determine a trend"),
-        };
+    text.push_str("\nMedians under load:\n\n");
+    for trend in &soaked.trends {
+        let _ = writeln!(text, "- {trend}");
     }
     text.push_str("\nWorkload during the run:\n\n");
     for (what, times) in &soaked.happened {
@@ -52,7 +42,7 @@ pub fn section(soaked: &SoakReport, from: &Provenance) -> String {
     let facts = [from.seed.to_string(), format!("{minutes:.1} minutes"), soaked.verdict()];
     let mut text = format!(
         "Resource usage of three nodes before and after sustained device churn, calls, \
-         administrative changes and node restarts \
+         device commands, events, streams, administrative changes and node restarts \
          ([method](../README.md#the-soak)).\n\n{}",
         from.lines()
     );
@@ -88,8 +78,16 @@ mod tests {
             Trend, current_section,
             provenance::{ORIGIN, testing::provenance},
         },
-        soak::{Comparison, Resource},
+        soak::{Comparison, Levelling, Resource},
     };
+
+    fn memory_trend(last: u64) -> Levelling {
+        Levelling {
+            node: "n1".into(),
+            resource: Resource::Memory,
+            trend: Some(Trend { before: 10 << 20, last }),
+        }
+    }
 
     fn soaked(after: u64) -> SoakReport {
         let resource = Resource::Tasks;
@@ -97,7 +95,8 @@ mod tests {
             churn: Duration::from_secs(3_600),
             compared: vec![Comparison { node: "n1".into(), resource, before: 100, after, most: 120 }],
             pending: Vec::new(),
-            trends: vec![(Resource::Memory, Some(Trend { before: 10 << 20, last: 10 << 20 }))],
+            trends: vec![memory_trend(10 << 20)],
+            stalled: Vec::new(),
             happened: ChurnEvent::ALL.into_iter().map(|what| (what, 7)).collect(),
         }
     }
@@ -116,12 +115,15 @@ mod tests {
 
     #[test]
     fn verdict_reports_growth_and_missing_churn_events() {
-        assert!(soaked(120).verdict().starts_with("all resources returned"));
+        assert!(soaked(120).verdict().starts_with("all resources levelled off"));
         assert_eq!(soaked(121).verdict(), "n1: tasks grew from 100 to 121");
+        let stalled = SoakReport { stalled: vec![ChurnEvent::Tunnelled], ..soaked(100) };
+        assert!(!stalled.is_green());
+        assert_eq!(stalled.verdict(), "there were no completed tunnels in the last third");
         let mut idle = soaked(100);
         idle.happened.insert(ChurnEvent::Moved, 0);
         assert!(idle.verdict().contains("asked to move"), "{}", idle.verdict());
-        idle.trends = vec![(Resource::Memory, Some(Trend { before: 10 << 20, last: 30 << 20 }))];
+        idle.trends = vec![memory_trend(30 << 20)];
         assert!(idle.verdict().contains("resident memory grew"), "{}", idle.verdict());
     }
 

@@ -8,13 +8,13 @@ use rollcall_registry::limits::WATCH_HISTORY;
 use tokio::time::{Instant, sleep_until};
 
 use super::{
-    ChurnEvent, Comparison, NodeUsage, Resource, TIMEOUT,
+    ChurnEvent, Comparison, Levelling, NodeUsage, Resource, TIMEOUT,
     churn::{Churn, Targets, restart_node},
     compare,
     idle::idle_usage,
     progress::Progress,
 };
-use crate::{Cluster, ClusterPlan, results::Trend};
+use crate::{Cluster, ClusterPlan};
 
 /// The retention of detached devices' records, short enough that most expire during the churn.
 const RECORD_TTL: prost_types::Duration = prost_types::Duration { seconds: 2, nanos: 0 };
@@ -29,8 +29,9 @@ const MIN_TIME_PER_RESTART: Duration = Duration::from_secs(5);
 /// size. Resident memory would then reflect peak rather than current usage.
 const RETURN_MEMORY: [(&str, &str); 3] =
     [("MALLOC_ARENA_MAX", "2"), ("MALLOC_MMAP_THRESHOLD_", "131072"), ("MALLOC_TRIM_THRESHOLD_", "131072")];
-/// Resources that must not grow from the second third of the churn to the last.
-const TRENDS: [Resource; 2] = [Resource::Memory, Resource::Data];
+/// The shortest churn in which each third has both kinds of restart, and restarts both nodes. In a
+/// shorter one, the thirds have different loads.
+const STEADY_CHURN: Duration = RESTART_INTERVAL.saturating_mul(9);
 
 /// The durations and load of a soak test.
 #[derive(Debug, Clone)]
@@ -50,7 +51,10 @@ pub struct Soak {
     /// The maximum time between two churn events of one device.
     pub stay: Duration,
     pub calls_per_second: u32,
-    /// The interval between progress samples of the node that is never restarted.
+    /// Divides the rates that depend on neither `devices` nor `calls_per_second`. Device commands are
+    /// exempt, because they must reach their retention limit in time.
+    pub slowdown: u32,
+    /// The interval between the samples under load.
     pub line: Duration,
     /// The path of the progress file.
     pub progress: PathBuf,
@@ -69,7 +73,8 @@ impl Soak {
             devices: 200,
             stay: Duration::from_secs(60),
             calls_per_second: 200,
-            line: Duration::from_secs(30),
+            slowdown: 1,
+            line: Duration::from_secs(10),
             progress,
         }
     }
@@ -86,6 +91,7 @@ impl Soak {
             devices: 40,
             stay: Duration::from_secs(5),
             calls_per_second: 50,
+            slowdown: 2,
             line: Duration::from_secs(2),
             ..Self::lasting(Duration::ZERO, seed, progress)
         }
@@ -102,9 +108,10 @@ pub struct SoakReport {
     /// The gauges of pending work that were not zero at the end, each prefixed with its node's
     /// name.
     pub pending: Vec<String>,
-    /// The resource trends of the node that is never restarted. A trend is `None` if the churn
-    /// phase was too short.
-    pub trends: Vec<(Resource, Option<Trend>)>,
+    /// The resource trends under load.
+    pub trends: Vec<Levelling>,
+    /// The kinds of event that ceased before the last third, which would make a leak level off.
+    pub stalled: Vec<ChurnEvent>,
     /// The count of each kind of event.
     pub happened: BTreeMap<ChurnEvent, u64>,
 }
@@ -116,14 +123,7 @@ impl SoakReport {
             let Comparison { node, resource, before, after, .. } = one;
             format!("{node}: {resource} grew from {} to {}", resource.show(*before), resource.show(*after))
         });
-        let grows = |trend: &Trend| !trend.is_flat();
-        let trends = self.trends.iter().filter_map(|(resource, trend)| {
-            let trend = trend.filter(grows)?;
-            Some(format!(
-                "{resource} grew by {:.1} % between the second and last thirds of the run",
-                trend.growth_percent()
-            ))
-        });
+        let trends = self.trends.iter().filter(|trend| !trend.is_level()).map(Levelling::to_string);
         compared.chain(self.pending.iter().cloned()).chain(trends).collect()
     }
 
@@ -134,14 +134,17 @@ impl SoakReport {
 
     /// Returns whether every kind of event occurred and nothing grew.
     pub fn is_green(&self) -> bool {
-        self.grown().is_empty() && self.missing().is_empty()
+        self.grown().is_empty() && self.missing().is_empty() && self.stalled.is_empty()
     }
 
     /// Summarizes the result in one line, listing any growth and missing events.
     pub fn verdict(&self) -> String {
         let missing = self.missing().into_iter().map(|what| format!("there were no {what}"));
-        match self.grown().into_iter().chain(missing).collect::<Vec<_>>() {
-            wrong if wrong.is_empty() => "all resources returned to their baseline".to_owned(),
+        let stalled = self.stalled.iter().map(|what| format!("there were no {what} in the last third"));
+        match self.grown().into_iter().chain(missing).chain(stalled).collect::<Vec<_>>() {
+            wrong if wrong.is_empty() => {
+                "all resources levelled off and returned to their baseline".to_owned()
+            }
             wrong => wrong.join("; "),
         }
     }
@@ -152,6 +155,7 @@ impl SoakReport {
 pub fn cluster_plan() -> ClusterPlan {
     let plan = ClusterPlan::of(3).secured().advertised();
     let plan = plan.flag("heartbeat-interval", "1s").flag("resume-window", "5s").flag("drain-grace", "5s");
+    let plan = plan.flag("mqtt-addr", "127.0.0.1:0").flag("mqtt-tls-proxies", "127.0.0.1/32");
     RETURN_MEMORY.iter().fold(plan, |plan, (name, value)| plan.variable(name, value))
 }
 
@@ -159,7 +163,8 @@ impl Soak {
     /// Starts a cluster from `cluster_plan` and runs all phases.
     pub async fn run(&self, cluster_plan: ClusterPlan) -> anyhow::Result<SoakReport> {
         let cluster = cluster_plan.start().await?;
-        let (targets, mut rng) = (Arc::new(Targets::of(&cluster).await?), StdRng::seed_from_u64(self.seed));
+        let targets = Arc::new(Targets::of(&cluster, self.slowdown).await?);
+        let mut rng = StdRng::seed_from_u64(self.seed);
         let mut progress = Progress::begin(&self.progress)?;
         let policy = RegistryPolicy { registration: 0, record_ttl: Some(RECORD_TTL) };
         let request = UpdateRegistryPolicyRequest { policy: Some(policy) };
@@ -168,17 +173,19 @@ impl Soak {
         progress.head("warm-up")?;
         self.churn(self.warm_up, &cluster, &targets, &mut progress, &mut rng).await?;
         let before = idle_usage(&cluster, targets.survivor(), self.quiet).await?;
-        targets.tally.take();
+        eprintln!("workload of the warm-up: {:?}", targets.tally.take());
         progress.head("churn")?;
         let begun = Instant::now();
         self.churn(self.churn, &cluster, &targets, &mut progress, &mut rng).await?;
         let churn = begun.elapsed();
+        let stalled = targets.tally.stalled(churn.max(STEADY_CHURN) / 3);
         let after = idle_usage(&cluster, targets.survivor(), self.quiet).await?;
         let soaked = SoakReport {
             churn,
             compared: before.iter().zip(&after).flat_map(|(one, two)| compare(one, two, churn)).collect(),
             pending: after.iter().flat_map(NodeUsage::left_behind).collect(),
-            trends: TRENDS.map(|resource| (resource, progress.trend(resource))).into(),
+            trends: self.trends(&cluster, progress.samples()),
+            stalled,
             happened: targets.tally.take(),
         };
         cluster.check_health()?;
@@ -186,6 +193,18 @@ impl Soak {
             cluster.finish().await?;
         }
         Ok(soaked)
+    }
+
+    /// Returns the trends that must be level. Below [`STEADY_CHURN`], those are only the memory and data
+    /// directory of the node that is never restarted.
+    fn trends(&self, cluster: &Cluster, samples: &[NodeUsage]) -> Vec<Levelling> {
+        let (nodes, resources) = if self.churn >= STEADY_CHURN {
+            (&cluster.nodes[..], &Levelling::RESOURCES[..])
+        } else {
+            (&cluster.nodes[..1], &[Resource::Memory, Resource::Data][..])
+        };
+        let pairs = nodes.iter().flat_map(|node| resources.iter().map(move |resource| (node, *resource)));
+        pairs.filter_map(|(node, resource)| Levelling::of(&node.name, resource, samples)).collect()
     }
 
     /// Runs the workload and node restarts for `length`, then deletes leftover records.
@@ -208,7 +227,7 @@ impl Soak {
         };
         tokio::select! {
             lost = restarts => lost?,
-            failed = progress.follow(targets.survivor(), self.line) => failed?,
+            failed = progress.follow(&cluster.nodes, self.line) => failed?,
         }
         churn.end().await;
         cluster.caught_up(TIMEOUT).await?;

@@ -29,17 +29,27 @@ pub enum Resource {
     Data,
     /// The size of the process's log, in bytes.
     Log,
+    /// The memory charged to device commands, including ended ones, in bytes.
+    Commands,
 }
 
 impl Resource {
     /// All resources, in discriminant order.
-    pub const ALL: [Self; 7] =
-        [Self::Memory, Self::Heap, Self::OpenFiles, Self::Tasks, Self::Pending, Self::Data, Self::Log];
+    pub const ALL: [Self; 8] = [
+        Self::Memory,
+        Self::Heap,
+        Self::OpenFiles,
+        Self::Tasks,
+        Self::Pending,
+        Self::Data,
+        Self::Log,
+        Self::Commands,
+    ];
 
     /// Formats a value of this resource for display.
     pub fn show(self, value: u64) -> String {
         match self {
-            Self::Memory | Self::Heap | Self::Data | Self::Log => {
+            Self::Memory | Self::Heap | Self::Data | Self::Log | Self::Commands => {
                 format!("{:.1} MiB", value as f64 / f64::from(1 << 20))
             }
             Self::OpenFiles | Self::Tasks | Self::Pending => value.to_string(),
@@ -55,17 +65,21 @@ impl fmt::Display for Resource {
             Self::OpenFiles => "open files",
             Self::Tasks => "tasks",
             Self::Pending => "pending",
-            Self::Data => "data folder",
+            Self::Data => "data directory",
             Self::Log => "log",
+            Self::Commands => "command storage",
         })
     }
 }
 
 const HEAP: &str = "process_heap_bytes";
+const COMMANDS: &str = "rollcall_device_commands_bytes";
 const TASKS: &str = "rollcall_runtime_tasks";
 /// The gauges that count towards [`Resource::Pending`], in addition to the gauges of pending calls.
 /// Without devices and callers, each is zero.
-const PENDING: [&str; 6] = [
+const PENDING: [&str; 8] = [
+    "rollcall_device_commands_open",
+    "rollcall_mqtt_connections",
     "rollcall_connections_waiting",
     "rollcall_device_sessions",
     "rollcall_device_sessions_away",
@@ -92,7 +106,7 @@ impl NodeUsage {
         let pid = node.pid()?;
         let gauges = PENDING_CALLS.iter().chain(&PENDING);
         let heap = cfg!(feature = "jemalloc").then_some(&HEAP);
-        for name in gauges.clone().chain(&[TASKS]).chain(heap) {
+        for name in gauges.clone().chain(&[TASKS, COMMANDS]).chain(heap) {
             // Check that the gauges exist, because a renamed gauge would silently read as zero.
             ensure!(
                 Series::of_page(&page).any(|series| series.name == *name),
@@ -112,6 +126,7 @@ impl NodeUsage {
             counts.iter().sum(),
             folder_bytes(&node.data_dir)?,
             node.log_bytes()?,
+            gauge(COMMANDS),
         ];
         Ok(Self { node: node.name.clone(), pid, pending, values })
     }

@@ -1,4 +1,4 @@
-//! The `soak` binary: runs a cluster under continuous churn, for an hour by default, and reports
+//! The `soak` binary: runs a cluster under continuous churn, for two hours by default, and reports
 //! resource growth.
 
 use std::{path::PathBuf, process::ExitCode, time::Duration};
@@ -11,21 +11,30 @@ use rollcall_cluster_tests::{
     soak::{HEADING, Soak, check_section, cluster_plan, report, section},
 };
 
-/// Churns devices, callers, administrators and nodes, then checks that memory, open files, tasks
-/// and pending work return to their baseline.
+/// Churns devices, callers, administrators and nodes. Checks that memory, open files, tasks and the
+/// data directories level off under the load, and then return to their baseline.
 ///
 /// A run takes about twelve minutes longer than `--minutes`, and can share the machine with other
 /// work.
 #[derive(Debug, Parser)]
 #[command(name = "soak")]
 struct Cli {
-    /// Duration of the churn phase, in minutes.
-    #[arg(long, default_value_t = 60.0)]
+    /// Duration of the churn phase, in minutes. Most trends are checked only from 45 minutes.
+    #[arg(long, default_value_t = 120.0)]
     minutes: f64,
+    /// Number of long-lived agents [default: 200].
+    #[arg(long, value_parser = clap::value_parser!(u32).range(20..))]
+    devices: Option<u32>,
+    /// Calls per second to those agents [default: 200].
+    #[arg(long)]
+    calls_per_second: Option<u32>,
+    /// Divides the rates of streams, broadcasts, administrative requests and other background load.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10))]
+    slowdown: u32,
     /// Seed for all random choices.
     #[arg(long)]
     seed: Option<u64>,
-    /// File that receives a progress line every 30 seconds.
+    /// File that receives each node's resource usage every 10 seconds.
     #[arg(long, value_name = "FILE", default_value = "soak.tsv")]
     progress: PathBuf,
     /// Also write the results as a section of this file, normally cluster-tests/bench/results.md.
@@ -53,8 +62,12 @@ async fn soak(cli: Cli) -> anyhow::Result<ExitCode> {
     };
     let churn = Duration::try_from_secs_f64(cli.minutes * 60.0).context("invalid value for --minutes")?;
     eprintln!("seed {seed}; progress goes to {}", cli.progress.display());
+    let mut soak = Soak::lasting(churn, seed, cli.progress);
+    soak.devices = cli.devices.unwrap_or(soak.devices);
+    soak.calls_per_second = cli.calls_per_second.unwrap_or(soak.calls_per_second);
+    soak.slowdown = cli.slowdown;
     // Do not acquire a cluster slot, so that concurrent tests can still use all slots.
-    let soaked = Soak::lasting(churn, seed, cli.progress).run(cluster_plan().beside_another()).await?;
+    let soaked = soak.run(cluster_plan().beside_another()).await?;
     println!("{}", report(&soaked));
     if let (Some(file), Some(from)) = (&cli.results, &from) {
         let section = section(&soaked, from);

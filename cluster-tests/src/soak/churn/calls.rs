@@ -148,7 +148,7 @@ fn request(kind: Kind, number: u64, devices: u32) -> InvokeRequest {
 /// Broadcasts to all devices forever, abandoning every second broadcast after its first result.
 pub(super) async fn broadcast(targets: Arc<Targets>) {
     for number in 0u64.. {
-        sleep(BROADCAST_EVERY).await;
+        targets.pause(BROADCAST_EVERY).await;
         let Ok(client) = targets.client() else { continue };
         let request = BroadcastRequest {
             group: GROUP.into(),

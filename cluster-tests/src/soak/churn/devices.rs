@@ -4,9 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use rand::{Rng, rngs::StdRng};
 use rollcall_proto::api::DisconnectDeviceRequest;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{
+    events,
     tally::ChurnEvent,
     targets::{GROUP, Targets},
 };
@@ -40,7 +41,7 @@ pub(super) async fn come_and_go(targets: Arc<Targets>, number: u32, stay: Durati
     sleep(rng.random_range(Duration::ZERO..stay)).await;
     let mut device = start(&targets, &device_id, number, &mut rng);
     for cycle in number.. {
-        sleep(rng.random_range(stay / 10..stay)).await;
+        let _ = timeout(rng.random_range(stay / 10..stay), events::emit(&device)).await;
         device = match cycle % 4 {
             0 => {
                 let another = start(&targets, &device_id, number, &mut rng);
@@ -62,7 +63,7 @@ pub(super) async fn come_and_go(targets: Arc<Targets>, number: u32, stay: Durati
     }
 }
 
-async fn disconnect(targets: &Targets, device_id: &str, through: u32) {
+pub(super) async fn disconnect(targets: &Targets, device_id: &str, through: u32) {
     let request = DisconnectDeviceRequest { device_id: device_id.into(), ..Default::default() };
     let Ok(mut api) = targets.api(through.into()) else { return };
     // The request fails if the device is between sessions.
@@ -98,14 +99,14 @@ pub(super) async fn pass_by(targets: Arc<Targets>, mut rng: StdRng) {
             device.shutdown().await;
             targets.tally.add(ChurnEvent::PassedBy);
         }
-        sleep(SHORT_LIVED_INTERVAL).await;
+        targets.pause(SHORT_LIVED_INTERVAL).await;
     }
 }
 
 /// Resets the connections of each proxy in turn, forever.
 pub(super) async fn cut_connections(targets: Arc<Targets>) {
     for proxy in targets.proxies.iter().cycle() {
-        sleep(RESET_INTERVAL).await;
+        targets.pause(RESET_INTERVAL).await;
         proxy.set(ProxyMode::Reset);
         sleep(RESET_DURATION).await;
         proxy.set(ProxyMode::Forward);

@@ -2,21 +2,33 @@
 //! work.
 
 mod calls;
+mod commands;
 mod devices;
+mod events;
+mod mqtt;
 mod readers;
 mod records;
 mod restarts;
+mod streams;
 mod tally;
 mod targets;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use tokio::task::JoinSet;
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 
-pub(super) use self::{restarts::restart_node, targets::Targets};
+pub(super) use self::{commands::MAX_COMMAND_BYTES, restarts::restart_node, targets::Targets};
 use super::Soak;
 pub use tally::ChurnEvent;
+
+/// The typical lifetime of a client that `repeat` runs.
+const ROUND: Duration = Duration::from_secs(30);
+/// The delay before `repeat` replaces a client.
+const ROUND_DELAY: Duration = Duration::from_millis(250);
 
 /// The running device, caller, administrator and reader tasks.
 pub(super) struct Churn(JoinSet<()>);
@@ -36,11 +48,35 @@ impl Churn {
         tasks.spawn(calls::broadcast(Arc::clone(targets)));
         tasks.spawn(records::change(Arc::clone(targets)));
         tasks.spawn(readers::read(Arc::clone(targets)));
+        tasks.spawn(repeat(Arc::clone(targets), ROUND, commands::send));
+        tasks.spawn(repeat(Arc::clone(targets), ROUND * 2, commands::watch));
+        tasks.spawn(repeat(Arc::clone(targets), ROUND, events::subscribe));
+        tasks.spawn(repeat(Arc::clone(targets), ROUND * 4, streams::serve));
+        tasks.spawn(repeat(Arc::clone(targets), ROUND, streams::open));
+        tasks.spawn(repeat(Arc::clone(targets), ROUND, mqtt::call));
+        for number in 0..mqtt::DEVICES {
+            let serve = move |targets, round| mqtt::serve(targets, number, round);
+            tasks.spawn(repeat(Arc::clone(targets), rng.random_range(ROUND / 2..ROUND), serve));
+        }
         Self(tasks)
     }
 
     /// Aborts all tasks, which cancels calls in flight and detaches the devices.
     pub(super) async fn end(mut self) {
         self.0.shutdown().await;
+    }
+}
+
+/// Runs one `client` after another forever, each until it fails or is dropped at the end of its `lifetime`.
+/// It receives the number of the round, by which it chooses a node.
+///
+/// Failures are expected while nodes and devices restart. The tally reveals a client that always fails.
+async fn repeat<F>(targets: Arc<Targets>, lifetime: Duration, client: impl Fn(Arc<Targets>, u64) -> F)
+where
+    F: Future<Output = anyhow::Result<()>>,
+{
+    for round in 0.. {
+        let _ = timeout(lifetime, client(Arc::clone(&targets), round)).await;
+        sleep(ROUND_DELAY).await;
     }
 }

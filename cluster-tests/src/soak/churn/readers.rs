@@ -3,7 +3,6 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use rollcall_proto::api::{ListDevicesRequest, ListGroupsRequest, WatchDevicesRequest, WatchDevicesResponse};
-use tokio::time::sleep;
 use tonic::Streaming;
 
 use super::{
@@ -22,7 +21,7 @@ const WATCHERS: usize = 8;
 pub(super) async fn read(targets: Arc<Targets>) {
     let mut watchers = VecDeque::new();
     for number in 0.. {
-        sleep(READ_EVERY).await;
+        targets.pause(READ_EVERY).await;
         if let Ok(api) = targets.api(number)
             && let Ok(watcher) = read_once(&api).await
         {

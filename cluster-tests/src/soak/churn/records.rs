@@ -7,7 +7,6 @@ use rollcall_proto::api::{
     UpdateDeviceRequest, registry_service_client::RegistryServiceClient,
 };
 use rollcall_transport::AuthorizedChannel;
-use tokio::time::sleep;
 use tonic::{Code, Status};
 
 use super::{tally::ChurnEvent, targets::Targets};
@@ -38,7 +37,7 @@ fn name(number: u64) -> String {
 /// Makes changes through each node in turn, forever.
 pub(super) async fn change(targets: Arc<Targets>) {
     for number in 0.. {
-        sleep(CHANGE_EVERY).await;
+        targets.pause(CHANGE_EVERY).await;
         let Ok(api) = targets.api(number) else { continue };
         if record(&api, number).await.is_ok() {
             targets.tally.add(ChurnEvent::Recorded);

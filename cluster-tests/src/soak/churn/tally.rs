@@ -1,7 +1,11 @@
 //! Counts the operations that the soak test's workload performs ("churn events"), to verify that a
 //! run exercised every kind of operation.
 
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    time::{Duration, Instant},
+};
 
 use parking_lot::Mutex;
 
@@ -36,6 +40,20 @@ pub enum ChurnEvent {
     Broadcast,
     /// A caller abandoned a broadcast.
     BroadcastLeft,
+    /// A device command was stored, for one device or a group.
+    CommandSent,
+    /// A watch reported that a device command succeeded.
+    CommandSucceeded,
+    /// A subscriber received an agent's event.
+    AgentEvent,
+    /// A subscriber received an MQTT device's event.
+    MqttEvent,
+    /// An MQTT device replied to a call.
+    MqttReplied,
+    /// A streamed reply was read to its end.
+    Streamed,
+    /// A tunnel echoed its input and closed.
+    Tunnelled,
     /// A device record was created, updated and deleted.
     Recorded,
     /// A group policy and the access rules were changed.
@@ -51,7 +69,7 @@ pub enum ChurnEvent {
 }
 
 impl ChurnEvent {
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 27] = [
         Self::Came,
         Self::TakenOver,
         Self::Disconnected,
@@ -66,6 +84,13 @@ impl ChurnEvent {
         Self::Failed,
         Self::Broadcast,
         Self::BroadcastLeft,
+        Self::CommandSent,
+        Self::CommandSucceeded,
+        Self::AgentEvent,
+        Self::MqttEvent,
+        Self::MqttReplied,
+        Self::Streamed,
+        Self::Tunnelled,
         Self::Recorded,
         Self::Ruled,
         Self::Read,
@@ -92,6 +117,13 @@ impl fmt::Display for ChurnEvent {
             Self::Failed => "calls that failed for other reasons",
             Self::Broadcast => "completed broadcasts",
             Self::BroadcastLeft => "abandoned broadcasts",
+            Self::CommandSent => "device commands sent",
+            Self::CommandSucceeded => "device commands that succeeded while watched",
+            Self::AgentEvent => "events received from agents",
+            Self::MqttEvent => "events received from MQTT devices",
+            Self::MqttReplied => "successful calls to MQTT devices",
+            Self::Streamed => "completed streamed replies",
+            Self::Tunnelled => "completed tunnels",
             Self::Recorded => "device records created, updated and deleted",
             Self::Ruled => "policy and access rule updates",
             Self::Read => "rounds of watch and list requests",
@@ -102,9 +134,9 @@ impl fmt::Display for ChurnEvent {
     }
 }
 
-/// Counters by event kind.
+/// The count and the latest time of each event kind.
 #[derive(Debug, Default)]
-pub(in crate::soak) struct Tally(Mutex<BTreeMap<ChurnEvent, u64>>);
+pub(in crate::soak) struct Tally(Mutex<BTreeMap<ChurnEvent, (u64, Instant)>>);
 
 impl Tally {
     pub(in crate::soak) fn add(&self, event: ChurnEvent) {
@@ -112,12 +144,21 @@ impl Tally {
     }
 
     pub(in crate::soak) fn add_many(&self, event: ChurnEvent, count: u64) {
-        *self.0.lock().entry(event).or_default() += count;
+        let mut counted = self.0.lock();
+        let before = counted.get(&event).map_or(0, |(count, _)| *count);
+        counted.insert(event, (before + count, Instant::now()));
+    }
+
+    /// Returns the event kinds that have occurred, but not within `period`.
+    pub(in crate::soak) fn stalled(&self, period: Duration) -> Vec<ChurnEvent> {
+        let counted = self.0.lock();
+        counted.iter().filter(|(_, (_, at))| at.elapsed() > period).map(|(event, _)| *event).collect()
     }
 
     /// Returns the count of every event kind, including zeros, and resets the counters.
     pub(in crate::soak) fn take(&self) -> BTreeMap<ChurnEvent, u64> {
         let counted = std::mem::take(&mut *self.0.lock());
-        ChurnEvent::ALL.into_iter().map(|event| (event, counted.get(&event).copied().unwrap_or(0))).collect()
+        let count = |event| counted.get(&event).map_or(0, |(count, _)| *count);
+        ChurnEvent::ALL.into_iter().map(|event| (event, count(event))).collect()
     }
 }

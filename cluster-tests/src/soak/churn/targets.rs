@@ -1,13 +1,19 @@
 //! The nodes of a soak test, with their clients and proxies.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
+use anyhow::Context;
 use futures::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
 use rand::{Rng, rngs::StdRng};
 use rollcall_agent::Access;
 use rollcall_proto::client::Client;
 
-use super::{records, tally::Tally};
+use super::{
+    devices, records,
+    streams::{self, StreamAgent},
+    tally::Tally,
+};
 use crate::{Api, Cluster, Node, Proxy, soak::TIMEOUT, wait_until};
 
 /// The group of all long-lived devices.
@@ -21,18 +27,37 @@ pub(in crate::soak) struct Targets {
     pub(super) access: Access,
     /// One proxy in front of each node's device listener, for resetting connections.
     pub(super) proxies: Vec<Proxy>,
+    /// The MQTT listener of each running node, by name. Its port changes with each start.
+    pub(super) mqtt_addresses: Mutex<BTreeMap<String, SocketAddr>>,
+    pub(super) stream_agent: StreamAgent,
+    slowdown: u32,
     pub(in crate::soak) tally: Tally,
 }
 
 impl Targets {
     /// Starts a proxy for each node of a secured cluster.
-    pub(in crate::soak) async fn of(cluster: &Cluster) -> anyhow::Result<Self> {
+    pub(in crate::soak) async fn of(cluster: &Cluster, slowdown: u32) -> anyhow::Result<Self> {
         let mut proxies = Vec::new();
+        let mut mqtt_addresses = BTreeMap::new();
         for node in &cluster.nodes {
+            mqtt_addresses.insert(node.name.clone(), node.mqtt_socket().await?);
             proxies.push(Proxy::to(node.device_socket())?);
         }
         let access = cluster.certificates()?.access(Some("harness"))?;
-        Ok(Self { nodes: cluster.nodes.clone(), access, proxies, tally: Tally::default() })
+        Ok(Self {
+            nodes: cluster.nodes.clone(),
+            access,
+            proxies,
+            mqtt_addresses: Mutex::new(mqtt_addresses),
+            stream_agent: StreamAgent::of(cluster).await?,
+            slowdown,
+            tally: Tally::default(),
+        })
+    }
+
+    /// Sleeps for `interval` times [`Soak::slowdown`](crate::soak::Soak::slowdown).
+    pub(super) async fn pause(&self, interval: Duration) {
+        tokio::time::sleep(interval * self.slowdown).await;
     }
 
     /// Returns the node that is never restarted.
@@ -40,9 +65,19 @@ impl Targets {
         &self.nodes[0]
     }
 
-    /// Returns an API client for a node, chosen round-robin by `number`.
+    /// Returns a node, chosen round-robin by `number`.
+    pub(super) fn node(&self, number: u64) -> &Node {
+        &self.nodes[number as usize % self.nodes.len()]
+    }
+
+    /// Returns an API client for [`Self::node`].
     pub(super) fn api(&self, number: u64) -> anyhow::Result<Api> {
-        self.nodes[usize::try_from(number)? % self.nodes.len()].api()
+        self.node(number).api()
+    }
+
+    /// Returns the address of the MQTT listener of [`Self::node`].
+    pub(super) fn mqtt_address(&self, number: u64) -> anyhow::Result<SocketAddr> {
+        self.mqtt_addresses.lock().get(&self.node(number).name).copied().context("the node is restarting")
     }
 
     /// Returns a client configured with all nodes.
@@ -89,6 +124,8 @@ impl Targets {
 
     /// Deletes the records left by the administrator task, which would never expire.
     pub(in crate::soak) async fn tidy_up(&self) -> anyhow::Result<()> {
+        // Do not wait out the resume window of the killed agent.
+        devices::disconnect(self, streams::DEVICE, 0).await;
         let api = self.survivor().api()?;
         wait_until("all records are deleted", TIMEOUT, async || records::delete_all(&api).await).await
     }
