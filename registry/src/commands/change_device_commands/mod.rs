@@ -52,8 +52,13 @@ impl LogCommand for ChangeDeviceCommands {
     }
 
     fn from_proto(message: proto::ChangeDeviceCommands) -> Result<Self, CodecError> {
-        let changes = message.changes.into_iter().map(DeviceCommandChange::from_proto);
-        Ok(Self { at: UnixMillis(message.at_unix_ms), changes: changes.collect::<Result<_, _>>()? })
+        // `collect` would reuse the allocation of the much larger messages, and the log's cache would
+        // retain it.
+        let mut changes = Vec::with_capacity(message.changes.len());
+        for change in message.changes {
+            changes.push(DeviceCommandChange::from_proto(change)?);
+        }
+        Ok(Self { at: UnixMillis(message.at_unix_ms), changes })
     }
 
     fn apply(&self, state: &mut State, index: LogIndex) -> Result<Applied, CommandRefusal> {
@@ -82,5 +87,22 @@ impl ChangeDeviceCommands {
     /// Returns the maximum number of commands that this entry affects.
     fn commands(&self) -> usize {
         self.changes.iter().map(DeviceCommandChange::commands).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+
+    use super::*;
+    use crate::model::ids::DeviceCommandId;
+
+    #[test]
+    fn decoded_entry_has_no_spare_capacity() -> anyhow::Result<()> {
+        let changes = vec![DeviceCommandChange::Cancel(DeviceCommandId(1))];
+        let bytes = ChangeDeviceCommands { at: UnixMillis(1), changes }.to_proto().encode_to_vec();
+        let decoded = ChangeDeviceCommands::from_proto(proto::ChangeDeviceCommands::decode(&bytes[..])?)?;
+        assert_eq!(decoded.changes.capacity(), 1);
+        Ok(())
     }
 }

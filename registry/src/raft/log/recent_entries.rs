@@ -26,6 +26,8 @@ fn memory_of(entry: &Entry, encoded_bytes: usize) -> usize {
     let changes = match &entry.payload {
         EntryPayload::Normal(command) => match command.command() {
             Command::Batch(batch) => batch.changes.len() * size_of::<SessionChange>(),
+            // Decoding copies the payloads and results.
+            Command::ChangeDeviceCommands(entry) => size_of_val(&entry.changes[..]) + encoded_bytes,
             _ => 0,
         },
         EntryPayload::Blank | EntryPayload::Membership(_) => 0,
