@@ -148,7 +148,8 @@ def from_the_first_release():
         released = pathlib.Path(folder) / "rollcall"
         shutil.copytree(CHART, released)
         shutil.copy(pathlib.Path(__file__).parent / "released-values.yaml", released / "values.yaml")
-        objects = render(TRIAL | {"learners": {"replicas": 1}}, folder=released, upgrade=True)[0]
+        values = TRIAL | {"learners": {"replicas": 1}, "monitoring": {"rules": {"enabled": True}}}
+        objects = render(values, folder=released, upgrade=True)[0]
     defaults = yaml.safe_load((CHART / "values.yaml").read_text())["jobs"]["resources"]
     for name, _, spec in pod_specs(of_kind(objects, "Job", "Pod")):
         found = [one.get("resources") for one in containers(spec)]

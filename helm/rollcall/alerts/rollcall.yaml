@@ -126,6 +126,7 @@
   summary: Many connected devices are failing health checks
   description: "{{ $value }} devices, more than %percent%% of those connected, are ejected and receive no calls until they pass a health check."
 - alert: RollcallDevicesMissing
+  defaults: {enabled: true, for: 30m, severity: warning, leastDevices: 1}
   expr: max by (device_namespace, group) (rollcall_devices_missing{%own%}) >= %leastDevices%
   summary: Devices of the group {{ $labels.group }} are missing
   description: "{{ $value }} registered or enrolled devices in the namespace {{ $labels.device_namespace }} have gone offline and are not dismissed."
