@@ -9,7 +9,7 @@ from harness import ROOT, Writer, wait_until
 # The first release's pods read their settings from a ConfigMap. Later releases use a pod
 # annotation.
 FIRST_RELEASE = "e50a214"
-RELEASES = [FIRST_RELEASE, "1e6f5c6b"]
+RELEASES = [FIRST_RELEASE, "1e6f5c6b", "aa6242da"]
 
 
 def released_chart(namespace, commit):
