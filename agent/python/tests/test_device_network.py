@@ -40,7 +40,7 @@ def test_payloads_within_windows_need_no_credit() -> None:
     play(echoing(), script)
 
 
-@pytest.mark.skipif(not hasattr(socket, "TCP_NOTSENT_LOWAT"), reason="the platform buffers unsent data")
+@pytest.mark.skipif(not hasattr(socket, "TCP_NOTSENT_LOWAT"), reason="NOT RUN: the platform buffers unsent data")
 def test_small_result_overtakes_large_one_on_stalled_link() -> None:
     device, was_called = echoing(), asyncio.Event()
     device.action("large")(lambda: bytes(10_000_000))

@@ -1,7 +1,6 @@
 """Tests deploying the chart as a dependency, with Argo CD, under a quota, and across zones."""
 
 import json
-import re
 import shutil
 
 import pytest
@@ -104,10 +103,5 @@ def test_nodes_spread_over_zones_and_serve_calls(namespace, release):
 @pytest.mark.parametrize("values", VALID_VALUES, ids=lambda path: path.stem)
 def test_api_server_accepts_the_example_values(make_namespace, values):
     namespace = make_namespace()
-    server = namespace.kubectl("version", "--output=json").json()["serverVersion"]
-    required = re.search(r"Kubernetes: 1\.(\d+)", values.read_text().splitlines()[0])
-    if required and int(required[1]) > int(server["minor"].rstrip("+")):
-        pytest.skip(f"{values.name} needs Kubernetes 1.{required[1]}")
-
     manifests = namespace.helm("template", "rollcall", CHART, f"--values={values}").stdout
     namespace.kubectl("apply", "--server-side", "--dry-run=server", "--filename=-", stdin=manifests)

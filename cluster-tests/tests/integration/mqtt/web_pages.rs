@@ -24,7 +24,10 @@ async fn mqtt_js_in_a_page_is_a_device_if_its_origin_is_allowed() -> anyhow::Res
         not_run("requires the package mqtt");
         return Ok(());
     };
-    let Some(browser) = Browser::start().await? else { return Ok(()) };
+    let Some(browser) = Browser::start().await? else {
+        not_run("requires Chromium");
+        return Ok(());
+    };
     let library = packages.join("mqtt/dist");
     let folders = [("mqtt", library.as_path()), ("pages", Path::new(super::stock_clients::PROGRAMS))];
     let allowed = WebSite::serve(&folders).await?;
