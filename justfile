@@ -30,6 +30,6 @@ test-cluster *filter:
 ci:
     .ci/run
 
-# Run the long checks required for a release.
-ci-long:
-    .ci/long
+# Run the stages required for a release. Also accepts `status`, `list` or names of stages.
+ci-long *stages='outstanding':
+    .ci/long {{ stages }}
