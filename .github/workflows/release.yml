@@ -13,6 +13,9 @@ env:
   IMAGE: ${{ vars.IMAGE }}
 
 jobs:
+  stages:
+    uses: ./.github/workflows/stages.yml
+
   macos:
     uses: ./.github/workflows/macos.yml
     with:
@@ -45,7 +48,7 @@ jobs:
 
   # A separate job, so that build scripts of dependencies never run with permission to publish.
   publish:
-    needs: build
+    needs: [build, stages]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
