@@ -103,5 +103,9 @@ def test_nodes_spread_over_zones_and_serve_calls(namespace, release):
 @pytest.mark.parametrize("values", VALID_VALUES, ids=lambda path: path.stem)
 def test_api_server_accepts_the_example_values(make_namespace, values):
     namespace = make_namespace()
+    # The API server refuses a pod whose priority class does not exist.
+    priority = {"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": "high"}, "value": 1}
+    namespace.kubectl("apply", "--server-side", "--filename=-", stdin=json.dumps(priority))
+
     manifests = namespace.helm("template", "rollcall", CHART, f"--values={values}").stdout
     namespace.kubectl("apply", "--server-side", "--dry-run=server", "--filename=-", stdin=manifests)
