@@ -5,11 +5,14 @@ import { once } from 'node:events';
 import { createServer } from 'node:net';
 import test from 'node:test';
 import { setImmediate as settled } from 'node:timers/promises';
+import { promisify } from 'node:util';
 
 import { Client, Device } from 'rollcall-gateway';
 
 import { fromTransportError } from '../src/client/call_error.js';
 import { ADDRESS_DELAY, DIAL_TIMEOUT, LOOP_PAUSE } from '../src/limits.js';
+import { connect } from '../src/node/address_race.js';
+import { lookup as orderedLookup } from '../src/node/host_addresses.js';
 import { serve } from './http_node.js';
 import { Inbox } from './mock_node.js';
 import { replying, serveStreams } from './stream_node.js';
@@ -120,6 +123,17 @@ test('a client without TLS avoids an address that never responded', async (t) =>
   abort.abort();
   await Promise.all([assert.rejects(call), once(socket, 'close')]);
   await client.call('g', 'a');
+});
+
+test('a connection that closes unused does not demote its address', async (t) => {
+  const { port } = await frozenNode(t, '127.0.0.8');
+  resolveTo(t, ['127.0.0.8']);
+  const socket = await promisify(connect)({ hostname: 'node.invalid', protocol: 'http:', port });
+  await once(socket.destroy(), 'close');
+  dns.lookup.mock.restore();
+  resolveTo(t, ['127.0.0.8', '127.0.0.9']);
+  const [first] = await promisify(orderedLookup)('node.invalid', { all: true });
+  assert.equal(first.address, '127.0.0.8');
 });
 
 test('a client keeps the agent that the program has configured', async (t) => {

@@ -46,6 +46,7 @@ function race({ hostname, protocol, port }, untried, done) {
     const options = { host, port: Number(port) || (isSecure ? 443 : 80) };
     const socket = isSecure ? tls.connect({ ...options, servername: hostname, ALPNProtocols: ['http/1.1'] }) : net.connect(options);
     let hasConnected = false;
+    let hasWon = false;
     pending.add(socket);
     startNextAfter(ADDRESS_DELAY);
     socket.setNoDelay(true).setKeepAlive(true, KEEPALIVE_INTERVAL);
@@ -58,8 +59,12 @@ function race({ hostname, protocol, port }, untried, done) {
       // Another TLS handshake would compete with this one for a slow link.
       startNextAfter(ADDRESS_TIMEOUT);
     });
-    // Without TLS, a frozen node shows only by never responding to a request.
-    socket.once('close', () => socket.bytesRead || markStalled(host));
+    // Without TLS, a frozen node shows only by never responding to a request. undici also opens
+    // connections that it closes without a request.
+    socket.once('close', () => {
+      const isUnused = hasWon && !socket.bytesWritten;
+      if (!socket.bytesRead && !isUnused) markStalled(host);
+    });
     socket.on('error', (error) => {
       if (!pending.delete(socket)) return;
       // An error from a server, such as an untrusted certificate, explains more than a dead address.
@@ -69,6 +74,7 @@ function race({ hostname, protocol, port }, untried, done) {
     });
     socket.once(isSecure ? 'secureConnect' : 'connect', () => {
       if (!pending.delete(socket)) return;
+      hasWon = true;
       clearTimeout(timer);
       for (const slower of pending) slower.destroy();
       pending.clear();
