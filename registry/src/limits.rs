@@ -21,10 +21,6 @@ pub const BATCH_REGROUP_FROM: usize = 128;
 pub const BATCH_REGROUP: Duration = Duration::from_millis(1);
 /// The interval between small batches while changes arrive continuously.
 pub const BATCH_LINGER: Duration = Duration::from_millis(20);
-/// The number of consecutive batches with concurrent changes after which [`BATCH_LINGER`] applies.
-pub const BATCH_LINGER_AFTER: u32 = 8;
-/// A gap in the arrivals that ends the wait early, because all submitters may be waiting already.
-pub const BATCH_LINGER_GAP: Duration = Duration::from_millis(3);
 /// Maximum number of queued changes. Further changes are rejected with a retry delay.
 pub const BATCH_QUEUE: usize = 20_000;
 /// Maximum number of queued closes. Larger than the number of sessions that a node can hold, so

@@ -213,8 +213,7 @@ impl Batcher {
             return;
         };
         let is_regrouping = self.is_regrouping(now);
-        self.linger.observe(self.queue.len(), now);
-        let is_lingering = self.linger.until().is_some_and(|until| now < until);
+        let is_lingering = self.linger.until(self.queue.len()).is_some_and(|until| now < until);
         if self.in_flight.is_none() && !self.queue.is_empty() && !is_regrouping && !is_lingering {
             self.linger.batch_started(now);
             self.in_flight = Some(self.gather(incarnation));
@@ -238,7 +237,7 @@ impl Batcher {
             Proposal::Committed { ask_again: at } | Proposal::Failed { propose_again: at } => Some(at),
         });
         let regrouped = self.regroup.as_ref().and_then(|regroup| regroup.until);
-        let lingered = self.linger.until().filter(|_| self.in_flight.is_none());
+        let lingered = self.linger.until(self.queue.len()).filter(|_| self.in_flight.is_none());
         [retry, regrouped.max(lingered), self.first_deadline]
             .into_iter()
             .flatten()

@@ -2,47 +2,46 @@
 //!
 //! A Raft entry costs every node far more CPU time than a change in it. With fast disks, a steady
 //! flow of changes would produce hundreds of nearly empty entries per second, at the expense of calls.
+//!
+//! Waiting helps only if other changes arrive meanwhile. It therefore starts after several batches with
+//! concurrent changes, and ends after several without.
 
 use crate::{
     clock::BootInstant,
-    limits::{BATCH_LINGER, BATCH_LINGER_AFTER, BATCH_LINGER_GAP, BATCH_REGROUP_FROM},
+    limits::{BATCH_LINGER, BATCH_REGROUP_FROM},
 };
+
+/// What a batch with concurrent changes adds to the score. Any other batch subtracts 1.
+const CONCURRENT_SCORE: u32 = 4;
+/// The score from which batches wait.
+const WAITING_SCORE: u32 = 24;
+const MAX_SCORE: u32 = 32;
 
 /// Decides how long the next batch waits for more changes.
 #[derive(Debug, Default)]
 pub(super) struct Linger {
     last_batch: BootInstant,
-    /// The number of consecutive batches that had several changes, or after which some were queued.
-    streak: u32,
-    /// The length of the queue, and when that last changed.
-    queued: usize,
-    last_arrival: BootInstant,
+    score: u32,
 }
 
 impl Linger {
-    /// Records the current length of the queue.
-    pub(super) fn observe(&mut self, queued: usize, now: BootInstant) {
-        if queued != self.queued {
-            self.queued = queued;
-            self.last_arrival = now;
-        }
-    }
-
     /// Records that a batch was taken from the queue.
     pub(super) fn batch_started(&mut self, now: BootInstant) {
         self.last_batch = now;
-        self.queued = 0;
     }
 
     /// Records the end of a batch. `changes` counts its own changes and the queued ones.
     pub(super) fn batch_applied(&mut self, changes: usize) {
-        self.streak = if changes > 1 { self.streak.saturating_add(1) } else { 0 };
+        self.score = match changes {
+            0 | 1 => self.score.saturating_sub(1),
+            _ => (self.score + CONCURRENT_SCORE).min(MAX_SCORE),
+        };
     }
 
-    /// Returns the earliest time for the next batch, if it has to wait at all.
-    pub(super) fn until(&self) -> Option<BootInstant> {
-        let waits = self.streak >= BATCH_LINGER_AFTER && (1..BATCH_REGROUP_FROM).contains(&self.queued);
-        waits.then(|| (self.last_batch + BATCH_LINGER).min(self.last_arrival + BATCH_LINGER_GAP))
+    /// Returns the earliest time for a batch of `queued` changes, if it has to wait at all.
+    pub(super) fn until(&self, queued: usize) -> Option<BootInstant> {
+        let waits = self.score >= WAITING_SCORE && (1..BATCH_REGROUP_FROM).contains(&queued);
+        waits.then(|| self.last_batch + BATCH_LINGER)
     }
 }
 
@@ -100,9 +99,21 @@ mod tests {
     }
 
     #[test]
-    fn steady_flow_shares_entries_until_it_stops() {
+    fn steady_flow_shares_entries() {
         let batches = batches(|at| usize::from(at <= 50));
-        assert_eq!(batches[7..], [(7, 1), (27, 20), (47, 20), (53, 3)]);
+        assert_eq!(batches[5..], [(5, 1), (25, 20), (45, 20), (65, 5)]);
+    }
+
+    #[test]
+    fn flow_that_only_sometimes_overlaps_shares_entries() {
+        let batches = batches(|at| usize::from(matches!(at % 12, 0 | 1 | 6)));
+        assert_eq!(batches.iter().filter(|(at, _)| *at >= 500).count(), 25);
+    }
+
+    #[test]
+    fn waiting_ends_after_the_flow() {
+        let batches = batches(|at| usize::from(at < 100 || at % 50 == 0 || at == 952));
+        assert_eq!(batches.last(), Some(&(952, 1)));
     }
 
     #[test]
