@@ -21,6 +21,9 @@ pub const BATCH_REGROUP_FROM: usize = 128;
 pub const BATCH_REGROUP: Duration = Duration::from_millis(1);
 /// The interval between small batches while changes arrive continuously.
 pub const BATCH_LINGER: Duration = Duration::from_millis(20);
+/// The number of changes that ends this wait. The entry is then a small part of their cost, and
+/// completing more of them at once would delay calls.
+pub const BATCH_LINGER_CHANGES: usize = 32;
 /// Maximum number of queued changes. Further changes are rejected with a retry delay.
 pub const BATCH_QUEUE: usize = 20_000;
 /// Maximum number of queued closes. Larger than the number of sessions that a node can hold, so

@@ -8,7 +8,7 @@
 
 use crate::{
     clock::BootInstant,
-    limits::{BATCH_LINGER, BATCH_REGROUP_FROM},
+    limits::{BATCH_LINGER, BATCH_LINGER_CHANGES},
 };
 
 /// What a batch with concurrent changes adds to the score. Any other batch subtracts 1.
@@ -40,7 +40,7 @@ impl Linger {
 
     /// Returns the earliest time for a batch of `queued` changes, if it has to wait at all.
     pub(super) fn until(&self, queued: usize) -> Option<BootInstant> {
-        let waits = self.score >= WAITING_SCORE && (1..BATCH_REGROUP_FROM).contains(&queued);
+        let waits = self.score >= WAITING_SCORE && (1..BATCH_LINGER_CHANGES).contains(&queued);
         waits.then(|| self.last_batch + BATCH_LINGER)
     }
 }
@@ -119,6 +119,6 @@ mod tests {
     #[test]
     fn single_changes_and_large_batches_do_not_wait() {
         assert_eq!(batches(|at| usize::from(at % 2 == 0)).len(), 500);
-        assert_eq!(batches(|_| 200).len(), 1_000);
+        assert_eq!(batches(|_| 32).len(), 1_000);
     }
 }
