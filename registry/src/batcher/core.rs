@@ -213,9 +213,8 @@ impl Batcher {
             return;
         };
         let is_regrouping = self.is_regrouping(now);
-        let is_lingering = self.linger.until(self.queue.len()).is_some_and(|until| now < until);
-        if self.in_flight.is_none() && !self.queue.is_empty() && !is_regrouping && !is_lingering {
-            self.linger.batch_started(now);
+        let is_ready = self.in_flight.is_none() && !self.queue.is_empty() && !is_regrouping;
+        if is_ready && self.linger.try_start(self.queue.len(), now) {
             self.in_flight = Some(self.gather(incarnation));
         }
         if let Some(batch) = &mut self.in_flight {

@@ -3,8 +3,9 @@
 //! A Raft entry costs every node far more CPU time than a change in it. With fast disks, a steady
 //! flow of changes would produce hundreds of nearly empty entries per second, at the expense of calls.
 //!
-//! Waiting helps only if other changes arrive meanwhile. It therefore starts after several batches with
-//! concurrent changes, and ends after several without.
+//! Waiting helps only if changes keep arriving meanwhile, which they do not if a few submitters each wait
+//! for their previous change. A score therefore rises with concurrent changes and with waits that
+//! collected changes in their second half, and falls otherwise.
 
 use crate::{
     clock::BootInstant,
@@ -13,21 +14,40 @@ use crate::{
 
 /// What a batch with concurrent changes adds to the score. Any other batch subtracts 1.
 const CONCURRENT_SCORE: u32 = 4;
-/// The score from which batches wait.
-const WAITING_SCORE: u32 = 24;
-const MAX_SCORE: u32 = 32;
+/// What a useful wait adds to the score.
+const USEFUL_SCORE: u32 = 16;
+/// The score from which batches wait, and what a useless wait subtracts.
+const WAITING_SCORE: u32 = 96;
+/// Lets the waiting outlast two useless waits, which random arrivals can cause.
+const MAX_SCORE: u32 = 3 * WAITING_SCORE;
 
 /// Decides how long the next batch waits for more changes.
 #[derive(Debug, Default)]
 pub(super) struct Linger {
     last_batch: BootInstant,
     score: u32,
+    /// During a wait, the length of the queue and when that last changed.
+    last_arrival: Option<(usize, BootInstant)>,
 }
 
 impl Linger {
-    /// Records that a batch was taken from the queue.
-    pub(super) fn batch_started(&mut self, now: BootInstant) {
+    /// Returns whether a batch of `queued` changes may start, and if so, records its start.
+    pub(super) fn try_start(&mut self, queued: usize, now: BootInstant) -> bool {
+        if self.until(queued).is_some_and(|until| now < until) {
+            if self.last_arrival.is_none_or(|(length, _)| length != queued) {
+                self.last_arrival = Some((queued, now));
+            }
+            return false;
+        }
+        if let Some((length, at)) = self.last_arrival.take() {
+            let was_useful = queued > length || at >= self.last_batch + BATCH_LINGER / 2;
+            self.score = match was_useful {
+                true => (self.score + USEFUL_SCORE).min(MAX_SCORE),
+                false => self.score.saturating_sub(WAITING_SCORE),
+            };
+        }
         self.last_batch = now;
+        true
     }
 
     /// Records the end of a batch. `changes` counts its own changes and the queued ones.
@@ -49,6 +69,7 @@ impl Linger {
 mod tests {
     use std::time::Duration;
 
+    use super::Linger;
     use crate::{
         batcher::core::{Batcher, Effect},
         clock::BootInstant,
@@ -101,7 +122,7 @@ mod tests {
     #[test]
     fn steady_flow_shares_entries() {
         let batches = batches(|at| usize::from(at <= 50));
-        assert_eq!(batches[5..], [(5, 1), (25, 20), (45, 20), (65, 5)]);
+        assert_eq!(batches[23..], [(23, 1), (43, 20), (63, 7)]);
     }
 
     #[test]
@@ -111,9 +132,17 @@ mod tests {
     }
 
     #[test]
-    fn waiting_ends_after_the_flow() {
-        let batches = batches(|at| usize::from(at < 100 || at % 50 == 0 || at == 952));
-        assert_eq!(batches.last(), Some(&(952, 1)));
+    fn small_pool_of_submitters_rarely_waits() {
+        let mut linger = Linger::default();
+        let mut batches = 0;
+        // Two submitters send their next changes as soon as a commit of 2 ms has ended.
+        for at in (0..1_000).step_by(2) {
+            if linger.try_start(2, BootInstant::from_millis(at)) {
+                linger.batch_applied(2);
+                batches += 1;
+            }
+        }
+        assert!(batches > 350, "only {batches} of 500 possible batches were proposed");
     }
 
     #[test]
