@@ -17,6 +17,8 @@ use crate::limits::{CONNECT_RATE_MEMORY, CONNECT_RATE_PERIOD, CONNECT_UTILIZATIO
 
 /// The largest increase of the rate in one period.
 const MAX_GROWTH: f64 = 1.2;
+/// How much faster than the current rate refused devices return. It bounds the repeated refusals.
+const RETRY_FACTOR: u32 = 3;
 
 /// A limit on admissions per second. Clones share the limit, but each user counts its own admissions.
 #[derive(Debug, Clone)]
@@ -31,6 +33,13 @@ impl ConnectRate {
     /// Returns the current rate.
     pub fn per_second(&self, now: Instant) -> u32 {
         self.0.lock().per_second(now)
+    }
+
+    /// Returns the rate at which refused devices should return. If they returned at the current rate,
+    /// it would have no reason to rise.
+    pub fn retries_per_second(&self, now: Instant) -> u32 {
+        let controller = self.0.lock();
+        controller.per_second(now).saturating_mul(RETRY_FACTOR).min(*controller.range.end())
     }
 
     /// Reports that the rate is delaying a device, and adapts it to the load of the current runtime.
@@ -139,6 +148,12 @@ mod tests {
         assert_eq!(node.run(50, 0.0), 4_000);
         assert_eq!(node.run(2, 1.0), 1_000);
         assert_eq!(node.run(50, 1.0), 1_000);
+    }
+
+    #[test]
+    fn retries_exceed_only_a_rate_that_can_rise() {
+        assert_eq!(ConnectRate::new(100..=1_000).retries_per_second(Instant::now()), 300);
+        assert_eq!(ConnectRate::new(100..=100).retries_per_second(Instant::now()), 100);
     }
 
     #[test]

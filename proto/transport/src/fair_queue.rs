@@ -14,7 +14,7 @@ use std::{
 
 use tokio::time::Instant;
 
-use crate::limits::{QUEUE_BURST, QUEUE_WAIT};
+use crate::limits::{QUEUE_BURST, QUEUE_CATCH_UP, QUEUE_WAIT};
 
 /// Releases items at a limited rate. It holds as many as the initial rate releases in `QUEUE_WAIT`.
 #[derive(Debug)]
@@ -30,6 +30,8 @@ pub(crate) struct FairQueue<T> {
     /// The keys of `lines`, in round-robin order.
     order: VecDeque<IpAddr>,
     waiting: usize,
+    /// Whether the rate has delayed an item since the queue was last empty.
+    is_limiting: bool,
 }
 
 impl<T> FairQueue<T> {
@@ -42,6 +44,7 @@ impl<T> FairQueue<T> {
             lines: HashMap::new(),
             order: VecDeque::new(),
             waiting: 0,
+            is_limiting: false,
         }
     }
 
@@ -88,6 +91,7 @@ impl<T> FairQueue<T> {
     /// Removes and returns the next item if it is due.
     pub(crate) fn pop(&mut self, now: Instant) -> Option<T> {
         if self.due > now {
+            self.is_limiting = self.waiting > 0;
             return None;
         }
         let address = self.order.pop_front()?;
@@ -99,7 +103,9 @@ impl<T> FairQueue<T> {
             self.order.push_back(address);
         }
         self.waiting -= 1;
-        let earliest = now.checked_sub(QUEUE_BURST).unwrap_or(now);
+        self.is_limiting &= self.waiting > 0;
+        let burst = if self.is_limiting { QUEUE_CATCH_UP } else { QUEUE_BURST };
+        let earliest = now.checked_sub(burst).unwrap_or(now);
         self.due = self.due.max(earliest) + self.pause;
         Some(item)
     }
@@ -155,6 +161,15 @@ mod tests {
         let at_once = all(&mut queue, later).len();
         assert_eq!(at_once, 1 + QUEUE_BURST.as_millis() as usize);
         assert_eq!(queue.next_at(), Some(later + Duration::from_millis(1)));
+    }
+
+    #[test]
+    fn rate_holds_if_a_busy_node_serves_the_queue_late() {
+        let now = Instant::now();
+        let mut queue = FairQueue::new(1_000, now);
+        (0..2_000).for_each(|number| assert_eq!(queue.push(address(1), number), None));
+        let turns = (0..=20).map(|turn| now + Duration::from_millis(50 * turn));
+        assert_eq!(turns.map(|at| all(&mut queue, at).len()).sum::<usize>(), 1_001);
     }
 
     proptest! {

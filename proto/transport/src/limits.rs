@@ -50,6 +50,9 @@ pub const CONNECT_BURST: Duration = Duration::from_secs(10);
 pub const QUEUE_WAIT: Duration = Duration::from_secs(3);
 /// The burst allowance of the accept queue, which compensates for a timer resolution of 1 to 2 ms.
 pub const QUEUE_BURST: Duration = Duration::from_millis(10);
+/// Replaces [`QUEUE_BURST`] while connections are waiting, because a saturated node serves the queue
+/// late and would otherwise fall below its rate.
+pub const QUEUE_CATCH_UP: Duration = Duration::from_millis(100);
 /// The share of the runtime's time up to which the connect rate rises. Calls start to queue long
 /// before the CPUs are saturated, and the kernel and the Raft log need time outside the runtime.
 pub const CONNECT_UTILIZATION: f64 = 0.3;

@@ -89,7 +89,7 @@ impl<R: Registrar> Attaches<R> {
         let now = Instant::now();
         let mut admission = self.admission.lock();
         if let Some(rate) = &context.config.connect_rate {
-            admission.set_rate(rate.per_second(now));
+            admission.set_rates(rate.per_second(now), rate.retries_per_second(now));
         }
         let admitted = admission.admit(attach.work, percent, jitter, now);
         drop(admission);

@@ -1,6 +1,6 @@
 //! Rate limiting for attaches: a token bucket that also schedules the retries of refused devices.
 //!
-//! Each refused device gets a distinct retry time, spaced at the admission rate, so that devices
+//! Each refused device gets a distinct retry time, evenly spaced from the others, so that devices
 //! that disconnected together do not reconnect together. Part of the bucket is reserved for
 //! attaches with a higher priority. Devices with unfinished calls come first, then devices that had
 //! a session, then new devices.
@@ -14,7 +14,8 @@ use crate::{limits, load::pressure::Work};
 /// The token bucket for a node's attaches.
 #[derive(Debug)]
 pub(crate) struct Admission {
-    per_second: f64,
+    per_second: u32,
+    retries_per_second: u32,
     burst: f64,
     tokens: f64,
     counted: Instant,
@@ -25,14 +26,15 @@ pub(crate) struct Admission {
 impl Admission {
     /// Creates a full bucket.
     pub(crate) fn new(per_second: u32, now: Instant) -> Self {
-        let per_second = f64::from(per_second.max(1));
-        let burst = per_second * limits::CONNECT_BURST.as_secs_f64();
-        Self { per_second, burst, tokens: burst, counted: now, booked: now }
+        let per_second = per_second.max(1);
+        let burst = f64::from(per_second) * limits::CONNECT_BURST.as_secs_f64();
+        Self { per_second, retries_per_second: per_second, burst, tokens: burst, counted: now, booked: now }
     }
 
-    /// Changes the rate, but not the size of the bucket.
-    pub(crate) fn set_rate(&mut self, per_second: u32) {
-        self.per_second = f64::from(per_second.max(1));
+    /// Changes the rates of admissions and of retries, but not the size of the bucket.
+    pub(crate) fn set_rates(&mut self, per_second: u32, retries_per_second: u32) {
+        self.per_second = per_second.max(1);
+        self.retries_per_second = retries_per_second.max(1);
     }
 
     /// Takes a token for an attach of priority `work`, given the node's pressure in `percent`.
@@ -47,7 +49,7 @@ impl Admission {
         jitter: f64,
         now: Instant,
     ) -> Result<(), Duration> {
-        let earned = now.saturating_duration_since(self.counted).as_secs_f64() * self.per_second;
+        let earned = now.saturating_duration_since(self.counted).as_secs_f64() * f64::from(self.per_second);
         self.tokens = (self.tokens + earned).min(self.burst);
         self.counted = now;
         let kept_free = self.burst * Self::kept_free_for_better(work);
@@ -69,7 +71,7 @@ impl Admission {
     }
 
     fn book(&mut self, jitter: f64, now: Instant) -> Duration {
-        let turn = Duration::from_secs_f64(1.0 / self.per_second);
+        let turn = Duration::from_secs_f64(1.0 / f64::from(self.retries_per_second));
         self.booked = self.booked.max(now + limits::MIN_RETRY_AFTER) + turn;
         let max_delay = limits::MAX_RETRY_AFTER;
         if self.booked > now + max_delay {
