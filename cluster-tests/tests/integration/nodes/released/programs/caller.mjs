@@ -1,4 +1,5 @@
 // A caller of the upgrade test. Usage: PACKAGE=DIRECTORY node caller.mjs JOURNAL URL,URL DEVICE...
+import assert from 'node:assert/strict';
 import { appendFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -20,7 +21,8 @@ async function callForever(device) {
     const payload = Buffer.from(`javascript ${device} ${number}\n`);
     try {
       const reply = await client.call('fleet', 'work', payload, { device });
-      record(device, payload.equals(Buffer.from(reply.value)) ? 'ok' : 'wrong reply');
+      assert.deepEqual(Buffer.from(reply.value), payload);
+      record(device, 'ok');
     } catch (error) {
       if (!(error instanceof CallError)) throw error;
       record(device, `${error.outcome} ${error.reason}`, error.message);

@@ -19,7 +19,8 @@ async def call_forever(client: AsyncClient, device: str) -> None:
         payload = f"python {device} {number}\n".encode()
         try:
             reply = await client.call("fleet", "work", payload, device=device)
-            record(device, "ok" if reply.payload == payload else "wrong reply")
+            assert reply.payload == payload, reply
+            record(device, "ok")
         except CallError as error:
             record(device, f"{error.outcome} {error.reason}", error.message)
             await asyncio.sleep(0.1)
