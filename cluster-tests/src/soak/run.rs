@@ -14,7 +14,7 @@ use super::{
     idle::idle_usage,
     progress::Progress,
 };
-use crate::{Cluster, ClusterPlan};
+use crate::{Cluster, ClusterPlan, HEAL_TIMEOUT, wait_until};
 
 /// The retention of detached devices' records, short enough that most expire during the churn.
 const RECORD_TTL: prost_types::Duration = prost_types::Duration { seconds: 2, nanos: 0 };
@@ -223,6 +223,15 @@ impl Soak {
                 restart_node(cluster, targets, number).await?;
             }
             sleep_until(begun + length).await;
+            // On a slow machine, restarts can take up all of a short phase. Ignore a timeout, because
+            // the report lists the missing events.
+            if !restarts(length).is_empty() {
+                let _ = wait_until("every kind of event has occurred", HEAL_TIMEOUT, async || {
+                    anyhow::ensure!(targets.tally.is_complete(), "some are missing");
+                    Ok(())
+                })
+                .await;
+            }
             anyhow::Ok(())
         };
         tokio::select! {

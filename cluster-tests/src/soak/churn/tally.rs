@@ -149,6 +149,11 @@ impl Tally {
         counted.insert(event, (before + count, Instant::now()));
     }
 
+    /// Returns whether every event kind has been recorded.
+    pub(in crate::soak) fn is_complete(&self) -> bool {
+        self.0.lock().len() == ChurnEvent::ALL.len()
+    }
+
     /// Returns the event kinds that have occurred, but not within `period`.
     pub(in crate::soak) fn stalled(&self, period: Duration) -> Vec<ChurnEvent> {
         let counted = self.0.lock();
