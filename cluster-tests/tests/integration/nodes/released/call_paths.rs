@@ -14,7 +14,7 @@ use rollcall_proto::{
 };
 use rollcall_registry::model::feature_level::FeatureLevel;
 
-use super::release;
+use super::{FIRST_LEVEL, FIRST_RELEASE, commit, release};
 
 const GROUP: &str = "mixed";
 /// A device that is registered but never connects.
@@ -161,6 +161,10 @@ async fn rolling_upgrade_stays_compatible_with_released_nodes_and_agents() -> an
         }
     }
     let level = founded.feature_level;
+    ensure!(
+        commit() != FIRST_RELEASE || level == FIRST_LEVEL,
+        "unexpected feature level {level} for the first release"
+    );
     for (step, (node, programs)) in [(0, new), (0, old), (0, new), (1, new), (2, new)].into_iter().enumerate()
     {
         let node = &cluster.nodes[node];

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, ensure};
-use rollcall_cluster_tests::{Cluster, ClusterPlan, FORM_TIMEOUT, HEAL_TIMEOUT, Node, binaries};
+use rollcall_cluster_tests::{Cluster, ClusterPlan, FORM_TIMEOUT, HEAL_TIMEOUT, Node, binaries, wait_until};
 use rollcall_registry::model::feature_level::FeatureLevel;
 use serde_json::Value;
 
@@ -137,8 +137,8 @@ async fn check_late_rollback(node: &Node) -> anyhow::Result<()> {
     node.start_program(&release().await?.binaries.rollcall, &[])?;
     let status = node.ended(FORM_TIMEOUT).await?;
     let log = node.output()?;
-    println!("{log}");
-    ensure!(!status.success(), "the release should refuse to start: {log}");
+    let reason = format!("feature level {}", FeatureLevel::NEWEST);
+    ensure!(!status.success() && log.contains(&reason), "the release should refuse {reason}: {log}");
     Ok(())
 }
 
@@ -162,7 +162,9 @@ async fn configuration(cli: &ReleasedCli) -> anyhow::Result<Vec<Value>> {
     let mut outputs = Vec::new();
     for [noun, verb] in [["access", "get"], ["groups", "policies"], ["devices", "policy"], ["enrol", "list"]]
     {
-        let mut output = cli.output(&[noun, verb, "--output", "json"]).await?.json()?;
+        // An overloaded node refuses lists.
+        let read = async || cli.output(&[noun, verb, "--output", "json"]).await?.json();
+        let mut output = wait_until("the node returns its configuration", HEAL_TIMEOUT, read).await?;
         if let Some(fields) = output.as_object_mut() {
             fields.remove("index");
         }

@@ -75,7 +75,10 @@ impl Writes {
         let commands = std::mem::take(&mut *self.commands.lock());
         cluster.caught_up(HEAL_TIMEOUT).await?;
         for node in &cluster.nodes {
-            let stored = list_records(node).await?;
+            // An overloaded node refuses lists.
+            let stored =
+                wait_until("the node lists its records", HEAL_TIMEOUT, async || list_records(node).await)
+                    .await?;
             for record in &records {
                 let found = stored.get(&record.device_id);
                 ensure!(found == Some(record), "{} has {found:?}, expected {record:?}", node.name);
