@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use bytes::Bytes;
+use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use rollcall_cluster_tests::{
     AT_ONCE, ClusterPlan, DeviceBuilder, Refused, SPREAD_TIMEOUT, SharedCluster, SharedClusterGuard, call,
     metric, refusal, retry_if_stalled, wait_until,
 };
-use rollcall_proto::api::InvokeRequest;
+use rollcall_proto::api::{InvokeRequest, invoke_service_client::InvokeServiceClient};
 use tokio::time::Instant;
 use tonic::{Code, Request};
 
@@ -167,9 +168,12 @@ async fn grpc_timeout_header_sets_deadline() -> anyhow::Result<()> {
     let device = DeviceBuilder::new("grpc", "grpc-deadline").attach(&[cluster.nodes[0].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let mut request =
-        Request::new(InvokeRequest { payload: Bytes::from("60000"), ..call("grpc-deadline", "sleep") });
+        Request::new(InvokeRequest { payload: Bytes::from("5000"), ..call("grpc-deadline", "sleep") });
     request.metadata_mut().insert("grpc-timeout", "500m".parse()?);
-    let refused = refusal(cluster.nodes[1].api()?.invoke.invoke(request).await)?;
+    // A tonic channel enforces the header itself, and its timer would race with the node's response.
+    let http = Client::builder(TokioExecutor::new()).http2_only(true).build_http();
+    let mut client = InvokeServiceClient::with_origin(http, cluster.nodes[1].api_url().parse()?);
+    let refused = refusal(client.invoke(request).await)?;
     ensure!(refused.brief() == (Code::DeadlineExceeded, "DEADLINE", "UNKNOWN"), "{refused:?}");
     device.runs(0).await?;
     cluster.finish().await

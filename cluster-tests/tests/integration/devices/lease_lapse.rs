@@ -137,17 +137,16 @@ fn short(device_id: &str) -> InvokeRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pause_fences_node_only_after_lease_expires() -> anyhow::Result<()> {
-    let cluster = ClusterPlan::of(3).flag("heartbeat-interval", "15s").start().await?;
-    let (_, sleeper, awake) = cluster.leader_and_two_others().await?;
-    let device = DeviceBuilder::new("sleeps", "lapse").capacity(4).attach(&[sleeper.device_url()]).await?;
-    let (_, before) = device.attached(SPREAD_TIMEOUT).await?;
-    cluster.caught_up(SPREAD_TIMEOUT).await?;
+async fn pause_within_the_lease_keeps_sessions_and_calls() -> anyhow::Result<()> {
+    // Each pause needs its own cluster, because a node that pauses repeatedly gives up its lease.
     for length in SHORT_PAUSES {
-        // Wait for the link between the nodes to recover. After a pause, it accepts no calls until
-        // the next heartbeat.
-        let again = "calls reach the previously paused node";
-        wait_until(again, HEAL_TIMEOUT, async || awake.api()?.echo("lapse", "sleeps").await).await?;
+        let cluster = ClusterPlan::of(3).flag("heartbeat-interval", "15s").start().await?;
+        let (_, sleeper, awake) = cluster.leader_and_two_others().await?;
+        let device =
+            DeviceBuilder::new("sleeps", "lapse").capacity(4).attach(&[sleeper.device_url()]).await?;
+        let (_, before) = device.attached(SPREAD_TIMEOUT).await?;
+        cluster.caught_up(SPREAD_TIMEOUT).await?;
+        awake.api()?.echo("lapse", "sleeps").await?;
         let api = awake.api()?;
         let begun = device.started();
         let mut running = tokio::spawn(async move { api.call(short("sleeps")).await });
@@ -163,8 +162,19 @@ async fn pause_fences_node_only_after_lease_expires() -> anyhow::Result<()> {
         cluster.settled(HEAL_TIMEOUT).await?;
         cluster.caught_up(SPREAD_TIMEOUT).await?;
         is_held_by(&cluster, "sleeps", &sleeper.name, before).await?;
+        cluster.finish().await?;
     }
+    Ok(())
+}
 
+#[tokio::test(flavor = "multi_thread")]
+async fn pause_beyond_the_lease_fences_the_node() -> anyhow::Result<()> {
+    let cluster = ClusterPlan::of(3).flag("heartbeat-interval", "15s").start().await?;
+    let (_, sleeper, awake) = cluster.leader_and_two_others().await?;
+    let device = DeviceBuilder::new("sleeps", "lapse").capacity(4).attach(&[sleeper.device_url()]).await?;
+    let (_, before) = device.attached(SPREAD_TIMEOUT).await?;
+    cluster.caught_up(SPREAD_TIMEOUT).await?;
+    awake.api()?.echo("lapse", "sleeps").await?;
     let started = device.started();
     sleeper.pause()?;
     // The call is sent before the pause is detected, and the holder reads it after its lease has
