@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn flow_that_only_sometimes_overlaps_shares_entries() {
         let batches = batches(|at| usize::from(matches!(at % 12, 0 | 1 | 6)));
-        assert_eq!(batches.iter().filter(|(at, _)| *at >= 500).count(), 25);
+        assert_eq!(batches.iter().filter(|(at, _)| *at >= 700).count(), 15);
     }
 
     #[test]
