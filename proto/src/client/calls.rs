@@ -107,10 +107,11 @@ impl Client {
             request.request_id = new_request_id();
         }
         request.accept_gzip |= self.compression;
-        let deadline = deadline(Instant::now(), request.timeout, self.timeout);
+        let began = Instant::now();
+        let deadline = deadline(began, request.timeout, self.timeout);
         let terms = Terms { idempotent: request.idempotent, deadline, attempts: self.attempts };
         let attempt = |node: &Node, sending| {
-            let left = deadline.saturating_duration_since(Instant::now());
+            let left = attempt_timeout(began, deadline, Instant::now());
             self.attempt(node, &request, left, sending)
         };
         let reply = self.retried(terms, attempt).await?;
@@ -193,10 +194,11 @@ impl Client {
         if request.idempotent && request.request_id.is_empty() {
             request.request_id = new_request_id();
         }
-        let deadline = deadline(Instant::now(), request.timeout, BROADCAST_TIMEOUT);
+        let began = Instant::now();
+        let deadline = deadline(began, request.timeout, BROADCAST_TIMEOUT);
         let terms = Terms { idempotent: request.idempotent, deadline, attempts: self.attempts };
         let attempt = |node: &Node, sending| {
-            let (mut calls, left) = (node.calls.clone(), deadline.saturating_duration_since(Instant::now()));
+            let (mut calls, left) = (node.calls.clone(), attempt_timeout(began, deadline, Instant::now()));
             let request = BroadcastRequest { timeout: left.try_into().ok(), ..request.clone() };
             async move {
                 let answers = calls.broadcast(within(request, left, sending)).await?.into_inner();
@@ -322,6 +324,26 @@ pub(super) fn deadline(now: Instant, requested: Option<prost_types::Duration>, d
     now + requested.and_then(from_proto).unwrap_or(default).min(TIMEOUT_MAX)
 }
 
+/// Returns the timeout to send with an attempt. A node rejects a timeout of zero as invalid, so a call
+/// that has expired in a stalled process gets the shortest valid one, and fails with `DEADLINE`.
+fn attempt_timeout(began: Instant, deadline: Instant, now: Instant) -> Duration {
+    deadline.saturating_duration_since(now).max(Duration::from_nanos(1)).min(deadline - began)
+}
+
 fn new_request_id() -> String {
     format!("{:016x}{:08x}", rand::random::<u64>(), rand::random::<u32>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attempt_timeout_is_zero_only_if_the_caller_asked_for_it() {
+        let began = Instant::now();
+        let at = |seconds| began + Duration::from_secs(seconds);
+        assert_eq!(attempt_timeout(began, at(5), at(2)), Duration::from_secs(3));
+        assert_eq!(attempt_timeout(began, at(5), at(6)), Duration::from_nanos(1));
+        assert_eq!(attempt_timeout(began, began, at(1)), Duration::ZERO);
+    }
 }
