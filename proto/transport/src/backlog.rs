@@ -21,7 +21,7 @@ pub(crate) fn take_last(listener: &TcpListener) -> Vec<TcpStream> {
         TcpStream::from_std(socket.into())
     };
     // Ask the kernel, because the runtime may not have noticed the latest connections.
-    let sockets = std::iter::from_fn(|| listener.accept().ok()).take(limits::LAST_ACCEPTED);
+    let sockets = std::iter::from_fn(|| listener.accept().ok()).take(limits::BACKLOG_DRAIN_CONNECTIONS);
     sockets.filter_map(|(socket, _)| register(socket).ok()).collect()
 }
 

@@ -78,7 +78,7 @@ impl Incoming {
         F: Future<Output = Option<Connection>> + Send + 'static,
     {
         let Self { mut connections, address, listening, is_closed } = self;
-        let (returned, sorted) = mpsc::channel(limits::OPENED_AHEAD);
+        let (returned, sorted) = mpsc::channel(limits::ESTABLISHED_QUEUE);
         tokio::spawn(critical_task(async move {
             while let Some(connection) = connections.recv().await {
                 let (sorting, returned) = (sort(connection), returned.clone());
@@ -185,9 +185,9 @@ pub fn incoming(listener: TcpListener, name: &'static str, options: ListenerOpti
     if let Some(bytes) = options.unsent_bytes {
         limit_unsent(&listener, bytes);
     }
-    let (accepted, connections) = mpsc::channel(limits::OPENED_AHEAD);
+    let (accepted, connections) = mpsc::channel(limits::ESTABLISHED_QUEUE);
     let (listening, closed) = oneshot::channel();
-    let handshakes = Handshakes::new(limits::HANDSHAKES_AT_ONCE);
+    let handshakes = Handshakes::new(limits::MAX_CONCURRENT_HANDSHAKES);
     let queue = options.connect_rate.as_ref().map(|rate| FairQueue::new(rate.minimum(), Instant::now()));
     let accept_loop = AcceptLoop {
         listener,
@@ -246,7 +246,7 @@ impl AcceptLoop {
                 Err(error) => {
                     tracing::debug!(%error, listener = self.name, "failed to accept a connection");
                     if !is_of_one_connection(&error) {
-                        sleep(limits::ACCEPT_PAUSE).await;
+                        sleep(limits::ACCEPT_RETRY_DELAY).await;
                     }
                 }
             }
@@ -256,7 +256,7 @@ impl AcceptLoop {
     /// Accepts the connections in the kernel's backlog before the listener closes. They would
     /// otherwise be reset.
     async fn accept_last(&mut self) {
-        let end = Instant::now() + limits::LAST_LET_IN;
+        let end = Instant::now() + limits::BACKLOG_DRAIN_TIME;
         while !self.accepted.is_closed()
             && let Ok(Ok((stream, _))) = timeout_at(end, self.listener.accept()).await
         {
@@ -294,7 +294,7 @@ impl AcceptLoop {
     fn too_many_files(&mut self) {
         metrics::turned_away(self.name, "open files");
         let now = Instant::now();
-        if self.files_logged.is_none_or(|logged| now - logged >= limits::OPEN_FILES_PAUSE) {
+        if self.files_logged.is_none_or(|logged| now - logged >= limits::OPEN_FILES_LOG_INTERVAL) {
             self.files_logged = Some(now);
             tracing::warn!(
                 listener = self.name,

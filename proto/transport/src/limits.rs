@@ -7,15 +7,15 @@ use std::time::Duration;
 pub const FILE_BYTES: u64 = 1024 * 1024;
 /// The maximum number of concurrent TLS handshakes per listener, beyond which the oldest is
 /// evicted. Each takes about 20 KiB.
-pub const HANDSHAKES_AT_ONCE: usize = 20_000;
+pub const MAX_CONCURRENT_HANDSHAKES: usize = 20_000;
 /// The capacity of the queue of established connections between a listener and its server.
-pub const OPENED_AHEAD: usize = 256;
+pub const ESTABLISHED_QUEUE: usize = 256;
 /// The delay after a failed `accept`, such as when the process is out of file descriptors.
-pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+pub const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long a closing listener keeps draining the kernel's accept backlog.
-pub const LAST_LET_IN: Duration = Duration::from_millis(10);
+pub const BACKLOG_DRAIN_TIME: Duration = Duration::from_millis(10);
 /// The maximum number of connections that it takes from the backlog after that: a node's whole backlog.
-pub const LAST_ACCEPTED: usize = 4_096;
+pub const BACKLOG_DRAIN_CONNECTIONS: usize = 4_096;
 /// The minimum interval between a client's checks for changed files, which new connections trigger.
 pub const CLIENT_REREAD: Duration = Duration::from_secs(1);
 /// The minimum interval between reads of a token file. It spares a busy client a read per request.
@@ -115,7 +115,7 @@ pub const DELAYED_RESETS: usize = 64;
 /// The minimum interval between log lines about one connection limit of one listener.
 pub const LIMIT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The minimum interval between log lines about the file descriptor limit.
-pub const OPEN_FILES_PAUSE: Duration = Duration::from_secs(10);
+pub const OPEN_FILES_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The minimum interval between log lines about rejected certificates of other nodes.
 pub const CERTIFICATE_REFUSALS_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum number of subject alternative names read from a certificate. Node certificates have

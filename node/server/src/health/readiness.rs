@@ -140,7 +140,7 @@ pub(crate) struct Progress {
 
 /// Updates `readiness` every [`READINESS_INTERVAL`] and whenever `progress` changes, until `stop`
 /// is cancelled.
-pub(crate) async fn keep_judging(
+pub(crate) async fn update_periodically(
     cluster: Registry,
     router: Router<Registry>,
     connector: Connector,

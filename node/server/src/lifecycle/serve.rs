@@ -45,7 +45,7 @@ use crate::{
     health::{
         DrainControl, Readiness,
         drain_control::StopRequests,
-        readiness::{Progress, keep_judging},
+        readiness::{Progress, update_periodically},
     },
     limits::{CLOSE_GRACE, COMMANDS_SETTLE, DIAGNOSIS_SCANS},
     namespace_usage::NamespaceUsage,
@@ -186,7 +186,7 @@ impl Node {
         let (progress, progressed) = watch::channel(Progress::default());
         let (readiness_sender, readiness) = watch::channel(Readiness::NotReady(vec!["starting".to_owned()]));
         let close_rest = CancellationToken::new();
-        tokio::spawn(critical_task(keep_judging(
+        tokio::spawn(critical_task(update_periodically(
             cluster.clone(),
             router.clone(),
             certificates.connector.clone(),

@@ -52,8 +52,8 @@ impl Admission {
         let earned = now.saturating_duration_since(self.counted).as_secs_f64() * f64::from(self.per_second);
         self.tokens = (self.tokens + earned).min(self.burst);
         self.counted = now;
-        let kept_free = self.burst * Self::kept_free_for_better(work);
-        if work.is_taken_at(percent) && self.tokens >= 1.0 + kept_free {
+        let reserved = self.burst * Self::reserved_fraction(work);
+        if work.is_taken_at(percent) && self.tokens >= 1.0 + reserved {
             self.tokens -= 1.0;
             return Ok(());
         }
@@ -62,7 +62,7 @@ impl Admission {
 
     /// Returns the fraction of the bucket that is reserved for attaches with a higher priority than
     /// `work`.
-    fn kept_free_for_better(work: Work) -> f64 {
+    fn reserved_fraction(work: Work) -> f64 {
         match work {
             Work::Listing | Work::NewDevice => 0.25,
             Work::Returning => 0.125,
