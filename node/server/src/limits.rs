@@ -190,8 +190,9 @@ pub const BACKUP_RETRY_AFTER: Duration = Duration::from_secs(5);
 /// How long a read waits for `min_index` or for the leader's confirmation.
 pub const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum margin by which a call ends before its gRPC deadline, so that the response arrives
-/// in time.
-pub const DEADLINE_SLACK: Duration = Duration::from_millis(20);
+/// in time, even after waiting in vain for the report of the device's node.
+pub const DEADLINE_SLACK: Duration =
+    rollcall_router::limits::STAGE_REPORT_TIMEOUT.saturating_add(Duration::from_millis(20));
 /// The margin before a gRPC deadline is at most the caller's timeout divided by this value.
 pub const DEADLINE_SLACK_SHARE: u32 = 20;
 

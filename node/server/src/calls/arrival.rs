@@ -73,6 +73,12 @@ mod tests {
     }
 
     #[test]
+    fn wait_for_stage_report_ends_before_transport_deadline() {
+        let latest_response = budget(Some(1), None) + rollcall_router::limits::STAGE_REPORT_TIMEOUT;
+        assert!(latest_response < Duration::from_secs(1), "{latest_response:?}");
+    }
+
+    #[test]
     fn short_deadline_gets_proportional_slack() {
         let arrival = Arrival::now(Some(Duration::from_millis(100)));
         assert_eq!(arrival.call_deadline(None, &limits()) - arrival.at, Duration::from_millis(95));
