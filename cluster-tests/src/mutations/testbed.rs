@@ -131,7 +131,7 @@ impl MutationTestBed {
         self.cluster.settled(HEAL_TIMEOUT).await?;
         self.cluster.caught_up(HEAL_TIMEOUT).await?;
         let mut found = invariants::of_history(&self.journal, CAPACITY);
-        found.extend(pending_tables(&self.cluster).await);
+        found.extend(pending_tables(&self.cluster, SPREAD_TIMEOUT).await);
         Ok(found)
     }
 

@@ -14,8 +14,9 @@ use super::{
 };
 use crate::testbed::{Environment, LoadPlan, TestBed};
 
-/// Two heartbeat intervals of the test bed, after which a device abandons a silent connection.
-const DETECTION_TIME: Duration = Duration::from_secs(2);
+/// The name of the samples that exclude the two heartbeat intervals after which a device abandons a
+/// silent connection.
+const AFTER_DETECTION: &str = "device back after two heartbeats";
 /// How long the host stays unreachable after its devices have moved.
 const AWAY_FOR: Duration = Duration::from_secs(1);
 
@@ -24,11 +25,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     event: "the holder's host lost without RST (packets dropped)",
     environments: &[Environment::OwnNetwork],
     valid_runs_wanted: 20,
-    targets: &[
-        TARGETS[0],
-        TARGETS[1],
-        Target { sample: "device back", most: Limit::Of(DETECTION_TIME.saturating_add(BACK)) },
-    ],
+    targets: &[TARGETS[0], TARGETS[1], Target { sample: AFTER_DETECTION, most: Limit::Of(BACK) }],
     run_once: |testbed| run_once(testbed).boxed_local(),
 };
 
@@ -60,7 +57,10 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     violations.extend(disturbed(testbed, &elsewhere, &others, lost_at));
     let affected = in_flight(&calls, &moving, silent_at);
     let validity = Validity::when(affected >= moving.len(), || format!("{affected} calls were in flight"));
+    let back = testbed.back_after(&moving, lost_at);
+    let detection = 2 * testbed.environment().heartbeat();
     Ok(RunReport::new(validity, violations)
         .loss_detection(&calls, &others, &lost, &moving, silent_at)
-        .measured("device back", testbed.back_after(&moving, lost_at)))
+        .measured(AFTER_DETECTION, back.iter().map(|took| took.saturating_sub(detection)))
+        .measured("device back", back))
 }

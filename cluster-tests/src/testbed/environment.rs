@@ -1,14 +1,19 @@
 //! The cluster configurations that scenarios run in.
 
+use std::time::Duration;
+
 use rollcall_registry::model::feature_level::FeatureLevel;
 
-use crate::ClusterPlan;
+use crate::{ClusterPlan, SPREAD_TIMEOUT};
 
 /// The previous version's newest feature level.
 pub(crate) const LEVEL_BEFORE: u32 = FeatureLevel::ZONES.0;
 /// `LEVEL_BEFORE` as a flag value.
 const LEVEL_BEFORE_FLAG: &str = "6";
 const _: () = assert!(LEVEL_BEFORE == 6, "LEVEL_BEFORE_FLAG should match LEVEL_BEFORE");
+
+/// The nodes' default heartbeat interval for a small number of connections.
+const DEFAULT_HEARTBEAT: Duration = Duration::from_secs(5);
 
 /// The cluster that a scenario runs on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -67,11 +72,27 @@ impl Environment {
         }
     }
 
+    /// Returns the interval between the nodes' heartbeats to their devices.
+    pub(crate) fn heartbeat(self) -> Duration {
+        match self {
+            Self::PatientDevices | Self::Defaults | Self::OwnNetworkDefaults | Self::Distant => {
+                DEFAULT_HEARTBEAT
+            }
+            _ => Duration::from_secs(1),
+        }
+    }
+
+    /// Returns how long a node may keep the calls of a lost device. This covers the resume window,
+    /// which grows with the heartbeat interval.
+    pub(super) fn release_timeout(self) -> Duration {
+        SPREAD_TIMEOUT + 2 * self.heartbeat()
+    }
+
     /// Returns the cluster plan. Short heartbeats let devices detect a silent node quickly, and the
     /// drain grace period is short too.
     pub(super) fn plan(self) -> ClusterPlan {
-        let heartbeat = if self == Self::PatientDevices { "5s" } else { "1s" };
-        let plan = ClusterPlan::of(3).flag("heartbeat-interval", heartbeat).flag("drain-grace", "10s");
+        let heartbeat = format!("{}s", self.heartbeat().as_secs());
+        let plan = ClusterPlan::of(3).flag("heartbeat-interval", &heartbeat).flag("drain-grace", "10s");
         match self {
             Self::Loopback | Self::PatientDevices | Self::VersionBefore => plan,
             Self::Zones => plan.zones(&["a", "a", "b", "c"]),

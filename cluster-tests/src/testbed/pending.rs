@@ -1,10 +1,12 @@
 //! Waits for the nodes to release pending calls and leftover sessions.
 
+use std::time::Duration;
+
 use anyhow::ensure;
 use rollcall_proto::api::ListDevicesRequest;
 
 use crate::{
-    Cluster, HEAL_TIMEOUT, SPREAD_TIMEOUT,
+    Cluster, HEAL_TIMEOUT,
     invariants::{Violation, no_session_repaired, sessions_held_once, tables_empty},
     wait_until,
 };
@@ -25,12 +27,10 @@ pub(super) async fn all_disconnected(cluster: &Cluster) -> anyhow::Result<()> {
 
 /// Waits until no calls are pending and the held sessions match the registry. Returns the
 /// violations that remain at the timeout.
-pub(crate) async fn pending_tables(cluster: &Cluster) -> Vec<Violation> {
+pub(crate) async fn pending_tables(cluster: &Cluster, timeout: Duration) -> Vec<Violation> {
     let mut last = Vec::new();
-    let emptied = wait_until(
-        "no calls are pending and the held sessions match the registry",
-        SPREAD_TIMEOUT,
-        async || {
+    let emptied =
+        wait_until("no calls are pending and the held sessions match the registry", timeout, async || {
             last.clear();
             let mut pages = Vec::new();
             for node in cluster.running() {
@@ -42,9 +42,8 @@ pub(crate) async fn pending_tables(cluster: &Cluster) -> Vec<Violation> {
             last.extend(sessions_held_once(&pages));
             ensure!(last.is_empty(), "{last:?}");
             Ok(())
-        },
-    )
-    .await;
+        })
+        .await;
     match emptied {
         Err(error) if last.is_empty() => vec![Violation::of("tables_empty", format!("{error:#}"))],
         Ok(()) | Err(_) => last,
