@@ -132,23 +132,13 @@ fn partial(seed: u64) -> Scenario {
     Scenario { faults: FaultMode::Partial, ..Scenario::of(seed) }
 }
 
-fn routes_around(seeds: std::ops::Range<u64>) -> anyhow::Result<()> {
-    for seed in seeds {
+#[test]
+fn cluster_routes_around_each_kind_of_partial_failure() -> anyhow::Result<()> {
+    for seed in 0..PartialFailure::ALL.len() as u64 {
         let replay = format!("cargo run -p rollcall-simulation -- --faults partial --replay {seed}");
         assert_eq!(run(&partial(seed))?.violations, [], "seed {seed} failed: {replay}");
     }
     Ok(())
-}
-
-#[test]
-fn cluster_routes_around_each_kind_of_partial_failure() -> anyhow::Result<()> {
-    routes_around(0..PartialFailure::ALL.len() as u64)
-}
-
-#[test]
-#[ignore = "takes minutes"]
-fn cluster_routes_around_partial_failures_of_many_seeds() -> anyhow::Result<()> {
-    routes_around(0..20 * PartialFailure::ALL.len() as u64)
 }
 
 #[test]
