@@ -436,7 +436,8 @@ fn exit_code(reason: &StopReason) -> ExitCode {
 
 fn heartbeat(text: &str) -> Result<Duration, String> {
     let allowed = Duration::from_secs(1)..=limits::MAX_HEARTBEAT;
-    let interval = humantime::parse_duration(text).ok().filter(|interval| allowed.contains(interval));
+    let interval =
+        rollcall_transport::duration_text::parse(text).ok().filter(|interval| allowed.contains(interval));
     interval.ok_or_else(|| "expected a duration from 1s to 30m, such as 90s or 5m".to_owned())
 }
 

@@ -110,6 +110,7 @@ async fn invalid_file_is_explained_and_exits_with_2() {
         ("capacity = [1, 2]", "found array"),
         ("log_format = 'xml'", "expected text or json"),
         ("capacity = 0", "`capacity`: invalid value"),
+        ("heartbeat = '18446744073709551615s 1000ms'", "`heartbeat`: invalid value"),
         ("key_dir = '~/key'", "is not expanded"),
         ("ca = ''", "`ca`: the value is empty"),
         ("device_id = 'pi-{serail}'", "has a placeholder other than"),

@@ -137,7 +137,7 @@ impl FromStr for Times {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let seconds = |text: &str| {
-            let time = rollcall_server::duration_text::parse(text.trim());
+            let time = rollcall_transport::duration_text::parse(text.trim());
             time.map(|time| time.min(LONGEST_TIME).as_secs_f64())
                 .map_err(|_| format!("`{text}` is not a duration such as 20ms; expected {GRAMMAR}"))
         };

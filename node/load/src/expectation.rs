@@ -115,7 +115,7 @@ fn number(text: &str) -> Result<f64, String> {
 }
 
 fn seconds(text: &str) -> Result<f64, String> {
-    let time = rollcall_server::duration_text::parse(text)
+    let time = rollcall_transport::duration_text::parse(text)
         .map_err(|_| format!("`{text}` is not a duration such as 50ms"))?;
     Ok(time.as_secs_f64())
 }

@@ -51,7 +51,7 @@ fn one() -> f64 {
 
 fn duration<'de, D: Deserializer<'de>>(source: D) -> Result<Option<Duration>, D::Error> {
     let text = String::deserialize(source)?;
-    let duration = rollcall_server::duration_text::parse(&text);
+    let duration = rollcall_transport::duration_text::parse(&text);
     duration.map(Some).map_err(|_| D::Error::custom(format!("`{text}` is not a duration such as 5s")))
 }
 

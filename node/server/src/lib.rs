@@ -35,7 +35,6 @@ pub mod descriptors;
 pub mod device_commands;
 pub mod device_files;
 pub mod devices;
-pub mod duration_text;
 pub mod events;
 mod field_limit;
 mod gzip;

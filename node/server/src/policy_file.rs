@@ -244,7 +244,7 @@ fn check_field(field: &FieldDescriptor, value: &mut Value, location: &str) -> Re
 fn check_value(kind: &Kind, value: &mut Value, location: &str) -> Result<(), String> {
     let (fits, expected) = match kind {
         Kind::Message(message) if message.full_name() == "google.protobuf.Duration" => {
-            let time = value.as_str().and_then(|text| crate::duration_text::parse(text).ok());
+            let time = value.as_str().and_then(|text| rollcall_transport::duration_text::parse(text).ok());
             if let Some(time) = time {
                 *value = format!("{}.{:09}s", time.as_secs(), time.subsec_nanos()).into();
             }

@@ -62,7 +62,7 @@ pub struct Token {
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     uses: u32,
     /// How long the token is valid (1s to 365days)
-    #[arg(long, value_name = "DURATION", value_parser = rollcall_server::duration_text::parse, default_value = "1day")]
+    #[arg(long, value_name = "DURATION", value_parser = rollcall_transport::duration_text::parse, default_value = "1day")]
     ttl: Duration,
     /// Write the token to this new file, readable only by its owner [default: print the token]
     #[arg(long, value_name = "PATH")]

@@ -159,7 +159,7 @@ pub(super) fn first_line(payload: &[u8]) -> String {
 
 /// Parses a duration, clamping it to `TIMEOUT_MAX` so that it fits in clocks and protobuf messages.
 pub(super) fn duration(text: &str) -> Result<Duration, humantime::DurationError> {
-    match rollcall_server::duration_text::parse(text) {
+    match rollcall_transport::duration_text::parse(text) {
         Err(humantime::DurationError::NumberOverflow) => Ok(TIMEOUT_MAX),
         parsed => parsed.map(|duration| duration.min(TIMEOUT_MAX)),
     }

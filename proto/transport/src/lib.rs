@@ -25,6 +25,7 @@ mod connector;
 mod critical_task;
 mod device_key;
 mod device_password;
+pub mod duration_text;
 mod error;
 mod expiry;
 mod failed_handshake;

@@ -157,7 +157,7 @@ pub(super) fn duration(
     max: Duration,
     allowed: &'static str,
 ) -> Result<Duration, BadValue> {
-    let duration = crate::duration_text::parse(text)
+    let duration = rollcall_transport::duration_text::parse(text)
         .map_err(|error| BadValue::new(format!("not a duration: {error}"), allowed))?;
     if duration < min || duration > max {
         return Err(BadValue::new("out of range", allowed));

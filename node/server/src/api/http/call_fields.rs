@@ -113,7 +113,7 @@ fn decode(text: &str) -> Result<Cow<'_, str>, InvalidField> {
 }
 
 fn duration(field: &'static str, text: &str) -> Result<Duration, InvalidField> {
-    crate::duration_text::parse(text).map_err(|error| {
+    rollcall_transport::duration_text::parse(text).map_err(|error| {
         InvalidField::new(field, format!("`{text}` is not a duration such as 5s or 500ms: {error}"))
     })
 }
