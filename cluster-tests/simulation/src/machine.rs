@@ -218,3 +218,13 @@ impl Machine {
         is_done
     }
 }
+
+impl Drop for Machine {
+    /// Frees the node's memory and files, because one process runs thousands of seeds.
+    fn drop(&mut self) {
+        // A second panic would abort the process before it reports the first.
+        if !std::thread::panicking() {
+            self.crash(CrashKind::Process);
+        }
+    }
+}

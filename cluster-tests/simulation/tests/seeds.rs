@@ -128,6 +128,19 @@ fn lost_leadership_transfer_is_retried_before_election() -> anyhow::Result<()> {
     Ok(())
 }
 
+#[test]
+#[cfg(target_os = "linux")]
+fn finished_run_leaves_no_data_directory_open() -> anyhow::Result<()> {
+    run(&Scenario::of(0))?;
+    // The directories of concurrent runs still exist.
+    let leaked: Vec<_> = std::fs::read_dir("/proc/self/fd")?
+        .filter_map(|entry| entry.ok()?.path().read_link().ok())
+        .filter(|file| file.ends_with("lock (deleted)"))
+        .collect();
+    assert!(leaked.is_empty(), "{leaked:?}");
+    Ok(())
+}
+
 fn partial(seed: u64) -> Scenario {
     Scenario { faults: FaultMode::Partial, ..Scenario::of(seed) }
 }
