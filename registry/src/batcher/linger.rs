@@ -122,13 +122,13 @@ mod tests {
     #[test]
     fn steady_flow_shares_entries() {
         let batches = batches(|at| usize::from(at <= 50));
-        assert_eq!(batches[23..], [(23, 1), (43, 20), (63, 7)]);
+        assert_eq!(batches[23..], [(23, 1), (33, 10), (43, 10), (53, 7)]);
     }
 
     #[test]
     fn flow_that_only_sometimes_overlaps_shares_entries() {
         let batches = batches(|at| usize::from(matches!(at % 12, 0 | 1 | 6)));
-        assert_eq!(batches.iter().filter(|(at, _)| *at >= 700).count(), 15);
+        assert_eq!(batches.iter().filter(|(at, _)| *at >= 700).count(), 30);
     }
 
     #[test]
