@@ -109,6 +109,9 @@ async fn each_fault_is_diagnosed_within_three_clicks() -> anyhow::Result<()> {
     fixture.cluster.caught_up(SPREAD_TIMEOUT).await?;
 
     fs::write(&fixture.access_file, rules("revoked = ['token:gate']", PUBLIC_ROLE))?;
+    // Until the node has reloaded the file, it refuses the token for another reason: a ninth problem.
+    fixture.cluster.nodes[0].hang_up()?;
+    fixture.cluster.nodes[0].logged("the access rules have changed").await?;
     uplink.set(ProxyMode::Stall);
     kiosk.emit("door", "open")?;
     for (caller, call, payload, interval_ms) in [
