@@ -62,7 +62,7 @@ pub struct Call {
     pub handler_start: Option<Arc<HandlerStart>>,
 }
 
-/// How a call relates to a [stream](rollcall_session::stream).
+/// How a call relates to a [`stream`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CallKind {
     /// An ordinary call, which may open a streamed reply.

@@ -29,7 +29,7 @@ pub fn write(text: &str) -> String {
     cell
 }
 
-/// Returns the text of `cell`, without surrounding whitespace unless [`write`] protected it.
+/// Returns the text of `cell`, without surrounding whitespace unless [`write()`] protected it.
 pub fn read(cell: &str) -> String {
     let cell = match cell.strip_prefix(GUARD) {
         Some(rest) if is_unsafe(rest) => cell,
