@@ -59,6 +59,7 @@ async fn responsive_session_continues_under_new_epoch() {
         .expect("call task should not panic")
         .expect("call from the previous epoch should succeed");
     assert_eq!(&reply.payload[..], b"from before");
+    assert_eq!(reply.epoch.0, first.epoch, "the reply should have the epoch that the device saw");
     let after = invoke(cluster.router(1), call_to("d"));
     let call = agent.next_call().await;
     assert_eq!(call.epoch, again.epoch);

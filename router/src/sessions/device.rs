@@ -29,6 +29,7 @@ mod streams;
 use std::time::Duration;
 
 use compact_str::CompactString;
+use rollcall_registry::model::ids::Epoch;
 use rollcall_registry::rng::SeededMap;
 use tokio::time::Instant;
 
@@ -360,11 +361,17 @@ impl<W, C> Device<W, C> {
         }
     }
 
-    /// Stores the action of a call whose content has gone to the transport.
-    pub(crate) fn set_action(&mut self, tag: Tag, action: &CompactString) {
+    /// Stores the action and epoch of a call whose content has gone to the transport.
+    pub(crate) fn set_written(&mut self, tag: Tag, action: &CompactString, epoch: Epoch) {
         if let Some(entry) = self.calls.get_mut(tag) {
             entry.action = action.clone();
+            entry.epoch = epoch;
         }
+    }
+
+    /// Returns the epoch with which a call was written. The session may have a newer one by now.
+    pub(crate) fn epoch(&self, tag: Tag) -> Option<Epoch> {
+        self.calls.get(tag).map(|entry| entry.epoch)
     }
 
     /// Returns since when the device has been running a call that has not been cancelled.

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use compact_str::CompactString;
+use rollcall_registry::model::ids::Epoch;
 use slab::Slab;
 use tokio::time::Instant;
 
@@ -67,6 +68,8 @@ pub(crate) struct Entry<W, C> {
     pub(crate) is_stream_request: bool,
     /// Empty until the call has been written.
     pub(crate) action: CompactString,
+    /// The session's epoch when the call was written, or 0 until then.
+    pub(crate) epoch: Epoch,
     /// `None` in [`Phase::Cancelling`], when the caller has already received a failure.
     pub(crate) waiter: Option<W>,
     pub(crate) deadline: Instant,
@@ -112,6 +115,7 @@ impl<W, C> CallTable<W, C> {
             on_loss,
             is_stream_request: false,
             action: CompactString::const_new(""),
+            epoch: Epoch(0),
             waiter: Some(waiter),
             deadline,
             phase,

@@ -105,7 +105,7 @@ impl OpenSlot {
     }
 
     pub(super) fn note_start(&mut self, tag: Tag, action: &CompactString, now: Instant) {
-        self.device.set_action(tag, action);
+        self.device.set_written(tag, action, self.live.epoch);
         if self.live.status.has_streaks() {
             self.live.status.change_streaks(|streaks| streaks.started(action, now));
         }

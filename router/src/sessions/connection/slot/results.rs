@@ -200,7 +200,8 @@ impl OpenSlot {
             let failure = handler_failed(message);
             return self.finish(result.tag, inbox, |_| Err(failure));
         }
-        let (device_id, epoch) = (self.live.key.device.clone(), self.live.epoch);
+        let device_id = self.live.key.device.clone();
+        let epoch = self.device.epoch(result.tag).unwrap_or(self.live.epoch);
         self.finish(result.tag, inbox, |timings| {
             let headers = result.headers;
             Ok(DeviceReply { payload, headers, device_id, epoch, timings, through: None })
