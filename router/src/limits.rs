@@ -73,6 +73,8 @@ pub const MIN_SLOW_START_PERCENT: u32 = 10;
 
 /// Interval between load samples.
 pub const PRESSURE_SAMPLE: Duration = Duration::from_millis(50);
+/// How long after its latest call a node counts as serving calls, so that attaches yield to them.
+pub const SERVING_AFTER_CALL: Duration = Duration::from_secs(1);
 /// Time constant of the moving average that measures a node's load (its pressure). It smooths out
 /// short bursts but still reflects one second of overload.
 pub const PRESSURE_MEMORY: Duration = Duration::from_secs(1);

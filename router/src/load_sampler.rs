@@ -23,6 +23,7 @@ pub(crate) async fn sample<R: Registrar>(
 ) {
     let (mut pressure, mut ended_before, mut rate) = (Pressure::default(), 0, 0.0);
     let (mut since, mut aged) = (Instant::now(), Instant::now());
+    let mut serving_until = since;
     loop {
         let due = Instant::now() + limits::PRESSURE_SAMPLE;
         sleep_until(due).await;
@@ -36,6 +37,10 @@ pub(crate) async fn sample<R: Registrar>(
         let ended = context.load_monitor.calls_ended();
         let elapsed = now.saturating_duration_since(since).max(Duration::from_millis(1));
         rate += ((ended - ended_before) as f64 / elapsed.as_secs_f64() - rate) / 8.0;
+        if context.load_monitor.take_has_delivered() || ended != ended_before {
+            serving_until = now + limits::SERVING_AFTER_CALL;
+        }
+        sessions.table.registry.set_serving_calls(now < serving_until);
         (ended_before, since) = (ended, now);
         context.load_monitor.measured(pressure.percent(), rate as u64);
         if context.calls.age() {

@@ -446,3 +446,20 @@ async fn link_delay_is_deducted_from_remaining_time() {
     }
     panic!("the stall broke the link in every attempt");
 }
+
+#[tokio::test]
+async fn origin_and_holder_report_to_their_registries_while_they_serve_calls() {
+    let cluster = Cluster::start(3).await;
+    let serving = || {
+        [1, 2, 3].map(|node| cluster.registrar(node).serving_calls.load(std::sync::atomic::Ordering::Relaxed))
+    };
+    let mut agent = Agent::attached(cluster.router(2), "d", 1).await;
+    let device = async {
+        let call = agent.next_call().await;
+        agent.answer(1, &call, Bytes::new()).await;
+    };
+    let (reply, ()) = tokio::join!(cluster.router(1).invoke(call_to("d")), device);
+    reply.expect("call should succeed");
+    wait_until("the origin and the holder report calls", || serving() == [true, true, false]).await;
+    wait_until("no node reports calls", || serving() == [false; 3]).await;
+}

@@ -2,7 +2,7 @@
 //! high.
 
 use std::{
-    sync::atomic::{AtomicU32, AtomicU64, Ordering},
+    sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     time::Duration,
 };
 
@@ -21,6 +21,7 @@ pub(crate) struct LoadMonitor {
     failed: AtomicU64,
     refused: AtomicU64,
     per_second: AtomicU64,
+    has_delivered: AtomicBool,
 }
 
 impl LoadMonitor {
@@ -42,6 +43,19 @@ impl LoadMonitor {
     /// Records a call that was refused before admission.
     pub(crate) fn call_refused(&self) {
         self.refused.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Records that a call from any node was written to a local device.
+    pub(crate) fn call_delivered(&self) {
+        // Reading first keeps the cache line shared between threads.
+        if !self.has_delivered.load(Ordering::Relaxed) {
+            self.has_delivered.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns whether a call has been delivered since this method last ran.
+    pub(crate) fn take_has_delivered(&self) -> bool {
+        self.has_delivered.swap(false, Ordering::Relaxed)
     }
 
     /// Returns the number of admitted calls that have ended.

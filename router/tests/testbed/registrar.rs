@@ -137,6 +137,8 @@ pub(crate) struct FakeRegistrar {
     view: RegistryView,
     /// The value that `lease_held` returns.
     pub(crate) leased: AtomicBool,
+    /// The latest argument of `set_serving_calls`.
+    pub(crate) serving_calls: AtomicBool,
     /// If set, `open` fails with this error.
     pub(crate) refuse: Mutex<Option<ChangeError>>,
     /// A test can hold this lock to block `open`.
@@ -153,6 +155,7 @@ impl FakeRegistrar {
             log,
             view,
             leased: AtomicBool::new(true),
+            serving_calls: AtomicBool::new(false),
             refuse: Mutex::new(None),
             committed_gate: tokio::sync::Mutex::default(),
             gate: tokio::sync::Mutex::new(()),
@@ -198,6 +201,10 @@ impl Registrar for FakeRegistrar {
 
     fn close(&self, device: DeviceKey, epoch: Epoch) {
         self.log.change(self.node, device, ChangeKind::Close(epoch));
+    }
+
+    fn set_serving_calls(&self, is_serving: bool) {
+        self.serving_calls.store(is_serving, Ordering::Relaxed);
     }
 
     fn view(&self) -> &RegistryView {

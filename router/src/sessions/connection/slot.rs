@@ -183,6 +183,7 @@ impl OpenSlot {
                 None
             }
             CallToWrite::Call(mut delivery, mut remaining) => {
+                self.context.load_monitor.call_delivered();
                 self.note_start(tag, &delivery.action, now);
                 if delivery.report_start
                     && let Some(start) = self.device.waiter(tag).and_then(ReplyTo::start)
