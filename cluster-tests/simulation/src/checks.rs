@@ -40,7 +40,7 @@ pub(crate) fn check(cluster: &Cluster, scenario: &Scenario) -> Vec<Violation> {
         owner_linearizable(&observations),
         replicas_equal(&replicas),
         of_history(&cluster.journal, CAPACITY as usize),
-        within_capacity(&by_instance(cluster), CAPACITY as usize),
+        within_capacity(&by_capacity_scope(cluster), CAPACITY as usize),
         fenced_delivers_nothing(
             &cluster.journal.calls(),
             &cluster.journal.executions(),
@@ -51,12 +51,12 @@ pub(crate) fn check(cluster: &Cluster, scenario: &Scenario) -> Vec<Violation> {
     .concat()
 }
 
-/// Returns the journal's executions, attributed to agent instances, because capacity applies to a
-/// whole instance. The journal itself treats each connection as a separate process, because
+/// Returns the journal's executions, attributed to capacity scopes, because capacity applies across
+/// connections. The journal itself treats each connection as a separate process, because
 /// simulated devices do not deduplicate calls across connections.
-fn by_instance(cluster: &Cluster) -> Vec<Execution> {
-    let executions = cluster.journal.executions().into_iter().zip(&cluster.devices.stats.instances);
-    executions.map(|(execution, instance)| Execution { process: *instance, ..execution }).collect()
+fn by_capacity_scope(cluster: &Cluster) -> Vec<Execution> {
+    let executions = cluster.journal.executions().into_iter().zip(&cluster.devices.stats.capacity_scopes);
+    executions.map(|(execution, scope)| Execution { process: *scope, ..execution }).collect()
 }
 
 /// Returns the intervals in which a node certainly had no lease: between the end of one incarnation

@@ -28,8 +28,8 @@ pub(crate) use self::device::{ACTION, GROUP, name};
 pub(crate) struct DeviceStats {
     /// The number of sessions that were resumed on another connection.
     pub(crate) resumed: u64,
-    /// The agent instance of each execution in the journal.
-    pub(crate) instances: Vec<u64>,
+    /// The capacity scope of each execution, in the order of the journal.
+    pub(crate) capacity_scopes: Vec<u64>,
     /// Calls that finished after their connection had broken. Their results are identified by the
     /// call's token, because its tag is valid only on the original connection.
     pub(crate) late: BTreeSet<String>,

@@ -23,6 +23,9 @@ const CORPUS: &[(u64, &str)] = &[
         "an abandoned attach committed late and marked calls as not started that the device later received",
     ),
     (2044, "after a pause, a leader mistook stale responses for fresh ones and renewed its own lease"),
+    (2_145_237_774, "a snapshot without batches was reported as an entry without events"),
+    (2_145_239_231, "the checker counted calls whose results a node had declined against the capacity"),
+    (2_145_239_912, "a reply had the epoch that its session received after the call was sent"),
 ];
 
 #[test]

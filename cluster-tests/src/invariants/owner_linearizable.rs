@@ -1,6 +1,9 @@
 //! Session ownership is linearizable, as observed through attaches, closes and linearizable reads.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use porcupine_rs::{CheckResult, Model, Operation, check_operations_timeout};
 
@@ -25,18 +28,27 @@ struct OwnerState {
     ended: bool,
 }
 
+#[derive(Debug, Clone)]
+struct Step {
+    observation: Observation,
+    /// For an open, the next lower epoch in the history, or 0.
+    previous_epoch: u64,
+}
+
 impl Model for Owner {
     type State = OwnerState;
-    type Op = Observation;
+    type Op = Step;
     type Metadata = ();
 
     fn init() -> OwnerState {
         OwnerState { epoch: 0, ended: true }
     }
 
-    fn step(held: &OwnerState, observation: &Observation) -> (bool, OwnerState) {
-        match *observation {
-            Observation::Opened(epoch) => (epoch > held.epoch, OwnerState { epoch, ended: false }),
+    fn step(held: &OwnerState, step: &Step) -> (bool, OwnerState) {
+        match step.observation {
+            Observation::Opened(epoch) => {
+                (epoch > held.epoch && held.epoch == step.previous_epoch, OwnerState { epoch, ended: false })
+            }
             // The close has no effect if the session has already ended or been replaced.
             Observation::Closed(epoch) => {
                 (epoch <= held.epoch, OwnerState { ended: held.ended || epoch == held.epoch, ..held.clone() })
@@ -79,6 +91,7 @@ fn check(device: &str, records: &[&OwnershipRecord]) -> Option<Violation> {
             }
         }
     }
+    order_opens(&mut history);
     match check_operations_timeout::<Owner>(&history, TIMEOUT) {
         CheckResult::Ok => None,
         CheckResult::Illegal => {
@@ -86,6 +99,21 @@ fn check(device: &str, records: &[&OwnershipRecord]) -> Option<Violation> {
         }
         CheckResult::Unknown => {
             Some(Violation::of(NAME, format!("{device}: linearizability check timed out after {TIMEOUT:?}")))
+        }
+    }
+}
+
+/// Tells each open which epoch must precede it. All opens take effect, in the order of their epochs,
+/// so this accepts the same histories. Without it, the search tries every subset of concurrent opens.
+fn order_opens(history: &mut [Operation<Owner>]) {
+    let opened = |operation: &Operation<Owner>| match operation.op.observation {
+        Observation::Opened(epoch) => Some(epoch),
+        _ => None,
+    };
+    let epochs: BTreeSet<u64> = history.iter().filter_map(opened).collect();
+    for operation in history {
+        if let Some(epoch) = opened(operation) {
+            operation.op.previous_epoch = epochs.range(..epoch).next_back().copied().unwrap_or(0);
         }
     }
 }
@@ -123,7 +151,8 @@ fn only_read(records: &[&OwnershipRecord]) -> BTreeMap<u64, Duration> {
     found
 }
 
-fn operation(from: Duration, to: Duration, op: Observation) -> Operation<Owner> {
+fn operation(from: Duration, to: Duration, observation: Observation) -> Operation<Owner> {
+    let op = Step { observation, previous_epoch: 0 };
     let nanos = |time: Duration| i64::try_from(time.as_nanos()).unwrap_or(i64::MAX);
     Operation { client_id: None, call_time: nanos(from), return_time: nanos(to), op, metadata: None }
 }
@@ -143,6 +172,12 @@ mod tests {
             observation(7, 8, Observation::Read(Some(8))),
         ];
         assert_eq!(owner_linearizable(&history), []);
+    }
+
+    #[test]
+    fn checks_many_concurrent_opens() {
+        let open = |epoch: u64| observation(100 - epoch, 200, Observation::Opened(epoch));
+        assert_eq!(owner_linearizable(&(1..60).map(open).collect::<Vec<_>>()), []);
     }
 
     #[test]

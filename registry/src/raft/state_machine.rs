@@ -138,7 +138,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         // The snapshot may include this node's batch in flight, so report the batch outcomes to the
         // batcher.
         let batches: Vec<_> = self.state.last_batches().map(Event::BatchApplied).collect();
-        self.observers.applied(index, &batches);
+        if !batches.is_empty() {
+            self.observers.applied(index, &batches);
+        }
         self.observers.snapshot_installed(index);
         Ok(())
     }

@@ -59,6 +59,10 @@ pub(super) struct Device {
     name: String,
     heartbeat: Duration,
     instance: u64,
+    /// Identifies the calls that nodes must keep within the capacity. It changes when a node declines
+    /// earlier results, as it does after another instance had the session, because that node cannot
+    /// learn when those calls end. A real agent refuses any excess with `BUSY`.
+    capacity_scope: u64,
     attaches: u64,
     /// The newest session of this instance, and its start time.
     newest: Option<(Attached, Duration)>,
@@ -131,6 +135,7 @@ impl Device {
             name: name(number),
             heartbeat,
             instance: 0,
+            capacity_scope: 0,
             attaches: 0,
             newest: None,
             connection: None,
@@ -322,6 +327,9 @@ impl Device {
             Phase::Attaching(since) => {
                 let replays = attached.resumed || attached.replay;
                 connected.phase = Phase::Attached { replays };
+                if !replays {
+                    self.capacity_scope = connected.process;
+                }
                 self.last = connected.machine;
                 context.stats.resumed += u64::from(attached.resumed);
                 // Calls from earlier connections are identified by token rather than by tag.
@@ -358,7 +366,7 @@ impl Device {
         }
         let duration = String::from_utf8_lossy(&call.payload).parse().unwrap_or_default();
         let execution = context.journal.started(&self.name, process, &call.request_id, call.epoch);
-        context.stats.instances.push(self.instance);
+        context.stats.capacity_scopes.push(self.capacity_scope);
         context.trace(&self.name, format_args!("runs {} with epoch {}", call.request_id, call.epoch));
         let ends_at = context.now + Duration::from_millis(duration);
         self.running.push(RunningCall { received: ReceivedCall { call, connection, execution }, ends_at });
