@@ -40,7 +40,7 @@ jobs:
       matrix:
         stage: ${{ fromJSON(needs.list.outputs.stages) }}
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ matrix.stage == 'soak' && 165 || 60 }}
+    timeout-minutes: ${{ matrix.stage == 'soak' && 180 || 60 }}
     # The stages need Debian 12's packages, and root with the right to create namespaces and mounts.
     # The instruction budgets apply to this version of Rust.
     container:

@@ -61,12 +61,14 @@ pub struct Soak {
 }
 
 impl Soak {
-    /// Returns the standard configuration. The other phases add about twelve minutes to `churn`.
+    /// Returns the standard configuration. The other phases add 12 to 27 minutes to `churn`.
     pub fn lasting(churn: Duration, seed: u64, progress: PathBuf) -> Self {
         Self {
             seed,
             churn,
-            warm_up: Duration::from_secs(300),
+            // Ended commands take 12 minutes to reach their retention limit, and the heap levels off soon
+            // afterwards. An earlier baseline would count that as growth.
+            warm_up: (churn / 6).clamp(Duration::from_secs(300), Duration::from_secs(1_200)),
             // Longer than the two minutes for which nodes retain idempotent calls.
             quiet: Duration::from_secs(150),
             history: WATCH_HISTORY,

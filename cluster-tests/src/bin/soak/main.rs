@@ -14,7 +14,7 @@ use rollcall_cluster_tests::{
 /// Churns devices, callers, administrators and nodes. Checks that memory, open files, tasks and the
 /// data directories level off under the load, and then return to their baseline.
 ///
-/// A run takes about twelve minutes longer than `--minutes`, and can share the machine with other
+/// A run takes 12 to 27 minutes longer than `--minutes`, and can share the machine with other
 /// work.
 #[derive(Debug, Parser)]
 #[command(name = "soak")]
