@@ -39,8 +39,9 @@ pub const HEAL_TIMEOUT: Duration = Duration::from_secs(30);
 pub const SPREAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a graceful shutdown.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// Timeout for acquiring one of the slots that limit the number of concurrent clusters.
-pub(crate) const SLOT_TIMEOUT: Duration = Duration::from_secs(600);
+/// Timeout for acquiring one of the slots that limit the number of concurrent clusters. Slots are not
+/// granted in order, so a test can wait until all others in a stage of `.ci/long` have ended.
+pub(crate) const SLOT_TIMEOUT: Duration = Duration::from_secs(45 * 60);
 /// A result within this time counts as immediate rather than caused by a timeout. A stall can
 /// exceed it; see [`crate::retry_if_stalled`].
 pub const AT_ONCE: Duration = Duration::from_millis(1_500);
