@@ -21,7 +21,7 @@ use rollcall_proto::{
     fields::{put_length, put_message, put_number},
     grpc_messages::MessageWriter,
 };
-use rollcall_session::ResultQueue;
+use rollcall_session::{ChunkLimit, ResultQueue};
 use tokio::{
     sync::{OwnedSemaphorePermit, mpsc},
     time::Instant,
@@ -49,6 +49,7 @@ struct State {
     /// directly.
     queue: ResultQueue<Taken>,
     chunk_bytes: usize,
+    chunk_limit: ChunkLimit<Instant>,
     /// Set while the transport is waiting for data.
     transport: Option<Waker>,
     has_ended: bool,
@@ -78,6 +79,7 @@ impl Outbox {
             ready: MessageWriter::default(),
             queue: ResultQueue::default(),
             chunk_bytes: limits::CHUNK_BYTES,
+            chunk_limit: ChunkLimit::new(Instant::now()),
             transport: None,
             has_ended: false,
             received_at: None,
@@ -205,9 +207,16 @@ impl Outbox {
 
     /// Moves frames from the queue to the send buffer, up to about `WRITTEN_TOGETHER_BYTES`.
     fn fill(&self, state: &mut State) {
-        while state.ready.len() < limits::WRITTEN_TOGETHER_BYTES
-            && let Some((frame, taken)) = state.queue.pop()
+        let now = Instant::now();
+        let limit = state.chunk_limit.bytes(now);
+        let mut batch_bytes = limits::WRITTEN_TOGETHER_BYTES;
+        while state.ready.len() < batch_bytes
+            && let Some((frame, taken)) = state.queue.pop_limited(limit)
         {
+            if let Some(attach_request::Frame::Chunk(chunk)) = &frame.frame {
+                state.chunk_limit.record(chunk.data.len(), now);
+                batch_bytes = batch_bytes.min(limit);
+            }
             write(frame, &mut state.ready);
             match taken {
                 // The receiver is only dropped when the agent has stopped.
@@ -280,7 +289,7 @@ impl Body for OutboxBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         let mut state = self.0.lock();
-        if state.ready.is_empty() {
+        if state.ready.is_empty() && !state.queue.is_idle() {
             self.0.fill(&mut state);
         }
         match state.ready.take() {

@@ -195,6 +195,9 @@ async fn large_payloads_are_chunked_both_ways_and_small_calls_overtake() {
     while received.len() < 500_000 {
         match agent.next().await {
             Down::Chunk(chunk) => {
+                if received.len() < 256 * 1024 {
+                    assert_eq!(chunk.data.len(), 8 * 1024, "the link is not known to be fast yet");
+                }
                 received.extend_from_slice(&chunk.data);
                 assert_eq!(chunk.last, received.len() == 500_000);
             }

@@ -111,6 +111,18 @@ fn queued_event_holds_permit_until_transport_takes_it() {
 }
 
 #[test]
+fn small_frame_waits_for_one_small_chunk_on_a_link_of_unknown_speed() {
+    let (outbox, _reports) = outbox();
+    outbox.push_result(1, None, result(1, 500_000)).expect("outbox should have capacity");
+    let mut state = outbox.lock();
+    let batches = [(); 3].map(|()| {
+        outbox.fill(&mut state);
+        std::mem::take(&mut state.ready).len() / 1024
+    });
+    assert_eq!(batches, [64, 8, 8]);
+}
+
+#[test]
 fn stream_ends_after_queued_frames() {
     let (outbox, _reports) = outbox();
     outbox.push(pong(1), None).expect("outbox should have capacity");

@@ -36,8 +36,8 @@ pub struct FrameScheduler<C, S, K> {
     window: u32,
     /// The sum of the payloads' shares of the window.
     window_used: u32,
-    small_since_chunk: u32,
-    chunk_bytes: usize,
+    small_since_chunk: u8,
+    chunk_bytes: u32,
     flow: Flow,
 }
 
@@ -94,7 +94,7 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
             window: 0,
             window_used: 0,
             small_since_chunk: 0,
-            chunk_bytes: chunk_bytes.max(1),
+            chunk_bytes: u32::try_from(chunk_bytes.max(1)).unwrap_or(u32::MAX),
             flow: Flow::Free,
         }
     }
@@ -131,12 +131,12 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
 
     /// Returns the maximum chunk size.
     pub fn chunk_bytes(&self) -> usize {
-        self.chunk_bytes
+        self.chunk_bytes as usize
     }
 
     /// Sets the maximum size of all subsequent chunks.
     pub fn set_chunk_bytes(&mut self, bytes: usize) {
-        self.chunk_bytes = bytes.max(1);
+        self.chunk_bytes = u32::try_from(bytes.max(1)).unwrap_or(u32::MAX);
     }
 
     /// Returns the flow control mode for newly pushed payloads.
@@ -256,11 +256,17 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
 
     /// Removes and returns the next frame to send.
     pub fn pop(&mut self) -> Option<Next<C, S, K>> {
+        self.pop_limited(usize::MAX)
+    }
+
+    /// Like [`Self::pop`], but a chunk has at most `chunk_limit` bytes.
+    pub fn pop_limited(&mut self, chunk_limit: usize) -> Option<Next<C, S, K>> {
         if let Some(frame) = self.control.pop_front() {
             return Some(Next::Control(frame));
         }
-        let chunk_is_due = self.small.is_empty() || self.small_since_chunk >= SMALL_FRAMES_PER_CHUNK;
-        if chunk_is_due && let Some(part) = self.pop_part() {
+        let chunk_is_due =
+            self.small.is_empty() || u32::from(self.small_since_chunk) >= SMALL_FRAMES_PER_CHUNK;
+        if chunk_is_due && let Some(part) = self.pop_part(chunk_limit) {
             self.small_since_chunk = 0;
             return Some(part);
         }
@@ -269,14 +275,14 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
         Some(Next::Small(frame))
     }
 
-    fn pop_part(&mut self) -> Option<Next<C, S, K>> {
+    fn pop_part(&mut self, chunk_limit: usize) -> Option<Next<C, S, K>> {
         let mut large = self.large.pop_front()?;
         if let Some(first) = large.first.take() {
             self.wait_for_turn(large);
             return Some(Next::Small(first));
         }
-        let max_bytes = usize::try_from(large.credit).unwrap_or(usize::MAX).min(self.chunk_bytes);
-        let data = large.rest.payload.take(max_bytes);
+        let max_bytes = usize::try_from(large.credit).unwrap_or(usize::MAX).min(self.chunk_bytes());
+        let data = large.rest.payload.take(max_bytes.min(chunk_limit));
         large.credit -= data.len() as u64;
         let (key, last) = (large.key, large.rest.payload.is_empty());
         if last {

@@ -11,6 +11,7 @@
 //! | [`FrameScheduler`], [`ResultQueue`] | [`ReceiveCredit`], [`Assembly`], [`IdempotencyTable`] | [`Reconnect`], [`CallsAfterClose`], [`Backoff`], [`RetryBudget`] |
 
 mod backoff;
+mod chunk_limit;
 mod close;
 pub mod compression;
 mod event;
@@ -28,6 +29,7 @@ mod script;
 pub mod stream;
 
 pub use backoff::{Backoff, advised};
+pub use chunk_limit::ChunkLimit;
 pub use close::{CallsAfterClose, Reconnect};
 pub use event::{InvalidEvent, RESERVED_TOPICS, check_event, event_cost};
 pub use frame_scheduler::{Flow, FrameScheduler, Next};

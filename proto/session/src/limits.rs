@@ -34,6 +34,8 @@ pub const EVENT_TYPE_BYTES: usize = 512;
 pub const PAYLOAD_BYTES: u64 = 16 * 1024 * 1024;
 /// The chunk size for large payloads. At 1 Gbit/s, one chunk delays a small frame by 0.5 ms.
 pub const CHUNK_BYTES: usize = 64 * 1024;
+/// The chunk size on a link that is not known to be fast. It takes 0.25 s at 256 kbit/s.
+pub const SLOW_CHUNK_BYTES: usize = 8 * 1024;
 /// The limit on unsent bytes in a device connection's HTTP/2 buffer, and separately in its socket.
 ///
 /// Small frames must wait behind buffered bytes. The default buffers hold megabytes, which take

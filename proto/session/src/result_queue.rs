@@ -127,7 +127,12 @@ impl<C> ResultQueue<C> {
 
     /// Removes and returns the next frame, along with the call whose result it completes, if any.
     pub fn pop(&mut self) -> Option<(AttachRequest, Option<C>)> {
-        match self.frames.pop()? {
+        self.pop_limited(usize::MAX)
+    }
+
+    /// Like [`Self::pop`], but a chunk has at most `chunk_limit` bytes.
+    pub fn pop_limited(&mut self, chunk_limit: usize) -> Option<(AttachRequest, Option<C>)> {
+        match self.frames.pop_limited(chunk_limit)? {
             Next::Control(never) => match never {},
             Next::Small(next) => Some(next),
             Next::Chunk { key: (slot, tag), data, last } => {

@@ -36,6 +36,18 @@ struct Batch<T> {
     written: usize,
     /// The size of the previous batch, used to preallocate the next one.
     expected: usize,
+    backlog: Backlog,
+}
+
+/// Whether the socket keeps up. While it does not, nothing more is buffered, because that would only
+/// lengthen the queue in front of the next urgent frame.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Backlog {
+    None,
+    /// The socket refused the latest write.
+    Blocked,
+    /// The socket accepts writes again, but the batch has not ended.
+    Draining,
 }
 
 impl<T> Clone for BatchedWrites<T> {
@@ -46,7 +58,14 @@ impl<T> Clone for BatchedWrites<T> {
 
 impl<T: AsyncWrite + Unpin> BatchedWrites<T> {
     pub(super) fn new(io: T, is_http1: Arc<AtomicBool>) -> Self {
-        Self(Arc::new(Mutex::new(Batch { io, is_http1, waiting: BytesMut::new(), written: 0, expected: 0 })))
+        Self(Arc::new(Mutex::new(Batch {
+            io,
+            is_http1,
+            waiting: BytesMut::new(),
+            written: 0,
+            expected: 0,
+            backlog: Backlog::None,
+        })))
     }
 
     /// Returns the connection, without any buffered data, unless a clone still shares it.
@@ -71,12 +90,18 @@ impl<T: AsyncWrite + Unpin> Batch<T> {
         ready!(Pin::new(&mut self.io).poll_flush(cx))?;
         self.expected = std::mem::take(&mut self.written).min(BATCHED_WRITE_BYTES);
         self.waiting = BytesMut::new();
+        if self.backlog == Backlog::Draining {
+            self.backlog = Backlog::None;
+        }
         Poll::Ready(Ok(()))
     }
 
     fn poll_write(&mut self, cx: &mut Context<'_>, parts: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
         let bytes: usize = parts.iter().map(|part| part.len()).sum();
-        if self.waiting.len() + bytes <= BATCHED_WRITE_BYTES {
+        if bytes == 0 {
+            return Poll::Ready(Ok(0));
+        }
+        if self.backlog == Backlog::None && self.waiting.len() + bytes <= BATCHED_WRITE_BYTES {
             if self.waiting.is_empty() {
                 self.waiting.reserve(self.expected.max(bytes));
             }
@@ -86,7 +111,7 @@ impl<T: AsyncWrite + Unpin> Batch<T> {
         }
         loop {
             let written = ready!(self.poll_write_waiting(cx, parts))?;
-            if written > 0 || bytes == 0 {
+            if written > 0 {
                 self.written += written;
                 return Poll::Ready(Ok(written));
             }
@@ -101,7 +126,13 @@ impl<T: AsyncWrite + Unpin> Batch<T> {
         let mut next = || parts.next().unwrap_or(IoSlice::new(&[]));
         let all = [IoSlice::new(&self.waiting), next(), next()];
         let end = all.iter().rposition(|part| !part.is_empty()).map_or(0, |last| last + 1);
-        let written = ready!(Pin::new(&mut self.io).poll_write_vectored(cx, &all[..end]))?;
+        let Poll::Ready(written) = Pin::new(&mut self.io).poll_write_vectored(cx, &all[..end])? else {
+            self.backlog = Backlog::Blocked;
+            return Poll::Pending;
+        };
+        if self.backlog == Backlog::Blocked {
+            self.backlog = Backlog::Draining;
+        }
         if written == 0 {
             return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
         }

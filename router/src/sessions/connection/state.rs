@@ -30,7 +30,7 @@ use rollcall_registry::{
     model::{ids::Epoch, profile::Profile},
     rng::SeededMap,
 };
-use rollcall_session::ReceiveCredit;
+use rollcall_session::{ChunkLimit, ReceiveCredit};
 use rollcall_transport::ConnectionBudget;
 use tokio::time::Instant;
 
@@ -106,6 +106,8 @@ pub(crate) struct State {
     /// Set if the connection cannot carry every call.
     filtered: Option<Box<Filtered>>,
     outbox: Outbox,
+    /// Allocated by the first chunk.
+    chunk_limit: Option<Box<ChunkLimit<Instant>>>,
     receiving: ReceiveCredit<PayloadKey>,
     /// `None` if the agent does not support windows.
     window: Option<ResultWindow>,
@@ -152,6 +154,7 @@ impl State {
             moved: None,
             filtered: None,
             outbox: Outbox::new(limits::CHUNK_BYTES),
+            chunk_limit: None,
             receiving: ReceiveCredit::new(limits::UNCREDITED_BYTES),
             window: None,
             liveness: Liveness::new(now),

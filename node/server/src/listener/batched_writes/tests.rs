@@ -99,6 +99,20 @@ fn large_write_follows_buffered_data_without_copy() {
 }
 
 #[test]
+fn nothing_is_buffered_until_a_blocked_socket_has_caught_up() {
+    let mut io = connection(false);
+    io.0.lock().io.write_limits = [0, 0].into();
+    write(&mut io, b"1", b"");
+    assert!(io.poll_send(&mut cx()).is_pending());
+    assert!(Pin::new(&mut io).poll_write(&mut cx(), b"2").is_pending());
+    for batch in [[b"2", b"3"], [b"4", b"5"]] {
+        batch.into_iter().for_each(|frame| write(&mut io, frame, b""));
+        assert!(io.poll_send(&mut cx()).is_ready());
+    }
+    assert_eq!(writes(&io), [&b"12"[..], b"3", b"45"]);
+}
+
+#[test]
 fn shutdown_sends_buffered_data() {
     let mut io = connection(false);
     write(&mut io, b"GOAWAY", b"");

@@ -7,7 +7,7 @@ use std::{
 
 use rollcall_proto::device::AttachResponse;
 use rollcall_registry::model::ids::NodeId;
-use rollcall_session::Next;
+use rollcall_session::{ChunkLimit, Next, limits::SLOW_CHUNK_BYTES};
 use tokio::time::Instant;
 
 use super::{Slot, State};
@@ -55,7 +55,8 @@ impl State {
         step: &mut WriteStep<'_>,
         effects: &mut Effects,
     ) -> Poll<Option<OutgoingFrame>> {
-        while let Some(next) = self.outbox.pop() {
+        let limit = self.chunk_limit.as_ref().map_or(SLOW_CHUNK_BYTES, |limit| limit.bytes(step.now));
+        while let Some(next) = self.outbox.pop_limited(limit) {
             let Some(frame) = self.frame_of(next, step, effects) else { continue };
             self.stuck_since = (!self.outbox.is_idle()).then_some(step.now);
             return Poll::Ready(Some(frame));
@@ -79,6 +80,8 @@ impl State {
         match next {
             Next::Control(frame) => Some(OutgoingFrame::Other(frame)),
             Next::Chunk { key: (slot, tag), data, last } => {
+                let limit = self.chunk_limit.get_or_insert_with(|| Box::new(ChunkLimit::new(step.now)));
+                limit.record(data.len(), step.now);
                 self.liveness.frame_written((slot, tag), data.len(), step.now);
                 Some(OutgoingFrame::Chunk(OutgoingChunk { slot, tag, data, last }))
             }

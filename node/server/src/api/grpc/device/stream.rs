@@ -15,7 +15,7 @@ use futures::Stream;
 use http::HeaderMap;
 use http_body::{Body as HttpBody, Frame};
 use rollcall_proto::grpc_messages::{MessageReader, MessageWriter};
-use rollcall_router::IncomingFrame;
+use rollcall_router::{IncomingFrame, OutgoingFrame};
 use tokio::task::yield_now;
 use tonic::{Code, Status, body::Body};
 
@@ -116,8 +116,14 @@ impl HttpBody for FramesToDevice {
                 ready!(pin!(yield_now()).poll(cx));
             }
             let written = frames.poll_frames(cx, |frame| {
+                // A batch of chunks would delay the next call as much as one large chunk.
+                let is_chunk = matches!(frame, OutgoingFrame::Chunk(_));
                 messages.push(|into| frame.write(into));
-                if messages.len() < PIECE_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+                if !is_chunk && messages.len() < PIECE_BYTES {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                }
             });
             let status = match ready!(written) {
                 Some(Ok(())) => None,
