@@ -37,11 +37,15 @@ async fn small_call_waits_for_few_chunks_of_large_call() -> anyhow::Result<()> {
     }
     proxy.set(ProxyMode::Forward);
     let mut ahead = 0;
-    while !matches!(device.recv().await?.context("device stream ended unexpectedly")?.1, Down::Call(call) if call.payload.is_empty())
-    {
-        ahead += 1;
+    loop {
+        ahead += match device.recv().await?.context("device stream ended unexpectedly")?.1 {
+            Down::Call(call) if call.payload.is_empty() => break,
+            Down::Call(call) => call.payload.len(),
+            Down::Chunk(chunk) => chunk.data.len(),
+            _ => 0,
+        };
     }
-    // Three of these chunks are buffered in the proxy.
-    ensure!(ahead <= 10, "{ahead} chunks were ahead of the small call");
+    // The proxy buffers up to 192 KiB of this.
+    ensure!(ahead <= 640 << 10, "{ahead} bytes were ahead of the small call");
     Ok(())
 }
