@@ -315,7 +315,10 @@ async fn cancelling_stops_the_handler() -> anyhow::Result<()> {
         if caller == StreamCaller::Cli {
             // A killed CLI cannot close its stream, so the device would wait for 60 s.
             let pid = reader.pid.and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
-            kill_process(pid.context("the CLI has no process ID")?, Signal::INT)?;
+            // In a shell's background job, SIGINT is ignored, and the CLI inherits that.
+            let is_ignored = Command::new("sh").args(["-c", "kill -INT $$"]).status().await?.success();
+            let signal = if is_ignored { Signal::TERM } else { Signal::INT };
+            kill_process(pid.context("the CLI has no process ID")?, signal)?;
             let failure = reader.failure().await?;
             ensure!(failure.starts_with("exit status: 130:"), "{failure}");
         } else {
