@@ -102,7 +102,8 @@ def check_rules(prometheus):
 def check_dashboard(prometheus):
     """Checks that every dashboard query is valid, and that queries of Rollcall's metrics return data."""
     for title, expression in queries(dashboard()):
-        query = concrete(expression)
+        # Some panels hide rates of zero, so the range must include all of the test's requests.
+        query = concrete(expression.replace("$__rate_interval", "1h"))
         if not prometheus.query(query) and re.search("rollcall_|grpc_", query):
             wait_until(lambda query=query: prometheus.query(query), f"the panel {title!r} has data")
 
