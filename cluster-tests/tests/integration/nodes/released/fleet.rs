@@ -128,10 +128,15 @@ impl Fleet {
         Ok(())
     }
 
+    /// Returns the results that have not been returned yet.
+    pub(super) fn results_so_far(&mut self) -> anyhow::Result<Vec<Entry>> {
+        self.journal.read(&mut self.position)
+    }
+
     /// Waits until every caller gets another reply from every device, which implies that the calls
-    /// in flight have ended. Returns all results since the previous use of this method.
+    /// in flight have ended. Returns the results that have not been returned yet.
     pub(super) async fn results(&mut self) -> anyhow::Result<Vec<Entry>> {
-        let mut entries = self.journal.read(&mut self.position)?;
+        let mut entries = self.results_so_far()?;
         let earlier = entries.len();
         let replied = wait_until("every caller reaches every device", 2 * HEAL_TIMEOUT, async || {
             entries.extend(self.journal.read(&mut self.position)?);

@@ -62,7 +62,9 @@ async fn released_python_package_passes_its_cluster_tests() -> anyhow::Result<()
 #[ignore = "builds the binaries of a released commit"]
 async fn released_javascript_package_passes_its_cluster_tests() -> anyhow::Result<()> {
     let Some(package) = library("js").await? else { return Ok(()) };
-    let cluster = Cluster::start(3).await?;
+    // The 1,000 concurrent calls of one test block the event loop that its devices share for seconds.
+    // The changelog of 0.2.0 prescribes this setting for such devices.
+    let cluster = ClusterPlan::of(3).flag("silent-after", "0s").start().await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     javascript::run_in(&package, &cluster, "cluster.test.js", &[]).await?;
     cluster.finish().await?;

@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::{
     cli::ReleasedCli,
     fleet::{Fleet, GROUP, check_executions, start_agent},
-    journal::OK,
+    journal::{Entry, OK},
     release,
     writes::{SentCommand, Writes, await_replies},
 };
@@ -95,6 +95,14 @@ impl Run<'_> {
         let pin = (round == Round::PinnedUpgrade && node.name == "n1").then_some(pin.as_str());
         let status = node.stop_within(2 * HEAL_TIMEOUT).await?;
         ensure!(status.success(), "the node exited with {status}");
+        if matches!(round, Round::PinnedUpgrade | Round::Upgrade) {
+            // When a released node stops, it can reset a connection that the released JavaScript
+            // client is reusing. No current code is involved, but the baseline rarely shows it.
+            let reset = format!("{}: read ECONNRESET", node.api_url());
+            let mut entries = self.fleet.results_so_far()?;
+            entries.retain(|entry| !entry.detail.contains(&reset));
+            self.classify_calls(round, node, entries);
+        }
         if round == Round::Restart && node.name == "n1" && self.has_new_level {
             check_late_rollback(node).await?;
         }
@@ -110,7 +118,13 @@ impl Run<'_> {
     }
 
     async fn collect_calls(&mut self, round: Round, node: &Node) -> anyhow::Result<()> {
-        for entry in self.fleet.results().await? {
+        let entries = self.fleet.results().await?;
+        self.classify_calls(round, node, entries);
+        Ok(())
+    }
+
+    fn classify_calls(&mut self, round: Round, node: &Node, entries: Vec<Entry>) {
+        for entry in entries {
             if entry.result == OK {
                 self.replies += 1;
                 continue;
@@ -127,7 +141,6 @@ impl Run<'_> {
                 self.failures.push(failure);
             }
         }
-        Ok(())
     }
 }
 
