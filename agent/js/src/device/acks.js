@@ -2,7 +2,7 @@
 // do not expire, however long a slow link takes to deliver them.
 //
 // The device requests an acknowledgement with each heartbeat if results are waiting for one, and
-// before it closes the connection. Only one request is pending at a time.
+// before it closes the connection. Only one request is pending at a time, apart from the pacer's probes.
 /** @import { WholeResult } from './result_queue.js' */
 import { KEPT_BYTES, KEPT_RESULTS } from '../limits.js';
 import { releasePayload } from '../payload.js';

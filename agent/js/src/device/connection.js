@@ -17,6 +17,7 @@ import { millis, toDuration } from '../wire/duration.js';
 import { decodeFrame, encodeFrame } from '../wire/frame_codec.js';
 import { Acks } from './acks.js';
 import { usualCauses } from './causes.js';
+import { Pacer } from './pacer.js';
 import { ResultQueue, SLOT } from './result_queue.js';
 
 const PROTOCOL = 'rollcall.device.v1';
@@ -74,6 +75,9 @@ export class Connection {
   #owner;
   /** @type {Socket | undefined} */
   #socket;
+  /** Set together with `acks`. @type {Pacer | undefined} */
+  #pacer;
+  #helloSentAt = 0;
   #lastReceivedAt = 0;
   /** When the latest unsolicited `Pong` was sent. */
   #livenessSentAt = -Infinity;
@@ -129,7 +133,8 @@ export class Connection {
     socket.binaryType = 'arraybuffer';
     const dialledAt = performance.now();
     socket.onopen = () => {
-      this.dialDuration = performance.now() - dialledAt;
+      this.#helloSentAt = performance.now();
+      this.dialDuration = this.#helloSentAt - dialledAt;
       isOpen = true;
       this.expect(WELCOME_TIMEOUT, "timed out waiting for the node's Welcome frame");
       const heartbeatInterval = heartbeat ? toDuration(heartbeat) : undefined;
@@ -244,7 +249,10 @@ export class Connection {
     this.onCredit = welcome.credit;
     this.takesEvents = welcome.events;
     this.takesStreams = welcome.streams;
-    if (welcome.acks) this.acks = new Acks(() => this.#requestAck());
+    if (welcome.acks) {
+      this.acks = new Acks(() => this.#requestAck());
+      this.#pacer = new Pacer(performance.now() - this.#helloSentAt, () => performance.now());
+    }
     this.maxPayload = welcome.maxPayloadBytes || this.maxPayload;
     this.heartbeat = millis(welcome.heartbeatInterval) || this.heartbeat;
     this.resumeWindow = millis(welcome.resumeWindow) ?? this.resumeWindow;
@@ -420,7 +428,10 @@ export class Connection {
     try {
       if (typeof data === 'string') throw new Error('unexpected text message');
       if (data.byteLength > MESSAGE_BYTES) throw new Error(`a message of ${data.byteLength} bytes is too large`);
-      this.#owner.take(this, decodeFrame(bytesOf(data)));
+      const frame = decodeFrame(bytesOf(data));
+      if (frame.chunk) this.#pacer?.chunkReceived(data.byteLength);
+      if (!(frame.ack && this.#pacer?.acknowledge())) this.#owner.take(this, frame);
+      if ((frame.ack || frame.chunk) && !this.#pumping) this.#pump();
     } catch (error) {
       this.drop({ message: `${this.url} violated the protocol: ${error instanceof Error ? error.message : error}` });
     }
@@ -441,7 +452,7 @@ export class Connection {
         this.#pumping = setTimeout(() => this.#pump(), SEND_AGAIN);
         return;
       }
-      const next = this.queue.pop();
+      const next = this.#pacer ? this.#pacer.pop(this.queue, ahead === Infinity) : this.queue.pop();
       if (!next) return;
       if (!this.#write(socket, next.frame)) return;
       next.done?.();

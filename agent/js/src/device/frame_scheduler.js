@@ -96,13 +96,14 @@ export class FrameScheduler {
 
   /**
    * Removes and returns the next frame or chunk, or undefined if nothing can be sent.
+   * @param {number} [chunkLimit] an additional limit for a chunk's size; 0 holds back large payloads
    * @returns {{ frame: Frame } | { frame?: undefined, key: Key, data: Uint8Array, last: boolean } | undefined}
    */
-  pop() {
+  pop(chunkLimit = Infinity) {
     const control = this.#control.shift();
     if (control) return { frame: control };
-    if (!this.#small.length || this.#smallSinceChunk >= SMALL_FRAMES_PER_CHUNK) {
-      const part = this.#popPart();
+    if (chunkLimit && (!this.#small.length || this.#smallSinceChunk >= SMALL_FRAMES_PER_CHUNK)) {
+      const part = this.#popPart(chunkLimit);
       if (part) {
         this.#smallSinceChunk = 0;
         return part;
@@ -114,7 +115,8 @@ export class FrameScheduler {
     return { frame };
   }
 
-  #popPart() {
+  /** @param {number} chunkLimit */
+  #popPart(chunkLimit) {
     let large = this.#large.shift();
     // Skip the payloads that were discarded while they were queued.
     while (large && this.#unfinished.get(large.key) !== large) large = this.#large.shift();
@@ -125,7 +127,7 @@ export class FrameScheduler {
       this.#queue(large);
       return { frame: first };
     }
-    const data = rest.subarray(0, Math.min(large.credit, this.chunkBytes));
+    const data = rest.subarray(0, Math.min(large.credit, this.chunkBytes, chunkLimit));
     large.rest = rest.subarray(data.length);
     large.credit -= data.length;
     const last = !large.rest.length;

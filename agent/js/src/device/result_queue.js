@@ -6,8 +6,9 @@ import { FrameScheduler } from './frame_scheduler.js';
 export const SLOT = 1;
 
 /**
- * A frame, and a callback to run once it has been handed to the socket.
- * @typedef {{ frame: UpFrame, done?: () => void }} Outgoing
+ * A frame, and a callback to run once it has been handed to the socket. `partBytes` is set for the
+ * parts of a large result.
+ * @typedef {{ frame: UpFrame, done?: () => void, partBytes?: number }} Outgoing
  */
 
 /**
@@ -104,9 +105,13 @@ export class ResultQueue {
     this.#frames.addCredit(tag, bytes);
   }
 
-  /** Removes and returns the next frame, if one can be sent. @returns {Outgoing | undefined} */
-  pop() {
-    const next = this.#frames.pop();
+  /**
+   * Removes and returns the next frame, if one can be sent.
+   * @param {number} [chunkLimit] see `FrameScheduler.pop`
+   * @returns {Outgoing | undefined}
+   */
+  pop(chunkLimit) {
+    const next = this.#frames.pop(chunkLimit);
     if (!next || next.frame) return next?.frame;
     const { key: tag, data, last } = next;
     const done = last ? this.#done.get(tag) : undefined;
@@ -119,7 +124,7 @@ export class ResultQueue {
       this.#beforeAckRequest.delete(tag);
       this.#releaseAckRequest();
     }
-    return { frame: { slot: SLOT, chunk: { tag, data, last } }, done };
+    return { frame: { slot: SLOT, chunk: { tag, data, last } }, done, partBytes: data.length };
   }
 
   #nextReplay() {
@@ -136,6 +141,6 @@ export class ResultQueue {
     const first = { slot: SLOT, result: { ...result, payload: payload.subarray(0, size) } };
     const rest = payload.subarray(size);
     // A replayed result always waits for credit.
-    this.#frames.pushLarge(tag, { frame: first }, rest, tag ? rest.length : 0);
+    this.#frames.pushLarge(tag, { frame: first, partBytes: size }, rest, tag ? rest.length : 0);
   }
 }

@@ -223,6 +223,32 @@ async fn check_large_call(library: Library) -> anyhow::Result<()> {
     testbed.cluster.finish().await
 }
 
+/// A device that hands the whole reply to its socket answers no other call until the reply has arrived.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes more than two minutes"]
+async fn small_calls_overtake_a_large_reply() -> anyhow::Result<()> {
+    for library in [Library::JavaScript, Library::Java, Library::Rust, Library::Python] {
+        let testbed = Testbed::start(library, LinkProfile::MOBILE).await?;
+        if let Some(_device) = testbed.start_device().await? {
+            let small_calls = async {
+                sleep(Duration::from_secs(2)).await;
+                for _ in 0..4 {
+                    testbed.client.invoke(request("echo", "", None)).await?;
+                }
+                anyhow::Ok(())
+            };
+            let mut large = std::pin::pin!(testbed.client.invoke(request("zeros", "1000000", None)));
+            tokio::select! {
+                result = small_calls => result?,
+                result = &mut large => anyhow::bail!("{library:?}: the large call ended first: {:?}", result.err()),
+            }
+            ensure!(large.await?.payload.len() == 1_000_000, "the reply is incomplete");
+        }
+        testbed.cluster.finish().await?;
+    }
+    Ok(())
+}
+
 /// The upload takes longer than the drain, and then longer than the resume window.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes more than two minutes"]

@@ -17,6 +17,7 @@ import rollcall.device.internal.net.Http;
 import rollcall.device.internal.net.WebSocket;
 import rollcall.device.internal.net.WebSocketReader;
 import rollcall.device.internal.net.WebSocketWriter;
+import rollcall.device.internal.session.Pacer;
 import rollcall.device.internal.session.SendQueue;
 import rollcall.device.internal.wire.CloseCode;
 import rollcall.device.internal.wire.FromNode;
@@ -51,6 +52,7 @@ final class Link {
     int eventBytes;
     /** True while the writer has results that no longer count as calls, but have not been written. */
     boolean isWritingResults;
+    private final Pacer pacer = new Pacer();
     private final Condition hasWork;
     private boolean isEnding;
     private boolean isClosed;
@@ -84,6 +86,14 @@ final class Link {
     /** Wakes the writer after the queue has changed. */
     void wake() {
         hasWork.signal();
+    }
+
+    /** Passes a frame from the node to the pacer. Returns true if it needs no other handling. */
+    boolean pace(FromNode frame) {
+        if ((frame instanceof FromNode.Ack || frame instanceof FromNode.Chunk) && queue.size() > 0) {
+            wake();
+        }
+        return pacer.receive(frame, System.nanoTime());
     }
 
     /** Closes the connection once the queue is empty. */
@@ -278,9 +288,10 @@ final class Link {
         try {
             worker.flushed(this);
             while (!isClosed) {
+                long now = System.nanoTime();
                 int bytes = 0;
                 while (bytes < BATCH_BYTES) {
-                    SendQueue.Outgoing next = queue.pop();
+                    SendQueue.Outgoing next = isEnding ? queue.pop() : pacer.pop(queue, now);
                     if (next == null) {
                         break;
                     }

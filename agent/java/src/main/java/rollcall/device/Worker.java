@@ -230,6 +230,10 @@ final class Worker {
             @Override
             void apply() {
                 for (FromNode frame : frames) {
+                    if (link.pace(frame)) {
+                        core.progressed(link.id);
+                        continue;
+                    }
                     core.received(link.id, frame);
                     if (!(frame instanceof FromNode.Call)) {
                         core.settle();

@@ -11,7 +11,7 @@ import rollcall.device.internal.wire.ToNode;
  * for it. They do not expire, however long a slow link takes to deliver them.
  *
  * <p>The device requests an acknowledgement with each heartbeat if results are waiting for one, and
- * before it closes the connection. Only one request is pending at a time.
+ * before it closes the connection. Only one request is pending at a time, apart from the pacer's probes.
  */
 final class Acks {
     private enum State {

@@ -122,6 +122,14 @@ public final class Core {
         }
     }
 
+    /** Input: the node has acknowledged a part of a large result, which counts as a heartbeat. */
+    public void progressed(int id) {
+        Connection connection = connections.get(id);
+        if (connection != null) {
+            connection.lastReceived = now;
+        }
+    }
+
     /** Input: a frame has arrived. */
     public void received(int id, FromNode frame) {
         Connection connection = connections.get(id);

@@ -106,14 +106,14 @@ final class FrameScheduler<K, F> {
         return new ArrayList<>(transfers.keySet());
     }
 
-    /** Removes and returns the next frame, or null if nothing can be sent. */
-    F pop() {
+    /** Removes and returns the next frame, or null if nothing can be sent. See {@link SendQueue#pop(int)}. */
+    F pop(int chunkLimit) {
         if (!control.isEmpty()) {
             return control.remove();
         }
-        if (!ready.isEmpty() && (small.isEmpty() || smallSinceChunk >= SMALL_FRAMES_PER_CHUNK)) {
+        if (chunkLimit > 0 && !ready.isEmpty() && (small.isEmpty() || smallSinceChunk >= SMALL_FRAMES_PER_CHUNK)) {
             smallSinceChunk = 0;
-            return popPart(ready.remove());
+            return popPart(ready.remove(), Math.min(chunkBytes, chunkLimit));
         }
         if (small.isEmpty()) {
             return null;
@@ -122,11 +122,11 @@ final class FrameScheduler<K, F> {
         return small.remove();
     }
 
-    private F popPart(Transfer<K, F> transfer) {
+    private F popPart(Transfer<K, F> transfer, int maxBytes) {
         F frame = transfer.opening;
         transfer.opening = null;
         if (frame == null) {
-            int length = (int) Math.min(Math.min(chunkBytes, transfer.remaining), transfer.credit);
+            int length = (int) Math.min(Math.min(maxBytes, transfer.remaining), transfer.credit);
             frame = transfer.chunk(transfer.remaining, length);
             transfer.remaining -= length;
             transfer.credit -= length;

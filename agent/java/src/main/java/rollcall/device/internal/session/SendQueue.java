@@ -90,7 +90,12 @@ public final class SendQueue {
 
     /** Removes and returns the next frame, or null if nothing can be sent. */
     public Outgoing pop() {
-        Outgoing next = frames.pop();
+        return pop(Integer.MAX_VALUE);
+    }
+
+    /** Like {@link #pop()}, with an additional limit for a chunk's size. A limit of 0 holds back large results. */
+    Outgoing pop(int chunkLimit) {
+        Outgoing next = frames.pop(chunkLimit);
         if (next != null && next.frame instanceof ToNode.Chunk) {
             ToNode.Chunk chunk = (ToNode.Chunk) next.frame;
             if (chunk.last && chunk.tag == 0) {

@@ -44,7 +44,8 @@ public class SessionScriptTest {
                 case "drop": return frames.drop(words[1]) + " bytes";
                 case "pop":
                     List<String> sent = new ArrayList<>();
-                    for (String frame = frames.pop(); frame != null; frame = frames.pop()) {
+                    int noLimit = Integer.MAX_VALUE;
+                    for (String frame = frames.pop(noLimit); frame != null; frame = frames.pop(noLimit)) {
                         sent.add(frame);
                     }
                     return sent.isEmpty() ? "nothing" : String.join(" ", sent);

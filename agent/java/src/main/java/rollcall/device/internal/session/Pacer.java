@@ -1,0 +1,110 @@
+package rollcall.device.internal.session;
+
+import java.util.ArrayDeque;
+import java.util.Queue;
+import java.util.concurrent.TimeUnit;
+import rollcall.device.internal.wire.FromNode;
+import rollcall.device.internal.wire.ToNode;
+
+/**
+ * Limits the large results in transit on one connection to what its link delivers in about a second.
+ *
+ * <p>A small result cannot overtake data in a socket's send buffer, and Java cannot limit the unsent
+ * part of that buffer. The device therefore sends probes, which are {@code AckRequest} frames, between
+ * chunks. Each {@code Ack} shows how much has arrived, and how long that took. Times are in nanoseconds.
+ */
+public final class Pacer {
+    /** How long data may wait in buffers, in addition to two round trips. */
+    private static final long QUEUE_DELAY = TimeUnit.SECONDS.toNanos(1);
+    private static final int MIN_LIMIT = 64 * 1024;
+    /** Exceeds a result's first part, so that the link stays busy until the first {@code Ack} arrives. */
+    private static final int INITIAL_LIMIT = 96 * 1024;
+    private static final int MAX_LIMIT = 32 * 1024 * 1024;
+    private static final int MAX_PROBE_SPACING = 1024 * 1024;
+
+    /** Oldest first. */
+    private final Queue<Request> pending = new ArrayDeque<>();
+    /** False if the node is too old to send acknowledgements, or has not sent {@code Welcome} yet. */
+    private boolean isEnabled;
+    private long helloSentAt;
+    private long targetDelay;
+    private int limit = INITIAL_LIMIT;
+    private long sent;
+    private long probed;
+    private long delivered;
+    private long received;
+
+    /** Returns a probe or the next frame of {@code queue}, or null if nothing can be sent. */
+    public SendQueue.Outgoing pop(SendQueue queue, long now) {
+        if (isEnabled && sent - probed >= probeSpacing()) {
+            probed = sent;
+            pending.add(new Request(true, now));
+            return new SendQueue.Outgoing(0, new ToNode.AckRequest(), SendQueue.NO_CALL);
+        }
+        SendQueue.Outgoing next = queue.pop(isEnabled ? chunkLimit() : Integer.MAX_VALUE);
+        ToNode frame = next == null ? null : next.frame;
+        if (isPartOfLargeResult(frame)) {
+            sent += frame.payloadLength();
+        } else if (frame instanceof ToNode.AckRequest) {
+            pending.add(new Request(false, now));
+        } else if (frame instanceof ToNode.Hello) {
+            helloSentAt = now;
+        }
+        return next;
+    }
+
+    /** Observes a frame from the node. Returns true if it responds to a probe, and needs no other handling. */
+    public boolean receive(FromNode frame, long now) {
+        if (frame instanceof FromNode.Welcome) {
+            isEnabled = ((FromNode.Welcome) frame).acks;
+            targetDelay = QUEUE_DELAY + 2 * (now - helloSentAt);
+        } else if (frame instanceof FromNode.Chunk) {
+            received += ((FromNode.Chunk) frame).data.length;
+        }
+        return frame instanceof FromNode.Ack && acknowledge(now);
+    }
+
+    private boolean acknowledge(long now) {
+        Request request = pending.poll();
+        if (request == null || !request.isProbe) {
+            return false;
+        }
+        delivered = request.sentBefore;
+        long delay = Math.max(now - request.at, 1);
+        double estimate = (double) request.inTransit * targetDelay / delay;
+        // A timely Ack never lowers the limit, because the device may have had little to send.
+        limit = (int) Math.min(Math.max(estimate, delay > targetDelay ? MIN_LIMIT : limit), MAX_LIMIT);
+        return true;
+    }
+
+    private int chunkLimit() {
+        // An Ack can wait behind a large call. Meanwhile, send as much as arrives.
+        long extra = pending.isEmpty() ? 0 : received - pending.element().receivedBefore;
+        return sent - delivered < limit + extra ? probeSpacing() : 0;
+    }
+
+    private int probeSpacing() {
+        return Math.min(limit / 4, MAX_PROBE_SPACING);
+    }
+
+    private static boolean isPartOfLargeResult(ToNode frame) {
+        if (frame instanceof ToNode.Result) {
+            return frame.payloadLength() < ((ToNode.Result) frame).outcome.payload.length;
+        }
+        return frame instanceof ToNode.Chunk;
+    }
+
+    /** A pending {@code AckRequest}, with the byte counts at which it was sent. */
+    private final class Request {
+        final boolean isProbe;
+        final long at;
+        final long sentBefore = sent;
+        final long inTransit = sent - delivered;
+        final long receivedBefore = received;
+
+        Request(boolean isProbe, long at) {
+            this.isProbe = isProbe;
+            this.at = at;
+        }
+    }
+}

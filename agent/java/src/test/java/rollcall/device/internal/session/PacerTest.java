@@ -1,0 +1,132 @@
+package rollcall.device.internal.session;
+
+import static org.junit.Assert.assertEquals;
+import static org.junit.Assert.assertFalse;
+import static org.junit.Assert.assertTrue;
+
+import java.util.ArrayDeque;
+import java.util.Collections;
+import java.util.Queue;
+import org.junit.Test;
+import rollcall.device.internal.wire.FromNode;
+import rollcall.device.internal.wire.Outcome;
+import rollcall.device.internal.wire.ToNode;
+
+/** Tests the pacer on a simulated link with an unlimited buffer. */
+public class PacerTest {
+    private static final int KIB = 1024;
+    private static final long MILLISECOND = 1_000_000;
+    /** Nanoseconds per byte at 256 kbit/s. */
+    private static final long SLOW = 31_250;
+    private static final long FAST = 200;
+
+    private final Pacer pacer = new Pacer();
+    private final SendQueue queue = new SendQueue(64 * KIB);
+    private final Queue<Long> ackTimes = new ArrayDeque<>();
+    private long now = 1_000_000 * MILLISECOND;
+    private long roundTrip;
+    private long idleAt;
+    private long longestDelay;
+
+    @Test
+    public void keepsSlowLinkBusyAndItsBufferShort() {
+        connect(400, true);
+        assertEquals(0, upload(2_000_000, SLOW));
+        assertTrue(longestDelay < 4_000 * MILLISECOND);
+    }
+
+    @Test
+    public void stopsLimitingFastDistantLink() {
+        connect(2_000, true);
+        // Doubling the limit in each round trip, like TCP, would take seven of them.
+        assertTrue(upload(16_000_000, FAST) < 7 * roundTrip);
+        upload(70_000, FAST);
+        assertEquals(0, upload(8_000_000, FAST));
+    }
+
+    @Test
+    public void followsLinkThatBecomesSlow() {
+        connect(100, true);
+        upload(16_000_000, FAST);
+        upload(2_000_000, SLOW);
+        upload(2_000_000, SLOW);
+        assertTrue(longestDelay < 4_000 * MILLISECOND);
+    }
+
+    @Test
+    public void smallResultsAndIncomingChunksEndTheWait() {
+        connect(100, true);
+        reply(1, 1_000_000);
+        assertTrue(send(SLOW) < 128 * KIB);
+        reply(2, 10);
+        assertEquals(10, send(SLOW));
+        FromNode.Chunk chunk = new FromNode.Chunk();
+        chunk.data = new byte[240 * KIB];
+        assertFalse(pacer.receive(chunk, now));
+        assertEquals(240 * KIB, send(SLOW));
+    }
+
+    @Test
+    public void olderNodeGetsNoProbes() {
+        connect(100, false);
+        reply(1, 1_000_000);
+        assertEquals(1_000_000, send(SLOW));
+        assertTrue(ackTimes.isEmpty());
+    }
+
+    @Test
+    public void distinguishesProbesFromOtherRequests() {
+        connect(100, true);
+        reply(1, 70_000);
+        queue.requestAck();
+        send(SLOW);
+        reply(2, 70_000);
+        send(SLOW);
+        assertTrue(pacer.receive(new FromNode.Ack(), now));
+        assertFalse(pacer.receive(new FromNode.Ack(), now));
+        assertTrue(pacer.receive(new FromNode.Ack(), now));
+    }
+
+    private void connect(int roundTripMillis, boolean hasAcks) {
+        roundTrip = roundTripMillis * MILLISECOND;
+        queue.pushFirst(0, new ToNode.Hello("test", 0, 0));
+        send(FAST);
+        now += roundTrip;
+        FromNode.Welcome welcome = new FromNode.Welcome();
+        welcome.acks = hasAcks;
+        assertFalse(pacer.receive(welcome, now));
+    }
+
+    private void reply(long tag, int bytes) {
+        Outcome outcome = Outcome.reply(new byte[bytes], "", Collections.emptyMap());
+        queue.pushResult(1, tag, new ToNode.Result(tag, new byte[0], 1, outcome));
+    }
+
+    /** Sends all that the pacer allows, and returns the number of payload bytes. */
+    private int send(long timePerByte) {
+        int total = 0;
+        for (SendQueue.Outgoing next = pacer.pop(queue, now); next != null; next = pacer.pop(queue, now)) {
+            total += next.frame.payloadLength();
+            idleAt = Math.max(idleAt, now) + next.frame.payloadLength() * timePerByte;
+            if (next.frame instanceof ToNode.AckRequest) {
+                ackTimes.add(idleAt + roundTrip);
+            }
+        }
+        longestDelay = Math.max(longestDelay, idleAt - now);
+        return total;
+    }
+
+    /** Delivers a result, and returns how long the link was idle. */
+    private long upload(int bytes, long timePerByte) {
+        now = Math.max(now, idleAt);
+        long start = now;
+        longestDelay = 0;
+        reply(1, bytes);
+        for (send(timePerByte); !ackTimes.isEmpty(); send(timePerByte)) {
+            now = ackTimes.remove();
+            assertTrue(pacer.receive(new FromNode.Ack(), now));
+        }
+        assertEquals(0, queue.size());
+        return idleAt - start - bytes * timePerByte;
+    }
+}
