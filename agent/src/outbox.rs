@@ -183,6 +183,11 @@ impl Outbox {
         self.lock().queue.add_credit(slot, tag, bytes);
     }
 
+    /// Replaces the unsent part of a large result, if there is one, with `Cancelled`.
+    pub(crate) fn cancel(&self, slot: u32, tag: u64) {
+        self.lock().queue.cancel(slot, tag);
+    }
+
     /// Discards the chunked results of `slot`.
     pub(crate) fn discard(&self, slot: u32) {
         self.lock().queue.discard(slot);

@@ -50,6 +50,7 @@ test('ResultQueue matches the golden script', () => {
       const result = { tag: Number(tag), payload: new Uint8Array(Number(bytes)) };
       queue.pushResult(result, result.tag ? () => {} : undefined);
     },
+    cancel: (slot, tag) => queue.cancel(Number(tag)),
     'ack-request': () => queue.requestAck(),
     'on-credit': () => queue.configure(10, true),
     window: (bytes) => queue.setWindow(Number(bytes)),
@@ -57,8 +58,8 @@ test('ResultQueue matches the golden script', () => {
     send: () => {
       const sent = [];
       for (let next; (next = queue.pop()); ) {
-        const { result, chunk } = next.frame;
-        const name = result ? `r${result.tag}` : chunk ? `${chunk.last ? 'l' : 'c'}${chunk.tag}` : next.frame.ackRequest ? 'a' : 'p';
+        const { result, chunk, cancelled } = next.frame;
+        const name = cancelled ? `x${cancelled.tag}` : result ? `r${result.tag}` : chunk ? `${chunk.last ? 'l' : 'c'}${chunk.tag}` : next.frame.ackRequest ? 'a' : 'p';
         sent.push(name + (next.done ? '!' : ''));
       }
       return sent.join(' ');

@@ -246,6 +246,7 @@ class Player {
     this.#observe(Connection, 'endSession', ({ queue }) => this.#print(`discard ${numberOf(queue)}/1`));
     this.#observe(ResultQueue, 'push', sent);
     this.#observe(ResultQueue, 'pushControl', sent);
+    this.#observe(ResultQueue, 'cancel', (queue, tag) => this.#print(`cancel result ${numberOf(queue)}/1 tag ${tag}`));
     this.#observe(ResultQueue, 'addCredit', (queue, tag, bytes) => this.#print(`may send ${numberOf(queue)}/1 tag ${tag} bytes ${bytes}`));
     this.#observe(ResultQueue, 'configure', (queue, bytes, onCredit) => {
       this.#print(`chunks ${numberOf(queue)} of ${bytes}`);

@@ -172,6 +172,8 @@ def format_effect(effect: ev.Effect) -> Iterator[str]:
                 yield f"on credit {connection}"
         case ev.AddCredit(connection, tag, amount):
             yield f"may send {connection}/1 tag {tag} bytes {amount}"
+        case ev.CancelResult(connection, tag):
+            yield f"cancel result {connection}/1 tag {tag}"
         case ev.Discard(connection):
             yield f"discard {connection}/1"
         case ev.Send(connection, slot, body):

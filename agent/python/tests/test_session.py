@@ -65,6 +65,8 @@ def test_result_queue_matches_golden_script() -> None:
                 sent.append("p")
             elif isinstance(body, wire.AckRequest):
                 sent.append("a")
+            elif isinstance(body, wire.Cancelled):
+                sent.append(f"x{body.tag}{done}")
             elif isinstance(body, wire.Result):
                 sent.append(f"r{body.tag}{done}")
             else:
@@ -88,6 +90,8 @@ def test_result_queue_matches_golden_script() -> None:
                 queue.set_window(int(size))
             case ["credit", slot, tag, size]:
                 queue.add_credit(int(slot), int(tag), int(size))
+            case ["cancel", slot, tag]:
+                queue.cancel(int(slot), int(tag))
             case ["discard", slot]:
                 queue.discard(int(slot))
             case ["send"]:

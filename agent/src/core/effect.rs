@@ -25,6 +25,8 @@ pub(crate) enum Effect {
     Window(ConnectionId, u32),
     /// Add send credit for a result: connection, slot, tag and bytes.
     Credit(ConnectionId, u32, u64, u64),
+    /// Stop sending a large result, if one is queued: connection, slot and tag.
+    CancelResult(ConnectionId, u32, u64),
     /// Discard the unsent chunked results of a slot.
     Discard(ConnectionId, u32),
     /// Send a control frame.

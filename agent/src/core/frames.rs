@@ -64,6 +64,7 @@ impl Core {
             }
             (Frame::Cancel(cancel), Some(_)) => {
                 self.calls.cancel(Route { connection: id, slot, tag: cancel.tag }, at.now, out);
+                out.push(Effect::CancelResult(id, slot, cancel.tag));
                 return false;
             }
             (Frame::Ping(ping), _) => {

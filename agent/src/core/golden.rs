@@ -234,6 +234,9 @@ fn effect(effect: Effect) -> String {
         Effect::ChunkBytes(connection, bytes) => format!("chunks {} of {bytes}", connection.0),
         Effect::WaitForCredit(connection) => format!("on credit {}", connection.0),
         Effect::Window(connection, bytes) => format!("window {} {bytes}", connection.0),
+        Effect::CancelResult(connection, slot, tag) => {
+            format!("cancel result {}/{slot} tag {tag}", connection.0)
+        }
         Effect::Credit(connection, slot, tag, bytes) => {
             format!("may send {}/{slot} tag {tag} bytes {bytes}", connection.0)
         }

@@ -209,6 +209,7 @@ impl World {
             | Effect::WaitForCredit(_)
             | Effect::Window(..)
             | Effect::Credit(..)
+            | Effect::CancelResult(..)
             | Effect::Discard(..)
             | Effect::Reply(..)
             | Effect::Resume(_)

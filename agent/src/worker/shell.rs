@@ -207,6 +207,9 @@ impl Worker {
             Effect::Credit(connection, slot, tag, bytes) => {
                 self.with_outbox(connection, |outbox| outbox.add_credit(slot, tag, bytes));
             }
+            Effect::CancelResult(connection, slot, tag) => {
+                self.with_outbox(connection, |outbox| outbox.cancel(slot, tag));
+            }
             Effect::Discard(connection, slot) => {
                 self.with_outbox(connection, |outbox| outbox.discard(slot));
             }
@@ -361,6 +364,7 @@ fn wakes_a_task(effect: &Effect) -> bool {
         | Effect::WaitForCredit(_)
         | Effect::Window(..)
         | Effect::Credit(..)
+        | Effect::CancelResult(..)
         | Effect::Discard(..)
         | Effect::Send(..)
         | Effect::Reply(..)

@@ -8,7 +8,7 @@ use hashbrown::{HashMap, HashSet};
 use crate::{
     Flow, FrameScheduler, Next,
     limits::CHUNK_BYTES,
-    messages::{self, AckRequest, AttachRequest, Chunk, attach_request::Frame},
+    messages::{self, AckRequest, AttachRequest, Cancelled, Chunk, attach_request::Frame},
 };
 
 /// The slot and tag of a chunked result.
@@ -111,6 +111,22 @@ impl<C> ResultQueue<C> {
         self.frames.add_credit((slot, tag), bytes);
     }
 
+    /// Replaces the unsent part of a large result, if there is one, with `Cancelled`.
+    pub fn cancel(&mut self, slot: u32, tag: u64) {
+        if self.frames.drop_payload((slot, tag)) > 0 {
+            let cancelled = Frame::Cancelled(Cancelled { tag, executed: true, ..Default::default() });
+            self.frames.push_small((frame(slot, cancelled), self.calls.remove(&(slot, tag))));
+            self.transfer_ended((slot, tag));
+        }
+    }
+
+    fn transfer_ended(&mut self, key: Key) {
+        if let Some(keys) = &mut self.before_ack_request {
+            keys.remove(&key);
+            self.release_ack_request();
+        }
+    }
+
     /// Discards the large results of a slot whose session has ended, because its tags will be
     /// reused.
     pub fn discard(&mut self, slot: u32) {
@@ -141,9 +157,8 @@ impl<C> ResultQueue<C> {
                     self.replaying = None;
                     self.next_replay();
                 }
-                if last && let Some(keys) = &mut self.before_ack_request {
-                    keys.remove(&(slot, tag));
-                    self.release_ack_request();
+                if last {
+                    self.transfer_ended((slot, tag));
                 }
                 Some((frame(slot, Frame::Chunk(Chunk { tag, data, last })), call))
             }

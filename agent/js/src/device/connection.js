@@ -240,6 +240,12 @@ export class Connection {
     this.#pump();
   }
 
+  /** Stops sending a large result, if one is queued. @param {number} tag */
+  cancelResult(tag) {
+    this.queue.cancel(tag);
+    this.#pump();
+  }
+
   /**
    * Applies the node's settings and starts the heartbeat timer.
    * @param {NonNullable<DownFrame['welcome']>} welcome

@@ -252,8 +252,10 @@ export class Device {
   #take(connection, frame) {
     if (frame.call) this.#calls.take(connection, frame.call, this.#session.newestEpoch);
     else if (frame.chunk) this.#calls.chunk(connection, frame.chunk);
-    else if (frame.cancel) this.#calls.cancel(connection, frame.cancel);
-    else if (frame.credit) connection.addCredit(frame.credit.tag, frame.credit.bytes);
+    else if (frame.cancel) {
+      this.#calls.cancel(connection, frame.cancel);
+      if (frame.cancel.tag) connection.cancelResult(frame.cancel.tag);
+    } else if (frame.credit) connection.addCredit(frame.credit.tag, frame.credit.bytes);
     else if (frame.window) connection.queue.setWindow(frame.window.bytes);
     else if (frame.ping) this.#heartbeat(connection, frame.ping);
     else if (frame.ack) this.#calls.acknowledged(connection);

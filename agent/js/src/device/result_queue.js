@@ -105,6 +105,15 @@ export class ResultQueue {
     this.#frames.addCredit(tag, bytes);
   }
 
+  /** Replaces the unsent part of a large result, if there is one, with `Cancelled`. @param {number} tag */
+  cancel(tag) {
+    if (!this.#frames.discard(tag)) return;
+    this.#frames.pushSmall({ frame: { slot: SLOT, cancelled: { tag, executed: true } }, done: this.#done.get(tag) });
+    this.#done.delete(tag);
+    this.#beforeAckRequest?.delete(tag);
+    this.#releaseAckRequest();
+  }
+
   /**
    * Removes and returns the next frame, if one can be sent.
    * @param {number} [chunkLimit] see `FrameScheduler.pop`

@@ -17,6 +17,7 @@ fn send_all(queue: &mut ResultQueue<u64>) -> String {
         let done = if done.is_some() { "!" } else { "" };
         sent.push(match frame.frame {
             Some(Frame::Pong(_)) => "p".to_owned(),
+            Some(Frame::Cancelled(cancelled)) => format!("x{}{done}", cancelled.tag),
             Some(Frame::AckRequest(_)) => "a".to_owned(),
             Some(Frame::Result(result)) => format!("r{}{done}", result.tag),
             Some(Frame::Chunk(chunk)) => format!("{}{}{done}", if chunk.last { 'l' } else { 'c' }, chunk.tag),
@@ -46,6 +47,7 @@ fn frame_order_matches_golden_script() {
             ["credit", slot, tag, bytes] => {
                 queue.add_credit(script::number(slot), script::number(tag), script::number(bytes));
             }
+            ["cancel", slot, tag] => queue.cancel(script::number(slot), script::number(tag)),
             ["discard", slot] => queue.discard(script::number(slot)),
             ["send"] => return send_all(&mut queue),
             _ => panic!("unknown input {input:?}"),

@@ -46,6 +46,7 @@ from .events import (
     AddCredit,
     Agree,
     AttachedTo,
+    CancelResult,
     Connected,
     Discard,
     Done,
@@ -283,6 +284,8 @@ class Core(Connections):
         elif isinstance(body, Cancel):
             caller = Route(connection_id, body.tag) if body.tag else body.token
             yield from self.calls.cancel(caller, connection_id, now)
+            if body.tag:
+                yield CancelResult(connection_id, body.tag)
         elif isinstance(body, Resend):
             yield from self.calls.replay_requested(connection_id, body.tokens, now)
             if self._is_only_session(connection_id) and (tokens := self.calls.unknown(body.tokens, now)):

@@ -156,6 +156,13 @@ class Agree(NamedTuple):
     on_credit: bool
 
 
+class CancelResult(NamedTuple):
+    """Stop sending a large result, if one is queued."""
+
+    connection: int
+    tag: int
+
+
 class AddCredit(NamedTuple):
     """Add credit that the node has granted for a chunked result."""
 
@@ -245,7 +252,7 @@ class Done(NamedTuple):
 
 
 #: The effects on a connection's send queue.
-Write = Agree | AddCredit | SetWindow | Discard | Send | SendResult | End
+Write = Agree | AddCredit | CancelResult | SetWindow | Discard | Send | SendResult | End
 Effect = Write | Dial | Renew | Drop | Start | SetRoom | Abort | Report | Done
 
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from .frame_scheduler import FrameScheduler, Part
 from .limits import CHUNK_BYTES
-from .messages import AckRequest, Chunk, FromDevice, Result
+from .messages import AckRequest, Cancelled, Chunk, FromDevice, Result
 
 
 class Outgoing(NamedTuple):
@@ -75,6 +75,12 @@ class ResultQueue:
         """Adds credit that the node has granted for a result."""
         self._frames.add_credit((slot, tag), amount)
 
+    def cancel(self, slot: int, tag: int) -> None:
+        """Replaces the unsent part of a large result, if there is one, with `Cancelled`."""
+        if self._frames.drop(lambda key: key == (slot, tag)):
+            self._frames.push_small(Outgoing(slot, Cancelled(tag, executed=True), self._calls.pop((slot, tag), None)))
+            self._transfer_ended((slot, tag))
+
     def discard(self, slot: int) -> None:
         """Discards the large results of an ended session, because the next session in `slot` reuses its tags."""
         self._frames.drop(lambda key: key[0] == slot)
@@ -97,10 +103,14 @@ class ResultQueue:
         if frame.last and tag == 0:
             self._replaying = None
             self._next_replay()
-        if frame.last and self._before_ack_request is not None:
-            self._before_ack_request.discard(frame.key)
-            self._release_ack_request()
+        if frame.last:
+            self._transfer_ended(frame.key)
         return Outgoing(slot, Chunk(tag, frame.data, frame.last), call)
+
+    def _transfer_ended(self, key: tuple[int, int]) -> None:
+        if self._before_ack_request is not None:
+            self._before_ack_request.discard(key)
+            self._release_ack_request()
 
     def _release_ack_request(self) -> None:
         if not self._before_ack_request and self._replaying is None:

@@ -18,6 +18,7 @@ from .._core.events import (
     AddCredit,
     Agree,
     AttachedTo,
+    CancelResult,
     Connecting,
     Dial,
     Discard,
@@ -310,6 +311,8 @@ class Worker:
             link.queue.agree(effect.chunk_bytes, on_credit=effect.on_credit)
         elif isinstance(effect, AddCredit):
             link.queue.add_credit(SLOT, effect.tag, effect.amount)
+        elif isinstance(effect, CancelResult):
+            link.queue.cancel(SLOT, effect.tag)
         elif isinstance(effect, SetWindow):
             link.queue.set_window(effect.size)
         elif isinstance(effect, Discard):

@@ -249,6 +249,27 @@ async fn small_calls_overtake_a_large_reply() -> anyhow::Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes more than a minute"]
+async fn abandoned_replies_free_the_link() -> anyhow::Result<()> {
+    for library in [Library::JavaScript, Library::Java, Library::Rust, Library::Python] {
+        let testbed = Testbed::start(library, LinkProfile::MOBILE).await?;
+        if let Some(mut device) = testbed.start_device().await? {
+            let timeout = Duration::from_secs(3).try_into().ok();
+            let abandoned =
+                testbed.client.invoke(InvokeRequest { timeout, ..request("zeros", "15000000", None) }).await;
+            ensure!(abandoned.is_err(), "the reply should take longer than its timeout");
+            testbed.client.invoke(request("zeros", "70000", None)).await?;
+            // A stopping device waits for its replies, and this one would take eight minutes.
+            tokio::time::timeout(PATIENCE / 2, device.stop())
+                .await
+                .with_context(|| format!("{library:?} is still sending"))??;
+        }
+        testbed.cluster.finish().await?;
+    }
+    Ok(())
+}
+
 /// The upload takes longer than the drain, and then longer than the resume window.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes more than two minutes"]

@@ -547,6 +547,11 @@ final class Worker {
         }
 
         @Override
+        public void cancelResult(int connection, long tag) {
+            queueOf(connection).cancel(Core.SLOT, tag);
+        }
+
+        @Override
         public void discard(int connection) {
             queueOf(connection).discard(Core.SLOT);
         }

@@ -232,7 +232,11 @@ public final class Core {
                 connections.lost(connection, new Loss(e.getMessage()), now, random);
             }
         } else if (frame instanceof FromNode.Cancel) {
-            calls.cancel(connection, (FromNode.Cancel) frame);
+            FromNode.Cancel cancel = (FromNode.Cancel) frame;
+            calls.cancel(connection, cancel);
+            if (cancel.tag != 0) {
+                effects.cancelResult(connection.id, cancel.tag);
+            }
         } else if (frame instanceof FromNode.Resend) {
             resend(connection, (FromNode.Resend) frame);
         } else if (frame instanceof FromNode.Credit) {

@@ -15,6 +15,9 @@ public interface Effects {
 
     void addCredit(int connection, long tag, int bytes);
 
+    /** Stops sending a large result, if one is queued. */
+    void cancelResult(int connection, long tag);
+
     void setWindow(int connection, int bytes);
 
     /** Discards the connection's queued large results. */

@@ -1,8 +1,10 @@
 package rollcall.device.internal.session;
 
 import java.util.ArrayDeque;
+import java.util.HashMap;
 import java.util.HashSet;
 import java.util.Iterator;
+import java.util.Map;
 import java.util.Queue;
 import java.util.Set;
 import rollcall.device.internal.wire.ToNode;
@@ -13,6 +15,8 @@ public final class SendQueue {
     public static final long NO_CALL = 0;
 
     private final FrameScheduler<Key, Outgoing> frames;
+    /** The call of each chunked result. */
+    private final Map<Key, Long> calls = new HashMap<>();
     /** Large replayed results. They all use tag 0, so only one can be in transit at a time. */
     private final Queue<Outgoing> replays = new ArrayDeque<>();
     /** The replayed result that is in transit, or null. */
@@ -68,6 +72,16 @@ public final class SendQueue {
         frames.addCredit(new Key(slot, tag), bytes);
     }
 
+    /** Replaces the unsent part of a large result, if there is one, with {@code Cancelled}. */
+    public void cancel(int slot, long tag) {
+        Key key = new Key(slot, tag);
+        if (frames.drop(key) > 0) {
+            frames.pushSmall(new Outgoing(slot, new ToNode.Cancelled(tag, true, new byte[0]), calls.get(key)));
+            transferEnded(key);
+            releaseAckRequest();
+        }
+    }
+
     /** Discards the large results of an ended session, because the next one reuses its tags. */
     public void discard(int slot) {
         for (Key key : frames.largeKeys()) {
@@ -111,6 +125,7 @@ public final class SendQueue {
     }
 
     private void transferEnded(Key key) {
+        calls.remove(key);
         if (beforeAckRequest != null) {
             beforeAckRequest.remove(key);
         }
@@ -137,6 +152,7 @@ public final class SendQueue {
         ToNode first = new ToNode.Result(result.tag, result.token, result.epoch, result.outcome, firstBytes);
         Outgoing opening = new Outgoing(whole.slot, first, NO_CALL);
         Key key = new Key(whole.slot, result.tag);
+        calls.put(key, whole.call);
         frames.pushLarge(new FrameScheduler.Transfer<Key, Outgoing>(key, opening, payload.length - firstBytes) {
             @Override
             Outgoing chunk(int fromEnd, int length) {

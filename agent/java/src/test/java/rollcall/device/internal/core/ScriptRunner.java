@@ -226,6 +226,11 @@ final class ScriptRunner implements Effects {
     }
 
     @Override
+    public void cancelResult(int connection, long tag) {
+        print("cancel result " + connection + "/1 tag " + tag);
+    }
+
+    @Override
     public void addCredit(int connection, long tag, int bytes) {
         print("may send " + connection + "/1 tag " + tag + " bytes " + bytes);
     }

@@ -72,6 +72,7 @@ public class SessionScriptTest {
                 case "on-credit": queue.configure(10, true); break;
                 case "window": queue.setWindow(number(words[1])); break;
                 case "credit": queue.addCredit(number(words[1]), number(words[2]), number(words[3])); break;
+                case "cancel": queue.cancel(number(words[1]), number(words[2])); break;
                 case "discard": queue.discard(number(words[1])); break;
                 case "send":
                     List<String> sent = new ArrayList<>();
@@ -156,6 +157,9 @@ public class SessionScriptTest {
     private static String describe(ToNode frame) {
         if (frame instanceof ToNode.Chunk) {
             return (((ToNode.Chunk) frame).last ? "l" : "c") + ((ToNode.Chunk) frame).tag;
+        }
+        if (frame instanceof ToNode.Cancelled) {
+            return "x" + ((ToNode.Cancelled) frame).tag;
         }
         if (frame instanceof ToNode.AckRequest) {
             return "a";
