@@ -14,7 +14,7 @@ class Link {
 
   constructor(roundTrip) {
     this.roundTrip = roundTrip;
-    this.pacer = new Pacer(roundTrip, () => this.now);
+    this.pacer = new Pacer(() => this.now);
   }
 
   reply(bytes, tag = 1) {
@@ -51,7 +51,7 @@ class Link {
 test('keeps a slow link busy and its buffer short', () => {
   const { delay, idle } = new Link(400).upload(2_000_000, 32);
   assert.ok(delay < 4_000, `a small result would wait ${delay} ms`);
-  assert.ok(idle < 1, `the link was idle for ${idle} ms`);
+  assert.ok(idle < 2_000_000 / 32 / 30, `the link was idle for ${idle} ms`);
 });
 
 test('stops limiting a fast link, however distant', () => {
@@ -67,8 +67,17 @@ test('stops limiting a fast link, however distant', () => {
 test('follows a link that becomes slow', () => {
   const link = new Link(100);
   link.upload(16_000_000, 5_000);
-  link.upload(2_000_000, 32);
+  link.upload(400_000, 32);
   assert.ok(link.upload(2_000_000, 32).delay < 4_000);
+});
+
+test('keeps its throughput when the round trip grows during a transfer', () => {
+  const link = new Link(20);
+  link.reply(70_000, 2);
+  link.send({ rate: 1_000 });
+  link.roundTrip = 1_500;
+  const { idle } = link.upload(16_000_000, 1_000);
+  assert.ok(idle < 7 * link.roundTrip, `the link was idle for ${idle} ms`);
 });
 
 test('holds back neither small results nor a flush', () => {
@@ -96,5 +105,5 @@ test('distinguishes the acknowledgements of probes from those of results', () =>
   link.send();
   link.reply(70_000);
   link.send();
-  assert.deepEqual([1, 2, 3].map(() => link.pacer.acknowledge()), [true, false, true]);
+  assert.deepEqual([1, 2, 3, 4].map(() => link.pacer.acknowledge()), [true, true, false, true]);
 });

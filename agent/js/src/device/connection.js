@@ -77,7 +77,6 @@ export class Connection {
   #socket;
   /** Set together with `acks`. @type {Pacer | undefined} */
   #pacer;
-  #helloSentAt = 0;
   #lastReceivedAt = 0;
   /** When the latest unsolicited `Pong` was sent. */
   #livenessSentAt = -Infinity;
@@ -133,8 +132,7 @@ export class Connection {
     socket.binaryType = 'arraybuffer';
     const dialledAt = performance.now();
     socket.onopen = () => {
-      this.#helloSentAt = performance.now();
-      this.dialDuration = this.#helloSentAt - dialledAt;
+      this.dialDuration = performance.now() - dialledAt;
       isOpen = true;
       this.expect(WELCOME_TIMEOUT, "timed out waiting for the node's Welcome frame");
       const heartbeatInterval = heartbeat ? toDuration(heartbeat) : undefined;
@@ -257,7 +255,7 @@ export class Connection {
     this.takesStreams = welcome.streams;
     if (welcome.acks) {
       this.acks = new Acks(() => this.#requestAck());
-      this.#pacer = new Pacer(performance.now() - this.#helloSentAt, () => performance.now());
+      this.#pacer = new Pacer(() => performance.now());
     }
     this.maxPayload = welcome.maxPayloadBytes || this.maxPayload;
     this.heartbeat = millis(welcome.heartbeatInterval) || this.heartbeat;

@@ -43,6 +43,10 @@ export class FrameScheduler {
     return this.#control.length + this.#small.length + this.#unfinished.size;
   }
 
+  get hasPayloads() {
+    return this.#unfinished.size > 0;
+  }
+
   /** Returns the keys of the unfinished payloads. */
   payloads() {
     return new Set(this.#unfinished.keys());

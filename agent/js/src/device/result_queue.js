@@ -42,6 +42,10 @@ export class ResultQueue {
     return this.#frames.length + this.#replays.length;
   }
 
+  get hasLargeResults() {
+    return this.#frames.hasPayloads;
+  }
+
   /**
    * Applies the negotiated chunk size and flow control mode.
    * @param {number} chunkBytes

@@ -102,6 +102,10 @@ final class FrameScheduler<K, F> {
         return transfer.remaining;
     }
 
+    boolean hasLarge() {
+        return !transfers.isEmpty();
+    }
+
     List<K> largeKeys() {
         return new ArrayList<>(transfers.keySet());
     }

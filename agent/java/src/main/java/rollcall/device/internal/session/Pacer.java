@@ -12,6 +12,9 @@ import rollcall.device.internal.wire.ToNode;
  * <p>A small result cannot overtake data in a socket's send buffer, and Java cannot limit the unsent
  * part of that buffer. The device therefore sends probes, which are {@code AckRequest} frames, between
  * chunks. Each {@code Ack} shows how much has arrived, and how long that took. Times are in nanoseconds.
+ *
+ * <p>A late {@code Ack} can also mean that the round trip has grown. To find out, the pacer lets the link
+ * drain, and sends a probe that has nothing ahead of it.
  */
 public final class Pacer {
     /** How long data may wait in buffers, in addition to two round trips. */
@@ -21,13 +24,17 @@ public final class Pacer {
     private static final int INITIAL_LIMIT = 96 * 1024;
     private static final int MAX_LIMIT = 32 * 1024 * 1024;
     private static final int MAX_PROBE_SPACING = 1024 * 1024;
+    /** Draining leaves the link idle for one round trip, so it happens at most once in this many. */
+    private static final int ROUND_TRIPS_PER_DRAIN = 30;
 
     /** Oldest first. */
     private final Queue<Request> pending = new ArrayDeque<>();
     /** False if the node is too old to send acknowledgements, or has not sent {@code Welcome} yet. */
     private boolean isEnabled;
-    private long helloSentAt;
-    private long targetDelay;
+    private boolean isDraining;
+    private long roundTrip;
+    /** When the latest measurement of the round trip began. */
+    private long measuredAt;
     private int limit = INITIAL_LIMIT;
     private long sent;
     private long probed;
@@ -36,19 +43,22 @@ public final class Pacer {
 
     /** Returns a probe or the next frame of {@code queue}, or null if nothing can be sent. */
     public SendQueue.Outgoing pop(SendQueue queue, long now) {
-        if (isEnabled && sent - probed >= probeSpacing()) {
-            probed = sent;
-            pending.add(new Request(true, now));
-            return new SendQueue.Outgoing(0, new ToNode.AckRequest(), SendQueue.NO_CALL);
+        if (!isEnabled) {
+            return queue.pop();
         }
-        SendQueue.Outgoing next = queue.pop(isEnabled ? chunkLimit() : Integer.MAX_VALUE);
-        ToNode frame = next == null ? null : next.frame;
-        if (isPartOfLargeResult(frame)) {
-            sent += frame.payloadLength();
-        } else if (frame instanceof ToNode.AckRequest) {
+        boolean isIdle = sent == delivered && (pending.isEmpty() || !pending.element().isProbe);
+        if (isIdle && queue.hasLargeResults() && now - measuredAt >= QUEUE_DELAY) {
+            measuredAt = now;
+            return probe(now);
+        }
+        SendQueue.Outgoing next = sent - probed < probeSpacing() ? queue.pop(chunkLimit()) : null;
+        if (next == null) {
+            return sent > probed ? probe(now) : null;
+        }
+        if (isPartOfLargeResult(next.frame)) {
+            sent += next.frame.payloadLength();
+        } else if (next.frame instanceof ToNode.AckRequest) {
             pending.add(new Request(false, now));
-        } else if (frame instanceof ToNode.Hello) {
-            helloSentAt = now;
         }
         return next;
     }
@@ -57,7 +67,7 @@ public final class Pacer {
     public boolean receive(FromNode frame, long now) {
         if (frame instanceof FromNode.Welcome) {
             isEnabled = ((FromNode.Welcome) frame).acks;
-            targetDelay = QUEUE_DELAY + 2 * (now - helloSentAt);
+            measuredAt = now - QUEUE_DELAY;
         } else if (frame instanceof FromNode.Chunk) {
             received += ((FromNode.Chunk) frame).data.length;
         }
@@ -71,16 +81,27 @@ public final class Pacer {
         }
         delivered = request.sentBefore;
         long delay = Math.max(now - request.at, 1);
-        double estimate = (double) request.inTransit * targetDelay / delay;
+        roundTrip = request.inTransit > 0 ? Math.min(roundTrip, delay) : delay;
+        long target = QUEUE_DELAY + 2 * roundTrip;
+        boolean isLate = delay > target;
+        double estimate = (double) request.inTransit * target / delay;
         // A timely Ack never lowers the limit, because the device may have had little to send.
-        limit = (int) Math.min(Math.max(estimate, delay > targetDelay ? MIN_LIMIT : limit), MAX_LIMIT);
+        limit = (int) Math.min(Math.max(estimate, isLate ? MIN_LIMIT : limit), MAX_LIMIT);
+        boolean needsDrain = isLate && now - measuredAt >= ROUND_TRIPS_PER_DRAIN * roundTrip;
+        isDraining = (isDraining || needsDrain) && sent > delivered;
         return true;
+    }
+
+    private SendQueue.Outgoing probe(long now) {
+        probed = sent;
+        pending.add(new Request(true, now));
+        return new SendQueue.Outgoing(0, new ToNode.AckRequest(), SendQueue.NO_CALL);
     }
 
     private int chunkLimit() {
         // An Ack can wait behind a large call. Meanwhile, send as much as arrives.
         long extra = pending.isEmpty() ? 0 : received - pending.element().receivedBefore;
-        return sent - delivered < limit + extra ? probeSpacing() : 0;
+        return sent - delivered < limit + extra && !isDraining ? probeSpacing() : 0;
     }
 
     private int probeSpacing() {

@@ -32,6 +32,10 @@ public final class SendQueue {
         return frames.size() + replays.size();
     }
 
+    boolean hasLargeResults() {
+        return frames.hasLarge();
+    }
+
     public void configure(int chunkBytes, boolean usesCredit) {
         frames.configure(chunkBytes, usesCredit);
     }

@@ -31,7 +31,7 @@ public class PacerTest {
     @Test
     public void keepsSlowLinkBusyAndItsBufferShort() {
         connect(400, true);
-        assertEquals(0, upload(2_000_000, SLOW));
+        assertTrue(upload(2_000_000, SLOW) < 2_000_000 * SLOW / 30);
         assertTrue(longestDelay < 4_000 * MILLISECOND);
     }
 
@@ -48,9 +48,18 @@ public class PacerTest {
     public void followsLinkThatBecomesSlow() {
         connect(100, true);
         upload(16_000_000, FAST);
-        upload(2_000_000, SLOW);
+        upload(400_000, SLOW);
         upload(2_000_000, SLOW);
         assertTrue(longestDelay < 4_000 * MILLISECOND);
+    }
+
+    @Test
+    public void keepsItsThroughputWhenRoundTripGrowsDuringTransfer() {
+        connect(20, true);
+        reply(2, 70_000);
+        send(5 * FAST);
+        roundTrip = 1_500 * MILLISECOND;
+        assertTrue(upload(16_000_000, 5 * FAST) < 7 * roundTrip);
     }
 
     @Test
@@ -83,15 +92,13 @@ public class PacerTest {
         reply(2, 70_000);
         send(SLOW);
         assertTrue(pacer.receive(new FromNode.Ack(), now));
+        assertTrue(pacer.receive(new FromNode.Ack(), now));
         assertFalse(pacer.receive(new FromNode.Ack(), now));
         assertTrue(pacer.receive(new FromNode.Ack(), now));
     }
 
     private void connect(int roundTripMillis, boolean hasAcks) {
         roundTrip = roundTripMillis * MILLISECOND;
-        queue.pushFirst(0, new ToNode.Hello("test", 0, 0));
-        send(FAST);
-        now += roundTrip;
         FromNode.Welcome welcome = new FromNode.Welcome();
         welcome.acks = hasAcks;
         assertFalse(pacer.receive(welcome, now));
