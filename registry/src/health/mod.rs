@@ -35,7 +35,7 @@ use crate::{
     clock::{BootInstant, machine_now},
     leases::node_lease::NodeLease,
     limits::{APPENDS_STALLED, COMMITS_STALLED, DISK_HEALTHY, DISK_STALLED, LEADER_SILENT, LEASE_FRESH},
-    model::ids::NodeId,
+    model::ids::{NodeId, UnixMillis},
 };
 
 /// A fault of this node that makes it give up its lease.
@@ -128,6 +128,7 @@ pub(crate) struct Health {
     state: Arc<Mutex<State>>,
     writes: Arc<Mutex<Writes>>,
     lease: Arc<NodeLease>,
+    started: UnixMillis,
 }
 
 impl Health {
@@ -141,7 +142,7 @@ impl Health {
             appends: Stall::default(),
             snapshots: Arc::default(),
         };
-        Self { state: Arc::new(Mutex::new(state)), writes, lease }
+        Self { state: Arc::new(Mutex::new(state)), writes, lease, started: machine_now() }
     }
 
     pub(crate) fn writes(&self) -> MutexGuard<'_, Writes> {
@@ -240,6 +241,7 @@ impl Health {
         let write_pending = self.writes().pending_for(now);
         Report {
             clock: machine_now(),
+            started: self.started,
             disk_latency,
             write_pending,
             is_serving: self.lease.remaining(now) > LEASE_FRESH && self.impairment().is_none(),

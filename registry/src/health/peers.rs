@@ -22,6 +22,7 @@ use crate::{
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Report {
     pub(crate) clock: UnixMillis,
+    pub(crate) started: UnixMillis,
     pub(crate) disk_latency: Duration,
     pub(crate) write_pending: Duration,
     pub(crate) is_serving: bool,
@@ -108,6 +109,10 @@ impl Peers {
         now: BootInstant,
     ) {
         let Some(peer) = self.peers.get_mut(&node) else { return };
+        // The silence of a restart says nothing about the network.
+        if peer.report.as_ref().map(|it| it.started) != report.as_ref().map(|it| it.started) {
+            peer.path = Path::default();
+        }
         peer.path.record_response(time, now);
         peer.report = report;
         if peer.round_trips.len() == PROBE_ROUND_TRIPS_KEPT {
@@ -423,6 +428,28 @@ mod tests {
         assert!(is_blamed(15, [&[1, 3], &[1, 2]]));
         assert!(!is_blamed(16, [&[1, 3], &[1, 2]]));
         assert!(!is_blamed(1, [&[1], &[1]]));
+    }
+
+    #[test]
+    fn restarts_do_not_divert_calls_to_a_relay() {
+        let relays = |start_times: [u64; 3]| {
+            let mut peers = of_three();
+            let mut now = NOW;
+            for started in start_times.map(UnixMillis) {
+                now = now + 2 * PEER_SILENT;
+                peers.responded(
+                    NodeId(2),
+                    Some(Report { started, ..connected_to(&[1, 3]) }),
+                    ProbeTime::default(),
+                    now,
+                );
+            }
+            peers.responded(NodeId(3), Some(connected_to(&[1, 2])), ProbeTime::default(), now);
+            peers.requested(NodeId(3), now);
+            peers.relays_to(NodeId(2), now)
+        };
+        assert_eq!(relays([1, 1, 1]), [NodeId(3)]);
+        assert_eq!(relays([1, 2, 3]), []);
     }
 
     #[test]
