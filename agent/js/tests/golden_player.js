@@ -12,6 +12,7 @@ import { Device } from 'rollcall-gateway';
 
 import { closeCode } from '../src/device/close_codes.js';
 import { Connection } from '../src/device/connection.js';
+import { Pacer } from '../src/device/pacer.js';
 import { ResultQueue } from '../src/device/result_queue.js';
 import { DEADLINE_SLACK, DIAL_TIMEOUT, DURATION_MAX, HEARTBEAT_RECHECK } from '../src/limits.js';
 import { encode } from '../src/wire/codec.js';
@@ -244,6 +245,8 @@ class Player {
     };
     this.#observe(Connection, 'open', (connection) => void this.#connections.push(connection));
     this.#observe(Connection, 'endSession', ({ queue }) => this.#print(`discard ${numberOf(queue)}/1`));
+    // The pacer works below the send queue, so the scripts do not respond to its probes.
+    this.#replace(Pacer.prototype, 'pop', (queue) => queue.pop());
     this.#observe(ResultQueue, 'push', sent);
     this.#observe(ResultQueue, 'pushControl', sent);
     this.#observe(ResultQueue, 'cancel', (queue, tag) => this.#print(`cancel result ${numberOf(queue)}/1 tag ${tag}`));
