@@ -223,6 +223,11 @@ async fn check_large_call(library: Library) -> anyhow::Result<()> {
     testbed.cluster.finish().await
 }
 
+/// Builds a call for a reply of `bytes`. The JavaScript device reads the number only from JSON.
+fn zeros(bytes: usize) -> InvokeRequest {
+    InvokeRequest { content_type: "application/json".into(), ..request("zeros", bytes.to_string(), None) }
+}
+
 /// A device that hands the whole reply to its socket answers no other call until the reply has arrived.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes more than two minutes"]
@@ -237,7 +242,7 @@ async fn small_calls_overtake_a_large_reply() -> anyhow::Result<()> {
                 }
                 anyhow::Ok(())
             };
-            let mut large = std::pin::pin!(testbed.client.invoke(request("zeros", "1000000", None)));
+            let mut large = std::pin::pin!(testbed.client.invoke(zeros(1_000_000)));
             tokio::select! {
                 result = small_calls => result?,
                 result = &mut large => anyhow::bail!("{library:?}: the large call ended first: {:?}", result.err()),
@@ -256,10 +261,9 @@ async fn abandoned_replies_free_the_link() -> anyhow::Result<()> {
         let testbed = Testbed::start(library, LinkProfile::MOBILE).await?;
         if let Some(mut device) = testbed.start_device().await? {
             let timeout = Duration::from_secs(3).try_into().ok();
-            let abandoned =
-                testbed.client.invoke(InvokeRequest { timeout, ..request("zeros", "15000000", None) }).await;
+            let abandoned = testbed.client.invoke(InvokeRequest { timeout, ..zeros(15_000_000) }).await;
             ensure!(abandoned.is_err(), "the reply should take longer than its timeout");
-            testbed.client.invoke(request("zeros", "70000", None)).await?;
+            testbed.client.invoke(zeros(70_000)).await?;
             // A stopping device waits for its replies, and this one would take eight minutes.
             tokio::time::timeout(PATIENCE / 2, device.stop())
                 .await
