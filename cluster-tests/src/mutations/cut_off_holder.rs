@@ -7,11 +7,14 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use futures::FutureExt;
 use rollcall_proto::api::ExamineNodeRequest;
-use rollcall_registry::{faults::Failpoint, limits::LEASE_TTL};
+use rollcall_registry::{
+    faults::Failpoint,
+    limits::{LEASE_MARGIN, LEASE_TTL},
+};
 
 use super::{Mutation, MutationTestBed};
 use crate::{
-    Node, SPREAD_TIMEOUT,
+    HEAL_TIMEOUT, Node, SPREAD_TIMEOUT,
     history::Ending,
     invariants::{FencedNode, fenced_delivers_nothing},
     scenarios::{RunReport, Validity},
@@ -36,6 +39,9 @@ pub(super) const WITHOUT_END: Mutation =
 /// How long calls continue after the lease has expired. Without the lease margin, a holder whose
 /// clock is slow by a ninth overruns its lease by slightly more than this.
 const AFTER_EXPIRY: Duration = Duration::from_millis(400);
+/// The maximum age of the lease when the holder is cut off. The age shortens the overrun that the
+/// test can observe.
+const MAX_LEASE_AGE: Duration = Duration::from_millis(100);
 const PACE: Duration = Duration::from_millis(25);
 
 async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
@@ -64,18 +70,22 @@ async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     Ok(RunReport::new(validity, violations))
 }
 
-/// Waits until a node's lease is renewed, and returns a time just before the renewal.
+/// Waits until a node has just renewed its lease, and returns the time of that heartbeat.
+///
+/// The time is derived from the remaining lease, because `ExamineNode` waits for an fsync, and two
+/// samples can therefore be further apart than `AFTER_EXPIRY`.
 async fn renewal(testbed: &MutationTestBed, node: &Node) -> anyhow::Result<Duration> {
+    let margin = if testbed.is_mutated(Failpoint::MarginOff) { Duration::ZERO } else { LEASE_MARGIN };
     let mut api = node.api()?.cluster;
-    let mut last = None;
-    wait_until(&format!("the lease of {} is renewed", node.name), SPREAD_TIMEOUT, async || {
-        let at = testbed.journal.now();
+    let mut last = Duration::MAX;
+    wait_until(&format!("the lease of {} is renewed", node.name), HEAL_TIMEOUT, async || {
         let examined = api.examine_node(ExamineNodeRequest::default()).await?.into_inner();
         let left: Duration = examined.lease_remaining.context("the node has no lease")?.try_into()?;
-        let before = last.replace((at, left));
-        let (before, previous_left) = before.context("no earlier sample to compare with")?;
-        ensure!(left > previous_left, "remaining lease is {left:?}, previously {previous_left:?}");
-        Ok(before)
+        let previous = std::mem::replace(&mut last, left);
+        ensure!(left > previous, "remaining lease is {left:?}, previously {previous:?}");
+        let age = (LEASE_TTL - margin).saturating_sub(left);
+        ensure!(age <= MAX_LEASE_AGE, "the lease was renewed {age:?} ago");
+        Ok(testbed.journal.now().saturating_sub(age))
     })
     .await
 }

@@ -70,6 +70,11 @@ impl MutationTestBed {
         bail!("{}: the fault never took effect; last attempt: {last}", mutation.description)
     }
 
+    /// Returns whether the current run applies the mutation `switch`.
+    pub(super) fn is_mutated(&self, switch: Failpoint) -> bool {
+        self.disabled.contains(&switch)
+    }
+
     /// Enables `faults` on one node, in addition to the mutation.
     pub async fn fault(&self, node: &Node, faults: &[Failpoint]) -> anyhow::Result<()> {
         node.switch(&[&self.disabled, faults].concat()).await
