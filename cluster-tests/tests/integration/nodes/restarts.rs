@@ -4,17 +4,19 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context, ensure};
-use futures::future::try_join_all;
+use futures::{StreamExt, TryStreamExt, stream};
 use rollcall_cluster_tests::{
     Cluster, ClusterPlan, HEAL_TIMEOUT, Node, RawDevice, RawProfile, SPREAD_TIMEOUT, wait_until,
 };
 use rollcall_proto::api::ListDevicesRequest;
 use tokio::task::JoinSet;
 
-/// `CONNECTIONS` connections attach devices concurrently, with `SLOTS` devices each. A node accepts
-/// at most 1,024 devices per connection.
-const CONNECTIONS: usize = 10;
-const SLOTS: usize = 1_000;
+/// `CONNECTIONS` connections attach `SLOTS` devices each, `CONCURRENT_CONNECTIONS` at a time. The test
+/// lifts the connect rate, so it must limit its own load: thousands of simultaneous attaches can delay
+/// the heartbeats of a debug build until its lease expires.
+const CONNECTIONS: usize = 200;
+const CONCURRENT_CONNECTIONS: usize = 3;
+const SLOTS: usize = 50;
 
 /// Attaches devices one after another over a single connection, until the node dies.
 async fn keep_attaching(url: String, name: String) -> anyhow::Result<()> {
@@ -106,7 +108,7 @@ async fn acknowledged_attaches_survive_crash_of_all_nodes() -> anyhow::Result<()
             anyhow::Ok((device, profiles))
         }
     });
-    let opened = try_join_all(opening).await?;
+    let opened: Vec<_> = stream::iter(opening).buffer_unordered(CONCURRENT_CONNECTIONS).try_collect().await?;
     // Killing a process does not discard the kernel's page cache, so this does not test fsync.
     // `mutations::missing_fsync_is_caught` covers that.
     cluster.nodes.iter().try_for_each(|node| node.kill9())?;
