@@ -16,7 +16,7 @@ use rollcall_proto::{
     device::attach_response::Frame as Down,
 };
 use rollcall_testkit::grpc_message;
-use tokio::{net::TcpStream, task::JoinSet, time::Instant};
+use tokio::{net::TcpStream, task::JoinSet};
 use tonic::Code;
 
 const INVOKE: &str = "/rollcall.v1.InvokeService/Invoke";
@@ -36,11 +36,7 @@ static NARROW: SharedCluster = SharedCluster::new(|| {
 /// A cluster with low per-caller limits. The well-behaved callers share one certificate, and need
 /// part of these limits.
 static STRICT: SharedCluster = SharedCluster::new(|| {
-    ClusterPlan::of(1)
-        .secured()
-        .flag("identity-connections", "20")
-        .flag("caller-in-flight", "10")
-        .flag("group-rate", "200")
+    ClusterPlan::of(1).secured().flag("identity-connections", "20").flag("caller-in-flight", "10")
 });
 
 #[tokio::test(flavor = "multi_thread")]
@@ -172,28 +168,24 @@ async fn calls_in_flight_are_limited_per_caller() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn group_rate_applies_across_callers() -> anyhow::Result<()> {
-    let cluster = STRICT.acquire().await?;
-    let callers = two_callers(&cluster, "rate")?;
-    let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "calm").await?);
+    let cluster = ClusterPlan::of(1).secured().flag("group-rate", "1").start().await?;
+    let [first, second] = two_callers(&cluster, "rate")?;
+    let mut groups = (0..).map(|number| format!("group-{number}"));
+    // No device is needed, because a call counts against its group's rate limit even if it fails. Each
+    // caller calls a group only once, so a limit per caller would refuse nothing.
+    wait_until("two calls reach a group within one second", HEAL_TIMEOUT, async || {
+        let group = groups.next().context("no group name is left")?;
+        let admitted = refusal(first.call(call(&group, "echo")).await)?;
+        assert_eq!(admitted.reason, "NO_DEVICE", "the calls to other groups should not count");
+        let limited = refusal(second.call(call(&group, "echo")).await)?;
+        ensure!(limited.brief() == (Code::ResourceExhausted, "RATE_LIMITED", "NOT_EXECUTED"), "{limited:?}");
+        Ok(())
+    })
+    .await?;
+    let other = refusal(second.call(call("other", "echo")).await)?;
+    ensure!(other.reason == "NO_DEVICE", "another group should be unaffected: {other:?}");
     let limited = r#"rollcall_calls_rate_limited_total{limit="group_rate"}"#;
-    // No device is needed, because a call counts against its group's rate limit even if it fails.
-    let (mut crowd, end) = (JoinSet::new(), Instant::now() + HEAL_TIMEOUT);
-    for caller in callers.iter().cycle().take(20) {
-        let caller = caller.clone();
-        crowd.spawn(async move {
-            while Instant::now() < end {
-                let refused = refusal(caller.call(call("asked", "echo")).await)?;
-                if refused.reason == "RATE_LIMITED" {
-                    return Ok(());
-                }
-            }
-            anyhow::bail!("no call was rate limited")
-        });
-    }
-    crowd.join_all().await.into_iter().collect::<anyhow::Result<()>>()?;
-    counted(node, limited, SPREAD_TIMEOUT).await?;
-    background.makes_progress().await?;
-    background.end().await?;
+    counted(&cluster.nodes[0], limited, SPREAD_TIMEOUT).await?;
     cluster.finish().await
 }
 
