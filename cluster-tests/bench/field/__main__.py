@@ -57,16 +57,15 @@ def main() -> int:
     """Checks the requirements, and then runs this program again inside new namespaces."""
     options = parse_arguments()
     module = BENCHMARKS[options.benchmark]
+    binaries = tools.binaries(os.environ.get("ROLLCALL_BINARIES"), "ROLLCALL_BINARIES")
     if scratch := isolation.scratch_directory():
         isolation.configure()
         checkout = options.checkout.resolve() if module.USES_PACKAGES else tools.REPOSITORY
-        asyncio.run(module.run(Lab(scratch, checkout), options))
+        asyncio.run(module.run(Lab(scratch, checkout, binaries), options))
         return 0
 
     if os.geteuid() != 0:
         raise BenchmarkError("the benchmarks create network namespaces, which requires root")
-    tools.binary("rollcall")
-    tools.binary("rollcall-agent")
     for name in ("unshare", "nsenter", "ip", *module.TOOLS):
         tools.find(name)
     # The namespace has no route to the package registries.

@@ -9,7 +9,6 @@ import asyncio
 import resource
 import time
 
-from harness import tools
 from harness.devices import finish_slow_start
 from harness.errors import BenchmarkError
 from harness.nodes import LOOPBACK, start_node
@@ -38,7 +37,7 @@ async def run(lab: Lab, options: argparse.Namespace) -> None:
         raise BenchmarkError(f"{count} devices need {count + 1000} open files, but `ulimit -Hn` is {open_files}")
     node = await start_node(lab)
     empty = await start_node(lab, first_port=7500)
-    command = [tools.binary("rollcall"), "bench", "idle", "echo", "--rate", 0, "--duration", "24h", "--yes"]
+    command = [lab.binaries / "rollcall", "bench", "idle", "echo", "--rate", 0, "--duration", "24h", "--yes"]
     command += ["--devices", count, "--device-connections", count]
     command += ["--addr", f"http://{LOOPBACK}:{node.api_port}"]
     command += ["--device-addr", f"http://{LOOPBACK}:{node.device_port}"]

@@ -7,7 +7,6 @@ import argparse
 import asyncio
 
 from benchmarks.idle import LONGEST_HEARTBEAT_SECONDS
-from harness import tools
 from harness.devices import HTTP_SERVER_PORT, Library, start_device
 from harness.errors import BenchmarkError
 from harness.links import Link, Shape, start_link
@@ -65,7 +64,7 @@ async def open_tunnel(lab: Lab, node: Node, link: Link) -> tuple[asyncio.StreamR
     device = await start_device(
         lab, node, Library.RUST, "tunnel", link=link, heartbeat_seconds=LONGEST_HEARTBEAT_SECONDS, agent_flags=flags
     )
-    command: list[object] = [tools.binary("rollcall"), "forward", device.name, "service", "--device", device.name]
+    command: list[object] = [lab.binaries / "rollcall", "forward", device.name, "service", "--device", device.name]
     command += ["--listen", f"{LOOPBACK}:{FORWARD_PORT}", "--addr", f"https://{LOOPBACK}:{node.api_port}"]
     lab.start("forward", [*command, "--ca", node.ca])
     await lab.listening(LOOPBACK, FORWARD_PORT)

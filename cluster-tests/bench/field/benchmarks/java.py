@@ -29,7 +29,6 @@ def add_options(parser: argparse.ArgumentParser) -> None:
 
 async def run(lab: Lab, options: argparse.Namespace) -> None:
     """Runs the benchmark."""
-    tools.run(options.checkout.resolve() / "agent/java/build", lab.scratch / "jar")
     node = await start_node(lab)
     devices = [await start_java(lab, node), await start_device(lab, node, Library.RUST, "echo", capacity=CAPACITY)]
     caller = [*lab.javascript("caller"), f"http://{LOOPBACK}:{node.api_port}"]
@@ -53,7 +52,8 @@ async def run(lab: Lab, options: argparse.Namespace) -> None:
 
 
 async def start_java(lab: Lab, node: Node) -> Device:
-    """Starts the Java device with the JVM's default settings, and waits until it replies to a call."""
+    """Builds the library, starts a device with the JVM's default settings, and waits until it replies to a call."""
+    tools.run(lab.checkout / "agent/java/build", lab.scratch / "jar")
     name = "java-echo"
     command: list[object] = [tools.find("java"), "-cp", lab.scratch / "jar/*", tools.FIELD / "programs/EchoDevice.java"]
     device = Device(name, lab.start(name, [*command, f"ws://{LOOPBACK}:{node.device_port}", name, CAPACITY]))

@@ -85,7 +85,7 @@ async def compare_calls(lab: Lab, options: argparse.Namespace) -> None:
     table = Table("Calls per second to one MQTT 5 responder:", "Mosquitto")
     for _ in range(options.rounds):
         for in_flight, size in LOADS:
-            command = [tools.binary("rollcall"), "bench", "echo", "echo", "x" * size, "--in-flight", in_flight]
+            command = [lab.binaries / "rollcall", "bench", "echo", "echo", "x" * size, "--in-flight", in_flight]
             command += ["--duration", f"{options.seconds * 1000:.0f}ms", "--warm-up", f"{options.seconds * 500:.0f}ms"]
             command += ["--transport", "stream", "--addr", f"http://{LOOPBACK}:{node.api_port}"]
             report = json.loads(tools.run(*command, "--expect", "failed<1", "--yes", "--output", "json"))

@@ -13,7 +13,6 @@ import enum
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from harness import tools
 from harness.links import NEAR_ADDRESS, Link
 from harness.nodes import LOOPBACK, Node
 from harness.processes import Lab, Process
@@ -70,7 +69,7 @@ async def start_device(
     env = {}
     command: list[object]
     if library is Library.RUST:
-        command = [tools.binary("rollcall-agent"), "--server", f"http{secure}://{address}"]
+        command = [lab.binaries / "rollcall-agent", "--server", f"http{secure}://{address}"]
         command += ["--device-id", name, "--group", name, "--capacity", capacity]
         command += ["--action", "echo=echo"]
         if has_blocking_actions:

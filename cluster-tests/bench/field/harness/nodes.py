@@ -69,7 +69,7 @@ async def start_cluster(
     mqtt: bool = False,
 ) -> list[Node]:
     """Starts a cluster, and waits until all of its nodes are ready."""
-    rollcall = tools.binary("rollcall")
+    rollcall = lab.binaries / "rollcall"
     ports = [first_port + 10 * index for index in range(size)]
     flags: list[object] = ["--insecure", "--bootstrap-expect", size]
     flags += ["--join", ",".join(f"{LOOPBACK}:{port + 2}" for port in ports)]

@@ -69,11 +69,12 @@ class Process:
 
 
 class Lab:
-    """The processes and files of one run."""
+    """The processes and files of one run, with the packages in `checkout` and the binaries in `binaries`."""
 
-    def __init__(self, scratch: Path, checkout: Path) -> None:
+    def __init__(self, scratch: Path, checkout: Path, binaries: Path) -> None:
         self.scratch = scratch
-        self._checkout = checkout
+        self.checkout = checkout
+        self.binaries = binaries
         self._running: list[Process] = []
         self._numbers = itertools.count(1)
 
@@ -88,7 +89,7 @@ class Lab:
     ) -> Process:
         """Starts a process that must keep running until `stop` or the end of the benchmark."""
         log = self.scratch / f"{next(self._numbers):03}-{name}.log"
-        python_path = f"{tools.FIELD}:{self._checkout / 'agent/python/src'}"
+        python_path = f"{tools.FIELD}:{self.checkout / 'agent/python/src'}"
         with log.open("wb") as output:
             popen = subprocess.Popen(
                 [str(word) for word in command],
@@ -151,7 +152,7 @@ class Lab:
         if not modules.exists():
             modules.mkdir()
             (modules / "nats").symlink_to(tools.CACHE / "node_modules/nats")
-            (modules / "rollcall-gateway").symlink_to(self._checkout / "agent/js")
+            (modules / "rollcall-gateway").symlink_to(self.checkout / "agent/js")
             for script in tools.FIELD.glob("programs/*.mjs"):
                 shutil.copy(script, self.scratch)
         return [tools.find("node"), self.scratch / f"{program}.mjs"]

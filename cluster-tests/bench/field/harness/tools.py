@@ -41,15 +41,14 @@ def find(name: str) -> str:
     return path
 
 
-def binary(name: str) -> Path:
-    """Returns the path of a binary under test."""
-    directory = os.environ.get("ROLLCALL_BINARIES")
+def binaries(directory: str | None, source: str) -> Path:
+    """Returns `directory`, which must have the binaries under test. `source` is the setting that names it."""
     if not directory:
-        raise BenchmarkError("set ROLLCALL_BINARIES to the directory with `rollcall` and `rollcall-agent`")
-    path = Path(directory, name).resolve()
-    if not path.is_file():
-        raise BenchmarkError(f"{path} does not exist: build it, or correct ROLLCALL_BINARIES")
-    return path
+        raise BenchmarkError(f"set {source} to the directory with `rollcall` and `rollcall-agent`")
+    for name in ("rollcall", "rollcall-agent"):
+        if not Path(directory, name).is_file():
+            raise BenchmarkError(f"{Path(directory, name)} does not exist: build it, or correct {source}")
+    return Path(directory).resolve()
 
 
 def environment() -> dict[str, str]:

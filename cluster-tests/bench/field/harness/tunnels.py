@@ -127,7 +127,7 @@ async def start_rollcall(lab: Lab, round_trip_seconds: float) -> RollcallTunnel:
         agent_flags=["--action", f"service=tcp:{LOOPBACK}:{service_port}"],
     )
     port = next(_ports)
-    command = [tools.binary("rollcall"), "forward", device.name, "service", "--device", device.name]
+    command = [lab.binaries / "rollcall", "forward", device.name, "service", "--device", device.name]
     command += ["--listen", f"{LOOPBACK}:{port}", "--addr", f"https://{LOOPBACK}:{node.api_port}", "--ca", str(node.ca)]
     tunnel = RollcallTunnel(lab, "rollcall forward", port, service, device.process, node, lab.start("forward", command))
     await tunnel.wait_until_open()
