@@ -9,7 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
 
 	"rollcall.example/rollcall.git/agent/go/rollcallv1"
 )
@@ -109,25 +109,18 @@ func (c *conn) invoke(ctx context.Context, token string, deadline time.Time, m *
 	if request.remaining = time.Until(deadline); request.remaining <= 0 {
 		return nil, deadlineError(NotExecuted)
 	}
-	var result muxResult
-	var multiplexed bool
 	if m != nil {
-		result, multiplexed = m.call(ctx, request, deadline)
+		if result, multiplexed := m.call(ctx, request, deadline); multiplexed {
+			return result.reply, result.err
+		}
 	}
-	if !multiplexed {
-		var message []byte
-		method := rollcallv1.InvokeService_Invoke_FullMethodName
-		result.err = c.unary(ctx, token, deadline, method, request.appendTo(nil), &message, rawMessages)
-		result.reply = message
+	var response []byte
+	message := mem.BufferSlice{mem.SliceBuffer(request.appendTo(nil))}
+	method := rollcallv1.InvokeService_Invoke_FullMethodName
+	if err := c.unary(ctx, token, deadline, method, message, &response, rawMessages); err != nil {
+		return nil, err
 	}
-	if result.err != nil {
-		return nil, result.err
-	}
-	reply, err := decodeReply(result.reply)
-	if err != nil {
-		return nil, localError(codes.Internal, ReasonInternal, Unknown, err)
-	}
-	return reply, nil
+	return decodeReply(response)
 }
 
 // validate leaves most checks to the node, but a call that the node cannot decode would end its

@@ -6,9 +6,11 @@ package rollcall
 import (
 	"bytes"
 	"errors"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -25,19 +27,26 @@ const (
 
 var errMalformed = errors.New("the node sent a malformed message")
 
-// rawMessages makes a gRPC request send a []byte, which gRPC keeps, and receive into a *[]byte.
+// rawMessages makes a gRPC request send a mem.BufferSlice, which gRPC frees, and receive into a *[]byte.
 var rawMessages = grpc.ForceCodecV2(rawCodec{})
+
+// The buffers of messages are reused, because each garbage collection scans the stack of every waiting call.
+var packetPool = mem.NewTieredBufferPool(4<<10, 16<<10, 2*packetBytes)
 
 type rawCodec struct{}
 
 func (rawCodec) Name() string { return "proto" }
 
-func (rawCodec) Marshal(v any) (mem.BufferSlice, error) {
-	return mem.BufferSlice{mem.SliceBuffer(v.([]byte))}, nil
-}
+func (rawCodec) Marshal(v any) (mem.BufferSlice, error) { return v.(mem.BufferSlice), nil }
 
+// Unmarshal overwrites the previous message in v, unless that is large enough for a reply to refer to it.
 func (rawCodec) Unmarshal(data mem.BufferSlice, v any) error {
-	*v.(*[]byte) = data.Materialize()
+	message := v.(*[]byte)
+	if len(*message) > copiedBytes {
+		*message = nil
+	}
+	*message = slices.Grow((*message)[:0], data.Len())[:data.Len()]
+	data.CopyTo(*message)
 	return nil
 }
 
@@ -74,9 +83,9 @@ func appendFrame(b []byte, tag uint64, kind protowire.Number, content []byte) []
 	return append(appendHeader(b, kind, len(content)), content...)
 }
 
-// packet returns a new InvokeStreamRequest with the given frames.
-func packet(frames []byte) []byte {
-	return appendBytes(make([]byte, 0, 1+protowire.SizeBytes(len(frames))), framePacket, frames)
+// packet returns an InvokeStreamRequest with a copy of the given frames.
+func packet(frames []byte) mem.BufferSlice {
+	return mem.BufferSlice{mem.SliceBuffer(appendHeader(nil, framePacket, len(frames))), mem.Copy(frames, packetPool)}
 }
 
 func appendHeader(b []byte, field protowire.Number, length int) []byte {
@@ -144,8 +153,7 @@ func (s *scanner) next() bool {
 	return true
 }
 
-// eachResult passes the results in an InvokeStreamResponse to deliver. Replies remain encoded, so that
-// their callers decode them in parallel.
+// eachResult passes the results in an InvokeStreamResponse to deliver.
 func eachResult(message []byte, deliver func(tag uint64, result muxResult)) error {
 	err := decodeResult(message, deliver)
 	s := scanner{rest: message}
@@ -166,7 +174,7 @@ func decodeResult(frame []byte, deliver func(tag uint64, result muxResult)) erro
 		case 1:
 			tag = s.number
 		case 2:
-			result.reply = s.bytes
+			result.reply, result.err = decodeReply(s.bytes)
 		case 3:
 			var failure rollcallv1.Failure
 			if proto.Unmarshal(s.bytes, &failure) != nil {
@@ -182,17 +190,16 @@ func decodeResult(frame []byte, deliver func(tag uint64, result muxResult)) erro
 	return nil
 }
 
-// decodeReply decodes an InvokeResponse.
-func decodeReply(message []byte) (*Reply, error) {
+// decodeReply decodes an InvokeResponse. Only a payload above copiedBytes refers to message.
+func decodeReply(message []byte) (*Reply, *Error) {
 	reply := &Reply{}
 	var device, node, request []byte
 	s := scanner{rest: message}
 	for s.next() {
 		switch s.field {
 		case 1:
-			// A small payload is copied, so that it does not keep a whole batch of replies in memory.
 			reply.Payload = s.bytes[:len(s.bytes):len(s.bytes)]
-			if len(s.bytes) < packetBytes {
+			if len(s.bytes) <= copiedBytes {
 				reply.Payload = bytes.Clone(s.bytes)
 			}
 		case 2:
@@ -202,7 +209,7 @@ func decodeReply(message []byte) (*Reply, error) {
 				reply.Metadata = map[string]string{}
 			}
 			if !decodeEntry(s.bytes, reply.Metadata) {
-				return nil, errMalformed
+				return nil, malformedReply()
 			}
 		case 4:
 			device = s.bytes
@@ -215,13 +222,17 @@ func decodeReply(message []byte) (*Reply, error) {
 		}
 	}
 	if len(s.rest) > 0 {
-		return nil, errMalformed
+		return nil, malformedReply()
 	}
 	// The three strings share one allocation.
 	names := string(device) + string(node) + string(request)
 	reply.DeviceID, names = names[:len(device)], names[len(device):]
 	reply.Node, reply.RequestID = names[:len(node)], names[len(node):]
 	return reply, nil
+}
+
+func malformedReply() *Error {
+	return localError(codes.Internal, ReasonInternal, Unknown, errMalformed)
 }
 
 func decodeEntry(entry []byte, into map[string]string) bool {

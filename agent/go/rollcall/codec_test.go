@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -30,7 +31,7 @@ func FuzzRequestMatchesGeneratedCode(f *testing.F) {
 		var got rollcallv1.InvokeStreamRequest
 		tag := number | 1
 		call := wireRequest{r, 1500 * time.Millisecond, true}.appendTo(nil)
-		check(t, proto.Unmarshal(packet(appendFrame(appendFrame(nil, tag, frameCall, call), 7, frameCancel, nil)), &got))
+		check(t, proto.Unmarshal(packet(appendFrame(appendFrame(nil, tag, frameCall, call), 7, frameCancel, nil)).Materialize(), &got))
 		want := &rollcallv1.FramePacket{Frames: []*rollcallv1.InvokeStreamRequest{
 			{Tag: tag, Kind: &rollcallv1.InvokeStreamRequest_Call{Call: &rollcallv1.InvokeRequest{
 				Namespace: text, Group: "g", Action: "a", DeviceId: "d", AffinityKey: "k", ContentType: "c", RequestId: "r",
@@ -59,12 +60,31 @@ func TestResultsMatchGeneratedCode(t *testing.T) {
 	check(t, err)
 	results := map[uint64]muxResult{}
 	check(t, eachResult(message, func(tag uint64, result muxResult) { results[tag] = result }))
-	reply, err := decodeReply(results[300].reply)
-	check(t, err)
-	equal(t, reply, &Reply{[]byte("p"), "c", map[string]string{"k": "v"}, "dd", "n", "rrr", 9})
+	equal(t, results[300].reply, &Reply{[]byte("p"), "c", map[string]string{"k": "v"}, "dd", "n", "rrr", 9})
 	equal(t, results[2].err, &Error{Code: 4, Reason: "999", Outcome: Unknown, Message: "a\x1b[2K", DeviceID: "d", Node: "n", Stage: "s", Rule: "r"})
 	equal(t, results[2].err.Error(), `rollcall: 999 (UNKNOWN): "a\x1b[2K"`)
 	wantIs(t, eachResult(message[:len(message)-1], nil), errMalformed)
+}
+
+func TestReplySurvivesTheNextMessage(t *testing.T) {
+	var message []byte
+	receive := func(payload []byte) (reply *Reply) {
+		encoded, err := proto.Marshal(&rollcallv1.InvokeStreamResponse{
+			Result: &rollcallv1.InvokeStreamResponse_Response{Response: &rollcallv1.InvokeResponse{Payload: payload}},
+		})
+		check(t, err)
+		check(t, rawCodec{}.Unmarshal(mem.BufferSlice{mem.SliceBuffer(encoded)}, &message))
+		check(t, eachResult(message, func(_ uint64, result muxResult) { reply = result.reply }))
+		return reply
+	}
+	for _, size := range []int{100, copiedBytes - 100, copiedBytes, copiedBytes + 1, 100} {
+		payload := random(size)
+		reply := receive(payload)
+		receive(make([]byte, size))
+		if !bytes.Equal(reply.Payload, payload) {
+			t.Errorf("the next message overwrote a reply of %d bytes", size)
+		}
+	}
 }
 
 func TestEveryReasonHasAConstant(t *testing.T) {

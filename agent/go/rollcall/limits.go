@@ -73,6 +73,9 @@ const (
 	// packetBytes, so it stays below the 64 KiB that every node accepts.
 	muxCallBytes = 24 << 10
 	packetBytes  = 32 << 10
+	// copiedBytes is the most that nodes pack into one message. Replies are copied out of such a message,
+	// so that its buffer can be reused.
+	copiedBytes = 32 << 10
 	// muxOpenInterval limits the cost of a token that keeps changing, or a stream that keeps failing.
 	muxOpenInterval = time.Second
 	// A stream counts as blocked by a large reply if its connection receives blockedBytes within a

@@ -31,6 +31,8 @@ type mux struct {
 	retired atomic.Bool
 	// starved is set if calls were waiting at the last check, and no result has arrived since.
 	starved atomic.Bool
+	// decoded is scratch space of the reading goroutine.
+	decoded []taggedResult
 
 	mu      sync.Mutex
 	calls   map[uint64]*muxCall
@@ -49,8 +51,13 @@ type muxCall struct {
 }
 
 type muxResult struct {
-	reply []byte
+	reply *Reply
 	err   *Error
+}
+
+type taggedResult struct {
+	tag uint64
+	muxResult
 }
 
 var muxCallPool = sync.Pool{New: func() any { return &muxCall{done: make(chan muxResult, 1)} }}
@@ -212,16 +219,23 @@ func (m *mux) read() {
 	}
 }
 
+// deliver decodes the results in message before it takes the lock, for which new calls would wait.
 func (m *mux) deliver(message []byte) error {
+	err := eachResult(message, func(tag uint64, result muxResult) {
+		m.decoded = append(m.decoded, taggedResult{tag, result})
+	})
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.starved.Store(false)
-	return eachResult(message, func(tag uint64, result muxResult) {
+	for _, result := range m.decoded {
 		if result.err != nil && result.err.isDraining() {
 			m.retired.Store(true)
 		}
-		m.finish(tag, result)
-	})
+		m.finish(result.tag, result.muxResult)
+	}
+	clear(m.decoded)
+	m.decoded = m.decoded[:0]
+	return err
 }
 
 // check fails the overdue calls, and reports whether the stream is still in use.
