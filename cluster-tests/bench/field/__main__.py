@@ -10,7 +10,21 @@ import os
 import sys
 from pathlib import Path
 
-from benchmarks import dark, go, idle, idle_cpu, idle_tunnel, java, mqtt, network, nginx, packages, round_trips, tunnel
+from benchmarks import (
+    dark,
+    go,
+    idle,
+    idle_cpu,
+    idle_tunnel,
+    java,
+    mqtt,
+    network,
+    nginx,
+    packages,
+    round_trips,
+    tunnel,
+    versions,
+)
 from harness import isolation, tools
 from harness.errors import BenchmarkError, first_cause
 from harness.options import positive_int
@@ -29,6 +43,7 @@ BENCHMARKS = {
     "network": network,
     "mqtt": mqtt,
     "tunnel": tunnel,
+    "versions": versions,
 }
 
 

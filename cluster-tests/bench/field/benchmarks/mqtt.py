@@ -11,7 +11,6 @@ without the kernel's socket buffers. No connection uses TLS.
 import argparse
 import asyncio
 import itertools
-import json
 import resource
 import time
 from pathlib import Path
@@ -19,6 +18,7 @@ from pathlib import Path
 from harness import tools
 from harness.devices import finish_slow_start
 from harness.errors import BenchmarkError
+from harness.load import echo_rate
 from harness.mqtt_fleet import Fleet
 from harness.nodes import LOOPBACK, start_cluster
 from harness.options import positive_float, positive_int
@@ -85,14 +85,12 @@ async def compare_calls(lab: Lab, options: argparse.Namespace) -> None:
     table = Table("Calls per second to one MQTT 5 responder:", "Mosquitto")
     for _ in range(options.rounds):
         for in_flight, size in LOADS:
-            command = [lab.binaries / "rollcall", "bench", "echo", "echo", "x" * size, "--in-flight", in_flight]
-            command += ["--duration", f"{options.seconds * 1000:.0f}ms", "--warm-up", f"{options.seconds * 500:.0f}ms"]
-            command += ["--transport", "stream", "--addr", f"http://{LOOPBACK}:{node.api_port}"]
-            report = json.loads(tools.run(*command, "--expect", "failed<1", "--yes", "--output", "json"))
+            arguments = ["x" * size, "--in-flight", in_flight, "--transport", "stream"]
+            rate = await echo_rate(lab, node, "echo", arguments, options.seconds)
             broker_rate = float(tools.run(requester, broker_port, "echo", in_flight, size, options.seconds))
             figure = f"{in_flight} in flight, {size_name(size)}"
             goal = Goal("ratio", "≥", 1) if in_flight > 1 else None
-            table.add(figure, report["answered_by_end"] / report["seconds"], broker_rate, goal=goal)
+            table.add(figure, rate, broker_rate, goal=goal)
     lab.check()
     table.print()
     for process in reversed(processes):

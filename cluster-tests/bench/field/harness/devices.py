@@ -10,9 +10,11 @@
 
 import asyncio
 import enum
+import resource
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from harness.errors import BenchmarkError
 from harness.links import NEAR_ADDRESS, Link
 from harness.nodes import LOOPBACK, Node
 from harness.processes import Lab, Process
@@ -85,6 +87,25 @@ async def start_device(
     device = Device(name, lab.start(name, link.far_command(command) if link else command, env=env))
     await wait_for_echo(lab, node, device)
     return device
+
+
+async def start_idle_devices(lab: Lab, node: Node, count: int) -> Process:
+    """Simulates `count` devices of the group `idle`, each with a gRPC connection, and waits until they are attached."""
+    open_files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if open_files < count + 1000:
+        raise BenchmarkError(f"{count} devices need {count + 1000} open files, but `ulimit -Hn` is {open_files}")
+    command = [lab.binaries / "rollcall", "bench", "idle", "echo", "--rate", 0, "--duration", "24h", "--yes"]
+    command += ["--devices", count, "--device-connections", count]
+    command += ["--addr", f"http://{LOOPBACK}:{node.api_port}"]
+    command += ["--device-addr", f"http://{LOOPBACK}:{node.device_port}"]
+    process = lab.start("devices", command)
+
+    async def all_attached() -> bool:
+        await asyncio.sleep(1)
+        return await node.metric("rollcall_device_sessions") == count
+
+    await lab.until(f"{count} devices to attach", all_attached, seconds=180)
+    return process
 
 
 async def wait_for_echo(lab: Lab, node: Node, device: Device) -> None:

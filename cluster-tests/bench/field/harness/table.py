@@ -34,6 +34,7 @@ class _Row:
         ratio = statistics.median(ratios) if ratios else math.nan
         cells = [self._quantity(value)]
         cells += [self._quantity(statistics.median(self.peers)), f"{ratio:.2f}"] if ratios else ["", ""]
+        cells.append(f"{min(ratios):.2f} to {max(ratios):.2f}" if len(ratios) > 1 else "")
         if self.goal is None:
             return [*cells, "", ""]
         if self.goal.subject == "ratio":
@@ -48,7 +49,7 @@ class _Row:
 
 
 class Table:
-    """A table with one row per figure. The ratio is the median of the ratios of the rounds."""
+    """A table with one row per figure. The ratio is the median of the ratios of the rounds, followed by their range."""
 
     def __init__(self, title: str, peer: str = "Peer") -> None:
         self._title = title
@@ -64,7 +65,7 @@ class Table:
 
     def print(self) -> None:
         """Prints the table, without the columns that are empty."""
-        header = ["Figure", "Rollcall", self._peer, "Ratio", "Goal", "Met"]
+        header = ["Figure", "Rollcall", self._peer, "Ratio", "Range", "Goal", "Met"]
         rows = [[figure, *row.cells()] for figure, row in self._rows.items()]
         columns = [column for column in zip(header, *rows, strict=True) if any(column[1:])]
         lines = [f"| {' | '.join(cells)} |" for cells in zip(*columns, strict=True)]
