@@ -73,9 +73,9 @@ def main() -> int:
     options = parse_arguments()
     module = BENCHMARKS[options.benchmark]
     binaries = tools.binaries(os.environ.get("ROLLCALL_BINARIES"), "ROLLCALL_BINARIES")
+    checkout = tools.checkout(options.checkout) if module.USES_PACKAGES else tools.REPOSITORY
     if scratch := isolation.scratch_directory():
         isolation.configure()
-        checkout = options.checkout.resolve() if module.USES_PACKAGES else tools.REPOSITORY
         asyncio.run(module.run(Lab(scratch, checkout, binaries), options))
         return 0
 
@@ -87,7 +87,7 @@ def main() -> int:
     if module is go:
         go.build()
     if module.USES_PACKAGES:
-        tools.install_dependencies(options.checkout)
+        tools.install_dependencies(checkout)
     return isolation.run_again()
 
 

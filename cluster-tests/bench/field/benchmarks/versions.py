@@ -59,7 +59,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
 async def run(lab: Lab, options: argparse.Namespace) -> None:
     """Runs the benchmark."""
     binaries = tools.binaries(options.earlier_binaries, "--earlier-binaries")
-    earlier_lab = Lab(lab.scratch / "earlier", options.earlier_checkout.resolve(), binaries)
+    earlier_lab = Lab(lab.scratch / "earlier", tools.checkout(options.earlier_checkout), binaries)
     earlier_lab.scratch.mkdir()
     versions = (Version(lab, 7400), Version(earlier_lab, 7500))
 

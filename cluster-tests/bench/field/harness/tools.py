@@ -17,6 +17,7 @@ VENV_PYTHON = CACHE / "venv/bin/python"
 NATS_PYTHON = "nats-py==2.17.0"
 NATS_JAVASCRIPT = "nats@2.29.3"
 
+_PYTHON_MANIFEST = "agent/python/pyproject.toml"
 _DEBIAN_PACKAGES = {
     "go": "golang-go",
     "ip": "iproute2",
@@ -51,6 +52,13 @@ def binaries(directory: str | None, source: str) -> Path:
     return Path(directory).resolve()
 
 
+def checkout(directory: Path) -> Path:
+    """Returns `directory`, which must have the packages under test."""
+    if not (directory / _PYTHON_MANIFEST).is_file():
+        raise BenchmarkError(f"{directory} is not a checkout of Rollcall: it lacks {_PYTHON_MANIFEST}")
+    return directory.resolve()
+
+
 def environment() -> dict[str, str]:
     """Returns an environment without the user's proxies, log filters and `ROLLCALL_` settings."""
     return {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
@@ -65,11 +73,9 @@ def run(*command: object, env: dict[str, str] | None = None) -> str:
     return result.stdout
 
 
-def install_dependencies(checkout: Path) -> None:
-    """Fills `CACHE`, unless it is up to date. The packages themselves are loaded from `checkout`."""
-    manifest = checkout / "agent/python/pyproject.toml"
-    if not manifest.is_file():
-        raise BenchmarkError(f"{checkout} is not a checkout of Rollcall: {manifest} does not exist")
+def install_dependencies(packages: Path) -> None:
+    """Fills `CACHE`, unless it is up to date. The packages themselves are loaded from the checkout `packages`."""
+    manifest = packages / _PYTHON_MANIFEST
     requirements = [NATS_PYTHON, *tomllib.loads(manifest.read_text())["project"]["dependencies"]]
     wanted = "\n".join([sys.version, NATS_JAVASCRIPT, *requirements])
     stamp = CACHE / "installed"
