@@ -71,6 +71,24 @@ test('follows a link that becomes slow', () => {
   assert.ok(link.upload(2_000_000, 32).delay < 4_000);
 });
 
+test('starts again after a pause, in which the link may have become slow', () => {
+  const link = new Link(100);
+  link.upload(16_000_000, 5_000);
+  link.now += 1_000;
+  assert.ok(link.upload(2_000_000, 32).delay < 4_000);
+});
+
+test('has only a few round trips of data in transit if a fast link slows down without a pause', () => {
+  const link = new Link(100);
+  link.upload(16_000_000, 1_000);
+  link.reply(2_000_000);
+  assert.ok(link.send() < 6 * 100 * 1_000);
+});
+
+test('waits for only one round trip before it fills a distant link', () => {
+  assert.ok(new Link(600).upload(1_000_000, 5_000).idle <= 600);
+});
+
 test('keeps its throughput when the round trip grows during a transfer', () => {
   const link = new Link(20);
   link.reply(70_000, 2);
@@ -94,8 +112,24 @@ test('keeps sending while a large call delays the acknowledgements', () => {
   const link = new Link(100);
   link.reply(1_000_000);
   link.send();
-  link.pacer.chunkReceived(240 * KIB);
-  assert.equal(link.send(), 240 * KIB);
+  link.pacer.observe({ call: { payload: new Uint8Array(48 * KIB), payloadBytes: 0 } });
+  assert.equal(link.send(), 0);
+  link.pacer.observe({ call: { payload: new Uint8Array(48 * KIB), payloadBytes: 240 * KIB } });
+  assert.equal(link.send(), 48 * KIB);
+  link.pacer.observe({ chunk: { data: new Uint8Array(192 * KIB) } });
+  assert.equal(link.send(), 192 * KIB);
+});
+
+test('does not drain the link for an acknowledgement that has waited behind a large call', () => {
+  const link = new Link(100);
+  link.reply(1_000_000);
+  link.send();
+  link.now = 100;
+  link.pacer.acknowledge();
+  link.now = 8_000;
+  link.pacer.observe({ chunk: { data: new Uint8Array(240 * KIB) } });
+  link.pacer.acknowledge();
+  assert.ok(link.send() > 0);
 });
 
 test('distinguishes the acknowledgements of probes from those of results', () => {

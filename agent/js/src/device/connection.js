@@ -433,9 +433,9 @@ export class Connection {
       if (typeof data === 'string') throw new Error('unexpected text message');
       if (data.byteLength > MESSAGE_BYTES) throw new Error(`a message of ${data.byteLength} bytes is too large`);
       const frame = decodeFrame(bytesOf(data));
-      if (frame.chunk) this.#pacer?.chunkReceived(data.byteLength);
+      const isPart = this.#pacer?.observe(frame);
       if (!(frame.ack && this.#pacer?.acknowledge())) this.#owner.take(this, frame);
-      if ((frame.ack || frame.chunk) && !this.#pumping) this.#pump();
+      if ((frame.ack || isPart) && !this.#pumping) this.#pump();
     } catch (error) {
       this.drop({ message: `${this.url} violated the protocol: ${error instanceof Error ? error.message : error}` });
     }

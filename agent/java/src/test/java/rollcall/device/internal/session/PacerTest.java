@@ -54,6 +54,42 @@ public class PacerTest {
     }
 
     @Test
+    public void startsAgainAfterPause() {
+        connect(100, true);
+        upload(16_000_000, FAST);
+        now += 1_000 * MILLISECOND;
+        upload(2_000_000, SLOW);
+        assertTrue(longestDelay < 4_000 * MILLISECOND);
+    }
+
+    @Test
+    public void hasFewRoundTripsInTransitIfLinkSlowsDownWithoutPause() {
+        connect(100, true);
+        upload(16_000_000, 5 * FAST);
+        reply(1, 2_000_000);
+        assertTrue(send(SLOW) < 6 * roundTrip / (5 * FAST));
+    }
+
+    @Test
+    public void waitsOneRoundTripBeforeItFillsDistantLink() {
+        connect(600, true);
+        assertTrue(upload(1_000_000, FAST) <= roundTrip);
+    }
+
+    @Test
+    public void doesNotDrainForAckThatHasWaitedBehindLargeCall() {
+        connect(100, true);
+        reply(1, 1_000_000);
+        send(SLOW);
+        now += roundTrip;
+        pacer.receive(new FromNode.Ack(), now);
+        now += 8_000 * MILLISECOND;
+        pacer.receive(chunk(240 * KIB), now);
+        pacer.receive(new FromNode.Ack(), now);
+        assertTrue(send(SLOW) > 0);
+    }
+
+    @Test
     public void keepsItsThroughputWhenRoundTripGrowsDuringTransfer() {
         connect(20, true);
         reply(2, 70_000);
@@ -69,10 +105,15 @@ public class PacerTest {
         assertTrue(send(SLOW) < 128 * KIB);
         reply(2, 10);
         assertEquals(10, send(SLOW));
-        FromNode.Chunk chunk = new FromNode.Chunk();
-        chunk.data = new byte[240 * KIB];
-        assertFalse(pacer.receive(chunk, now));
-        assertEquals(240 * KIB, send(SLOW));
+        FromNode.Call call = new FromNode.Call();
+        call.payload = new byte[48 * KIB];
+        assertFalse(pacer.receive(call, now));
+        assertEquals(0, send(SLOW));
+        call.payloadBytes = 240 * KIB;
+        assertFalse(pacer.receive(call, now));
+        assertEquals(48 * KIB, send(SLOW));
+        assertFalse(pacer.receive(chunk(192 * KIB), now));
+        assertEquals(192 * KIB, send(SLOW));
     }
 
     @Test
@@ -102,6 +143,12 @@ public class PacerTest {
         FromNode.Welcome welcome = new FromNode.Welcome();
         welcome.acks = hasAcks;
         assertFalse(pacer.receive(welcome, now));
+    }
+
+    private static FromNode.Chunk chunk(int bytes) {
+        FromNode.Chunk chunk = new FromNode.Chunk();
+        chunk.data = new byte[bytes];
+        return chunk;
     }
 
     private void reply(long tag, int bytes) {
