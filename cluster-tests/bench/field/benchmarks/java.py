@@ -6,9 +6,8 @@ Both echo the same calls from the JavaScript caller, through one node on loopbac
 import argparse
 
 from benchmarks.packages import Echo, measure
-from harness import tools
-from harness.devices import Device, Library, finish_slow_start, start_device, wait_for_echo
-from harness.nodes import LOOPBACK, Node, start_node
+from harness.devices import Library, finish_slow_start, start_device, start_java_device
+from harness.nodes import LOOPBACK, start_node
 from harness.options import positive_float
 from harness.processes import Lab
 from harness.table import Goal, Table, size_name
@@ -30,7 +29,10 @@ def add_options(parser: argparse.ArgumentParser) -> None:
 async def run(lab: Lab, options: argparse.Namespace) -> None:
     """Runs the benchmark."""
     node = await start_node(lab)
-    devices = [await start_java(lab, node), await start_device(lab, node, Library.RUST, "echo", capacity=CAPACITY)]
+    devices = [
+        await start_java_device(lab, node, "echo", capacity=CAPACITY),
+        await start_device(lab, node, Library.RUST, "echo", capacity=CAPACITY),
+    ]
     caller = [*lab.javascript("caller"), f"http://{LOOPBACK}:{node.api_port}"]
     java, rust = (Echo([*caller, device.name], device.process, node.process) for device in devices)
     await finish_slow_start()
@@ -49,13 +51,3 @@ async def run(lab: Lab, options: argparse.Namespace) -> None:
             cpu.add(figure, cpu_times["device"], rust_cpu_times["device"], "µs")
     rates.print()
     cpu.print()
-
-
-async def start_java(lab: Lab, node: Node) -> Device:
-    """Builds the library, starts a device with the JVM's default settings, and waits until it replies to a call."""
-    tools.run(lab.checkout / "agent/java/build", lab.scratch / "jar")
-    name = "java-echo"
-    command: list[object] = [tools.find("java"), "-cp", lab.scratch / "jar/*", tools.FIELD / "programs/EchoDevice.java"]
-    device = Device(name, lab.start(name, [*command, f"ws://{LOOPBACK}:{node.device_port}", name, CAPACITY]))
-    await wait_for_echo(lab, node, device)
-    return device

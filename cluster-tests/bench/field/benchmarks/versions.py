@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from benchmarks import java, packages
+from benchmarks import packages
 from harness import tools
-from harness.devices import Library, finish_slow_start, start_device, start_idle_devices
+from harness.devices import Library, finish_slow_start, start_device, start_idle_devices, start_java_device
 from harness.errors import BenchmarkError
 from harness.load import echo_rate
 from harness.nodes import LOOPBACK, start_cluster, start_node
@@ -111,7 +111,7 @@ async def start(version: Version, seconds: float) -> dict[str, Measurement]:
     for language, caller, device in (
         ("Python", lab.python("caller"), await start_device(lab, origin, Library.PYTHON, "echo")),
         ("JavaScript", lab.javascript("caller"), await start_device(lab, origin, Library.JAVASCRIPT, "echo")),
-        ("Java", lab.javascript("caller"), await java.start_java(lab, origin)),
+        ("Java", lab.javascript("caller"), await start_java_device(lab, origin, "echo")),
     ):
         command = [*caller, f"http://{LOOPBACK}:{origin.api_port}", device.name]
         echo = packages.Echo(command, device.process, origin.process)

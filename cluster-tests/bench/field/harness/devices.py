@@ -1,8 +1,9 @@
-"""Starts devices with the Rust agent or one of the packages. All of them have the same actions.
+"""Starts devices with the Rust agent or one of the packages. Java has only the first two actions.
 
 | Action | Payload | Reply |
 |---|---|---|
 | `echo` | anything | the payload |
+| `zeros` | a number, and any number of line feeds | that many zero bytes |
 | `sleep` | seconds to wait | empty |
 | `block` | milliseconds to block the handlers' thread | unspecified |
 | `content` (not in JavaScript) | see `programs.content` | the requested content |
@@ -14,6 +15,7 @@ import resource
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from harness import tools
 from harness.errors import BenchmarkError
 from harness.links import NEAR_ADDRESS, Link
 from harness.nodes import LOOPBACK, Node
@@ -76,6 +78,7 @@ async def start_device(
         command += ["--action", "echo=echo"]
         if has_blocking_actions:
             command += ["--action", "sleep=exec:xargs sleep", "--action", "block=block"]
+            command += ["--action", "zeros=exec:xargs -I N head -c N /dev/zero"]
         command += ["--action", f"content=http://{LOOPBACK}:{HTTP_SERVER_PORT}/content"]
         command += ["--heartbeat", f"{heartbeat_seconds}s"] if heartbeat_seconds else []
         command += ["--ca", node.ca] if node.ca else []
@@ -85,6 +88,23 @@ async def start_device(
         command += [f"ws{secure}://{address}", name, capacity, heartbeat_seconds or 0]
         env = {"SSL_CERT_FILE": str(node.ca), "NODE_EXTRA_CA_CERTS": str(node.ca)} if node.ca else {}
     device = Device(name, lab.start(name, link.far_command(command) if link else command, env=env))
+    await wait_for_echo(lab, node, device)
+    return device
+
+
+async def start_java_device(
+    lab: Lab, node: Node, label: str, *, link: Link | None = None, port: int | None = None, capacity: int = 256
+) -> Device:
+    """Like `start_device`, for the Java library with the JVM's default settings. The first call builds it."""
+    classes = lab.scratch / "java"
+    class_path = f"{classes}:{classes / '*'}"
+    if not classes.exists():
+        tools.run(lab.checkout / "agent/java/build", classes)
+        tools.run(tools.find("javac"), "-cp", class_path, "-d", classes, tools.FIELD / "programs/EchoDevice.java")
+    name = f"java-{label}"
+    url = f"ws://{NEAR_ADDRESS if link else LOOPBACK}:{port or node.device_port}"
+    command = [tools.find("java"), "-cp", class_path, "EchoDevice", url, name, capacity]
+    device = Device(name, lab.start(name, link.far_command(command) if link else command))
     await wait_for_echo(lab, node, device)
     return device
 

@@ -62,6 +62,10 @@ class Link:
         """Returns a command that runs `command` in the far namespace."""
         return [tools.find("nsenter"), "--net", "--target", self.namespace_holder.popen.pid, *command]
 
+    def set_rate(self, bits_per_second: int) -> None:
+        """Changes the rate of both directions, for the packets that are not yet queued."""
+        self.emulator.write_line(str(bits_per_second))
+
     def go_dark(self) -> None:
         """Drops all further packets in both directions."""
         self.emulator.popen.send_signal(signal.SIGUSR1)
@@ -84,7 +88,8 @@ async def start_link(lab: Lab, shape: Shape, seed: int = 0) -> Link:
 
     descriptors = [_open_tun(near), _open_tun(far)]
     arguments = [*descriptors, shape.round_trip_seconds / 2, shape.bits_per_second, shape.queue_bytes, shape.loss, seed]
-    emulator = lab.start(f"link-{number}", [*lab.helper("link"), *arguments], pipe=True, pass_fds=descriptors)
+    command = [*lab.helper("link"), *arguments]
+    emulator = lab.start(f"link-{number}", command, pipe=True, is_controlled=True, pass_fds=descriptors)
     for descriptor in descriptors:
         os.close(descriptor)
     hold = [tools.find("unshare"), "--net", "sh", "-c", "echo ready; exec sleep infinity"]

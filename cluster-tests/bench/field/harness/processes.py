@@ -67,6 +67,12 @@ class Process:
             self.check()
         return line.decode().strip()
 
+    def write_line(self, line: str) -> None:
+        """Sends a line to a process that was started with `is_controlled`."""
+        assert self.popen.stdin is not None
+        self.popen.stdin.write(f"{line}\n".encode())
+        self.popen.stdin.flush()
+
 
 class Lab:
     """The processes and files of one run, with the packages in `checkout` and the binaries in `binaries`."""
@@ -85,6 +91,7 @@ class Lab:
         *,
         env: dict[str, str] | None = None,
         pipe: bool = False,
+        is_controlled: bool = False,
         pass_fds: Sequence[int] = (),
     ) -> Process:
         """Starts a process that must keep running until `stop` or the end of the benchmark."""
@@ -95,7 +102,7 @@ class Lab:
                 [str(word) for word in command],
                 env={**tools.environment(), "PYTHONPATH": python_path, **(env or {})},
                 cwd=self.scratch,
-                stdin=subprocess.DEVNULL,
+                stdin=subprocess.PIPE if is_controlled else subprocess.DEVNULL,
                 stdout=subprocess.PIPE if pipe else output,
                 stderr=output,
                 pass_fds=pass_fds,

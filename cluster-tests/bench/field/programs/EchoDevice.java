@@ -1,7 +1,7 @@
 import rollcall.device.Device;
 import rollcall.device.Reply;
 
-/** A device that uses the Java library. Usage: {@code EchoDevice.java URL NAME CAPACITY} */
+/** A device that uses the Java library. Usage: {@code EchoDevice URL NAME CAPACITY} */
 public final class EchoDevice {
     private EchoDevice() {
     }
@@ -12,6 +12,7 @@ public final class EchoDevice {
                 .group(arguments[1])
                 .capacity(Integer.parseInt(arguments[2]))
                 .action("echo", call -> Reply.bytes(call.payload()))
+                .action("zeros", call -> Reply.bytes(new byte[Integer.parseInt(call.text().trim())]))
                 .connect(arguments[0]);
     }
 }

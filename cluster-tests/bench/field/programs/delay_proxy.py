@@ -1,8 +1,9 @@
-"""A TCP proxy on loopback that delays both directions without limiting their rate.
+"""A TCP proxy for a server on loopback, which delays both directions without limiting their rate.
 
 usage: delay_proxy PORT UPSTREAM_PORT DELAY_SECONDS
 
 It terminates TCP, so it exposes the round trips of the protocols above TCP, but not TCP's slow start.
+It listens on all addresses of the benchmark's namespace, so that it is reachable over emulated links.
 """
 
 import asyncio
@@ -43,7 +44,7 @@ async def main(port: int, upstream_port: int, delay: float) -> None:
         upstream = await asyncio.open_connection("127.0.0.1", upstream_port, limit=4 * _READ_BYTES)
         await asyncio.gather(relay(reader, upstream[1], delay), relay(upstream[0], writer, delay))
 
-    server = await asyncio.start_server(accept, "127.0.0.1", port, limit=4 * _READ_BYTES)
+    server = await asyncio.start_server(accept, "0.0.0.0", port, limit=4 * _READ_BYTES)
     await server.serve_forever()
 
 

@@ -17,6 +17,7 @@ new Device(url, {
   ...(Number(heartbeat) > 0 && { heartbeat: heartbeat * 1000 }),
   actions: {
     echo: (payload) => payload,
+    zeros: (size) => new Uint8Array(number(size)),
     sleep: (seconds) => new Promise((resolve) => setTimeout(resolve, number(seconds) * 1000, empty)),
     block: (milliseconds) => {
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, number(milliseconds));

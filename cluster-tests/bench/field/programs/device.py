@@ -24,6 +24,10 @@ def main(url: str, name: str, capacity: str, heartbeat: str) -> None:
         return payload
 
     @device.action
+    async def zeros(size: bytes) -> bytes:
+        return bytes(int(size))
+
+    @device.action
     async def sleep(seconds: bytes) -> bytes:
         await asyncio.sleep(float(seconds))
         return b""

@@ -2,7 +2,8 @@
 
 usage: link NEAR_FD FAR_FD DELAY_SECONDS BITS_PER_SECOND QUEUE_BYTES LOSS SEED
 
-It prints a line when it is ready. After SIGUSR1, it drops every packet.
+It prints a line when it is ready. Each line on its standard input sets new BITS_PER_SECOND for both
+directions. After SIGUSR1, it drops every packet.
 """
 
 import contextlib
@@ -49,7 +50,7 @@ class Direction:
 
 
 def main() -> None:
-    """Runs the link until the process is killed."""
+    """Runs the link until the standard input ends."""
     near, far = map(int, sys.argv[1:3])
     delay, bits_per_second, queue_bytes, loss, seed = sys.argv[3:]
     directions = {
@@ -64,13 +65,21 @@ def main() -> None:
             direction.loss = 1
 
     signal.signal(signal.SIGUSR1, go_dark)
+    control = sys.stdin.fileno()
     print("ready", flush=True)
     while True:
         arrivals = [at for direction in directions.values() if (at := direction.next_arrival()) is not None]
         timeout = max(0, min(arrivals) - time.monotonic()) if arrivals else None
         # Unlike epoll, `select` does not round the timeout up to a millisecond.
-        readable, _, _ = select.select([near, far], [], [], timeout)
+        readable, _, _ = select.select([near, far, control], [], [], timeout)
         now = time.monotonic()
+        if control in readable:
+            readable.remove(control)
+            rates = os.read(control, 4096).split()
+            if not rates:
+                return
+            for direction in directions.values():
+                direction.bytes_per_second = int(rates[-1]) / 8
         for source in readable:
             with contextlib.suppress(BlockingIOError):
                 directions[source].send(os.read(source, 65536), now)
