@@ -8,9 +8,14 @@ use rollcall_cluster_tests::{
     Api, Cluster, ClusterPlan, Feed, Node, Scratch, StreamCaller, StreamReader, StreamingDevice, call,
     refusal, tokens::sha256,
 };
-use rollcall_proto::api::InvokeRequest;
+use rollcall_proto::api::{
+    InvokeRequest, InvokeStreamRequest, Outcome, Reason, invoke_stream_request::Kind,
+    invoke_stream_response::Result as StreamResult,
+};
 use rollcall_transport::{Access, AccessFiles};
 use serde_json::json;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 
 const KEY: &str = "rollcall-stream";
 
@@ -83,6 +88,14 @@ impl Guarded {
         Ok(streams)
     }
 
+    /// Revokes the token `reader`, and waits until the node has reloaded its rules.
+    async fn revoke_reader(&self) -> anyhow::Result<()> {
+        let (node, path) = (&self.cluster.nodes[0], self.file("access.toml"));
+        fs::write(&path, format!("revoked = [\"token:reader\"]\n{}", fs::read_to_string(&path)?))?;
+        node.hang_up()?;
+        node.logged("the access rules have changed").await.map(drop)
+    }
+
     async fn finish(self) -> anyhow::Result<()> {
         self.cluster.finish().await?;
         self.files.discard()
@@ -111,6 +124,13 @@ impl OpenStream {
     }
 }
 
+async fn expect_unauthenticated(streams: Vec<OpenStream>) -> anyhow::Result<()> {
+    let cuts = join_all(streams.into_iter().map(|stream| stream.expect_cut("UNAUTHENTICATED"))).await;
+    let errors: Vec<_> = cuts.iter().filter_map(|cut| cut.as_ref().err()).collect();
+    ensure!(errors.is_empty(), "{errors:?}");
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn deny_rule_cuts_open_streams_and_stops_their_handlers() -> anyhow::Result<()> {
     let guarded = Guarded::start().await?;
@@ -127,12 +147,37 @@ async fn deny_rule_cuts_open_streams_and_stops_their_handlers() -> anyhow::Resul
 async fn revoked_token_loses_its_streams() -> anyhow::Result<()> {
     let guarded = Guarded::start().await?;
     let streams = guarded.open_streams().await?;
-    let path = guarded.file("access.toml");
-    fs::write(&path, format!("revoked = [\"token:reader\"]\n{}", fs::read_to_string(&path)?))?;
-    guarded.cluster.nodes[0].hang_up()?;
-    let cuts = join_all(streams.into_iter().map(|stream| stream.expect_cut("UNAUTHENTICATED"))).await;
-    let errors: Vec<_> = cuts.iter().filter_map(|cut| cut.as_ref().err()).collect();
-    ensure!(errors.is_empty(), "{errors:?}");
+    guarded.revoke_reader().await?;
+    expect_unauthenticated(streams).await?;
+    guarded.finish().await
+}
+
+/// The node reviews a stream at a random time after a reload, so these requests usually come first.
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_on_the_streams_of_a_revoked_token_are_unauthenticated() -> anyhow::Result<()> {
+    let guarded = Guarded::start().await?;
+    let streams = guarded.open_streams().await?;
+    let (calls, requests) = mpsc::channel(1);
+    let mut api = guarded.api("reader")?;
+    let mut results = api.invoke.invoke_stream(ReceiverStream::new(requests)).await?.into_inner();
+    guarded.revoke_reader().await?;
+
+    // Each piece is followed by another read.
+    streams.iter().for_each(|stream| stream.feed.send("two"));
+    let request = InvokeStreamRequest { tag: 1, kind: Some(Kind::Call(call("boxes", "feed").into())) };
+    // Sending fails if the review has already ended the stream.
+    drop(calls.send(request).await);
+    match results.message().await.map(|response| response?.result) {
+        Ok(Some(StreamResult::Failure(failure))) => {
+            assert_eq!(
+                (failure.reason(), failure.outcome()),
+                (Reason::Unauthenticated, Outcome::NotExecuted)
+            );
+        }
+        ended => assert_eq!(refusal(ended)?.reason, "UNAUTHENTICATED"),
+    }
+    expect_unauthenticated(streams).await?;
+    drop((calls, results));
     guarded.finish().await
 }
 

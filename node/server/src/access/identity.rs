@@ -13,6 +13,9 @@ use serde::Deserialize;
 
 use super::{admission::AccessDenied, device_keys::KeyProof, pattern::Pattern, rule_set::ANYONE};
 
+/// The name of [`Identity::nobody`]. Every authenticated name has a prefix such as `token:`.
+const NOBODY: &str = "nobody";
+
 /// A class of operations that an access rule can allow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -125,11 +128,11 @@ impl Identity {
         }
     }
 
-    /// Returns an identity without any permissions.
+    /// Returns the identity of a client without valid credentials, which has no permissions.
     pub(super) fn nobody() -> Arc<Self> {
-        static NOBODY: LazyLock<Arc<Identity>> = LazyLock::new(|| {
+        static IDENTITY: LazyLock<Arc<Identity>> = LazyLock::new(|| {
             Arc::new(Identity {
-                name: "nobody".to_owned(),
+                name: NOBODY.to_owned(),
                 display_name: None,
                 own: String::new(),
                 rules: Vec::new(),
@@ -137,7 +140,7 @@ impl Identity {
                 proof: None,
             })
         });
-        Arc::clone(&NOBODY)
+        Arc::clone(&IDENTITY)
     }
 
     /// Returns the identity that [`Admission`](super::Admission) established for a request, or one
@@ -185,13 +188,19 @@ impl Identity {
     /// Returns the devices to which a call in `scope` must be limited, or `None` if it needs no limit.
     ///
     /// # Errors
-    /// Fails if no device in `scope` may be called.
+    /// Fails if no device in `scope` may be called, or if the credentials of the caller's stream have
+    /// become invalid.
     #[inline]
     pub fn permitted_devices(&self, scope: &CallScope<'_>) -> Result<Option<Arc<DeviceSet>>, AccessDenied> {
         if self.may_invoke(scope) {
             return Ok(None);
         }
-        self.device_set(scope).map(Some).ok_or(AccessDenied::NotPermitted)
+        self.device_set(scope).map(Some).ok_or_else(|| self.denial())
+    }
+
+    #[cold]
+    fn denial(&self) -> AccessDenied {
+        if self.name == NOBODY { AccessDenied::Unauthenticated } else { AccessDenied::NotPermitted }
     }
 
     #[cold]

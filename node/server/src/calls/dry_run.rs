@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use super::{
     CallContext, CallRequest, CallService, InvalidField,
     policy::{Next, RuledCall},
-    service::{not_permitted, visible_to},
+    service::{access_failure, visible_to},
     validate,
 };
 use crate::access::{CallScope, Identity};
@@ -43,7 +43,7 @@ impl CallService {
         let rules = self.rules_of(&request.namespace, &request.group);
         let mut call = validate::call(request, context.arrival, &self.limits_of(rules.as_deref()))?;
         let permitted = context.identity.permitted_devices(&CallScope::of(&call));
-        let access = permitted.map(|among| call.among = among).map_err(|_| not_permitted());
+        let access = permitted.map(|among| call.among = among).map_err(access_failure);
         let limits = self.limiter().check(context.identity, &call.namespace, &call.group);
         let (ruled, refused) = self.policies().dry_run(&mut call, context, || self.pressure()).unzip();
         let policy = refused.map(|refused| refused.map_or(Ok(()), Err));

@@ -29,7 +29,7 @@ use super::{
     validate,
 };
 use crate::{
-    access::{CallScope, Identity, Verb, audit},
+    access::{AccessDenied, CallScope, Identity, Verb, audit},
     config::{CallLimits, RateLimits},
     telemetry::{
         CallStats, Caller, EndedCall,
@@ -558,16 +558,20 @@ impl CallService {
 
 /// Like [`Identity::permitted_devices`], and audits a denial.
 fn authorize(context: CallContext<'_>, scope: &CallScope<'_>) -> Result<Option<Arc<DeviceSet>>, Failure> {
-    context.identity.permitted_devices(scope).map_err(|_| {
+    context.identity.permitted_devices(scope).map_err(|denied| {
         audit::refused_to(context.identity, context.address, &scope.to_string(), "not permitted");
-        not_permitted()
+        access_failure(denied)
     })
 }
 
 /// Returns the failure for a denied call, which does not reveal whether the group, action or device
 /// exists.
-pub(super) fn not_permitted() -> Failure {
-    Failure::not_executed(Reason::PermissionDenied, "this request is not permitted by the access rules")
+pub(super) fn access_failure(denied: AccessDenied) -> Failure {
+    let reason = match denied {
+        AccessDenied::Unauthenticated => Reason::Unauthenticated,
+        _ => Reason::PermissionDenied,
+    };
+    Failure::not_executed(reason, denied.to_string())
 }
 
 /// Redacts a failure for `caller`. Without the cluster-wide `invoke` permission, a caller must not
