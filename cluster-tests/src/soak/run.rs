@@ -11,7 +11,7 @@ use super::{
     ChurnEvent, Comparison, Levelling, NodeUsage, Resource, TIMEOUT,
     churn::{Churn, Targets, restart_node},
     compare,
-    idle::idle_usage,
+    idle::{idle_usage, transfer_leadership_to},
     progress::Progress,
 };
 use crate::{Cluster, ClusterPlan, HEAL_TIMEOUT, wait_until};
@@ -168,9 +168,7 @@ impl Soak {
         let targets = Arc::new(Targets::of(&cluster, self.slowdown).await?);
         let mut rng = StdRng::seed_from_u64(self.seed);
         let mut progress = Progress::begin(&self.progress)?;
-        let policy = RegistryPolicy { registration: 0, record_ttl: Some(RECORD_TTL) };
-        let request = UpdateRegistryPolicyRequest { policy: Some(policy) };
-        targets.survivor().api()?.registry.update_registry_policy(request).await?;
+        set_policy_under_each_leader(&cluster).await?;
         targets.fill_histories(self.history).await?;
         progress.head("warm-up")?;
         self.churn(self.warm_up, &cluster, &targets, &mut progress, &mut rng).await?;
@@ -244,6 +242,22 @@ impl Soak {
         cluster.caught_up(TIMEOUT).await?;
         targets.tidy_up().await
     }
+}
+
+/// Sets the registry policy through every node under every leader, ending with the first node.
+///
+/// The repetition opens the connections to and from each leader. They stay open after its term, so a
+/// baseline without them would count later changes of leader as growth.
+async fn set_policy_under_each_leader(cluster: &Cluster) -> anyhow::Result<()> {
+    let policy = Some(RegistryPolicy { registration: 0, record_ttl: Some(RECORD_TTL) });
+    for leader in cluster.nodes.iter().rev() {
+        transfer_leadership_to(cluster, leader).await?;
+        for node in &cluster.nodes {
+            node.api()?.registry.update_registry_policy(UpdateRegistryPolicyRequest { policy }).await?;
+        }
+        cluster.caught_up(TIMEOUT).await?;
+    }
+    Ok(())
 }
 
 /// Returns the restart times for a churn phase: the midpoints of equal intervals.
