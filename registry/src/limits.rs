@@ -179,14 +179,6 @@ pub const LOG_ENTRY_HEAD_BYTES: usize = 64;
 pub const MEMBER_TEXT_BYTES: usize = 1024;
 /// Maximum entry bytes per flush. Bounds how long the first entry of a flush waits for the last.
 pub const LOG_FLUSH_BYTES: usize = 8 * 1024 * 1024;
-/// A large log write is flushed after every this many bytes.
-///
-/// sled reuses file space without waiting for the data that superseded it to be fsynced. Once sled
-/// has written 512 KiB without an fsync, a power failure could lose both the old and the new copy.
-/// This limit is lower because sled writes several times as many bytes as it is given.
-pub const LOG_SYNC_BYTES: usize = 128 * 1024;
-/// Bytes counted towards [`LOG_SYNC_BYTES`] per deleted key, because sled rewrites the whole page.
-pub const LOG_REMOVAL_BYTES: usize = 2 * 1024;
 /// Maximum size of one write to sled. A larger append is split into several writes that share one
 /// flush.
 pub const LOG_WRITE_BYTES: usize = 2 * 1024 * 1024;
@@ -196,7 +188,7 @@ pub const LOG_WRITE_DELETES: usize = 1_024;
 /// Number of purged keys deleted with each flush, or twice the number of keys that the flush adds
 /// if that is larger. Deletion thus outpaces new entries, needs no fsync of its own, and delays
 /// appends by a few milliseconds at most.
-pub const LOG_SWEEP_KEYS: usize = LOG_SYNC_BYTES / LOG_REMOVAL_BYTES;
+pub const LOG_SWEEP_KEYS: usize = 64;
 /// Maximum entry bytes returned by one log read, unless a single entry is larger. Keeps an append
 /// RPC below 2 MiB.
 pub const LOG_READ_BYTES: usize = 1024 * 1024;

@@ -12,6 +12,7 @@ use super::{
     chunk::{self, Chunk},
     read::chunk_of,
     records::Record,
+    segments::Segments,
     sync_file::SyncFile,
     watermark::{Acknowledged, Watermark},
 };
@@ -32,8 +33,7 @@ pub(super) struct Disk {
     /// it deletes keys.
     pub(super) removals: Arc<RwLock<()>>,
     pub(super) fsync_seconds: Histogram,
-    /// The approximate number of bytes written since the last fsync.
-    pub(super) unsynced: usize,
+    pub(super) segments: Segments,
     pub(super) written: Acknowledged,
     /// The first index of the log, if nothing has been purged.
     pub(super) first: u64,
@@ -208,14 +208,13 @@ impl Disk {
         let readers = Arc::clone(&self.removals);
         let mut no_readers = None;
         for (key, value) in changes {
-            if self.unsynced >= limits::LOG_SYNC_BYTES {
+            if self.segments.needs_sync() {
                 no_readers = None;
                 self.make_durable()?;
             }
             if removals > 0 && no_readers.is_none() {
                 no_readers = Some(readers.write());
             }
-            self.unsynced += value.as_ref().map_or(limits::LOG_REMOVAL_BYTES, |value| value.len());
             match value {
                 Some(value) => self.tree.insert(key, value)?,
                 None => self.tree.remove(key)?,
@@ -233,7 +232,7 @@ impl Disk {
         let began = Instant::now();
         self.data_file.sync_data().map_err(StorageError::io("sync", &self.data_path))?;
         self.fsync_seconds.record(began.elapsed());
-        self.unsynced = 0;
+        self.segments.synced();
         Ok(())
     }
 

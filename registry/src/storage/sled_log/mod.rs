@@ -4,7 +4,8 @@
 //! following:
 //!
 //! - Every flush is followed by a real fsync of sled's data file, because sled's own flush does not
-//!   survive a power failure (`disk`).
+//!   survive a power failure (`disk`). A large write also needs one in each of sled's segments
+//!   (`segments`).
 //! - Values are at most 6 KiB, because sled stores larger ones in files that it never syncs. Small
 //!   entries are packed into one value, and large ones are split (`chunk`).
 //! - A separate file records the last acknowledged write, because sled silently drops everything
@@ -25,6 +26,7 @@ mod open;
 mod read;
 mod records;
 mod request;
+mod segments;
 mod shared;
 mod sync_file;
 #[cfg(test)]

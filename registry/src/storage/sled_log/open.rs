@@ -17,6 +17,7 @@ use super::{
     check::{CheckedLog, check},
     disk::{Disk, WriteBatch},
     fault::Fault,
+    segments::Segments,
     shared::{CommittedEntry, Shared},
     sync_file::SyncFile,
     unfinished_files,
@@ -39,7 +40,7 @@ pub(super) fn open(
     let path = dir.log_path();
     data_dir::create_inside(&path)?;
     let watermark = Watermark::open(&dir.mark_path())?;
-    let (tree, checked) = catch_damage(dir, || open_and_check(dir, &path, watermark.acknowledged()))?;
+    let (db, tree, checked) = catch_damage(dir, || open_and_check(dir, &path, watermark.acknowledged()))?;
     let data_path = path.join("db");
     let data_file = File::open(&data_path).map_err(StorageError::io("open", &data_path))?;
     make_durable(dir, &path)?;
@@ -53,7 +54,7 @@ pub(super) fn open(
         watermark,
         removals: Arc::clone(&removals),
         fsync_seconds: metrics::histogram!(STORAGE_FSYNC_SECONDS),
-        unsynced: 0,
+        segments: Segments::new(db),
         written,
         first: checked.first,
         // The previous process may have exited before deleting all purged chunks.
@@ -108,17 +109,18 @@ fn open_and_check(
     dir: &DataDir,
     path: &Path,
     acknowledged: Acknowledged,
-) -> Result<(sled::Tree, CheckedLog), StorageError> {
+) -> Result<(sled::Db, sled::Tree, CheckedLog), StorageError> {
     wait_for_release(&path.join("db"));
     unfinished_files::remove(path)?;
     let db = sled::Config::default()
         .path(path)
         .cache_capacity(limits::LOG_CACHE_BYTES)
-        .flush_every_ms(Some(500))
+        // sled's background thread would move pages without the fsyncs that `segments` explains.
+        .flush_every_ms(None)
         .open()?;
     let tree = db.open_tree(keyspaces::TREE)?;
     let checked = check(dir, &tree, acknowledged)?;
-    Ok((tree, checked))
+    Ok((db, tree, checked))
 }
 
 /// Waits until sled's lock on its data file is released. sled's threads hold that lock briefly

@@ -31,6 +31,7 @@ const CUTS: usize = 40;
 /// The number of entries retained. Kept small so that sled soon reuses file space.
 const KEPT: u64 = 60;
 const PAGE: usize = 4096;
+const SEGMENT: usize = 512 * 1024;
 
 /// The entries that must survive a power failure.
 #[derive(Clone, Default)]
@@ -50,6 +51,8 @@ struct Cut {
     number: usize,
     data: Vec<u8>,
     acknowledged: Range<u64>,
+    /// The most segment headers that any fsync so far had to make durable.
+    max_new_segments: usize,
 }
 
 /// Simulates a power failure before some of the fsyncs.
@@ -60,14 +63,24 @@ struct Cutter {
     durable: Vec<u8>,
     cuts: SyncSender<Cut>,
     made: usize,
+    max_new_segments: usize,
 }
 
 impl SyncFile for Cutter {
     fn sync_data(&mut self) -> io::Result<()> {
         let written = fs::read(&self.path)?;
+        let unsynced = self.unsynced_pages(&written);
+        let is_new_header = |(at, old): &&(usize, Vec<u8>)| {
+            at % SEGMENT == 0 && !written[*at..].starts_with(&old[..old.len().min(sled::SEG_HEADER_LEN)])
+        };
+        self.max_new_segments = self.max_new_segments.max(unsynced.iter().filter(is_new_header).count());
         if self.acknowledged.end.load(SeqCst) > 2 * KEPT && self.rng.random_bool(0.5) {
-            let data = self.cut(&written);
-            let cut = Cut { number: self.made, data, acknowledged: self.acknowledged.range() };
+            let cut = Cut {
+                number: self.made,
+                data: self.cut(&written, unsynced),
+                acknowledged: self.acknowledged.range(),
+                max_new_segments: self.max_new_segments,
+            };
             self.made += 1;
             // Sending fails after the last cut, and that error stops the workload.
             self.cuts.send(cut).map_err(io::Error::other)?;
@@ -78,20 +91,26 @@ impl SyncFile for Cutter {
 }
 
 impl Cutter {
-    fn cut(&mut self, written: &[u8]) -> Vec<u8> {
+    /// Returns the offset and the durable contents of each page that differs from `written`.
+    fn unsynced_pages(&self, written: &[u8]) -> Vec<(usize, Vec<u8>)> {
+        let mut durable = self.durable.clone();
+        durable.resize(written.len(), 0);
+        let pages = durable.chunks(PAGE).zip(written.chunks(PAGE)).enumerate();
+        pages
+            .filter(|(_, (old, new))| old != new)
+            .map(|(page, (old, _))| (page * PAGE, old.to_vec()))
+            .collect()
+    }
+
+    fn cut(&mut self, written: &[u8], unsynced: Vec<(usize, Vec<u8>)>) -> Vec<u8> {
         let lost = [0.1, 0.5, 0.9, 1.0][self.rng.random_range(0..4)];
         let mut data = written.to_vec();
         // sled syncs a file when it truncates it, so if any data is lost, the file still has its
         // old length.
         data.extend_from_slice(self.durable.get(written.len()..).unwrap_or_default());
-        for at in (0..written.len()).step_by(PAGE) {
-            let page = at..written.len().min(at + PAGE);
-            // The durable file may end within the page.
-            let durable = at.min(self.durable.len())..page.end.min(self.durable.len());
-            let mut before = self.durable[durable].to_vec();
-            before.resize(page.len(), 0);
-            if before != written[page.clone()] && self.rng.random_bool(lost) {
-                data[page].copy_from_slice(&before);
+        for (at, old) in unsynced {
+            if self.rng.random_bool(lost) {
+                data[at..at + old.len()].copy_from_slice(&old);
             }
         }
         data
@@ -147,6 +166,7 @@ fn cut_repeatedly(directory: &TestDirectory, seed: u64) -> Receiver<Cut> {
         durable: Vec::new(),
         cuts: sender,
         made: 0,
+        max_new_segments: 0,
     };
     let log = open(&dir, move |_file: File| Box::new(cutter)).unwrap();
     let rng = StdRng::seed_from_u64(seed + 1);
@@ -200,4 +220,11 @@ async fn acknowledged_entries_survive_power_failure() {
         seed += 1;
     }
     assert!(lost.is_empty(), "{} of {wanted} power failures lost data:\n{}", lost.len(), lost.join("\n"));
+}
+
+/// Random cuts rarely find the loss that these fsyncs prevent.
+#[test]
+fn every_segment_is_synced_before_the_next_one_begins() {
+    let directory = TestDirectory::in_memory();
+    assert_eq!(cut_repeatedly(&directory, 0).iter().nth(CUTS).unwrap().max_new_segments, 1);
 }
