@@ -7,21 +7,21 @@ use anyhow::{Context, ensure};
 use futures::future::join_all;
 use rollcall_agent::CloseCode;
 use rollcall_cluster_tests::{
-    AgentProcess, Cli, ClusterPlan, DeviceBuilder, HEAL_TIMEOUT, Proxy, ProxyMode, SPREAD_TIMEOUT, Scratch,
-    call,
-    cluster::secured_cluster::{SHOP, SecuredCluster, claims, claims_with, is_refused, refused},
+    AgentProcess, Cli, ClusterPlan, DeviceBuilder, HEAL_TIMEOUT, Proxy, ProxyMode, RawDevice, RawProfile,
+    SPREAD_TIMEOUT, Scratch, call,
+    cluster::secured_cluster::{SHOP, SecuredCluster, claims, claims_with, is_refused, refused, rules},
     refusal, sleep_for,
     tokens::{Algorithm, KeyServer, TokenIssuer, by_hmac, seconds_from_now, unsigned},
     wait_until,
 };
-use rollcall_proto::{api::WatchDevicesRequest, client::Client};
+use rollcall_proto::{api::WatchDevicesRequest, client::Client, device::attach_response::Frame as Down};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     net::TcpListener,
     time::Instant,
 };
-use tonic::{Code, Status};
+use tonic::{Code, Status, transport::Endpoint};
 
 /// Returns `token` with the signature of `other`.
 fn with_signature_of(token: &str, other: &str) -> anyhow::Result<String> {
@@ -121,6 +121,30 @@ async fn invalid_token_is_refused_like_a_missing_one() -> anyhow::Result<()> {
         log.contains("audit") && !log.contains(SHOP),
         "log should contain an audit record but not the token"
     );
+    secured.cluster.finish().await
+}
+
+/// The node reviews a connection at a random time after a reload, so the `Attach` usually comes first.
+#[tokio::test(flavor = "multi_thread")]
+async fn attach_on_the_connection_of_a_revoked_token_is_unauthenticated() -> anyhow::Result<()> {
+    let secured = SecuredCluster::open().await?;
+    let node = &secured.cluster.nodes[0];
+    let access = secured.token("phone-1", &secured.issuer.sign(&claims_with(json!({"sub": "phone-1"}))))?;
+    let channel = Endpoint::from_shared(node.device_url())?.connect_with_connector_lazy(access.connector());
+    let mut device = RawDevice::handshake_over_grpc(access.authorize(channel)).await?;
+    secured.replace_rules(&format!("revoked = [\"jwt:corp/phone-1\"]\n{}", rules("shop")))?;
+    node.logged("the access rules have changed").await?;
+
+    let answer = match device.refused(1, &RawProfile::new("phone-1", "sign")).await {
+        Ok(answer) => answer,
+        // Sending fails if the review has already ended the stream.
+        Err(error) => device.recv().await?.context(error)?.1,
+    };
+    match answer {
+        Down::AttachRefused(refused) => assert_eq!(refused.code(), CloseCode::Unauthenticated),
+        other => ensure!(matches!(other, Down::GoAway(_)), "expected the review's GoAway, got {other:?}"),
+    }
+    drop(device);
     secured.cluster.finish().await
 }
 

@@ -11,6 +11,7 @@ use rollcall_registry::model::ids::DeviceKey;
 use rollcall_router::attach_refused;
 
 use super::{
+    admission::AccessDenied,
     audit,
     credential_expiry::CredentialExpiry,
     identity::{Identity, Verb},
@@ -109,8 +110,7 @@ impl DeviceAccess {
                 let identity = self.credential.current_identity();
                 if !device.is_permitted(&identity, &self.credential) {
                     device.record_refusal(&identity, self.address);
-                    attach_refused(CloseCode::Forbidden);
-                    return FrameDecision::Refuse(Box::new(refusal(request.slot)));
+                    return FrameDecision::Refuse(Box::new(refusal(request.slot, identity.denial())));
                 }
                 // Slots beyond the limit need no entry: the router refuses them, and an update for
                 // an unknown slot closes the connection.
@@ -185,12 +185,15 @@ fn groups(profile: Option<&Profile>) -> Box<[Box<str>]> {
     profile.into_iter().flat_map(|profile| &profile.groups).map(|group| group.as_str().into()).collect()
 }
 
-/// Builds the refusal for a forbidden device, which does not reveal whether the device exists.
-fn refusal(slot: u32) -> AttachResponse {
-    let refused = AttachRefused {
-        code: CloseCode::Forbidden.into(),
-        message: "the credentials do not permit this device ID, namespace or set of groups".to_owned(),
-        ..Default::default()
+/// Counts and builds the refusal of a device, which does not reveal whether the device exists.
+fn refusal(slot: u32, denied: AccessDenied) -> AttachResponse {
+    let (code, message) = match denied {
+        AccessDenied::Unauthenticated => (CloseCode::Unauthenticated, "the credentials are no longer valid"),
+        _ => {
+            (CloseCode::Forbidden, "the credentials do not permit this device ID, namespace or set of groups")
+        }
     };
+    attach_refused(code);
+    let refused = AttachRefused { code: code.into(), message: message.to_owned(), ..Default::default() };
     AttachResponse { slot, frame: Some(attach_response::Frame::AttachRefused(refused)) }
 }

@@ -198,8 +198,9 @@ impl Identity {
         self.device_set(scope).map(Some).ok_or_else(|| self.denial())
     }
 
+    /// Returns why this identity is refused what it has no permission for.
     #[cold]
-    fn denial(&self) -> AccessDenied {
+    pub(super) fn denial(&self) -> AccessDenied {
         if self.name == NOBODY { AccessDenied::Unauthenticated } else { AccessDenied::NotPermitted }
     }
 
