@@ -129,6 +129,11 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
         self.control.is_empty() && self.small.is_empty() && self.large.is_empty()
     }
 
+    /// Returns true if a part of a large payload is ready to send.
+    pub fn has_parts(&self) -> bool {
+        !self.large.is_empty()
+    }
+
     /// Returns the maximum chunk size.
     pub fn chunk_bytes(&self) -> usize {
         self.chunk_bytes as usize
@@ -259,14 +264,18 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
         self.pop_limited(usize::MAX)
     }
 
-    /// Like [`Self::pop`], but a chunk has at most `chunk_limit` bytes.
+    /// Like [`Self::pop`], but a chunk has at most `chunk_limit` bytes. If that is 0, large payloads
+    /// wait.
     pub fn pop_limited(&mut self, chunk_limit: usize) -> Option<Next<C, S, K>> {
         if let Some(frame) = self.control.pop_front() {
             return Some(Next::Control(frame));
         }
         let chunk_is_due =
             self.small.is_empty() || u32::from(self.small_since_chunk) >= SMALL_FRAMES_PER_CHUNK;
-        if chunk_is_due && let Some(part) = self.pop_part(chunk_limit) {
+        if chunk_is_due
+            && chunk_limit > 0
+            && let Some(part) = self.pop_part(chunk_limit)
+        {
             self.small_since_chunk = 0;
             return Some(part);
         }

@@ -67,6 +67,11 @@ impl<C> ResultQueue<C> {
         self.frames.is_idle()
     }
 
+    /// Returns true if a part of a large result is ready to send.
+    pub fn has_parts(&self) -> bool {
+        self.frames.has_parts()
+    }
+
     /// Queues a small frame.
     pub fn push(&mut self, frame: AttachRequest) {
         self.frames.push_small((frame, None));
@@ -146,7 +151,8 @@ impl<C> ResultQueue<C> {
         self.pop_limited(usize::MAX)
     }
 
-    /// Like [`Self::pop`], but a chunk has at most `chunk_limit` bytes.
+    /// Like [`Self::pop`], but a chunk has at most `chunk_limit` bytes. If that is 0, large results
+    /// wait.
     pub fn pop_limited(&mut self, chunk_limit: usize) -> Option<(AttachRequest, Option<C>)> {
         match self.frames.pop_limited(chunk_limit)? {
             Next::Control(never) => match never {},

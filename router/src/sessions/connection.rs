@@ -8,6 +8,7 @@
 //! A transport uses the connection through two handles: `DeviceConnection` for incoming frames and
 //! `OutgoingFrames` for outgoing ones.
 
+mod call_pacer;
 pub(crate) mod device_connection;
 pub(crate) mod effects;
 pub(crate) mod host;

@@ -4,10 +4,16 @@
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use prost::Message;
 use rollcall_cluster_tests::{
     Cluster, Proxy, ProxyMode, RawDevice, RawProfile, SPREAD_TIMEOUT, call, metric, wait_until,
 };
-use rollcall_proto::{api::InvokeRequest, device::attach_response::Frame as Down};
+use rollcall_proto::{
+    api::InvokeRequest,
+    device::{
+        AttachResponse, Hello, Ping, Pong, attach_request::Frame as Up, attach_response::Frame as Down,
+    },
+};
 
 /// How long to wait for the node to fill all buffers on the stalled connection. If it is too short,
 /// fewer chunks are queued and the test still passes.
@@ -47,5 +53,44 @@ async fn small_call_waits_for_few_chunks_of_large_call() -> anyhow::Result<()> {
     }
     // The proxy buffers up to 192 KiB of this.
     ensure!(ahead <= 640 << 10, "{ahead} bytes were ahead of the small call");
+    Ok(())
+}
+
+/// A device that reads without answering pings looks like a proxy that buffers everything.
+#[tokio::test(flavor = "multi_thread")]
+async fn large_call_waits_for_pongs_but_small_call_does_not() -> anyhow::Result<()> {
+    let cluster = Cluster::start(1).await?;
+    let node = &cluster.nodes[0];
+    let mut device = RawDevice::connect(&node.device_url().replacen("http", "ws", 1)).await?;
+    let hello =
+        Hello { protocol_min: 1, protocol_max: 1, credit: true, window_bytes: 4 << 20, ..Default::default() };
+    device.send(0, Up::Hello(hello))?;
+    device.recv().await?;
+    device.attach(1, &RawProfile::new("far", "far").capacity(2)).await?;
+    let start_call = |bytes: usize| {
+        let request = InvokeRequest { payload: vec![7; bytes].into(), ..call("far", "echo") };
+        node.api().map(|api| tokio::spawn(async move { api.call(request).await }))
+    };
+
+    start_call(3 << 20)?;
+    let (mut ahead, mut ping, mut small_call) = (0, 0, None);
+    loop {
+        let Some(frame) = AttachResponse::decode(device.recv_message().await?.into_data())?.frame else {
+            continue;
+        };
+        match frame {
+            Down::Call(call) if call.payload.is_empty() => break,
+            Down::Chunk(chunk) => ahead += chunk.data.len(),
+            Down::Ping(Ping { number }) => ping = number,
+            _ => {}
+        }
+        if ahead >= 1 << 20 && small_call.is_none() {
+            small_call = Some(start_call(0)?);
+        }
+    }
+    ensure!(ahead <= (1 << 20) + (64 << 10), "{ahead} bytes were ahead of the small call");
+
+    device.send(0, Up::Pong(Pong { number: ping }))?;
+    while !matches!(device.recv().await?.context("the stream ended")?.1, Down::Chunk(chunk) if chunk.last) {}
     Ok(())
 }

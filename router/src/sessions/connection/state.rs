@@ -30,13 +30,14 @@ use rollcall_registry::{
     model::{ids::Epoch, profile::Profile},
     rng::SeededMap,
 };
-use rollcall_session::{ChunkLimit, ReceiveCredit};
+use rollcall_session::ReceiveCredit;
 use rollcall_transport::ConnectionBudget;
 use tokio::time::Instant;
 
 pub(crate) use self::{detached::Location, writing::WriteStep};
 use self::{detached::MovedSessions, events::ClosedSlots, filter::Filtered};
 use super::{
+    call_pacer::CallPacer,
     effects::Effects,
     liveness::Liveness,
     result_window::ResultWindow,
@@ -107,7 +108,7 @@ pub(crate) struct State {
     filtered: Option<Box<Filtered>>,
     outbox: Outbox,
     /// Allocated by the first chunk.
-    chunk_limit: Option<Box<ChunkLimit<Instant>>>,
+    pacer: Option<Box<CallPacer>>,
     receiving: ReceiveCredit<PayloadKey>,
     /// `None` if the agent does not support windows.
     window: Option<ResultWindow>,
@@ -154,7 +155,7 @@ impl State {
             moved: None,
             filtered: None,
             outbox: Outbox::new(limits::CHUNK_BYTES),
-            chunk_limit: None,
+            pacer: None,
             receiving: ReceiveCredit::new(limits::UNCREDITED_BYTES),
             window: None,
             liveness: Liveness::new(now),

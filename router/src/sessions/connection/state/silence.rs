@@ -48,6 +48,9 @@ impl State {
     /// Updates the round-trip time if the pong's `number` matches the latest ping. An unprompted pong
     /// after a large payload shows that the agent is reading it, however slowly.
     pub(super) fn pong_received(&mut self, number: u64, now: Instant) {
+        if let Some(pacer) = &mut self.pacer {
+            pacer.pong_received(number, now);
+        }
         if number == 0 && self.liveness.has_unanswered_payload() {
             self.stuck_since = self.stuck_since.map(|_| now);
             for slot in self.slots.values_mut() {

@@ -7,7 +7,7 @@ use std::{
 
 use rollcall_proto::device::AttachResponse;
 use rollcall_registry::model::ids::NodeId;
-use rollcall_session::{ChunkLimit, Next, limits::SLOW_CHUNK_BYTES};
+use rollcall_session::{Next, limits::SLOW_CHUNK_BYTES};
 use tokio::time::Instant;
 
 use super::{Slot, State};
@@ -15,6 +15,7 @@ use crate::{
     limits,
     model::call_token::CallToken,
     sessions::connection::{
+        call_pacer::CallPacer,
         effects::Effects,
         host::Host,
         outgoing_frame::{OutgoingChunk, OutgoingFrame},
@@ -33,7 +34,7 @@ impl State {
         if self.is_ending() {
             self.release_window();
         }
-        if self.outbox.is_idle() && !self.is_ending() {
+        if !self.has_frames() && !self.is_ending() {
             return;
         }
         self.stuck_since.get_or_insert_with(now);
@@ -55,10 +56,14 @@ impl State {
         step: &mut WriteStep<'_>,
         effects: &mut Effects,
     ) -> Poll<Option<OutgoingFrame>> {
-        let limit = self.chunk_limit.as_ref().map_or(SLOW_CHUNK_BYTES, |limit| limit.bytes(step.now));
+        let limit = match &self.pacer {
+            _ if self.is_paced() => 0,
+            Some(pacer) => pacer.chunk_bytes(step.now),
+            None => SLOW_CHUNK_BYTES,
+        };
         while let Some(next) = self.outbox.pop_limited(limit) {
             let Some(frame) = self.frame_of(next, step, effects) else { continue };
-            self.stuck_since = (!self.outbox.is_idle()).then_some(step.now);
+            self.stuck_since = self.has_frames().then_some(step.now);
             return Poll::Ready(Some(frame));
         }
         self.stuck_since = None;
@@ -71,6 +76,27 @@ impl State {
         Poll::Pending
     }
 
+    /// Returns `true` if chunks must wait until earlier ones have arrived.
+    fn is_paced(&self) -> bool {
+        self.pacer.as_ref().is_some_and(|pacer| pacer.is_full()) && !self.is_ending()
+    }
+
+    /// Returns `true` if a frame can be written now.
+    fn has_frames(&self) -> bool {
+        let has_small = self.outbox.queued_control() + self.outbox.queued_small() > 0;
+        has_small || (self.outbox.has_parts() && !self.is_paced())
+    }
+
+    fn chunk_sent(&mut self, bytes: usize, now: Instant) {
+        let has_probes = self.window.is_some() && self.transport.answers_pings();
+        let mut pacer = self.pacer.take().unwrap_or_else(|| Box::new(CallPacer::new(has_probes, now)));
+        if pacer.chunk_sent(bytes, now) && !self.is_ending() {
+            self.probe(now);
+            pacer.probe_sent(self.pings.into(), now);
+        }
+        self.pacer = Some(pacer);
+    }
+
     fn frame_of(
         &mut self,
         next: Next<Box<AttachResponse>, PayloadKey, PayloadKey>,
@@ -80,8 +106,7 @@ impl State {
         match next {
             Next::Control(frame) => Some(OutgoingFrame::Other(frame)),
             Next::Chunk { key: (slot, tag), data, last } => {
-                let limit = self.chunk_limit.get_or_insert_with(|| Box::new(ChunkLimit::new(step.now)));
-                limit.record(data.len(), step.now);
+                self.chunk_sent(data.len(), step.now);
                 self.liveness.frame_written((slot, tag), data.len(), step.now);
                 Some(OutgoingFrame::Chunk(OutgoingChunk { slot, tag, data, last }))
             }
