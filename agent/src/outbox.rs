@@ -5,6 +5,8 @@
 //! with small frames and applies flow control. The transport pulls data when it is ready, so a
 //! stalled connection never blocks the worker.
 
+mod pacer;
+
 use std::{
     convert::Infallible,
     pin::Pin,
@@ -16,7 +18,7 @@ use bytes::Bytes;
 use http_body::{Body, Frame};
 use prost::Message;
 use rollcall_proto::{
-    device::{self as wire, AttachRequest, attach_request},
+    device::{self as wire, AttachRequest, attach_request, attach_response},
     field_numbers::device as field,
     fields::{put_length, put_message, put_number},
     grpc_messages::MessageWriter,
@@ -27,6 +29,7 @@ use tokio::{
     time::Instant,
 };
 
+use self::pacer::Pacer;
 use crate::{
     core::{CallId, CallResult},
     limits,
@@ -50,6 +53,8 @@ struct State {
     queue: ResultQueue<Taken>,
     chunk_bytes: usize,
     chunk_limit: ChunkLimit<Instant>,
+    /// Set once the node has announced acknowledgements.
+    pacer: Option<Box<Pacer>>,
     /// Set while the transport is waiting for data.
     transport: Option<Waker>,
     has_ended: bool,
@@ -80,6 +85,7 @@ impl Outbox {
             queue: ResultQueue::default(),
             chunk_bytes: limits::CHUNK_BYTES,
             chunk_limit: ChunkLimit::new(Instant::now()),
+            pacer: None,
             transport: None,
             has_ended: false,
             received_at: None,
@@ -139,6 +145,21 @@ impl Outbox {
     /// Adds an `AckRequest` behind all results so far.
     pub(crate) fn request_ack(&self) {
         self.lock().queue.request_ack();
+    }
+
+    /// Passes a frame from the node to the pacer. Returns true if it needs no other handling.
+    pub(crate) fn observe(&self, frame: &attach_response::Frame) -> bool {
+        use attach_response::Frame::{Ack, Chunk, Welcome};
+        let mut state = self.lock();
+        match (frame, &mut state.pacer) {
+            (Welcome(welcome), None) if welcome.acks => {
+                state.pacer = Some(Box::new(Pacer::new(Instant::now())));
+            }
+            (Chunk(_), Some(pacer)) => pacer.call_chunk_received(Instant::now()),
+            (Ack(_), Some(pacer)) => return pacer.acknowledge(Instant::now()),
+            _ => {}
+        }
+        false
     }
 
     /// Records that bytes are arriving. Sends a `Pong` if they have done so for a while without any frame
@@ -216,7 +237,7 @@ impl Outbox {
         let limit = state.chunk_limit.bytes(now);
         let mut batch_bytes = limits::WRITTEN_TOGETHER_BYTES;
         while state.ready.len() < batch_bytes
-            && let Some((frame, taken)) = state.queue.pop_limited(limit)
+            && let Some((frame, taken)) = state.pop(limit, now)
         {
             if let Some(attach_request::Frame::Chunk(chunk)) = &frame.frame {
                 state.chunk_limit.record(chunk.data.len(), now);
@@ -234,6 +255,13 @@ impl Outbox {
 }
 
 impl State {
+    fn pop(&mut self, chunk_limit: usize, now: Instant) -> Option<(AttachRequest, Option<Taken>)> {
+        match &mut self.pacer {
+            Some(pacer) if !self.has_ended => pacer.pop(&mut self.queue, chunk_limit, now),
+            _ => self.queue.pop_limited(chunk_limit),
+        }
+    }
+
     /// Returns whether a frame can bypass the queue: no queued frame must precede it, and the send
     /// buffer is not full.
     fn can_bypass_queue(&self) -> bool {

@@ -239,7 +239,7 @@ impl Worker {
         }
     }
 
-    fn outbox(&self, connection: ConnectionId) -> Option<&Arc<Outbox>> {
+    pub(super) fn outbox(&self, connection: ConnectionId) -> Option<&Arc<Outbox>> {
         self.connections.iter().find(|open| open.id == connection).map(|open| &open.outbox)
     }
 

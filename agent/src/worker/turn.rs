@@ -182,7 +182,9 @@ impl Worker {
                 if let Frame::Attached(it) = &frame {
                     self.access.attached(&it.cluster_id, it.epoch, &it.resume_token);
                 }
-                self.input(Input::Frame(connection, slot, Box::new(frame)));
+                if !self.outbox(connection).is_some_and(|outbox| outbox.observe(&frame)) {
+                    self.input(Input::Frame(connection, slot, Box::new(frame)));
+                }
             }
             // Ignore frame types from newer protocol versions.
             Ok(AttachResponse { frame: None, .. }) => {}

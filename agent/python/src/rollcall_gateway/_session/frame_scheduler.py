@@ -64,6 +64,11 @@ class FrameScheduler(Generic[F, K]):
         """Returns the number of queued frames and large payloads, including blocked ones."""
         return len(self._control) + len(self._small) + len(self._large) + len(self._blocked)
 
+    @property
+    def has_parts(self) -> bool:
+        """True if a part of a large payload is ready to send."""
+        return bool(self._large)
+
     def payloads(self) -> set[K]:
         """Returns the keys of the large payloads, including blocked ones."""
         return {large.key for large in self._large} | self._blocked.keys()
@@ -106,24 +111,27 @@ class FrameScheduler(Generic[F, K]):
             self._return_share(large)
         return sum(len(large.payload) for large in dropped)
 
-    def pop(self) -> F | Part[K] | None:
-        """Removes and returns the next frame or chunk, or None if nothing can be sent."""
+    def pop(self, chunk_limit: int | None = None) -> F | Part[K] | None:
+        """Removes and returns the next frame or chunk, or None if nothing can be sent.
+
+        A chunk has at most `chunk_limit` bytes. If that is 0, large payloads wait.
+        """
         if self._control:
             return self._control.popleft()
-        if self._large and (not self._small or self._small_since_chunk >= SMALL_FRAMES_PER_CHUNK):
+        if self._large and chunk_limit != 0 and (not self._small or self._small_since_chunk >= SMALL_FRAMES_PER_CHUNK):
             self._small_since_chunk = 0
-            return self._pop_part(self._large.popleft())
+            return self._pop_part(self._large.popleft(), min(self.chunk_bytes, chunk_limit or self.chunk_bytes))
         if not self._small:
             return None
         self._small_since_chunk += 1
         return self._small.popleft()
 
-    def _pop_part(self, large: _Large[F, K]) -> F | Part[K]:
+    def _pop_part(self, large: _Large[F, K], chunk_bytes: int) -> F | Part[K]:
         if large.first is not None:
             first, large.first = large.first, None
             self._wait_for_turn(large)
             return first
-        max_bytes = self.chunk_bytes if large.credit is None else min(self.chunk_bytes, large.credit)
+        max_bytes = chunk_bytes if large.credit is None else min(chunk_bytes, large.credit)
         data, large.payload = bytes(large.payload[:max_bytes]), large.payload[max_bytes:]
         if large.credit is not None:
             large.credit -= len(data)

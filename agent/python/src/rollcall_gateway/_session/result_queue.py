@@ -37,6 +37,11 @@ class ResultQueue:
         """Returns the number of queued frames and large results."""
         return len(self._frames) + len(self._replays)
 
+    @property
+    def has_parts(self) -> bool:
+        """True if a part of a large result is ready to send."""
+        return self._frames.has_parts
+
     def agree(self, chunk_bytes: int, *, on_credit: bool) -> None:
         """Applies the negotiated chunk size and flow control mode."""
         self._frames.chunk_bytes = chunk_bytes
@@ -93,9 +98,9 @@ class ResultQueue:
             self._before_ack_request = {key for key in self._before_ack_request if key[0] != slot}
             self._release_ack_request()
 
-    def pop(self) -> Outgoing | None:
-        """Removes and returns the next frame, or None if nothing can be sent."""
-        frame = self._frames.pop()
+    def pop(self, chunk_limit: int | None = None) -> Outgoing | None:
+        """Removes and returns the next frame, or None if nothing can be sent. See `FrameScheduler.pop`."""
+        frame = self._frames.pop(chunk_limit)
         if not isinstance(frame, Part):
             return frame
         slot, tag = frame.key

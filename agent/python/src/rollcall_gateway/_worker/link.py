@@ -10,8 +10,9 @@ from .._core import limits
 from .._core.admission import SLOT
 from .._core.events import Connected, Input, Lost, Written
 from .._exceptions import log_exception, reason
-from .._session.messages import FROM_DEVICE, Event, Hello, Pong, encode_frame
-from .._session.result_queue import ResultQueue
+from .._session.messages import FROM_DEVICE, Ack, Chunk, Event, FromNode, Hello, Pong, Welcome, encode_frame
+from .._session.pacer import Pacer
+from .._session.result_queue import Outgoing, ResultQueue
 from .._websocket.protocol import WebSocket
 from .dial import Dialler, NotOpened
 from .event_room import EventRoom
@@ -51,6 +52,8 @@ class Link(WebSocket):
         self._report = report
         self._deliver = receive
         self._loop = asyncio.get_running_loop()
+        #: Set once the node has announced acknowledgements.
+        self._pacer: Pacer | None = None
         self._is_ending = False
         self._is_flush_scheduled = False
         #: True if an unprompted `Pong` was sent since the last read.
@@ -88,7 +91,7 @@ class Link(WebSocket):
     def flush(self) -> None:
         """Writes queued frames for as long as the transport accepts them."""
         try:
-            while self.is_writable and (frame := self.queue.pop()):
+            while self.is_writable and (frame := self._pop()):
                 self.send(encode_frame(FROM_DEVICE, frame.slot, frame.body))
                 if frame.call is not None:
                     self._report(Written(frame.call))
@@ -100,6 +103,19 @@ class Link(WebSocket):
         if self._is_ending and self.is_writable:
             self.send_close()
         self.write()
+
+    def observe(self, body: FromNode, now: float) -> bool:
+        """Passes a frame from the node to the pacer. Returns True if it needs no other handling."""
+        if isinstance(body, Welcome) and body.acks and self._pacer is None:
+            self._pacer = Pacer()
+        if self._pacer is None or not isinstance(body, (Ack, Chunk)):
+            return False
+        if self.queue.has_parts:
+            self.wake()
+        if isinstance(body, Ack):
+            return self._pacer.acknowledge(now)
+        self._pacer.call_chunk_received(now)
+        return False
 
     def end(self) -> None:
         """Closes the connection once the queue is empty."""
@@ -134,6 +150,11 @@ class Link(WebSocket):
     def ended(self, why: str) -> None:
         """Reports the lost connection."""
         self._report(Lost(self.id, f"the connection to {self.server} {why}"))
+
+    def _pop(self) -> Outgoing | None:
+        if self._pacer is None or self._is_ending or not len(self.queue):
+            return self.queue.pop()
+        return self._pacer.pop(self.queue, self._loop.time())
 
     def _flush_scheduled(self) -> None:
         self._is_flush_scheduled = False

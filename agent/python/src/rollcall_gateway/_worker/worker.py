@@ -204,7 +204,7 @@ class Worker:
                     slot, body = decode_frame(FROM_NODE, message)
                 if type(body) is Call and slot == SLOT and (call_id := admit(link.id, body, now)):
                     self._start(link, now, call_id, body, None if body.remaining is None else now + body.remaining)
-                elif body is not None:
+                elif body is not None and not link.observe(body, now):
                     self._step(Received(link.id, slot, body), link)
         except MalformedFrame as error:
             link.fail(f"carried a malformed frame: {error}")
