@@ -1,7 +1,6 @@
-"""Large replies of JavaScript and Java devices on slow, distant and changing links.
+"""Large replies on slow, distant and changing links, which test the pacing of devices and nodes.
 
-These libraries pace their replies, because they cannot limit a socket's unsent data. The peer is
-the Rust agent, which can. Each device is new, and has its own link.
+The other libraries are compared with the Rust agent. Each device is new, and has its own link.
 """
 
 import argparse
@@ -21,7 +20,7 @@ ROUNDS = 3
 TOOLS = ("java", "javac", "node")
 USES_PACKAGES = True
 
-LIBRARIES = (Library.RUST, Library.JAVASCRIPT, "Java")
+LIBRARIES = (Library.RUST, Library.PYTHON, Library.JAVASCRIPT, "Java")
 
 SLOW = Shape(round_trip_seconds=0.4, bits_per_second=256_000, queue_bytes=32_000)
 MEDIUM = Shape(round_trip_seconds=0.1, bits_per_second=2_000_000, queue_bytes=64_000)
@@ -128,6 +127,9 @@ SCENARIOS = {
         "500 KB each way at 256 kbit/s, with an ingress", both_directions(500_000), SLOW, INGRESS_PORT
     ),
     "both": Scenario("4 MB each way at 2 Mbit/s", both_directions(4_000_000), MEDIUM),
+    "both-ingress": Scenario(
+        "4 MB each way at 2 Mbit/s, with an ingress", both_directions(4_000_000), MEDIUM, INGRESS_PORT
+    ),
 }
 
 
