@@ -81,7 +81,7 @@ pub const ATTACH_TIMEOUT: Duration = Duration::from_secs(15);
 /// The bytes that count as progress of a frame that is still arriving. Pings do not add up to this
 /// within a heartbeat timeout, and 32 kbit/s carry it in half a second.
 pub const RECEIVING_BYTES: usize = 2 * 1024;
-/// How long bytes may keep arriving without any frame from the agent, before it sends a `Pong` to show
+/// How long bytes may keep arriving without a response from the agent, before it sends a `Pong` to show
 /// that it is alive. A node considers a device silent after three seconds.
 pub const RECEIVING_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval of HTTP/2 keepalive pings, which detect a dead network path even when no heartbeat

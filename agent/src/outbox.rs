@@ -29,7 +29,7 @@ use tokio::{
     time::Instant,
 };
 
-use self::pacer::Pacer;
+use self::pacer::ResultPacer;
 use crate::{
     core::{CallId, CallResult},
     limits,
@@ -54,13 +54,14 @@ struct State {
     chunk_bytes: usize,
     chunk_limit: ChunkLimit<Instant>,
     /// Set once the node has announced acknowledgements.
-    pacer: Option<Box<Pacer>>,
+    pacer: Option<Box<ResultPacer>>,
     /// Set while the transport is waiting for data.
     transport: Option<Waker>,
     has_ended: bool,
     /// The latest report of arriving bytes.
     received_at: Option<Instant>,
-    /// The first such report since the transport last took a frame.
+    /// The first such report since the agent last responded to a frame. Chunks and events do not count,
+    /// because they do not show that the agent is reading.
     unanswered_since: Option<Instant>,
 }
 
@@ -109,6 +110,9 @@ impl Outbox {
         budget: Option<OwnedSemaphorePermit>,
     ) -> Result<(), Full> {
         let mut state = self.lock();
+        if budget.is_none() {
+            state.unanswered_since = None;
+        }
         if state.can_bypass_queue() {
             write(frame, &mut state.ready);
             return Ok(());
@@ -133,6 +137,7 @@ impl Outbox {
         result: CallResult,
     ) -> Result<Option<CallId>, Full> {
         let mut state = self.lock();
+        state.unanswered_since = None;
         if result.body.len() <= state.chunk_bytes && state.can_bypass_queue() {
             result.write(slot, &mut state.ready);
             return Ok(call);
@@ -153,22 +158,21 @@ impl Outbox {
         let mut state = self.lock();
         match (frame, &mut state.pacer) {
             (Welcome(welcome), None) if welcome.acks => {
-                state.pacer = Some(Box::new(Pacer::new(Instant::now())));
+                state.pacer = Some(Box::new(ResultPacer::new(Instant::now())));
             }
-            (Chunk(_), Some(pacer)) => pacer.call_chunk_received(Instant::now()),
-            (Ack(_), Some(pacer)) => return pacer.acknowledge(Instant::now()),
+            (Chunk(_), Some(pacer)) => pacer.call_chunk_received(),
+            (Ack(ack), Some(pacer)) => return pacer.acknowledge(ack, Instant::now()),
             _ => {}
         }
         false
     }
 
-    /// Records that bytes are arriving. Sends a `Pong` if they have done so for a while without any frame
+    /// Records that bytes are arriving. Sends a `Pong` if they have done so for a while without a response
     /// from the agent, because the node's `Ping` may be waiting behind them.
     pub(crate) fn report_receiving(&self, now: Instant) {
         let mut state = self.lock();
         state.received_at = Some(now);
         if now >= *state.unanswered_since.get_or_insert(now) + limits::RECEIVING_INTERVAL {
-            state.unanswered_since = None;
             drop(state);
             let pong = attach_request::Frame::Pong(wire::Pong { number: 0 });
             // A full outbox has other frames to send.
@@ -236,7 +240,8 @@ impl Outbox {
         let now = Instant::now();
         let limit = state.chunk_limit.bytes(now);
         let mut batch_bytes = limits::WRITTEN_TOGETHER_BYTES;
-        while state.ready.len() < batch_bytes
+        // The probe behind the last chunk must not stay behind, because an idle queue is not polled.
+        while (state.ready.len() < batch_bytes || state.queue.is_idle())
             && let Some((frame, taken)) = state.pop(limit, now)
         {
             if let Some(attach_request::Frame::Chunk(chunk)) = &frame.frame {
@@ -326,10 +331,7 @@ impl Body for OutboxBody {
             self.0.fill(&mut state);
         }
         match state.ready.take() {
-            Some(piece) => {
-                state.unanswered_since = None;
-                Poll::Ready(Some(Ok(Frame::data(piece))))
-            }
+            Some(piece) => Poll::Ready(Some(Ok(Frame::data(piece)))),
             None if state.has_ended => Poll::Ready(None),
             None => {
                 state.transport = Some(cx.waker().clone());

@@ -96,11 +96,12 @@ async fn only_large_payloads_wait_for_credit_in_both_directions() {
     let (_, attach_request::Frame::Result(first)) = connection.next().await else {
         panic!("expected Result")
     };
-    assert_eq!((first.payload.len(), first.payload_bytes), (part, payload.len() as u64));
+    assert_eq!((first.payload.len(), first.payload_bytes), (1024, payload.len() as u64));
     connection.call(2, "echo", pattern(10)).await;
     assert_eq!(connection.result().await.tag, 2);
 
-    connection.send(1, Frame::Credit(wire::Credit { tag: 1, bytes: missing, messages: 0 })).await;
+    let bytes = first.payload_bytes - first.payload.len() as u64;
+    connection.send(1, Frame::Credit(wire::Credit { tag: 1, bytes, messages: 0 })).await;
     let mut arrived = first.payload.to_vec();
     while arrived.len() < payload.len() {
         match connection.next().await {

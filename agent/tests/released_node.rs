@@ -44,7 +44,7 @@ impl Record {
             match &mut frame {
                 // Released nodes ignore these fields, which are newer than the recording.
                 attach_request::Frame::Hello(hello) => {
-                    (hello.window_bytes, hello.streams, hello.resends) = (0, false, false);
+                    (hello.window_bytes, hello.streams, hello.resends, hello.acks) = (0, false, false, false);
                 }
                 attach_request::Frame::Attach(attach) => attach.instance = INSTANCE,
                 attach_request::Frame::Refused(refused) => refused.message.clear(),

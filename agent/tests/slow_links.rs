@@ -40,8 +40,12 @@ async fn large_reply_delays_small_reply_by_few_chunks() {
     }
     proxy.set(ProxyMode::Forward);
     let mut ahead = 0;
-    while !matches!(connection.next().await.1, Frame::Result(result) if result.tag == 2) {
-        ahead += 1;
+    loop {
+        match connection.next().await.1 {
+            Frame::Result(result) if result.tag == 2 => break,
+            Frame::Chunk(chunk) => ahead += chunk.data.len(),
+            _ => {}
+        }
     }
-    assert!(ahead <= 8, "{ahead} chunks were ahead of the small reply");
+    assert!(ahead <= 192 << 10, "{ahead} bytes were ahead of the small reply");
 }

@@ -25,6 +25,8 @@ pub(crate) struct RouterContext {
     pub(crate) activity: Mutex<ActivityLog>,
     /// Recent session ends and failed calls, by device.
     pub(crate) device_log: DeviceLog,
+    /// The origin of the clock that `Ack` frames report.
+    pub(crate) started_at: Instant,
     draining: AtomicBool,
 }
 
@@ -41,6 +43,7 @@ impl RouterContext {
             load_monitor: LoadMonitor::default(),
             activity: Mutex::new(ActivityLog::new(Instant::now())),
             device_log: DeviceLog::default(),
+            started_at: Instant::now(),
             draining: false.into(),
         }
     }

@@ -5,6 +5,8 @@
 export const PAYLOAD_BYTES = 16 * 1024 * 1024;
 /** Default chunk size for large results, unless `Welcome` specifies one. */
 export const CHUNK_BYTES = 64 * 1024;
+/** The first part of a large result. It is small, so that the rest can be paced. */
+export const FIRST_PART_BYTES = 1024;
 /** Maximum small frames between two chunks, so that large payloads are never starved. */
 export const SMALL_FRAMES_PER_CHUNK = 16;
 /** Total credit for partially received payloads. */

@@ -186,7 +186,7 @@ test('frame encoding matches the released golden frames', () => {
   // As in proto/session/src/released_frames.rs.
   const frames = {
     agent: {
-      Hello: { protocolMin: 1, protocolMax: 2, agent: 'agent/0.1.0', credit: true, windowBytes: 0, heartbeatInterval: undefined, streams: false, resends: false },
+      Hello: { protocolMin: 1, protocolMax: 2, agent: 'agent/0.1.0', credit: true, windowBytes: 0, heartbeatInterval: undefined, streams: false, resends: false, acks: false },
       Attach: {
         namespace: 'blue', deviceId: 'phone-1', instance: 2n ** 64n - 1n, attachNumber: 3, profile, clusterId: 'k', newestEpoch: 1n << 40n,
         resumeToken: text('resume'), running: [text('runs'), text('runs too')], finished: [text('finished')], gone: [text('gone')], listsAll: true, stopping: false,
@@ -207,6 +207,7 @@ test('frame encoding matches the released golden frames', () => {
       Credentials: { token: 'secret' },
       Started: { tag: 5 },
       Streams: { open: 2 },
+      Ack: { clockMillis: 70_000 },
       AckRequest: {},
       Missing: { tokens: [text('call')], epoch: 6n },
       Stopping: {},
@@ -233,7 +234,8 @@ test('frame encoding matches the released golden frames', () => {
       Closed: { code: 13, message: 'does not read', retryAfter: duration },
       Updated: { updateNumber: 4 },
       Window: { bytes: 70_000 },
-      Ack: {},
+      Ack: { clockMillis: 70_000 },
+      AckRequest: {},
       Resend: { tokens: [text('call')], epoch: 6n },
     },
   };

@@ -21,12 +21,12 @@ const GZIP_METADATA = { 'rollcall-content-encoding': 'gzip' };
 test('chunks within the flow-control window are sent without waiting for credit', async (t) => {
   const { connection } = await attachDevice(t, { actions: { echo: (value) => value } });
   assert.equal(connection.hello.windowBytes, 4 * 1024 * 1024);
-  connection.send({ window: { bytes: 10 } });
+  connection.send({ window: { bytes: 65_546 - 1024 } });
   connection.call(1, 'echo', 'x'.repeat(65_536), { payloadBytes: 65_550 });
   connection.send({ slot: 1, chunk: { tag: 1, data: Buffer.from('0123456789abcd'), last: true } });
   await connection.next('credit');
-  await connection.next('result');
-  assert.equal(text((await connection.next('chunk')).data), '0123456789');
+  assert.equal((await connection.next('result')).payload.length, 1024);
+  assert.equal(text((await connection.next('chunk')).data), `${'x'.repeat(65_536 - 1024)}0123456789`);
   connection.send({ slot: 1, credit: { tag: 1, bytes: 14 } });
   assert.equal(text((await connection.next('chunk')).data), 'abcd');
 });

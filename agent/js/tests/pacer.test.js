@@ -4,13 +4,17 @@ import { Pacer } from '../src/device/pacer.js';
 import { ResultQueue } from '../src/device/result_queue.js';
 
 const KIB = 1024;
+const CLOCK_OFFSET = 86_400_000;
 
 /** A device's pacer and queue on a simulated link with an unlimited buffer. */
 class Link {
   now = 0;
   queue = new ResultQueue();
+  /** How long an `Ack` waits behind a large call. */
+  ackQueue = 0;
   #idleAt = 0;
-  #acks = [];
+  /** When the pending probes reach the node. */
+  #arrivals = [];
 
   constructor(roundTrip) {
     this.roundTrip = roundTrip;
@@ -28,7 +32,7 @@ class Link {
       const bytes = (next.frame.result?.payload ?? next.frame.chunk?.data)?.length ?? 0;
       total += bytes;
       this.#idleAt = Math.max(this.#idleAt, this.now) + bytes / rate;
-      if (next.frame.ackRequest) this.#acks.push(this.#idleAt + this.roundTrip);
+      if (next.frame.ackRequest) this.#arrivals.push(this.#idleAt + this.roundTrip / 2);
     }
     return total;
   }
@@ -38,10 +42,12 @@ class Link {
     const start = (this.now = Math.max(this.now, this.#idleAt));
     let delay = 0;
     this.reply(bytes);
-    for (this.send({ rate }); this.#acks.length; this.send({ rate })) {
+    for (this.send({ rate }); this.#arrivals.length; this.send({ rate })) {
       delay = Math.max(delay, this.#idleAt - this.now);
-      this.now = this.#acks.shift();
-      assert.ok(this.pacer.acknowledge());
+      const arrival = this.#arrivals.shift();
+      this.now = arrival + this.roundTrip / 2 + this.ackQueue;
+      if (this.ackQueue) this.pacer.callChunkReceived();
+      assert.ok(this.pacer.acknowledge(Math.floor(arrival) + CLOCK_OFFSET));
     }
     assert.equal(this.queue.length, 0);
     return { delay, idle: Math.round(this.#idleAt - start - bytes / rate) };
@@ -49,9 +55,11 @@ class Link {
 }
 
 test('keeps a slow link busy and its buffer short', () => {
-  const { delay, idle } = new Link(400).upload(2_000_000, 32);
-  assert.ok(delay < 4_000, `a small result would wait ${delay} ms`);
-  assert.ok(idle < 2_000_000 / 32 / 30, `the link was idle for ${idle} ms`);
+  for (const [rate, maxDelay] of [[4, 9_000], [32, 2_000]]) {
+    const { delay, idle } = new Link(400).upload(2_000_000, rate);
+    assert.ok(delay < maxDelay, `a small result would wait ${delay} ms`);
+    assert.ok(idle < 2_000_000 / rate / 30, `the link was idle for ${idle} ms`);
+  }
 });
 
 test('stops limiting a fast link, however distant', () => {
@@ -102,42 +110,27 @@ test('holds back neither small results nor a flush', () => {
   const link = new Link(100);
   link.reply(1_000_000);
   const first = link.send();
-  assert.ok(first < 128 * KIB);
+  assert.ok(first < 48 * KIB);
   link.reply(10, 2);
   assert.equal(link.send(), 10);
   assert.equal(link.send({ isFlushing: true }), 1_000_000 - first);
 });
 
-test('keeps sending while a large call delays the acknowledgements', () => {
-  const link = new Link(100);
-  link.reply(1_000_000);
-  link.send();
-  link.pacer.observe({ call: { payload: new Uint8Array(48 * KIB), payloadBytes: 0 } });
-  assert.equal(link.send(), 0);
-  link.pacer.observe({ call: { payload: new Uint8Array(48 * KIB), payloadBytes: 240 * KIB } });
-  assert.equal(link.send(), 48 * KIB);
-  link.pacer.observe({ chunk: { data: new Uint8Array(192 * KIB) } });
-  assert.equal(link.send(), 192 * KIB);
-});
-
-test('does not drain the link for an acknowledgement that has waited behind a large call', () => {
-  const link = new Link(100);
-  link.reply(1_000_000);
-  link.send();
-  link.now = 100;
-  link.pacer.acknowledge();
-  link.now = 8_000;
-  link.pacer.observe({ chunk: { data: new Uint8Array(240 * KIB) } });
-  link.pacer.acknowledge();
-  assert.ok(link.send() > 0);
+test('neither slows a fast link nor floods a slow one while a large call delays the acknowledgements', () => {
+  for (const [bytes, rate] of [[16_000_000, 256], [1_000_000, 16]]) {
+    const link = new Link(100);
+    link.ackQueue = 4_000;
+    const { delay, idle } = link.upload(bytes, rate);
+    assert.ok(delay < 9_000, `a small result would wait ${delay} ms`);
+    assert.ok(idle < 2 * link.ackQueue, `the link was idle for ${idle} ms`);
+  }
 });
 
 test('distinguishes the acknowledgements of probes from those of results', () => {
   const link = new Link(100);
-  link.reply(70_000);
   link.queue.requestAck();
   link.send();
   link.reply(70_000);
   link.send();
-  assert.deepEqual([1, 2, 3, 4].map(() => link.pacer.acknowledge()), [true, true, false, true]);
+  assert.deepEqual([1, 2].map(() => link.pacer.acknowledge(0)), [false, true]);
 });

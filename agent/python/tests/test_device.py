@@ -296,7 +296,7 @@ def test_large_payloads_are_chunked_with_flow_control() -> None:
         for start in range(50_000, len(whole), 50_000):
             await peer.send(wire.Chunk(1, whole[start : start + 50_000], start + 50_000 >= len(whole)))
         result = await peer.expect(wire.Result, tag=1)
-        assert (len(result.payload), result.payload_bytes) == (50_000, len(whole))
+        assert (len(result.payload), result.payload_bytes) == (1024, len(whole))
         # No more chunks are sent without credit, but pings still get a response.
         await peer.send(wire.Ping(1), slot=0)
         await peer.expect(wire.Pong)

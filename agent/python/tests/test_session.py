@@ -293,7 +293,7 @@ FRAMES = [
     wire.Closed(wire.CloseCode.TOO_SLOW, "does not read", 70_000.5),
     wire.Updated(4),
     wire.AckRequest(),
-    wire.Ack(),
+    wire.Ack(70_000),
     wire.Resend([b"call"], 6),
     wire.Missing([b"call"], 6),
     wire.Stopping(),

@@ -73,6 +73,11 @@ impl Core {
                 self.request_ack_for_results(id, out);
                 return false;
             }
+            (Frame::AckRequest(_), _) => {
+                let ack = wire::Ack { clock_millis: at.now.as_millis() as u64 };
+                out.push(Effect::send(id, 0, attach_request::Frame::Ack(ack)));
+                return false;
+            }
             (Frame::Ack(_), _) => self.acknowledged(id, at.now),
             (Frame::Resend(resend), Some(device)) => {
                 self.resend(id, device, Replay::Requested(&resend.tokens), at.now, out);

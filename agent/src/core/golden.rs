@@ -76,7 +76,7 @@ fn input(line: &str) -> Input {
     }
     let slot = number(word()) as u32;
     let frame = match command {
-        "ack" => Frame::Ack(wire::Ack {}),
+        "ack" => Frame::Ack(wire::Ack::default()),
         "resend" => Frame::Resend(wire::Resend {
             tokens: vec![word().expect("missing token").to_owned().into()],
             epoch: 100,

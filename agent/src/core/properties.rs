@@ -99,7 +99,7 @@ impl World {
                 0,
                 Frame::Welcome(wire::Welcome { chunk_bytes: 10, acks: which % 4 < 2, ..Default::default() }),
             ),
-            Step::Ack(which) => frame(which, 0, Frame::Ack(wire::Ack {})),
+            Step::Ack(which) => frame(which, 0, Frame::Ack(wire::Ack::default())),
             Step::Attached(which, slot, resumed) => {
                 self.epoch += 1;
                 let slot_there = (connection(which)?, slot.into());

@@ -1,175 +1,141 @@
-//! Holds large results back while they queue in the network.
+//! Paces large results, with `AckRequest` frames as the probes of a [`Pacer`].
 //!
-//! `TCP_NOTSENT_LOWAT` keeps the socket's queue short, but TCP still fills the queue of a slow link,
-//! which can hold seconds of data. The agent therefore sends probes, which are `AckRequest` frames,
-//! between chunks. While an `Ack` is late, and on a link that has proved slow, it sends only enough to
-//! keep the link busy.
-//!
-//! A late `Ack` can also mean that the round trip has grown. To find out, the pacer occasionally lets a
-//! slow link drain, and sends a probe that has nothing ahead of it.
+//! `TCP_NOTSENT_LOWAT` keeps the socket's queue short, but TCP still fills the queue of a slow link.
 
 use std::{collections::VecDeque, time::Duration};
 
-use rollcall_proto::device::{AckRequest, AttachRequest, attach_request::Frame};
-use rollcall_session::{ResultQueue, limits::SLOW_CHUNK_BYTES};
+use rollcall_proto::device::{Ack, AckRequest, AttachRequest, attach_request::Frame};
+use rollcall_session::{Pacer, ResultQueue};
 use tokio::time::Instant;
 
-const PROBE_INTERVAL: Duration = Duration::from_millis(250);
-const MAX_PROBES: usize = 64;
-/// An `Ack` is late after this time and [`ROUND_TRIPS`].
-const QUEUE_DELAY: Duration = Duration::from_millis(500);
-/// TCP's slow start needs this many round trips to empty the socket's queue.
-const ROUND_TRIPS: u32 = 4;
-/// The unacknowledged bytes that keep a slow link busy. A link is slow from a late `Ack` that shows it
-/// cannot deliver twice as much in time, until it has delivered this much in time.
-const SLOW_LIMIT: u64 = 64 * 1024;
-/// The round trip is measured anew once the link has been idle or slow for this long.
-const MEASUREMENT_INTERVAL: Duration = Duration::from_secs(20);
-
-/// Decides when one connection may send the parts of large results.
+/// Takes frames from the queue of one connection, and puts probes between them.
 #[derive(Debug)]
-pub(super) struct Pacer {
+pub(super) struct ResultPacer {
+    pacer: Pacer<Instant>,
     /// The pending `AckRequest` frames, oldest first.
     requests: VecDeque<Request>,
-    sent: u64,
-    delivered: u64,
-    round_trip: Option<Duration>,
-    is_slow: bool,
-    needs_probe: bool,
-    probe_at: Instant,
-    measure_at: Instant,
-    call_chunk_at: Instant,
+    probes: u32,
 }
 
 #[derive(Debug)]
-struct Request {
-    purpose: Purpose,
-    at: Instant,
-    sent: u64,
-    in_transit: u64,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Purpose {
+enum Request {
     /// The agent's core has requested the acknowledgement.
     Results,
-    Probe,
-    /// A probe that has nothing ahead of it.
-    Measurement,
+    Probe(u32),
 }
 
-impl Pacer {
+impl ResultPacer {
     pub(super) fn new(now: Instant) -> Self {
-        Self {
-            requests: VecDeque::new(),
-            sent: 0,
-            delivered: 0,
-            round_trip: None,
-            is_slow: false,
-            needs_probe: false,
-            probe_at: now,
-            measure_at: now,
-            call_chunk_at: now,
-        }
+        Self { pacer: Pacer::new(0, now), requests: VecDeque::new(), probes: 0 }
     }
 
     /// Returns a probe, or what [`ResultQueue::pop_limited`] may return now.
     pub(super) fn pop<C>(
         &mut self,
         queue: &mut ResultQueue<C>,
-        mut chunk_limit: usize,
+        chunk_limit: usize,
         now: Instant,
     ) -> Option<(AttachRequest, Option<C>)> {
-        if queue.has_parts() {
-            let limit = self.chunk_limit(now);
-            if let Some(purpose) = self.due_probe(limit.is_some(), now) {
-                self.add_request(purpose, now);
-                return Some((
-                    AttachRequest { slot: 0, frame: Some(Frame::AckRequest(AckRequest {})) },
-                    None,
-                ));
-            }
-            chunk_limit = limit.map_or(chunk_limit, |limit| limit.min(chunk_limit));
+        if self.pacer.is_probe_due(queue.has_parts(), now) {
+            self.probes = self.probes.wrapping_add(1);
+            self.pacer.probe_sent(self.probes, now);
+            self.requests.push_back(Request::Probe(self.probes));
+            return Some((AttachRequest { slot: 0, frame: Some(Frame::AckRequest(AckRequest {})) }, None));
         }
-        let (request, call) = queue.pop_limited(chunk_limit)?;
+        let (request, call) = queue.pop_limited(chunk_limit.min(self.pacer.chunk_limit(now)))?;
         match &request.frame {
-            Some(Frame::Chunk(chunk)) => self.add_part(chunk.data.len(), now),
+            Some(Frame::Chunk(chunk)) => self.pacer.part_sent(chunk.data.len(), now),
             Some(Frame::Result(result)) if (result.payload.len() as u64) < result.payload_bytes => {
-                self.add_part(result.payload.len(), now);
+                self.pacer.part_sent(result.payload.len(), now);
             }
-            Some(Frame::AckRequest(_)) => self.add_request(Purpose::Results, now),
+            Some(Frame::AckRequest(_)) => self.requests.push_back(Request::Results),
             _ => {}
         }
         Some((request, call))
     }
 
-    /// Records that a large call is arriving. An `Ack` that waits behind it is not late.
-    pub(super) fn call_chunk_received(&mut self, now: Instant) {
-        self.call_chunk_at = now;
+    /// Records that a large call is arriving, behind which an `Ack` may wait.
+    pub(super) fn call_chunk_received(&mut self) {
+        self.pacer.part_received();
     }
 
     /// Handles an `Ack`. Returns true if it responds to a probe.
-    pub(super) fn acknowledge(&mut self, now: Instant) -> bool {
-        let Some(request) = self.requests.pop_front() else { return false };
-        self.delivered = request.sent;
-        let delay = now.saturating_duration_since(request.at);
-        let shortest = self.round_trip.filter(|_| request.purpose != Purpose::Measurement);
-        let round_trip = *self.round_trip.insert(shortest.map_or(delay, |shortest| shortest.min(delay)));
-        if self.is_late(request.at, now) {
-            let bytes_in_time = request.in_transit as f64 * max_delay(round_trip).div_duration_f64(delay);
-            self.is_slow = bytes_in_time < (2 * SLOW_LIMIT) as f64;
-        } else if request.in_transit >= SLOW_LIMIT {
-            self.is_slow = false;
-        }
-        request.purpose != Purpose::Results
+    pub(super) fn acknowledge(&mut self, ack: &Ack, now: Instant) -> bool {
+        let Some(Request::Probe(number)) = self.requests.pop_front() else { return false };
+        self.pacer.acknowledge(number, Some(Duration::from_millis(ack.clock_millis)), now);
+        true
     }
-
-    fn due_probe(&self, is_limited: bool, now: Instant) -> Option<Purpose> {
-        if self.requests.is_empty() && now >= self.measure_at {
-            return Some(Purpose::Measurement);
-        }
-        let probed = self.requests.back().map_or(self.delivered, |request| request.sent);
-        let is_due = self.needs_probe || (is_limited && self.sent > probed);
-        (is_due && self.requests.len() < MAX_PROBES).then_some(Purpose::Probe)
-    }
-
-    fn add_part(&mut self, bytes: usize, now: Instant) {
-        self.sent += bytes as u64;
-        if now >= self.probe_at {
-            (self.needs_probe, self.probe_at) = (true, now + PROBE_INTERVAL);
-        }
-        if !self.is_slow {
-            self.measure_at = now + MEASUREMENT_INTERVAL;
-        }
-    }
-
-    fn add_request(&mut self, purpose: Purpose, now: Instant) {
-        self.needs_probe = false;
-        if purpose == Purpose::Measurement {
-            self.measure_at = now + MEASUREMENT_INTERVAL;
-        }
-        let (sent, in_transit) = (self.sent, self.sent - self.delivered);
-        self.requests.push_back(Request { purpose, at: now, sent, in_transit });
-    }
-
-    fn is_late(&self, sent_at: Instant, now: Instant) -> bool {
-        let since = sent_at.max(self.call_chunk_at);
-        self.round_trip.is_some_and(|round_trip| now > since + max_delay(round_trip))
-    }
-
-    /// Returns the maximum size of the next chunk, if the pacer limits it.
-    fn chunk_limit(&self, now: Instant) -> Option<usize> {
-        // On a slow link, only an arriving call lifts the limit.
-        let since = if self.is_slow { self.call_chunk_at } else { self.requests.front()?.at };
-        let is_draining = now >= self.measure_at;
-        let is_full = self.sent - self.delivered > SLOW_LIMIT;
-        self.is_late(since, now).then_some(if is_draining || is_full { 0 } else { SLOW_CHUNK_BYTES })
-    }
-}
-
-fn max_delay(round_trip: Duration) -> Duration {
-    QUEUE_DELAY + round_trip * ROUND_TRIPS
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use rollcall_proto::device;
+    use rollcall_session::limits::CHUNK_BYTES;
+
+    use super::*;
+
+    struct Sender {
+        pacer: ResultPacer,
+        queue: ResultQueue<()>,
+        now: Instant,
+    }
+
+    impl Sender {
+        fn new() -> Self {
+            let now = Instant::now();
+            Self { pacer: ResultPacer::new(now), queue: ResultQueue::default(), now }
+        }
+
+        /// Queues a result, and returns the payload bytes that can be sent now.
+        fn reply(&mut self, tag: u64, bytes: usize) -> usize {
+            let (payload, payload_bytes) = (vec![0; bytes].into(), bytes as u64);
+            let result = device::Result { tag, payload, payload_bytes, ..Default::default() };
+            self.queue.push_result(1, None, Box::new(result));
+            self.send()
+        }
+
+        fn send(&mut self) -> usize {
+            let requests = std::iter::from_fn(|| self.pacer.pop(&mut self.queue, CHUNK_BYTES, self.now));
+            let sizes = requests.map(|(request, _)| match request.frame {
+                Some(Frame::Result(result)) => result.payload.len(),
+                Some(Frame::Chunk(chunk)) => chunk.data.len(),
+                _ => 0,
+            });
+            sizes.sum()
+        }
+    }
+
+    #[test]
+    fn only_large_results_wait_for_acknowledgements() {
+        let mut sender = Sender::new();
+        assert!(sender.reply(1, 1 << 20) < 40 << 10);
+        assert_eq!(sender.reply(2, 10), 10);
+        while sender.pacer.acknowledge(&Ack::default(), sender.now) {}
+        assert!(sender.send() > 0);
+    }
+
+    #[test]
+    fn clock_of_the_node_shows_which_direction_is_slow() {
+        for (millis_per_probe, is_fast) in [(0, true), (2_000, false)] {
+            let mut sender = Sender::new();
+            sender.reply(1, 1 << 20);
+            sender.pacer.call_chunk_received();
+            sender.now += Duration::from_secs(9);
+            for probe in 0.. {
+                if !sender.pacer.acknowledge(&Ack { clock_millis: probe * millis_per_probe }, sender.now) {
+                    break;
+                }
+            }
+            assert_eq!(sender.send() > 256 << 10, is_fast);
+        }
+    }
+
+    #[test]
+    fn acknowledgements_of_results_are_not_taken_for_those_of_probes() {
+        let mut sender = Sender::new();
+        sender.queue.request_ack();
+        sender.send();
+        sender.reply(1, 1 << 20);
+        assert_eq!([(); 2].map(|()| sender.pacer.acknowledge(&Ack::default(), sender.now)), [false, true]);
+    }
+}

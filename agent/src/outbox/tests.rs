@@ -70,7 +70,7 @@ fn small_results_count_as_written_and_large_ones_after_last_chunk() {
     // This result is queued, and sent after the large one or between its chunks.
     assert_eq!(push(4, 100), None);
     assert!(reports.try_recv().is_err());
-    assert_eq!(names(&outbox), "r1 p2 r4 r3 c3 c3");
+    assert_eq!(names(&outbox), "r1 p2 r4 r3 c3 c3 c3");
     assert_eq!([reports.try_recv(), reports.try_recv()], [Ok(CallId(4)), Ok(CallId(3))]);
     assert_eq!(push(5, 100), Some(CallId(5)), "small result should count as written once the queue is empty");
 }
@@ -111,6 +111,22 @@ fn queued_event_holds_permit_until_transport_takes_it() {
 }
 
 #[test]
+fn slowly_arriving_bytes_are_reported_unless_the_agent_responds() {
+    for (responds, expected) in [(false, "p0"), (true, "r2")] {
+        let (outbox, _reports) = outbox();
+        outbox.push_result(1, None, result(1, 100_000)).expect("outbox should have capacity");
+        let now = Instant::now();
+        outbox.report_receiving(now);
+        assert!(names(&outbox).starts_with("r1 c1"));
+        if responds {
+            outbox.push_result(1, None, result(2, 10)).expect("outbox should have capacity");
+        }
+        outbox.report_receiving(now + limits::RECEIVING_INTERVAL);
+        assert_eq!(names(&outbox), expected);
+    }
+}
+
+#[test]
 fn small_frame_waits_for_one_small_chunk_on_a_link_of_unknown_speed() {
     let (outbox, _reports) = outbox();
     outbox.push_result(1, None, result(1, 500_000)).expect("outbox should have capacity");
@@ -119,7 +135,7 @@ fn small_frame_waits_for_one_small_chunk_on_a_link_of_unknown_speed() {
         outbox.fill(&mut state);
         std::mem::take(&mut state.ready).len() / 1024
     });
-    assert_eq!(batches, [64, 8, 8]);
+    assert_eq!(batches, [9, 8, 8]);
 }
 
 #[test]

@@ -54,6 +54,7 @@ pub(super) fn hello(options: &ConnectionOptions) -> AttachRequest {
         credit: true,
         streams: true,
         resends: true,
+        acks: true,
         window_bytes: limits::CALL_WINDOW_BYTES,
         heartbeat_interval: options.heartbeat.and_then(|interval| interval.try_into().ok()),
     };

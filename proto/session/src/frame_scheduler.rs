@@ -5,7 +5,8 @@
 //! 1. Control frames are always sent first.
 //! 2. Small frames are sent in order, ahead of chunks. After `SMALL_FRAMES_PER_CHUNK` of them, one
 //!    chunk is sent, so that large payloads are not starved.
-//! 3. Large payloads are split into chunks and served round-robin.
+//! 3. Large payloads are split into chunks and served round-robin. A turn lasts for one full chunk, even
+//!    if it is sent in smaller ones, so that payloads of that size finish one after another.
 //!
 //! Chunks are cut only when the transport requests a frame, so a queued payload costs no more than
 //! its bytes. With flow control, a payload that runs out of credit is set aside until it receives
@@ -37,6 +38,8 @@ pub struct FrameScheduler<C, S, K> {
     /// The sum of the payloads' shares of the window.
     window_used: u32,
     small_since_chunk: u8,
+    /// The bytes that have been sent in the current turn, which is less than 64 KiB.
+    turn_bytes: u16,
     chunk_bytes: u32,
     flow: Flow,
 }
@@ -94,6 +97,7 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
             window: 0,
             window_used: 0,
             small_since_chunk: 0,
+            turn_bytes: 0,
             chunk_bytes: u32::try_from(chunk_bytes.max(1)).unwrap_or(u32::MAX),
             flow: Flow::Free,
         }
@@ -178,8 +182,8 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
         self.push(key, None, rest, Flow::OnCredit, self.window);
     }
 
-    /// Queues a large payload and its `first` frame. That frame is as large as a chunk, so it is
-    /// scheduled like one.
+    /// Queues a large payload and its `first` frame. That frame carries a part of the payload,
+    /// so it is scheduled like a chunk.
     pub fn push_large(&mut self, key: K, first: S, rest: Payload) {
         self.push(key, Some(first), rest, self.flow, self.window);
     }
@@ -294,8 +298,15 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
         let data = large.rest.payload.take(max_bytes.min(chunk_limit));
         large.credit -= data.len() as u64;
         let (key, last) = (large.key, large.rest.payload.is_empty());
+        let turn_bytes = usize::from(mem::take(&mut self.turn_bytes)) + data.len();
         if last {
             self.window_used -= large.rest.share;
+        } else if turn_bytes < self.chunk_bytes()
+            && large.credit > 0
+            && let Ok(turn_bytes) = turn_bytes.try_into()
+        {
+            self.turn_bytes = turn_bytes;
+            self.large.push_front(large);
         } else {
             self.wait_for_turn(large);
         }

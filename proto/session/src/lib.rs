@@ -8,7 +8,7 @@
 //!
 //! | sending | receiving | handling failures |
 //! |---|---|---|
-//! | [`FrameScheduler`], [`ResultQueue`] | [`ReceiveCredit`], [`Assembly`], [`IdempotencyTable`] | [`Reconnect`], [`CallsAfterClose`], [`Backoff`], [`RetryBudget`] |
+//! | [`FrameScheduler`], [`ResultQueue`], [`Pacer`] | [`ReceiveCredit`], [`Assembly`], [`IdempotencyTable`] | [`Reconnect`], [`CallsAfterClose`], [`Backoff`], [`RetryBudget`] |
 
 mod backoff;
 mod chunk_limit;
@@ -18,6 +18,7 @@ mod event;
 mod frame_scheduler;
 mod idempotency;
 pub mod limits;
+mod pacer;
 mod payload;
 mod receive_credit;
 #[cfg(test)]
@@ -37,6 +38,7 @@ pub use idempotency::{
     Begun, Bounds, Digest, Ending, ExecutionId, IdempotencyTable, Known, Left, Refusal, Timestamp, WaiterId,
     call_digest,
 };
+pub use pacer::Pacer;
 pub use payload::{Assembled, Assembly, Payload};
 pub use receive_credit::{Full, ReceiveCredit};
 pub use result_queue::ResultQueue;

@@ -36,6 +36,8 @@ pub const PAYLOAD_BYTES: u64 = 16 * 1024 * 1024;
 pub const CHUNK_BYTES: usize = 64 * 1024;
 /// The chunk size on a link that is not known to be fast. It takes 0.25 s at 256 kbit/s.
 pub const SLOW_CHUNK_BYTES: usize = 8 * 1024;
+/// The first part of a large payload. It is small, so that the rest can be paced.
+pub const FIRST_PART_BYTES: usize = 1024;
 /// The limit on unsent bytes in a device connection's HTTP/2 buffer, and separately in its socket.
 ///
 /// Small frames must wait behind buffered bytes. The default buffers hold megabytes, which take

@@ -79,6 +79,7 @@ fn up_frames() -> Vec<up::Frame> {
             message: "given up".into(),
         }),
         Frame::Pong(Pong { number: 7 }),
+        Frame::Ack(Ack { clock_millis: 70_000 }),
         Frame::Event(Event {
             name: "door".into(),
             payload: token("open"),
@@ -163,7 +164,8 @@ fn down_frames() -> Vec<down::Frame> {
             retry_after: duration(),
         }),
         Frame::Updated(Updated { update_number: 4 }),
-        Frame::Ack(Ack {}),
+        Frame::Ack(Ack { clock_millis: 70_000 }),
+        Frame::AckRequest(AckRequest {}),
         Frame::Resend(Resend { tokens: vec!["call".into()], epoch: 6 }),
     ]
 }
@@ -188,6 +190,7 @@ fn up_name(frame: &up::Frame) -> &'static str {
         up::Frame::AckRequest(_) => "agent AckRequest",
         up::Frame::Stopping(_) => "agent Stopping",
         up::Frame::Missing(_) => "agent Missing",
+        up::Frame::Ack(_) => "agent Ack",
     }
 }
 
@@ -209,6 +212,7 @@ fn down_name(frame: &down::Frame) -> &'static str {
         down::Frame::Window(_) => "node Window",
         down::Frame::Ack(_) => "node Ack",
         down::Frame::Resend(_) => "node Resend",
+        down::Frame::AckRequest(_) => "node AckRequest",
     }
 }
 

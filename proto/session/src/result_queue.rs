@@ -7,7 +7,7 @@ use hashbrown::{HashMap, HashSet};
 
 use crate::{
     Flow, FrameScheduler, Next,
-    limits::CHUNK_BYTES,
+    limits::{CHUNK_BYTES, FIRST_PART_BYTES},
     messages::{self, AckRequest, AttachRequest, Cancelled, Chunk, attach_request::Frame},
 };
 
@@ -181,7 +181,7 @@ impl<C> ResultQueue<C> {
     }
 
     fn push_long(&mut self, slot: u32, mut result: Box<messages::Result>) {
-        let rest = result.payload.split_off(self.frames.chunk_bytes());
+        let rest = result.payload.split_off(self.frames.chunk_bytes().min(FIRST_PART_BYTES));
         let tag = result.tag;
         let first = (frame(slot, Frame::Result(result)), None);
         match tag {

@@ -73,6 +73,7 @@ fn hello(script: &mut Script<'_>) -> Up {
         heartbeat_interval: None,
         streams: credit,
         resends: credit,
+        acks: credit,
     })
 }
 

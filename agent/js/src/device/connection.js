@@ -136,7 +136,7 @@ export class Connection {
       isOpen = true;
       this.expect(WELCOME_TIMEOUT, "timed out waiting for the node's Welcome frame");
       const heartbeatInterval = heartbeat ? toDuration(heartbeat) : undefined;
-      this.send({ hello: { protocolMin: 1, protocolMax: 1, agent: `rollcall-js/${VERSION}`, credit: true, windowBytes: WINDOW_BYTES, heartbeatInterval, streams: true, resends: true } });
+      this.send({ hello: { protocolMin: 1, protocolMax: 1, agent: `rollcall-js/${VERSION}`, credit: true, windowBytes: WINDOW_BYTES, heartbeatInterval, streams: true, resends: true, acks: true } });
     };
     socket.ondrain = () => this.#pump();
     socket.onpartial = (since) => this.#receiving(since);
@@ -433,9 +433,9 @@ export class Connection {
       if (typeof data === 'string') throw new Error('unexpected text message');
       if (data.byteLength > MESSAGE_BYTES) throw new Error(`a message of ${data.byteLength} bytes is too large`);
       const frame = decodeFrame(bytesOf(data));
-      const isPart = this.#pacer?.observe(frame);
-      if (!(frame.ack && this.#pacer?.acknowledge())) this.#owner.take(this, frame);
-      if ((frame.ack || isPart) && !this.#pumping) this.#pump();
+      if (frame.chunk) this.#pacer?.callChunkReceived();
+      if (!(frame.ack && this.#pacer?.acknowledge(frame.ack.clockMillis))) this.#owner.take(this, frame);
+      if (frame.ack && !this.#pumping) this.#pump();
     } catch (error) {
       this.drop({ message: `${this.url} violated the protocol: ${error instanceof Error ? error.message : error}` });
     }

@@ -258,6 +258,7 @@ export class Device {
     } else if (frame.credit) connection.addCredit(frame.credit.tag, frame.credit.bytes);
     else if (frame.window) connection.queue.setWindow(frame.window.bytes);
     else if (frame.ping) this.#heartbeat(connection, frame.ping);
+    else if (frame.ackRequest) connection.sendFirst({ ack: { clockMillis: Math.floor(performance.now()) } });
     else if (frame.ack) this.#calls.acknowledged(connection);
     else if (frame.resend) this.#resend(connection, frame.resend);
     else if (frame.welcome) this.#welcome(connection, frame.welcome);

@@ -2,31 +2,33 @@
 //
 // A small result cannot overtake data in a socket's send buffer, whose size JavaScript can neither
 // read nor limit. The device therefore sends probes, which are `AckRequest` frames, between chunks.
-// Each `Ack` shows how much has arrived, and how long that took.
+// Each `Ack` shows how much has arrived, and when. The node's clock separates the time that a probe
+// has spent in queues from the wait of its `Ack`, which a large call can cause.
 //
 // A late `Ack` can also mean that the round trip has grown. To find out, the pacer lets the link
 // drain, and sends a probe that has nothing ahead of it.
 //
 // Like TCP, the pacer starts again after a pause, because the link may have changed unobserved.
-/** @import { DownFrame } from '../wire/frames.js' */
 /** @import { Outgoing, ResultQueue } from './result_queue.js' */
 import { Queue } from '../queue.js';
 
-/** How long data may wait in buffers, in addition to two round trips. */
+/** How long data may wait in buffers, in addition to one round trip. */
 const QUEUE_DELAY = 250;
 const MEASUREMENT_INTERVAL = 1_000;
-const MIN_LIMIT = 64 * 1024;
-/** Exceeds a result's first part, so that the link stays busy until the first `Ack` arrives. */
-const INITIAL_LIMIT = 96 * 1024;
+const MIN_LIMIT = 16 * 1024;
+/** About what TCP sends in its first two round trips. It takes 8 s at 32 kbit/s. */
+const INITIAL_LIMIT = 32 * 1024;
 const MAX_LIMIT = 32 * 1024 * 1024;
 const MAX_PROBE_SPACING = 1024 * 1024;
 /** Draining leaves the link idle for one round trip, so it happens at most once in this many. */
 const ROUND_TRIPS_PER_DRAIN = 30;
 /** How long the limit outlives the latest `Ack`, in addition to a round trip. It is Linux's minimum RTO. */
 const RESTART_DELAY = 200;
+/** Jitter hides a transmission time that is shorter than the delay divided by this. */
+const RESOLUTION = 16;
 
 /**
- * An `AckRequest`, with the times and the byte counts at which it was sent.
+ * An `AckRequest`, with the times and the counts at which it was sent.
  * @typedef {{ isProbe: boolean, sentAt: number, burstAt: number, sent: number, inTransit: number, received: number }} Request
  */
 
@@ -37,8 +39,12 @@ export class Pacer {
   #sent = 0;
   #probed = 0;
   #delivered = 0;
+  /** The number of chunks that have arrived. */
   #received = 0;
+  /** 0 until the first `Ack`. */
   #roundTrip = 0;
+  /** The shortest time to the node since the latest measurement, plus the offset between the clocks. */
+  #oneWay = Infinity;
   /** When the latest measurement of the round trip began. */
   #measuredAt = -Infinity;
   #acknowledgedAt = -Infinity;
@@ -75,36 +81,49 @@ export class Pacer {
     return next;
   }
 
-  /** Observes a frame from the node. Returns true if it is a part of a large call. @param {Partial<DownFrame>} frame */
-  observe({ call, chunk }) {
-    const part = call && call.payload.length < call.payloadBytes ? call.payload : chunk?.data;
-    this.#received += part?.length ?? 0;
-    return !!part;
+  /** Records that a large call is arriving, behind which an `Ack` may wait. */
+  callChunkReceived() {
+    this.#received += 1;
   }
 
-  /** Handles an `Ack`. Returns true if it responds to a probe. */
-  acknowledge() {
+  /** Handles an `Ack` with the node's `clock`. Returns true if it responds to a probe. @param {number} clock */
+  acknowledge(clock) {
     const request = this.#pending.shift();
     if (!request?.isProbe) return false;
     const now = (this.#acknowledgedAt = this.#now());
-    const delay = Math.max(now - request.sentAt, 1);
-    if (request.inTransit) this.#burstAt = -Infinity;
     this.#delivered = request.sent;
-    this.#roundTrip = request.inTransit ? Math.min(this.#roundTrip, delay) : delay;
-    const target = QUEUE_DELAY + 2 * this.#roundTrip;
-    const isLate = delay > target;
-    // An `Ack` that has waited behind a large call says little about the other direction.
-    const isBehindCall = this.#received > request.received;
-    // A burst leaves the link idle for a round trip, which does not count as transmission time.
-    const burstTime = isBehindCall ? Infinity : Math.max(now - request.burstAt - this.#roundTrip, delay / 4);
-    const estimate = (request.inTransit * target) / Math.min(delay, burstTime);
-    // A timely `Ack` never lowers the limit, because the device may have had little to send.
-    this.#limit = Math.min(Math.max(estimate, isLate ? MIN_LIMIT : this.#limit), MAX_LIMIT);
-    // A slight delay is usual on a full link, and a lower limit removes it.
-    const isUnexplained = isLate && !isBehindCall && (delay > 1.5 * target || estimate < MIN_LIMIT);
-    const needsDrain = isUnexplained && now - this.#measuredAt >= ROUND_TRIPS_PER_DRAIN * this.#roundTrip;
-    this.#isDraining = (this.#isDraining || needsDrain) && this.#sent > this.#delivered;
+    const delay = Math.max(now - request.sentAt, 1);
+    const oneWay = clock - request.sentAt;
+    this.#oneWay = request.inTransit ? Math.min(this.#oneWay, oneWay) : oneWay;
+    const queued = Math.min(oneWay - this.#oneWay, delay);
+    const isMeasurement = !request.inTransit && this.#received === request.received;
+    this.#roundTrip = isMeasurement || !this.#roundTrip ? delay : Math.min(this.#roundTrip, Math.max(delay - queued, 1));
+    if (request.inTransit) {
+      this.#burstAt = -Infinity;
+      this.#adjustLimit(request, delay, queued, now);
+    }
+    this.#isDraining &&= this.#sent > this.#delivered;
     return true;
+  }
+
+  /**
+   * @param {Request} probe
+   * @param {number} delay the time until its `Ack` arrived
+   * @param {number} queued the part of `delay` that the probe has spent in queues
+   * @param {number} now
+   */
+  #adjustLimit(probe, delay, queued, now) {
+    const allowed = QUEUE_DELAY + this.#roundTrip;
+    const unqueued = delay - queued;
+    // A burst leaves the link idle until its `Ack` frames arrive, which is not transmission time.
+    const transmission = Math.min(Math.max(probe.sentAt - probe.burstAt + queued, delay / RESOLUTION), delay);
+    const estimate = (probe.inTransit * (unqueued + allowed)) / transmission;
+    // A timely `Ack` never lowers the limit, because the device may have had little to send.
+    this.#limit = Math.min(Math.max(estimate, queued > allowed ? MIN_LIMIT : this.#limit), MAX_LIMIT);
+    // A slight delay is usual on a full link, and a lower limit removes it.
+    const isUnexplained = queued > allowed && (queued > 1.5 * allowed || estimate < MIN_LIMIT);
+    const idleTime = this.#received > probe.received ? unqueued : this.#roundTrip;
+    this.#isDraining ||= isUnexplained && now - this.#measuredAt >= ROUND_TRIPS_PER_DRAIN * idleTime;
   }
 
   #probe() {
@@ -121,9 +140,7 @@ export class Pacer {
 
   /** The maximum size of the next chunk, or 0 if large results have to wait. */
   get #chunkLimit() {
-    // An `Ack` can wait behind a large call. Meanwhile, send as much as arrives.
-    const extra = this.#received - (this.#pending.peek()?.received ?? this.#received);
-    return this.#sent - this.#delivered < this.#limit + extra && !this.#isDraining ? this.#probeSpacing : 0;
+    return this.#sent - this.#delivered < this.#limit && !this.#isDraining ? this.#probeSpacing : 0;
   }
 
   get #probeSpacing() {

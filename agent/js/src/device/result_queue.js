@@ -1,5 +1,6 @@
 // A device's send queue, which splits large results into chunks and applies flow control.
 /** @import { Result, UpFrame } from '../wire/frames.js' */
+import { FIRST_PART_BYTES } from '../limits.js';
 import { FrameScheduler } from './frame_scheduler.js';
 
 /** The device's slot. This package attaches one device per connection. */
@@ -150,7 +151,7 @@ export class ResultQueue {
   /** @param {WholeResult} result */
   #pushLong(result) {
     const { tag, payload } = result;
-    const size = this.#frames.chunkBytes;
+    const size = Math.min(this.#frames.chunkBytes, FIRST_PART_BYTES);
     const first = { slot: SLOT, result: { ...result, payload: payload.subarray(0, size) } };
     const rest = payload.subarray(size);
     // A replayed result always waits for credit.

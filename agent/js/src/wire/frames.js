@@ -6,6 +6,7 @@ import { Duration } from './duration.js';
 const Profile = table({ groups: [1, 'text', 'many'], labels: [2, 'map'], actions: [3, 'text', 'many'], capacity: [4, 'uint'] });
 const Chunk = table({ tag: [1, 'uint'], data: [2, 'view'], last: [3, 'bool'] });
 const Credit = table({ tag: [1, 'uint'], bytes: [2, 'uint'], messages: [3, 'uint'] });
+const Ack = table({ clockMillis: [1, 'uint'] });
 const Heartbeat = table({ number: [1, 'big'] });
 
 /** A frame from a device to a node. */
@@ -20,6 +21,7 @@ export const AttachRequest = table({
     heartbeatInterval: [6, Duration],
     streams: [7, 'bool'],
     resends: [8, 'bool'],
+    acks: [9, 'bool'],
   })],
   attach: [3, table({
     namespace: [1, 'text'],
@@ -60,6 +62,7 @@ export const AttachRequest = table({
   ackRequest: [16, table({})],
   stopping: [17, table({})],
   missing: [18, table({ tokens: [1, 'bytes', 'many'], epoch: [2, 'big'] })],
+  ack: [19, Ack],
 });
 
 /** A frame from a node to a device. */
@@ -114,8 +117,9 @@ export const AttachResponse = table({
   closed: [13, table({ code: [1, 'uint'], message: [2, 'text'], retryAfter: [3, Duration] })],
   updated: [14, table({ updateNumber: [1, 'uint'] })],
   window: [15, table({ bytes: [1, 'uint'] })],
-  ack: [16, table({})],
+  ack: [16, Ack],
   resend: [17, table({ tokens: [1, 'bytes', 'many'], epoch: [2, 'big'] })],
+  ackRequest: [18, table({})],
 });
 
 /** @typedef {NonNullable<typeof AttachRequest.fields>} UpFields */

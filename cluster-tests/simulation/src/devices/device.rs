@@ -279,6 +279,7 @@ impl Device {
             }
             Down::Closed(_) | Down::GoAway(_) | Down::Superseded(_) => self.hang_up(HangUp::Reset, context),
             Down::Ack(_)
+            | Down::AckRequest(_)
             | Down::Resend(_)
             | Down::Chunk(_)
             | Down::Credit(_)

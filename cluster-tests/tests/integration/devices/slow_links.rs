@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use prost::Message;
 use rollcall_cluster_tests::{
     Cluster, Proxy, ProxyMode, RawDevice, RawProfile, SPREAD_TIMEOUT, call, metric, wait_until,
@@ -11,7 +11,7 @@ use rollcall_cluster_tests::{
 use rollcall_proto::{
     api::InvokeRequest,
     device::{
-        AttachResponse, Hello, Ping, Pong, attach_request::Frame as Up, attach_response::Frame as Down,
+        Ack, AttachResponse, Hello, Ping, Pong, attach_request::Frame as Up, attach_response::Frame as Down,
     },
 };
 
@@ -56,14 +56,23 @@ async fn small_call_waits_for_few_chunks_of_large_call() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A device that reads without answering pings looks like a proxy that buffers everything.
+#[tokio::test(flavor = "multi_thread")]
+async fn large_call_waits_for_acks_but_small_call_does_not() -> anyhow::Result<()> {
+    check_pacing(Hello { acks: true, ..Default::default() }).await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn large_call_waits_for_pongs_but_small_call_does_not() -> anyhow::Result<()> {
+    check_pacing(Hello::default()).await
+}
+
+/// A device that reads without responding to probes looks like a proxy that buffers everything.
+async fn check_pacing(hello: Hello) -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
     let node = &cluster.nodes[0];
     let mut device = RawDevice::connect(&node.device_url().replacen("http", "ws", 1)).await?;
-    let hello =
-        Hello { protocol_min: 1, protocol_max: 1, credit: true, window_bytes: 4 << 20, ..Default::default() };
+    let has_acks = hello.acks;
+    let hello = Hello { protocol_min: 1, protocol_max: 1, credit: true, window_bytes: 4 << 20, ..hello };
     device.send(0, Up::Hello(hello))?;
     device.recv().await?;
     device.attach(1, &RawProfile::new("far", "far").capacity(2)).await?;
@@ -73,24 +82,28 @@ async fn large_call_waits_for_pongs_but_small_call_does_not() -> anyhow::Result<
     };
 
     start_call(3 << 20)?;
-    let (mut ahead, mut ping, mut small_call) = (0, 0, None);
+    let (mut bytes, mut responses, mut small_call, mut has_small_call) = (0, Vec::new(), None, false);
     loop {
-        let Some(frame) = AttachResponse::decode(device.recv_message().await?.into_data())?.frame else {
-            continue;
-        };
-        match frame {
-            Down::Call(call) if call.payload.is_empty() => break,
-            Down::Chunk(chunk) => ahead += chunk.data.len(),
-            Down::Ping(Ping { number }) => ping = number,
+        match AttachResponse::decode(device.recv_message().await?.into_data())?.frame {
+            Some(Down::Call(call)) if call.payload.is_empty() => {
+                ensure!(bytes <= 40 << 10, "{bytes} bytes were ahead of the small call");
+                has_small_call = true;
+            }
+            Some(Down::Call(call)) => bytes += call.payload.len(),
+            Some(Down::Chunk(chunk)) if chunk.last => break,
+            Some(Down::Chunk(chunk)) => bytes += chunk.data.len(),
+            Some(Down::Ping(Ping { number })) => responses.push(Up::Pong(Pong { number })),
+            Some(Down::AckRequest(_)) if has_acks => responses.push(Up::Ack(Ack::default())),
+            Some(Down::AckRequest(_)) => bail!("the node sent an AckRequest without Hello.acks"),
             _ => {}
         }
-        if ahead >= 1 << 20 && small_call.is_none() {
+        if bytes >= 32 << 10 && small_call.is_none() {
             small_call = Some(start_call(0)?);
         }
+        if has_small_call {
+            responses.drain(..).try_for_each(|response| device.send(0, response))?;
+        }
     }
-    ensure!(ahead <= (1 << 20) + (64 << 10), "{ahead} bytes were ahead of the small call");
-
-    device.send(0, Up::Pong(Pong { number: ping }))?;
-    while !matches!(device.recv().await?.context("the stream ended")?.1, Down::Chunk(chunk) if chunk.last) {}
+    ensure!(has_small_call, "the large call has arrived without any response to a probe");
     Ok(())
 }

@@ -19,6 +19,18 @@ fn pop_all(frames: &mut Frames) -> String {
 }
 
 #[test]
+fn turn_lasts_for_a_full_chunk_if_chunks_are_limited() {
+    let mut frames = Frames::new(4);
+    frames.push_payload('a', Bytes::from_static(b"123456").into());
+    frames.push_payload('b', Bytes::from_static(b"1234").into());
+    let keys = std::iter::from_fn(|| match frames.pop_limited(2)? {
+        Next::Chunk { key, .. } => Some(key),
+        other => panic!("expected a chunk, got {other:?}"),
+    });
+    assert_eq!(keys.collect::<String>(), "aabba");
+}
+
+#[test]
 fn frame_order_matches_golden_script() {
     let mut frames = Frames::new(10);
     let key = |name: &str| name.chars().next().expect("name should not be empty");

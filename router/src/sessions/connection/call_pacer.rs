@@ -1,103 +1,111 @@
-//! Limits the large calls in transit on one connection.
+//! Paces the large calls of one connection with a [`Pacer`].
 //!
 //! A proxy in front of the node may buffer a whole call. Small calls would wait behind it, and so would
-//! the credit for results, which leaves the device's uplink idle. The node therefore sends probes, which
-//! are `Ping` frames, between chunks. Each `Pong` shows how much has arrived, and how long that took.
+//! the credit for results, which leaves the device's uplink idle.
 
-use std::{collections::VecDeque, time::Duration};
+use std::time::Duration;
 
-use rollcall_session::ChunkLimit;
+use rollcall_session::{
+    ChunkLimit, Pacer,
+    limits::{FIRST_PART_BYTES, SLOW_CHUNK_BYTES},
+};
 use tokio::time::Instant;
 
 use crate::limits;
 
-/// Credit waits behind at most this much, which takes as long as the device needs for its window.
-const MIN_LIMIT: u64 = limits::DEFAULT_WINDOW_BYTES as u64;
-const MAX_LIMIT: u64 = 64 * MIN_LIMIT;
-/// How long data may be in transit, in addition to three times the delay of the fastest probe.
-const QUEUE_DELAY: Duration = Duration::from_secs(1);
+/// While a large result delays the pongs, its credit waits behind at most this much, which takes as long
+/// as the device needs for its window.
+const PING_DUPLEX_LIMIT: u64 = limits::DEFAULT_WINDOW_BYTES as u64;
+
+/// The frame that serves as a probe.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ProbeKind {
+    AckRequest,
+    /// For agents without `Hello.acks`. A `Pong` does not report the agent's clock.
+    Ping,
+}
 
 /// The pacing state of one connection. It performs no I/O and reads no clock.
 #[derive(Debug)]
 pub(crate) struct CallPacer {
     chunk_limit: ChunkLimit<Instant>,
-    /// If false, only the size of the chunks is limited.
-    has_probes: bool,
-    /// The pending probes, oldest first.
-    probes: VecDeque<Probe>,
-    sent: u64,
-    probed: u64,
-    delivered: u64,
-    limit: u64,
-    shortest_delay: Duration,
-}
-
-#[derive(Debug)]
-struct Probe {
-    number: u64,
-    position: Position,
-    /// The position of the oldest probe that was pending when this one was sent.
-    oldest: Position,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Position {
-    sent: u64,
-    at: Instant,
+    /// If `None`, only the size of the chunks is limited.
+    probe_kind: Option<ProbeKind>,
+    pacer: Pacer<Instant>,
+    ack_requests: u32,
+    acks: u32,
 }
 
 impl CallPacer {
-    pub(crate) fn new(has_probes: bool, now: Instant) -> Self {
-        Self {
-            chunk_limit: ChunkLimit::new(now),
-            has_probes,
-            probes: VecDeque::new(),
-            sent: 0,
-            probed: 0,
-            delivered: 0,
-            limit: MIN_LIMIT,
-            shortest_delay: Duration::MAX,
+    pub(crate) fn new(probe_kind: Option<ProbeKind>, now: Instant) -> Self {
+        let duplex_limit = if probe_kind == Some(ProbeKind::Ping) { PING_DUPLEX_LIMIT } else { 0 };
+        let (chunk_limit, pacer) = (ChunkLimit::new(now), Pacer::new(duplex_limit, now));
+        Self { chunk_limit, probe_kind, pacer, ack_requests: 0, acks: 0 }
+    }
+
+    /// Returns how much of a payload of `bytes` its `Call` frame may carry. `pacer` is `None` before the
+    /// connection's first chunk.
+    pub(crate) fn first_part(
+        pacer: Option<&mut Self>,
+        kind: Option<ProbeKind>,
+        bytes: usize,
+        now: Instant,
+    ) -> usize {
+        let is_split = match kind {
+            None => false,
+            Some(ProbeKind::Ping) => bytes > limits::CHUNK_BYTES,
+            // A few whole payloads would fill the queue of a slow link too.
+            Some(ProbeKind::AckRequest) => {
+                let fits =
+                    |it: &mut Self| bytes <= limits::CHUNK_BYTES && it.pacer.try_send_whole(bytes, now);
+                bytes > SLOW_CHUNK_BYTES && !pacer.is_some_and(fits)
+            }
+        };
+        if is_split { FIRST_PART_BYTES } else { limits::CHUNK_BYTES }
+    }
+
+    /// Returns the probe that must precede the next chunk, if any.
+    pub(crate) fn due_probe(&self, has_parts: bool, now: Instant) -> Option<ProbeKind> {
+        self.probe_kind.filter(|_| self.pacer.is_probe_due(has_parts, now))
+    }
+
+    /// Returns the maximum size of the next chunk, or 0 if chunks must wait for a response.
+    pub(crate) fn chunk_bytes(&self, now: Instant) -> usize {
+        let paced = self.probe_kind.map_or(usize::MAX, |_| self.pacer.chunk_limit(now));
+        paced.min(self.chunk_limit.bytes(now))
+    }
+
+    pub(crate) fn chunk_sent(&mut self, bytes: usize, now: Instant) {
+        self.chunk_limit.record(bytes, now);
+        self.pacer.part_sent(bytes, now);
+    }
+
+    pub(crate) fn result_chunk_received(&mut self) {
+        self.pacer.part_received();
+    }
+
+    pub(crate) fn ack_request_sent(&mut self, now: Instant) {
+        self.ack_requests = self.ack_requests.wrapping_add(1);
+        self.pacer.probe_sent(self.ack_requests, now);
+    }
+
+    /// Handles an `Ack`. One that was not requested is ignored.
+    pub(crate) fn ack_received(&mut self, clock: Duration, now: Instant) {
+        if self.acks != self.ack_requests {
+            self.acks = self.acks.wrapping_add(1);
+            self.pacer.acknowledge(self.acks, Some(clock), now);
         }
     }
 
-    /// Returns `true` if chunks must wait for a `Pong`.
-    pub(crate) fn is_full(&self) -> bool {
-        self.has_probes && self.sent - self.delivered >= self.limit
+    pub(crate) fn ping_sent(&mut self, number: u32, now: Instant) {
+        self.pacer.probe_sent(number, now);
     }
 
-    /// Returns the maximum size of the next chunk.
-    pub(crate) fn chunk_bytes(&self, now: Instant) -> usize {
-        self.chunk_limit.bytes(now)
-    }
-
-    /// Records a chunk of `bytes`. Returns `true` if a probe must follow it.
-    pub(crate) fn chunk_sent(&mut self, bytes: usize, now: Instant) -> bool {
-        self.chunk_limit.record(bytes, now);
-        self.sent += bytes as u64;
-        // The spacing never exceeds the lowest limit, so a full pacer always has a pending probe.
-        self.has_probes && self.sent - self.probed >= (self.limit / 4).min(MIN_LIMIT)
-    }
-
-    /// Records that the ping `number` follows the chunks so far.
-    pub(crate) fn probe_sent(&mut self, number: u64, now: Instant) {
-        self.probed = self.sent;
-        let position = Position { sent: self.sent, at: now };
-        let oldest = self.probes.front().map_or(position, |probe| probe.position);
-        self.probes.push_back(Probe { number, position, oldest });
-    }
-
-    /// Handles the response to the ping `number`, which also stands for all earlier pings.
+    /// Handles a `Pong`. An unprompted one, which has the number 0, is ignored.
     pub(crate) fn pong_received(&mut self, number: u64, now: Instant) {
-        let answered = self.probes.iter().take_while(|probe| probe.number <= number).count();
-        let Some(Probe { position, oldest, .. }) = self.probes.drain(..answered).next_back() else { return };
-        self.delivered = position.sent;
-        let delay = now.saturating_duration_since(position.at);
-        self.shortest_delay = self.shortest_delay.min(delay);
-        let target = QUEUE_DELAY + self.shortest_delay * 3;
-        let elapsed = now.saturating_duration_since(oldest.at).max(Duration::from_millis(1));
-        let estimate = ((position.sent - oldest.sent) as f64 * target.div_duration_f64(elapsed)) as u64;
-        // A timely probe never lowers the limit, because the node may have had little to send.
-        self.limit = estimate.clamp(if delay > target { MIN_LIMIT } else { self.limit }, MAX_LIMIT);
+        if let (Some(ProbeKind::Ping), Ok(number @ 1..)) = (self.probe_kind, u32::try_from(number)) {
+            self.pacer.acknowledge(number, None, now);
+        }
     }
 }
 
@@ -105,91 +113,53 @@ impl CallPacer {
 mod tests {
     use super::*;
 
-    const CHUNK: usize = limits::CHUNK_BYTES;
-
-    /// A pacer on a link with an unlimited buffer.
-    struct Link {
-        pacer: CallPacer,
-        now: Instant,
-        round_trip: Duration,
-        pings: u64,
-    }
-
-    impl Link {
-        fn new(round_trip_millis: u64) -> Self {
-            let (now, round_trip) = (Instant::now(), Duration::from_millis(round_trip_millis));
-            Self { pacer: CallPacer::new(true, now), now, round_trip, pings: 0 }
-        }
-
-        /// Sends `mebibytes` at `rate` KiB/s. Returns the longest delay in the buffer, and how long the
-        /// link was idle.
-        fn send(&mut self, mebibytes: usize, rate: u32) -> (Duration, Duration) {
-            let (mut pongs, mut idle_at) = (VecDeque::new(), self.now);
-            let (mut longest, mut idle) = (Duration::ZERO, Duration::ZERO);
-            let mut chunks = (mebibytes << 20) / CHUNK;
-            while chunks > 0 || !pongs.is_empty() {
-                if chunks == 0 || self.pacer.is_full() {
-                    let (number, at) = pongs.pop_front().expect("a full pacer should await a pong");
-                    self.now = at;
-                    self.pacer.pong_received(number, at);
-                    continue;
-                }
-                chunks -= 1;
-                idle += self.now.saturating_duration_since(idle_at);
-                idle_at = idle_at.max(self.now) + Duration::from_secs(CHUNK as u64 / 1024) / rate;
-                longest = longest.max(idle_at - self.now);
-                if self.pacer.chunk_sent(CHUNK, self.now) {
-                    self.pings += 1;
-                    self.pacer.probe_sent(self.pings, self.now);
-                    pongs.push_back((self.pings, idle_at + self.round_trip));
-                }
+    #[test]
+    fn only_the_response_to_a_probe_releases_chunks() {
+        let now = Instant::now();
+        for kind in [ProbeKind::AckRequest, ProbeKind::Ping] {
+            let mut pacer = CallPacer::new(Some(kind), now);
+            pacer.ack_received(Duration::ZERO, now);
+            pacer.chunk_sent(1 << 20, now);
+            assert_eq!(pacer.due_probe(true, now), Some(kind));
+            if kind == ProbeKind::Ping {
+                pacer.ping_sent(u32::MAX, now);
+                pacer.ack_received(Duration::ZERO, now);
+                pacer.pong_received(0, now);
+                assert_eq!(pacer.chunk_bytes(now), 0);
+                pacer.pong_received(u32::MAX.into(), now);
+            } else {
+                pacer.ack_request_sent(now);
+                pacer.pong_received(1, now);
+                assert_eq!(pacer.chunk_bytes(now), 0);
+                pacer.ack_received(Duration::ZERO, now);
             }
-            (longest, idle)
+            assert_ne!(pacer.chunk_bytes(now), 0, "{kind:?}");
         }
     }
 
     #[test]
-    fn slow_link_stays_busy_and_its_buffer_short() {
-        let (delay, idle) = Link::new(100).send(16, 256);
-        assert!(delay < Duration::from_secs(5), "a small frame would wait {delay:?}");
-        assert_eq!(idle, Duration::ZERO);
-    }
-
-    #[test]
-    fn fast_link_is_limited_only_at_first_however_distant() {
-        for round_trip in [1, 100, 600, 2_000] {
-            let mut link = Link::new(round_trip);
-            let (_, idle) = link.send(64, 10_000);
-            assert!(idle <= link.round_trip * 4, "idle for {idle:?} at {round_trip} ms");
-            assert_eq!(link.send(16, 10_000).1, Duration::ZERO, "at {round_trip} ms");
+    fn payload_within_a_chunk_is_split_only_for_agents_with_acks() {
+        for (kind, bytes, expected) in [
+            (None, 1 << 20, limits::CHUNK_BYTES),
+            (Some(ProbeKind::Ping), 1 << 20, FIRST_PART_BYTES),
+            (Some(ProbeKind::Ping), limits::CHUNK_BYTES, limits::CHUNK_BYTES),
+            (Some(ProbeKind::AckRequest), SLOW_CHUNK_BYTES + 1, FIRST_PART_BYTES),
+            (Some(ProbeKind::AckRequest), SLOW_CHUNK_BYTES, limits::CHUNK_BYTES),
+        ] {
+            assert_eq!(
+                CallPacer::first_part(None, kind, bytes, Instant::now()),
+                expected,
+                "{kind:?}, {bytes}"
+            );
         }
     }
 
     #[test]
-    fn limit_follows_a_link_that_becomes_slow() {
-        let mut link = Link::new(100);
-        link.send(64, 10_000);
-        link.send(16, 256);
-        let (delay, _) = link.send(16, 256);
-        assert!(delay < Duration::from_secs(5), "a small frame would wait {delay:?}");
-    }
-
-    #[test]
-    fn later_pong_stands_for_unanswered_probes() {
+    fn pacer_without_probes_never_waits() {
         let now = Instant::now();
-        let mut pacer = CallPacer::new(true, now);
-        assert!(pacer.chunk_sent(MIN_LIMIT as usize, now));
-        pacer.probe_sent(5, now);
-        for (number, is_full) in [(0, true), (4, true), (6, false)] {
-            pacer.pong_received(number, now);
-            assert_eq!(pacer.is_full(), is_full, "after pong {number}");
-        }
-    }
-
-    #[test]
-    fn pacer_without_probes_is_never_full() {
-        let now = Instant::now();
-        let mut pacer = CallPacer::new(false, now);
-        assert!(!pacer.chunk_sent(MAX_LIMIT as usize, now) && !pacer.is_full());
+        let mut pacer = CallPacer::new(None, now);
+        pacer.chunk_sent(1 << 30, now);
+        assert_eq!(pacer.due_probe(true, now), None);
+        assert_ne!(pacer.chunk_bytes(now), 0);
     }
 }

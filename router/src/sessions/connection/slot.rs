@@ -34,7 +34,6 @@ use super::{
 };
 use crate::{
     context::RouterContext,
-    limits,
     model::{
         call_token::CallToken,
         delivery::{Delivery, IdempotencyKey, OnLoss, Queueing, ReplyTo},
@@ -159,10 +158,12 @@ impl OpenSlot {
     }
 
     /// Prepares the call `tag` for the transport. Returns `None` if the call has ended, has
-    /// expired, or is rejected by `serves` because the node has lost its lease.
+    /// expired, or is rejected by `serves` because the node has lost its lease. `first_part`
+    /// maps the length of the payload to how much of it the frame may carry.
     pub(crate) fn write(
         &mut self,
         tag: Tag,
+        first_part: impl FnOnce(usize) -> usize,
         now: Instant,
         serves: impl FnOnce(CallToken) -> bool,
         outbox: &mut Outbox,
@@ -192,7 +193,7 @@ impl OpenSlot {
                     start.sent.set();
                 }
                 let payload_bytes = delivery.payload.len();
-                let payload = delivery.payload.take(limits::CHUNK_BYTES);
+                let payload = delivery.payload.take(first_part(payload_bytes as usize));
                 let (slot, epoch) = (self.live.slot, self.live.epoch);
                 if !delivery.payload.is_empty() {
                     outbox.push_payload((slot, tag), std::mem::take(&mut delivery.payload));

@@ -107,7 +107,7 @@ pub(crate) struct State {
     /// Set if the connection cannot carry every call.
     filtered: Option<Box<Filtered>>,
     outbox: Outbox,
-    /// Allocated by the first chunk.
+    /// Allocated for the first large call.
     pacer: Option<Box<CallPacer>>,
     receiving: ReceiveCredit<PayloadKey>,
     /// `None` if the agent does not support windows.
@@ -127,6 +127,8 @@ pub(crate) struct State {
     has_streams: bool,
     /// Whether the agent has set `Hello.resends`.
     resends: bool,
+    /// Whether the agent has set `Hello.acks`.
+    acks: bool,
     /// The time since which queued frames have been waiting without the transport taking any of
     /// them.
     stuck_since: Option<Instant>,
@@ -168,6 +170,7 @@ impl State {
             sent_away: false,
             has_streams: false,
             resends: false,
+            acks: false,
             stuck_since: None,
             waker: None,
         }

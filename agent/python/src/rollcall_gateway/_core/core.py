@@ -17,6 +17,7 @@ from .._session.close import RECONNECT, Reconnect
 from .._session.limits import PAYLOAD_BYTES, RESUME_WINDOW
 from .._session.messages import (
     Ack,
+    AckRequest,
     Attached,
     AttachRefused,
     Call,
@@ -251,6 +252,8 @@ class Core(Connections):
         if isinstance(body, Ping):
             yield Send(connection_id, 0, Pong(body.number))
             yield from acks.request_for_results(connection_id, connection, self.calls)
+        elif isinstance(body, AckRequest):
+            yield Send(connection_id, 0, Ack(int(now * 1000)))
         elif isinstance(body, Ack):
             acks.acknowledged(connection_id, connection, self.calls, now)
         elif isinstance(body, Welcome):

@@ -18,6 +18,8 @@ RESULT_OVERHEAD_BYTES = 60 * 1024
 PAYLOAD_BYTES = 16 * 1024 * 1024
 #: Default chunk size for large payloads, unless `Welcome` specifies one.
 CHUNK_BYTES = 64 * 1024
+#: The first part of a large result. It is small, so that the rest can be paced.
+FIRST_PART_BYTES = 1024
 #: Maximum number of small frames between two chunks, so that large payloads are delayed but never
 #: starved.
 SMALL_FRAMES_PER_CHUNK = 16

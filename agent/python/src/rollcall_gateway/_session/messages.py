@@ -81,6 +81,7 @@ class Hello:
     heartbeat_interval: float | None = seconds(6)
     streams: bool = flag(7)
     resends: bool = flag(8)
+    acks: bool = flag(9)
 
 
 @dataclass
@@ -353,12 +354,14 @@ class Stopping:
 
 @dataclass
 class AckRequest:
-    """Asks the node to acknowledge all earlier frames."""
+    """Asks the peer to acknowledge all earlier frames."""
 
 
 @dataclass
 class Ack:
-    """The node has processed all frames that preceded an `AckRequest`."""
+    """The sender has processed all frames that preceded an `AckRequest`."""
+
+    clock_millis: int = uint(1)
 
 
 @dataclass
@@ -405,6 +408,7 @@ FromDevice = (
     | AckRequest
     | Stopping
     | Missing
+    | Ack
 )
 FromNode = (
     Welcome
@@ -423,6 +427,7 @@ FromNode = (
     | Window
     | Ack
     | Resend
+    | AckRequest
 )
 
 #: The frame bodies that a device sends, in field number order starting at 2.
@@ -444,6 +449,7 @@ FROM_DEVICE: tuple[type, ...] = (
     AckRequest,
     Stopping,
     Missing,
+    Ack,
 )
 #: The frame bodies that a node sends, in field number order starting at 2.
 FROM_NODE: tuple[type, ...] = (
@@ -463,6 +469,7 @@ FROM_NODE: tuple[type, ...] = (
     Window,
     Ack,
     Resend,
+    AckRequest,
 )
 
 

@@ -1,11 +1,15 @@
-"""Holds large results back while they queue in the network.
+"""Limits the large results in transit on one connection to little more than its link holds.
 
-`TCP_NOTSENT_LOWAT` keeps the socket's queue short, but TCP still fills the queue of a slow link, which
-can hold seconds of data. The device therefore sends probes, which are `AckRequest` frames, between
-chunks. While an `Ack` is late, and on a link that has proved slow, it sends only enough to keep the link busy.
+`TCP_NOTSENT_LOWAT` keeps the socket's queue short, but TCP still fills the queue of a slow link. The
+device therefore sends probes, which are `AckRequest` frames, between chunks. Each `Ack` shows how much has
+arrived, and when. The limit is chosen so that a probe waits in queues for only a short time. The node's
+clock separates that time from the wait of the `Ack`, which a large call can cause.
 
-A late `Ack` can also mean that the round trip has grown. To find out, the pacer occasionally lets a slow
-link drain, and sends a probe that has nothing ahead of it. Durations are in seconds.
+Like TCP's congestion window, the limit starts small. The first `Ack` frames measure the rate, so the limit
+stays ahead of TCP's slow start.
+
+A late `Ack` can also mean that the round trip has grown. To find out, the pacer lets the link drain, and
+sends a probe that has nothing ahead of it. Durations are in seconds.
 """
 
 from __future__ import annotations
@@ -17,52 +21,69 @@ from typing import NamedTuple
 from .messages import AckRequest, Chunk, Result
 from .result_queue import Outgoing, ResultQueue
 
-PROBE_INTERVAL = 0.25
-MAX_PROBES = 64
-#: An `Ack` is late after this time and `ROUND_TRIPS`.
+#: How long data may wait in queues, in addition to the allowance for TCP's slow start.
 QUEUE_DELAY = 0.5
-#: TCP's slow start needs this many round trips to empty the socket's queue.
-ROUND_TRIPS = 4
-#: The unacknowledged bytes that keep a slow link busy. A link is slow from a late `Ack` that shows it
-#: cannot deliver twice as much in time, until it has delivered this much in time.
-SLOW_LIMIT = 64 * 1024
-SLOW_CHUNK_BYTES = 8 * 1024
-#: The round trip is measured anew once the link has been idle or slow for this long.
-MEASUREMENT_INTERVAL = 20.0
+#: TCP's slow start keeps data in the socket's queue for this many round trips.
+SLOW_START_ROUND_TRIPS = 3
+MAX_SLOW_START_DELAY = 3.0
+#: About what TCP sends in its first two round trips. It takes 8 s at 32 kbit/s.
+INITIAL_LIMIT = 32 * 1024
+MIN_LIMIT = 16 * 1024
+MAX_LIMIT = 64 * 1024 * 1024
+#: The limit starts again after a pause of this length, in which the link may have changed.
+RESTART_DELAY = 20.0
+MAX_PROBE_SPACING = 1024 * 1024
+MAX_PROBE_INTERVAL = 0.25
+MAX_PROBES = 256
+MEASUREMENT_INTERVAL = 1.0
+#: Draining leaves the link idle for one round trip, so it happens at most once in this many.
+ROUND_TRIPS_PER_DRAIN = 30
+#: Jitter hides a transmission time that is shorter than the delay divided by this.
+RESOLUTION = 16
 
 
-class _Request(NamedTuple):
+class _Probe(NamedTuple):
     at: float
+    burst_at: float
     sent: int
     in_transit: int
-    is_probe: bool
-    is_measurement: bool
+    chunks_received: int
 
 
 class Pacer:
     """Decides when one connection may send the parts of large results."""
 
     def __init__(self) -> None:
-        #: The pending `AckRequest` frames, oldest first.
-        self._requests: deque[_Request] = deque()
+        #: For each pending `AckRequest`, oldest first: True if it is a probe.
+        self._requests: deque[bool] = deque()
+        self._probes: deque[_Probe] = deque()
+        self._limit = INITIAL_LIMIT
         self._sent = 0
+        self._probed = 0
         self._delivered = 0
+        self._chunks_received = 0
         self._round_trip = math.inf
-        self._is_slow = False
-        self._needs_probe = False
-        self._probe_at = -math.inf
-        self._measure_at = -math.inf
-        self._call_chunk_at = -math.inf
+        #: The shortest time to the node since the latest measurement, plus the offset between the clocks.
+        self._one_way = math.inf
+        self._is_draining = False
+        self._probed_at = -math.inf
+        #: When the latest measurement of the round trip began.
+        self._measured_at = -math.inf
+        #: When data was sent on an empty link, until the first of it has been delivered.
+        self._burst_at = -math.inf
+        self._acknowledged_at = -math.inf
+
+    @property
+    def has_unprobed_parts(self) -> bool:
+        """True if `pop` may have a probe to send, even if the queue is empty."""
+        return self._sent > self._probed
 
     def pop(self, queue: ResultQueue, now: float) -> Outgoing | None:
         """Returns a probe or the next frame of `queue`, or None if nothing can be sent."""
-        chunk_limit = self._chunk_limit(now) if queue.has_parts else None
-        if queue.has_parts and len(self._requests) < MAX_PROBES:
-            is_measurement = not self._requests and now >= self._measure_at
-            probed = self._requests[-1].sent if self._requests else self._delivered
-            if is_measurement or self._needs_probe or (chunk_limit is not None and self._sent > probed):
-                self._add_request(now, is_probe=True, is_measurement=is_measurement)
-                return Outgoing(0, AckRequest())
+        chunk_limit = self._chunk_limit(now) if queue.has_parts else 0
+        if self._is_probe_due(queue, chunk_limit, now):
+            self._add_probe(now)
+            return Outgoing(0, AckRequest())
         frame = queue.pop(chunk_limit)
         body = frame.body if frame else None
         if isinstance(body, Chunk):
@@ -70,51 +91,78 @@ class Pacer:
         elif isinstance(body, Result) and len(body.payload) < body.payload_bytes:
             self._add_part(len(body.payload), now)
         elif isinstance(body, AckRequest):
-            self._add_request(now, is_probe=False, is_measurement=False)
+            self._requests.append(False)
         return frame
 
-    def call_chunk_received(self, now: float) -> None:
-        """Records that a large call is arriving. An `Ack` that waits behind it is not late."""
-        self._call_chunk_at = now
+    def call_chunk_received(self) -> None:
+        """Records that a large call is arriving, behind which an `Ack` may wait."""
+        self._chunks_received += 1
 
-    def acknowledge(self, now: float) -> bool:
-        """Handles an `Ack`. Returns True if it responds to a probe, and needs no other handling."""
-        if not self._requests:
+    def acknowledge(self, clock: float, now: float) -> bool:
+        """Handles an `Ack` with the node's `clock`. Returns True if it responds to a probe."""
+        if not self._requests or not self._requests.popleft():
             return False
-        request = self._requests.popleft()
-        self._delivered = request.sent
-        delay = now - request.at
-        self._round_trip = delay if request.is_measurement else min(self._round_trip, delay)
-        if self._is_late(request.at, now):
-            self._is_slow = request.in_transit * self._max_delay < 2 * SLOW_LIMIT * delay
-        elif request.in_transit >= SLOW_LIMIT:
-            self._is_slow = False
-        return request.is_probe
+        probe = self._probes.popleft()
+        self._delivered, self._acknowledged_at = probe.sent, now
+        delay, one_way = max(now - probe.at, 0.001), clock - probe.at
+        self._one_way = min(self._one_way, one_way) if probe.in_transit else one_way
+        queued = min(one_way - self._one_way, delay)
+        is_measurement = not probe.in_transit and not self._is_behind_call(probe)
+        self._round_trip = delay if is_measurement else min(self._round_trip, delay - queued)
+        if probe.in_transit:
+            self._burst_at = -math.inf
+            self._adjust_limit(probe, delay, queued, now)
+        self._is_draining &= self._sent > self._delivered
+        return True
+
+    def _adjust_limit(self, probe: _Probe, delay: float, queued: float, now: float) -> None:
+        allowed, unqueued = self._allowed_delay, delay - queued
+        # A burst leaves the link idle until its `Ack` frames arrive, which is not transmission time.
+        transmission = min(max(probe.at - probe.burst_at + queued, delay / RESOLUTION), delay)
+        estimate = int(probe.in_transit * (unqueued + allowed) / transmission)
+        # A timely `Ack` never lowers the limit, because the device may have had little to send.
+        self._limit = min(max(estimate, MIN_LIMIT if queued > allowed else self._limit), MAX_LIMIT)
+        # A slight delay is usual on a full link, and a lower limit removes it.
+        is_unexplained = queued > allowed and (queued > 1.5 * allowed or estimate < MIN_LIMIT)
+        idle_time = unqueued if self._is_behind_call(probe) else self._round_trip
+        self._is_draining |= is_unexplained and now >= self._measured_at + ROUND_TRIPS_PER_DRAIN * idle_time
+
+    def _is_behind_call(self, probe: _Probe) -> bool:
+        return self._chunks_received > probe.chunks_received
+
+    def _is_probe_due(self, queue: ResultQueue, chunk_limit: int, now: float) -> bool:
+        unprobed = self._sent - self._probed
+        if not unprobed:
+            return queue.has_parts and not self._probes and now >= self._measured_at + MEASUREMENT_INTERVAL
+        is_due = unprobed >= chunk_limit or now >= self._probed_at + MAX_PROBE_INTERVAL
+        return is_due and len(self._probes) < MAX_PROBES
+
+    def _chunk_limit(self, now: float) -> int:
+        """Returns the maximum size of the next chunk, which is also the spacing of probes, or 0 to wait."""
+        # If an `Ack` is overdue, the link may have become much slower.
+        is_overdue = bool(self._probes) and self._is_overdue(self._probes[0], now)
+        is_full = self._sent - self._delivered >= (MIN_LIMIT if is_overdue else self._limit)
+        return 0 if is_full or self._is_draining else min(self._limit // 4, MAX_PROBE_SPACING)
+
+    def _is_overdue(self, probe: _Probe, now: float) -> bool:
+        return now > probe.at + self._round_trip + self._allowed_delay and not self._is_behind_call(probe)
 
     def _add_part(self, size: int, now: float) -> None:
+        if self._sent == self._delivered:
+            self._burst_at = now
         self._sent += size
-        if now >= self._probe_at:
-            self._needs_probe, self._probe_at = True, now + PROBE_INTERVAL
-        if not self._is_slow:
-            self._measure_at = now + MEASUREMENT_INTERVAL
 
-    def _add_request(self, now: float, *, is_probe: bool, is_measurement: bool) -> None:
-        self._needs_probe = False
-        if is_measurement:
-            self._measure_at = now + MEASUREMENT_INTERVAL
-        self._requests.append(_Request(now, self._sent, self._sent - self._delivered, is_probe, is_measurement))
+    def _add_probe(self, now: float) -> None:
+        in_transit = self._sent - self._delivered
+        if not in_transit:
+            self._measured_at = now
+            if now >= self._acknowledged_at + RESTART_DELAY:
+                self._limit = min(self._limit, INITIAL_LIMIT)
+        self._probed, self._probed_at = self._sent, now
+        self._requests.append(True)
+        self._probes.append(_Probe(now, self._burst_at, self._sent, in_transit, self._chunks_received))
 
     @property
-    def _max_delay(self) -> float:
-        return QUEUE_DELAY + ROUND_TRIPS * self._round_trip
-
-    def _is_late(self, sent_at: float, now: float) -> bool:
-        return now - max(sent_at, self._call_chunk_at) > self._max_delay
-
-    def _chunk_limit(self, now: float) -> int | None:
-        # On a slow link, only an arriving call lifts the limit.
-        since = -math.inf if self._is_slow else self._requests[0].at if self._requests else now
-        if not self._is_late(since, now):
-            return None
-        is_draining = now >= self._measure_at
-        return 0 if is_draining or self._sent - self._delivered > SLOW_LIMIT else SLOW_CHUNK_BYTES
+    def _allowed_delay(self) -> float:
+        """How long a probe may wait in queues on its way to the node."""
+        return QUEUE_DELAY + min(SLOW_START_ROUND_TRIPS * self._round_trip, MAX_SLOW_START_DELAY)

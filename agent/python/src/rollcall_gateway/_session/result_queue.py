@@ -7,7 +7,7 @@ from collections import deque
 from typing import NamedTuple
 
 from .frame_scheduler import FrameScheduler, Part
-from .limits import CHUNK_BYTES
+from .limits import CHUNK_BYTES, FIRST_PART_BYTES
 from .messages import AckRequest, Cancelled, Chunk, FromDevice, Result
 
 
@@ -128,7 +128,7 @@ class ResultQueue:
             self._push_long(self._replaying, result)
 
     def _push_long(self, slot: int, result: Result) -> None:
-        cut = self._frames.chunk_bytes
+        cut = min(self._frames.chunk_bytes, FIRST_PART_BYTES)
         first = dataclasses.replace(result, payload=result.payload[:cut])
         rest = memoryview(result.payload)[cut:]
         self._frames.push_large((slot, result.tag), Outgoing(slot, first), rest, use_window=result.tag != 0)

@@ -113,8 +113,8 @@ class Link(WebSocket):
         if self.queue.has_parts:
             self.wake()
         if isinstance(body, Ack):
-            return self._pacer.acknowledge(now)
-        self._pacer.call_chunk_received(now)
+            return self._pacer.acknowledge(body.clock_millis / 1000, now)
+        self._pacer.call_chunk_received()
         return False
 
     def end(self) -> None:
@@ -152,7 +152,7 @@ class Link(WebSocket):
         self._report(Lost(self.id, f"the connection to {self.server} {why}"))
 
     def _pop(self) -> Outgoing | None:
-        if self._pacer is None or self._is_ending or not len(self.queue):
+        if self._pacer is None or self._is_ending or not (len(self.queue) or self._pacer.has_unprobed_parts):
             return self.queue.pop()
         return self._pacer.pop(self.queue, self._loop.time())
 

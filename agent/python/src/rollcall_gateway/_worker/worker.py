@@ -55,6 +55,7 @@ from .._session.codec import MalformedFrame
 from .._session.limits import WINDOW_BYTES
 from .._session.messages import (
     FROM_NODE,
+    Ack,
     AckRequest,
     Call,
     CloseCode,
@@ -106,6 +107,7 @@ class Worker:
             heartbeat_interval=options.heartbeat,
             streams=True,
             resends=True,
+            acks=True,
         )
         self._loop = asyncio.get_running_loop()
         self._process = os.getpid()
@@ -323,7 +325,7 @@ class Worker:
             link.end()
         elif isinstance(effect.body, AckRequest):
             link.queue.request_ack()
-        elif isinstance(effect.body, Pong):
+        elif isinstance(effect.body, (Pong, Ack)):
             link.queue.push_first(effect.slot, effect.body)
         else:
             link.queue.push(effect.slot, effect.body)

@@ -370,6 +370,7 @@ impl Session {
             | NodeFrame::Credit(_)
             | NodeFrame::Window(_)
             | NodeFrame::Ack(_)
+            | NodeFrame::AckRequest(_)
             | NodeFrame::Resend(_)
             | NodeFrame::Reauth(_)
             | NodeFrame::Updated(_) => {}

@@ -124,12 +124,21 @@ impl State {
             }
             (Phase::Talking, In::Stopping(_)) => self.stopping(slot, now, effects),
             (Phase::Talking, In::AckRequest(_)) => {
-                self.outbox.push_control(super::frame(0, Frame::Ack(device::Ack {})))
+                let clock_millis = now.saturating_duration_since(self.context.started_at).as_millis() as u64;
+                self.outbox.push_control(super::frame(0, Frame::Ack(device::Ack { clock_millis })))
+            }
+            (Phase::Talking, In::Ack(ack)) => {
+                if let Some(pacer) = &mut self.pacer {
+                    pacer.ack_received(Duration::from_millis(ack.clock_millis), now);
+                }
             }
             (Phase::Talking, In::Result(result)) => {
                 self.result(DeviceResult::new(slot, *result), now, effects)
             }
             (Phase::Talking, In::Chunk(chunk)) => {
+                if let Some(pacer) = &mut self.pacer {
+                    pacer.result_chunk_received();
+                }
                 self.with_session(slot, now, effects, |slot, inbox| slot.chunk(chunk, inbox))
             }
             (Phase::Talking, In::Cancelled(cancelled)) => {
@@ -179,6 +188,7 @@ impl State {
         self.phase = Phase::Talking;
         self.has_streams = hello.streams;
         self.resends = hello.resends;
+        self.acks = hello.acks;
         if hello.credit {
             self.receiving = ReceiveCredit::new(limits::RECEIVE_CREDIT_BYTES);
             self.outbox.set_flow(Flow::OnCredit);

@@ -5,9 +5,9 @@ use std::{
     time::Duration,
 };
 
-use rollcall_proto::device::AttachResponse;
+use rollcall_proto::device::{AckRequest, AttachResponse, attach_response::Frame};
 use rollcall_registry::model::ids::NodeId;
-use rollcall_session::{Next, limits::SLOW_CHUNK_BYTES};
+use rollcall_session::Next;
 use tokio::time::Instant;
 
 use super::{Slot, State};
@@ -15,7 +15,7 @@ use crate::{
     limits,
     model::call_token::CallToken,
     sessions::connection::{
-        call_pacer::CallPacer,
+        call_pacer::{CallPacer, ProbeKind},
         effects::Effects,
         host::Host,
         outgoing_frame::{OutgoingChunk, OutgoingFrame},
@@ -34,7 +34,7 @@ impl State {
         if self.is_ending() {
             self.release_window();
         }
-        if !self.has_frames() && !self.is_ending() {
+        if self.outbox.is_idle() && !self.is_ending() {
             return;
         }
         self.stuck_since.get_or_insert_with(now);
@@ -56,14 +56,10 @@ impl State {
         step: &mut WriteStep<'_>,
         effects: &mut Effects,
     ) -> Poll<Option<OutgoingFrame>> {
-        let limit = match &self.pacer {
-            _ if self.is_paced() => 0,
-            Some(pacer) => pacer.chunk_bytes(step.now),
-            None => SLOW_CHUNK_BYTES,
-        };
+        let limit = self.pace(step.now);
         while let Some(next) = self.outbox.pop_limited(limit) {
             let Some(frame) = self.frame_of(next, step, effects) else { continue };
-            self.stuck_since = self.has_frames().then_some(step.now);
+            self.stuck_since = (!self.outbox.is_idle()).then_some(step.now);
             return Poll::Ready(Some(frame));
         }
         self.stuck_since = None;
@@ -76,25 +72,33 @@ impl State {
         Poll::Pending
     }
 
-    /// Returns `true` if chunks must wait until earlier ones have arrived.
-    fn is_paced(&self) -> bool {
-        self.pacer.as_ref().is_some_and(|pacer| pacer.is_full()) && !self.is_ending()
-    }
-
-    /// Returns `true` if a frame can be written now.
-    fn has_frames(&self) -> bool {
-        let has_small = self.outbox.queued_control() + self.outbox.queued_small() > 0;
-        has_small || (self.outbox.has_parts() && !self.is_paced())
-    }
-
-    fn chunk_sent(&mut self, bytes: usize, now: Instant) {
-        let has_probes = self.window.is_some() && self.transport.answers_pings();
-        let mut pacer = self.pacer.take().unwrap_or_else(|| Box::new(CallPacer::new(has_probes, now)));
-        if pacer.chunk_sent(bytes, now) && !self.is_ending() {
-            self.probe(now);
-            pacer.probe_sent(self.pings.into(), now);
+    /// Queues a probe if one is due. Returns the maximum size of the next chunk, or 0 if chunks must wait.
+    fn pace(&mut self, now: Instant) -> usize {
+        let has_parts = self.outbox.has_parts();
+        if self.is_ending() || (self.pacer.is_none() && !has_parts) {
+            return limits::CHUNK_BYTES;
         }
-        self.pacer = Some(pacer);
+        let mut pacer = self.pacer.take().unwrap_or_else(|| Box::new(CallPacer::new(self.probe_kind(), now)));
+        match pacer.due_probe(has_parts, now) {
+            Some(ProbeKind::AckRequest) => {
+                self.outbox.push_control(super::frame(0, Frame::AckRequest(AckRequest {})));
+                pacer.ack_request_sent(now);
+            }
+            Some(ProbeKind::Ping) => {
+                self.probe(now);
+                pacer.ping_sent(self.pings, now);
+            }
+            None => {}
+        }
+        self.pacer.insert(pacer).chunk_bytes(now)
+    }
+
+    /// Returns the frame with which large calls are paced, if any.
+    fn probe_kind(&self) -> Option<ProbeKind> {
+        if self.acks {
+            return Some(ProbeKind::AckRequest);
+        }
+        (self.window.is_some() && self.transport.answers_pings()).then_some(ProbeKind::Ping)
     }
 
     fn frame_of(
@@ -106,17 +110,21 @@ impl State {
         match next {
             Next::Control(frame) => Some(OutgoingFrame::Other(frame)),
             Next::Chunk { key: (slot, tag), data, last } => {
-                self.chunk_sent(data.len(), step.now);
+                if let Some(pacer) = &mut self.pacer {
+                    pacer.chunk_sent(data.len(), step.now);
+                }
                 self.liveness.frame_written((slot, tag), data.len(), step.now);
                 Some(OutgoingFrame::Chunk(OutgoingChunk { slot, tag, data, last }))
             }
             Next::Small(key) if self.filtered.is_some() && self.hold_back(key, step.now, effects) => None,
             Next::Small((slot, tag)) => {
                 let (now, silence) = (step.now, self.silence(step.now));
+                let (kind, pacer) = (self.probe_kind(), self.pacer.as_deref_mut());
+                let first_part = |bytes| CallPacer::first_part(pacer, kind, bytes, now);
                 let Some(Slot::Open(open)) = self.slots.get_mut(&slot) else { return None };
                 // Check the lease again, because it may have expired while the call was waiting.
                 let serves = |call: CallToken| step.serves(call.origin, silence);
-                let Some(call) = open.write(tag, now, serves, &mut self.outbox, effects) else {
+                let Some(call) = open.write(tag, first_part, now, serves, &mut self.outbox, effects) else {
                     open.publish();
                     return None;
                 };

@@ -90,7 +90,7 @@ final class Link {
 
     /** Passes a frame from the node to the pacer. Returns true if it needs no other handling. */
     boolean pace(FromNode frame) {
-        if ((frame instanceof FromNode.Ack || Pacer.partBytes(frame) > 0) && queue.size() > 0) {
+        if (frame instanceof FromNode.Ack && queue.size() > 0) {
             wake();
         }
         return pacer.receive(frame, System.nanoTime());

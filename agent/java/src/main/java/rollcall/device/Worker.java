@@ -558,7 +558,7 @@ final class Worker {
 
         @Override
         public void send(int connection, int slot, ToNode frame) {
-            if (frame instanceof ToNode.Pong) {
+            if (frame instanceof ToNode.Pong || frame instanceof ToNode.Ack) {
                 queueOf(connection).pushFirst(slot, frame);
             } else if (frame instanceof ToNode.AckRequest) {
                 queueOf(connection).requestAck();

@@ -3,6 +3,7 @@ package rollcall.device.internal.core;
 import java.net.ProtocolException;
 import java.util.Collection;
 import java.util.List;
+import java.util.concurrent.TimeUnit;
 import rollcall.device.internal.wire.CloseCode;
 import rollcall.device.internal.wire.FromNode;
 import rollcall.device.internal.wire.Outcome;
@@ -146,6 +147,8 @@ public final class Core {
             if (connection.acks != null) {
                 connection.acks.requestForResults();
             }
+        } else if (frame instanceof FromNode.AckRequest) {
+            effects.send(id, 0, new ToNode.Ack(TimeUnit.NANOSECONDS.toMillis(now)));
         } else if (frame instanceof FromNode.Ack && connection.acks != null) {
             calls.finishedCalls.acknowledged(connection.acks, now);
         } else if (frame instanceof FromNode.Welcome) {

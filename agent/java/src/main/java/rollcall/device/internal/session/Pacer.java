@@ -11,7 +11,9 @@ import rollcall.device.internal.wire.ToNode;
  *
  * <p>A small result cannot overtake data in a socket's send buffer, and Java cannot limit the unsent
  * part of that buffer. The device therefore sends probes, which are {@code AckRequest} frames, between
- * chunks. Each {@code Ack} shows how much has arrived, and how long that took. Times are in nanoseconds.
+ * chunks. Each {@code Ack} shows how much has arrived, and when. The node's clock separates the
+ * time that a probe has spent in queues from the wait of its {@code Ack}, which a large call can cause.
+ * Times are in nanoseconds.
  *
  * <p>A late {@code Ack} can also mean that the round trip has grown. To find out, the pacer lets the link
  * drain, and sends a probe that has nothing ahead of it.
@@ -19,25 +21,32 @@ import rollcall.device.internal.wire.ToNode;
  * <p>Like TCP, the pacer starts again after a pause, because the link may have changed unobserved.
  */
 public final class Pacer {
-    /** How long data may wait in buffers, in addition to two round trips. */
+    /** How long data may wait in buffers, in addition to one round trip. */
     private static final long QUEUE_DELAY = TimeUnit.MILLISECONDS.toNanos(250);
     private static final long MEASUREMENT_INTERVAL = TimeUnit.SECONDS.toNanos(1);
-    private static final int MIN_LIMIT = 64 * 1024;
-    /** Exceeds a result's first part, so that the link stays busy until the first {@code Ack} arrives. */
-    private static final int INITIAL_LIMIT = 96 * 1024;
+    /** The resolution of the node's clock. */
+    private static final long MIN_DELAY = TimeUnit.MILLISECONDS.toNanos(1);
+    private static final int MIN_LIMIT = 16 * 1024;
+    /** About what TCP sends in its first two round trips. It takes 8 s at 32 kbit/s. */
+    private static final int INITIAL_LIMIT = 32 * 1024;
     private static final int MAX_LIMIT = 32 * 1024 * 1024;
     private static final int MAX_PROBE_SPACING = 1024 * 1024;
     /** Draining leaves the link idle for one round trip, so it happens at most once in this many. */
     private static final int ROUND_TRIPS_PER_DRAIN = 30;
     /** How long the limit outlives the latest {@code Ack}, in addition to a round trip. It is Linux's minimum RTO. */
     private static final long RESTART_DELAY = TimeUnit.MILLISECONDS.toNanos(200);
+    /** Jitter hides a transmission time that is shorter than the delay divided by this. */
+    private static final int RESOLUTION = 16;
 
     /** Oldest first. */
     private final Queue<Request> pending = new ArrayDeque<>();
     /** False if the node is too old to send acknowledgements, or has not sent {@code Welcome} yet. */
     private boolean isEnabled;
     private boolean isDraining;
+    /** 0 until the first {@code Ack}. */
     private long roundTrip;
+    /** The shortest time to the node since the latest measurement, plus the offset between the clocks. */
+    private long oneWay;
     /** When the latest measurement of the round trip began. */
     private long measuredAt;
     private long acknowledgedAt;
@@ -49,6 +58,7 @@ public final class Pacer {
     private long sent;
     private long probed;
     private long delivered;
+    /** The number of chunks that have arrived. */
     private long received;
 
     /** Returns a probe or the next frame of {@code queue}, or null if nothing can be sent. */
@@ -85,46 +95,49 @@ public final class Pacer {
             isEnabled = ((FromNode.Welcome) frame).acks;
             measuredAt = now - MEASUREMENT_INTERVAL;
         }
-        received += partBytes(frame);
-        return frame instanceof FromNode.Ack && acknowledge(now);
+        received += frame instanceof FromNode.Chunk ? 1 : 0;
+        return frame instanceof FromNode.Ack && acknowledge(((FromNode.Ack) frame).clockMillis, now);
     }
 
-    /** Returns the size of the part of a large call that {@code frame} carries, or 0. */
-    public static int partBytes(FromNode frame) {
-        if (frame instanceof FromNode.Call) {
-            FromNode.Call call = (FromNode.Call) frame;
-            return call.payload.length < call.payloadBytes ? call.payload.length : 0;
-        }
-        return frame instanceof FromNode.Chunk ? ((FromNode.Chunk) frame).data.length : 0;
-    }
-
-    private boolean acknowledge(long now) {
+    private boolean acknowledge(long clockMillis, long now) {
         Request request = pending.poll();
         if (request == null || !request.isProbe) {
             return false;
         }
         acknowledgedAt = now;
-        isInBurst &= request.inTransit == 0;
         delivered = request.sentBefore;
-        long delay = Math.max(now - request.at, 1);
-        roundTrip = request.inTransit > 0 ? Math.min(roundTrip, delay) : delay;
-        long target = QUEUE_DELAY + 2 * roundTrip;
-        boolean isLate = delay > target;
-        // An Ack that has waited behind a large call says little about the other direction.
-        boolean isBehindCall = received > request.receivedBefore;
-        long transmission = delay;
-        if (request.isBurst && !isBehindCall) {
-            // A burst leaves the link idle for a round trip, which does not count as transmission time.
-            transmission = Math.min(delay, Math.max(now - request.burstStart - roundTrip, delay / 4 + 1));
+        long delay = Math.max(now - request.at, MIN_DELAY);
+        long sample = TimeUnit.MILLISECONDS.toNanos(clockMillis) - request.at;
+        if (request.inTransit == 0 || sample - oneWay < 0) {
+            oneWay = sample;
         }
-        double estimate = (double) request.inTransit * target / transmission;
-        // A timely Ack never lowers the limit, because the device may have had little to send.
-        limit = (int) Math.min(Math.max(estimate, isLate ? MIN_LIMIT : limit), MAX_LIMIT);
-        // A slight delay is usual on a full link, and a lower limit removes it.
-        boolean isUnexplained = isLate && !isBehindCall && (delay > 1.5 * target || estimate < MIN_LIMIT);
-        boolean needsDrain = isUnexplained && now - measuredAt >= ROUND_TRIPS_PER_DRAIN * roundTrip;
-        isDraining = (isDraining || needsDrain) && sent > delivered;
+        long queued = Math.min(sample - oneWay, delay);
+        boolean isMeasurement = request.inTransit == 0 && received == request.receivedBefore;
+        roundTrip = isMeasurement || roundTrip == 0 ? delay : Math.min(roundTrip, Math.max(delay - queued, MIN_DELAY));
+        if (request.inTransit > 0) {
+            isInBurst = false;
+            adjustLimit(request, delay, queued, now);
+        }
+        isDraining &= sent > delivered;
         return true;
+    }
+
+    /** Handles an {@code Ack} that took {@code delay}, of which the probe has spent {@code queued} in queues. */
+    private void adjustLimit(Request probe, long delay, long queued, long now) {
+        long allowed = QUEUE_DELAY + roundTrip;
+        long unqueued = delay - queued;
+        long transmission = delay;
+        if (probe.isBurst) {
+            // A burst leaves the link idle until its Ack frames arrive, which is not transmission time.
+            transmission = Math.min(Math.max(probe.at - probe.burstStart + queued, delay / RESOLUTION), delay);
+        }
+        double estimate = (double) probe.inTransit * (unqueued + allowed) / transmission;
+        // A timely Ack never lowers the limit, because the device may have had little to send.
+        limit = (int) Math.min(Math.max(estimate, queued > allowed ? MIN_LIMIT : limit), MAX_LIMIT);
+        // A slight delay is usual on a full link, and a lower limit removes it.
+        boolean isUnexplained = queued > allowed && (queued > 1.5 * allowed || estimate < MIN_LIMIT);
+        long idleTime = received > probe.receivedBefore ? unqueued : roundTrip;
+        isDraining |= isUnexplained && now - measuredAt >= ROUND_TRIPS_PER_DRAIN * idleTime;
     }
 
     private SendQueue.Outgoing probe(long now) {
@@ -134,9 +147,7 @@ public final class Pacer {
     }
 
     private int chunkLimit() {
-        // An Ack can wait behind a large call. Meanwhile, send as much as arrives.
-        long extra = pending.isEmpty() ? 0 : received - pending.element().receivedBefore;
-        return sent - delivered < limit + extra && !isDraining ? probeSpacing() : 0;
+        return sent - delivered < limit && !isDraining ? probeSpacing() : 0;
     }
 
     private int probeSpacing() {
@@ -150,7 +161,7 @@ public final class Pacer {
         return frame instanceof ToNode.Chunk;
     }
 
-    /** A pending {@code AckRequest}, with the byte counts at which it was sent. */
+    /** A pending {@code AckRequest}, with the counts at which it was sent. */
     private final class Request {
         final boolean isProbe;
         final long at;

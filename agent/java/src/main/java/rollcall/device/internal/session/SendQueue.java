@@ -13,6 +13,8 @@ import rollcall.device.internal.wire.ToNode;
 public final class SendQueue {
     /** The call ID of a frame that does not release any call's capacity. */
     public static final long NO_CALL = 0;
+    /** The first part of a large result. It is small, so that the rest can be paced. */
+    private static final int FIRST_PART_BYTES = 1024;
 
     private final FrameScheduler<Key, Outgoing> frames;
     /** The call of each chunked result. */
@@ -152,7 +154,7 @@ public final class SendQueue {
     private void pushLarge(final Outgoing whole) {
         final ToNode.Result result = (ToNode.Result) whole.frame;
         final byte[] payload = result.outcome.payload;
-        int firstBytes = frames.chunkBytes();
+        int firstBytes = Math.min(frames.chunkBytes(), FIRST_PART_BYTES);
         ToNode first = new ToNode.Result(result.tag, result.token, result.epoch, result.outcome, firstBytes);
         Outgoing opening = new Outgoing(whole.slot, first, NO_CALL);
         Key key = new Key(whole.slot, result.tag);

@@ -56,6 +56,7 @@ public abstract class FromNode {
             case 15: return new Window();
             case 16: return new Ack();
             case 17: return new Resend();
+            case 18: return new AckRequest();
             default: return null;
         }
     }
@@ -257,6 +258,18 @@ public abstract class FromNode {
 
     /** Confirms that the node has processed all frames that preceded an {@code AckRequest}. */
     public static final class Ack extends FromNode {
+        public long clockMillis;
+
+        @Override
+        void read(ProtoReader in) throws ProtocolException {
+            if (in.field() == 1) {
+                clockMillis = in.number();
+            }
+        }
+    }
+
+    /** Asks the device to acknowledge all earlier frames. */
+    public static final class AckRequest extends FromNode {
         @Override
         void read(ProtoReader in) {
             // The frame has no fields.

@@ -57,6 +57,7 @@ public abstract class ToNode {
             }
             out.flag(7, true); // streams
             out.flag(8, true); // resends
+            out.flag(9, true); // acks
         }
     }
 
@@ -382,6 +383,21 @@ public abstract class ToNode {
         @Override
         void write(ProtoWriter out) {
             // The frame has no fields.
+        }
+    }
+
+    /** Responds to the node's {@code AckRequest}. */
+    public static final class Ack extends ToNode {
+        private final long clockMillis;
+
+        public Ack(long clockMillis) {
+            super(19);
+            this.clockMillis = clockMillis;
+        }
+
+        @Override
+        void write(ProtoWriter out) {
+            out.number(1, clockMillis);
         }
     }
 

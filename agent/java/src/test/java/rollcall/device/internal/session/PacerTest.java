@@ -19,20 +19,26 @@ public class PacerTest {
     /** Nanoseconds per byte at 256 kbit/s. */
     private static final long SLOW = 31_250;
     private static final long FAST = 200;
+    private static final long CLOCK_OFFSET = 86_400_000;
 
     private final Pacer pacer = new Pacer();
     private final SendQueue queue = new SendQueue(64 * KIB);
-    private final Queue<Long> ackTimes = new ArrayDeque<>();
+    /** When the pending probes reach the node. */
+    private final Queue<Long> arrivals = new ArrayDeque<>();
     private long now = 1_000_000 * MILLISECOND;
     private long roundTrip;
+    /** How long an {@code Ack} waits behind a large call. */
+    private long ackQueue;
     private long idleAt;
     private long longestDelay;
 
     @Test
     public void keepsSlowLinkBusyAndItsBufferShort() {
         connect(400, true);
+        assertTrue(upload(2_000_000, 8 * SLOW) < 2_000_000 * 8 * SLOW / 30);
+        assertTrue(longestDelay < 9_000 * MILLISECOND);
         assertTrue(upload(2_000_000, SLOW) < 2_000_000 * SLOW / 30);
-        assertTrue(longestDelay < 4_000 * MILLISECOND);
+        assertTrue(longestDelay < 2_000 * MILLISECOND);
     }
 
     @Test
@@ -77,16 +83,12 @@ public class PacerTest {
     }
 
     @Test
-    public void doesNotDrainForAckThatHasWaitedBehindLargeCall() {
+    public void acksBehindLargeCallNeitherFloodSlowLinkNorSlowFastOne() {
         connect(100, true);
-        reply(1, 1_000_000);
-        send(SLOW);
-        now += roundTrip;
-        pacer.receive(new FromNode.Ack(), now);
-        now += 8_000 * MILLISECOND;
-        pacer.receive(chunk(240 * KIB), now);
-        pacer.receive(new FromNode.Ack(), now);
-        assertTrue(send(SLOW) > 0);
+        ackQueue = 4_000 * MILLISECOND;
+        assertTrue(upload(1_000_000, 2 * SLOW) < 2 * ackQueue);
+        assertTrue(longestDelay < 9_000 * MILLISECOND);
+        assertTrue(upload(16_000_000, SLOW / 8) < 2 * ackQueue);
     }
 
     @Test
@@ -99,21 +101,12 @@ public class PacerTest {
     }
 
     @Test
-    public void smallResultsAndIncomingChunksEndTheWait() {
+    public void smallResultsDoNotWait() {
         connect(100, true);
         reply(1, 1_000_000);
-        assertTrue(send(SLOW) < 128 * KIB);
+        assertTrue(send(SLOW) < 48 * KIB);
         reply(2, 10);
         assertEquals(10, send(SLOW));
-        FromNode.Call call = new FromNode.Call();
-        call.payload = new byte[48 * KIB];
-        assertFalse(pacer.receive(call, now));
-        assertEquals(0, send(SLOW));
-        call.payloadBytes = 240 * KIB;
-        assertFalse(pacer.receive(call, now));
-        assertEquals(48 * KIB, send(SLOW));
-        assertFalse(pacer.receive(chunk(192 * KIB), now));
-        assertEquals(192 * KIB, send(SLOW));
     }
 
     @Test
@@ -121,19 +114,16 @@ public class PacerTest {
         connect(100, false);
         reply(1, 1_000_000);
         assertEquals(1_000_000, send(SLOW));
-        assertTrue(ackTimes.isEmpty());
+        assertTrue(arrivals.isEmpty());
     }
 
     @Test
     public void distinguishesProbesFromOtherRequests() {
         connect(100, true);
-        reply(1, 70_000);
         queue.requestAck();
         send(SLOW);
-        reply(2, 70_000);
+        reply(1, 70_000);
         send(SLOW);
-        assertTrue(pacer.receive(new FromNode.Ack(), now));
-        assertTrue(pacer.receive(new FromNode.Ack(), now));
         assertFalse(pacer.receive(new FromNode.Ack(), now));
         assertTrue(pacer.receive(new FromNode.Ack(), now));
     }
@@ -143,12 +133,6 @@ public class PacerTest {
         FromNode.Welcome welcome = new FromNode.Welcome();
         welcome.acks = hasAcks;
         assertFalse(pacer.receive(welcome, now));
-    }
-
-    private static FromNode.Chunk chunk(int bytes) {
-        FromNode.Chunk chunk = new FromNode.Chunk();
-        chunk.data = new byte[bytes];
-        return chunk;
     }
 
     private void reply(long tag, int bytes) {
@@ -163,7 +147,7 @@ public class PacerTest {
             total += next.frame.payloadLength();
             idleAt = Math.max(idleAt, now) + next.frame.payloadLength() * timePerByte;
             if (next.frame instanceof ToNode.AckRequest) {
-                ackTimes.add(idleAt + roundTrip);
+                arrivals.add(idleAt + roundTrip / 2);
             }
         }
         longestDelay = Math.max(longestDelay, idleAt - now);
@@ -176,9 +160,15 @@ public class PacerTest {
         long start = now;
         longestDelay = 0;
         reply(1, bytes);
-        for (send(timePerByte); !ackTimes.isEmpty(); send(timePerByte)) {
-            now = ackTimes.remove();
-            assertTrue(pacer.receive(new FromNode.Ack(), now));
+        for (send(timePerByte); !arrivals.isEmpty(); send(timePerByte)) {
+            long arrival = arrivals.remove();
+            now = arrival + roundTrip / 2 + ackQueue;
+            if (ackQueue > 0) {
+                assertFalse(pacer.receive(new FromNode.Chunk(), now));
+            }
+            FromNode.Ack ack = new FromNode.Ack();
+            ack.clockMillis = arrival / MILLISECOND + CLOCK_OFFSET;
+            assertTrue(pacer.receive(ack, now));
         }
         assertEquals(0, queue.size());
         return idleAt - start - bytes * timePerByte;

@@ -49,7 +49,7 @@ public class WireTest {
                 new ToNode.Refused(5, RefusedReason.REPLY_LOST, "given up"), new ToNode.Pong(7), new ToNode.Started(5),
                 new ToNode.Event("door", bytes("open"), ""), new ToNode.Credentials("secret"),
                 new ToNode.Chunk(5, bytes("a part"), 2, 4), new ToNode.AckRequest(), new ToNode.Stopping(),
-                new ToNode.Missing(Collections.singletonList(bytes("call")), 6));
+                new ToNode.Missing(Collections.singletonList(bytes("call")), 6), new ToNode.Ack(70_000));
         for (ToNode frame : frames) {
             ProtoWriter out = new ProtoWriter();
             frame.encode(SLOT, out);
@@ -61,6 +61,8 @@ public class WireTest {
     @Test
     public void decodesReleasedFrames() throws IOException {
         assertEquals(6, ((FromNode.Resend) decode(released("node Resend"))).epoch);
+        assertEquals(70_000, ((FromNode.Ack) decode(released("node Ack"))).clockMillis);
+        assertEquals(FromNode.AckRequest.class, decode(released("node AckRequest")).getClass());
         FromNode.Call call = (FromNode.Call) decode(released("node Call"));
         assertEquals("300 5 6 echo r 70000 text/plain {key=value} true sign " + DURATION,
                 join(call.slot, call.tag, call.epoch, call.action, call.requestId, call.payloadBytes, call.contentType,

@@ -1,0 +1,254 @@
+//! Limits the large payloads in transit on one connection to little more than its link holds.
+//!
+//! A small frame cannot overtake data in the buffers of a socket, a proxy or a link, which can hold
+//! minutes of data. The sender therefore puts *probes* between chunks. Each response shows how much has
+//! arrived, and when. The limit is chosen so that a probe waits in queues for only a short time. The peer's
+//! clock separates that time from the wait of the response, which a large payload from the peer can cause.
+//!
+//! Like TCP's congestion window, the limit starts small. The first responses measure the rate, so the
+//! limit stays ahead of TCP's slow start.
+//!
+//! A late response can also mean that the round trip has grown. To find out, the pacer lets the link
+//! drain, and sends a probe that has nothing ahead of it.
+
+use std::{collections::VecDeque, ops::Sub, time::Duration};
+
+use crate::Timestamp;
+
+/// How long data may wait in queues, in addition to the allowance for TCP's slow start.
+const QUEUE_DELAY: Duration = Duration::from_millis(500);
+/// TCP's slow start keeps data in the socket's queue for this many round trips.
+const SLOW_START_ROUND_TRIPS: u32 = 3;
+const MAX_SLOW_START_DELAY: Duration = Duration::from_secs(3);
+/// About what TCP sends in its first two round trips. It takes 8 s at 32 kbit/s.
+const INITIAL_LIMIT: u64 = 32 * 1024;
+const MIN_LIMIT: u64 = 16 * 1024;
+const MAX_LIMIT: u64 = 64 * 1024 * 1024;
+/// The limit starts again after a pause of this length, in which the link may have changed.
+const RESTART_DELAY: Duration = Duration::from_secs(20);
+const MAX_PROBE_SPACING: u64 = 1024 * 1024;
+const MAX_PROBE_INTERVAL: Duration = Duration::from_millis(250);
+const MAX_PROBES: usize = 256;
+const MEASUREMENT_INTERVAL: Duration = Duration::from_secs(1);
+/// Draining leaves the link idle for one round trip, so it happens at most once in this many.
+const ROUND_TRIPS_PER_DRAIN: u32 = 30;
+/// Jitter hides a transmission time that is shorter than the delay divided by this.
+const RESOLUTION: u32 = 16;
+
+/// Decides when one connection may send the parts of large payloads.
+#[derive(Debug)]
+pub struct Pacer<T> {
+    /// The pending probes, oldest first.
+    probes: VecDeque<Probe<T>>,
+    limit: u64,
+    duplex_limit: u64,
+    sent: u64,
+    probed: u64,
+    delivered: u64,
+    parts_received: u64,
+    round_trip: Option<Duration>,
+    /// When the fastest probe since the latest measurement was sent, and the peer's clock at its arrival.
+    fastest: Option<(T, Duration)>,
+    is_draining: bool,
+    /// True if a part of a large payload was sent since the latest probe.
+    has_unprobed_part: bool,
+    probed_at: T,
+    /// When the latest measurement of the round trip began.
+    measured_at: Option<T>,
+    /// When data was sent on an empty link, until the first of it has been delivered.
+    burst_at: Option<T>,
+    acknowledged_at: T,
+}
+
+#[derive(Debug)]
+struct Probe<T> {
+    number: u32,
+    at: T,
+    burst_at: Option<T>,
+    sent: u64,
+    in_transit: u64,
+    parts_received: u64,
+}
+
+/// The time from a probe to its response.
+#[derive(Debug, Clone, Copy)]
+struct Delays {
+    total: Duration,
+    /// The part that the probe has spent in queues.
+    queued: Duration,
+    /// The recent minimum.
+    round_trip: Duration,
+}
+
+impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
+    /// Creates the pacer for a link of unknown speed.
+    ///
+    /// `duplex_limit` is for peers that do not report their clock, and otherwise 0. It is the minimum
+    /// limit while their responses wait behind a large payload, and say little about this direction.
+    pub fn new(duplex_limit: u64, now: T) -> Self {
+        Self {
+            probes: VecDeque::new(),
+            limit: INITIAL_LIMIT,
+            duplex_limit,
+            sent: 0,
+            probed: 0,
+            delivered: 0,
+            parts_received: 0,
+            round_trip: None,
+            fastest: None,
+            is_draining: false,
+            has_unprobed_part: false,
+            probed_at: now,
+            measured_at: None,
+            burst_at: None,
+            acknowledged_at: now,
+        }
+    }
+
+    /// Returns true if a probe must precede the next part. `has_parts` is false if none is ready.
+    pub fn is_probe_due(&self, has_parts: bool, now: T) -> bool {
+        let unprobed = self.sent - self.probed;
+        if unprobed == 0 {
+            let is_stale = self.measured_at.is_none_or(|at| now >= at + MEASUREMENT_INTERVAL);
+            return has_parts && self.probes.is_empty() && is_stale;
+        }
+        let is_due = (self.has_unprobed_part && !has_parts)
+            || unprobed >= self.chunk_limit(now) as u64
+            || now >= self.probed_at + MAX_PROBE_INTERVAL;
+        is_due && self.probes.len() < MAX_PROBES
+    }
+
+    /// Returns the maximum size of the next chunk, which is also the spacing of probes, or 0 if large
+    /// payloads have to wait.
+    pub fn chunk_limit(&self, now: T) -> usize {
+        let limit = match self.probes.front() {
+            _ if self.is_draining => 0,
+            Some(oldest) if self.is_behind_payload(oldest) => self.limit.max(self.duplex_limit),
+            // The link may have become much slower, which only the response will tell.
+            Some(oldest) if self.is_overdue(oldest, now) => MIN_LIMIT,
+            _ => self.limit,
+        };
+        if self.sent - self.delivered < limit { (self.limit / 4).min(MAX_PROBE_SPACING) as usize } else { 0 }
+    }
+
+    /// Records a payload of `bytes` that is sent in one frame, and returns true, if the link is known to
+    /// have room for it. Otherwise the payload should be sent in parts.
+    pub fn try_send_whole(&mut self, bytes: usize, now: T) -> bool {
+        let is_measured = self.round_trip.is_some() && now < self.acknowledged_at + RESTART_DELAY;
+        let fits = self.sent - self.delivered + bytes as u64 <= self.limit && self.chunk_limit(now) > 0;
+        if is_measured && fits {
+            self.add_sent(bytes, now);
+        }
+        is_measured && fits
+    }
+
+    /// Records that a part of a large payload has been sent.
+    pub fn part_sent(&mut self, bytes: usize, now: T) {
+        self.has_unprobed_part = true;
+        self.add_sent(bytes, now);
+    }
+
+    fn add_sent(&mut self, bytes: usize, now: T) {
+        if self.sent == self.delivered {
+            self.burst_at = Some(now);
+        }
+        self.sent += bytes as u64;
+    }
+
+    /// Records that a part of a large payload has arrived from the peer.
+    pub fn part_received(&mut self) {
+        self.parts_received += 1;
+    }
+
+    /// Records that the probe `number` follows the parts so far. Numbers increase, and may wrap around.
+    pub fn probe_sent(&mut self, number: u32, now: T) {
+        let Self { burst_at, sent, parts_received, .. } = *self;
+        let in_transit = sent - self.delivered;
+        if in_transit == 0 {
+            self.measured_at = Some(now);
+        }
+        if self.probes.is_empty() && now >= self.acknowledged_at + RESTART_DELAY {
+            self.limit = self.limit.min(INITIAL_LIMIT);
+        }
+        (self.probed, self.probed_at, self.has_unprobed_part) = (sent, now, false);
+        self.probes.push_back(Probe { number, at: now, burst_at, sent, in_transit, parts_received });
+    }
+
+    /// Handles the response to the probe `number`, which also stands for all earlier probes. `clock` is
+    /// the peer's time at which the probe arrived, if the response reports it.
+    pub fn acknowledge(&mut self, number: u32, clock: Option<Duration>, now: T) {
+        let is_answered = |probe: &&Probe<T>| number.wrapping_sub(probe.number) <= u32::MAX / 2;
+        let answered = self.probes.iter().take_while(is_answered).count();
+        let Some(probe) = self.probes.drain(..answered).next_back() else { return };
+        (self.delivered, self.acknowledged_at) = (probe.sent, now);
+        let delay = (now.max(probe.at) - probe.at).max(Duration::from_millis(1));
+        let queued = match clock {
+            Some(clock) => self.time_in_queue(&probe, clock).min(delay),
+            None => delay.saturating_sub(self.round_trip.unwrap_or(delay)),
+        };
+        let is_measurement = probe.in_transit == 0 && !self.is_behind_payload(&probe);
+        let round_trip = match self.round_trip {
+            Some(shortest) if !is_measurement => shortest.min(delay - queued),
+            _ => delay,
+        };
+        self.round_trip = Some(round_trip);
+        if probe.in_transit > 0 {
+            self.burst_at = None;
+            self.adjust_limit(&probe, Delays { total: delay, queued, round_trip }, now);
+        }
+        self.is_draining &= self.sent > self.delivered;
+    }
+
+    /// Returns how much longer `probe` took to reach the peer than the fastest one since the latest
+    /// measurement. The offset between the two clocks cancels out.
+    fn time_in_queue(&mut self, probe: &Probe<T>, clock: Duration) -> Duration {
+        let fastest = self.fastest.filter(|_| probe.in_transit > 0);
+        let queued = fastest.and_then(|(at, arrival)| clock.checked_sub(arrival)?.checked_sub(probe.at - at));
+        if queued.is_none() {
+            self.fastest = Some((probe.at, clock));
+        }
+        queued.unwrap_or_default()
+    }
+
+    fn adjust_limit(&mut self, probe: &Probe<T>, delays: Delays, now: T) {
+        let Delays { total, queued, round_trip } = delays;
+        let (allowed, unqueued) = (allowed_delay(round_trip), total - queued);
+        let is_behind_payload = self.is_behind_payload(probe);
+        // Without the peer's clock, the delay may have arisen in either direction.
+        let is_ambiguous = is_behind_payload && self.fastest.is_none();
+        let transmission = match probe.burst_at.filter(|_| !is_ambiguous) {
+            // A burst leaves the link idle until its responses arrive, which is not transmission time.
+            Some(at) => (probe.at - at + queued).clamp(total / RESOLUTION, total),
+            None => total,
+        };
+        let estimate = (probe.in_transit as f64 * (unqueued + allowed).div_duration_f64(transmission)) as u64;
+        // A timely response never lowers the limit, because there may have been little to send.
+        let floor = match (queued > allowed, is_ambiguous) {
+            (false, _) => self.limit,
+            (true, true) => self.limit.min(self.duplex_limit),
+            (true, false) => 0,
+        };
+        self.limit = estimate.max(floor).clamp(MIN_LIMIT, MAX_LIMIT);
+        // A slight delay is usual on a full link, and a lower limit removes it.
+        let is_unexplained = queued > allowed && (queued > allowed * 3 / 2 || estimate < MIN_LIMIT);
+        let idle_time = if is_behind_payload { unqueued } else { round_trip };
+        let may_drain = self.measured_at.is_none_or(|at| now >= at + idle_time * ROUND_TRIPS_PER_DRAIN);
+        self.is_draining |= is_unexplained && may_drain && !is_ambiguous;
+    }
+
+    fn is_behind_payload(&self, probe: &Probe<T>) -> bool {
+        self.parts_received > probe.parts_received
+    }
+
+    fn is_overdue(&self, probe: &Probe<T>, now: T) -> bool {
+        self.round_trip.is_some_and(|round_trip| now > probe.at + round_trip + allowed_delay(round_trip))
+    }
+}
+
+/// Returns how long a probe may wait in queues on its way to the peer.
+fn allowed_delay(round_trip: Duration) -> Duration {
+    QUEUE_DELAY + (round_trip * SLOW_START_ROUND_TRIPS).min(MAX_SLOW_START_DELAY)
+}
+
+#[cfg(test)]
+mod tests;
