@@ -22,6 +22,7 @@ USES_PACKAGES = True
 
 LIBRARIES = (Library.RUST, Library.PYTHON, Library.JAVASCRIPT, "Java")
 
+CRAWLING = Shape(round_trip_seconds=0.6, bits_per_second=32_000, queue_bytes=32_000)
 SLOW = Shape(round_trip_seconds=0.4, bits_per_second=256_000, queue_bytes=32_000)
 MEDIUM = Shape(round_trip_seconds=0.1, bits_per_second=2_000_000, queue_bytes=64_000)
 FAST = Shape(round_trip_seconds=0.1, bits_per_second=10_000_000, queue_bytes=125_000)
@@ -61,9 +62,13 @@ class Subject:
         self.link.set_rate(bits_per_second)
 
 
-async def beside_a_reply(subject: Subject) -> float:
-    """Measures small calls beside one reply."""
-    return await subject.slowest_small_call(subject.transfer(up=500_000))
+def beside(*, down: int = 0, up: int = 0) -> Callable[[Subject], Awaitable[float]]:
+    """Returns a measurement of small calls beside a call of `down` bytes and a reply of `up` bytes."""
+
+    async def measure(subject: Subject) -> float:
+        return await subject.slowest_small_call(asyncio.gather(subject.transfer(down=down), subject.transfer(up=up)))
+
+    return measure
 
 
 async def after_a_drop(subject: Subject) -> float:
@@ -71,7 +76,7 @@ async def after_a_drop(subject: Subject) -> float:
     await subject.transfer(up=4_000_000)
     subject.set_rate(SLOW.bits_per_second)
     await asyncio.sleep(1)
-    return await beside_a_reply(subject)
+    return await beside(up=500_000)(subject)
 
 
 async def during_a_drop(subject: Subject) -> float:
@@ -116,7 +121,20 @@ class Scenario:
 
 
 SCENARIOS = {
-    "slow": Scenario("Slowest small call at 256 kbit/s", beside_a_reply, SLOW),
+    "crawling": Scenario("Slowest small call at 32 kbit/s", beside(up=150_000), CRAWLING),
+    "crawling-call": Scenario(
+        "Slowest small call beside a large call at 32 kbit/s, with an ingress",
+        beside(down=150_000),
+        CRAWLING,
+        INGRESS_PORT,
+    ),
+    "slow": Scenario("Slowest small call at 256 kbit/s", beside(up=500_000), SLOW),
+    "slow-both": Scenario(
+        "Slowest small call beside 500 KB each way at 256 kbit/s, with an ingress",
+        beside(down=500_000, up=500_000),
+        SLOW,
+        INGRESS_PORT,
+    ),
     "after-drop": Scenario("Slowest small call after a drop from 10 Mbit/s to 256 kbit/s", after_a_drop, FAST),
     "during-drop": Scenario("Slowest small call during a drop from 10 to 1 Mbit/s", during_a_drop, FAST),
     "distant": Scenario("First reply of 1 MB, 600 ms away", first_reply, DISTANT),
