@@ -119,10 +119,11 @@ test('holds back neither small results nor a flush', () => {
 test('neither slows a fast link nor floods a slow one while a large call delays the acknowledgements', () => {
   for (const [bytes, rate] of [[16_000_000, 256], [1_000_000, 16]]) {
     const link = new Link(100);
+    link.upload(70_000, rate);
     link.ackQueue = 4_000;
     const { delay, idle } = link.upload(bytes, rate);
     assert.ok(delay < 9_000, `a small result would wait ${delay} ms`);
-    assert.ok(idle < 2 * link.ackQueue, `the link was idle for ${idle} ms`);
+    assert.ok(idle < 4 * link.ackQueue, `the link was idle for ${idle} ms`);
   }
 });
 

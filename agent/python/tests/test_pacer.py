@@ -18,9 +18,9 @@ CLOCK_OFFSET = 86_400
 class Link:
     """A pacer and its queue. `ack_queue` is how long an `Ack` waits behind a large call."""
 
-    def __init__(self, round_trip, ack_queue=0) -> None:
+    def __init__(self, round_trip) -> None:
         self.pacer, self.queue, self.now = pacer.Pacer(), ResultQueue(), 0.0
-        self.round_trip, self.ack_queue = round_trip, ack_queue
+        self.round_trip, self.ack_queue = round_trip, 0
 
     def reply(self, tag, size) -> None:
         self.queue.push_result(1, None, wire.Result(tag=tag, payload=bytes(size), payload_bytes=size))
@@ -30,11 +30,13 @@ class Link:
         while frame := self.pacer.pop(self.queue, self.now):
             yield len(getattr(frame.body, "data", b"") or getattr(frame.body, "payload", b""))
 
-    def upload(self, size, rate):
+    def upload(self, size, rate, later_round_trip=None):
         """Delivers a result at `rate` KiB/s. Returns the longest delay in the link's buffer, and its idle time."""
         arrivals, start, idle_at, longest = deque(), self.now, self.now, 0.0
         self.reply(1, size)
         while True:
+            if later_round_trip and self.now > start + 2:
+                self.round_trip = later_round_trip
             for part in self.sizes():
                 idle_at = max(idle_at, self.now) + part / KIB / rate
                 if not part:
@@ -84,14 +86,14 @@ def test_limit_starts_again_after_a_pause() -> None:
 
 def test_longer_round_trip_is_not_taken_for_a_slow_link() -> None:
     link = Link(0.02)
-    link.upload(128 * KIB, 1_000)
-    link.round_trip = 1.5
-    assert link.upload(16 * MIB, 1_000)[1] < 4 * link.round_trip
+    assert link.upload(4 * MIB, 100, later_round_trip=2)[1] < 4 * link.round_trip
 
 
 @pytest.mark.parametrize(("size", "rate"), [(16 * MIB, 256), (MIB, 16)])
 def test_large_call_neither_slows_a_fast_link_nor_floods_a_slow_one(size, rate) -> None:
-    link = Link(0.1, ack_queue=4)
+    link = Link(0.1)
+    link.upload(70 * KIB, rate)
+    link.ack_queue = 4
     delay, idle = link.upload(size, rate)
     assert delay < 9
     assert idle < 2 * link.ack_queue

@@ -26,6 +26,9 @@ const MIN_LIMIT: u64 = 16 * 1024;
 const MAX_LIMIT: u64 = 64 * 1024 * 1024;
 /// The limit starts again after a pause of this length, in which the link may have changed.
 const RESTART_DELAY: Duration = Duration::from_secs(20);
+/// The data between two probes is sent together, so fewer probes would mostly measure its own queue.
+const PROBES_PER_LIMIT: u64 = 16;
+const MIN_PROBE_SPACING: u64 = 4 * 1024;
 const MAX_PROBE_SPACING: u64 = 1024 * 1024;
 const MAX_PROBE_INTERVAL: Duration = Duration::from_millis(250);
 const MAX_PROBES: usize = 256;
@@ -128,7 +131,7 @@ impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
             Some(oldest) if self.is_overdue(oldest, now) => MIN_LIMIT,
             _ => self.limit,
         };
-        if self.sent - self.delivered < limit { (self.limit / 4).min(MAX_PROBE_SPACING) as usize } else { 0 }
+        if self.sent - self.delivered < limit { self.probe_spacing() as usize } else { 0 }
     }
 
     /// Records a payload of `bytes` that is sent in one frame, and returns true, if the link is known to
@@ -222,6 +225,8 @@ impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
             None => total,
         };
         let estimate = (probe.in_transit as f64 * (unqueued + allowed).div_duration_f64(transmission)) as u64;
+        // The estimate grows slowly if responses take long, so the limit doubles while there is no queue.
+        let estimate = if queued < allowed / 4 { estimate.max(2 * probe.in_transit) } else { estimate };
         // A timely response never lowers the limit, because there may have been little to send.
         let floor = match (queued > allowed, is_ambiguous) {
             (false, _) => self.limit,
@@ -234,6 +239,10 @@ impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
         let idle_time = if is_behind_payload { unqueued } else { round_trip };
         let may_drain = self.measured_at.is_none_or(|at| now >= at + idle_time * ROUND_TRIPS_PER_DRAIN);
         self.is_draining |= is_unexplained && may_drain && !is_ambiguous;
+    }
+
+    fn probe_spacing(&self) -> u64 {
+        (self.limit / PROBES_PER_LIMIT).clamp(MIN_PROBE_SPACING, MAX_PROBE_SPACING)
     }
 
     fn is_behind_payload(&self, probe: &Probe<T>) -> bool {

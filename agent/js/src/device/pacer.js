@@ -19,6 +19,9 @@ const MIN_LIMIT = 16 * 1024;
 /** About what TCP sends in its first two round trips. It takes 8 s at 32 kbit/s. */
 const INITIAL_LIMIT = 32 * 1024;
 const MAX_LIMIT = 32 * 1024 * 1024;
+/** The data between two probes is sent together, so fewer probes would mostly measure its own queue. */
+const PROBES_PER_LIMIT = 16;
+const MIN_PROBE_SPACING = 4 * 1024;
 const MAX_PROBE_SPACING = 1024 * 1024;
 /** Draining leaves the link idle for one round trip, so it happens at most once in this many. */
 const ROUND_TRIPS_PER_DRAIN = 30;
@@ -113,11 +116,14 @@ export class Pacer {
    * @param {number} now
    */
   #adjustLimit(probe, delay, queued, now) {
-    const allowed = QUEUE_DELAY + this.#roundTrip;
     const unqueued = delay - queued;
+    // Behind a large call, a probe also waits for a larger share of the data in transit.
+    const allowed = QUEUE_DELAY + Math.max(this.#roundTrip, (2 * unqueued) / PROBES_PER_LIMIT);
     // A burst leaves the link idle until its `Ack` frames arrive, which is not transmission time.
     const transmission = Math.min(Math.max(probe.sentAt - probe.burstAt + queued, delay / RESOLUTION), delay);
-    const estimate = (probe.inTransit * (unqueued + allowed)) / transmission;
+    let estimate = (probe.inTransit * (unqueued + allowed)) / transmission;
+    // The estimate grows slowly if an `Ack` takes long, so the limit doubles while there is no queue.
+    if (queued < allowed / 4) estimate = Math.max(estimate, 2 * probe.inTransit);
     // A timely `Ack` never lowers the limit, because the device may have had little to send.
     this.#limit = Math.min(Math.max(estimate, queued > allowed ? MIN_LIMIT : this.#limit), MAX_LIMIT);
     // A slight delay is usual on a full link, and a lower limit removes it.
@@ -144,6 +150,6 @@ export class Pacer {
   }
 
   get #probeSpacing() {
-    return Math.min(Math.floor(this.#limit / 4), MAX_PROBE_SPACING);
+    return Math.min(Math.max(Math.floor(this.#limit / PROBES_PER_LIMIT), MIN_PROBE_SPACING), MAX_PROBE_SPACING);
   }
 }

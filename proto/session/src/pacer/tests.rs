@@ -14,6 +14,8 @@ struct Link {
     /// How long responses wait behind a large payload from the peer.
     response_queue: Duration,
     has_clock: bool,
+    /// The round trip from this time on.
+    change: Option<(Duration, Duration)>,
     /// The number of the latest probe. It wraps around early.
     number: u32,
 }
@@ -29,7 +31,7 @@ impl Link {
     fn new(round_trip_millis: u64) -> Self {
         let (now, round_trip) = (Duration::ZERO, Duration::from_millis(round_trip_millis));
         let (pacer, response_queue) = (Pacer::new(0, now), Duration::ZERO);
-        Self { pacer, now, round_trip, response_queue, has_clock: true, number: u32::MAX - 3 }
+        Self { pacer, now, round_trip, response_queue, has_clock: true, change: None, number: u32::MAX - 3 }
     }
 
     fn without_clock(round_trip_millis: u64) -> Self {
@@ -69,6 +71,9 @@ impl Link {
     fn send(&mut self, mut bytes: usize, rate: u32) -> Transfer {
         let (mut responses, mut idle_at, mut transfer) = (VecDeque::new(), self.now, Transfer::default());
         loop {
+            if let Some((_, round_trip)) = self.change.take_if(|(at, _)| self.now >= *at) {
+                self.round_trip = round_trip;
+            }
             if self.probe_if_due(bytes > 0) {
                 responses.push_back((self.number, idle_at.max(self.now) + self.round_trip / 2));
             }
@@ -133,7 +138,9 @@ fn limit_follows_the_rate_of_the_link() {
 #[test]
 fn queue_in_the_other_direction_neither_slows_a_fast_link_nor_floods_a_slow_one() {
     for (bytes, rate) in [(16 * MIB, 256), (MIB, 16)] {
-        let mut link = Link { response_queue: Duration::from_secs(4), ..Link::new(100) };
+        let mut link = Link::new(100);
+        link.send(8 * KIB, rate);
+        link.response_queue = Duration::from_secs(4);
         let transfer = link.send(bytes, rate);
         assert!(transfer.delay < Duration::from_secs(9), "{transfer:?} at {rate} KiB/s");
         assert!(transfer.idle < link.response_queue * 2, "{transfer:?} at {rate} KiB/s");
@@ -163,9 +170,8 @@ fn limit_starts_again_after_a_pause() {
 #[test]
 fn longer_round_trip_is_not_taken_for_a_slow_link() {
     for mut link in Link::of_both_kinds(20) {
-        link.send(128 * KIB, 1_000);
-        link.round_trip = Duration::from_millis(1_500);
-        let transfer = link.send(16 * MIB, 1_000);
+        link.change = Some((Duration::from_secs(2), Duration::from_secs(2)));
+        let transfer = link.send(4 * MIB, 100);
         assert!(transfer.idle < link.round_trip * 4, "{transfer:?}");
     }
 }

@@ -32,6 +32,9 @@ MIN_LIMIT = 16 * 1024
 MAX_LIMIT = 64 * 1024 * 1024
 #: The limit starts again after a pause of this length, in which the link may have changed.
 RESTART_DELAY = 20.0
+#: The data between two probes is sent together, so fewer probes would mostly measure its own queue.
+PROBES_PER_LIMIT = 16
+MIN_PROBE_SPACING = 4 * 1024
 MAX_PROBE_SPACING = 1024 * 1024
 MAX_PROBE_INTERVAL = 0.25
 MAX_PROBES = 256
@@ -120,6 +123,9 @@ class Pacer:
         # A burst leaves the link idle until its `Ack` frames arrive, which is not transmission time.
         transmission = min(max(probe.at - probe.burst_at + queued, delay / RESOLUTION), delay)
         estimate = int(probe.in_transit * (unqueued + allowed) / transmission)
+        if queued < allowed / 4:
+            # The estimate grows slowly if an `Ack` takes long, so the limit doubles while there is no queue.
+            estimate = max(estimate, 2 * probe.in_transit)
         # A timely `Ack` never lowers the limit, because the device may have had little to send.
         self._limit = min(max(estimate, MIN_LIMIT if queued > allowed else self._limit), MAX_LIMIT)
         # A slight delay is usual on a full link, and a lower limit removes it.
@@ -142,7 +148,8 @@ class Pacer:
         # If an `Ack` is overdue, the link may have become much slower.
         is_overdue = bool(self._probes) and self._is_overdue(self._probes[0], now)
         is_full = self._sent - self._delivered >= (MIN_LIMIT if is_overdue else self._limit)
-        return 0 if is_full or self._is_draining else min(self._limit // 4, MAX_PROBE_SPACING)
+        spacing = min(max(self._limit // PROBES_PER_LIMIT, MIN_PROBE_SPACING), MAX_PROBE_SPACING)
+        return 0 if is_full or self._is_draining else spacing
 
     def _is_overdue(self, probe: _Probe, now: float) -> bool:
         return now > probe.at + self._round_trip + self._allowed_delay and not self._is_behind_call(probe)

@@ -30,6 +30,9 @@ public final class Pacer {
     /** About what TCP sends in its first two round trips. It takes 8 s at 32 kbit/s. */
     private static final int INITIAL_LIMIT = 32 * 1024;
     private static final int MAX_LIMIT = 32 * 1024 * 1024;
+    /** The data between two probes is sent together, so fewer probes would mostly measure its own queue. */
+    private static final int PROBES_PER_LIMIT = 16;
+    private static final int MIN_PROBE_SPACING = 4 * 1024;
     private static final int MAX_PROBE_SPACING = 1024 * 1024;
     /** Draining leaves the link idle for one round trip, so it happens at most once in this many. */
     private static final int ROUND_TRIPS_PER_DRAIN = 30;
@@ -124,14 +127,19 @@ public final class Pacer {
 
     /** Handles an {@code Ack} that took {@code delay}, of which the probe has spent {@code queued} in queues. */
     private void adjustLimit(Request probe, long delay, long queued, long now) {
-        long allowed = QUEUE_DELAY + roundTrip;
         long unqueued = delay - queued;
+        // Behind a large call, a probe also waits for a larger share of the data in transit.
+        long allowed = QUEUE_DELAY + Math.max(roundTrip, 2 * unqueued / PROBES_PER_LIMIT);
         long transmission = delay;
         if (probe.isBurst) {
             // A burst leaves the link idle until its Ack frames arrive, which is not transmission time.
             transmission = Math.min(Math.max(probe.at - probe.burstStart + queued, delay / RESOLUTION), delay);
         }
         double estimate = (double) probe.inTransit * (unqueued + allowed) / transmission;
+        if (queued < allowed / 4) {
+            // The estimate grows slowly if an Ack takes long, so the limit doubles while there is no queue.
+            estimate = Math.max(estimate, 2.0 * probe.inTransit);
+        }
         // A timely Ack never lowers the limit, because the device may have had little to send.
         limit = (int) Math.min(Math.max(estimate, queued > allowed ? MIN_LIMIT : limit), MAX_LIMIT);
         // A slight delay is usual on a full link, and a lower limit removes it.
@@ -151,7 +159,7 @@ public final class Pacer {
     }
 
     private int probeSpacing() {
-        return Math.min(limit / 4, MAX_PROBE_SPACING);
+        return Math.min(Math.max(limit / PROBES_PER_LIMIT, MIN_PROBE_SPACING), MAX_PROBE_SPACING);
     }
 
     private static boolean isPartOfLargeResult(ToNode frame) {

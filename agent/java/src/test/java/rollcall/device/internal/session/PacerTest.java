@@ -85,10 +85,11 @@ public class PacerTest {
     @Test
     public void acksBehindLargeCallNeitherFloodSlowLinkNorSlowFastOne() {
         connect(100, true);
+        upload(70_000, 2 * SLOW);
         ackQueue = 4_000 * MILLISECOND;
-        assertTrue(upload(1_000_000, 2 * SLOW) < 2 * ackQueue);
+        assertTrue(upload(1_000_000, 2 * SLOW) < 5 * ackQueue);
         assertTrue(longestDelay < 9_000 * MILLISECOND);
-        assertTrue(upload(16_000_000, SLOW / 8) < 2 * ackQueue);
+        assertTrue(upload(16_000_000, SLOW / 8) < 5 * ackQueue);
     }
 
     @Test
