@@ -14,6 +14,8 @@ import { Queue } from '../queue.js';
 
 /** How long data may wait in buffers, in addition to one round trip. */
 const QUEUE_DELAY = 250;
+/** Behind a large call, `Ack` frames arrive in bunches, and the link needs a longer queue to stay busy. */
+const DUPLEX_FACTOR = 3;
 const MEASUREMENT_INTERVAL = 1_000;
 const MIN_LIMIT = 16 * 1024;
 /** About what TCP sends in its first two round trips. It takes 8 s at 32 kbit/s. */
@@ -117,8 +119,8 @@ export class Pacer {
    */
   #adjustLimit(probe, delay, queued, now) {
     const unqueued = delay - queued;
-    // Behind a large call, a probe also waits for a larger share of the data in transit.
-    const allowed = QUEUE_DELAY + Math.max(this.#roundTrip, (2 * unqueued) / PROBES_PER_LIMIT);
+    const isBehindCall = this.#received > probe.received;
+    const allowed = (QUEUE_DELAY + this.#roundTrip) * (isBehindCall ? DUPLEX_FACTOR : 1);
     // A burst leaves the link idle until its `Ack` frames arrive, which is not transmission time.
     const transmission = Math.min(Math.max(probe.sentAt - probe.burstAt + queued, delay / RESOLUTION), delay);
     let estimate = (probe.inTransit * (unqueued + allowed)) / transmission;
@@ -128,7 +130,7 @@ export class Pacer {
     this.#limit = Math.min(Math.max(estimate, queued > allowed ? MIN_LIMIT : this.#limit), MAX_LIMIT);
     // A slight delay is usual on a full link, and a lower limit removes it.
     const isUnexplained = queued > allowed && (queued > 1.5 * allowed || estimate < MIN_LIMIT);
-    const idleTime = this.#received > probe.received ? unqueued : this.#roundTrip;
+    const idleTime = isBehindCall ? unqueued : this.#roundTrip;
     this.#isDraining ||= isUnexplained && now - this.#measuredAt >= ROUND_TRIPS_PER_DRAIN * idleTime;
   }
 

@@ -23,6 +23,8 @@ import rollcall.device.internal.wire.ToNode;
 public final class Pacer {
     /** How long data may wait in buffers, in addition to one round trip. */
     private static final long QUEUE_DELAY = TimeUnit.MILLISECONDS.toNanos(250);
+    /** Behind a large call, {@code Ack} frames arrive in bunches, and the link needs a longer queue to stay busy. */
+    private static final int DUPLEX_FACTOR = 3;
     private static final long MEASUREMENT_INTERVAL = TimeUnit.SECONDS.toNanos(1);
     /** The resolution of the node's clock. */
     private static final long MIN_DELAY = TimeUnit.MILLISECONDS.toNanos(1);
@@ -128,8 +130,8 @@ public final class Pacer {
     /** Handles an {@code Ack} that took {@code delay}, of which the probe has spent {@code queued} in queues. */
     private void adjustLimit(Request probe, long delay, long queued, long now) {
         long unqueued = delay - queued;
-        // Behind a large call, a probe also waits for a larger share of the data in transit.
-        long allowed = QUEUE_DELAY + Math.max(roundTrip, 2 * unqueued / PROBES_PER_LIMIT);
+        boolean isBehindCall = received > probe.receivedBefore;
+        long allowed = (QUEUE_DELAY + roundTrip) * (isBehindCall ? DUPLEX_FACTOR : 1);
         long transmission = delay;
         if (probe.isBurst) {
             // A burst leaves the link idle until its Ack frames arrive, which is not transmission time.
@@ -144,7 +146,7 @@ public final class Pacer {
         limit = (int) Math.min(Math.max(estimate, queued > allowed ? MIN_LIMIT : limit), MAX_LIMIT);
         // A slight delay is usual on a full link, and a lower limit removes it.
         boolean isUnexplained = queued > allowed && (queued > 1.5 * allowed || estimate < MIN_LIMIT);
-        long idleTime = received > probe.receivedBefore ? unqueued : roundTrip;
+        long idleTime = isBehindCall ? unqueued : roundTrip;
         isDraining |= isUnexplained && now - measuredAt >= ROUND_TRIPS_PER_DRAIN * idleTime;
     }
 
