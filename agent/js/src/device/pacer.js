@@ -14,8 +14,8 @@ import { Queue } from '../queue.js';
 
 /** How long data may wait in buffers, in addition to one round trip. */
 const QUEUE_DELAY = 250;
-/** Behind a large call, `Ack` frames arrive in bunches, and the link needs a longer queue to stay busy. */
-const DUPLEX_FACTOR = 3;
+/** The same behind a large call, which inflates the round trip and makes `Ack` frames arrive in bunches. */
+const DUPLEX_QUEUE_DELAY = 1_200;
 const MEASUREMENT_INTERVAL = 1_000;
 const MIN_LIMIT = 16 * 1024;
 /** About what TCP sends in its first two round trips. It takes 8 s at 32 kbit/s. */
@@ -120,7 +120,7 @@ export class Pacer {
   #adjustLimit(probe, delay, queued, now) {
     const unqueued = delay - queued;
     const isBehindCall = this.#received > probe.received;
-    const allowed = (QUEUE_DELAY + this.#roundTrip) * (isBehindCall ? DUPLEX_FACTOR : 1);
+    const allowed = isBehindCall ? DUPLEX_QUEUE_DELAY : QUEUE_DELAY + this.#roundTrip;
     // A burst leaves the link idle until its `Ack` frames arrive, which is not transmission time.
     const transmission = Math.min(Math.max(probe.sentAt - probe.burstAt + queued, delay / RESOLUTION), delay);
     let estimate = (probe.inTransit * (unqueued + allowed)) / transmission;

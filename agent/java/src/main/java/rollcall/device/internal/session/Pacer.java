@@ -23,8 +23,8 @@ import rollcall.device.internal.wire.ToNode;
 public final class Pacer {
     /** How long data may wait in buffers, in addition to one round trip. */
     private static final long QUEUE_DELAY = TimeUnit.MILLISECONDS.toNanos(250);
-    /** Behind a large call, {@code Ack} frames arrive in bunches, and the link needs a longer queue to stay busy. */
-    private static final int DUPLEX_FACTOR = 3;
+    /** The same behind a large call, which inflates the round trip and makes {@code Ack} frames arrive in bunches. */
+    private static final long DUPLEX_QUEUE_DELAY = TimeUnit.MILLISECONDS.toNanos(1_200);
     private static final long MEASUREMENT_INTERVAL = TimeUnit.SECONDS.toNanos(1);
     /** The resolution of the node's clock. */
     private static final long MIN_DELAY = TimeUnit.MILLISECONDS.toNanos(1);
@@ -131,7 +131,7 @@ public final class Pacer {
     private void adjustLimit(Request probe, long delay, long queued, long now) {
         long unqueued = delay - queued;
         boolean isBehindCall = received > probe.receivedBefore;
-        long allowed = (QUEUE_DELAY + roundTrip) * (isBehindCall ? DUPLEX_FACTOR : 1);
+        long allowed = isBehindCall ? DUPLEX_QUEUE_DELAY : QUEUE_DELAY + roundTrip;
         long transmission = delay;
         if (probe.isBurst) {
             // A burst leaves the link idle until its Ack frames arrive, which is not transmission time.
