@@ -239,3 +239,43 @@ async fn device_that_returns_over_a_slow_link_gets_time_for_retransmissions() {
         assert_eq!(state(&cluster), SessionState::Silent);
     }
 }
+
+/// Sends another call, and returns whether the device is silent after it has not responded for 10 s.
+async fn becomes_silent(cluster: &Cluster, agent: &mut Agent) -> bool {
+    let _pending = invoke(cluster.router(1), call_within("d", MINUTE));
+    while !matches!(agent.next().await, Down::Call(_)) {}
+    sleep(Duration::from_secs(10)).await;
+    state(cluster) == SessionState::Silent
+}
+
+#[tokio::test(start_paused = true)]
+async fn result_that_arrives_slowly_gets_time_for_retransmissions() {
+    for (gap_ms, is_silent) in [(500, true), (1_500, false)] {
+        let cluster = Cluster::start(1).await;
+        let (mut agent, _running, device::Call { tag, .. }) = called_device(&cluster, 2).await;
+        let result = device::Result { tag, payload: "a".into(), payload_bytes: 3, ..Default::default() };
+        let _ = agent.say(1, Up::Result(result.into())).await;
+        sleep(Duration::from_millis(gap_ms)).await;
+        let _ = agent.say(1, Up::Chunk(device::Chunk { tag, data: "b".into(), last: false })).await;
+        assert_eq!(becomes_silent(&cluster, &mut agent).await, is_silent, "{gap_ms} ms");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn call_that_is_acknowledged_slowly_gets_time_for_retransmissions() {
+    for (delay_ms, is_silent) in [(500, true), (1_500, false)] {
+        let cluster = Cluster::start(1).await;
+        let heartbeat_interval = (5 * MINUTE).try_into().ok();
+        let hello = device::Hello { acks: true, heartbeat_interval, ..Default::default() };
+        let mut agent = Agent::greet(cluster.router(1), hello).await;
+        agent.attach(1, attach("d", 5, 1, profile(2))).await;
+        // An idle period before the call is no sign of congestion.
+        sleep(Duration::from_secs(5)).await;
+        let call = Call { payload: Bytes::from(vec![7; 10_000]).into(), ..call_within("d", MINUTE) };
+        let _running = invoke(cluster.router(1), call);
+        while !matches!(agent.next().await, Down::AckRequest(_)) {}
+        sleep(Duration::from_millis(delay_ms)).await;
+        let _ = agent.say(0, Up::Ack(device::Ack::default())).await;
+        assert_eq!(becomes_silent(&cluster, &mut agent).await, is_silent, "{delay_ms} ms");
+    }
+}

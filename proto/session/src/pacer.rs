@@ -134,6 +134,11 @@ impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
         if self.sent - self.delivered < limit { self.probe_spacing() as usize } else { 0 }
     }
 
+    /// Returns when the oldest pending probe was sent.
+    pub fn waiting_since(&self) -> Option<T> {
+        self.probes.front().map(|probe| probe.at)
+    }
+
     /// Records a payload of `bytes` that is sent in one frame, and returns true, if the link is known to
     /// have room for it. Otherwise the payload should be sent in parts.
     pub fn try_send_whole(&mut self, bytes: usize, now: T) -> bool {

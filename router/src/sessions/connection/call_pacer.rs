@@ -75,6 +75,11 @@ impl CallPacer {
         paced.min(self.chunk_limit.bytes(now))
     }
 
+    /// Returns how long the oldest probe has been pending.
+    pub(crate) fn waiting_time(&self, now: Instant) -> Duration {
+        self.pacer.waiting_since().map_or(Duration::ZERO, |at| now.saturating_duration_since(at))
+    }
+
     pub(crate) fn chunk_sent(&mut self, bytes: usize, now: Instant) {
         self.chunk_limit.record(bytes, now);
         self.pacer.part_sent(bytes, now);

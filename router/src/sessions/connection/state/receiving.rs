@@ -54,6 +54,7 @@ impl State {
                 IncomingFrame::Event(slot, event) => self.event(slot, *event, now, effects),
                 IncomingFrame::Other(request) => {
                     self.check_slow_return(&request, silence, now);
+                    self.check_slow_transfer(&request, silence, now);
                     self.request(*request, welcome.take(), now, effects)
                 }
             }
@@ -67,6 +68,18 @@ impl State {
         let is_return =
             matches!(&request.frame, Some(attach_request::Frame::Attach(attach)) if attach.newest_epoch != 0);
         if is_return && self.openings == 0 && silence > limits::USUAL_ROUND_TRIP {
+            self.liveness.allow_for_congestion(now);
+        }
+    }
+
+    /// Allows for congestion if a large payload, in either direction, has made no progress for a while.
+    fn check_slow_transfer(&mut self, request: &AttachRequest, silence: Duration, now: Instant) {
+        let stall = match (&request.frame, &self.pacer) {
+            (Some(attach_request::Frame::Chunk(_)), _) => silence,
+            (Some(attach_request::Frame::Ack(_)), Some(pacer)) => silence.min(pacer.waiting_time(now)),
+            _ => return,
+        };
+        if stall >= limits::SLOW_FRAME {
             self.liveness.allow_for_congestion(now);
         }
     }
