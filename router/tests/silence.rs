@@ -271,7 +271,7 @@ async fn call_that_is_acknowledged_slowly_gets_time_for_retransmissions() {
         agent.attach(1, attach("d", 5, 1, profile(2))).await;
         // An idle period before the call is no sign of congestion.
         sleep(Duration::from_secs(5)).await;
-        let call = Call { payload: Bytes::from(vec![7; 10_000]).into(), ..call_within("d", MINUTE) };
+        let call = Call { payload: vec![7; 10_000].into(), ..call_within("d", MINUTE) };
         let _running = invoke(cluster.router(1), call);
         while !matches!(agent.next().await, Down::AckRequest(_)) {}
         sleep(Duration::from_millis(delay_ms)).await;
