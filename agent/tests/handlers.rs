@@ -77,8 +77,8 @@ async fn exec_failure_reports_tail_of_stderr() {
 
 #[tokio::test]
 async fn missing_program_is_device_error() {
-    let folder = tempfile::tempdir().expect("failed to create a temporary directory");
-    let program = folder.path().join("program");
+    let directory = tempfile::tempdir().expect("failed to create a temporary directory");
+    let program = directory.path().join("program");
     std::fs::copy("/bin/true", &program).expect("failed to copy /bin/true");
     let (mut connection, _child, _node) = with_action(&format!("exec:{}", program.display())).await;
     std::fs::remove_file(&program).expect("failed to remove the program");
@@ -88,8 +88,8 @@ async fn missing_program_is_device_error() {
 
 #[tokio::test]
 async fn background_process_keeps_running_without_delaying_reply() {
-    let folder = tempfile::tempdir().expect("failed to create a temporary directory");
-    let file = |name: &str| folder.path().join(name).display().to_string();
+    let directory = tempfile::tempdir().expect("failed to create a temporary directory");
+    let file = |name: &str| directory.path().join(name).display().to_string();
     let (go, done) = (file("go"), file("done"));
     // The background process writes after the reply is sent. It would get SIGPIPE if the agent had
     // closed its pipes by then.
@@ -104,8 +104,8 @@ async fn background_process_keeps_running_without_delaying_reply() {
 
 #[tokio::test]
 async fn cancel_kills_process_and_its_children() {
-    let folder = tempfile::tempdir().expect("failed to create a temporary directory");
-    let pids = folder.path().join("pids");
+    let directory = tempfile::tempdir().expect("failed to create a temporary directory");
+    let pids = directory.path().join("pids");
     let script = format!("exec:sh -c 'sleep 1000 & echo $$ $! > {}; wait'", pids.display());
     let (mut connection, _child, _node) = with_action(&script).await;
     connection.call(1, "do", Bytes::new()).await;

@@ -21,7 +21,7 @@ pub(crate) const PORTS_PER_BLOCK: u16 = 32;
 /// Third address octets of the virtual networks, shared by all test processes.
 pub(crate) const NETWORKS: Range<u8> = 100..120;
 /// The polling interval for conditions.
-pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(25);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// The harness's maximum message size. It exceeds every limit of the product, so that those can be
 /// tested.
 pub(crate) const MESSAGE_BYTES: usize = 256 * 1024 * 1024;
@@ -44,7 +44,7 @@ pub const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) const SLOT_TIMEOUT: Duration = Duration::from_secs(45 * 60);
 /// A result within this time counts as immediate rather than caused by a timeout. A stall can
 /// exceed it; see [`crate::retry_if_stalled`].
-pub const AT_ONCE: Duration = Duration::from_millis(1_500);
+pub const IMMEDIATE: Duration = Duration::from_millis(1_500);
 /// Timeout for one HTTP or gRPC request.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for one browser command, which may load a page on a busy machine.

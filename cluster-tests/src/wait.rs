@@ -24,11 +24,11 @@ where
             Ok(Err(observation)) => last = observation,
             Err(_) => {}
         }
-        if Instant::now() + limits::LOOK_EVERY >= deadline {
+        if Instant::now() + limits::POLL_INTERVAL >= deadline {
             let waited = begun.elapsed();
             return Err(last.context(format!("waited {waited:.1?} until {what}; last seen")));
         }
-        sleep(limits::LOOK_EVERY).await;
+        sleep(limits::POLL_INTERVAL).await;
     }
 }
 

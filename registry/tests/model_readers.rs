@@ -171,10 +171,10 @@ fn swap(index: u64, close: bool) -> Command {
     let Command::Batch(mut batch) = open(index) else { panic!("expected a batch command") };
     batch.changes[0].device = DeviceKey::new("", &format!("d{index}"));
     if close {
-        let former = index - CONNECTED;
+        let previous = index - CONNECTED;
         // The session was opened at position 0 of its batch.
-        let epoch = Epoch::new(0, LogIndex(former), 0);
-        let device = DeviceKey::new("", &format!("d{former}"));
+        let epoch = Epoch::new(0, LogIndex(previous), 0);
+        let device = DeviceKey::new("", &format!("d{previous}"));
         batch.changes.push(SessionChange { device, kind: ChangeKind::Close(epoch) });
     }
     Command::Batch(batch)

@@ -146,7 +146,7 @@ async fn dropping_reader_stops_sending_and_cancels_running_calls() {
             other => panic!("expected Cancel, got {other:?}"),
         }
     }
-    assert!(agent.hears_nothing().await, "no further frames should be sent");
+    assert!(agent.receives_nothing().await, "no further frames should be sent");
     wait_until("no call is in flight", || cluster.router(1).calls_in_flight() == 0).await;
 }
 
@@ -205,7 +205,7 @@ async fn call_that_may_have_run_is_not_retried() {
         Down::Cancel(_) => {}
         other => panic!("expected Cancel, got {other:?}"),
     }
-    assert!(agent.hears_nothing().await);
+    assert!(agent.receives_nothing().await);
 }
 
 #[tokio::test]

@@ -39,7 +39,7 @@ async fn begin_result(agent: &mut Agent, call: &device::Call) {
         payload_bytes: LARGE as u64,
         ..Default::default()
     };
-    let _ = agent.say(1, Up::Result(result.into())).await;
+    let _ = agent.send(1, Up::Result(result.into())).await;
 }
 
 /// Sends the remaining chunks of a large result.
@@ -47,7 +47,7 @@ async fn end_result(agent: &mut Agent, tag: u64) {
     let parts = LARGE / CHUNK_BYTES - 1;
     for part in 1..=parts {
         let chunk = device::Chunk { tag, data: vec![7; CHUNK_BYTES].into(), last: part == parts };
-        let _ = agent.say(1, Up::Chunk(chunk)).await;
+        let _ = agent.send(1, Up::Chunk(chunk)).await;
     }
 }
 
@@ -71,7 +71,7 @@ async fn credit_limits_concurrent_large_replies_without_blocking_small_ones() {
     for _ in 0..max_concurrent {
         granted.push(credit(&mut agent, rest).await);
     }
-    assert!(agent.hears_nothing().await, "only {max_concurrent} replies should receive credit");
+    assert!(agent.receives_nothing().await, "only {max_concurrent} replies should receive credit");
 
     // Other calls are not blocked, whether to this device or to another.
     let small = invoke(router, call_to("d"));
@@ -90,7 +90,7 @@ async fn credit_limits_concurrent_large_replies_without_blocking_small_ones() {
     for call in calls {
         assert_eq!(reply(call).await.payload.len(), LARGE);
     }
-    assert!(agent.hears_nothing().await);
+    assert!(agent.receives_nothing().await);
 }
 
 async fn credit(agent: &mut Agent, bytes: u64) -> u64 {
@@ -125,9 +125,9 @@ async fn large_call_waits_for_credit_without_blocking_others() {
     assert_eq!((failure.reason, failure.outcome), (Reason::Deadline, Outcome::Unknown));
     assert!(matches!(agent.next().await, Down::Cancel(cancel) if cancel.tag == never.tag));
     let cancelled = device::Cancelled { tag: never.tag, executed: false, ..Default::default() };
-    let _ = agent.say(1, Up::Cancelled(cancelled)).await;
-    let _ = agent.say(1, Up::Credit(device::Credit { tag: never.tag, bytes: 1, messages: 0 })).await;
-    assert!(agent.hears_nothing().await, "cancelled call should send no more chunks");
+    let _ = agent.send(1, Up::Cancelled(cancelled)).await;
+    let _ = agent.send(1, Up::Credit(device::Credit { tag: never.tag, bytes: 1, messages: 0 })).await;
+    assert!(agent.receives_nothing().await, "cancelled call should send no more chunks");
 
     let waiting = invoke(router, Call { payload: payload.clone(), ..call_to("d") });
     let Down::Call(call) = agent.next().await else { panic!("expected a call frame") };
@@ -135,7 +135,7 @@ async fn large_call_waits_for_credit_without_blocking_others() {
     // Grant less than a chunk, then the rest.
     for bytes in [1_000, LARGE - CHUNK_BYTES - 1_000] {
         let credit = device::Credit { tag: call.tag, bytes: bytes as u64, messages: 0 };
-        let _ = agent.say(1, Up::Credit(credit)).await;
+        let _ = agent.send(1, Up::Credit(credit)).await;
         let mut open = bytes;
         while open > 0 {
             let Down::Chunk(chunk) = agent.next().await else { panic!("expected a chunk frame") };
@@ -203,7 +203,7 @@ async fn idle_connection_gives_its_window_up_to_another() {
     reply(pending).await;
 
     tokio::time::sleep(Duration::from_secs(2)).await;
-    assert!(first.hears_nothing().await, "an idle device should not be woken");
+    assert!(first.receives_nothing().await, "an idle device should not be woken");
     let _running = invoke(cluster.router(1), call_to("e"));
     assert_eq!(second.next().await, window(LARGE));
     let _running = invoke(cluster.router(1), call_to("d"));
@@ -233,7 +233,7 @@ async fn node_grants_credit_across_connections_in_order_and_within_its_budget() 
     while let Some((mut agent, pending, tag)) = devices.pop_front() {
         credit(&mut agent, (LARGE - CHUNK_BYTES) as u64).await;
         for (waiting, ..) in devices.iter_mut().skip(2) {
-            assert!(waiting.hears_nothing().await, "a fourth reply received credit");
+            assert!(waiting.receives_nothing().await, "a fourth reply received credit");
         }
         end_result(&mut agent, tag).await;
         assert_eq!(reply(pending).await.payload.len(), LARGE);
@@ -247,7 +247,7 @@ async fn reply_that_stalls_holds_memory_only_until_its_deadline() {
     let mut devices = begin_results(&cluster, 2).await;
     let (mut next, next_call, next_tag) = devices.remove(1);
     let (mut stalled, stalled_call, stalled_tag) = devices.remove(0);
-    assert!(next.hears_nothing().await);
+    assert!(next.receives_nothing().await);
     assert_eq!(failure(stalled_call).await.reason, Reason::Deadline);
     credit(&mut next, (LARGE - CHUNK_BYTES) as u64).await;
     end_result(&mut next, next_tag).await;
@@ -268,7 +268,7 @@ async fn reply_that_completes_while_it_waits_for_memory_gets_no_credit() {
         end_result(agent, *tag).await;
         assert!(matches!(pending.await, Ok(Ok(_))));
     }
-    assert!(devices[1].0.hears_nothing().await, "the request for memory should have been cancelled");
+    assert!(devices[1].0.receives_nothing().await, "the request for memory should have been cancelled");
 }
 
 #[tokio::test(start_paused = true)]

@@ -134,7 +134,7 @@ async fn rebalance_skips_connection_with_more_devices_than_surplus() {
     assert_eq!(cluster.router(1).balance().surplus(), 3);
     assert_eq!(cluster.router(1).rebalance(1_000).devices, 1);
     asked(&mut alone).await;
-    assert!(site.hears_nothing().await);
+    assert!(site.receives_nothing().await);
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ use crate::testbed::{
 /// Attaches as the agent process `instance`. Returns the retry delay if the attach is refused.
 async fn try_attach(router: &Router<FakeRegistrar>, instance: u64, number: u64) -> Result<Agent, Duration> {
     let mut agent = Agent::connect(router).await;
-    assert!(agent.say(1, Up::Attach(attach("d", instance, number, profile(1)))).await.is_continue());
+    assert!(agent.send(1, Up::Attach(attach("d", instance, number, profile(1)))).await.is_continue());
     match agent.next().await {
         Down::Attached(_) => Ok(agent),
         Down::AttachRefused(refused) => {
@@ -111,8 +111,8 @@ async fn unresponsive_agent_receives_reason_for_takeover() {
 async fn same_instance_reconnects_without_waiting() {
     let cluster = Cluster::start(1).await;
     let router = cluster.router(1);
-    let mut former = vec![contested(router).await];
+    let mut previous = vec![contested(router).await];
     for number in 2..6 {
-        former.push(try_attach(router, 4, number).await.expect("same instance should be admitted"));
+        previous.push(try_attach(router, 4, number).await.expect("same instance should be admitted"));
     }
 }

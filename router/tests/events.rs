@@ -57,12 +57,12 @@ fn event(topic: &str, payload: &'static str) -> Up {
 async fn events_are_delivered_in_order_with_device_details() {
     let (cluster, recorded) = cluster().await;
     let mut agent = Agent::connect(cluster.router(1)).await;
-    let _ = agent.say(1, event("early", "nobody is attached")).await;
+    let _ = agent.send(1, event("early", "nobody is attached")).await;
     let attached = agent.attach(1, attach("d", 1, 1, profile(4))).await;
     for (topic, payload) in
         [("door", "open"), ("", "nameless"), ("rollcall.connected", "not yours"), ("door", "shut")]
     {
-        assert!(agent.say(1, event(topic, payload)).await.is_continue());
+        assert!(agent.send(1, event(topic, payload)).await.is_continue());
     }
     let recorded: Vec<_> = recorded.0.lock().drain(..).collect();
     let payloads: Vec<_> = recorded.iter().map(|event| &event.payload[..]).collect();
@@ -79,7 +79,7 @@ async fn flooding_device_is_rate_limited_and_still_serves_calls() {
     let mut agent = Agent::attached(cluster.router(1), "d", 4).await;
     let burst = EVENTS_PER_SECOND as usize * EVENT_BURST.as_secs() as usize;
     for _ in 0..3 * burst {
-        assert!(agent.say(1, event("door", "open")).await.is_continue());
+        assert!(agent.send(1, event("door", "open")).await.is_continue());
     }
     let taken = recorded.0.lock().len();
     assert!((burst..2 * burst).contains(&taken), "{taken}");
@@ -96,10 +96,10 @@ async fn welcome_reports_whether_node_forwards_events() {
     for (cluster, expected) in [(&with, true), (&without, false)] {
         let mut agent = Agent::silent(cluster.router(1));
         let hello = device::Hello { protocol_min: 1, protocol_max: 1, ..Default::default() };
-        let _ = agent.say(0, Up::Hello(hello)).await;
+        let _ = agent.send(0, Up::Hello(hello)).await;
         assert!(matches!(agent.next().await, Down::Welcome(welcome) if welcome.events == expected));
         agent.attach(1, attach("d", 1, 1, profile(4))).await;
-        assert!(agent.say(1, event("door", "open")).await.is_continue());
+        assert!(agent.send(1, event("door", "open")).await.is_continue());
     }
 }
 
@@ -110,10 +110,10 @@ async fn rate_limited_events_are_counted_as_dropped_per_topic() {
         let (cluster, recorded) = cluster().await;
         let mut agent = Agent::attached(cluster.router(1), "d", 4).await;
         for topic in ["door", "light"].repeat(EACH as usize) {
-            assert!(agent.say(1, event(topic, "")).await.is_continue());
+            assert!(agent.send(1, event(topic, "")).await.is_continue());
         }
         if ends_session {
-            let _ = agent.say(1, Up::Detach(device::Detach::default())).await;
+            let _ = agent.send(1, Up::Detach(device::Detach::default())).await;
         }
         for topic in ["door", "light"] {
             let is_complete =
@@ -132,7 +132,7 @@ async fn event_sent_during_move_is_delivered() {
     let mut new = Agent::connect(cluster.router(1)).await;
     new.attach(1, attach("d", 1, 2, profile(4))).await;
     assert!(matches!(old.next().await, Down::Superseded(notice) if notice.same_instance));
-    assert!(old.say(1, event("door", "late")).await.is_continue());
+    assert!(old.send(1, event("door", "late")).await.is_continue());
     assert_eq!(recorded.of("door"), (1, 0));
     assert_eq!(recorded.0.lock()[0].epoch.0, first.epoch);
 }
@@ -143,7 +143,7 @@ async fn event_from_disabled_device_is_counted_as_dropped() {
     let mut agent = Agent::attached(cluster.router(1), "d", 4).await;
     cluster.disable("d");
     assert!(matches!(agent.next().await, Down::Closed(_)));
-    assert!(agent.say(1, event("door", "late")).await.is_continue());
+    assert!(agent.send(1, event("door", "late")).await.is_continue());
     agent.finish();
     assert_eq!(recorded.of("door"), (0, 1));
 }
@@ -152,11 +152,11 @@ async fn event_from_disabled_device_is_counted_as_dropped() {
 async fn drain_delivers_final_events_of_remaining_device() {
     let (cluster, recorded) = cluster().await;
     let mut agent = Agent::attached(cluster.router(1), "d", 4).await;
-    assert!(agent.say(1, event("door", "first")).await.is_continue());
+    assert!(agent.send(1, event("door", "first")).await.is_continue());
     let device = async {
         assert!(matches!(agent.next().await, Down::GoAway(_)));
         assert!(matches!(agent.next().await, Down::Closed(_)));
-        assert!(agent.say(1, event("door", "in flight")).await.is_continue());
+        assert!(agent.send(1, event("door", "in flight")).await.is_continue());
         agent.finish();
     };
     tokio::join!(cluster.router(1).drain(Duration::from_secs(30)), device);

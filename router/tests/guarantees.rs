@@ -115,7 +115,7 @@ async fn serve(
                     Verdict::Stale => {
                         let reason = RefusedReason::StaleEpoch.into();
                         let refused = device::Refused { tag: call.tag, reason, ..Default::default() };
-                        let _ = agent.say(1, Up::Refused(refused)).await;
+                        let _ = agent.send(1, Up::Refused(refused)).await;
                     }
                     Verdict::Done => agent.answer(1, &call, Bytes::from_static(b"x")).await,
                     Verdict::Runs => {}
@@ -243,7 +243,7 @@ impl Scenario {
         let attach = self.known.lock().attach(self.links.is_empty());
         let number = attach.attach_number;
         let mut agent = Agent::connect(self.cluster.router(node)).await;
-        let _ = agent.say(1, Up::Attach(attach)).await;
+        let _ = agent.send(1, Up::Attach(attach)).await;
         let Down::Attached(attached) = agent.next().await else { return };
         let (epoch, takes_replays) = (attached.epoch, attached.resumed || attached.replay);
         self.known.lock().attached(attached);

@@ -32,7 +32,7 @@ async fn handler_start_is_reported_after_started_frame() {
             received.report_start && !is_reported(&start).await,
             "{request_id}: start should be requested but not yet reported"
         );
-        let _ = agent.say(1, Up::Started(device::Started { tag: received.tag })).await;
+        let _ = agent.send(1, Up::Started(device::Started { tag: received.tag })).await;
         assert!(
             is_reported(&start).await && is_reported(&start).await,
             "{request_id}: start should be reported on every check"
@@ -50,7 +50,7 @@ async fn start_report_is_opt_in_and_unsolicited_ones_are_ignored() {
     let received = agent.next_call().await;
     assert!(!received.report_start);
     for tag in [received.tag, received.tag + 1, 0] {
-        assert!(agent.say(1, Up::Started(device::Started { tag })).await.is_continue());
+        assert!(agent.send(1, Up::Started(device::Started { tag })).await.is_continue());
     }
     agent.answer(1, &received, Bytes::new()).await;
     reply(pending).await;

@@ -47,7 +47,7 @@ impl Handlers {
                 if !me.frozen.load(SeqCst) {
                     for tag in owed.drain(..) {
                         let stopped = device::Cancelled { tag, executed: true, ..Default::default() };
-                        let _ = agent.say(frame.slot, Up::Cancelled(stopped)).await;
+                        let _ = agent.send(frame.slot, Up::Cancelled(stopped)).await;
                     }
                 }
             }
@@ -60,7 +60,7 @@ impl Handlers {
         if health && self.old.load(SeqCst) {
             let reason = RefusedReason::ActionUnknown.into();
             let refused = device::Refused { tag: call.tag, reason, ..Default::default() };
-            let _ = agent.say(slot, Up::Refused(refused)).await;
+            let _ = agent.send(slot, Up::Refused(refused)).await;
         } else if !self.frozen.load(SeqCst) && (health || self.quick.load(SeqCst)) {
             agent.answer(slot, call, Bytes::from_static(b"done")).await;
         }

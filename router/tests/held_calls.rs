@@ -46,7 +46,7 @@ async fn held_call_follows_a_takeover() {
         let mut first = new_device(&cluster, 1).await;
         let waiting = invoke(cluster.router(origin), call_to("d"));
         wait_until("the call reaches the session", || cluster.router(1).device_calls() == 1).await;
-        assert!(first.hears_nothing().await);
+        assert!(first.receives_nothing().await);
 
         let mut second = Agent::connect(cluster.router(next_holder)).await;
         let epoch = second.attach(1, attach("d", 6, 1, profile(1))).await.epoch;
@@ -78,7 +78,7 @@ async fn held_call_is_not_executed_if_its_device_is_lost_or_disabled() {
         let cluster = Cluster::start(1).await;
         let mut agent = new_device(&cluster, 1).await;
         let waiting = invoke(cluster.router(1), call_to("d"));
-        assert!(agent.hears_nothing().await);
+        assert!(agent.receives_nothing().await);
         if is_disabled {
             cluster.disable("d");
         } else {
@@ -95,7 +95,7 @@ async fn held_calls_keep_their_order() {
     let mut calls = cluster.router(1).pipeline();
     let mut start = |tag: u64| calls.start(tag, Call { payload: tag.to_string().into(), ..call_to("d") });
     (1..=3).for_each(&mut start);
-    assert!(agent.hears_nothing().await);
+    assert!(agent.receives_nothing().await);
     start(4);
     calls.cancel(2);
     agent.set_filter(subscribed("echo"));
@@ -104,7 +104,7 @@ async fn held_calls_keep_their_order() {
     }
     let cancelled = std::future::poll_fn(|cx| calls.poll_ended(cx)).await;
     assert_eq!(cancelled.result.map_err(|failure| failure.reason), Err(Reason::Cancelled));
-    assert!(agent.hears_nothing().await);
+    assert!(agent.receives_nothing().await);
 }
 
 #[tokio::test(start_paused = true)]

@@ -36,7 +36,7 @@ async fn duplicate_calls_execute_once_from_any_origin() {
     let first = invoke(cluster.router(1), named("r", "x"));
     let received = agent.next_call().await;
     let more: Vec<_> = (1..=3).map(|node| invoke(cluster.router(node), named("r", "x"))).collect();
-    assert!(agent.hears_nothing().await, "duplicate of a running call should not reach the device");
+    assert!(agent.receives_nothing().await, "duplicate of a running call should not reach the device");
     agent.answer(1, &received, Bytes::from_static(b"y")).await;
     assert_eq!(&reply(first).await.payload[..], b"y");
     for waiting in more {
@@ -44,7 +44,7 @@ async fn duplicate_calls_execute_once_from_any_origin() {
     }
     let replayed = reply(invoke(cluster.router(3), named("r", "x"))).await;
     assert_eq!((&replayed.payload[..], replayed.epoch.0), (&b"y"[..], received.epoch));
-    assert!(agent.hears_nothing().await, "duplicate of a finished call should not reach the device");
+    assert!(agent.receives_nothing().await, "duplicate of a finished call should not reach the device");
 }
 
 #[tokio::test]
@@ -61,7 +61,7 @@ async fn reused_request_id_with_different_payload_conflicts() {
     reply(first).await;
     let failed = failure(invoke(cluster.router(1), named("r", "other"))).await;
     assert_eq!(failed.reason, Reason::RequestIdConflict);
-    assert!(agent.hears_nothing().await);
+    assert!(agent.receives_nothing().await);
 }
 
 #[tokio::test]
@@ -86,9 +86,9 @@ async fn handler_is_cancelled_only_after_last_caller_leaves() {
     let received = agent.next_call().await;
     let second = invoke(cluster.router(1), named("r", "x"));
     in_flight(&cluster, 1, 2).await;
-    assert!(agent.hears_nothing().await);
+    assert!(agent.receives_nothing().await);
     first.abort();
-    assert!(agent.hears_nothing().await, "handler should not be cancelled while a caller waits");
+    assert!(agent.receives_nothing().await, "handler should not be cancelled while a caller waits");
     second.abort();
     match agent.next().await {
         Down::Cancel(cancel) => assert_eq!(cancel.tag, received.tag),
@@ -106,7 +106,7 @@ async fn retry_after_link_failure_joins_running_execution() {
     wait_until("the link is down", || cluster.router(1).link(NodeId(2)).is_some_and(|link| !link.up)).await;
     cluster.restore_links(2);
     wait_until("the link is up", || cluster.router(1).link(NodeId(2)).is_some_and(|link| link.up)).await;
-    assert!(agent.hears_nothing().await, "device should receive neither a Cancel nor a duplicate call");
+    assert!(agent.receives_nothing().await, "device should receive neither a Cancel nor a duplicate call");
     agent.answer(1, &received, Bytes::from_static(b"y")).await;
     let reply = reply(waiting).await;
     assert_eq!((&reply.payload[..], reply.attempts), (&b"y"[..], 2));
@@ -125,7 +125,7 @@ async fn retry_through_another_origin_joins_running_execution() {
     cluster.restore_links(2);
     wait_until("the link is up", || cluster.router(3).link(NodeId(2)).is_some_and(|link| link.up)).await;
     let again = invoke(cluster.router(3), named("r", "x"));
-    assert!(agent.hears_nothing().await, "duplicate of a running call should not reach the device");
+    assert!(agent.receives_nothing().await, "duplicate of a running call should not reach the device");
     agent.answer(1, &received, Bytes::from_static(b"y")).await;
     assert_eq!(&reply(again).await.payload[..], b"y");
 }

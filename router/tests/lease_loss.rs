@@ -73,7 +73,7 @@ async fn responsive_session_continues_under_new_epoch() {
             .0,
         again.epoch
     );
-    assert!(agent.hears_nothing().await, "session should stay open");
+    assert!(agent.receives_nothing().await, "session should stay open");
 }
 
 #[tokio::test]
@@ -114,7 +114,7 @@ async fn device_that_moved_during_lease_loss_stays_on_new_node() {
     }
     assert_eq!(holder(&cluster, "d"), Some(NodeId(2)));
     assert_eq!(cluster.router(1).device_count(), 0);
-    assert!(new.hears_nothing().await);
+    assert!(new.receives_nothing().await);
 }
 
 #[tokio::test]
@@ -125,7 +125,7 @@ async fn old_session_is_not_revived_after_device_moves_and_detaches() {
     cluster.down(1);
     let mut new = Agent::connect(cluster.router(2)).await;
     new.attach(1, attach("d", 5, 2, profile(1))).await;
-    let _ = new.say(1, Up::Detach(Default::default())).await;
+    let _ = new.send(1, Up::Detach(Default::default())).await;
     wait_until("the device has no holder", || holder(&cluster, "d").is_none()).await;
     cluster.up(1, 2);
     assert!(matches!(old.next().await, Down::Superseded(notice) if notice.same_instance));
@@ -156,7 +156,7 @@ async fn announcement_is_retried_after_no_leader_error() {
     *cluster.registrar(1).refuse.lock() = Some(no_leader);
     cluster.down(1);
     cluster.up(1, 2);
-    assert!(agent.hears_nothing().await);
+    assert!(agent.receives_nothing().await);
     *cluster.registrar(1).refuse.lock() = None;
     assert!(attached_again(&mut agent).await.resumed);
 }
@@ -170,8 +170,11 @@ async fn new_attach_supersedes_announcement_of_old_session() {
     cluster.down(1);
     cluster.up(1, 2);
     let mut new = Agent::connect(cluster.router(1)).await;
-    assert!(new.say(1, Up::Attach(attach("d", 5, 2, profile(1)))).await.is_continue());
-    assert!(old.hears_nothing().await, "old stream should receive nothing while its announcement is pending");
+    assert!(new.send(1, Up::Attach(attach("d", 5, 2, profile(1)))).await.is_continue());
+    assert!(
+        old.receives_nothing().await,
+        "old stream should receive nothing while its announcement is pending"
+    );
     drop(gate);
     let newest = attached_again(&mut new).await;
     let mut superseded = None;

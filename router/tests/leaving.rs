@@ -16,7 +16,7 @@ use crate::testbed::{
 };
 
 async fn acknowledged(agent: &mut Agent) {
-    let _ = agent.say(0, Up::AckRequest(AckRequest {})).await;
+    let _ = agent.send(0, Up::AckRequest(AckRequest {})).await;
     assert!(matches!(agent.next().await, Down::Ack(_)));
 }
 
@@ -31,14 +31,14 @@ async fn stopping_device_finishes_its_calls_and_receives_no_more() {
     let queued = invoke(router, call_to("d"));
     wait_until("the second call is queued", || router.device_calls() == 2).await;
 
-    let _ = agent.say(1, Up::Stopping(Stopping {})).await;
+    let _ = agent.send(1, Up::Stopping(Stopping {})).await;
     for refused in [queued, invoke(router, call_to("d")), invoke(router, call())] {
         let failure = failure(refused).await;
         assert_eq!((failure.reason, failure.outcome), (Reason::NotConnected, Outcome::NotExecuted));
     }
     agent.answer(1, &sent, "done".into()).await;
     acknowledged(&mut agent).await;
-    let _ = agent.say(1, Up::Detach(Detach::default())).await;
+    let _ = agent.send(1, Up::Detach(Detach::default())).await;
     assert_eq!(reply(running).await.device_id, "d");
 }
 
@@ -53,7 +53,7 @@ async fn group_call_that_waits_at_a_stopping_device_goes_to_another() {
     wait_until("the second call is queued", || router.device_calls() == 2).await;
     let _other = Agent::attached(router, "other", 1).await.echo();
 
-    let _ = stopping.say(1, Up::Stopping(Stopping {})).await;
+    let _ = stopping.send(1, Up::Stopping(Stopping {})).await;
     assert_eq!(reply(queued).await.device_id, "other");
 }
 
@@ -67,7 +67,7 @@ async fn held_calls_follow_the_device_to_its_next_session() {
     assert!(agent.hold_calls());
     let calls = [scheduled, invoke(holder, call_to("d")), invoke(holder, call())];
     wait_until("all calls are held", || holder.device_calls() == 3).await;
-    assert!(agent.hears_nothing().await);
+    assert!(agent.receives_nothing().await);
 
     let mut returned = Agent::connect(other).await;
     returned.attach(1, attach("d", 77, 1, profile(4))).await;
@@ -88,9 +88,9 @@ async fn held_call_waits_for_a_session_that_is_opening_on_its_origin() {
 
     let gate = cluster.registrar(2).committed_gate.lock().await;
     let mut returned = Agent::connect(origin).await;
-    let _ = returned.say(1, Up::Attach(attach("d", 77, 1, profile(1)))).await;
+    let _ = returned.send(1, Up::Attach(attach("d", 77, 1, profile(1)))).await;
     wait_until("the holder has refused the call", || holder.device_calls() == 0).await;
-    assert!(returned.hears_nothing().await);
+    assert!(returned.receives_nothing().await);
     drop(gate);
     let _echo = returned.echo();
     assert_eq!(reply(held).await.device_id, "d");

@@ -153,7 +153,7 @@ async fn queued_call_is_not_delivered_after_lease_expires() {
     cluster.registrar(2).leased.store(false, Ordering::Relaxed);
     agent.answer(1, &received, Bytes::new()).await;
     reply(runs).await;
-    let (failed, silent) = tokio::join!(failure(waits), agent.hears_nothing());
+    let (failed, silent) = tokio::join!(failure(waits), agent.receives_nothing());
     assert!(silent, "queued call was delivered without a lease");
     assert_eq!((failed.reason, failed.outcome), (Reason::HolderFenced, Outcome::NotExecuted));
 }
@@ -186,7 +186,7 @@ async fn persistently_stale_route_fails_as_not_executed() {
     new.attach(1, attach("d", 6, 1, profile(1))).await;
     let failed = failure(invoke(cluster.router(1), call_to("d"))).await;
     assert_eq!((failed.reason, failed.outcome), (Reason::StaleRoute, Outcome::NotExecuted));
-    assert!(new.hears_nothing().await);
+    assert!(new.receives_nothing().await);
 }
 
 #[tokio::test]
@@ -214,17 +214,17 @@ async fn retry_at_holder_still_applies_label_selector() {
     labelled.attach(1, attach("labelled", 5, 1, device::Profile { labels, ..profile(4) })).await;
     // Keep the first node's registry replica from applying the device's detach.
     cluster.log.hold_back(0);
-    let _ = labelled.say(1, Up::Detach(device::Detach::default())).await;
+    let _ = labelled.send(1, Up::Detach(device::Detach::default())).await;
     wait_until("the labelled device is detached", || cluster.router(2).device_count() == 1).await;
     // A pending attach makes the holder try the delivery a second time.
     let _gate = cluster.registrar(2).gate.lock().await;
     let mut third = Agent::connect(cluster.router(2)).await;
-    let _ = third.say(1, Up::Attach(attach("third", 6, 1, profile(1)))).await;
+    let _ = third.send(1, Up::Attach(attach("third", 6, 1, profile(1)))).await;
     let failed =
         failure(invoke(cluster.router(1), Call { labels: vec![("site".into(), "a".into())], ..call() }))
             .await;
     assert_eq!(failed.outcome, Outcome::NotExecuted);
-    assert!(other.hears_nothing().await);
+    assert!(other.receives_nothing().await);
 }
 
 #[tokio::test]
@@ -280,7 +280,7 @@ async fn overflows_to_others() {
     let second = invoke(cluster.router(1), call());
     let away = there.next_call().await;
     let third = invoke(cluster.router(1), call());
-    assert!(there.hears_nothing().await, "third call should not reach the full remote device");
+    assert!(there.receives_nothing().await, "third call should not reach the full remote device");
     there.answer(1, &away, Bytes::new()).await;
     assert_eq!(reply(second).await.node, "n2");
     here.answer(1, &at_home, Bytes::new()).await;
@@ -361,7 +361,7 @@ async fn cut_link_refuses_new_calls_and_running_calls_still_complete() {
     wait_until("the link is down", || cluster.router(1).link(NodeId(2)).is_some_and(|link| !link.up)).await;
     let refused = failure(invoke(cluster.router(1), call_to("d"))).await;
     assert_eq!((refused.reason, refused.outcome), (Reason::HolderUnreachable, Outcome::NotExecuted));
-    assert!(agent.hears_nothing().await, "running call should not be cancelled");
+    assert!(agent.receives_nothing().await, "running call should not be cancelled");
     // The result returns as a late result, over the holder's own links to the origin.
     agent.answer(1, &received, Bytes::from_static(b"x")).await;
     assert_eq!(&reply(executing).await.payload[..], b"x");

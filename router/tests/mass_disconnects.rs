@@ -134,7 +134,7 @@ async fn detached_devices_do_not_count_as_site_loss() {
         here.push(agent_at(&cluster, &format!("hz-{number}"), "hz1", 1).await);
     }
     for mut agent in here.drain(..8) {
-        let _ = agent.say(1, Up::Detach(device::Detach::default())).await;
+        let _ = agent.send(1, Up::Detach(device::Detach::default())).await;
     }
     wait_until("eight devices are detached", || cluster.router(1).device_count() == 2).await;
     assert_eq!(failure(&cluster, call_to("hz-1")).await.reason, Reason::NotConnected);
@@ -148,7 +148,7 @@ async fn attempt(
     attach: device::Attach,
 ) -> Result<Agent, device::AttachRefused> {
     let mut agent = Agent::connect(cluster.router(1)).await;
-    let _ = agent.say(1, Up::Attach(attach)).await;
+    let _ = agent.send(1, Up::Attach(attach)).await;
     match agent.next().await {
         Down::Attached(_) => Ok(agent),
         Down::AttachRefused(refused) => Err(refused),

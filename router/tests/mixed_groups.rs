@@ -63,7 +63,7 @@ async fn filtered_device_gets_no_group_call() {
         let call = Call { affinity_key: Some(key.to_string()), ..call() };
         assert_eq!(reply(invoke(cluster.router(1), call)).await.device_id, "working");
     }
-    assert!(filtered.hears_nothing().await);
+    assert!(filtered.receives_nothing().await);
 }
 
 #[tokio::test]
@@ -87,7 +87,7 @@ async fn call_moves_within_a_node_when_its_device_unsubscribes() {
         Agent::attached(cluster.router(1), "second", 1).await.echo();
         first.set_filter(NoActions);
         let refused = device::Refused { tag, reason: reason.into(), message: String::new() };
-        let _ = first.say(1, Up::Refused(refused)).await;
+        let _ = first.send(1, Up::Refused(refused)).await;
         assert_eq!(reply(waiting).await.device_id, "second");
     }
 }

@@ -39,7 +39,7 @@ impl Moving {
         let reason = RefusedReason::StaleEpoch.into();
         let _ = self
             .old
-            .say(1, Up::Refused(device::Refused { tag: call.tag, reason, ..Default::default() }))
+            .send(1, Up::Refused(device::Refused { tag: call.tag, reason, ..Default::default() }))
             .await;
     }
 

@@ -34,7 +34,7 @@ async fn pinned_call_is_not_retried_in_next_session() {
     let second = agent.attach(1, attach("d", 6, 1, profile(2))).await.epoch;
     let failed = failure(waiting).await;
     assert_eq!((failed.reason, failed.outcome), (Reason::DeviceLost, Outcome::Unknown));
-    assert!(agent.hears_nothing().await);
+    assert!(agent.receives_nothing().await);
     assert!(!cluster.router(1).takes_calls(Epoch(first)));
 
     let failed = failure(invoke(&cluster, first)).await;

@@ -162,7 +162,7 @@ async fn refused_call_is_rerouted_to_another_node() {
     // executed, so it is rerouted to the other device.
     let reason = device::RefusedReason::Busy.into();
     let refused = device::Refused { tag: second.tag, reason, message: String::new() };
-    let _ = there.say(1, Up::Refused(refused)).await;
+    let _ = there.send(1, Up::Refused(refused)).await;
     let taken = async {
         let again = here.next_call().await;
         here.answer(1, &again, Bytes::from_static(b"b")).await;

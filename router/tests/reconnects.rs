@@ -53,11 +53,11 @@ async fn device(cluster: &Cluster, node: u64, capacity: u32) -> (Agent, Attached
 }
 
 /// Builds the same agent's next attach after a connection loss, with a complete resume report.
-fn again(former: &Attached, number: u64, capacity: u32) -> device::Attach {
+fn again(previous: &Attached, number: u64, capacity: u32) -> device::Attach {
     device::Attach {
-        cluster_id: former.cluster_id.clone(),
-        newest_epoch: former.epoch,
-        resume_token: former.resume_token.clone(),
+        cluster_id: previous.cluster_id.clone(),
+        newest_epoch: previous.epoch,
+        resume_token: previous.resume_token.clone(),
         lists_all: true,
         ..attach("d", 5, number, profile(capacity))
     }
@@ -162,7 +162,7 @@ async fn abandoned_attach_does_not_settle_later_calls() {
     // The device tries the third node, gets no response, and returns to its previous node.
     let gate = cluster.registrar(3).gate.lock().await;
     let mut given_up = Agent::connect(cluster.router(3)).await;
-    let _ = given_up.say(1, Up::Attach(again(&first, 2, 1))).await;
+    let _ = given_up.send(1, Up::Attach(again(&first, 2, 1))).await;
     drop(agent);
     let mut agent = Agent::connect(cluster.router(2)).await;
     assert!(agent.attach(1, again(&first, 3, 1)).await.resumed);
@@ -178,7 +178,7 @@ async fn abandoned_attach_does_not_settle_later_calls() {
     let mut attach = again(&first, 4, 1);
     attach.running = vec![received.token.clone()];
     agent.attach(1, attach).await;
-    assert!(agent.hears_nothing().await && !waiting.is_finished());
+    assert!(agent.receives_nothing().await && !waiting.is_finished());
     replay(&mut agent, &received, b"x").await;
     assert_eq!(&reply(waiting).await.payload[..], b"x");
 }
@@ -202,7 +202,7 @@ async fn resume_report_does_not_settle_calls_sent_after_attach() {
     cluster.up(2, 2);
     assert!(matches!(agent.next().await, Down::Attached(renewed) if renewed.epoch > first.epoch));
     for _ in 0..5 {
-        assert!(agent.hears_nothing().await && !waiting.is_finished());
+        assert!(agent.receives_nothing().await && !waiting.is_finished());
     }
     agent.answer(1, &received, Bytes::from_static(b"x")).await;
     assert_eq!(&reply(waiting).await.payload[..], b"x");
@@ -222,7 +222,7 @@ async fn reply_from_wrong_device_is_ignored() {
     let claim = device::Attach { device_id: "e".into(), instance: 9, ..again(&own, 2, 1) };
     assert!(thief.attach(1, claim).await.replay);
     replay(&mut thief, &received, b"forged").await;
-    assert!(thief.hears_nothing().await);
+    assert!(thief.receives_nothing().await);
     assert!(!waiting.is_finished());
     drop(agent);
     let mut agent = Agent::connect(cluster.router(2)).await;
@@ -237,7 +237,7 @@ async fn reply_from_wrong_device_is_ignored() {
 async fn calls_from_previous_sessions_count_against_capacity() {
     let cluster = Cluster::start(2).await;
     let (mut agent, first) = device(&cluster, 2, 1).await;
-    let former = invoke(cluster.router(1), call_to("d"));
+    let previous = invoke(cluster.router(1), call_to("d"));
     let received = agent.next_call().await;
     drop(agent);
     let mut agent = Agent::connect(cluster.router(1)).await;
@@ -245,9 +245,9 @@ async fn calls_from_previous_sessions_count_against_capacity() {
     attach.running = vec![received.token.clone()];
     agent.attach(1, attach).await;
     let next = invoke(cluster.router(2), call_to("d"));
-    assert!(agent.hears_nothing().await, "device at capacity should receive no call");
+    assert!(agent.receives_nothing().await, "device at capacity should receive no call");
     replay(&mut agent, &received, b"x").await;
-    reply(former).await;
+    reply(previous).await;
     let received = agent.next_call().await;
     agent.answer(1, &received, Bytes::new()).await;
     reply(next).await;
@@ -257,7 +257,7 @@ async fn calls_from_previous_sessions_count_against_capacity() {
 async fn capacity_held_by_previous_call_is_released_with_session() {
     let cluster = Cluster::start(2).await;
     let (mut agent, first) = device(&cluster, 1, 2).await;
-    let former = invoke(cluster.router(1), call_to("d"));
+    let previous = invoke(cluster.router(1), call_to("d"));
     let received = agent.next_call().await;
     drop(agent);
     let mut agent = Agent::connect(cluster.router(2)).await;
@@ -282,7 +282,7 @@ async fn capacity_held_by_previous_call_is_released_with_session() {
     next.answer(1, &repeated, Bytes::new()).await;
     reply(again).await;
     replay(&mut next, &received, b"x").await;
-    reply(former).await;
+    reply(previous).await;
 }
 
 #[tokio::test]
@@ -300,7 +300,7 @@ async fn replayed_result_does_not_free_capacity_of_running_call() {
     let waits = invoke(cluster.router(1), call_to("d"));
     replay(&mut agent, &ended, b"kept").await;
     reply(ends).await;
-    assert!(agent.hears_nothing().await, "running call should still count against capacity");
+    assert!(agent.receives_nothing().await, "running call should still count against capacity");
     replay(&mut agent, &running, b"done").await;
     reply(runs).await;
     let received = agent.next_call().await;

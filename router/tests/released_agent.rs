@@ -42,12 +42,12 @@ fn invoke(router: &Router<FakeRegistrar>) -> JoinHandle<Result<Reply, Failure>> 
 /// Sends `Hello` and checks that credit-based flow control is negotiated.
 async fn greet(agent: &mut Agent, hello: Up) {
     assert!(matches!(hello, Up::Hello(_)));
-    let _ = agent.say(0, hello).await;
+    let _ = agent.send(0, hello).await;
     assert!(matches!(agent.next().await, Down::Welcome(welcome) if welcome.protocol == 1 && welcome.credit));
 }
 
 async fn attach(agent: &mut Agent, attach: device::Attach) -> Attached {
-    let _ = agent.say(1, Up::Attach(attach)).await;
+    let _ = agent.send(1, Up::Attach(attach)).await;
     match agent.next().await {
         Down::Attached(attached) => attached,
         other => panic!("expected Attached, got {other:?}"),
@@ -65,14 +65,14 @@ async fn released_agent_attaches_replies_and_resumes() {
     greet(&mut agent, next()).await;
     let Up::Attach(first) = next() else { panic!("expected a recorded Attach") };
     let session = attach(&mut agent, first).await;
-    let _ = agent.say(0, next()).await;
+    let _ = agent.send(0, next()).await;
 
     // A short result.
     let short = invoke(router);
     let call = agent.next_call().await;
     let Up::Result(mut result) = next() else { panic!("expected a recorded Result") };
     (result.tag, result.token, result.epoch) = (call.tag, call.token.clone(), session.epoch);
-    let _ = agent.say(1, Up::Result(result)).await;
+    let _ = agent.send(1, Up::Result(result)).await;
     assert_eq!(
         &short.await.expect("call task should not panic").expect("call should succeed").payload[..],
         b"short"
@@ -83,16 +83,16 @@ async fn released_agent_attaches_replies_and_resumes() {
     let second_call = agent.next_call().await;
     let tag = second_call.tag;
     let Up::Credit(credit) = next() else { panic!("expected a recorded Credit") };
-    let _ = agent.say(1, Up::Credit(device::Credit { tag, ..credit })).await;
+    let _ = agent.send(1, Up::Credit(device::Credit { tag, ..credit })).await;
     let Up::Result(mut result) = next() else { panic!("expected a recorded Result") };
     (result.tag, result.token, result.epoch) = (tag, second_call.token.clone(), session.epoch);
     let missing = result.payload_bytes - result.payload.len() as u64;
-    let _ = agent.say(1, Up::Result(result)).await;
+    let _ = agent.send(1, Up::Result(result)).await;
     assert!(
         matches!(agent.next().await, Down::Credit(credit) if (credit.tag, credit.bytes) == (tag, missing))
     );
     let Up::Chunk(chunk) = next() else { panic!("expected a recorded Chunk") };
-    let _ = agent.say(1, Up::Chunk(device::Chunk { tag, ..chunk })).await;
+    let _ = agent.send(1, Up::Chunk(device::Chunk { tag, ..chunk })).await;
     let reply = long.await.expect("call task should not panic").expect("call should succeed");
     assert_eq!(&reply.payload[..], b"a payload of thirty characters");
 
@@ -100,7 +100,7 @@ async fn released_agent_attaches_replies_and_resumes() {
     let refused = invoke(router);
     let tag = agent.next_call().await.tag;
     let Up::Refused(refusal) = next() else { panic!("expected a recorded Refused") };
-    let _ = agent.say(1, Up::Refused(device::Refused { tag, ..refusal })).await;
+    let _ = agent.send(1, Up::Refused(device::Refused { tag, ..refusal })).await;
     let failure = refused.await.expect("call task should not panic").expect_err("call should be refused");
     assert_eq!(failure.reason, Reason::ActionUnknown);
 
@@ -117,7 +117,7 @@ async fn released_agent_attaches_replies_and_resumes() {
 
     // The agent resends its results, which no caller is waiting for, and detaches.
     for frame in frames {
-        assert!(agent.say(1, frame).await.is_continue());
+        assert!(agent.send(1, frame).await.is_continue());
     }
     cluster.await_away("phone-1").await;
 }

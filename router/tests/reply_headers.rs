@@ -13,7 +13,7 @@ use crate::testbed::{
 async fn reply_with_headers(agent: &mut Agent, bytes: usize) {
     let device::Call { tag, token, epoch, .. } = agent.next_call().await;
     let result = device::Result { tag, token, epoch, content_type: "x".repeat(bytes), ..Default::default() };
-    let _ = agent.say(1, Up::Result(result.into())).await;
+    let _ = agent.send(1, Up::Result(result.into())).await;
 }
 
 #[tokio::test]

@@ -59,7 +59,7 @@ async fn session_superseded_by_another_instance_ends_immediately() {
     }
     let failed = failure(executing).await;
     assert_eq!((failed.reason, failed.outcome), (Reason::DeviceLost, Outcome::Unknown));
-    let _ = old.say(1, Up::Detach(device::Detach::default())).await;
+    let _ = old.send(1, Up::Detach(device::Detach::default())).await;
     drop(old);
     assert!(connected(&cluster, "d"), "late close of the old session should not affect the new one");
     let waiting = invoke(cluster.router(1), call_to("d"));
@@ -87,7 +87,7 @@ async fn session_superseded_by_same_instance_still_delivers_results() {
     assert_eq!((&queued.payload[..], queued.attempts), (&b"new"[..], 2));
     old.answer(1, &received, Bytes::from_static(b"old")).await;
     assert_eq!(&reply(executing).await.payload[..], b"old");
-    assert!(old.hears_nothing().await);
+    assert!(old.receives_nothing().await);
 }
 
 #[tokio::test]
@@ -95,7 +95,7 @@ async fn older_attach_from_same_instance_is_refused() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::connect(cluster.router(1)).await;
     agent.attach(1, attach("d", 5, 2, profile(1))).await;
-    let _ = agent.say(2, Up::Attach(attach("d", 5, 1, profile(1)))).await;
+    let _ = agent.send(2, Up::Attach(attach("d", 5, 1, profile(1)))).await;
     match agent.next().await {
         Down::AttachRefused(refused) => assert_eq!(refused.code(), CloseCode::Superseded),
         other => panic!("expected AttachRefused, got {other:?}"),
@@ -147,7 +147,7 @@ async fn non_reading_connection_is_closed_and_its_call_fails() {
     // The agent keeps writing but never reads.
     for _ in 0..12 {
         tokio::time::sleep(HEARTBEAT_INTERVAL / 5).await;
-        let _ = agent.say(0, Up::Pong(device::Pong { number: 0 })).await;
+        let _ = agent.send(0, Up::Pong(device::Pong { number: 0 })).await;
     }
     let failed = failure(stuck).await;
     assert_eq!((failed.reason, failed.outcome), (Reason::DeviceLost, Outcome::NotExecuted));
@@ -158,14 +158,14 @@ async fn non_reading_connection_is_closed_and_its_call_fails() {
 async fn protocol_violation_closes_connection() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::silent(cluster.router(1));
-    assert!(agent.say(1, Up::Attach(attach("d", 5, 1, profile(1)))).await.is_break());
+    assert!(agent.send(1, Up::Attach(attach("d", 5, 1, profile(1)))).await.is_break());
     assert!(
         matches!(agent.next().await, Down::GoAway(go_away) if go_away.code() == CloseCode::ProtocolError)
     );
     assert!(agent.next_frame().await.is_none());
     let mut agent = Agent::silent(cluster.router(1));
     let future = device::Hello { protocol_min: 2, protocol_max: 9, ..Default::default() };
-    assert!(agent.say(0, Up::Hello(future)).await.is_break());
+    assert!(agent.send(0, Up::Hello(future)).await.is_break());
     assert!(matches!(agent.next().await, Down::GoAway(go_away) if go_away.code() == CloseCode::Version));
 }
 
@@ -174,7 +174,7 @@ async fn connection_lost_during_attach_leaves_no_session() {
     let cluster = Cluster::start(1).await;
     let gate = cluster.registrar(1).gate.lock().await;
     let mut agent = Agent::connect(cluster.router(1)).await;
-    let _ = agent.say(1, Up::Attach(attach("d", 5, 1, profile(1)))).await;
+    let _ = agent.send(1, Up::Attach(attach("d", 5, 1, profile(1)))).await;
     drop(agent);
     let before = cluster.log.index();
     drop(gate);
@@ -192,7 +192,7 @@ async fn drain_lets_calls_finish_before_closing() {
     let router = cluster.router(1).clone();
     let drained = tokio::spawn(async move { router.drain(Duration::from_secs(30)).await });
     assert!(matches!(agent.next().await, Down::GoAway(go_away) if go_away.code() == CloseCode::GoingAway));
-    let _ = agent.say(2, Up::Attach(attach("e", 5, 1, profile(1)))).await;
+    let _ = agent.send(2, Up::Attach(attach("e", 5, 1, profile(1)))).await;
     assert!(
         matches!(agent.next().await, Down::AttachRefused(refused) if refused.code() == CloseCode::GoingAway)
     );
@@ -219,7 +219,7 @@ async fn outdated_resume_is_refused() {
     let mut agent = Agent::connect(cluster.router(1)).await;
     assert!(agent.attach(1, again(3)).await.resumed);
     let mut delayed = Agent::connect(cluster.router(1)).await;
-    let _ = delayed.say(1, Up::Attach(again(2))).await;
+    let _ = delayed.send(1, Up::Attach(again(2))).await;
     match delayed.next().await {
         Down::AttachRefused(refused) => assert_eq!(refused.code(), CloseCode::Superseded),
         other => panic!("expected AttachRefused, got {other:?}"),

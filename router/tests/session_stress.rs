@@ -59,15 +59,15 @@ impl Controller {
                 tokio::task::spawn_blocking(move || if is_graceful { old.finish() } else { drop(old) });
             }
             self.attach_number += 1;
-            let former = &self.sessions[slot as usize - 1];
+            let previous = &self.sessions[slot as usize - 1];
             let attach = device::Attach {
-                cluster_id: former.cluster_id.clone(),
-                newest_epoch: former.epoch,
-                resume_token: former.resume_token.clone(),
+                cluster_id: previous.cluster_id.clone(),
+                newest_epoch: previous.epoch,
+                resume_token: previous.resume_token.clone(),
                 lists_all: true,
                 ..attach(&self.device(slot), self.instance, self.attach_number, profile(1))
             };
-            let _ = agent.say(slot, Up::Attach(attach)).await;
+            let _ = agent.send(slot, Up::Attach(attach)).await;
         }
         let mut refusal = None;
         let mut pending: Vec<u32> = (1..=DEVICES).collect();

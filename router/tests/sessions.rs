@@ -94,7 +94,7 @@ async fn handler_error_counts_as_executed() {
     let received = agent.next_call().await;
     let error = Some(device::HandlerError { message: "x".repeat(5_000) });
     let _ = agent
-        .say(1, Up::Result(device::Result { tag: received.tag, error, ..Default::default() }.into()))
+        .send(1, Up::Result(device::Result { tag: received.tag, error, ..Default::default() }.into()))
         .await;
     let failed = failure(waiting).await;
     assert_eq!((failed.reason, failed.outcome), (Reason::DeviceError, Outcome::Executed));
@@ -109,11 +109,11 @@ async fn capacity_and_queue_limit_are_enforced() {
     let calls: Vec<_> = (0..4).map(|_| invoke(cluster.router(1), call_to("d"))).collect();
     let first = agent.next_call().await;
     let _second = agent.next_call().await;
-    assert!(agent.hears_nothing().await, "device with capacity 2 should receive only two calls");
+    assert!(agent.receives_nothing().await, "device with capacity 2 should receive only two calls");
     assert_eq!(failure(invoke(cluster.router(1), call_to("d"))).await.reason, Reason::QueueFull);
     agent.answer(1, &first, Bytes::new()).await;
     let _third = agent.next_call().await;
-    assert!(agent.hears_nothing().await, "one reply should release only one queued call");
+    assert!(agent.receives_nothing().await, "one reply should release only one queued call");
     drop(calls);
 }
 
@@ -129,9 +129,9 @@ async fn dropped_call_holds_capacity_until_cancellation_is_acknowledged() {
         other => panic!("expected Cancel, got {other:?}"),
     }
     let next = invoke(cluster.router(1), call_to("d"));
-    assert!(agent.hears_nothing().await, "cancelled handler should still count against capacity");
+    assert!(agent.receives_nothing().await, "cancelled handler should still count against capacity");
     let cancelled = device::Cancelled { tag: received.tag, executed: true, ..Default::default() };
-    let _ = agent.say(1, Up::Cancelled(cancelled)).await;
+    let _ = agent.send(1, Up::Cancelled(cancelled)).await;
     let received = agent.next_call().await;
     agent.answer(1, &received, Bytes::new()).await;
     reply(next).await;
@@ -162,7 +162,7 @@ async fn deadline_failure_reports_stage() {
     agent.answer(1, &received, Bytes::from_static(b"late")).await;
     let unwritten = failure(invoke(cluster.router(1), call_within("d", Duration::from_secs(1)))).await;
     assert_eq!((unwritten.stage, unwritten.outcome), (Some(Stage::Write), Outcome::NotExecuted));
-    assert!(agent.hears_nothing().await, "expired call should not be written");
+    assert!(agent.receives_nothing().await, "expired call should not be written");
 }
 
 #[tokio::test(start_paused = true)]
@@ -219,7 +219,7 @@ async fn large_payloads_are_chunked_both_ways_and_small_calls_overtake() {
 async fn malformed_attach_is_refused_without_closing_connection() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::connect(cluster.router(1)).await;
-    let _ = agent.say(1, Up::Attach(attach("", 5, 1, profile(1)))).await;
+    let _ = agent.send(1, Up::Attach(attach("", 5, 1, profile(1)))).await;
     match agent.next().await {
         Down::AttachRefused(refused) => {
             assert_eq!(refused.code(), CloseCode::Invalid);
@@ -236,7 +236,7 @@ async fn refused_open_includes_retry_after() {
     let retry_after = Duration::from_secs(3);
     *cluster.registrar(1).refuse.lock() = Some(rollcall_registry::ChangeError::NoLeader { retry_after });
     let mut agent = Agent::connect(cluster.router(1)).await;
-    let _ = agent.say(1, Up::Attach(attach("d", 5, 1, profile(1)))).await;
+    let _ = agent.send(1, Up::Attach(attach("d", 5, 1, profile(1)))).await;
     match agent.next().await {
         Down::AttachRefused(refused) => {
             assert_eq!(refused.code(), CloseCode::Unavailable);
@@ -258,7 +258,7 @@ async fn agent_refusals_count_as_not_executed() {
         let waiting = invoke(cluster.router(1), call_to("d"));
         let tag = agent.next_call().await.tag;
         let _ = agent
-            .say(1, Up::Refused(device::Refused { tag, reason: refusal.into(), message: String::new() }))
+            .send(1, Up::Refused(device::Refused { tag, reason: refusal.into(), message: String::new() }))
             .await;
         let failed = failure(waiting).await;
         assert_eq!((failed.reason, failed.outcome), (reason, Outcome::NotExecuted));
@@ -271,7 +271,7 @@ async fn update_changes_device_profile() {
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     let mut changed = profile(1);
     changed.actions.push("sing".into());
-    let _ = agent.say(1, Up::Update(device::Update { update_number: 4, profile: Some(changed) })).await;
+    let _ = agent.send(1, Up::Update(device::Update { update_number: 4, profile: Some(changed) })).await;
     assert!(matches!(agent.next().await, Down::Updated(updated) if updated.update_number == 4));
     let waiting = invoke(cluster.router(1), rollcall_router::Call { action: "sing".into(), ..call() });
     let received = agent.next_call().await;

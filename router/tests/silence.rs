@@ -85,7 +85,7 @@ async fn idle_device_receives_only_the_pings_that_it_asked_for() {
     let start = Instant::now();
     for _ in 0..10 {
         let Down::Ping(ping) = agent.next().await else { panic!("expected a ping") };
-        let _ = agent.say(0, Up::Pong(device::Pong { number: ping.number })).await;
+        let _ = agent.send(0, Up::Pong(device::Pong { number: ping.number })).await;
     }
     assert!(start.elapsed() >= Duration::from_secs(9 * 50), "{:?}", start.elapsed());
 }
@@ -163,7 +163,7 @@ async fn slow_handler_does_not_make_its_device_silent() {
 async fn unprompted_pong_covers_a_handler_that_blocks_the_connection() {
     let cluster = Cluster::start(1).await;
     let (mut agent, _running, _) = called_device(&cluster, 1).await;
-    let _ = agent.say(0, Up::Pong(device::Pong { number: 0 })).await;
+    let _ = agent.send(0, Up::Pong(device::Pong { number: 0 })).await;
     sleep(MINUTE / 2).await;
     assert_eq!(state(&cluster), SessionState::Ready);
 }
@@ -176,7 +176,7 @@ async fn long_round_trips_extend_the_timeout() {
     for _ in 0..3 {
         let Down::Ping(ping) = agent.next().await else { panic!("expected a ping") };
         sleep(Duration::from_millis(1_200)).await;
-        let _ = agent.say(0, Up::Pong(device::Pong { number: ping.number })).await;
+        let _ = agent.send(0, Up::Pong(device::Pong { number: ping.number })).await;
     }
     let _running = invoke(cluster.router(1), call_within("d", MINUTE));
     agent.next_call().await;
@@ -200,7 +200,7 @@ async fn one_pause_does_not_extend_the_timeout() {
     let (mut agent, _running, _) = called_device(&cluster, 2).await;
     sleep(Duration::from_secs(6)).await;
     // This responds to the ping that was sent during the pause.
-    assert!(agent.hears_nothing().await);
+    assert!(agent.receives_nothing().await);
     assert_eq!(state(&cluster), SessionState::Ready);
     let _running = invoke(cluster.router(1), call_within("d", MINUTE));
     agent.next_call().await;
@@ -254,9 +254,9 @@ async fn result_that_arrives_slowly_gets_time_for_retransmissions() {
         let cluster = Cluster::start(1).await;
         let (mut agent, _running, device::Call { tag, .. }) = called_device(&cluster, 2).await;
         let result = device::Result { tag, payload: "a".into(), payload_bytes: 3, ..Default::default() };
-        let _ = agent.say(1, Up::Result(result.into())).await;
+        let _ = agent.send(1, Up::Result(result.into())).await;
         sleep(Duration::from_millis(gap_ms)).await;
-        let _ = agent.say(1, Up::Chunk(device::Chunk { tag, data: "b".into(), last: false })).await;
+        let _ = agent.send(1, Up::Chunk(device::Chunk { tag, data: "b".into(), last: false })).await;
         assert_eq!(becomes_silent(&cluster, &mut agent).await, is_silent, "{gap_ms} ms");
     }
 }
@@ -275,7 +275,7 @@ async fn call_that_is_acknowledged_slowly_gets_time_for_retransmissions() {
         let _running = invoke(cluster.router(1), call);
         while !matches!(agent.next().await, Down::AckRequest(_)) {}
         sleep(Duration::from_millis(delay_ms)).await;
-        let _ = agent.say(0, Up::Ack(device::Ack::default())).await;
+        let _ = agent.send(0, Up::Ack(device::Ack::default())).await;
         assert_eq!(becomes_silent(&cluster, &mut agent).await, is_silent, "{delay_ms} ms");
     }
 }

@@ -47,7 +47,7 @@ impl ReportOptions {
         if let Some(page) = &self.results {
             // Record the provenance at build time, because the working tree may change during the
             // run.
-            report.page = Some((page.clone(), Provenance::look(binaries().await?, None, 0)?));
+            report.page = Some((page.clone(), Provenance::collect(binaries().await?, None, 0)?));
         }
         Ok(report)
     }

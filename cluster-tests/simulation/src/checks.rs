@@ -63,7 +63,7 @@ fn by_capacity_scope(cluster: &Cluster) -> Vec<Execution> {
 /// and its next registration, and during the partition described by [`LongIsolation`].
 fn fenced(cluster: &Cluster, scenario: &Scenario) -> Vec<FencedNode> {
     let ids: Vec<_> =
-        (0..MACHINES).map(|machine| cluster.machines[machine].look(|node| node.registry.node())).collect();
+        (0..MACHINES).map(|machine| cluster.machines[machine].inspect(|node| node.registry.node())).collect();
     let machine = |id: NodeId| ids.iter().position(|other| *other == Some(id));
     let between = cluster.applied_log.between_incarnations();
     let between = between.into_iter().filter_map(|(node, from, to)| Some((machine(node)?, from, to)));
@@ -77,7 +77,7 @@ fn fenced(cluster: &Cluster, scenario: &Scenario) -> Vec<FencedNode> {
 /// Returns each replica's view of the connected devices' sessions.
 fn kept(cluster: &Cluster) -> Vec<SessionView> {
     let of_machine = |machine: usize| {
-        let rows = cluster.machines[machine].look(|node| {
+        let rows = cluster.machines[machine].inspect(|node| {
             let row = |device| match node.registry.view().route("", &devices::name(device)) {
                 Route::Held { session, .. } => Some(session.epoch.0),
                 Route::NotConnected | Route::Disabled { .. } => None,
@@ -88,7 +88,7 @@ fn kept(cluster: &Cluster) -> Vec<SessionView> {
         rows.map(move |(device, row)| SessionView {
             by: name_of(machine),
             device_id: devices::name(device),
-            told: cluster.devices.epoch(device),
+            acknowledged: cluster.devices.epoch(device),
             row,
         })
     };
@@ -97,7 +97,7 @@ fn kept(cluster: &Cluster) -> Vec<SessionView> {
 
 /// Returns the state of the replica on `machine`, for comparison with the others.
 fn replica(cluster: &Cluster, machine: usize) -> Option<Replica> {
-    cluster.machines[machine].look(|node| {
+    cluster.machines[machine].inspect(|node| {
         let view = node.registry.view();
         let devices = (0..DEVICES).map(|device| view.device(&key_of(device)));
         Replica {

@@ -22,7 +22,7 @@ use crate::{
     devices::Devices,
     faults::Fault,
     isolation::LongIsolation,
-    limits::{DISK_DELAY, LOOK_EVERY_STEPS, STEP, STEPS_AT_ONCE},
+    limits::{DISK_DELAY, MAX_STEPS_PER_ADVANCE, STEP, STEPS_PER_CHECK},
     machine::{LeaseClaim, Machine},
     network::{CrashKind, LinkState, Network},
     node::NodeSetup,
@@ -120,20 +120,20 @@ impl Cluster {
         let claims: Vec<_> = self.machines.iter_mut().map(|machine| machine.step(now)).collect();
         claims.iter().flatten().for_each(|claim| self.check_lease(claim));
         self.steps += 1;
-        if self.steps.is_multiple_of(LOOK_EVERY_STEPS) {
+        if self.steps.is_multiple_of(STEPS_PER_CHECK) {
             (0..self.machines.len()).for_each(|machine| self.check_node(machine));
         }
     }
 
     /// Returns the number of time steps until the next message arrives, clamped to
-    /// `1..=STEPS_AT_ONCE`.
+    /// `1..=MAX_STEPS_PER_ADVANCE`.
     fn quiet_steps(&self) -> u32 {
         if self.machines.iter().any(|machine| machine.is_busy(self.now)) {
             return 1;
         }
         let arrivals = [self.network.next(), self.devices.next()].into_iter().flatten().min();
         let quiet = arrivals.map_or(Duration::MAX, |at| at.saturating_sub(self.now));
-        (1..STEPS_AT_ONCE).find(|steps| STEP * *steps >= quiet).unwrap_or(STEPS_AT_ONCE)
+        (1..MAX_STEPS_PER_ADVANCE).find(|steps| STEP * *steps >= quiet).unwrap_or(MAX_STEPS_PER_ADVANCE)
     }
 
     /// Returns the cluster status reported by the node on `machine`, or `None` if it is down or
@@ -143,7 +143,7 @@ impl Cluster {
         if !machine.is_running(self.now) {
             return None;
         }
-        machine.look(|node| node.registry.status())
+        machine.inspect(|node| node.registry.status())
     }
 
     fn check_lease(&mut self, claim: &LeaseClaim) {

@@ -6,7 +6,7 @@ use rollcall_cluster_tests::invariants::Violation;
 
 use crate::{
     cluster::Cluster,
-    limits::{CONNECTED, HEALING_TIMEOUT, LOOK_EVERY_STEPS, MACHINES, SETTLED},
+    limits::{CONNECTED, HEALING_TIMEOUT, MACHINES, SETTLED, STEPS_PER_CHECK},
 };
 
 /// Interval between repeated probes.
@@ -27,7 +27,7 @@ pub(crate) fn check(cluster: &mut Cluster) -> Vec<Violation> {
     let mut healthy_since = None;
     let mut probes = Probes::default();
     loop {
-        (0..LOOK_EVERY_STEPS).for_each(|_| cluster.step());
+        (0..STEPS_PER_CHECK).for_each(|_| cluster.step());
         let problem = registries(cluster, &mut probes).or_else(|| devices(cluster, &mut probes));
         let Some(why) = problem else {
             if *healthy_since.get_or_insert(cluster.now) + SETTLED <= cluster.now {
@@ -92,7 +92,7 @@ fn devices(cluster: &mut Cluster, probes: &mut Probes) -> Option<String> {
     }
     (0..MACHINES).find_map(|machine| {
         let pending = |node: &crate::node::Node| (node.router.calls_in_flight(), node.router.device_calls());
-        let (of_callers, of_devices) = cluster.machines[machine].look(pending)?;
+        let (of_callers, of_devices) = cluster.machines[machine].inspect(pending)?;
         (of_callers > 0 || of_devices > 0).then(|| {
             format!(
                 "machine {machine} has {of_callers} pending calls from callers and {of_devices} on devices"

@@ -9,9 +9,9 @@ pub const MAX_MACHINES: usize = 5;
 /// The length of one time step. It is shorter than every registry timer except the batcher's 1 ms.
 pub const STEP: Duration = Duration::from_millis(2);
 /// The maximum number of steps by which time advances in one go while no message or write is due.
-pub const STEPS_AT_ONCE: u32 = 5;
+pub const MAX_STEPS_PER_ADVANCE: u32 = 5;
 /// The number of steps between checks of the nodes' status, which are expensive.
-pub const LOOK_EVERY_STEPS: u64 = 10;
+pub const STEPS_PER_CHECK: u64 = 10;
 /// Time allowed for a cluster to bootstrap without faults.
 pub const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The duration of the fault injection phase.

@@ -26,7 +26,7 @@ use tokio::{
 
 use crate::{
     environment::NodeEnvironment,
-    limits::{DISK_DELAY, STEP, STEPS_AT_ONCE},
+    limits::{DISK_DELAY, MAX_STEPS_PER_ADVANCE, STEP},
     network::CrashKind,
     node::{End, Node, NodeSetup},
     rng::SeededRng,
@@ -107,8 +107,8 @@ impl Machine {
 
     /// Returns `true` if the node has new tasks, or unsynced writes that may complete soon.
     pub(crate) fn is_busy(&self, now: Duration) -> bool {
-        let may_sync =
-            self.disk.unsynced() > 0 && self.syncs_at.is_none_or(|at| at <= now + STEP * STEPS_AT_ONCE);
+        let may_sync = self.disk.unsynced() > 0
+            && self.syncs_at.is_none_or(|at| at <= now + STEP * MAX_STEPS_PER_ADVANCE);
         self.is_running(now) && (self.has_new_work.get() || may_sync)
     }
 
@@ -167,10 +167,12 @@ impl Machine {
         Some(run_in(process.environment.clone(), || process.runtime.spawn(work(process.node.clone()))))
     }
 
-    /// Calls `look` in the node's runtime and environment. Returns `None` if the node is down.
-    pub(crate) fn look<T>(&self, look: impl FnOnce(&Node) -> T) -> Option<T> {
+    /// Calls `inspect` in the node's runtime and environment. Returns `None` if the node is down.
+    pub(crate) fn inspect<T>(&self, inspect: impl FnOnce(&Node) -> T) -> Option<T> {
         let process = self.process.as_ref()?;
-        Some(run_in(process.environment.clone(), || process.runtime.block_on(async { look(&process.node) })))
+        Some(run_in(process.environment.clone(), || {
+            process.runtime.block_on(async { inspect(&process.node) })
+        }))
     }
 
     /// Runs the node until the simulated time `now`, and returns its view of its lease.

@@ -60,7 +60,7 @@ impl Browser {
         let log = std::fs::File::create(profile.path().join("log"))?;
         let mut command = Command::new("sh");
         command.args(["-c", WITH_PIPES]).arg(&program).args(FLAGS);
-        command.arg(format!("--user-data-dir={}", profile.folder("profile")?.display()));
+        command.arg(format!("--user-data-dir={}", profile.directory("profile")?.display()));
         // Chromium refuses to run as root with the sandbox enabled.
         if rustix::process::geteuid().is_root() {
             command.arg("--no-sandbox");

@@ -25,14 +25,16 @@ pub struct WebSite {
 
 impl WebSite {
     /// Serves each directory under its name, such as `/pages/…`, on a free port of 127.0.0.1.
-    pub async fn serve(folders: &[(&'static str, &Path)]) -> anyhow::Result<Self> {
+    pub async fn serve(directories: &[(&'static str, &Path)]) -> anyhow::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
             .await
             .context("failed to bind a port for the web server")?;
         let origin = format!("http://{}", listener.local_addr()?);
-        let folders = folders.iter().map(|(name, folder)| (*name, folder.to_path_buf())).collect();
-        let files =
-            Router::new().route("/{folder}/{*file}", get(file)).with_state(Arc::new(Folders(folders)));
+        let directories =
+            directories.iter().map(|(name, directory)| (*name, directory.to_path_buf())).collect();
+        let files = Router::new()
+            .route("/{directory}/{*file}", get(file))
+            .with_state(Arc::new(Directories(directories)));
         let serving = tokio::spawn(async { axum::serve(listener, files).await });
         Ok(Self { origin, serving })
     }
@@ -49,17 +51,17 @@ impl Drop for WebSite {
     }
 }
 
-struct Folders(Vec<(&'static str, PathBuf)>);
+struct Directories(Vec<(&'static str, PathBuf)>);
 
 async fn file(
-    State(folders): State<Arc<Folders>>,
-    extract::Path((folder, file)): extract::Path<(String, String)>,
+    State(directories): State<Arc<Directories>>,
+    extract::Path((directory, file)): extract::Path<(String, String)>,
 ) -> Response {
-    let Some((_, folder)) = folders.0.iter().find(|(name, _)| *name == folder) else {
+    let Some((_, directory)) = directories.0.iter().find(|(name, _)| *name == directory) else {
         return StatusCode::NOT_FOUND.into_response();
     };
     let media_type = if file.ends_with(".js") { "text/javascript" } else { "text/html; charset=utf-8" };
-    match tokio::fs::read(folder.join(&file)).await {
+    match tokio::fs::read(directory.join(&file)).await {
         Ok(bytes) => ([(CONTENT_TYPE, media_type)], bytes).into_response(),
         Err(_) => StatusCode::NOT_FOUND.into_response(),
     }

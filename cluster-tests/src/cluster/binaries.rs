@@ -25,7 +25,7 @@ pub struct Binaries {
 
 /// Names a directory with prebuilt `rollcall` and `rollcall-agent` binaries to test instead of
 /// building them.
-const FOLDER_VARIABLE: &str = "ROLLCALL_BINARIES";
+const DIRECTORY_VARIABLE: &str = "ROLLCALL_BINARIES";
 
 /// Cargo flags and name of the allocator. With the `jemalloc` feature, benchmarks measure the
 /// allocator of the shipped binaries.
@@ -111,14 +111,14 @@ pub fn build_under_test() -> anyhow::Result<String> {
 }
 
 fn build() -> anyhow::Result<Binaries> {
-    if let Some(folder) = std::env::var_os(FOLDER_VARIABLE).map(PathBuf::from) {
-        let [rollcall, agent] = ["rollcall", "rollcall-agent"].map(|name| folder.join(name));
+    if let Some(directory) = std::env::var_os(DIRECTORY_VARIABLE).map(PathBuf::from) {
+        let [rollcall, agent] = ["rollcall", "rollcall-agent"].map(|name| directory.join(name));
         ensure!(
             rollcall.is_file() && agent.is_file(),
-            "{FOLDER_VARIABLE}: {} must contain rollcall and rollcall-agent",
-            folder.display()
+            "{DIRECTORY_VARIABLE}: {} must contain rollcall and rollcall-agent",
+            directory.display()
         );
-        let built = Binaries { rollcall, agent, origin: FOLDER_VARIABLE.to_owned() };
+        let built = Binaries { rollcall, agent, origin: DIRECTORY_VARIABLE.to_owned() };
         built.print();
         return Ok(built);
     }
@@ -210,10 +210,10 @@ struct TargetDir {
 impl TargetDir {
     fn of_this_test() -> anyhow::Result<Self> {
         let program = std::env::current_exe()?;
-        let mut folders = program.ancestors().skip(1).skip_while(|folder| folder.ends_with("deps"));
-        let folder = folders.next().context("this test was not built by cargo")?;
-        let target_dir = folder.parent().context("this test was not built by cargo")?.to_owned();
-        let name = folder.file_name().unwrap_or_default().to_string_lossy();
+        let mut directories = program.ancestors().skip(1).skip_while(|directory| directory.ends_with("deps"));
+        let directory = directories.next().context("this test was not built by cargo")?;
+        let target_dir = directory.parent().context("this test was not built by cargo")?.to_owned();
+        let name = directory.file_name().unwrap_or_default().to_string_lossy();
         let profile = if name == "debug" { "dev".into() } else { name.into_owned() };
         Ok(Self { target_dir, profile, variables: &[] })
     }

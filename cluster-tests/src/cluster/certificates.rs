@@ -16,7 +16,7 @@ use crate::Cli;
 /// A directory with a node CA, a client CA and the certificates they issued.
 #[derive(Debug, Clone)]
 pub struct Certificates {
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 /// Parameters of a certificate that `rollcall tls init` would not issue.
@@ -49,27 +49,27 @@ impl<'a> ForgedCertificate<'a> {
 }
 
 impl Certificates {
-    /// Issues certificates for `nodes` and `clients` in `folder`. Keeps existing CAs and replaces
+    /// Issues certificates for `nodes` and `clients` in `directory`. Keeps existing CAs and replaces
     /// certificates of the same name.
-    pub async fn make(folder: &Path, nodes: &[&str], clients: &[&str]) -> anyhow::Result<Self> {
-        let made = Self { folder: folder.to_owned() };
+    pub async fn make(directory: &Path, nodes: &[&str], clients: &[&str]) -> anyhow::Result<Self> {
+        let made = Self { directory: directory.to_owned() };
         made.renew(nodes, clients, 30).await?;
         Ok(made)
     }
 
-    /// Uses the existing certificates in `folder`.
-    pub fn at(folder: &Path) -> Self {
-        Self { folder: folder.to_owned() }
+    /// Uses the existing certificates in `directory`.
+    pub fn at(directory: &Path) -> Self {
+        Self { directory: directory.to_owned() }
     }
 
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn directory(&self) -> &Path {
+        &self.directory
     }
 
     /// Issues or replaces certificates, with a validity of `days` days.
     pub async fn renew(&self, nodes: &[&str], clients: &[&str], days: u32) -> anyhow::Result<()> {
-        let (folder, days) = (self.folder.display().to_string(), days.to_string());
-        let mut arguments = vec!["tls", "init", &folder, "--days", &days];
+        let (directory, days) = (self.directory.display().to_string(), days.to_string());
+        let mut arguments = vec!["tls", "init", &directory, "--days", &days];
         arguments.extend(nodes.iter().flat_map(|node| ["--node", node]));
         arguments.extend(clients.iter().flat_map(|client| ["--client", client]));
         let ran = Cli::new().await?.run(&arguments).await?;
@@ -104,7 +104,7 @@ impl Certificates {
 
     /// Returns the path of a file in the certificate directory.
     pub fn file(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.directory.join(name)
     }
 
     /// Returns the TLS flags for starting `node`.

@@ -77,7 +77,7 @@ impl Cluster {
         }
         let scratch = Scratch::new("cluster")?;
         let certificates = match plan.is_secured {
-            true => Some(Certificates::make(&scratch.folder("certificates")?, &[], &["harness"]).await?),
+            true => Some(Certificates::make(&scratch.directory("certificates")?, &[], &["harness"]).await?),
             false => None,
         };
         let mut cluster = Self {
@@ -126,7 +126,7 @@ impl Cluster {
                 flags,
                 access: self.access()?,
                 operator: self.certificates.as_ref().map(Certificates::operator_flags).unwrap_or_default(),
-                logs: self.scratch.folder("logs")?,
+                logs: self.scratch.directory("logs")?,
                 namespace: host.map(|host| host.namespace),
                 bypass_address: self.network.as_ref().map(Network::bypass_address),
                 faults: self.faults(&name)?,
@@ -160,8 +160,8 @@ impl Cluster {
     fn data_dir(&self, name: &str) -> anyhow::Result<std::path::PathBuf> {
         let planned = self.plan.data_dirs.iter().find(|(node, _)| node == name);
         match planned {
-            Some((_, folder)) => Ok(folder.clone()),
-            None => self.scratch.folder("data").map(|folder| folder.join(name)),
+            Some((_, directory)) => Ok(directory.clone()),
+            None => self.scratch.directory("data").map(|directory| directory.join(name)),
         }
     }
 
@@ -174,7 +174,7 @@ impl Cluster {
     }
 
     fn faults(&self, name: &str) -> anyhow::Result<Option<FaultFile>> {
-        let file = || anyhow::Ok(FaultFile::new(self.scratch.folder("faults")?.join(name)));
+        let file = || anyhow::Ok(FaultFile::new(self.scratch.directory("faults")?.join(name)));
         self.plan.has_faults.then(file).transpose()
     }
 

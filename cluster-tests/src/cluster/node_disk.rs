@@ -7,18 +7,18 @@ use prost::Message;
 use rollcall_proto::storage::{Entry, entry::Payload};
 use rollcall_registry::storage::{DataDir, LogBackend, SledLog};
 
-use crate::{Node, history::VotersRecord, host::scratch::copy_folder, limits};
+use crate::{Node, history::VotersRecord, host::scratch::copy_directory, limits};
 
 impl Node {
     /// Copies the data directory. The copy is consistent only if the process is stopped or paused.
     pub fn copy_disk(&self, copy: &Path) -> anyhow::Result<()> {
-        copy_folder(&self.data_dir, copy)
+        copy_directory(&self.data_dir, copy)
     }
 
     /// Rolls a stopped node's data directory back to `copy`.
     pub fn set_disk_back(&self, copy: &Path) -> anyhow::Result<()> {
         self.wipe()?;
-        copy_folder(copy, &self.data_dir)
+        copy_directory(copy, &self.data_dir)
     }
 
     /// Removes a stopped node's data directory.

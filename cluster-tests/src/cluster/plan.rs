@@ -58,10 +58,10 @@ impl ClusterPlan {
         self
     }
 
-    /// Stores the data of `node` in `folder`.
+    /// Stores the data of `node` in `directory`.
     #[must_use]
-    pub fn data_dir(mut self, node: &str, folder: &std::path::Path) -> Self {
-        self.data_dirs.push((node.to_owned(), folder.to_owned()));
+    pub fn data_dir(mut self, node: &str, directory: &std::path::Path) -> Self {
+        self.data_dirs.push((node.to_owned(), directory.to_owned()));
         self
     }
 

@@ -20,22 +20,22 @@ pub(crate) struct ClusterSlot {
 impl ClusterSlot {
     /// Waits for a free slot. Extra slots are available while the CPUs are idle.
     pub(crate) async fn acquire() -> anyhow::Result<Self> {
-        let mut look = None;
+        let mut measurement = None;
         wait_until("a cluster slot is free", limits::SLOT_TIMEOUT, async || {
             if let Some(slot) = Self::free(0..limits::CONCURRENT_CLUSTERS)? {
                 return Ok(slot);
             }
-            if look.is_none() {
-                look = IdleMeasurement::begin()?;
+            if measurement.is_none() {
+                measurement = IdleMeasurement::begin()?;
             }
-            let idle = look.as_ref().map(IdleMeasurement::result).transpose()?.flatten();
+            let idle = measurement.as_ref().map(IdleMeasurement::result).transpose()?.flatten();
             if idle == Some(true)
                 && let Some(slot) = Self::free(limits::CONCURRENT_CLUSTERS..limits::CLUSTERS_AT_MOST)?
             {
                 return Ok(slot);
             }
             if idle.is_some() {
-                look = None;
+                measurement = None;
             }
             bail!("{} clusters are running and the CPUs are busy", limits::CONCURRENT_CLUSTERS)
         })
@@ -54,9 +54,9 @@ impl ClusterSlot {
 
 /// Tries to take a machine-wide file lock, which is released on drop or process exit.
 pub(crate) fn try_lock(name: &str) -> anyhow::Result<Option<File>> {
-    let folder = std::env::temp_dir().join("rollcall-cluster-tests");
-    std::fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    let path: PathBuf = folder.join(format!("{name}.lock"));
+    let directory = std::env::temp_dir().join("rollcall-cluster-tests");
+    std::fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
+    let path: PathBuf = directory.join(format!("{name}.lock"));
     let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
     let file = file.with_context(|| format!("cannot open {}", path.display()))?;
     Ok(file.try_lock_exclusive()?.then_some(file))

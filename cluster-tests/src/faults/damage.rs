@@ -75,8 +75,8 @@ fn offsets(bytes: &[u8], device_id: &str) -> Vec<usize> {
     windows.filter(|(_, window)| *window == device_id.as_bytes()).map(|(at, _)| at).collect()
 }
 
-fn newest(folder: &Path) -> anyhow::Result<PathBuf> {
-    let names = fs::read_dir(folder).with_context(|| format!("cannot list {}", folder.display()))?;
+fn newest(directory: &Path) -> anyhow::Result<PathBuf> {
+    let names = fs::read_dir(directory).with_context(|| format!("cannot list {}", directory.display()))?;
     let newest = names.filter_map(|name| name.ok().map(|name| name.path())).max();
-    newest.with_context(|| format!("{} is empty", folder.display()))
+    newest.with_context(|| format!("{} is empty", directory.display()))
 }

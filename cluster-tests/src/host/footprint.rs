@@ -32,14 +32,14 @@ pub fn open_files(pid: u32) -> anyhow::Result<u64> {
     Ok(open.count() as u64)
 }
 
-/// Returns the total size of the files in `folder`, recursively.
-pub fn folder_bytes(folder: &Path) -> anyhow::Result<u64> {
+/// Returns the total size of the files in `directory`, recursively.
+pub fn directory_bytes(directory: &Path) -> anyhow::Result<u64> {
     let mut bytes = 0;
-    for item in fs::read_dir(folder)? {
+    for item in fs::read_dir(directory)? {
         let item = item?;
         // A log file may be purged during the scan.
         let Ok(metadata) = item.metadata() else { continue };
-        bytes += if metadata.is_dir() { folder_bytes(&item.path())? } else { metadata.len() };
+        bytes += if metadata.is_dir() { directory_bytes(&item.path())? } else { metadata.len() };
     }
     Ok(bytes)
 }

@@ -62,13 +62,13 @@ pub(crate) fn unlink(name: &str) {
 }
 
 /// Registers a directory for removal at exit.
-pub(crate) fn discard(folder: &Path) {
-    send_command(&format!("discard {}", folder.display()));
+pub(crate) fn discard(directory: &Path) {
+    send_command(&format!("discard {}", directory.display()));
 }
 
 /// Cancels the removal of a directory.
-pub(crate) fn keep(folder: &Path) {
-    send_command(&format!("keep {}", folder.display()));
+pub(crate) fn keep(directory: &Path) {
+    send_command(&format!("keep {}", directory.display()));
 }
 
 fn send_command(line: &str) {

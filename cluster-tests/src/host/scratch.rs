@@ -21,11 +21,11 @@ pub struct Scratch {
 impl Scratch {
     /// Creates a directory with the prefix `rollcall-{name}-`.
     pub fn new(name: &str) -> anyhow::Result<Self> {
-        let folder = tempfile::Builder::new()
+        let directory = tempfile::Builder::new()
             .prefix(&format!("rollcall-{name}-"))
             .tempdir()
             .context("cannot create a temporary directory")?;
-        Ok(Self { path: folder.keep(), discarded: AtomicBool::new(false) })
+        Ok(Self { path: directory.keep(), discarded: AtomicBool::new(false) })
     }
 
     pub fn path(&self) -> &Path {
@@ -33,7 +33,7 @@ impl Scratch {
     }
 
     /// Creates a subdirectory and returns its path.
-    pub fn folder(&self, name: &str) -> anyhow::Result<PathBuf> {
+    pub fn directory(&self, name: &str) -> anyhow::Result<PathBuf> {
         let path = self.path.join(name);
         fs::create_dir_all(&path).with_context(|| format!("cannot create {}", path.display()))?;
         Ok(path)
@@ -73,13 +73,13 @@ impl Drop for Scratch {
 }
 
 /// Copies a directory recursively.
-pub(crate) fn copy_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
+pub(crate) fn copy_directory(from: &Path, to: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from).with_context(|| format!("cannot read {}", from.display()))? {
         let entry = entry?;
         let target = to.join(entry.file_name());
         if entry.file_type()?.is_dir() {
-            copy_folder(&entry.path(), &target)?;
+            copy_directory(&entry.path(), &target)?;
         } else {
             fs::copy(entry.path(), target)?;
         }

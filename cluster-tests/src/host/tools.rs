@@ -41,8 +41,10 @@ pub fn tool(name: &str) -> Option<PathBuf> {
     let installed = ["python/bin", "haproxy/usr/sbin", "nginx/usr/sbin", "nats/usr/sbin", "openssh/usr/sbin"]
         .into_iter()
         .filter_map(installed);
-    let folders = env::split_paths(&path).chain(installed);
-    folders.map(|folder| folder.join(name)).find(|program| program.is_absolute() && program.is_file())
+    let directories = env::split_paths(&path).chain(installed);
+    directories
+        .map(|directory| directory.join(name))
+        .find(|program| program.is_absolute() && program.is_file())
 }
 
 /// Like [`tool`], but reports NOT RUN if the binary is missing.

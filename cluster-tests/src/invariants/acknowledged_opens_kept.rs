@@ -11,7 +11,7 @@ pub struct SessionView {
     pub by: String,
     pub device_id: String,
     /// The latest epoch that the device received, if it is connected.
-    pub told: Option<u64>,
+    pub acknowledged: Option<u64>,
     /// The epoch in the replica's device record, if it has a session.
     pub row: Option<u64>,
 }
@@ -19,7 +19,7 @@ pub struct SessionView {
 /// Checks that devices and replicas agree on every session. Call this after the cluster has
 /// recovered.
 pub fn acknowledged_opens_kept(seen: &[SessionView]) -> Vec<Violation> {
-    let wrong = seen.iter().filter(|seen| seen.told != seen.row);
+    let wrong = seen.iter().filter(|seen| seen.acknowledged != seen.row);
     wrong.map(|seen| Violation::of(NAME, format!("{seen:?}"))).collect()
 }
 
@@ -27,8 +27,8 @@ pub fn acknowledged_opens_kept(seen: &[SessionView]) -> Vec<Violation> {
 mod tests {
     use super::*;
 
-    fn seen(told: Option<u64>, row: Option<u64>) -> SessionView {
-        SessionView { by: "n1".into(), device_id: "d".into(), told, row }
+    fn seen(acknowledged: Option<u64>, row: Option<u64>) -> SessionView {
+        SessionView { by: "n1".into(), device_id: "d".into(), acknowledged, row }
     }
 
     #[test]

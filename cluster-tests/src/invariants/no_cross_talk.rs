@@ -43,7 +43,7 @@ mod tests {
         assert_eq!(no_cross_talk(std::slice::from_ref(&own)), []);
         let joined = NodeReport { names: "theirs".into(), ..own.clone() };
         let mixed_up = NodeReport { known: Some(900), ..own.clone() };
-        let heard_of = NodeReport { given: None, ..own };
-        assert_eq!(no_cross_talk(&[joined, mixed_up, heard_of]).len(), 3);
+        let discovered = NodeReport { given: None, ..own };
+        assert_eq!(no_cross_talk(&[joined, mixed_up, discovered]).len(), 3);
     }
 }

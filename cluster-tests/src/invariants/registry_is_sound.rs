@@ -23,8 +23,8 @@ pub fn ids_and_levels_rise(before: &State, after: &State) -> Vec<Violation> {
     let fallen = level_never_falls(before.feature_level(), after.feature_level()).err();
     let fallen = fallen.map(|wrong| Violation::of(NAME, wrong.to_string()));
     let reused = after.nodes().into_iter().filter(|node| {
-        let former = before.node(node.id);
-        before.was_removed(node.id) || former.is_some_and(|former| former.storage != node.storage)
+        let previous = before.node(node.id);
+        before.was_removed(node.id) || previous.is_some_and(|previous| previous.storage != node.storage)
     });
     let reused =
         reused.map(|node| Violation::of(NAME, format!("node id {} was reused for {}", node.id, node.name)));

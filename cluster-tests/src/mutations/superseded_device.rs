@@ -21,7 +21,7 @@ pub(super) const MUTATION: Mutation = Mutation {
 
 async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     let (leader, caller, holder) = testbed.cluster.leader_and_two_others().await?;
-    let _former = testbed.attach(&holder).await?;
+    let _previous = testbed.attach(&holder).await?;
     testbed.cluster.caught_up(SPREAD_TIMEOUT).await?;
     let request = testbed.request(1_000);
     let name = request.request_id.clone();

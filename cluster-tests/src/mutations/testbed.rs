@@ -141,13 +141,13 @@ impl MutationTestBed {
     }
 
     /// Returns each replica's view of this run's device, which must still be connected with the
-    /// epoch `told`.
-    pub async fn seen(&self, told: u64) -> anyhow::Result<Vec<SessionView>> {
+    /// epoch `acknowledged`.
+    pub async fn seen(&self, acknowledged: u64) -> anyhow::Result<Vec<SessionView>> {
         let mut seen = Vec::new();
         for node in self.cluster.running() {
             let session = node.api()?.device(&self.device_id()).await?.session;
             let (by, row) = (node.name.clone(), session.map(|session| session.epoch));
-            seen.push(SessionView { by, device_id: self.device_id(), told: Some(told), row });
+            seen.push(SessionView { by, device_id: self.device_id(), acknowledged: Some(acknowledged), row });
         }
         Ok(seen)
     }

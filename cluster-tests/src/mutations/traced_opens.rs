@@ -29,10 +29,10 @@ const OPENS: u32 = 8;
 
 async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     let nodes = testbed.cluster.running();
-    let folder = testbed.cluster.scratch().folder(&format!("traces-{}", testbed.device_id()))?;
+    let directory = testbed.cluster.scratch().directory(&format!("traces-{}", testbed.device_id()))?;
     let mut traces = Vec::new();
     for node in &nodes {
-        traces.push((node.clone(), trace(node, &folder).await?));
+        traces.push((node.clone(), trace(node, &directory).await?));
     }
     let mut devices = Vec::new();
     for number in 0..OPENS {
@@ -43,7 +43,7 @@ async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     for (node, mut tracer) in traces {
         tracer.signal(Signal::TERM)?;
         tracer.wait(STOP_TIMEOUT).await?;
-        let text = std::fs::read_to_string(folder.join(&node.name))?;
+        let text = std::fs::read_to_string(directory.join(&node.name))?;
         syncs.extend(SyncRecord::read_trace(&node.name, &text, testbed.journal.begun_by_wall()));
     }
     let owners = testbed.journal.owners();
@@ -53,8 +53,8 @@ async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
 }
 
 /// Starts `strace` on a node and waits until it has attached.
-async fn trace(node: &Node, folder: &Path) -> anyhow::Result<Process> {
-    let (out, log) = (folder.join(&node.name), folder.join(format!("{}.strace", node.name)));
+async fn trace(node: &Node, directory: &Path) -> anyhow::Result<Process> {
+    let (out, log) = (directory.join(&node.name), directory.join(format!("{}.strace", node.name)));
     let mut arguments: Vec<OsString> =
         ["-f", "-y", "-ttt", "-e", "trace=fdatasync,fsync", "-e", "signal=none", "-o"]
             .map(OsString::from)

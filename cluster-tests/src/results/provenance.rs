@@ -42,7 +42,7 @@ pub struct Provenance {
 
 impl Provenance {
     /// Collects the provenance of the current process.
-    pub fn look(binaries: &Binaries, with_faults: Option<&Binaries>, seed: u64) -> anyhow::Result<Self> {
+    pub fn collect(binaries: &Binaries, with_faults: Option<&Binaries>, seed: u64) -> anyhow::Result<Self> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let changes = command_output("git", &["status", "--porcelain", "--", ":!bench/results.md"], root)?;
         let hash = |binaries: &Binaries| {
@@ -114,8 +114,8 @@ pub(crate) fn check_facts(text: &str, facts: &[&str]) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn command_output(program: &str, arguments: &[&str], folder: &Path) -> anyhow::Result<String> {
-    let output = Command::new(program).args(arguments).current_dir(folder).output();
+fn command_output(program: &str, arguments: &[&str], directory: &Path) -> anyhow::Result<String> {
+    let output = Command::new(program).args(arguments).current_dir(directory).output();
     let output = output.with_context(|| format!("cannot run {program}"))?;
     ensure!(output.status.success(), "{program} {arguments:?}: {}", output.status);
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())

@@ -31,7 +31,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let set_back = testbed.follower().await?;
     let others = testbed.others(&set_back);
-    let copy = testbed.cluster.scratch().folder("copies")?.join(format!("{:?}", testbed.journal.now()));
+    let copy = testbed.cluster.scratch().directory("copies")?.join(format!("{:?}", testbed.journal.now()));
     set_back.pause()?;
     set_back.copy_disk(&copy)?;
     set_back.resume()?;

@@ -28,9 +28,9 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let all = testbed.devices_not_on(&old_member.name);
     let load = testbed.load(LoadPlan::new(others.clone(), all)).await?;
     let run = format!("{:?}", testbed.journal.now());
-    let folder = testbed.cluster.scratch().folder(&format!("restored-{run}"))?;
+    let directory = testbed.cluster.scratch().directory(&format!("restored-{run}"))?;
     let since = Instant::now();
-    let new = restored(&others[0], &folder).await?;
+    let new = restored(&others[0], &directory).await?;
     let restored_after = since.elapsed();
     let founder = new.node("n1")?;
 
@@ -78,9 +78,9 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
 }
 
 /// Takes a backup through `from` and restores it into a new single-node cluster.
-async fn restored(from: &Node, folder: &std::path::Path) -> anyhow::Result<Cluster> {
+async fn restored(from: &Node, directory: &std::path::Path) -> anyhow::Result<Cluster> {
     let cli = Cli::new().await?;
-    let file = folder.join("registry.backup").display().to_string();
+    let file = directory.join("registry.backup").display().to_string();
     let saved = from.cli(&["snapshot", "save", &file]).await?;
     ensure!(saved.code == Some(0), "{saved:?}");
     let new = ClusterPlan::of(1).beside_another().prepare().await?;

@@ -26,27 +26,27 @@ pub(super) async fn idle_usage(
     transfer_leadership_to(cluster, leader).await?;
     // Ignore a timeout, because the report lists any work that is still pending.
     let _ = wait_until("no node has pending work", PENDING_TIMEOUT, async || {
-        let usage = look(cluster).await?;
+        let usage = measure(cluster).await?;
         ensure!(usage.iter().all(|usage| usage.pending.is_empty()), "{usage:?}");
         Ok(())
     })
     .await;
     let mut least =
-        wait_until("every node's usage is sampled", TIMEOUT, async || look(cluster).await).await?;
+        wait_until("every node's usage is sampled", TIMEOUT, async || measure(cluster).await).await?;
     let until = Instant::now() + quiet;
     while Instant::now() < until {
         sleep(SAMPLE_INTERVAL).await;
         // Skip the sample if a node is too busy to respond.
-        let Ok(later) = look(cluster).await else { continue };
+        let Ok(later) = measure(cluster).await else { continue };
         least.iter_mut().zip(later).for_each(|(least, later)| least.least(later));
     }
     Ok(least)
 }
 
-async fn look(cluster: &Cluster) -> anyhow::Result<Vec<NodeUsage>> {
+async fn measure(cluster: &Cluster) -> anyhow::Result<Vec<NodeUsage>> {
     let mut usage = Vec::new();
     for node in &cluster.nodes {
-        usage.push(NodeUsage::look(node).await?);
+        usage.push(NodeUsage::measure(node).await?);
     }
     Ok(usage)
 }

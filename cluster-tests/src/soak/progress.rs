@@ -50,7 +50,7 @@ impl Progress {
             pace.tick().await;
             for node in nodes {
                 // Skip the sample if the node is restarting or too busy to respond.
-                let Ok(usage) = NodeUsage::look(node).await else { continue };
+                let Ok(usage) = NodeUsage::measure(node).await else { continue };
                 let figures = Resource::ALL.map(|resource| usage.of(resource).to_string()).join("\t");
                 let seconds = self.begun.elapsed().as_secs();
                 writeln!(self.file, "{seconds}\t{}\t{}\t{figures}", usage.node, usage.pid)?;

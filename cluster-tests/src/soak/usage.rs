@@ -6,7 +6,7 @@ use anyhow::ensure;
 
 use crate::{
     Node, Series,
-    host::footprint::{folder_bytes, open_files, resident_bytes},
+    host::footprint::{directory_bytes, open_files, resident_bytes},
     invariants::PENDING_CALLS,
 };
 
@@ -101,7 +101,7 @@ pub struct NodeUsage {
 
 impl NodeUsage {
     /// Takes a sample.
-    pub async fn look(node: &Node) -> anyhow::Result<Self> {
+    pub async fn measure(node: &Node) -> anyhow::Result<Self> {
         let page = node.metrics().await?;
         let pid = node.pid()?;
         let gauges = PENDING_CALLS.iter().chain(&PENDING);
@@ -124,7 +124,7 @@ impl NodeUsage {
             open_files(pid)?,
             gauge(TASKS),
             counts.iter().sum(),
-            folder_bytes(&node.data_dir)?,
+            directory_bytes(&node.data_dir)?,
             node.log_bytes()?,
             gauge(COMMANDS),
         ];

@@ -58,14 +58,14 @@ impl TestBed {
             let api = node.api()?;
             for device in &self.devices {
                 let row = api.device(&device.device_id).await?.session.map(|session| session.epoch);
-                let told = match device.state() {
+                let acknowledged = match device.state() {
                     AgentState::Attached { epoch, .. } => Some(epoch),
                     _ => None,
                 };
                 seen.push(SessionView {
                     by: node.name.clone(),
                     device_id: device.device_id.clone(),
-                    told,
+                    acknowledged,
                     row,
                 });
             }

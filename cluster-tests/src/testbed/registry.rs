@@ -28,10 +28,10 @@ impl TestBed {
                 )];
             }
         };
-        let mut former = self.former.lock();
-        let risen = former.as_ref().map(|former| invariants::ids_and_levels_rise(former, &state));
+        let mut previous = self.previous.lock();
+        let risen = previous.as_ref().map(|previous| invariants::ids_and_levels_rise(previous, &state));
         let found = [invariants::registry_is_sound(&node, &state), risen.unwrap_or_default()].concat();
-        *former = Some(state);
+        *previous = Some(state);
         found
     }
 

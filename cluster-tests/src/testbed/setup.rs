@@ -47,7 +47,7 @@ pub struct TestBed {
     environment: Environment,
     run: u32,
     /// The registry state after the previous run, or at the start of the first.
-    pub(super) former: Mutex<Option<State>>,
+    pub(super) previous: Mutex<Option<State>>,
     disk: Option<(SmallDisk, Scratch)>,
     _long_links: Vec<LongLink>,
 }
@@ -76,7 +76,7 @@ impl TestBed {
         };
         cluster.settled(FORM_TIMEOUT).await?;
         let (devices, journal, background) = (Vec::new(), Arc::default(), BackgroundTraffic::default());
-        let (rng, former) = (StdRng::seed_from_u64(seed), Mutex::default());
+        let (rng, previous) = (StdRng::seed_from_u64(seed), Mutex::default());
         Ok(Some(Self {
             cluster,
             devices,
@@ -87,7 +87,7 @@ impl TestBed {
             seed,
             environment,
             run: 0,
-            former,
+            previous,
             disk,
             _long_links: long_links,
         }))
@@ -126,8 +126,8 @@ impl TestBed {
             self.background.open_streams(self.run, &self.cluster.running()).await?;
         }
         self.cluster.caught_up(SPREAD_TIMEOUT).await?;
-        if self.former.get_mut().is_none() {
-            *self.former.get_mut() = Some(self.registry().await?.1);
+        if self.previous.get_mut().is_none() {
+            *self.previous.get_mut() = Some(self.registry().await?.1);
         }
         Ok(())
     }

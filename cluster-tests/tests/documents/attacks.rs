@@ -13,8 +13,8 @@ const ATTACKS: [&str; 3] = ["attacks", "resource_limits", "oversized"];
 /// Returns the tests in an integration test file, in the table's format `FILE::TEST`.
 fn tests_in(file: &str) -> anyhow::Result<Vec<String>> {
     let tests_dir = format!("{ROOT}/cluster-tests/tests/integration");
-    let folders = fs::read_dir(&tests_dir)?.filter_map(Result::ok);
-    let text = folders.map(|folder| folder.path().join(file).with_extension("rs"));
+    let directories = fs::read_dir(&tests_dir)?.filter_map(Result::ok);
+    let text = directories.map(|directory| directory.path().join(file).with_extension("rs"));
     let text = text.filter_map(|path| fs::read_to_string(path).ok()).next();
     let text = text.with_context(|| format!("{file}.rs not found in any subdirectory of {tests_dir}"))?;
     let after_attributes = text.split("#[tokio::test").skip(1);

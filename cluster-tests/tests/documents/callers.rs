@@ -31,24 +31,24 @@ const HANG: [&str; 3] = ["demo", "sleep", "3600000"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn go_example_reports_outcomes_and_retries_safely() -> anyhow::Result<()> {
-    check("go", |folder| Example {
-        program: folder.join("shop/shop"),
+    check("go", |directory| Example {
+        program: directory.join("shop/shop"),
         arguments: Vec::new(),
         scheme: "dns:///",
         idempotent_flag: "-idempotent",
-        log: folder.join("caller.log"),
+        log: directory.join("caller.log"),
     })
     .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn java_example_reports_outcomes_and_retries_safely() -> anyhow::Result<()> {
-    check("java", |folder| Example {
+    check("java", |directory| Example {
         program: tool("java").unwrap_or_default(),
-        arguments: vec!["-cp".into(), folder.join("classes").display().to_string(), "Calling".into()],
+        arguments: vec!["-cp".into(), directory.join("classes").display().to_string(), "Calling".into()],
         scheme: "http://",
         idempotent_flag: "-Didempotent=true",
-        log: folder.join("caller.log"),
+        log: directory.join("caller.log"),
     })
     .await
 }
@@ -73,8 +73,8 @@ impl Example {
 
 async fn check(language: &str, example_in: impl FnOnce(&Path) -> Example) -> anyhow::Result<()> {
     let scratch = Scratch::new(language)?;
-    let folder = scratch.path();
-    if let Some(missing) = set_up_tools(language, folder).await? {
+    let directory = scratch.path();
+    if let Some(missing) = set_up_tools(language, directory).await? {
         not_run(format!("the {language} caller requires {missing}"));
         return scratch.discard();
     }
@@ -82,16 +82,16 @@ async fn check(language: &str, example_in: impl FnOnce(&Path) -> Example) -> any
     let cluster = Cluster::start(1).await?;
     let device = DeviceBuilder::new("demo-1", "demo").capacity(8).attach(&cluster.device_urls()).await?;
     for (block, how) in to_run(CALLING, &[language])? {
-        run(&block, &how, &addresses_of(&cluster), folder).await?;
+        run(&block, &how, &addresses_of(&cluster), directory).await?;
     }
-    let example = example_in(folder);
+    let example = example_in(directory);
     check_outcomes(&example, api_address(&cluster)).await?;
     check_retries(&example, api_address(&cluster), &device).await?;
     drop(device);
     // The harness limits concurrent clusters, so holding one while starting another can deadlock.
     cluster.finish().await?;
 
-    run_tls_blocks(language, folder).await?;
+    run_tls_blocks(language, directory).await?;
     scratch.discard()
 }
 
@@ -109,15 +109,15 @@ pub(crate) async fn secured_demo() -> anyhow::Result<(Cluster, TestDevice)> {
     Ok((cluster, device))
 }
 
-async fn run_tls_blocks(language: &str, folder: &Path) -> anyhow::Result<()> {
+async fn run_tls_blocks(language: &str, directory: &Path) -> anyhow::Result<()> {
     let (cluster, device) = secured_demo().await?;
     for name in ["ca.pem", "shop.token"] {
-        fs::copy(cluster.certificates()?.file(name), folder.join(name))?;
+        fs::copy(cluster.certificates()?.file(name), directory.join(name))?;
     }
     let node = api_address(&cluster).to_string();
     let meaning = Meaning::from([("rollcall.example.com:7400".to_owned(), node)]);
     for (block, how) in to_run(CALLING, &[&format!("{language} by TLS")])? {
-        run(&block, &how, &meaning, folder).await?;
+        run(&block, &how, &meaning, directory).await?;
     }
     drop(device);
     cluster.finish().await

@@ -12,8 +12,8 @@ use crate::ROOT;
 /// Directories that contain no documents of this project.
 const SKIPPED_DIRECTORIES: [&str; 3] = ["target", "node_modules", ".git"];
 
-fn documents(folder: &Path, found: &mut Vec<PathBuf>) -> anyhow::Result<()> {
-    for entry in fs::read_dir(folder)? {
+fn documents(directory: &Path, found: &mut Vec<PathBuf>) -> anyhow::Result<()> {
+    for entry in fs::read_dir(directory)? {
         let (path, name) = {
             let entry = entry?;
             (entry.path(), entry.file_name())
@@ -57,8 +57,8 @@ fn relative_links_resolve() -> anyhow::Result<()> {
     for document in &all {
         for link in links(&fs::read_to_string(document)?) {
             let (path, heading) = link.split_once('#').unwrap_or((link, ""));
-            let folder = document.parent().context("document path should have a parent directory")?;
-            let target = if path.is_empty() { document.clone() } else { folder.join(path) };
+            let directory = document.parent().context("document path should have a parent directory")?;
+            let target = if path.is_empty() { document.clone() } else { directory.join(path) };
             if !target.exists() {
                 broken.push(format!("{}: {link}: no such file", document.display()));
             } else if !heading.is_empty() {

@@ -57,9 +57,9 @@ async fn printed_lines_connect_devices_and_nothing_connects_without_the_token() 
     let pi = network.add_host()?;
     let scratch = Scratch::new("lan")?;
     let built = binaries().await?;
-    let download = scratch.folder("my downloads")?.join("rollcall");
+    let download = scratch.directory("my downloads")?.join("rollcall");
     fs::hard_link(&built.rollcall, &download).or_else(|_| fs::copy(&built.rollcall, &download).map(drop))?;
-    let path = path_with(&scratch.folder("tools")?, &[ip.clone(), curl])?;
+    let path = path_with(&scratch.directory("tools")?, &[ip.clone(), curl])?;
     let preamble =
         format!("cd '{}'; export PATH='{}' no_proxy='*'", scratch.path().display(), path.display());
     let mut shells = Shells { ip, scratch, preamble };

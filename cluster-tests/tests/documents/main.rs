@@ -142,8 +142,8 @@ async fn play(documents: &[&str]) -> anyhow::Result<()> {
     let scratch = Scratch::new("documents")?;
     for document in documents {
         for (number, (block, how)) in to_run(document, &WITH_A_CLUSTER)?.into_iter().enumerate() {
-            let folder = scratch.folder(&format!("{}-{number}", document.replace('/', "-")))?;
-            run(&block, &how, &meaning, &folder).await?;
+            let directory = scratch.directory(&format!("{}-{number}", document.replace('/', "-")))?;
+            run(&block, &how, &meaning, &directory).await?;
         }
     }
     drop(held);
@@ -171,7 +171,7 @@ async fn documented_commands_with_credentials_succeed() -> anyhow::Result<()> {
     let meaning = Meaning::from(meaning);
     let blocks = [to_run(CALLING, &BY_TLS)?, to_run(DEVICES, &BY_TLS)?].concat();
     for (block, how) in blocks {
-        run(&block, &how, &meaning, certificates.folder()).await?;
+        run(&block, &how, &meaning, certificates.directory()).await?;
     }
     drop(device);
     cluster.finish().await
@@ -190,10 +190,10 @@ async fn rust_caller_example_works() -> anyhow::Result<()> {
     cluster.finish().await
 }
 
-/// Returns the paths of all Markdown files below `folder`.
-fn documents(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
+/// Returns the paths of all Markdown files below `directory`.
+fn documents(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if path.is_dir() && !["target", "node_modules"].contains(&name.as_str()) && !name.starts_with('.') {

@@ -50,10 +50,10 @@ async fn manually_started_nodes_form_clusters() -> anyhow::Result<()> {
     for (number, (block, how)) in to_run(OPERATING, &[OWN_NODES])?.into_iter().enumerate() {
         // Reserve new ports: the killed nodes of the previous block may still hold theirs.
         let cluster = ClusterPlan::of(3).prepare().await?;
-        let folder = scratch.folder(&format!("block-{number}"))?;
+        let directory = scratch.directory(&format!("block-{number}"))?;
         let mut meaning = addresses_of(&cluster);
-        meaning.insert("/tmp/rc".into(), folder.join("rc").display().to_string());
-        run(&block, &how, &meaning, &folder).await?;
+        meaning.insert("/tmp/rc".into(), directory.join("rc").display().to_string());
+        run(&block, &how, &meaning, &directory).await?;
         cluster.finish().await?;
     }
     scratch.discard()
@@ -69,7 +69,7 @@ async fn runbooks_recover_node_after_disk_loss() -> anyhow::Result<()> {
     for (number, (block, how)) in runbooks.into_iter().enumerate() {
         lost.kill9()?;
         lost.wipe()?;
-        run(&block, &how, &addresses_of(&cluster), &scratch.folder(&format!("block-{number}"))?).await?;
+        run(&block, &how, &addresses_of(&cluster), &scratch.directory(&format!("block-{number}"))?).await?;
         lost.start()?;
         cluster.settled(HEAL_TIMEOUT).await?;
     }
@@ -95,7 +95,7 @@ async fn lost_cluster_is_restored_from_backup_or_survivor() -> anyhow::Result<()
             ("/var/lib/rollcall".to_owned(), data.display().to_string()),
         ]);
         for (block, how) in to_run(OPERATING, &[way])? {
-            run(&block, &how, &meaning, &scratch.folder(way)?).await?;
+            run(&block, &how, &meaning, &scratch.directory(way)?).await?;
         }
     }
     cluster.finish().await?;
@@ -121,7 +121,7 @@ async fn documented_kubernetes_commands_succeed_in_order() -> anyhow::Result<()>
     // The first pod's volume holds a staged restore. Restart all pods, with empty volumes for every
     // pod but the first.
     let (founder, other) = (cluster.node("n1")?, cluster.node("n2")?);
-    let former = founder.api()?.cluster().await?.cluster_id;
+    let previous = founder.api()?.cluster().await?.cluster_id;
     founder.kill9()?;
     other.kill9()?;
     other.wipe()?;
@@ -130,8 +130,8 @@ async fn documented_kubernetes_commands_succeed_in_order() -> anyhow::Result<()>
     cluster.settled(HEAL_TIMEOUT).await?;
     let (restored, nodes) = (other.api()?.cluster().await?, other.api()?.nodes().await?);
     ensure!(
-        restored.cluster_id != former && nodes.len() == 2,
-        "expected two nodes and a cluster ID other than {former}, got {restored:?} with {nodes:?}"
+        restored.cluster_id != previous && nodes.len() == 2,
+        "expected two nodes and a cluster ID other than {previous}, got {restored:?} with {nodes:?}"
     );
     cluster.finish().await?;
     scratch.discard()

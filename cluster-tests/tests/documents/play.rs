@@ -40,12 +40,17 @@ fn substitute(text: &str, meaning: &Meaning) -> String {
 }
 
 /// Runs a block with the binaries under test on `PATH`, then kills any processes that it left behind.
-/// Prompts receive "yes". The block's output is written to `folder/output`. Returns false if the
+/// Prompts receive "yes". The block's output is written to `directory/output`. Returns false if the
 /// block was skipped because a tool is missing.
-pub(crate) async fn run(block: &Block, how: &str, meaning: &Meaning, folder: &Path) -> anyhow::Result<bool> {
+pub(crate) async fn run(
+    block: &Block,
+    how: &str,
+    meaning: &Meaning,
+    directory: &Path,
+) -> anyhow::Result<bool> {
     let (place, text) = (&block.place, substitute(&block.text, meaning));
-    let path = path(folder).await?;
-    if let Some(missing) = set_up_tools(how, folder).await?.or(set_up_programs(&text, folder).await?) {
+    let path = path(directory).await?;
+    if let Some(missing) = set_up_tools(how, directory).await?.or(set_up_programs(&text, directory).await?) {
         not_run(format!("{place} requires {missing}"));
         return Ok(false);
     }
@@ -57,12 +62,12 @@ pub(crate) async fn run(block: &Block, how: &str, meaning: &Meaning, folder: &Pa
     if let Some(addr) = meaning.get("http://127.0.0.1:7400") {
         command.env("ROLLCALL_ADDR", addr);
     }
-    command.env("XDG_CONFIG_HOME", folder.join("config"));
-    let (log, answers) = (folder.join("output"), folder.join("answers"));
+    command.env("XDG_CONFIG_HOME", directory.join("config"));
+    let (log, answers) = (directory.join("output"), directory.join("answers"));
     fs::write(&answers, "yes\n")?;
     let output = File::create(&log)?;
     // Capture the output in a file, because a background process would keep a pipe open.
-    command.current_dir(folder).env("PATH", path).process_group(0).kill_on_drop(true);
+    command.current_dir(directory).env("PATH", path).process_group(0).kill_on_drop(true);
     command.stdin(File::open(answers)?).stdout(output.try_clone()?).stderr(output);
     let mut child = command.spawn().with_context(|| place.clone())?;
     let group = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
@@ -78,25 +83,27 @@ pub(crate) async fn run(block: &Block, how: &str, meaning: &Meaning, folder: &Pa
     Ok(true)
 }
 
-/// Makes the tools for the marker `how` available in `folder`. Returns the name of a missing tool.
-pub(crate) async fn set_up_tools(how: &str, folder: &Path) -> anyhow::Result<Option<&'static str>> {
-    fs::create_dir_all(folder.join(STAND_INS_DIR))?;
+/// Makes the tools for the marker `how` available in `directory`. Returns the name of a missing tool.
+pub(crate) async fn set_up_tools(how: &str, directory: &Path) -> anyhow::Result<Option<&'static str>> {
+    fs::create_dir_all(directory.join(STAND_INS_DIR))?;
     Ok(match how.split(' ').next().unwrap_or_default() {
-        "python" if !with_python(folder).await? => Some("python with grpcio, grpcio-status and grpcio-tools"),
-        "grpcurl" if !link_tools(folder, &["grpcurl"])? => Some("grpcurl"),
-        "node" if !with_packages(folder)? => Some("Node.js 20"),
-        "go" if !with_go(folder)? => Some("Go with protoc and Debian's gRPC packages (see .ci/run)"),
-        "java" if !with_java(folder).await? => Some("JDK 17"),
+        "python" if !with_python(directory).await? => {
+            Some("python with grpcio, grpcio-status and grpcio-tools")
+        }
+        "grpcurl" if !link_tools(directory, &["grpcurl"])? => Some("grpcurl"),
+        "node" if !with_packages(directory)? => Some("Node.js 20"),
+        "go" if !with_go(directory)? => Some("Go with protoc and Debian's gRPC packages (see .ci/run)"),
+        "java" if !with_java(directory).await? => Some("JDK 17"),
         _ => None,
     })
 }
 
-/// Makes the optional programs that `text` uses available in `folder`. Returns the name of a missing
+/// Makes the optional programs that `text` uses available in `directory`. Returns the name of a missing
 /// one.
-async fn set_up_programs(text: &str, folder: &Path) -> anyhow::Result<Option<&'static str>> {
+async fn set_up_programs(text: &str, directory: &Path) -> anyhow::Result<Option<&'static str>> {
     let uses = |name: &&str| text.split(|letter: char| !letter.is_alphanumeric()).any(|word| word == *name);
     for name in OPTIONAL_PROGRAMS.into_iter().filter(uses) {
-        if !link_tools(folder, &[name])? {
+        if !link_tools(directory, &[name])? {
             return Ok(Some(name));
         }
     }
@@ -107,11 +114,11 @@ async fn set_up_programs(text: &str, folder: &Path) -> anyhow::Result<Option<&'s
 
 /// Returns a `PATH` with the binaries under test, the stand-ins and the system's directories, in
 /// that order.
-async fn path(folder: &Path) -> anyhow::Result<String> {
-    let stand_ins = folder.join(STAND_INS_DIR);
+async fn path(directory: &Path) -> anyhow::Result<String> {
+    let stand_ins = directory.join(STAND_INS_DIR);
     fs::create_dir_all(&stand_ins)?;
     for name in ["kubectl", "helm"] {
-        write_script(folder, name, KUBERNETES)?;
+        write_script(directory, name, KUBERNETES)?;
     }
     let programs =
         binaries().await?.rollcall.parent().context("binary path should have a parent directory")?;
@@ -119,27 +126,27 @@ async fn path(folder: &Path) -> anyhow::Result<String> {
     Ok(format!("{}:{}:{system_path}", programs.display(), stand_ins.display()))
 }
 
-fn write_script(folder: &Path, name: &str, script: &str) -> anyhow::Result<()> {
-    let program = folder.join(STAND_INS_DIR).join(name);
+fn write_script(directory: &Path, name: &str, script: &str) -> anyhow::Result<()> {
+    let program = directory.join(STAND_INS_DIR).join(name);
     fs::write(&program, script)?;
     Ok(fs::set_permissions(&program, fs::Permissions::from_mode(0o755))?)
 }
 
-/// Links a top-level directory of the repository into `folder`.
-fn link_source(folder: &Path, name: &str) -> anyhow::Result<()> {
-    let link = folder.join(name);
+/// Links a top-level directory of the repository into `directory`.
+fn link_source(directory: &Path, name: &str) -> anyhow::Result<()> {
+    let link = directory.join(name);
     if !link.exists() {
         symlink(format!("{ROOT}/{name}"), link)?;
     }
     Ok(())
 }
 
-/// Puts tools on the `PATH` of the blocks that run in `folder`. Returns false if one is missing.
-fn link_tools(folder: &Path, names: &[&str]) -> anyhow::Result<bool> {
+/// Puts tools on the `PATH` of the blocks that run in `directory`. Returns false if one is missing.
+fn link_tools(directory: &Path, names: &[&str]) -> anyhow::Result<bool> {
     let Some(tools) = names.iter().map(|name| tool(name)).collect::<Option<Vec<_>>>() else {
         return Ok(false);
     };
-    path_with(&folder.join(STAND_INS_DIR), &tools)?;
+    path_with(&directory.join(STAND_INS_DIR), &tools)?;
     Ok(true)
 }
 
@@ -148,33 +155,33 @@ async fn succeeds(name: &str, arguments: &[&str]) -> bool {
     Command::new(program).args(arguments).output().await.is_ok_and(|ran| ran.status.success())
 }
 
-/// Links the JavaScript package into `folder`. Returns false without Node.js 20 or later.
-fn with_packages(folder: &Path) -> anyhow::Result<bool> {
-    link_source(folder, "agent")?;
-    Ok(require_node_js().is_some() && link_tools(folder, &["node"])?)
+/// Links the JavaScript package into `directory`. Returns false without Node.js 20 or later.
+fn with_packages(directory: &Path) -> anyhow::Result<bool> {
+    link_source(directory, "agent")?;
+    Ok(require_node_js().is_some() && link_tools(directory, &["node"])?)
 }
 
-/// Puts a Python with grpcio on `PATH`, and links the protos and examples into `folder`. Returns
+/// Puts a Python with grpcio on `PATH`, and links the protos and examples into `directory`. Returns
 /// false if there is no such Python.
-async fn with_python(folder: &Path) -> anyhow::Result<bool> {
+async fn with_python(directory: &Path) -> anyhow::Result<bool> {
     let Some(python) = python_with("import grpc, grpc_status, grpc_tools").await else { return Ok(false) };
-    write_script(folder, "python", &format!("#!/bin/sh\nexec '{}' \"$@\"\n", python.display()))?;
-    link_source(folder, "proto")?;
+    write_script(directory, "python", &format!("#!/bin/sh\nexec '{}' \"$@\"\n", python.display()))?;
+    link_source(directory, "proto")?;
     Ok(true)
 }
 
 /// Wraps `go` so that it builds without the network: `go mod` does nothing, and imports resolve
-/// through `GOPATH` to `folder` and to Debian's packages. Returns false if a tool is missing.
-fn with_go(folder: &Path) -> anyhow::Result<bool> {
+/// through `GOPATH` to `directory` and to Debian's packages. Returns false if a tool is missing.
+fn with_go(directory: &Path) -> anyhow::Result<bool> {
     let has_libraries = Path::new(GO_LIBRARIES).join("src/google.golang.org/grpc").exists();
     let Some(go) = tool("go").filter(|_| has_libraries) else { return Ok(false) };
-    if !link_tools(folder, &["protoc", "protoc-gen-go", "protoc-gen-go-grpc"])? {
+    if !link_tools(directory, &["protoc", "protoc-gen-go", "protoc-gen-go-grpc"])? {
         return Ok(false);
     }
-    let gopath = folder.join("gopath");
+    let gopath = directory.join("gopath");
     if !gopath.exists() {
         fs::create_dir_all(gopath.join("src"))?;
-        symlink(folder.join("shop"), gopath.join("src/shop"))?;
+        symlink(directory.join("shop"), gopath.join("src/shop"))?;
     }
     let script = format!(
         "#!/bin/sh\n\
@@ -184,13 +191,14 @@ fn with_go(folder: &Path) -> anyhow::Result<bool> {
         gopath.display(),
         go.display(),
     );
-    write_script(folder, "go", &script)?;
-    link_source(folder, "proto")?;
+    write_script(directory, "go", &script)?;
+    link_source(directory, "proto")?;
     Ok(true)
 }
 
-/// Links the examples into `folder`. Returns false without JDK 17 or later.
-async fn with_java(folder: &Path) -> anyhow::Result<bool> {
-    link_source(folder, "proto")?;
-    Ok(succeeds("javac", &["--release", "17", "--version"]).await && link_tools(folder, &["java", "javac"])?)
+/// Links the examples into `directory`. Returns false without JDK 17 or later.
+async fn with_java(directory: &Path) -> anyhow::Result<bool> {
+    link_source(directory, "proto")?;
+    Ok(succeeds("javac", &["--release", "17", "--version"]).await
+        && link_tools(directory, &["java", "javac"])?)
 }

@@ -23,11 +23,11 @@ async fn documented_callers_read_a_stream() -> anyhow::Result<()> {
         list.text
     );
     let cluster = Cluster::start(1).await?;
-    let folder = cluster.scratch().folder("reader")?;
-    if !run(&Block { text, ..callers.clone() }, MARKER, &addresses_of(&cluster), &folder).await? {
+    let directory = cluster.scratch().directory("reader")?;
+    if !run(&Block { text, ..callers.clone() }, MARKER, &addresses_of(&cluster), &directory).await? {
         return cluster.finish().await;
     }
-    let replies = fs::read_to_string(folder.join("replies"))?;
+    let replies = fs::read_to_string(directory.join("replies"))?;
     ensure!(replies == "1\n2\n3\n".repeat(2), "the callers printed {replies:?}");
     cluster.finish().await
 }

@@ -27,8 +27,8 @@ async fn tutorial_steps_produce_documented_output() -> anyhow::Result<()> {
 
     let steps = to_run(PAGE, &[MARKER])?;
     let text = steps.iter().map(|(block, _)| block.text.as_str()).collect();
-    let folder = scratch.folder("reader")?;
-    let ran = run(&Block { text, ..steps[0].0.clone() }, MARKER, &meaning, &folder).await;
+    let directory = scratch.directory("reader")?;
+    let ran = run(&Block { text, ..steps[0].0.clone() }, MARKER, &meaning, &directory).await;
     dev.signal(Signal::INT)?;
     dev.wait(STOP_TIMEOUT).await?;
     reservation.finish().await?;
@@ -37,7 +37,7 @@ async fn tutorial_steps_produce_documented_output() -> anyhow::Result<()> {
     }
 
     // The `text` blocks show excerpts of the output, with "…" in place of the omitted parts.
-    let output = fs::read_to_string(folder.join("output"))?;
+    let output = fs::read_to_string(directory.join("output"))?;
     let excerpts: Vec<_> = read(PAGE)?.into_iter().filter(|block| block.language == "text").collect();
     ensure!(!excerpts.is_empty(), "{PAGE} has no output excerpts");
     let mut rest = output.as_str();

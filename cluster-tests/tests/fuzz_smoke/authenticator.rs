@@ -60,10 +60,10 @@ static CONTROL: LazyLock<Option<AccessControl>> = LazyLock::new(control);
 
 /// Returns `None` if [`RULES`] is invalid, in which case every seed is rejected.
 fn control() -> Option<AccessControl> {
-    let folder = tempfile::tempdir().ok()?;
-    let file = folder.path().join("access.toml");
+    let directory = tempfile::tempdir().ok()?;
+    let file = directory.path().join("access.toml");
     fs::write(&file, RULES).ok()?;
-    fs::write(folder.path().join("keys.json"), KEYS).ok()?;
+    fs::write(directory.path().join("keys.json"), KEYS).ok()?;
     let control = AccessControl::load(file, None).ok()?;
     control.know_devices(State::restore(&mut records::snapshot().as_slice()).ok()?.view());
     Some(control)

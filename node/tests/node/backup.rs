@@ -67,8 +67,8 @@ async fn snapshot_stream_sends_manifest_then_file_data() {
 async fn backup_can_be_inspected_and_restored_unless_corrupt() {
     let node = TestNode::ready(&[]).await;
     let _held = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
-    let folder = tempfile::tempdir().expect("failed to create a temporary directory");
-    let path = |name: &str| folder.path().join(name).display().to_string();
+    let directory = tempfile::tempdir().expect("failed to create a temporary directory");
+    let path = |name: &str| directory.path().join(name).display().to_string();
     let (file, addr) = (path("registry.backup"), node.api_addr());
 
     let saved = json(&rollcall(&["snapshot", "save", &file, "--addr", &addr, "--output", "json"]).await);

@@ -182,8 +182,8 @@ async fn large_reply_arrives_whole_in_bounded_frames() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn handshake_applies_access_rules_and_allowed_origins() {
-    let folder = tempfile::tempdir().expect("failed to create a temporary directory");
-    let rules = folder.path().join("access.toml");
+    let directory = tempfile::tempdir().expect("failed to create a temporary directory");
+    let rules = directory.path().join("access.toml");
     let digest = format!("{:x}", Sha256::digest("secret"));
     fs::write(&rules, RULES.replace("DIGEST", &digest)).expect("failed to write the rules");
     let rules = rules.display().to_string();

@@ -195,8 +195,8 @@ async fn invalid_argument_or_setting_exits_with_2() {
 
 #[tokio::test]
 async fn config_check_reports_all_errors() {
-    let folder = tempfile::TempDir::new().expect("failed to create a temporary directory");
-    let path = folder.path().join("rollcall.toml");
+    let directory = tempfile::TempDir::new().expect("failed to create a temporary directory");
+    let path = directory.path().join("rollcall.toml");
     let file = path.display().to_string();
     let wrong =
         "drain_grase = '1s'\nvoters = 4\nmax_timeout = 'soon'\ndefault_timeout = '10m'\ninsecure = true";
@@ -253,8 +253,8 @@ async fn config_check_validates_policy_file_without_cluster() {
 #[tokio::test]
 async fn bash_completions_have_valid_syntax() {
     let script = run(&["completions", "bash"]).await;
-    let folder = tempfile::TempDir::new().expect("failed to create a temporary directory");
-    let path = folder.path().join("rollcall.bash");
+    let directory = tempfile::TempDir::new().expect("failed to create a temporary directory");
+    let path = directory.path().join("rollcall.bash");
     std::fs::write(&path, &script.stdout).expect("failed to write the completion script");
     let read = Command::new("bash").arg("-n").arg(&path).output().await.expect("failed to run bash");
     assert!(read.status.success() && out(&script).contains("rollcall__"), "{}", err(&read));
@@ -332,8 +332,8 @@ async fn invoke_reads_payload_from_stdin_or_binary_file() {
     let output = child.wait_with_output().await.expect("failed to wait for rollcall");
     assert_eq!(out(&output), "from stdin");
 
-    let folder = tempfile::TempDir::new().expect("failed to create a temporary directory");
-    let path = folder.path().join("payload");
+    let directory = tempfile::TempDir::new().expect("failed to create a temporary directory");
+    let path = directory.path().join("payload");
     std::fs::write(&path, [0xff, 0x00]).expect("failed to write the payload file");
     let file = format!("@{}", path.display());
     let output = ask(&node, &["invoke", "sign", "echo", &file, "--output", "json"]).await;

@@ -8,7 +8,7 @@ use rollcall_server::config::{ConfigError, Environment, Layers, SettingFlags, Se
 use tempfile::TempDir;
 
 struct Case {
-    folder: TempDir,
+    directory: TempDir,
     environment: Environment,
     flags: Vec<String>,
 }
@@ -17,14 +17,14 @@ impl Case {
     fn new() -> Self {
         let environment = Environment { variables: Vec::new(), hostname: "host-1".into() };
         Self {
-            folder: TempDir::new().expect("failed to create a temporary directory"),
+            directory: TempDir::new().expect("failed to create a temporary directory"),
             environment,
             flags: vec!["serve".into()],
         }
     }
 
     fn file(mut self, toml: &str) -> Self {
-        let path = self.folder.path().join("rollcall.toml");
+        let path = self.directory.path().join("rollcall.toml");
         fs::write(&path, toml).expect("failed to write the configuration file");
         self.flags.push(format!("--config={}", path.display()));
         self
@@ -52,8 +52,8 @@ impl Case {
     }
 
     fn error(&self) -> String {
-        let folder = self.folder.path().display().to_string();
-        self.settings().expect_err("settings should be rejected").to_string().replace(&folder, "FOLDER")
+        let directory = self.directory.path().display().to_string();
+        self.settings().expect_err("settings should be rejected").to_string().replace(&directory, "FOLDER")
     }
 }
 
@@ -115,12 +115,12 @@ fn every_setting_has_the_same_name_as_flag_variable_and_key() {
 
 #[test]
 fn legacy_name_works_as_key_variable_and_flag() {
-    let former = [
+    let previous = [
         ("handshake_patience", &table::HANDSHAKE_TIMEOUT),
         ("request_patience", &table::REQUEST_TIMEOUT),
         ("attach_patience", &table::ATTACH_TIMEOUT),
     ];
-    for (key, setting) in former {
+    for (key, setting) in previous {
         let value = |case: &Case| case.layers().expect("configuration sources should load").get(setting).text;
         let (variable, flag) = (key.to_uppercase(), key.replace('_', "-"));
         let case = Case::new().file(&format!("{key} = \"1s\""));
@@ -144,7 +144,7 @@ fn legacy_name_works_as_key_variable_and_flag() {
 #[test]
 fn config_variable_selects_the_configuration_file() {
     let case = Case::new();
-    let path = case.folder.path().join("other.toml");
+    let path = case.directory.path().join("other.toml");
     fs::write(&path, "name = \"n7\"").expect("failed to write the configuration file");
     let case = case.variable("ROLLCALL_CONFIG", &path.display().to_string());
     assert_eq!(case.settings().expect("settings should be valid").name, "n7");

@@ -46,13 +46,13 @@ impl Logging {
     }
 
     fn start_within(limits: &str, flags: &[&str], variables: &[(&str, &str)]) -> Self {
-        let folder = TempDir::new().expect("failed to create a temporary directory");
+        let directory = TempDir::new().expect("failed to create a temporary directory");
         let mut command = Command::new("bash");
         command.args(["-c", limits, env!("CARGO_BIN_EXE_rollcall"), "serve", "--name=n1", "--insecure"]);
         for listener in ["api", "device", "peer", "http"] {
             command.arg(format!("--{listener}-addr=127.0.0.1:0"));
         }
-        command.arg("--data-dir").arg(folder.path()).arg("--log-format=json").args(flags);
+        command.arg("--data-dir").arg(directory.path()).arg("--log-format=json").args(flags);
         for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("ROLLCALL_")) {
             command.env_remove(name);
         }
@@ -60,7 +60,7 @@ impl Logging {
         let command = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
         let mut child = command.kill_on_drop(true).spawn().expect("failed to start rollcall");
         let lines = BufReader::new(child.stderr.take().expect("stderr should be piped")).lines();
-        Self { lines, child, _folder: folder }
+        Self { lines, child, _folder: directory }
     }
 
     /// Returns the next log line with `message`, asserting that every line before it is also a JSON

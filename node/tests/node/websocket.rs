@@ -169,14 +169,14 @@ async fn websocket_device_gets_longer_heartbeat_and_resume_window() {
 
 /// Starts a node with two tokens: `secret` may attach devices that match `phone-*`, and `idle` has
 /// no permissions.
-async fn with_rules(folder: &tempfile::TempDir) -> TestNode {
+async fn with_rules(directory: &tempfile::TempDir) -> TestNode {
     let token = |name: &str| {
         let digest: String = Sha256::digest(name).iter().map(|byte| format!("{byte:02x}")).collect();
         format!("[[tokens]]\nname = \"{name}\"\nsha256 = \"{digest}\"\n")
     };
     let role = "[[roles]]\nname = \"phones\"\nmembers = [\"token:secret\"]\n\
                 allow = [{ may = [\"attach\"], groups = [\"*\"], devices = [\"phone-*\"] }]\n";
-    let rules = folder.path().join("access.toml");
+    let rules = directory.path().join("access.toml");
     fs::write(&rules, [token("secret"), token("idle"), role.to_owned()].concat())
         .expect("failed to write the access rules");
     TestNode::ready(&[(&table::ACCESS, rules.to_str().expect("path should be UTF-8"))]).await
@@ -184,8 +184,8 @@ async fn with_rules(folder: &tempfile::TempDir) -> TestNode {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn token_is_accepted_as_header_or_subprotocol() {
-    let folder = tempfile::tempdir().expect("failed to create a temporary directory");
-    let node = with_rules(&folder).await;
+    let directory = tempfile::tempdir().expect("failed to create a temporary directory");
+    let node = with_rules(&directory).await;
     let offered = format!("{SUBPROTOCOL}, rollcall.bearer.{}", URL_SAFE_NO_PAD.encode("secret"));
     for (device_id, subprotocols, headers) in
         [("phone-1", offered.as_str(), ""), ("phone-2", SUBPROTOCOL, "authorization: Bearer secret\r\n")]
@@ -203,8 +203,8 @@ async fn token_is_accepted_as_header_or_subprotocol() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn refused_device_receives_reason_in_first_frame() {
-    let folder = tempfile::tempdir().expect("failed to create a temporary directory");
-    let node = with_rules(&folder).await;
+    let directory = tempfile::tempdir().expect("failed to create a temporary directory");
+    let node = with_rules(&directory).await;
     for (headers, code) in [
         ("", CloseCode::Unauthenticated),
         ("authorization: Bearer wrong\r\n", CloseCode::Unauthenticated),

@@ -392,12 +392,12 @@ mod tests {
     #[test]
     fn stale_cancel_does_not_affect_call_reusing_tag() {
         let mut calls = Calls::new(true);
-        let former = calls.enter(1, 9);
+        let previous = calls.enter(1, 9);
         assert_eq!(calls.sent(), [["+0"]]);
-        calls.table.give_up(former.0);
+        calls.table.give_up(previous.0);
         calls.table.answer(0, Answer::Response(Bytes::new()));
         let mut next = calls.enter(1, 9);
-        calls.table.give_up(former.0);
+        calls.table.give_up(previous.0);
         assert_eq!(calls.sent(), [["+0"]]);
         calls.table.answer(0, Answer::Response(Bytes::from_static(b"x")));
         assert_eq!(

@@ -132,9 +132,9 @@ impl Client {
         unary::invoke(node.channel.clone(), self.message_bytes, request)
     }
 
-    /// Returns the next node in turn, avoiding `former` and unreachable nodes.
-    pub(super) fn next_node(&self, former: Option<NodeIndex>) -> NodeIndex {
-        self.nodes.next(former).0
+    /// Returns the next node in turn, avoiding `previous` and unreachable nodes.
+    pub(super) fn next_node(&self, previous: Option<NodeIndex>) -> NodeIndex {
+        self.nodes.next(previous).0
     }
 
     /// Makes one attempt of a call through the node `index`, outside the retry budget.
@@ -214,10 +214,10 @@ impl Client {
         attempt: impl Fn(&Node, SendTracker) -> F,
     ) -> Result<T, CallError> {
         self.catch_up.after_pause().await;
-        let (mut former, mut uncertain) = (None, None);
+        let (mut previous, mut uncertain) = (None, None);
         let (mut number, mut unsent, mut untried) = (1, 0, self.nodes.count());
         loop {
-            let (index, node) = self.nodes.next(former);
+            let (index, node) = self.nodes.next(previous);
             let sending = SendTracker::default();
             // Split the remaining time among the untried nodes, so that an unresponsive node cannot
             // use all of it.
@@ -240,7 +240,7 @@ impl Client {
             } else {
                 self.nodes.reached(index);
             }
-            former = Some(index);
+            previous = Some(index);
             let is_in_time = Instant::now() < terms.deadline;
             // No node received this attempt, so resending it adds no load.
             if error.unsent && unsent < UNSENT_RETRIES && is_in_time {

@@ -63,12 +63,12 @@ impl Nodes {
         &self.nodes[index.0]
     }
 
-    /// Picks the next node, preferring reachable nodes and then nodes other than `former`.
-    pub(super) fn next(&self, former: Option<NodeIndex>) -> (NodeIndex, &Node) {
+    /// Picks the next node, preferring reachable nodes and then nodes other than `previous`.
+    pub(super) fn next(&self, previous: Option<NodeIndex>) -> (NodeIndex, &Node) {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         let count = self.nodes.len();
         let order = (0..count).map(|step| turn.wrapping_add(step) % count);
-        let rank = |at: usize| (self.nodes[at].probe.lock().is_some(), Some(NodeIndex(at)) == former);
+        let rank = |at: usize| (self.nodes[at].probe.lock().is_some(), Some(NodeIndex(at)) == previous);
         // Ties go to the first node in round-robin order.
         let at = order.min_by_key(|at| rank(*at)).unwrap_or_default();
         (NodeIndex(at), &self.nodes[at])

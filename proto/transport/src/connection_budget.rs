@@ -249,12 +249,12 @@ impl PartialRequest {
             return Ok(());
         }
         let Some(shared) = &self.budget.0 else { return Ok(()) };
-        let former = mem::replace(&mut self.counted, bytes);
-        if bytes < former {
-            shared.arriving.fetch_sub(former - bytes, Relaxed);
+        let previous = mem::replace(&mut self.counted, bytes);
+        if bytes < previous {
+            shared.arriving.fetch_sub(previous - bytes, Relaxed);
             return Ok(());
         }
-        let all = shared.arriving.fetch_add(bytes - former, Relaxed) + (bytes - former);
+        let all = shared.arriving.fetch_add(bytes - previous, Relaxed) + (bytes - previous);
         if all > shared.max_bytes { Err(OverLimit) } else { Ok(()) }
     }
 }

@@ -158,8 +158,8 @@ mod tests {
         let mut queue = FairQueue::new(1_000, now);
         (0..100).for_each(|number| assert_eq!(queue.push(address(1), number), None));
         let later = now + Duration::from_secs(60);
-        let at_once = all(&mut queue, later).len();
-        assert_eq!(at_once, 1 + QUEUE_BURST.as_millis() as usize);
+        let burst = all(&mut queue, later).len();
+        assert_eq!(burst, 1 + QUEUE_BURST.as_millis() as usize);
         assert_eq!(queue.next_at(), Some(later + Duration::from_millis(1)));
     }
 

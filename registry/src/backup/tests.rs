@@ -380,14 +380,14 @@ fn restore_requires_empty_directory() {
 fn directory_in_use_is_restored_at_next_start() {
     let directory = tempfile::tempdir().unwrap();
     let (backup, target) = (saved(directory.path(), &state(&[vec![1]])), target(directory.path()));
-    let former = restore(&backup, &target).unwrap();
+    let previous = restore(&backup, &target).unwrap();
     let running = DataDir::open(&target.data_dir, "n9").unwrap();
     let new = restore_at_next_start(&backup, &target).unwrap();
     assert!(matches!(restore_at_next_start(&backup, &target), Err(BackupError::Waiting { .. })));
     let cluster = |dir: &DataDir| identity::load(dir).unwrap().unwrap().cluster_id;
     assert_eq!(
         cluster(&running)[..],
-        former.cluster.to_bytes(),
+        previous.cluster.to_bytes(),
         "running node's data directory should be unchanged"
     );
     drop(running);

@@ -190,7 +190,7 @@ impl FuzzedAgent {
     }
 
     fn attach(&mut self, script: &mut Script<'_>) -> device::Attach {
-        let former = self.attached.iter().nth_back(script.one_of(4)).cloned().unwrap_or_default();
+        let previous = self.attached.iter().nth_back(script.one_of(4)).cloned().unwrap_or_default();
         self.attaches += 1;
         device::Attach {
             namespace: if script.rarely() { script.name() } else { String::new() },
@@ -198,9 +198,9 @@ impl FuzzedAgent {
             instance: script.usual(2),
             attach_number: if script.rarely() { script.number() } else { self.attaches },
             profile: Some(profile(script)),
-            cluster_id: former.cluster_id,
-            newest_epoch: former.epoch,
-            resume_token: former.resume_token,
+            cluster_id: previous.cluster_id,
+            newest_epoch: previous.epoch,
+            resume_token: previous.resume_token,
             running: self.tokens(script),
             finished: self.tokens(script),
             gone: self.tokens(script),

@@ -71,7 +71,7 @@ async fn newest_session_settles_calls_after_abandoned_attach() {
     // The first attach to another node commits only after the agent has abandoned it.
     let gate = cluster.registrar(3).gate.lock().await;
     let mut given_up = Agent::connect(cluster.router(3)).await;
-    let _ = given_up.say(1, Up::Attach(again(&first, 2, 1))).await;
+    let _ = given_up.send(1, Up::Attach(again(&first, 2, 1))).await;
     drop(given_up);
     let before = cluster.log.index();
     drop(gate);

@@ -40,7 +40,7 @@ async fn reconnecting_device_resumes_session_and_calls() {
     assert!(reply.timings.device.is_some());
     // A duplicate result is ignored.
     replay(&mut agent, &received_here, b"again").await;
-    assert!(agent.hears_nothing().await);
+    assert!(agent.receives_nothing().await);
 }
 
 #[tokio::test]
@@ -96,10 +96,10 @@ async fn short_result_may_interleave_with_chunks_of_long_one() {
         payload: payload.slice(..60_000),
         ..Default::default()
     };
-    let _ = agent.say(1, Up::Result(begun.into())).await;
+    let _ = agent.send(1, Up::Result(begun.into())).await;
     replay(&mut agent, &short, b"x").await;
     let _ =
-        agent.say(1, Up::Chunk(device::Chunk { tag: 0, data: payload.slice(60_000..), last: true })).await;
+        agent.send(1, Up::Chunk(device::Chunk { tag: 0, data: payload.slice(60_000..), last: true })).await;
     let mut lengths = Vec::new();
     for call in waiting {
         lengths.push(reply(call).await.payload.len());
@@ -168,9 +168,9 @@ async fn call_cancelled_while_detached_stops_handler_after_resume() {
         other => panic!("expected Cancel, got {other:?}"),
     }
     let next = invoke(cluster.router(1), call_to("d"));
-    assert!(agent.hears_nothing().await, "cancelled handler should still count against capacity");
+    assert!(agent.receives_nothing().await, "cancelled handler should still count against capacity");
     let cancelled = device::Cancelled { tag: 0, executed: true, token: received.token };
-    let _ = agent.say(1, Up::Cancelled(cancelled)).await;
+    let _ = agent.send(1, Up::Cancelled(cancelled)).await;
     let received = agent.next_call().await;
     agent.answer(1, &received, Bytes::new()).await;
     reply(next).await;

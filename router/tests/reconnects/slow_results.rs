@@ -92,7 +92,7 @@ async fn stopping_agent_returns_unless_another_process_has_replaced_it() {
     let _returned = resending(&cluster, 3, stopping(3)).await;
     let _replacement = resending(&cluster, 1, attach("d", 6, 1, profile(1))).await;
     let mut late = Agent::connect(cluster.router(2)).await;
-    let _ = late.say(1, Up::Attach(stopping(4))).await;
+    let _ = late.send(1, Up::Attach(stopping(4))).await;
     let Down::AttachRefused(refused) = late.next().await else { panic!("the attach should be refused") };
     assert_eq!(refused.code(), device::CloseCode::Superseded);
     assert_eq!(holder(&cluster, 1), Some(NodeId(1)));
@@ -114,7 +114,7 @@ async fn call_that_was_lost_during_a_move_ends_before_its_deadline() {
         let Down::Resend(device::Resend { tokens, epoch }) = moved.next().await else {
             panic!("the node should ask for the results");
         };
-        let _ = moved.say(1, Up::Missing(device::Missing { tokens, epoch })).await;
+        let _ = moved.send(1, Up::Missing(device::Missing { tokens, epoch })).await;
         let lost = failure(lost).await;
         assert_eq!((lost.reason, lost.outcome), (Reason::DeviceLost, Outcome::Unknown));
         replay(&mut moved, &received, b"x").await;
@@ -135,7 +135,7 @@ async fn call_waits_while_a_moved_device_is_busy_for_its_previous_holder() {
                 let tag = moved.next_call().await.tag;
                 let reason = device::RefusedReason::Busy.into();
                 let _ =
-                    moved.say(1, Up::Refused(device::Refused { tag, reason, ..Default::default() })).await;
+                    moved.send(1, Up::Refused(device::Refused { tag, reason, ..Default::default() })).await;
             }
             moved.next_call().await
         };
@@ -154,7 +154,7 @@ async fn group_call_waits_for_the_lagging_new_holder_of_its_only_device() {
     cluster.log.hold_back(1);
     let opening = cluster.registrar(2).committed_gate.lock().await;
     let mut agent = Agent::connect(cluster.router(2)).await;
-    let _ = agent.say(1, Up::Attach(attach("d", 5, 1, profile(1)))).await;
+    let _ = agent.send(1, Up::Attach(attach("d", 5, 1, profile(1)))).await;
     wait_until("the origin has the new route", || holder(&cluster, 1).is_some()).await;
     let waiting = invoke(cluster.router(1), call());
     // Longer than a call with other candidates waits.

@@ -65,7 +65,7 @@ impl Agent {
     pub(crate) async fn greet(router: &Router<FakeRegistrar>, hello: device::Hello) -> Self {
         let (mut agent, credit) = (Self::silent(router), hello.credit);
         let hello = device::Hello { protocol_min: 1, protocol_max: 1, agent: "test".to_owned(), ..hello };
-        assert!(agent.say(0, Up::Hello(hello)).await.is_continue());
+        assert!(agent.send(0, Up::Hello(hello)).await.is_continue());
         match agent.next().await {
             Down::Welcome(welcome) => agent.welcome = Clone::clone(&welcome),
             other => panic!("expected Welcome, got {other:?}"),
@@ -93,7 +93,7 @@ impl Agent {
 
     /// Sends `attach` on `slot` and expects it to be accepted.
     pub(crate) async fn attach(&mut self, slot: u32, attach: device::Attach) -> Attached {
-        let _ = self.say(slot, Up::Attach(attach)).await;
+        let _ = self.send(slot, Up::Attach(attach)).await;
         match self.next().await {
             Down::Attached(attached) => attached,
             other => panic!("expected Attached, got {other:?}"),
@@ -106,7 +106,7 @@ impl Agent {
     }
 
     /// Sends a frame.
-    pub(crate) async fn say(&mut self, slot: u32, frame: Up) -> ControlFlow<()> {
+    pub(crate) async fn send(&mut self, slot: u32, frame: Up) -> ControlFlow<()> {
         let request = AttachRequest { slot, frame: Some(frame) };
         self.connection.received(&mut vec![incoming(&request)]).await
     }
@@ -121,7 +121,7 @@ impl Agent {
             match &frame.frame {
                 Some(Down::Ping(ping)) if self.answers_pings => {
                     let pong = Up::Pong(device::Pong { number: ping.number });
-                    let _ = self.say(0, pong).await;
+                    let _ = self.send(0, pong).await;
                 }
                 _ => return Some(frame),
             }
@@ -157,7 +157,7 @@ impl Agent {
     }
 
     /// Returns whether no frame arrives within 50 ms.
-    pub(crate) async fn hears_nothing(&mut self) -> bool {
+    pub(crate) async fn receives_nothing(&mut self) -> bool {
         tokio::time::timeout(Duration::from_millis(50), self.next_frame()).await.is_err()
     }
 
@@ -173,11 +173,11 @@ impl Agent {
             payload: rest.split_to(rest.len().min(CHUNK)),
             ..Default::default()
         };
-        let _ = self.say(slot, Up::Result(result.into())).await;
+        let _ = self.send(slot, Up::Result(result.into())).await;
         while !rest.is_empty() {
             let data = rest.split_to(rest.len().min(CHUNK));
             let chunk = device::Chunk { tag: call.tag, data, last: rest.is_empty() };
-            let _ = self.say(slot, Up::Chunk(chunk)).await;
+            let _ = self.send(slot, Up::Chunk(chunk)).await;
         }
     }
 
@@ -196,7 +196,7 @@ impl Agent {
                     Some(Down::Call(call)) => drop(running.insert(call.tag, call.payload)),
                     Some(Down::Cancel(device::Cancel { tag, .. })) => {
                         let ended = device::Cancelled { tag, executed: true, ..Default::default() };
-                        let _ = self.say(frame.slot, Up::Cancelled(ended)).await;
+                        let _ = self.send(frame.slot, Up::Cancelled(ended)).await;
                         recorded.lock().extend(running.remove(&tag));
                     }
                     _ => {}
@@ -216,7 +216,7 @@ impl Agent {
                 *counted.lock() += 1;
                 let refused =
                     device::Refused { tag: call.tag, reason: reason.into(), message: String::new() };
-                let _ = self.say(frame.slot, Up::Refused(refused)).await;
+                let _ = self.send(frame.slot, Up::Refused(refused)).await;
             }
         });
         refusals

@@ -50,8 +50,9 @@ fn find(program: &str, path: Option<&OsStr>) -> Result<PathBuf, String> {
     }
     let path = path.unwrap_or(OsStr::new(DEFAULT_PATH));
     let mut problem = None;
-    for folder in env::split_paths(path) {
-        let candidate = if folder.as_os_str().is_empty() { Path::new(".") } else { &folder }.join(program);
+    for directory in env::split_paths(path) {
+        let candidate =
+            if directory.as_os_str().is_empty() { Path::new(".") } else { &directory }.join(program);
         match runnable(&candidate) {
             Ok(()) => return Ok(candidate),
             Err(why) if candidate.exists() => problem = Some(format!("{why} ({})", candidate.display())),
@@ -88,14 +89,14 @@ mod tests {
 
     #[test]
     fn check_reports_why_program_cannot_run() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let file = |name: &str, text: &str, mode: u32| {
-            let path = folder.path().join(name);
+            let path = directory.path().join(name);
             fs::write(&path, text).unwrap();
             fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
             path.display().to_string()
         };
-        let path = Some(folder.path().as_os_str());
+        let path = Some(directory.path().as_os_str());
         let script = file("script", "#!/bin/sh\necho", 0o755);
         for good in
             ["script", &script, &file("env", "#! /usr/bin/env script\n", 0o755), &file("binary", "x", 0o711)]
@@ -106,7 +107,7 @@ mod tests {
         for (bad, cause) in [
             ("no-such-program", "was not found in PATH"),
             ("/no/such/program", "cannot be found: No such file"),
-            (&folder.path().display().to_string(), "is a directory"),
+            (&directory.path().display().to_string(), "is a directory"),
             (&file("plain", "x", 0o644), "is not executable"),
             ("plain", "is not executable"),
             (

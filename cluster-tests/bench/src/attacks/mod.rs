@@ -131,7 +131,7 @@ impl Setup {
             node.api_url(),
             node.device_url(),
             format!("https://{}", node.peer_addr()),
-            certificates.folder().display().to_string(),
+            certificates.directory().display().to_string(),
             self.forged.clone(),
         ])?;
         attacker.expect("begun").await?;

@@ -76,9 +76,9 @@ impl Counter {
     /// Returns the counts since the previous call, and copies the profile to `keep` if it is given.
     pub(super) fn take(&self, keep: Option<&Path>) -> anyhow::Result<Counts> {
         self.command(&["dump"])?;
-        let folder = self.profile.parent().context("the profile path has no parent directory")?;
+        let directory = self.profile.parent().context("the profile path has no parent directory")?;
         let stem = format!("{}.", self.profile.file_name().unwrap_or_default().to_string_lossy());
-        let mut written = fs::read_dir(folder)?.filter_map(Result::ok).map(|entry| entry.path());
+        let mut written = fs::read_dir(directory)?.filter_map(Result::ok).map(|entry| entry.path());
         let is_ours =
             |path: &PathBuf| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(&stem));
         let dump =

@@ -79,8 +79,9 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let mut scenarios = Scenario::all(plan.routes);
     scenarios.retain(|one| one.to_string().contains(&options.only));
     ensure!(!scenarios.is_empty(), "no scenario matches {:?}", options.only);
-    if let Some(folder) = &options.profile {
-        std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    if let Some(directory) = &options.profile {
+        std::fs::create_dir_all(directory)
+            .with_context(|| format!("cannot create {}", directory.display()))?;
     }
     let mut figures = Vec::new();
     for scenario in &scenarios {

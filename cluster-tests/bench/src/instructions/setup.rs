@@ -29,7 +29,7 @@ impl Setup {
     /// Starts everything [on one thread](super::one_thread).
     pub(super) async fn one_thread() -> anyhow::Result<Self> {
         let cluster = prepare().await?;
-        let profile = cluster.scratch().folder("profiles")?.join(Station::Whole.name());
+        let profile = cluster.scratch().directory("profiles")?.join(Station::Whole.name());
         let mut arguments = vec!["one-thread".to_owned()];
         for node in &cluster.nodes {
             arguments.push(serde_json::to_string(&node.arguments())?);
@@ -46,8 +46,8 @@ impl Setup {
     /// Starts two nodes, an agent and a caller under callgrind, and a third node as the leader.
     pub(super) async fn apart() -> anyhow::Result<Self> {
         let cluster = prepare().await?;
-        let folder = cluster.scratch().folder("profiles")?;
-        let profile = |station: Station| folder.join(station.name());
+        let directory = cluster.scratch().directory("profiles")?;
+        let profile = |station: Station| directory.join(station.name());
         cluster.nodes[2].start()?;
         let nodes = vec![
             start_node(&cluster.nodes[0], &profile(Station::Entry)).await?,
@@ -113,7 +113,7 @@ impl Setup {
         self.caller.expect("done").await?;
         let passed = self.counters.iter().filter(|(station, _)| scenario.passes(*station));
         let counts = passed.map(|(station, counter)| {
-            let keep = keep.map(|folder| folder.join(scenario.file(*station)));
+            let keep = keep.map(|directory| directory.join(scenario.file(*station)));
             Ok((*station, counter.take(keep.as_deref())?))
         });
         counts.collect()

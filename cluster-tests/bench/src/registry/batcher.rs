@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use futures::future::try_join_all;
 use rollcall_cluster_tests::{
     Scratch,
-    host::footprint::{folder_bytes, resident_bytes},
+    host::footprint::{directory_bytes, resident_bytes},
 };
 use serde_json::Value;
 
@@ -46,9 +46,9 @@ impl Registries {
     /// Starts the next node.
     fn add(&mut self) -> anyhow::Result<&mut Helper> {
         let number = self.nodes.len();
-        let folder = self.scratch.path().join(format!("n{}", number + 1));
+        let directory = self.scratch.path().join(format!("n{}", number + 1));
         let mut arguments = vec!["registry-node".to_owned(), number.to_string()];
-        arguments.push(folder.display().to_string());
+        arguments.push(directory.display().to_string());
         arguments.extend(self.peers.iter().cloned());
         self.nodes.push(Helper::start(&arguments)?);
         self.nodes.last_mut().context("the node list should not be empty")
@@ -109,11 +109,11 @@ impl Registries {
     pub(crate) fn footprint(&self) -> anyhow::Result<(u64, u64)> {
         let resident =
             self.nodes.iter().filter_map(Helper::pid).map(resident_bytes).sum::<anyhow::Result<_>>()?;
-        Ok((resident, folder_bytes(self.scratch.path())?))
+        Ok((resident, directory_bytes(self.scratch.path())?))
     }
 
     /// Returns the parent directory of the nodes' data directories.
-    pub(crate) fn folder(&self) -> &Path {
+    pub(crate) fn directory(&self) -> &Path {
         self.scratch.path()
     }
 

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 pub(crate) fn find(program: &str) -> Option<std::path::PathBuf> {
     let paths = std::env::var_os("PATH")?;
     let sbin = ["/usr/sbin", "/usr/local/sbin"].map(std::path::PathBuf::from);
-    let candidates = std::env::split_paths(&paths).chain(sbin).map(|folder| folder.join(program));
+    let candidates = std::env::split_paths(&paths).chain(sbin).map(|directory| directory.join(program));
     candidates.into_iter().find(|candidate| candidate.is_file())
 }
 
@@ -33,15 +33,15 @@ pub(crate) async fn find_or_install(program: &str, package: &str) -> anyhow::Res
     find(program).with_context(|| format!("package {package} does not provide {program}"))
 }
 
-/// Starts `program`, with its log file in `folder`.
+/// Starts `program`, with its log file in `directory`.
 pub(crate) fn start(
     name: &str,
     program: &Path,
     arguments: &[String],
-    folder: &Path,
+    directory: &Path,
 ) -> anyhow::Result<Process> {
     let arguments: Vec<std::ffi::OsString> = arguments.iter().map(Into::into).collect();
-    Process::spawn(name, program, &arguments, &folder.join(format!("{name}.log")))
+    Process::spawn(name, program, &arguments, &directory.join(format!("{name}.log")))
 }
 
 /// Returns `count` ports that are currently free on 127.0.0.1.

@@ -40,7 +40,7 @@ pub(crate) async fn start(servers: &[String], certificates: Option<&Certificates
     let mut arguments = vec!["devices".to_owned()];
     arguments.extend(servers.iter().cloned());
     if let Some(certificates) = certificates {
-        arguments.extend(["--certificates".to_owned(), certificates.folder().display().to_string()]);
+        arguments.extend(["--certificates".to_owned(), certificates.directory().display().to_string()]);
     }
     let mut helper = Helper::start(&arguments)?;
     helper.expect("attached").await?;
@@ -50,7 +50,7 @@ pub(crate) async fn start(servers: &[String], certificates: Option<&Certificates
 /// Serves calls until the parent exits.
 pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     let access = match &options.certificates {
-        Some(folder) => Certificates::at(folder).access(Some("harness"))?,
+        Some(directory) => Certificates::at(directory).access(Some("harness"))?,
         None => Access::default(),
     };
     let _devices = attach(&options.servers, &access).await?;

@@ -7,7 +7,7 @@ use std::{path::Path, process::ExitCode, time::Duration};
 
 use anyhow::Context;
 use clap::Args;
-use rollcall_cluster_tests::{ClusterPlan, Node, host::footprint::folder_bytes};
+use rollcall_cluster_tests::{ClusterPlan, Node, host::footprint::directory_bytes};
 use tokio::time::sleep;
 
 use crate::{
@@ -56,10 +56,10 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
 async fn connections(report: &mut Report) -> anyhow::Result<()> {
     let plan = ClusterPlan::of(3).beside_another().secured().flag("connect-rate", "1000000");
     let cluster = plan.start().await?;
-    let folder = cluster.certificates()?.folder().to_owned();
+    let directory = cluster.certificates()?.directory().to_owned();
     report.add(EMPTY, memory::of(&cluster.nodes[2])?);
-    report.add(CONNECTION, growth(&cluster.nodes[2], &folder, IDLE_CONNECTIONS, 1).await?);
-    report.add(SHARED, growth(&cluster.nodes[1], &folder, SHARED_CONNECTIONS, SLOTS as usize).await?);
+    report.add(CONNECTION, growth(&cluster.nodes[2], &directory, IDLE_CONNECTIONS, 1).await?);
+    report.add(SHARED, growth(&cluster.nodes[1], &directory, SHARED_CONNECTIONS, SLOTS as usize).await?);
     cluster.finish().await
 }
 
@@ -83,11 +83,11 @@ async fn growth(node: &Node, certificates: &Path, connections: usize, each: usiz
 /// is connected: the record and session in memory, in the log and in snapshots.
 async fn replicas(report: &mut Report) -> anyhow::Result<()> {
     let mut registries = Registries::start().await?;
-    let folder = registries.folder().to_owned();
+    let directory = registries.directory().to_owned();
     let (before, _) = registries.footprint()?;
-    let while_filled = peak_bytes(&folder, registries.fill(SESSIONS)).await?;
+    let while_filled = peak_bytes(&directory, registries.fill(SESSIONS)).await?;
     let (filled, _) = registries.footprint()?;
-    let while_saved = peak_bytes(&folder, registries.snapshot()).await?;
+    let while_saved = peak_bytes(&directory, registries.snapshot()).await?;
     let (saved, _) = registries.footprint()?;
     let copies = (SESSIONS * FOUNDERS as u64) as f64;
     report.add(REPLICA, filled.max(saved).saturating_sub(before) as f64 / copies);
@@ -95,15 +95,18 @@ async fn replicas(report: &mut Report) -> anyhow::Result<()> {
     registries.finish().await
 }
 
-/// Returns the peak size of `folder` while `done` runs.
-async fn peak_bytes<T>(folder: &Path, done: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<u64> {
+/// Returns the peak size of `directory` while `done` runs.
+async fn peak_bytes<T>(
+    directory: &Path,
+    done: impl Future<Output = anyhow::Result<T>>,
+) -> anyhow::Result<u64> {
     tokio::pin!(done);
     let mut peak = 0;
     loop {
         tokio::select! {
             done = &mut done => return done.map(|_| peak),
             // Ignore errors, because files may be deleted during the scan.
-            () = sleep(SAMPLE_INTERVAL) => peak = peak.max(folder_bytes(folder).unwrap_or_default()),
+            () = sleep(SAMPLE_INTERVAL) => peak = peak.max(directory_bytes(directory).unwrap_or_default()),
         }
     }
 }

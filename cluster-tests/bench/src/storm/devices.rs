@@ -33,7 +33,7 @@ pub(crate) struct Options {
 /// parent exits.
 pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     let access = match &options.certificates {
-        Some(folder) => Certificates::at(folder).access(Some("harness"))?,
+        Some(directory) => Certificates::at(directory).access(Some("harness"))?,
         None => Access::default(),
     };
     let mut agents: Vec<AgentHandle> = Vec::with_capacity(options.count);

@@ -94,7 +94,7 @@ async fn storm(options: &Options, report: &mut Report) -> anyhow::Result<()> {
     // The devices attach to the third node first, and fail over to the others.
     let mut arguments =
         vec!["storm-devices".to_owned(), options.devices.to_string(), urls[2].clone(), urls.join(",")];
-    arguments.extend(certificates.map(|it| format!("--certificates={}", it.folder().display())));
+    arguments.extend(certificates.map(|it| format!("--certificates={}", it.directory().display())));
     let policy = if options.compete { "--other" } else { "--idle" };
     let mut devices = Helper::start_by(&["chrt", policy, "0"].map(String::from), &arguments)?;
     devices.expect("attached").await?;

@@ -57,7 +57,7 @@ async fn soak(cli: Cli) -> anyhow::Result<ExitCode> {
     // Record the provenance right after the build, because the working tree may change during the
     // run.
     let from = match cli.results {
-        Some(_) => Some(Provenance::look(built, None, seed)?),
+        Some(_) => Some(Provenance::collect(built, None, seed)?),
         None => None,
     };
     let churn = Duration::try_from_secs_f64(cli.minutes * 60.0).context("invalid value for --minutes")?;

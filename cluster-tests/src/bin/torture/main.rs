@@ -87,7 +87,7 @@ async fn torture(cli: Cli) -> anyhow::Result<ExitCode> {
     // Record the provenance right after the build, because the working tree may change during the
     // run.
     let from = match cli.results {
-        Some(_) => Some(Provenance::look(&built, with_faults, first)?),
+        Some(_) => Some(Provenance::collect(&built, with_faults, first)?),
         None => None,
     };
     let begun = Instant::now();

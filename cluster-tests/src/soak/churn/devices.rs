@@ -35,7 +35,12 @@ pub(super) fn name(number: u64) -> String {
 
 /// Cycles one device forever. After a random time of up to `stay`, it is taken over by another
 /// instance, is disconnected and reconnects, or shuts down and restarts after a delay.
-pub(super) async fn come_and_go(targets: Arc<Targets>, number: u32, stay: Duration, mut rng: StdRng) {
+pub(super) async fn connect_and_disconnect(
+    targets: Arc<Targets>,
+    number: u32,
+    stay: Duration,
+    mut rng: StdRng,
+) {
     let device_id = name(number.into());
     // Stagger the first attaches.
     sleep(rng.random_range(Duration::ZERO..stay)).await;

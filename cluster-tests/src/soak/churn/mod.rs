@@ -39,7 +39,7 @@ impl Churn {
         let mut tasks = JoinSet::new();
         let mut next_rng = || StdRng::seed_from_u64(rng.random());
         for number in 0..soak.devices {
-            let device = devices::come_and_go(Arc::clone(targets), number, soak.stay, next_rng());
+            let device = devices::connect_and_disconnect(Arc::clone(targets), number, soak.stay, next_rng());
             tasks.spawn(device);
         }
         tasks.spawn(devices::pass_by(Arc::clone(targets), next_rng()));

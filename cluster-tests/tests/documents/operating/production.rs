@@ -53,7 +53,7 @@ async fn production_guide_builds_secured_upgradable_cluster() -> anyhow::Result<
     let reserved = ClusterPlan::of(1).prepare().await?;
     let ports = reserved.nodes[0].addresses;
     let scratch = Scratch::new("production")?;
-    let (home, machines) = (scratch.folder("workstation")?, scratch.folder("machines")?);
+    let (home, machines) = (scratch.directory("workstation")?, scratch.directory("machines")?);
     symlink(format!("{ROOT}/node"), home.join("node"))?;
     for (_, address) in MACHINES {
         create_machine(&machines.join(address), address, ports)?;

@@ -7,7 +7,7 @@ use anyhow::ensure;
 use bytes::Bytes;
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use rollcall_cluster_tests::{
-    AT_ONCE, ClusterPlan, DeviceBuilder, Refused, SPREAD_TIMEOUT, SharedCluster, SharedClusterGuard, call,
+    ClusterPlan, DeviceBuilder, IMMEDIATE, Refused, SPREAD_TIMEOUT, SharedCluster, SharedClusterGuard, call,
     metric, refusal, retry_if_stalled, wait_until,
 };
 use rollcall_proto::api::{InvokeRequest, invoke_service_client::InvokeServiceClient};
@@ -31,7 +31,7 @@ async fn refused_immediately(
             let begun = Instant::now();
             let refused = refusal(api.call(request.clone()).await)?;
             ensure!(
-                begun.elapsed() < AT_ONCE,
+                begun.elapsed() < IMMEDIATE,
                 "{} took {:?} to return {refused:?}",
                 node.name,
                 begun.elapsed()
@@ -153,7 +153,7 @@ async fn exceed_a_deadline() -> anyhow::Result<()> {
         let stages = if node.name == "n1" { &["device"][..] } else { &["device", "forward"] };
         ensure!(refused.metadata.get("stage").is_some_and(|stage| stages.contains(&&**stage)), "{refused:?}");
         ensure!(
-            took >= Duration::from_millis(300) && took < AT_ONCE,
+            took >= Duration::from_millis(300) && took < IMMEDIATE,
             "call with a 400 ms timeout took {took:?}"
         );
     }

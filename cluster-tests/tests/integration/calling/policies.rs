@@ -37,7 +37,7 @@ const PER_SECOND: u32 = 20;
 
 /// Applies `rules` from a file with a byte order mark and CRLF line endings.
 async fn apply(through: &Node, cluster: &Cluster, rules: &str) -> anyhow::Result<()> {
-    let file = cluster.scratch().folder("policies")?.join("policies.toml");
+    let file = cluster.scratch().directory("policies")?.join("policies.toml");
     fs::write(&file, format!("\u{feff}{}", rules.replace('\n', "\r\n")))?;
     let output =
         through.cli(&["groups", "policy", "apply", &file.display().to_string(), "--output", "json"]).await?;

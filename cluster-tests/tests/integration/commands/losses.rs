@@ -83,8 +83,8 @@ async fn restored_cluster_delivers_commands_queued_in_backup() -> anyhow::Result
 
     let new = ClusterPlan::of(1).beside_another().prepare().await?;
     let founder = new.node("n1")?;
-    let folder = founder.data_dir.display().to_string();
-    cli.run(&["snapshot", "restore", &file, "--data-dir", &folder, "--name", "n1"]).await?;
+    let directory = founder.data_dir.display().to_string();
+    cli.run(&["snapshot", "restore", &file, "--data-dir", &directory, "--name", "n1"]).await?;
     founder.start()?;
     new.settled(FORM_TIMEOUT).await?;
     let commands = CommandClient::of(&founder)?;

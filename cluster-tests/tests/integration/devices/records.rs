@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{bail, ensure};
 use rollcall_agent::{AgentState, CloseCode};
 use rollcall_cluster_tests::{
-    AT_ONCE, Cluster, DeviceBuilder, HEAL_TIMEOUT, RawDevice, RawProfile, SPREAD_TIMEOUT, call, refusal,
+    Cluster, DeviceBuilder, HEAL_TIMEOUT, IMMEDIATE, RawDevice, RawProfile, SPREAD_TIMEOUT, call, refusal,
     retry_if_stalled, wait_until,
 };
 use rollcall_proto::{
@@ -160,7 +160,7 @@ async fn disable_a_device() -> anyhow::Result<()> {
         let begun = Instant::now();
         let refused = refusal(node.api()?.call(named).await)?;
         let expected = (Code::FailedPrecondition, "DEVICE_DISABLED", "NOT_EXECUTED");
-        ensure!(refused.brief() == expected && begun.elapsed() < AT_ONCE, "{refused:?}");
+        ensure!(refused.brief() == expected && begun.elapsed() < IMMEDIATE, "{refused:?}");
         let attach = RawDevice::attached(&node.device_url(), &RawProfile::new("rogue", "rogues")).await;
         assert!(attach.is_err(), "a disabled device attached at {}: {attach:?}", node.name);
     }

@@ -263,7 +263,7 @@ impl JavaDevice {
     }
 
     fn spawn(cluster: &Cluster, classes: &str, arguments: &[&str]) -> anyhow::Result<Self> {
-        let logs = cluster.scratch().folder("java")?;
+        let logs = cluster.scratch().directory("java")?;
         let log = logs.join(format!("{}.log", fs::read_dir(&logs)?.count()));
         let options = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classes];
         let process = Process::spawn(

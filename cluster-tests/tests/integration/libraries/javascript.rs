@@ -52,7 +52,7 @@ async fn javascript_devices_enrol_in_chromium() -> anyhow::Result<()> {
 /// Runs the enrolment tests for `runtime`, which create and revoke tokens with the CLI.
 async fn enrol(runtime: &str, variables: &[(&str, &str)]) -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).secured().access(&rules(), &[]).start().await?;
-    let certificates = cluster.certificates()?.folder().display().to_string();
+    let certificates = cluster.certificates()?.directory().display().to_string();
     let ca = format!("{certificates}/ca.pem");
     let cli = binaries().await?.rollcall.display().to_string();
     let more = [

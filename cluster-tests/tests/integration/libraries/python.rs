@@ -25,7 +25,7 @@ async fn python_devices_and_callers_work_against_cluster() -> anyhow::Result<()>
 #[tokio::test(flavor = "multi_thread")]
 async fn python_package_authenticates_with_tokens_and_certificates() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).secured().access(&super::rules(), &[]).start().await?;
-    let certificates = cluster.certificates()?.folder().display().to_string();
+    let certificates = cluster.certificates()?.directory().display().to_string();
     run(&cluster, "test_credentials.py", "pytest", &[("ROLLCALL_CERTIFICATES", &certificates)]).await?;
     cluster.finish().await
 }
@@ -33,7 +33,7 @@ async fn python_package_authenticates_with_tokens_and_certificates() -> anyhow::
 #[tokio::test(flavor = "multi_thread")]
 async fn python_devices_enrol() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).secured().access(&super::rules(), &[]).start().await?;
-    let certificates = cluster.certificates()?.folder().display().to_string();
+    let certificates = cluster.certificates()?.directory().display().to_string();
     let cli = binaries().await?.rollcall.display().to_string();
     let more = [("ROLLCALL_CERTIFICATES", certificates.as_str()), ("ROLLCALL_CLI", &cli)];
     run(&cluster, "test_own_keys.py", "pytest, cryptography", &more).await?;

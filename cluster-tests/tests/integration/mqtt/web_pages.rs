@@ -29,9 +29,9 @@ async fn mqtt_js_in_a_page_is_a_device_if_its_origin_is_allowed() -> anyhow::Res
         return Ok(());
     };
     let library = packages.join("mqtt/dist");
-    let folders = [("mqtt", library.as_path()), ("pages", Path::new(super::stock_clients::PROGRAMS))];
-    let allowed = WebSite::serve(&folders).await?;
-    let foreign = WebSite::serve(&folders).await?;
+    let directories = [("mqtt", library.as_path()), ("pages", Path::new(super::stock_clients::PROGRAMS))];
+    let allowed = WebSite::serve(&directories).await?;
+    let foreign = WebSite::serve(&directories).await?;
     let cluster = ClusterPlan::of(1).flag("allowed-origins", allowed.origin()).start().await?;
     let node = &cluster.nodes[0];
     let link = Link::new(LinkProfile::MOBILE);

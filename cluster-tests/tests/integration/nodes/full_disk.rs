@@ -13,8 +13,8 @@ async fn full_disk_stops_only_its_node_without_data_loss() -> anyhow::Result<()>
         not_run("requires permission to mount a small file system");
         return scratch.discard();
     };
-    let folder = scratch.path().join("small").join("n3");
-    let cluster = ClusterPlan::of(3).data_dir("n3", &folder).start().await?;
+    let directory = scratch.path().join("small").join("n3");
+    let cluster = ClusterPlan::of(3).data_dir("n3", &directory).start().await?;
     let (full, healthy) = (cluster.node("n3")?, cluster.node("n1")?);
     let servers = [healthy.device_url(), cluster.node("n2")?.device_url()];
     let first = DeviceBuilder::new("before", "disk").attach(&servers).await?;

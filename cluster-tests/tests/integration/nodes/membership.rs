@@ -366,7 +366,7 @@ async fn rolled_back_disk_is_rejected() -> anyhow::Result<()> {
 async fn restore_old_disks() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, rolled_back, other) = cluster.leader_and_two_others().await?;
-    let copies = cluster.scratch().folder("copies")?;
+    let copies = cluster.scratch().directory("copies")?;
 
     // Copy the disk without restarting the node. The disk records how many times the node has
     // started, and this copy has the current count, so only its shorter log reveals the rollback.

@@ -94,12 +94,12 @@ async fn foreign_node_at_a_lost_nodes_address_is_rejected() -> anyhow::Result<()
     ])?;
     let scratch = Scratch::new("stranger")?;
     let mut process = Cli::new().await?.start("stranger", &arguments, &scratch)?;
-    let theirs_here = lost.api()?;
+    let foreign_api = lost.api()?;
     wait_until("the foreign node serves at the member's address or has exited", HEAL_TIMEOUT, async || {
         if process.ended()?.is_some() {
             return Ok(());
         }
-        let cluster = theirs_here.cluster().await?;
+        let cluster = foreign_api.cluster().await?;
         ensure!(cluster.cluster_id == foreign_id, "{cluster:?}");
         Ok(())
     })
@@ -119,7 +119,7 @@ async fn foreign_node_at_a_lost_nodes_address_is_rejected() -> anyhow::Result<()
         reports.push(node_report(&node.api()?, &ours_id, "late", Some(epoch)).await?);
     }
     if process.ended()?.is_none() {
-        reports.push(node_report(&theirs_here, &foreign_id, "late", None).await?);
+        reports.push(node_report(&foreign_api, &foreign_id, "late", None).await?);
     }
     ensure!(no_cross_talk(&reports).is_empty(), "{:#?}", no_cross_talk(&reports));
     drop(process);

@@ -202,7 +202,7 @@ async fn restore_rejects_used_directory_and_corrupt_backup() -> anyhow::Result<(
 
     let running = restore(&cli, &file, &cluster.nodes[0].data_dir, "n1").await?;
     ensure!(running.code == Some(1) && running.stderr.contains("in use by another process"), "{running:?}");
-    let full = scratch.folder("full")?;
+    let full = scratch.directory("full")?;
     std::fs::write(full.join("notes"), "mine")?;
     let not_empty = restore(&cli, &file, &full, "n1").await?;
     ensure!(not_empty.code == Some(1) && not_empty.stderr.contains("is not empty"), "{not_empty:?}");
@@ -219,10 +219,10 @@ async fn restore_rejects_used_directory_and_corrupt_backup() -> anyhow::Result<(
             inspected.code == Some(4) && inspected.stderr.contains("is damaged"),
             "{name}: {inspected:?}"
         );
-        let folder = scratch.path().join(format!("from-{name}"));
-        let refused = restore(&cli, &damaged, &folder, "n1").await?;
+        let directory = scratch.path().join(format!("from-{name}"));
+        let refused = restore(&cli, &damaged, &directory, "n1").await?;
         ensure!(refused.code == Some(4), "{name}: {refused:?}");
-        ensure!(!folder.exists(), "{name}: restoring a corrupt backup created a data directory");
+        ensure!(!directory.exists(), "{name}: restoring a corrupt backup created a data directory");
     }
     detach_all(devices).await;
     scratch.discard()?;
@@ -242,9 +242,10 @@ async fn recovery_after_quorum_loss_creates_joinable_cluster() -> anyhow::Result
     detach_all(devices).await;
 
     let survivor = cluster.node("n2")?;
-    let folder = survivor.data_dir.display().to_string();
+    let directory = survivor.data_dir.display().to_string();
     let recover = |more: &[&'static str]| {
-        let mut arguments = vec!["cluster", "recover", "--unsafe", "--data-dir", &folder, "--output", "json"];
+        let mut arguments =
+            vec!["cluster", "recover", "--unsafe", "--data-dir", &directory, "--output", "json"];
         arguments.extend(more);
         arguments.into_iter().map(String::from).collect::<Vec<_>>()
     };
@@ -356,8 +357,8 @@ async fn recovery_at_next_start_runs_exactly_once() -> anyhow::Result<()> {
     .await?;
     let status = survivor.cli(&["cluster", "status"]).await?;
     ensure!(status.code == Some(3), "{status:?}");
-    let folder = survivor.data_dir.display().to_string();
-    let order = ["cluster", "recover", "--unsafe", "--at-next-start", "--data-dir", &folder];
+    let directory = survivor.data_dir.display().to_string();
+    let order = ["cluster", "recover", "--unsafe", "--at-next-start", "--data-dir", &directory];
     let order = order.map(String::from);
     let unsure = ask(&cli, &order, "no\n").await?;
     ensure!(unsure.code == Some(1) && unsure.stderr.contains("nothing was changed"), "{unsure:?}");

@@ -45,17 +45,17 @@ impl EnrolmentCluster {
         Ok((path, output))
     }
 
-    /// Enrols `device` through the last node, and stores its key in the directory `folder`.
-    async fn enrol(&self, device: &str, folder: &str, token: &Path) -> Result<Access, EnrolError> {
+    /// Enrols `device` through the last node, and stores its key in the directory `directory`.
+    async fn enrol(&self, device: &str, directory: &str, token: &Path) -> Result<Access, EnrolError> {
         let nobody = self.cluster.certificates().and_then(|certificates| certificates.access(None));
         let nobody = nobody.map_err(|error| EnrolError::Refused(format!("no certificates: {error}")))?;
         let last: Vec<_> = self.cluster.device_urls().pop().into_iter().collect();
-        enrol(&last, nobody, &self.enrolment(device, folder, token)).await
+        enrol(&last, nobody, &self.enrolment(device, directory, token)).await
     }
 
-    fn enrolment(&self, device: &str, folder: &str, token: &Path) -> Enrolment {
+    fn enrolment(&self, device: &str, directory: &str, token: &Path) -> Enrolment {
         Enrolment {
-            folder: self.cluster.scratch().path().join(folder),
+            folder: self.cluster.scratch().path().join(directory),
             token: Some(token.to_owned()),
             namespace: "default".to_owned(),
             device_id: device.to_owned(),
@@ -208,10 +208,10 @@ async fn agent_enrols_on_first_start_and_reconnects_with_key() -> anyhow::Result
     let (token, _) = secured.token("phone-1", "phone-1.token", "1h").await?;
     let file = |path: PathBuf| path.display().to_string();
     let scratch = secured.cluster.scratch().path().to_owned();
-    let (ca, folder) = (file(secured.cluster.certificates()?.file("ca.pem")), file(scratch.join("key")));
+    let (ca, directory) = (file(secured.cluster.certificates()?.file("ca.pem")), file(scratch.join("key")));
     let url = secured.cluster.device_urls().concat();
     let device = ["--server", &url, "--ca", &ca, "--device-id", "phone-1", "--group", "sign"];
-    let device = [&device[..], &["--action", "echo=echo", "--key-dir", &folder]].concat();
+    let device = [&device[..], &["--action", "echo=echo", "--key-dir", &directory]].concat();
     let start = async |flags: &[&str]| {
         let flags: Vec<_> = device.iter().chain(flags).copied().collect();
         Process::spawn("agent", &binaries().await?.agent, &flags, &scratch.join("agent.log"))
@@ -225,8 +225,8 @@ async fn agent_enrols_on_first_start_and_reconnects_with_key() -> anyhow::Result
     let ended = start(&[]).await?.wait(STOP_TIMEOUT).await?;
     ensure!(ended.code() == Some(2), "agent without a key or token exited with {ended}");
     // The token also replaces a key that the cluster has no record of, as after restoring a backup.
-    fs::create_dir(&folder)?;
-    DeviceKey::make(&Path::new(&folder).join("device-key.pem"))?;
+    fs::create_dir(&directory)?;
+    DeviceKey::make(&Path::new(&directory).join("device-key.pem"))?;
     let mut agent = start(&["--enrol-token-file", &file(token.clone())]).await?;
     answers().await.context("agent should be callable after enrolling")?;
     agent.signal(rustix::process::Signal::TERM)?;

@@ -128,7 +128,7 @@ async fn renew_under_load() -> anyhow::Result<()> {
         wait_until("the device replies", SPREAD_TIMEOUT, async || api.echo("phones", "phone").await).await?;
     }
     let names = ["n1", "n2", "n3", "harness", "phone"];
-    let new = Certificates::make(&scratch.folder("new")?, &names[..3], &names[3..]).await?;
+    let new = Certificates::make(&scratch.directory("new")?, &names[..3], &names[3..]).await?;
 
     let load = keep_calling(&cluster, &ours.access(Some("harness"))?)?;
     let replaced = async {
@@ -148,8 +148,8 @@ async fn renew_under_load() -> anyhow::Result<()> {
     replaced?;
     ensure!(calls > 10, "too little load: one caller made only {calls} calls");
 
-    let former = Api::at("n1", &cluster.nodes[0].api_url(), &ours.access(Some("former"))?)?;
-    assert!(former.cluster().await.is_err(), "certificate from the old CA is still accepted");
+    let previous = Api::at("n1", &cluster.nodes[0].api_url(), &ours.access(Some("former"))?)?;
+    assert!(previous.cluster().await.is_err(), "certificate from the old CA is still accepted");
     let restarted = &cluster.nodes[2];
     ensure!(restarted.stop().await?.success());
     restarted.start()?;

@@ -103,7 +103,7 @@ async fn peer_port_refuses_non_members() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (node, ours) = (&cluster.nodes[0], cluster.certificates()?);
     let scratch = Scratch::new("strangers")?;
-    let theirs = Certificates::make(&scratch.folder("theirs")?, &["n1"], &[]).await?;
+    let theirs = Certificates::make(&scratch.directory("theirs")?, &["n1"], &[]).await?;
     // A device certificate issued by the node CA, as if nodes and devices shared one CA.
     let careless =
         ours.forge("careless", &ForgedCertificate { authority: "ca", ..ForgedCertificate::client("phone") })?;
@@ -266,7 +266,7 @@ async fn client_certificate_is_optional_but_must_be_valid() -> anyhow::Result<()
     asked(&ours.access(None)?).await?;
     asked(&ours.access(Some("harness"))?).await?;
     let scratch = Scratch::new("strangers")?;
-    let theirs = Certificates::make(&scratch.folder("theirs")?, &[], &["phone"]).await?;
+    let theirs = Certificates::make(&scratch.directory("theirs")?, &[], &["phone"]).await?;
     fs::copy(ours.file("ca.pem"), theirs.file("ca.pem"))?;
     ensure!(
         asked(&theirs.access(Some("phone"))?).await.is_err(),
@@ -280,16 +280,16 @@ async fn client_certificate_is_optional_but_must_be_valid() -> anyhow::Result<()
 #[tokio::test(flavor = "multi_thread")]
 async fn plaintext_requires_an_explicit_opt_in() -> anyhow::Result<()> {
     let scratch = Scratch::new("accident")?;
-    let (cli, folder) = (Cli::new().await?, scratch.folder("data")?.display().to_string());
-    let bare = cli.run(&["serve", "--data-dir", &folder, "--bootstrap-expect", "1"]).await?;
+    let (cli, directory) = (Cli::new().await?, scratch.directory("data")?.display().to_string());
+    let bare = cli.run(&["serve", "--data-dir", &directory, "--bootstrap-expect", "1"]).await?;
     ensure!(
         bare.code == Some(1) && bare.stderr.contains("TLS is not configured"),
         "node should refuse to start without TLS: {bare:?}"
     );
-    let certificates = Certificates::make(&scratch.folder("certificates")?, &["n1"], &[]).await?;
+    let certificates = Certificates::make(&scratch.directory("certificates")?, &["n1"], &[]).await?;
     let flags = certificates.flags("n1");
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    let serve = ["serve", "--name", "n1", "--data-dir", &folder, "--bootstrap-expect", "1"];
+    let serve = ["serve", "--name", "n1", "--data-dir", &directory, "--bootstrap-expect", "1"];
     let local = ["--advertise-peer-addr", "localhost:7402"];
     let open = cli.run(&[&serve[..], &flags, &local].concat()).await?;
     ensure!(

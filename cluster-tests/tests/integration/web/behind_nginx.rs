@@ -37,7 +37,7 @@ async fn call_through_nginx() -> anyhow::Result<()> {
         return Ok(());
     };
     let (cluster, scratch) = (CLUSTER.acquire().await?, Scratch::new("nginx")?);
-    let certificates = Certificates::make(&scratch.folder("certificates")?, &["n1"], &[]).await?;
+    let certificates = Certificates::make(&scratch.directory("certificates")?, &["n1"], &[]).await?;
     let ca = certificates.file("ca.pem");
     let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port();
     let plain_port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port();
@@ -48,14 +48,14 @@ async fn call_through_nginx() -> anyhow::Result<()> {
         .replace("/etc/ssl/rollcall-key.pem", &certificates.file("n1-key.pem").display().to_string())
         .replace("127.0.0.1:7400", &format!("127.0.0.1:{}", address.api))
         .replace("127.0.0.1:7401", &format!("127.0.0.1:{}", address.device));
-    let folders =
+    let directories =
         ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|name| format!("{name}_temp_path {name};"));
     let alone = "daemon off; master_process off; pid nginx.pid; error_log stderr; events {}";
     let plain = format!(
         "server {{ listen 127.0.0.1:{plain_port}; location / {{ proxy_pass http://127.0.0.1:{}; }} }}",
         address.api
     );
-    let text = format!("{alone} http {{ access_log off; {} {server} {plain} }}", folders.concat());
+    let text = format!("{alone} http {{ access_log off; {} {server} {plain} }}", directories.concat());
     fs::write(scratch.path().join("nginx.conf"), text)?;
     let prefix = format!("{}/", scratch.path().display());
     let log = scratch.path().join("nginx.log");

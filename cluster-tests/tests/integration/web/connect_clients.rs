@@ -41,8 +41,9 @@ async fn stock_connect_clients_handle_calls_errors_and_streams() -> anyhow::Resu
     match Browser::start().await? {
         None => not_run("Chromium is not installed"),
         Some(browser) => {
-            let folders = [("pages", PAGES.as_ref()), ("npm", packages.as_ref()), ("protos", scratch.path())];
-            let site = WebSite::serve(&folders).await?;
+            let directories =
+                [("pages", PAGES.as_ref()), ("npm", packages.as_ref()), ("protos", scratch.path())];
+            let site = WebSite::serve(&directories).await?;
             let page = browser.open(&format!("{}/pages/connect.html", site.origin())).await?;
             wait_until("the page has loaded its modules", HEAL_TIMEOUT, async || {
                 ensure!(page.eval("typeof window.play").await? == "function", "{}", page.log());

@@ -116,16 +116,16 @@ impl Origins {
         }
         let is_encrypted = request.extensions().get::<Peer>().is_some_and(|peer| peer.is_encrypted);
         let host = host(request);
-        let knows_host = is_encrypted || host.is_none_or(|host| self.knows(split_port(host).0));
+        let is_known_host = is_encrypted || host.is_none_or(|host| self.is_known(split_port(host).0));
         let Some(origin) = origin else {
-            return (!knows_host && !is_device_handshake(request)).then_some(AccessDenied::UnknownHost);
+            return (!is_known_host && !is_device_handshake(request)).then_some(AccessDenied::UnknownHost);
         };
         let origin = origin.to_str().unwrap_or_default();
         if self.allows(origin) {
             return None;
         }
         let is_own = Origin::parse(origin).is_some_and(|origin| origin.is_of(host, is_encrypted));
-        match (is_own, knows_host) {
+        match (is_own, is_known_host) {
             (true, true) => None,
             (true, false) => Some(AccessDenied::UnknownHost),
             (false, _) => Some(AccessDenied::ForeignPage),
@@ -133,7 +133,7 @@ impl Origins {
     }
 
     /// Returns whether `host` is an IP address, `localhost` or a configured name.
-    fn knows(&self, host: &str) -> bool {
+    fn is_known(&self, host: &str) -> bool {
         let bare = host.trim_start_matches('[').trim_end_matches(']');
         bare.parse::<IpAddr>().is_ok()
             || host.eq_ignore_ascii_case("localhost")

@@ -56,13 +56,13 @@ mod tests {
     #[test]
     fn calls_access_and_events_are_transport_independent() {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-        let mut folders = ["calls", "access", "events"].map(|directory| source.join(directory)).to_vec();
+        let mut directories = ["calls", "access", "events"].map(|directory| source.join(directory)).to_vec();
         let mut files = 0;
-        while let Some(directory) = folders.pop() {
+        while let Some(directory) = directories.pop() {
             for entry in fs::read_dir(directory).unwrap() {
                 let path = entry.unwrap().path();
                 if path.is_dir() {
-                    folders.push(path);
+                    directories.push(path);
                     continue;
                 }
                 files += 1;

@@ -146,7 +146,7 @@ pub const METADATA_VARIABLE_PREFIX: &str = "ROLLCALL_METADATA";
 macro_rules! settings {
     ($(
         $(#[$doc:meta])*
-        $audience:ident $name:ident $((formerly $($former:literal),+))? =
+        $audience:ident $name:ident $((formerly $($previous:literal),+))? =
             $key:literal, $metavar:literal, $default:expr, $help:literal, $reason:literal;
     )*) => {
         /// This module's settings. [`table`](crate::config::table) re-exports those of all modules.
@@ -156,7 +156,7 @@ macro_rules! settings {
 
             $($(#[$doc])* pub static $name: Setting = Setting {
                 key: $key,
-                deprecated_keys: &[$($($former),+)?],
+                deprecated_keys: &[$($($previous),+)?],
                 audience: Audience::$audience,
                 metavar: $metavar,
                 default: $default,

@@ -59,8 +59,8 @@ impl Save {
                 "a backup cannot be printed to a terminal: redirect the output to a file".to_owned(),
             ));
         }
-        let is_folder = self.file.is_dir();
-        if self.keep.is_some() && !is_folder {
+        let is_directory = self.file.is_dir();
+        if self.keep.is_some() && !is_directory {
             return Err(CliError::Usage(format!("--keep: {} is not a directory", self.file.display())));
         }
         let mut client = ClusterServiceClient::new(self.nodes.connect().await?);
@@ -74,7 +74,7 @@ impl Save {
             ));
             return Ok(());
         }
-        let target = if is_folder { self.file.join(name_at(SystemTime::now())) } else { self.file };
+        let target = if is_directory { self.file.join(name_at(SystemTime::now())) } else { self.file };
         let named = target.parent().filter(|path| !path.as_os_str().is_empty());
         let directory = named.unwrap_or(Path::new(".")).to_owned();
         let mut file =

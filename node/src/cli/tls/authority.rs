@@ -28,15 +28,16 @@ pub(in crate::cli) struct Authority {
 }
 
 impl Authority {
-    /// Loads the CA called `name` from `folder`, creating it if its key does not exist. A new CA
+    /// Loads the CA called `name` from `directory`, creating it if its key does not exist. A new CA
     /// has the common name `title` and is valid for ten times `days`.
     pub(in crate::cli) fn open_or_make(
-        folder: &Path,
+        directory: &Path,
         name: &str,
         title: &str,
         days: u32,
     ) -> anyhow::Result<Self> {
-        let (certificate, key) = (folder.join(format!("{name}.pem")), folder.join(format!("{name}-key.pem")));
+        let (certificate, key) =
+            (directory.join(format!("{name}.pem")), directory.join(format!("{name}-key.pem")));
         if !key.exists() {
             let key_pair = KeyPair::generate()?;
             let params = authority(title, days.max(1) * 10);
@@ -51,11 +52,11 @@ impl Authority {
         Ok(Self { issuer })
     }
 
-    /// Issues a certificate for `leaf` and writes it and its key to `folder`.
-    pub(super) fn issue(&self, folder: &Path, leaf: &Leaf, days: u32) -> anyhow::Result<()> {
+    /// Issues a certificate for `leaf` and writes it and its key to `directory`.
+    pub(super) fn issue(&self, directory: &Path, leaf: &Leaf, days: u32) -> anyhow::Result<()> {
         let issued = self.sign(leaf, days)?;
-        write(&folder.join(format!("{}-key.pem", leaf.name)), issued.key.as_bytes(), 0o600)?;
-        write(&folder.join(format!("{}.pem", leaf.name)), issued.certificate.as_bytes(), 0o644)
+        write(&directory.join(format!("{}-key.pem", leaf.name)), issued.key.as_bytes(), 0o600)?;
+        write(&directory.join(format!("{}.pem", leaf.name)), issued.certificate.as_bytes(), 0o644)
     }
 
     /// Generates a key, and issues a certificate for it.

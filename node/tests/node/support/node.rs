@@ -33,7 +33,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 pub struct Place {
     pub name: String,
     address: Ipv4Addr,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 /// A running in-process node.
@@ -51,12 +51,12 @@ impl Place {
         let [.., high, low] = std::process::id().to_be_bytes();
         let place = PLACES.fetch_add(1, Ordering::Relaxed);
         let address = Ipv4Addr::new(127, high.max(1), low, place);
-        let folder = tempfile::tempdir().expect("failed to create a temporary directory");
-        Self { name: format!("n{place}"), address, folder }
+        let directory = tempfile::tempdir().expect("failed to create a temporary directory");
+        Self { name: format!("n{place}"), address, directory }
     }
 
     pub fn data_dir(&self) -> PathBuf {
-        self.folder.path().join("data")
+        self.directory.path().join("data")
     }
 
     pub fn api_addr(&self) -> String {

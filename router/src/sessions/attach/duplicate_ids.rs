@@ -60,11 +60,11 @@ impl<R: Registrar> Attaches<R> {
         if self.table.registry.view().is_draining(replaced.node) {
             return;
         }
-        let was_open_here = replaced.node == self.table.registry.node()
+        let was_open_locally = replaced.node == self.table.registry.node()
             && self.table.entries.session(replaced.epoch).is_some();
         let flap = self.duplicate_ids.with(|duplicate_ids, now| {
             let flap = duplicate_ids.taken_over(device, from, now);
-            if was_open_here {
+            if was_open_locally {
                 duplicate_ids.confirm(device);
             }
             flap

@@ -45,7 +45,7 @@ impl Device {
         routes: watch::Receiver<Vec<SocketAddr>>,
         stream_bytes: usize,
     ) -> anyhow::Result<Option<Self>> {
-        let directory = cluster.scratch().folder("device")?;
+        let directory = cluster.scratch().directory("device")?;
         let urls =
             routes.borrow().iter().map(|route| format!("http://{route}")).collect::<Vec<_>>().join(",");
         let grace = PATIENCE.as_secs().to_string();

@@ -292,5 +292,5 @@ fn ca(cluster: &Cluster) -> anyhow::Result<String> {
 }
 
 fn log(cluster: &Cluster, name: &str) -> anyhow::Result<PathBuf> {
-    Ok(cluster.scratch().folder("logs")?.join(format!("{name}.log")))
+    Ok(cluster.scratch().directory("logs")?.join(format!("{name}.log")))
 }

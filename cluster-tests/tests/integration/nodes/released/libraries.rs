@@ -50,7 +50,7 @@ async fn released_python_package_passes_its_cluster_tests() -> anyhow::Result<()
     let enrolment = Some("test_own_keys.py").filter(|file| package.join("tests/cluster").join(file).exists());
     for tests in ["test_credentials.py"].into_iter().chain(enrolment) {
         let cluster = ClusterPlan::of(1).secured().access(&rules(), &[]).start().await?;
-        let certificates = cluster.certificates()?.folder().display().to_string();
+        let certificates = cluster.certificates()?.directory().display().to_string();
         let variables = [("ROLLCALL_CERTIFICATES", certificates.as_str()), ("ROLLCALL_CLI", &cli)];
         python::run_in(&package, &cluster, tests, "pytest, cryptography", &variables).await?;
         cluster.finish().await?;
@@ -80,7 +80,7 @@ async fn released_javascript_package_passes_its_cluster_tests() -> anyhow::Resul
     let modules = modules.display().to_string();
     for tests in ["credentials.test.js"].into_iter().chain(enrolment) {
         let cluster = ClusterPlan::of(1).secured().access(&rules(), &[]).start().await?;
-        let certificates = cluster.certificates()?.folder().display().to_string();
+        let certificates = cluster.certificates()?.directory().display().to_string();
         let ca = format!("{certificates}/ca.pem");
         let variables = [
             ("NODE_EXTRA_CA_CERTS", ca.as_str()),

@@ -225,7 +225,7 @@ async fn device_enrols_with_a_console_token_and_events_arrive_live() -> anyhow::
     tab.click("Create token").await?;
     let command = tab.text_of("dialog p + .code pre").await?;
     tab.click("Close").await?;
-    let directory = fixture.scratch.folder("phone")?;
+    let directory = fixture.scratch.directory("phone")?;
     // The function replaces the shell, so that the agent ends with the test.
     let script = format!(r#"cd "$0"; agent=$1; rollcall-agent() {{ exec "$agent" "$@"; }}; {command}"#);
     let arguments = [Path::new("-c"), Path::new(&script), &directory, &binaries().await?.agent];

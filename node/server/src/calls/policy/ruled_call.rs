@@ -376,10 +376,10 @@ impl RuledCall {
     /// Processes the result of an attempt: updates the breakers, applies fallbacks and records a
     /// sample. A fallback may replace `result` or request another call.
     pub(in crate::calls) fn ended(&mut self, result: &mut Result<Reply, Failure>, now: Instant) -> Next {
-        let told = has_failed(result, self.time_allowed).filter(|_| !self.is_dry_run);
+        let is_failure = has_failed(result, self.time_allowed).filter(|_| !self.is_dry_run);
         for (at, breaker, admitted_as) in std::mem::take(&mut self.breakers) {
             let rule = &self.chain.breakers[at];
-            if breaker.ended(&rule.does, admitted_as, told, self.states.since(now)) {
+            if breaker.ended(&rule.does, admitted_as, is_failure, self.states.since(now)) {
                 tracing::warn!(
                     group = &*self.group,
                     rule = &*rule.name,

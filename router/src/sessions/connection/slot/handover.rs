@@ -18,13 +18,13 @@ use crate::{
 
 impl LiveSession {
     /// Returns `true` if the device attached while its previous connection was in use.
-    fn has_moved_here(&self) -> bool {
+    fn is_handover(&self) -> bool {
         self.resume_report.as_ref().is_some_and(|report| !report.lists_all())
     }
 
     /// Returns `true` if a call may have to queue although the device seems to have room.
     pub(crate) fn is_in_handover(&self, now: Instant) -> bool {
-        self.has_moved_here() && now < self.since + limits::HANDOVER
+        self.is_handover() && now < self.since + limits::HANDOVER
     }
 }
 
@@ -38,7 +38,7 @@ impl OpenSlot {
 
     /// Queues a call that the device has refused as busy. Returns `false` if the call has to fail.
     pub(super) fn requeue(&mut self, tag: Tag, inbox: &mut FrameContext<'_>) -> bool {
-        let requeued = if self.live.has_moved_here() { self.device.requeue(tag, inbox.now) } else { None };
+        let requeued = if self.live.is_handover() { self.device.requeue(tag, inbox.now) } else { None };
         let Some(reserved) = requeued else { return false };
         inbox.outbox.drop_payload((self.live.slot, tag));
         self.drop_result(tag, inbox.receiving);
@@ -52,7 +52,7 @@ impl OpenSlot {
 
     /// Sends the calls that [`Self::requeue`] has queued.
     pub(crate) fn retry_busy(&mut self, now: Instant, outbox: &mut Outbox, effects: &mut Effects) {
-        if self.live.has_moved_here() {
+        if self.live.is_handover() {
             self.device.release_all();
             self.promote(now, outbox, effects);
             self.publish();
