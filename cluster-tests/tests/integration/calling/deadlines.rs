@@ -234,7 +234,9 @@ async fn connect_wait_counts_against_timeout() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn late_reply_is_counted_and_frees_capacity() -> anyhow::Result<()> {
-    let cluster = CLUSTER.acquire().await?;
+    // The counter covers the whole node, so other tests' expired calls would raise it in the shared
+    // cluster.
+    let cluster = ClusterPlan::of(2).start().await?;
     let (holder, caller) = (&cluster.nodes[1], &cluster.nodes[0]);
     let (mut device, _) =
         RawDevice::attached(&holder.device_url(), &RawProfile::new("tardy", "tardy")).await?;
