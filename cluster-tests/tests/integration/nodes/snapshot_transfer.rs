@@ -33,8 +33,12 @@ async fn new_node_installs_snapshot_during_device_churn() -> anyhow::Result<()> 
     let mut cluster = ClusterPlan::of(3).start().await?;
     let leader = cluster.leader(HEAL_TIMEOUT).await?;
     fill_log(&leader).await?;
-    let copy = leader.logs().join("built.backup");
-    run_cli(&leader, &["snapshot", "save", "--stale", &copy.display().to_string()]).await?;
+    // Leadership can move under this load, so every node must compact its log.
+    cluster.caught_up(HEAL_TIMEOUT).await?;
+    for node in cluster.running() {
+        let copy = node.logs().join(format!("{}.backup", node.name));
+        run_cli(&node, &["snapshot", "save", "--stale", &copy.display().to_string()]).await?;
+    }
 
     let newcomer = cluster.add_node()?;
     newcomer.start()?;
