@@ -286,9 +286,14 @@ impl Peers {
         }
         match &peer.report {
             Some(report) => {
-                // A slow leader is better than one that nobody can use.
-                let is_eligible = report.has_healthy_disk()
-                    || (cause == StepDownCause::Unreachable && !report.is_data_lost);
+                let is_eligible = match cause {
+                    StepDownCause::Impaired => report.has_healthy_disk(),
+                    // A slow leader is better than one that nobody can use.
+                    StepDownCause::Unreachable => !report.is_data_lost,
+                    // An impaired successor would step down again. Only a usable leader can require a
+                    // lease of it, because a failed leader may be the reason that it has none.
+                    StepDownCause::FewerConnections => report.has_healthy_disk() && report.is_serving,
+                };
                 // Against a usable leader, only clear paths count. Otherwise a lossy node would take over
                 // whenever it notices the loss later than the leader does.
                 let usable =
@@ -339,6 +344,10 @@ mod tests {
         Report { clear: connected.clone(), connected, ..Report::default() }
     }
 
+    fn serving_with(nodes: &[u64]) -> Report {
+        Report { is_serving: true, ..connected_to(nodes) }
+    }
+
     fn respond(peers: &mut Peers, node: u64, report: Option<Report>) {
         peers.responded(NodeId(node), report, ProbeTime::default(), NOW);
     }
@@ -364,13 +373,23 @@ mod tests {
     fn leader_yields_to_voter_with_more_connections_but_not_to_an_equal() {
         let mut peers = of_three();
         peers.requested(NodeId(2), NOW);
-        respond(&mut peers, 2, Some(connected_to(&[1])));
+        respond(&mut peers, 2, Some(serving_with(&[1])));
         assert_eq!(cause(&peers, false), None, "node 3 is down for everyone");
-        respond(&mut peers, 2, Some(Report { clear: [NodeId(1)].into(), ..connected_to(&[1, 3]) }));
+        respond(&mut peers, 2, Some(Report { clear: [NodeId(1)].into(), ..serving_with(&[1, 3]) }));
         assert_eq!(cause(&peers, false), None, "node 3 loses packets");
-        respond(&mut peers, 2, Some(connected_to(&[1, 3])));
+        respond(&mut peers, 2, Some(serving_with(&[1, 3])));
         let successor = Successor { node: NodeId(2), cause: StepDownCause::FewerConnections };
         assert_eq!(peers.successor(false, NOW), Some(successor));
+    }
+
+    #[test]
+    fn only_a_failed_leader_yields_to_a_voter_that_is_not_serving() {
+        let mut peers = of_three();
+        respond(&mut peers, 2, Some(Report { is_serving: false, ..connected_to(&[1, 3]) }));
+        assert_eq!(cause(&peers, false), Some(StepDownCause::Unreachable));
+        peers.requested(NodeId(2), NOW);
+        assert_eq!(cause(&peers, false), None);
+        assert_eq!(cause(&peers, true), Some(StepDownCause::Impaired));
     }
 
     #[test]
