@@ -79,9 +79,9 @@ async fn call_is_refused_only_when_every_queue_is_full() {
             Agent::attached(cluster.router(1), "small", 1).await,
             Agent::attached(cluster.router(1), "large", 50).await,
         ];
-        let room = 51 + 2 * limits::DEVICE_QUEUE as u64;
-        let _accepted: Vec<_> = (0..room).map(|_| invoke(cluster.router(1), call.clone())).collect();
-        wait_until("all calls are accepted", || cluster.router(1).device_calls() == room).await;
+        let max_calls = 51 + 2 * limits::DEVICE_QUEUE as u64;
+        let _accepted: Vec<_> = (0..max_calls).map(|_| invoke(cluster.router(1), call.clone())).collect();
+        wait_until("all calls are accepted", || cluster.router(1).device_calls() == max_calls).await;
         assert_eq!(failure(invoke(cluster.router(1), call)).await.reason, Reason::QueueFull);
     }
 }

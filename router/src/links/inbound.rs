@@ -154,14 +154,14 @@ impl InboundLink {
         if state.outbox.queued() > 2 * limits::LINK_CALLS {
             return Err("the origin node is not reading its replies");
         }
-        let room = state.calls.len() < limits::LINK_CALLS;
+        let has_capacity = state.calls.len() < limits::LINK_CALLS;
         let Entry::Vacant(vacant) = state.calls.entry(call_id) else { return Err("duplicate call ID") };
         let refusal = if expected.max(arrived) > self.max_payload_bytes {
             Some(Failure::not_executed(
                 Reason::PayloadTooLarge,
                 "the payload exceeds the size limit of the device's node",
             ))
-        } else if !room {
+        } else if !has_capacity {
             Some(Failure::not_executed(
                 Reason::Overloaded,
                 "the device's node has too many forwarded calls in flight",

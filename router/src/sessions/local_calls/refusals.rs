@@ -28,11 +28,11 @@ pub(super) enum Fitness {
 impl<R: Registrar> LocalCalls<R> {
     pub(super) fn fitness(&self, live: &LiveSession, mismatch: Option<Mismatch>) -> Fitness {
         let load = live.load();
-        let room = live.profile.capacity.max(1) as usize + self.table.context.config.device_queue;
+        let max_calls = live.profile.capacity.max(1) as usize + self.table.context.config.device_queue;
         match load.intake {
             _ if mismatch.is_some() => Fitness::Unsuitable,
             Intake::Nothing => Fitness::Unusable,
-            Intake::Calls if load.calls as usize >= room => Fitness::QueueFull,
+            Intake::Calls if load.calls as usize >= max_calls => Fitness::QueueFull,
             Intake::Calls if load.has_capacity() => Fitness::Ready,
             Intake::Calls => Fitness::Busy,
         }

@@ -95,11 +95,11 @@ impl RecentResults {
         let command = self.0.remove(at).and_then(|entry| entry.command);
         let known = Known::Result(Box::new(result.clone()));
         self.0.push_back(Entry { id, command, known, until: Some(now + IDEMPOTENT_FOR) });
-        let mut room = MQTT_RECENT_RESULT_BYTES;
+        let mut free_bytes = MQTT_RECENT_RESULT_BYTES;
         for entry in self.0.iter_mut().rev() {
             if let Known::Result(result) = &entry.known {
-                match room.checked_sub(prost::Message::encoded_len(&**result)) {
-                    Some(rest) => room = rest,
+                match free_bytes.checked_sub(prost::Message::encoded_len(&**result)) {
+                    Some(rest) => free_bytes = rest,
                     None => entry.known = Known::Lost,
                 }
             }
