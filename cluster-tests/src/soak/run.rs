@@ -178,6 +178,7 @@ impl Soak {
         let begun = Instant::now();
         self.churn(self.churn, &cluster, &targets, &mut progress, &mut rng).await?;
         let churn = begun.elapsed();
+        eprintln!("failed calls by reason, including the warm-up: {:?}", targets.tally.failures());
         let stalled = targets.tally.stalled(churn.max(STEADY_CHURN) / 3);
         let after = idle_usage(&cluster, targets.survivor(), self.quiet).await?;
         let soaked = SoakReport {

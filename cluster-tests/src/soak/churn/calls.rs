@@ -123,7 +123,7 @@ async fn one(targets: Arc<Targets>, mode: CallMode, number: u64, devices: u32) {
             }
         }
         Err(error) if error.reason == Reason::Deadline => targets.tally.add(ChurnEvent::Late),
-        Err(_) => targets.tally.add(ChurnEvent::Failed),
+        Err(error) => targets.tally.add_failure(error.reason),
     }
 }
 

@@ -8,6 +8,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use rollcall_proto::api::Reason;
 
 /// A kind of churn event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -134,9 +135,14 @@ impl fmt::Display for ChurnEvent {
     }
 }
 
-/// The count and the latest time of each event kind.
+/// Counters that all clients of the workload share.
 #[derive(Debug, Default)]
-pub(in crate::soak) struct Tally(Mutex<BTreeMap<ChurnEvent, (u64, Instant)>>);
+pub(in crate::soak) struct Tally {
+    /// The count and the latest time of each event kind.
+    events: Mutex<BTreeMap<ChurnEvent, (u64, Instant)>>,
+    /// The count of [`ChurnEvent::Failed`] by reason, over the whole run.
+    failures: Mutex<BTreeMap<Reason, u64>>,
+}
 
 impl Tally {
     pub(in crate::soak) fn add(&self, event: ChurnEvent) {
@@ -144,25 +150,34 @@ impl Tally {
     }
 
     pub(in crate::soak) fn add_many(&self, event: ChurnEvent, count: u64) {
-        let mut counted = self.0.lock();
+        let mut counted = self.events.lock();
         let before = counted.get(&event).map_or(0, |(count, _)| *count);
         counted.insert(event, (before + count, Instant::now()));
     }
 
+    pub(in crate::soak) fn add_failure(&self, reason: Reason) {
+        self.add(ChurnEvent::Failed);
+        *self.failures.lock().entry(reason).or_default() += 1;
+    }
+
+    pub(in crate::soak) fn failures(&self) -> BTreeMap<Reason, u64> {
+        self.failures.lock().clone()
+    }
+
     /// Returns whether every event kind has been recorded.
     pub(in crate::soak) fn is_complete(&self) -> bool {
-        self.0.lock().len() == ChurnEvent::ALL.len()
+        self.events.lock().len() == ChurnEvent::ALL.len()
     }
 
     /// Returns the event kinds that have occurred, but not within `period`.
     pub(in crate::soak) fn stalled(&self, period: Duration) -> Vec<ChurnEvent> {
-        let counted = self.0.lock();
+        let counted = self.events.lock();
         counted.iter().filter(|(_, (_, at))| at.elapsed() > period).map(|(event, _)| *event).collect()
     }
 
     /// Returns the count of every event kind, including zeros, and resets the counters.
     pub(in crate::soak) fn take(&self) -> BTreeMap<ChurnEvent, u64> {
-        let counted = std::mem::take(&mut *self.0.lock());
+        let counted = std::mem::take(&mut *self.events.lock());
         let count = |event| counted.get(&event).map_or(0, |(count, _)| *count);
         ChurnEvent::ALL.into_iter().map(|event| (event, count(event))).collect()
     }
