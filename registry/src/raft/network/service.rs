@@ -3,7 +3,7 @@
 use std::pin::Pin;
 
 use futures::{Stream, StreamExt};
-use openraft::raft::TransferLeaderRequest;
+use openraft::raft::{TransferLeaderError, TransferLeaderRequest};
 use rollcall_proto::peer::{self, raft_service_server::RaftService};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -136,6 +136,10 @@ impl RaftService for RaftServer {
         if to == consensus.member_id().node.0 {
             match &accepted {
                 Ok(()) => tracing::info!(%leader, "taking over leadership"),
+                // The leader repeats its request, so a copy can arrive after the election has begun.
+                Err(TransferLeaderError::VoteChanged { .. }) => {
+                    tracing::debug!(%leader, "ignoring an outdated leadership transfer")
+                }
                 Err(error) => tracing::info!(%leader, ?error, "cannot take over leadership"),
             }
         }
