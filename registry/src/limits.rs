@@ -410,6 +410,8 @@ pub const PROBE_ROUND_TRIPS_KEPT: usize = 8;
 /// A connection counts as broken after this long without a probe or its response. It also exceeds
 /// [`LEASE_HEARTBEAT`], because a version without probes sends only heartbeats.
 pub const PEER_SILENT: Duration = Duration::from_millis(1_500);
+/// A leader considers a path broken after this much silence. A shorter silence may be only TCP's backoff.
+pub const PATH_BROKEN: Duration = Duration::from_secs(4);
 /// How long late probes and interruptions count against the path to a peer. A node that has given up
 /// its lease for them serves again at most this long after the fault.
 pub const FLAP_WINDOW: Duration = Duration::from_secs(15);
