@@ -410,7 +410,8 @@ pub const PROBE_ROUND_TRIPS_KEPT: usize = 8;
 /// A connection counts as broken after this long without a probe or its response. It also exceeds
 /// [`LEASE_HEARTBEAT`], because a version without probes sends only heartbeats.
 pub const PEER_SILENT: Duration = Duration::from_millis(1_500);
-/// A leader considers a path broken after this much silence. A shorter silence may be only TCP's backoff.
+/// After this much silence on a path, a leader yields even to a voter with signs of packet loss. It
+/// exceeds [`PEER_SILENT`], because a shorter silence may be only the backoff of TCP.
 pub const PATH_BROKEN: Duration = Duration::from_secs(4);
 /// How long late probes and interruptions count against the path to a peer. A node that has given up
 /// its lease for them serves again at most this long after the fault.
