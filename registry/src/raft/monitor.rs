@@ -12,7 +12,10 @@ use crate::{
     health::{
         Health,
         path::ProbeTime,
-        peers::{Report, StepDownCause, Successor},
+        peers::{
+            Report,
+            successor::{StepDownCause, Successor},
+        },
     },
     limits::{
         DATA_DIR_CHECK, HAND_OVER_TIMEOUT, LEADER_TASKS_EVERY, PADDED_PROBE_INTERVAL, PEER_CONNECT_TIMEOUT,

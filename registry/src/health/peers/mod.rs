@@ -1,5 +1,7 @@
 //! The results of this node's probes and the decisions that depend on them, free of I/O.
 
+pub(crate) mod successor;
+
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
@@ -12,8 +14,8 @@ use super::{
 use crate::{
     clock::BootInstant,
     limits::{
-        CLOCK_SAMPLE_LIFETIME, DISK_HEALTHY, FLAP_WINDOW, LEASE_FRESH, PATH_BROKEN, PEER_REPORT_FRESH,
-        PEER_SILENT, PROBE_ROUND_TRIPS_KEPT,
+        CLOCK_SAMPLE_LIFETIME, DISK_HEALTHY, FLAP_WINDOW, PEER_REPORT_FRESH, PEER_SILENT,
+        PROBE_ROUND_TRIPS_KEPT,
     },
     model::ids::{NodeId, UnixMillis},
 };
@@ -66,24 +68,6 @@ impl Peer {
     fn recent_report(&self, now: BootInstant) -> Option<&Report> {
         self.report.as_ref().filter(|_| self.is_reachable(now))
     }
-}
-
-/// A voter that should take over as the leader.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Successor {
-    pub(crate) node: NodeId,
-    pub(crate) cause: StepDownCause,
-}
-
-/// Why a leader steps down.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum StepDownCause {
-    /// Its storage or its network has failed.
-    Impaired,
-    /// Too few voters can reach it to form a majority.
-    Unreachable,
-    /// A majority can use it, but more voters could use the successor.
-    FewerConnections,
 }
 
 /// What this node has observed about the other members.
@@ -264,69 +248,6 @@ impl Peers {
         reports.any(|report| report.disk_latency >= DISK_HEALTHY)
     }
 
-    /// Returns the voter to which this node, as the leader, should transfer leadership, if any.
-    ///
-    /// Each voter is rated by the number of voters that could use it as their leader. A successor
-    /// needs a majority, and a higher rating than this node unless this node has failed.
-    pub(crate) fn successor(&self, has_failed: bool, now: BootInstant) -> Option<Successor> {
-        let own_rating = 1 + self.count_voters(|peer| peer.is_connected(now));
-        let (cause, to_exceed) = if has_failed {
-            (StepDownCause::Impaired, 0)
-        } else if self.is_majority(own_rating) {
-            let ratings =
-                self.other_voters().filter_map(|(node, _)| Some((self.better_rating(node, now)?, node)));
-            return ratings.max().map(|(_, node)| Successor { node, cause: StepDownCause::FewerConnections });
-        } else {
-            (StepDownCause::Unreachable, own_rating)
-        };
-        let (rating, node) = self
-            .other_voters()
-            .filter_map(|(node, peer)| Some((self.rating(peer, cause, now)?, node)))
-            .max()?;
-        (rating > to_exceed && self.is_majority(rating)).then_some(Successor { node, cause })
-    }
-
-    /// Returns the number of voters that could use `peer` instead of this unusable leader, or `None` if
-    /// it is not a candidate.
-    fn rating(&self, peer: &Peer, cause: StepDownCause, now: BootInstant) -> Option<usize> {
-        if !peer.is_reachable(now) {
-            return None;
-        }
-        match &peer.report {
-            Some(report) => {
-                // A slow leader is better than one that nobody can use.
-                let is_eligible = report.has_healthy_disk()
-                    || (cause == StepDownCause::Unreachable && !report.is_data_lost);
-                is_eligible.then(|| 1 + report.connected.intersection(&self.voters).count())
-            }
-            // Without a report, assume that the voters that this node reaches can reach each other.
-            None => Some(self.count_voters(|peer| peer.is_reachable(now))),
-        }
-    }
-
-    /// If `node` would be better than this usable leader, returns its numbers of connected and of clear
-    /// paths to other voters.
-    ///
-    /// A broken path outweighs packet loss, because signs of loss outlast the loss itself. Nodes notice
-    /// loss at different times, so it counts only if the evidence against this node is unambiguous.
-    fn better_rating(&self, node: NodeId, now: BootInstant) -> Option<(usize, usize)> {
-        // An impaired successor would step down again. A single report does not prove an impairment,
-        // because on a slow link a lease stops being fresh shortly before each renewal.
-        let has_served = is_within(self.peers[&node].served, LEASE_FRESH, now);
-        let report = self.report(node, now).filter(|it| has_served && it.has_healthy_disk())?;
-        let connected = report.connected.intersection(&self.voters).count();
-        let confirms = |other: &&NodeId| self.report(**other, now).is_none_or(|it| it.clear.contains(&node));
-        let clear = report.clear.intersection(&self.voters).filter(confirms).count();
-
-        let own_unbroken = self.count_voters(|peer| peer.had_contact(PATH_BROKEN, now));
-        let own_faultless = self.count_voters(|peer| peer.is_connected(now) && !peer.path.is_faulty(now));
-        let third_voters = || self.other_voters().filter(|(other, _)| *other != node);
-        let reaches_as_many = third_voters().filter(|(other, _)| report.connected.contains(other)).count()
-            >= third_voters().filter(|(_, peer)| peer.had_contact(PEER_SILENT, now)).count();
-        let has_less_loss = clear > own_faultless && self.is_majority(1 + clear);
-        (connected > own_unbroken || (reaches_as_many && has_less_loss)).then_some((connected, clear))
-    }
-
     /// Returns what the wall clocks of the other voters read at `now`.
     pub(crate) fn voter_clocks(&self, now: BootInstant) -> Vec<UnixMillis> {
         let clock = |peer: &Peer| {
@@ -341,11 +262,6 @@ impl Peers {
         self.peers.iter().filter(|(node, _)| self.voters.contains(node)).map(|(node, peer)| (*node, peer))
     }
 
-    /// Counts the other voters that satisfy `predicate`.
-    fn count_voters(&self, predicate: impl Fn(&Peer) -> bool) -> usize {
-        self.other_voters().filter(|(_, peer)| predicate(peer)).count()
-    }
-
     fn is_majority(&self, voters: usize) -> bool {
         voters > self.voters.len() / 2
     }
@@ -355,138 +271,23 @@ impl Peers {
 mod tests {
     use super::*;
 
-    const NOW: BootInstant = BootInstant::from_millis(10_000);
+    pub(super) const NOW: BootInstant = BootInstant::from_millis(10_000);
 
     /// Returns the table of node 1 in a cluster of three voters.
-    fn of_three() -> Peers {
+    pub(super) fn of_three() -> Peers {
         let members = [1, 2, 3].map(NodeId);
         let mut peers = Peers::default();
         peers.set_members(NodeId(1), &members, members.into());
         peers
     }
 
-    fn connected_to(nodes: &[u64]) -> Report {
+    pub(super) fn connected_to(nodes: &[u64]) -> Report {
         let connected: BTreeSet<_> = nodes.iter().copied().map(NodeId).collect();
         Report { clear: connected.clone(), connected, ..Report::default() }
     }
 
-    fn serving_with(nodes: &[u64]) -> Report {
-        Report { is_serving: true, ..connected_to(nodes) }
-    }
-
-    fn respond(peers: &mut Peers, node: u64, report: Option<Report>) {
+    pub(super) fn respond(peers: &mut Peers, node: u64, report: Option<Report>) {
         peers.responded(NodeId(node), report, ProbeTime::default(), NOW);
-    }
-
-    /// Records contact with `node` over a path on which every second probe is late.
-    fn respond_with_loss(peers: &mut Peers, node: u64, report: &Report, at: BootInstant) {
-        for probe in 0..31 {
-            let time =
-                ProbeTime { round_trip: Duration::from_millis(probe % 2 * 200), ..ProbeTime::default() };
-            peers.responded(NodeId(node), Some(report.clone()), time, at);
-        }
-        peers.requested(NodeId(node), at);
-    }
-
-    fn cause(peers: &Peers, has_failed: bool) -> Option<StepDownCause> {
-        peers.successor(has_failed, NOW).map(|successor| successor.cause)
-    }
-
-    #[test]
-    fn leader_that_receives_no_requests_steps_down() {
-        for reports in [[Some(connected_to(&[3])), Some(connected_to(&[2]))], [None, None]] {
-            let mut peers = of_three();
-            for (node, report) in [2, 3].into_iter().zip(reports) {
-                respond(&mut peers, node, report);
-            }
-            assert_eq!(cause(&peers, false), Some(StepDownCause::Unreachable));
-            peers.requested(NodeId(2), NOW);
-            assert_eq!(cause(&peers, false), None);
-        }
-    }
-
-    #[test]
-    fn leader_yields_to_voter_with_more_connections_but_not_to_an_equal() {
-        let mut peers = of_three();
-        peers.requested(NodeId(2), NOW);
-        respond(&mut peers, 2, Some(serving_with(&[1])));
-        assert_eq!(cause(&peers, false), None, "node 3 is down for everyone");
-        respond_with_loss(&mut peers, 3, &Report::default(), BootInstant::from_millis(8_000));
-        respond(&mut peers, 2, Some(Report { clear: [NodeId(1)].into(), ..serving_with(&[1, 3]) }));
-        assert_eq!(cause(&peers, false), None, "node 3 loses packets");
-        respond(&mut peers, 2, Some(serving_with(&[1, 3])));
-        let successor = Successor { node: NodeId(2), cause: StepDownCause::FewerConnections };
-        assert_eq!(peers.successor(false, NOW), Some(successor));
-    }
-
-    #[test]
-    fn leader_with_a_broken_path_yields_despite_signs_of_loss_at_the_successor() {
-        let mut peers = of_three();
-        respond_with_loss(&mut peers, 3, &Report::default(), BootInstant::from_millis(5_000));
-        respond_with_loss(&mut peers, 2, &Report { clear: BTreeSet::new(), ..serving_with(&[1, 3]) }, NOW);
-        assert_eq!(cause(&peers, false), Some(StepDownCause::FewerConnections));
-    }
-
-    #[test]
-    fn leader_with_signs_of_loss_does_not_yield_to_a_voter_with_a_broken_path() {
-        let cause_with = |reports: [&[u64]; 2]| {
-            let mut peers = of_three();
-            for (node, connected) in [2, 3].into_iter().zip(reports) {
-                respond_with_loss(&mut peers, node, &serving_with(connected), NOW);
-            }
-            cause(&peers, false)
-        };
-        assert_eq!(cause_with([&[1], &[1]]), None);
-        assert_eq!(cause_with([&[3], &[2]]), Some(StepDownCause::FewerConnections));
-    }
-
-    #[test]
-    fn path_of_a_successor_is_clear_only_if_both_ends_agree() {
-        let mut peers = of_three();
-        peers.requested(NodeId(2), NOW);
-        respond(&mut peers, 2, Some(serving_with(&[1, 3])));
-        respond_with_loss(&mut peers, 3, &Report::default(), NOW);
-        assert_eq!(cause(&peers, false), None);
-        respond(&mut peers, 3, Some(connected_to(&[2])));
-        assert_eq!(cause(&peers, false), Some(StepDownCause::FewerConnections));
-    }
-
-    #[test]
-    fn successor_stays_eligible_during_a_late_lease_renewal() {
-        let cause_with = |served_at| {
-            let mut peers = of_three();
-            let served_at = BootInstant::from_millis(served_at);
-            peers.responded(NodeId(2), Some(serving_with(&[1, 3])), ProbeTime::default(), served_at);
-            respond(&mut peers, 2, Some(connected_to(&[1, 3])));
-            peers.requested(NodeId(2), NOW);
-            cause(&peers, false)
-        };
-        assert_eq!(cause_with(9_500), Some(StepDownCause::FewerConnections));
-        assert_eq!(cause_with(8_000), None);
-    }
-
-    #[test]
-    fn only_a_failed_leader_yields_to_a_voter_that_is_not_serving() {
-        let mut peers = of_three();
-        respond(&mut peers, 2, Some(Report { is_serving: false, ..connected_to(&[1, 3]) }));
-        assert_eq!(cause(&peers, false), Some(StepDownCause::Unreachable));
-        peers.requested(NodeId(2), NOW);
-        assert_eq!(cause(&peers, false), None);
-        assert_eq!(cause(&peers, true), Some(StepDownCause::Impaired));
-    }
-
-    #[test]
-    fn slow_disks_elsewhere_are_no_alternative() {
-        let mut peers = of_three();
-        let slow = Report { disk_latency: DISK_HEALTHY, ..connected_to(&[1, 2, 3]) };
-        respond(&mut peers, 2, Some(slow.clone()));
-        respond(&mut peers, 3, Some(slow));
-        assert_eq!(cause(&peers, true), None);
-        respond(&mut peers, 2, Some(connected_to(&[1, 3])));
-        assert!(!peers.has_healthy_majority(NOW));
-        respond(&mut peers, 3, Some(connected_to(&[1, 2])));
-        assert!(peers.has_healthy_majority(NOW));
-        assert_eq!(cause(&peers, true), Some(StepDownCause::Impaired));
     }
 
     #[test]
