@@ -245,6 +245,7 @@ impl Health {
             disk_latency,
             write_pending,
             is_serving: self.lease.remaining(now) > LEASE_FRESH && self.impairment().is_none(),
+            in_contact: self.with_peers(|peers, now| peers.in_contact(now)),
             connected: self.with_peers(|peers, now| peers.connected(now)),
             clear: self.with_peers(|peers, now| peers.clear(now)),
             is_data_lost: self.is_data_lost(),

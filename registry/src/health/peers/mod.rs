@@ -28,6 +28,7 @@ pub(crate) struct Report {
     pub(crate) disk_latency: Duration,
     pub(crate) write_pending: Duration,
     pub(crate) is_serving: bool,
+    pub(crate) in_contact: BTreeSet<NodeId>,
     pub(crate) connected: BTreeSet<NodeId>,
     pub(crate) clear: BTreeSet<NodeId>,
     pub(crate) is_data_lost: bool,
@@ -148,6 +149,15 @@ impl Peers {
     /// Returns the latest report of `node`, if it is reachable.
     pub(crate) fn report(&self, node: NodeId, now: BootInstant) -> Option<&Report> {
         self.peers.get(&node)?.recent_report(now)
+    }
+
+    /// Returns the members with which requests currently succeed in both directions.
+    pub(crate) fn in_contact(&self, now: BootInstant) -> BTreeSet<NodeId> {
+        self.peers
+            .iter()
+            .filter(|(_, peer)| peer.had_contact(PEER_SILENT, now))
+            .map(|(node, _)| *node)
+            .collect()
     }
 
     /// Returns the members with which this node has steady connections in both directions.
@@ -283,7 +293,7 @@ mod tests {
 
     pub(super) fn connected_to(nodes: &[u64]) -> Report {
         let connected: BTreeSet<_> = nodes.iter().copied().map(NodeId).collect();
-        Report { clear: connected.clone(), connected, ..Report::default() }
+        Report { in_contact: connected.clone(), clear: connected.clone(), connected, ..Report::default() }
     }
 
     pub(super) fn respond(peers: &mut Peers, node: u64, report: Option<Report>) {

@@ -1,5 +1,7 @@
 //! Decides whether a leader should transfer leadership, and to which voter.
 
+use std::collections::BTreeSet;
+
 use super::{Peer, Peers};
 use crate::{
     clock::BootInstant,
@@ -22,44 +24,46 @@ pub(crate) enum StepDownCause {
     Impaired,
     /// Too few voters can reach it to form a majority.
     Unreachable,
-    /// A majority can use it, but more voters could use the successor.
+    /// The successor has fewer broken or lossy paths to the other voters.
     FewerConnections,
 }
 
 impl Peers {
     /// Returns the voter to which this node, as the leader, should transfer leadership, if any.
-    ///
-    /// Each voter is rated by the number of voters that could use it as their leader. A successor
-    /// needs a majority, and a higher rating than this node unless this node has failed.
     pub(crate) fn successor(&self, has_failed: bool, now: BootInstant) -> Option<Successor> {
-        let own_rating = 1 + self.count_voters(|peer| peer.is_connected(now));
-        let (cause, to_exceed) = if has_failed {
-            (StepDownCause::Impaired, 0)
-        } else if self.is_majority(own_rating) {
+        if has_failed {
+            return self.replacement(StepDownCause::Impaired, now);
+        }
+        let is_usable = self.is_majority(1 + self.count_voters(|peer| peer.is_connected(now)));
+        let replacement = if is_usable { None } else { self.replacement(StepDownCause::Unreachable, now) };
+        replacement.or_else(|| {
             let ratings =
                 self.other_voters().filter_map(|(node, _)| Some((self.better_rating(node, now)?, node)));
-            return ratings.max().map(|(_, node)| Successor { node, cause: StepDownCause::FewerConnections });
-        } else {
-            (StepDownCause::Unreachable, own_rating)
-        };
-        let (rating, node) = self
-            .other_voters()
-            .filter_map(|(node, peer)| Some((self.rating(peer, cause, now)?, node)))
-            .max()?;
-        (rating > to_exceed && self.is_majority(rating)).then_some(Successor { node, cause })
+            ratings.max().map(|(_, node)| Successor { node, cause: StepDownCause::FewerConnections })
+        })
     }
 
-    /// Returns the number of voters that could use `peer` instead of this unusable leader, or `None` if
+    /// Returns the voter that most voters could use instead of this unusable leader, if they are a majority.
+    fn replacement(&self, cause: StepDownCause, now: BootInstant) -> Option<Successor> {
+        let ratings =
+            self.other_voters().filter_map(|(node, _)| Some((self.rating(node, cause, now)?, node)));
+        let (rating, node) = ratings.max()?;
+        self.is_majority(rating).then_some(Successor { node, cause })
+    }
+
+    /// Returns the number of voters that could use `node` instead of this unusable leader, or `None` if
     /// it is not a candidate.
-    fn rating(&self, peer: &Peer, cause: StepDownCause, now: BootInstant) -> Option<usize> {
-        if !peer.is_reachable(now) {
-            return None;
-        }
+    fn rating(&self, node: NodeId, cause: StepDownCause, now: BootInstant) -> Option<usize> {
+        let peer = self.peers.get(&node).filter(|peer| peer.is_reachable(now))?;
         match &peer.report {
             Some(report) => {
-                // A slow leader is better than one that nobody can use.
-                let is_eligible = report.has_healthy_disk()
-                    || (cause == StepDownCause::Unreachable && !report.is_data_lost);
+                let is_eligible = if cause == StepDownCause::Unreachable {
+                    // A slow leader is better than one that nobody can use. One with more broken paths
+                    // would transfer leadership back.
+                    !report.is_data_lost && self.reaches_as_many(node, &report.in_contact, now)
+                } else {
+                    report.has_healthy_disk()
+                };
                 is_eligible.then(|| 1 + report.connected.intersection(&self.voters).count())
             }
             // Without a report, assume that the voters that this node reaches can reach each other.
@@ -67,7 +71,7 @@ impl Peers {
         }
     }
 
-    /// If `node` would be better than this usable leader, returns its numbers of connected and of clear
+    /// If `node` would be better than this leader, returns its numbers of connected and of clear
     /// paths to other voters.
     ///
     /// A broken path outweighs packet loss, because signs of loss outlast the loss itself. Nodes notice
@@ -77,17 +81,25 @@ impl Peers {
         // because on a slow link a lease stops being fresh shortly before each renewal.
         let has_served = is_within(self.peers[&node].served, LEASE_FRESH, now);
         let report = self.report(node, now).filter(|it| has_served && it.has_healthy_disk())?;
+        let in_contact = report.in_contact.intersection(&self.voters).count();
         let connected = report.connected.intersection(&self.voters).count();
         let confirms = |other: &&NodeId| self.report(**other, now).is_none_or(|it| it.clear.contains(&node));
         let clear = report.clear.intersection(&self.voters).filter(confirms).count();
 
         let own_unbroken = self.count_voters(|peer| peer.had_contact(PATH_BROKEN, now));
         let own_faultless = self.count_voters(|peer| peer.is_connected(now) && !peer.path.is_faulty(now));
+        let has_less_loss = clear > own_faultless
+            && self.is_majority(1 + clear)
+            && self.reaches_as_many(node, &report.connected, now);
+        let has_fewer_broken_paths = in_contact > own_unbroken && self.is_majority(1 + in_contact);
+        (has_fewer_broken_paths || has_less_loss).then_some((connected, clear))
+    }
+
+    /// Returns whether `node`, with paths to `reached`, reaches at least as many third voters as this node.
+    fn reaches_as_many(&self, node: NodeId, reached: &BTreeSet<NodeId>, now: BootInstant) -> bool {
         let third_voters = || self.other_voters().filter(|(other, _)| *other != node);
-        let reaches_as_many = third_voters().filter(|(other, _)| report.connected.contains(other)).count()
-            >= third_voters().filter(|(_, peer)| peer.had_contact(PEER_SILENT, now)).count();
-        let has_less_loss = clear > own_faultless && self.is_majority(1 + clear);
-        (connected > own_unbroken || (reaches_as_many && has_less_loss)).then_some((connected, clear))
+        third_voters().filter(|(other, _)| reached.contains(other)).count()
+            >= third_voters().filter(|(_, peer)| peer.had_contact(PEER_SILENT, now)).count()
     }
 
     /// Counts the other voters that satisfy `predicate`.
@@ -98,7 +110,7 @@ impl Peers {
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeSet, time::Duration};
+    use std::time::Duration;
 
     use super::*;
     use crate::{
@@ -124,6 +136,21 @@ mod tests {
             peers.responded(NodeId(node), Some(report.clone()), time, at);
         }
         peers.requested(NodeId(node), at);
+    }
+
+    /// Records contact with `node` over a path that has recovered from `interruptions`.
+    fn respond_after(interruptions: u64, peers: &mut Peers, node: u64, report: Report) {
+        for interruption in 1..=interruptions {
+            let at = BootInstant::from_millis(interruption * 3_000);
+            peers.responded(NodeId(node), Some(report.clone()), ProbeTime::default(), at);
+        }
+        respond(peers, node, Some(report));
+        peers.requested(NodeId(node), NOW);
+    }
+
+    /// Returns the report of a voter whose paths to `nodes` have just stopped flapping.
+    fn recovering_with(nodes: &[u64]) -> Report {
+        Report { connected: BTreeSet::new(), clear: BTreeSet::new(), ..serving_with(nodes) }
     }
 
     fn cause(peers: &Peers, has_failed: bool) -> Option<StepDownCause> {
@@ -176,6 +203,43 @@ mod tests {
         };
         assert_eq!(cause_with([&[1], &[1]]), None);
         assert_eq!(cause_with([&[3], &[2]]), Some(StepDownCause::FewerConnections));
+    }
+
+    #[test]
+    fn leader_with_a_broken_path_yields_to_a_voter_that_has_stopped_flapping() {
+        for interruptions in [0, 2] {
+            let mut peers = of_three();
+            respond_after(interruptions, &mut peers, 2, recovering_with(&[1, 3]));
+            assert_eq!(cause(&peers, false), Some(StepDownCause::FewerConnections));
+        }
+    }
+
+    #[test]
+    fn leader_that_has_stopped_flapping_does_not_yield_to_a_voter_with_a_broken_path() {
+        let cause_with = |reports: [&[u64]; 2]| {
+            let mut peers = of_three();
+            for (node, connected) in [2, 3].into_iter().zip(reports) {
+                respond_after(2, &mut peers, node, serving_with(connected));
+            }
+            cause(&peers, false)
+        };
+        assert_eq!(cause_with([&[1], &[1]]), None);
+        assert_eq!(cause_with([&[3], &[2]]), Some(StepDownCause::Unreachable));
+    }
+
+    #[test]
+    fn leader_of_five_prefers_the_steadiest_voter_that_bridges_its_broken_path() {
+        let members = [1, 2, 3, 4, 5].map(NodeId);
+        let mut peers = Peers::default();
+        peers.set_members(NodeId(1), &members, members.into());
+        let mut successor_after = |node, report| {
+            respond_after(0, &mut peers, node, report);
+            peers.successor(false, NOW).map(|successor| successor.node.0)
+        };
+        assert_eq!(successor_after(2, serving_with(&[1])), None, "node 2 has no majority either");
+        assert_eq!(successor_after(3, serving_with(&[1, 5])), None, "node 3 has as many broken paths");
+        assert_eq!(successor_after(4, recovering_with(&[1, 2, 3, 5])), Some(4));
+        assert_eq!(successor_after(2, serving_with(&[1, 3, 4, 5])), Some(2));
     }
 
     #[test]
