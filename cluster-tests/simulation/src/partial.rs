@@ -34,6 +34,10 @@ const LONGEST_STALL: Duration = Duration::from_millis(1_500);
 const STALL_DISK_DELAY: Duration = Duration::from_secs(3);
 /// How long a flapping node is connected, and the least time for which it is then cut off.
 const FLAP_PHASE: Duration = Duration::from_secs(2);
+/// Enough interruptions to make a node withdraw.
+const FLAPS_BEFORE_BREAK: usize = 3;
+/// The time for a leader to notice a broken link and to yield to the node that reaches both of its ends.
+const BRIDGE_LEADS_WITHIN: Duration = Duration::from_secs(10);
 
 /// The kind of a partial failure. Consecutive seeds cycle through all kinds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,10 +84,12 @@ pub enum PartialFailure {
     LargePacketsLost,
     /// Many packets between two nodes need retransmissions.
     LinkLossy,
+    /// One node stops flapping just as the link between the other two breaks.
+    LinkBrokenAfterFlapping,
 }
 
 impl PartialFailure {
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::CutOff,
         Self::CannotSend,
         Self::CannotReceive,
@@ -105,6 +111,7 @@ impl PartialFailure {
         Self::Lossy,
         Self::LargePacketsLost,
         Self::LinkLossy,
+        Self::LinkBrokenAfterFlapping,
     ];
 
     /// Returns the failure that `seed` injects.
@@ -151,6 +158,7 @@ impl PartialFailure {
                 let ends = [victim, others[0]];
                 return (links(&ends, &ends, cut(Cut::All)), all);
             }
+            Self::LinkBrokenAfterFlapping => return (links(&others, &others, cut(Cut::All)), all),
             Self::LinkLossy => {
                 let lossy = LinkState { loss: rng.between(0.05, 0.3), ..LinkState::default() };
                 return (
@@ -208,6 +216,14 @@ pub(crate) fn run(cluster: &mut Cluster, seed: u64) -> Result<(Vec<Violation>, D
         (0..MACHINES).for_each(|machine| cluster.apply(Fault::Disk(machine, STALL_DISK_DELAY)));
         run_workload(cluster, &[], cluster.now + STALL_DISK_DELAY);
     }
+    if failure == PartialFailure::LinkBrokenAfterFlapping {
+        for _ in 0..FLAPS_BEFORE_BREAK {
+            run_workload(cluster, &[], cluster.now + FLAP_PHASE);
+            set_links(cluster, victim, LinkState { cut: Cut::All, ..LinkState::default() });
+            run_workload(cluster, &[], cluster.now + FLAP_PHASE);
+            set_links(cluster, victim, LinkState::default());
+        }
+    }
     // Vary the phase of the fault relative to heartbeats and probes.
     let since = cluster.now + rng.duration(Duration::ZERO, Duration::from_secs(1));
     run_workload(cluster, &[], since);
@@ -218,18 +234,23 @@ pub(crate) fn run(cluster: &mut Cluster, seed: u64) -> Result<(Vec<Violation>, D
     faults.iter().for_each(|fault| cluster.apply(*fault));
     while failure == PartialFailure::Flapping && cluster.now < since + CALLABLE_WITHIN {
         run_workload(cluster, &healthy, cluster.now + rng.duration(FLAP_PHASE, FLAP_PHASE * 3 / 2));
-        for other in &healthy {
-            cluster.apply(Fault::Link(victim, *other, LinkState::default()));
-            cluster.apply(Fault::Link(*other, victim, LinkState::default()));
-        }
+        set_links(cluster, victim, LinkState::default());
         run_workload(cluster, &healthy, cluster.now + FLAP_PHASE);
         faults.iter().for_each(|fault| cluster.apply(*fault));
+    }
+    let mut violations = Vec::new();
+    // The calls do not show a late transfer, because the devices can move to other nodes.
+    if failure == PartialFailure::LinkBrokenAfterFlapping {
+        run_workload(cluster, &healthy, since + BRIDGE_LEADS_WITHIN);
+        if leader_of(cluster).ok() != Some(victim) {
+            let what = format!("only machine {victim} reaches both others, but it does not lead");
+            violations.push(Violation::of("best_connected_node_leads", what));
+        }
     }
     run_workload(cluster, &healthy, since + PARTIAL_FAULT_LASTS);
 
     let failed = cluster.callers.reset_probes();
     let recovery = failed.iter().map(|(sent, _)| sent.saturating_sub(since)).max().unwrap_or_default();
-    let mut violations = Vec::new();
     // The calls alone may not show these faults, because they are small and need no new session.
     if matches!(
         failure,
@@ -252,6 +273,14 @@ pub(crate) fn run(cluster: &mut Cluster, seed: u64) -> Result<(Vec<Violation>, D
         violations.push(Violation::of("no_election", format!("the term changed during {failure:?}")));
     }
     Ok((violations, recovery))
+}
+
+/// Sets all links to and from `machine`.
+fn set_links(cluster: &mut Cluster, machine: usize, link: LinkState) {
+    for other in (1..MACHINES).map(|offset| (machine + offset) % MACHINES) {
+        cluster.apply(Fault::Link(machine, other, link));
+        cluster.apply(Fault::Link(other, machine, link));
+    }
 }
 
 /// Runs the registry clients, and calls every device through each of `machines`.
