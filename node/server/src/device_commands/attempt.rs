@@ -9,6 +9,7 @@
 
 use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
 
+use futures::FutureExt;
 use parking_lot::Mutex;
 use rollcall_registry::{
     Registrar, Registry,
@@ -181,10 +182,13 @@ impl Attempts {
         let mut timer = pin!(sleep_until(expiry));
         let mut is_sent = false;
         let mut is_running = false;
-        loop {
+        let record_start = |attempt: AttemptId| {
+            on_start();
+            self.writer.note(DeviceCommandChange::Start { command: command.id, attempt });
+        };
+        let result = loop {
             tokio::select! {
-                // Poll `start` before the reply. A short command's start notification arrives
-                // together with its reply, and must be recorded too.
+                // Poll `start` first, because the other branches depend on the call's progress.
                 biased;
                 () = start.sent(), if !is_sent => {
                     is_sent = true;
@@ -192,18 +196,17 @@ impl Attempts {
                 }
                 () = start.reported(), if !is_running => {
                     is_running = true;
-                    on_start();
-                    self.writer.note(DeviceCommandChange::Start { command: command.id, attempt: attempt.id });
+                    record_start(attempt.id);
                 }
-                result = &mut result => return result,
+                result = &mut result => break result,
                 () = denied.cancelled(), if !is_sent => {
                     start.time_out();
-                    return result.await;
+                    break result.await;
                 }
                 () = &mut timer => {
                     if !is_running || retries_left == 0 || timer.deadline() >= expiry {
                         start.time_out();
-                        return result.await;
+                        break result.await;
                     }
                     retries_left -= 1;
                     let next_timeout = timer.deadline() + timeout;
@@ -211,7 +214,12 @@ impl Attempts {
                     *attempt = self.count_next(command, *attempt).await.unwrap_or(*attempt);
                 }
             }
+        };
+        // Another thread can deliver both the report and the reply between the polls of two branches.
+        if !is_running && start.reported().now_or_never().is_some() {
+            record_start(attempt.id);
         }
+        result
     }
 
     /// Ends an attempt whose handler is still running, and counts the next one. Returns `None` if
