@@ -58,6 +58,26 @@ async fn queued_command_is_delivered_on_any_node() -> anyhow::Result<()> {
     cluster.finish().await
 }
 
+/// The reply to a short command races with the report of its start, so this sends many of them.
+#[tokio::test(flavor = "multi_thread")]
+async fn short_commands_have_a_start_time() -> anyhow::Result<()> {
+    const COMMANDS: usize = 200;
+    let cluster = CLUSTER.acquire().await?;
+    let node = &cluster.nodes[0];
+    let device = DeviceBuilder::new("quick", GROUP).attach(&[node.device_url()]).await?;
+    let commands = CommandClient::of(node)?;
+    let mut ids = Vec::new();
+    for _ in 0..COMMANDS {
+        ids.push(commands.store(command_to("quick", GROUP, "echo")).await?);
+    }
+    for id in &ids {
+        let done = commands.until(id, CommandState::Succeeded).await?;
+        ensure!(done.start_time.is_some(), "{done:?}");
+    }
+    device.shutdown().await;
+    cluster.finish().await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_run_in_stored_order() -> anyhow::Result<()> {
     const COMMANDS: usize = 20;
