@@ -357,6 +357,9 @@ pub const PROMOTE_STABLE: Duration = Duration::from_secs(3);
 pub const REACHABLE_WITHIN: Duration = RAFT_ELECTION_MIN;
 /// Timeout for a membership change, including a leadership transfer and two commits.
 pub const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a membership change waits for earlier ones before it is refused. This leaves most of
+/// [`MEMBERSHIP_TIMEOUT`] for the change itself.
+pub const MEMBERSHIP_QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for a leadership transfer, which is an election that skips the election timeout.
 pub const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval at which a leadership transfer is requested again until a new leader emerges. Allows

@@ -150,6 +150,17 @@ async fn nodes_with_new_addresses_reconnect_through_join_lists() {
     stop_all(nodes).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn membership_change_waits_for_the_previous_one() {
+    let root = tempfile::tempdir().unwrap();
+    let nodes = cluster(&setups(root.path(), &["n1", "n2", "n3"])).await;
+    // Promoting a voter changes nothing, but occupies the leader until all voters have responded.
+    let changes = ["n2", "n3"].map(|name| MembershipChange::Promote(name.to_owned()));
+    let results = join_all(changes.iter().map(|change| nodes[0].registry.change_membership(change))).await;
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
+    stop_all(nodes).await;
+}
+
 /// Retries while another change is in progress or the leader is changing.
 async fn release_vote(through: &Node, name: &str) -> Result<(), MembershipError> {
     let change = MembershipChange::ReleaseVote(name.to_owned());

@@ -15,7 +15,7 @@ use tokio::{sync::Semaphore, time::Instant};
 use crate::{
     clock::{BootInstant, unix_now},
     commands::{Command, RemoveNode, SetSuffrage},
-    limits::{HAND_OVER_TIMEOUT, RAFT_ELECTION_MAX, REACHABLE_WITHIN},
+    limits::{HAND_OVER_TIMEOUT, MEMBERSHIP_QUEUE_TIMEOUT, RAFT_ELECTION_MAX, REACHABLE_WITHIN},
     membership::{
         change::{MembershipChange, MembershipChanged, MembershipError, Refusal, Voters, check_promotion},
         promotion::{Learner, PromotionTracker},
@@ -107,7 +107,9 @@ impl MembershipChanger {
         &self,
         change: &MembershipChange,
     ) -> Result<MembershipChanged, MembershipChangeError> {
-        let Ok(_permit) = self.one_at_a_time.try_acquire() else {
+        // The periodic tasks hold the permit briefly even when they change nothing, so wait for it.
+        let permit = tokio::time::timeout(MEMBERSHIP_QUEUE_TIMEOUT, self.one_at_a_time.acquire());
+        let Ok(Ok(_permit)) = permit.await else {
             return Err(in_progress().into());
         };
         let requested_at = Instant::now();
