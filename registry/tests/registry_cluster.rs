@@ -3,14 +3,18 @@
 
 use std::collections::BTreeSet;
 
-use futures::future::join_all;
+use futures::{FutureExt, future::join_all};
 use rollcall_registry::{
     Registrar,
+    limits::{MEMBERSHIP_QUEUE_TIMEOUT, REACHABLE_WITHIN},
     membership::change::{MembershipChange, MembershipError, Refusal},
     model::ids::NodeId,
 };
 
-use crate::cluster::{Node, TIMEOUT, cluster, device, open_session, setups, start, stop_all, wait_until};
+use crate::cluster::{
+    Node, TIMEOUT, cluster, device, open_session, remove_follower, remove_leader, setups, start, stop_all,
+    wait_until,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_empty_nodes_bootstrap_and_commit_through_any_node() {
@@ -161,21 +165,43 @@ async fn membership_change_waits_for_the_previous_one() {
     stop_all(nodes).await;
 }
 
-/// Retries while another change is in progress or the leader is changing.
-async fn release_vote(through: &Node, name: &str) -> Result<(), MembershipError> {
-    let change = MembershipChange::ReleaseVote(name.to_owned());
-    let released = async {
-        loop {
-            match through.registry.change_membership(&change).await {
-                Err(MembershipError::Refused { refusal: Refusal::ChangeInProgress, .. }) => {}
-                result => return result.map(drop),
-            }
-            tokio::task::yield_now().await;
-        }
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn membership_change_is_refused_after_waiting_too_long() {
+    let root = tempfile::tempdir().unwrap();
+    let mut nodes = cluster(&setups(root.path(), &["n1", "n2", "n3"])).await;
+    // Each change now waits for the missing voter, so only about half of them get their turn.
+    remove_follower(&mut nodes).await.kill();
+    let count = 2 * MEMBERSHIP_QUEUE_TIMEOUT.as_millis() / REACHABLE_WITHIN.as_millis();
+    let change = MembershipChange::Promote("n1".to_owned());
+    let results = join_all((0..count).map(|_| nodes[0].registry.change_membership(&change))).await;
+    let is_refused = |result: &Result<_, _>| {
+        matches!(result, Err(MembershipError::Refused { refusal: Refusal::ChangeInProgress, .. }))
     };
-    tokio::time::timeout(TIMEOUT, released)
-        .await
-        .expect("timed out waiting for the previous membership change")
+    assert!(results.iter().any(Result::is_ok) && results.iter().any(is_refused), "{results:?}");
+    stop_all(nodes).await;
+}
+
+// With one thread, the first change cannot finish before the second one is requested.
+#[tokio::test]
+async fn membership_change_is_dropped_if_cancelled_while_waiting() {
+    let root = tempfile::tempdir().unwrap();
+    let mut nodes = cluster(&setups(root.path(), &["n1", "n2", "n3"])).await;
+    let leader = remove_leader(&mut nodes).await;
+    let no_change = MembershipChange::Promote(format!("n{}", leader.id()));
+    let demotion = MembershipChange::Demote(format!("n{}", nodes[0].id()));
+    let mut first = Box::pin(leader.registry.change_membership(&no_change));
+    assert!(first.as_mut().now_or_never().is_none());
+    assert!(leader.registry.change_membership(&demotion).now_or_never().is_none());
+    first.await.unwrap();
+    // Changes run in order, so this one would follow the demotion.
+    leader.registry.change_membership(&no_change).await.unwrap();
+    assert_eq!(leader.registry.status().voters.len(), 3);
+    nodes.push(leader);
+    stop_all(nodes).await;
+}
+
+async fn release_vote(through: &Node, name: &str) -> Result<(), MembershipError> {
+    through.registry.change_membership(&MembershipChange::ReleaseVote(name.to_owned())).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

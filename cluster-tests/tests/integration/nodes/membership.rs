@@ -24,13 +24,7 @@ async fn succeeds(node: &Node, arguments: &[&str]) -> anyhow::Result<()> {
 
 /// Runs a CLI command that must fail with `reason`.
 async fn refused(node: &Node, arguments: &[&str], reason: &str) -> anyhow::Result<()> {
-    // The leader may be running its own membership change, such as admitting a node.
-    let ran = wait_until("no other membership change is in progress", HEAL_TIMEOUT, async || {
-        let ran = node.cli(arguments).await?;
-        ensure!(!ran.stderr.contains("CHANGE_IN_PROGRESS"), "{ran:?}");
-        Ok(ran)
-    })
-    .await?;
+    let ran = node.cli(arguments).await?;
     ensure!(
         ran.code == Some(1) && ran.stderr.contains(reason),
         "{arguments:?} should fail with {reason}: {ran:?}"

@@ -92,14 +92,23 @@ impl MembershipChanger {
     /// node.
     ///
     /// # Cancel safety
-    /// The change runs in its own task and continues if the future is dropped, because it must not
-    /// stop between the two entries of a voter change.
+    /// Dropping the future cancels a change that is still waiting for earlier ones, so the number of
+    /// open requests bounds the queue. A change that has begun continues in a separate task, because it
+    /// must not stop between the two entries of a voter change.
     pub(crate) async fn change(
         &self,
         change: MembershipChange,
     ) -> Result<MembershipChanged, MembershipChangeError> {
+        // The periodic tasks hold the permit briefly even when they change nothing, so wait for it.
+        let permit = Arc::clone(&self.one_at_a_time).acquire_owned();
+        let Ok(Ok(permit)) = tokio::time::timeout(MEMBERSHIP_QUEUE_TIMEOUT, permit).await else {
+            return Err(in_progress().into());
+        };
         let changer = self.clone();
-        let task = tokio::spawn(async move { changer.make_change(&change).await });
+        let task = tokio::spawn(async move {
+            let _permit = permit;
+            changer.make_change(&change).await
+        });
         task.await.unwrap_or_else(|error| Err(LeaderError::Unknown(error.to_string()).into()))
     }
 
@@ -107,11 +116,6 @@ impl MembershipChanger {
         &self,
         change: &MembershipChange,
     ) -> Result<MembershipChanged, MembershipChangeError> {
-        // The periodic tasks hold the permit briefly even when they change nothing, so wait for it.
-        let permit = tokio::time::timeout(MEMBERSHIP_QUEUE_TIMEOUT, self.one_at_a_time.acquire());
-        let Ok(Ok(_permit)) = permit.await else {
-            return Err(in_progress().into());
-        };
         let requested_at = Instant::now();
         self.wait_for_voters(requested_at).await;
         let view = self.view(requested_at)?;
