@@ -71,7 +71,10 @@ impl SyncFile for Cutter {
         let written = fs::read(&self.path)?;
         let unsynced = self.unsynced_pages(&written);
         let is_new_header = |(at, old): &&(usize, Vec<u8>)| {
-            at % SEGMENT == 0 && !written[*at..].starts_with(&old[..old.len().min(sled::SEG_HEADER_LEN)])
+            let header = &written[*at..][..old.len().min(sled::SEG_HEADER_LEN)];
+            // sled truncates free segments on several threads. If a shorter length is set first, the
+            // next one extends the file with zeros.
+            at % SEGMENT == 0 && !old.starts_with(header) && header.iter().any(|byte| *byte != 0)
         };
         self.max_new_segments = self.max_new_segments.max(unsynced.iter().filter(is_new_header).count());
         if self.acknowledged.end.load(SeqCst) > 2 * KEPT && self.rng.random_bool(0.5) {
