@@ -200,6 +200,30 @@ async fn membership_change_is_dropped_if_cancelled_while_waiting() {
     stop_all(nodes).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn membership_change_is_dropped_if_cancelled_on_a_follower() {
+    let root = tempfile::tempdir().unwrap();
+    let mut nodes = cluster(&setups(root.path(), &["n1", "n2", "n3"])).await;
+    let leader = remove_leader(&mut nodes).await;
+    let no_change = MembershipChange::Promote(format!("n{}", leader.id()));
+    let demotion = MembershipChange::Demote(format!("n{}", nodes[1].id()));
+    // Each change now waits for the missing voter. The demotion reaches the leader during the first
+    // change, and its cancellation during the second.
+    nodes.remove(1).kill();
+    let [mut first, mut second] = [(); 2].map(|()| Box::pin(leader.registry.change_membership(&no_change)));
+    assert!(first.as_mut().now_or_never().is_none() && second.as_mut().now_or_never().is_none());
+    tokio::select! {
+        biased;
+        result = first => result.unwrap(),
+        result = nodes[0].registry.change_membership(&demotion) => panic!("it did not wait: {result:?}"),
+    };
+    second.await.unwrap();
+    leader.registry.change_membership(&no_change).await.unwrap();
+    assert_eq!(leader.registry.status().voters.len(), 3);
+    nodes.push(leader);
+    stop_all(nodes).await;
+}
+
 async fn release_vote(through: &Node, name: &str) -> Result<(), MembershipError> {
     through.registry.change_membership(&MembershipChange::ReleaseVote(name.to_owned())).await.map(drop)
 }
