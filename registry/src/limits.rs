@@ -352,9 +352,9 @@ pub const PROMOTE_LAG_ENTRIES: u64 = 100;
 /// How long a learner must be up and caught up before it is promoted. A flapping voter would
 /// endanger the quorum.
 pub const PROMOTE_STABLE: Duration = Duration::from_secs(3);
-/// The leader considers a node reachable if it responded within this time, which spans several
-/// heartbeats but is shorter than an election.
-pub const REACHABLE_WITHIN: Duration = RAFT_ELECTION_MIN;
+/// The leader considers a nearby node reachable if it has responded to a message sent within this time,
+/// which covers the slowest heartbeat that Raft accepts. A distant node gets one round trip more.
+pub const REACHABLE_WITHIN: Duration = RAFT_HEARTBEAT.saturating_add(RAFT_HEARTBEAT_TIMEOUT);
 /// Timeout for a membership change, including a leadership transfer and two commits.
 pub const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a membership change waits for earlier ones before it is refused. This leaves most of

@@ -31,6 +31,7 @@ mod faults;
 mod isolation;
 pub mod limits;
 mod machine;
+pub mod membership;
 mod network;
 mod node;
 mod outcome;

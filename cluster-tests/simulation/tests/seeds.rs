@@ -3,9 +3,9 @@
 
 use std::{thread, time::Duration};
 
-use anyhow::anyhow;
+use anyhow::{Context, anyhow};
 use rollcall_simulation::{
-    Coverage, FaultMode, Mutation, PartialFailure, Scenario, TraceMode, elections, run,
+    Coverage, FaultMode, Mutation, PartialFailure, Scenario, TraceMode, elections, membership, run,
 };
 
 /// The first few seeds, and regression seeds with a description of the bug that each found.
@@ -129,6 +129,21 @@ fn lost_leadership_transfer_is_retried_before_election() -> anyhow::Result<()> {
         assert!(took < Duration::from_millis(500), "seed {seed}: the transfer took {took:?}");
     }
     Ok(())
+}
+
+#[test]
+fn membership_changes_succeed_between_distant_voters() -> anyhow::Result<()> {
+    (0..5).try_for_each(|seed| membership::changes_of_healthy_voters(seed).context(format!("seed {seed}")))
+}
+
+#[test]
+fn membership_changes_never_rely_on_a_node_that_has_just_crashed() {
+    for seed in 0..3 {
+        let error = membership::demotion_beside_a_crashed_voter(seed).unwrap_err();
+        assert!(format!("{error:#}").contains("only 1 of 2 voters"), "seed {seed}: {error:#}");
+        let error = membership::promotion_of_a_crashed_learner(seed).unwrap_err();
+        assert!(format!("{error:#}").contains("the leader cannot reach"), "seed {seed}: {error:#}");
+    }
 }
 
 #[test]

@@ -15,7 +15,7 @@ use tokio::{sync::Semaphore, time::Instant};
 use crate::{
     clock::{BootInstant, unix_now},
     commands::{Command, RemoveNode, SetSuffrage},
-    limits::{HAND_OVER_TIMEOUT, MEMBERSHIP_QUEUE_TIMEOUT, RAFT_ELECTION_MAX, REACHABLE_WITHIN},
+    limits::{HAND_OVER_TIMEOUT, MEMBERSHIP_QUEUE_TIMEOUT, RAFT_ELECTION_MAX},
     membership::{
         change::{MembershipChange, MembershipChanged, MembershipError, Refusal, Voters, check_promotion},
         promotion::{Learner, PromotionTracker},
@@ -33,7 +33,7 @@ use crate::{
     view::{NodeView, RegistryView},
 };
 
-/// Interval at which the leader polls for voters' responses before a change.
+/// Interval at which the leader polls for members' responses before a change.
 const CHECK_EVERY: Duration = Duration::from_millis(20);
 
 type Changes = ChangeMembers<u64, Member>;
@@ -116,9 +116,8 @@ impl MembershipChanger {
         &self,
         change: &MembershipChange,
     ) -> Result<MembershipChanged, MembershipChangeError> {
-        let requested_at = Instant::now();
-        self.wait_for_voters(requested_at).await;
-        let view = self.view(requested_at)?;
+        self.wait_for_voters(change).await;
+        let view = self.view()?;
         match change {
             MembershipChange::Remove(name) => self.remove(&*self.named(name)?, &view).await,
             MembershipChange::Promote(name) => self.promote(&*self.named(name)?, &view).await,
@@ -137,7 +136,7 @@ impl MembershipChanger {
         let Ok(_permit) = self.one_at_a_time.try_acquire() else {
             return Ok(None);
         };
-        let Ok(view) = self.view(recently()) else {
+        let Ok(view) = self.view() else {
             promotions.clear();
             return Ok(None);
         };
@@ -184,7 +183,7 @@ impl MembershipChanger {
             // operator meant to demote or remove it.
             self.consensus.change_members(ChangeMembers::AddVoterIds(BTreeSet::new()), true).await?;
         }
-        self.view(recently())?;
+        self.view()?;
         // Read the nodes before the members, so that a joining node is not mistaken for a partially
         // removed one. A node registers only after it has become a Raft member, so every registered
         // node in `nodes` is also in `members` unless it was removed.
@@ -373,22 +372,29 @@ impl MembershipChanger {
         node.ok_or_else(|| Refusal::UnknownNode.because(format!("the cluster has no node named {name}")))
     }
 
-    /// Waits up to [`REACHABLE_WITHIN`] for every voter to respond to a message sent after
-    /// `requested_at`. Otherwise the leader could treat a voter that has just failed as reachable,
-    /// and start a change that cannot be committed.
-    async fn wait_for_voters(&self, requested_at: Instant) {
-        let all_responded = async {
-            let voters: Vec<u64> = self.consensus.metrics().membership_config.voter_ids().collect();
-            while !voters.iter().all(|id| self.consensus.has_responded_since(NodeId(*id), requested_at)) {
-                tokio::time::sleep(CHECK_EVERY).await;
-            }
+    /// Waits until every voter, including one that `change` adds, has responded to a new message or
+    /// counts as unreachable. Otherwise the leader could rely on a node that has just failed, and
+    /// start a change that cannot be committed.
+    async fn wait_for_voters(&self, change: &MembershipChange) {
+        let began = Instant::now();
+        let mut voters: Vec<_> = self.consensus.metrics().membership_config.voter_ids().map(NodeId).collect();
+        if let MembershipChange::Promote(name) = change {
+            voters.extend(self.view.node_by_name(name).map(|node| node.id));
+        }
+        let is_awaited = |voter: &NodeId| {
+            !self.consensus.has_responded_since(*voter, began)
+                && began.elapsed() < self.consensus.reachable_within(*voter)
         };
-        let _ = tokio::time::timeout(REACHABLE_WITHIN, all_responded).await;
+        // A former leader receives no responses, and would only delay its redirect.
+        let is_leader = || self.consensus.leader() == Some(self.consensus.member_id().node);
+        while is_leader() && voters.iter().any(is_awaited) {
+            tokio::time::sleep(CHECK_EVERY).await;
+        }
     }
 
     /// Returns the current membership, provided that this node is the leader and no change is in
-    /// progress. A voter counts as reachable if it has responded since `since`.
-    fn view(&self, since: Instant) -> Result<MembershipView, MembershipChangeError> {
+    /// progress.
+    fn view(&self) -> Result<MembershipView, MembershipChangeError> {
         let metrics = self.consensus.metrics();
         let Some(replication) = metrics.replication.as_ref().filter(|_| self.consensus.leads_with_quorum())
         else {
@@ -401,8 +407,7 @@ impl MembershipChanger {
             return Err(in_progress().into());
         }
         let all: BTreeSet<NodeId> = membership.voter_ids().map(NodeId).collect();
-        let reachable =
-            all.iter().copied().filter(|id| self.consensus.has_responded_since(*id, since)).collect();
+        let reachable = all.iter().copied().filter(|id| self.consensus.reaches(*id)).collect();
         let voters = self.zoned(all.iter().copied());
         let learner = |id| Learner {
             id: NodeId(id),
@@ -423,12 +428,6 @@ impl MembershipChanger {
         let may = |node: Arc<NodeView>| node.up && !node.draining && node.promotion == Promotion::Automatic;
         self.view.node(node).is_some_and(may) && !self.never_vote.lock().contains(&node)
     }
-}
-
-/// Returns the earliest response time at which a node still counts as reachable.
-fn recently() -> Instant {
-    let now = Instant::now();
-    now.checked_sub(REACHABLE_WITHIN).unwrap_or(now)
 }
 
 fn changed(node: NodeId, index: LogIndex, view: &MembershipView) -> MembershipChanged {

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, time::Duration};
 use openraft::{ChangeMembers, Instant};
 
 use crate::{
-    limits::{HAND_OVER_RETRY, LEADER_TIMEOUT, RAFT_ELECTION_MAX, REACHABLE_WITHIN},
+    limits::{HAND_OVER_RETRY, LEADER_TIMEOUT, RAFT_ELECTION_MAX, RAFT_HEARTBEAT_TIMEOUT, REACHABLE_WITHIN},
     membership::promotion::caught_up,
     model::{
         ids::{LogIndex, NodeId},
@@ -51,8 +51,15 @@ impl Consensus {
 
     /// Returns whether `node` is this node or has recently responded to it with a working disk.
     pub(super) fn reaches(&self, node: NodeId) -> bool {
-        self.last_response_at(node).is_some_and(|at| at.elapsed() < REACHABLE_WITHIN)
+        self.last_response_at(node).is_some_and(|at| at.elapsed() < self.reachable_within(node))
             || node == self.member_id().node
+    }
+
+    /// Returns how long `node` may take to respond to a new heartbeat, which is sent only when the
+    /// previous one has returned.
+    pub(super) fn reachable_within(&self, node: NodeId) -> Duration {
+        let round_trip = self.health.with_peers(|peers, now| peers.round_trip(node, now));
+        REACHABLE_WITHIN + round_trip.unwrap_or_default().min(RAFT_HEARTBEAT_TIMEOUT)
     }
 
     /// Returns whether `node` is this node or has responded to a message sent at or after `since`.

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use openraft::ChangeMembers;
 
-use super::{MembershipChangeError, MembershipChanger, MembershipView, recently};
+use super::{MembershipChangeError, MembershipChanger, MembershipView};
 use crate::{
     clock::BootInstant,
     membership::{
@@ -32,7 +32,7 @@ impl MembershipChanger {
         let Ok(_permit) = self.one_at_a_time.try_acquire() else {
             return Ok(None);
         };
-        let Ok(view) = self.view(recently()) else {
+        let Ok(view) = self.view() else {
             return Ok(None);
         };
         let is_eligible =
