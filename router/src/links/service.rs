@@ -113,8 +113,10 @@ impl<R: Registrar> LinkServer<R> {
         let metadata = request.headers();
         let registry = &self.sessions.table.registry;
         let given = |name: &str| metadata.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let cluster = registry.view().cluster_id().map(|id| id.to_string());
-        if cluster.as_deref() != Some(given(wire::CLUSTER_ID)) {
+        let Some(cluster) = registry.view().cluster_id() else {
+            return Err(Status::failed_precondition("link refused: this node is still joining its cluster"));
+        };
+        if cluster.to_string() != given(wire::CLUSTER_ID) {
             return Err(Status::failed_precondition(
                 "link refused: the dialling node belongs to another cluster",
             ));
