@@ -149,7 +149,8 @@ async fn supervise(client: &LeaderClient) {
             impairment = current;
         }
         let has_failed = health.is_unfit_to_lead();
-        let successor = health.with_peers(|peers, now| peers.successor(has_failed, now));
+        let draining: Vec<_> = client.view.nodes().iter().filter(|it| it.draining).map(|it| it.id).collect();
+        let successor = health.with_peers(|peers, now| peers.successor(has_failed, &draining, now));
         let Some(Successor { node, cause }) = successor.filter(|_| has_quorum) else {
             successor_since = None;
             continue;

@@ -29,26 +29,34 @@ pub(crate) enum StepDownCause {
 }
 
 impl Peers {
-    /// Returns the voter to which this node, as the leader, should transfer leadership, if any.
-    pub(crate) fn successor(&self, has_failed: bool, now: BootInstant) -> Option<Successor> {
+    /// Returns the voter to which this node, as the leader, should transfer leadership, if any. One of
+    /// the `draining` nodes is the last resort.
+    pub(crate) fn successor(
+        &self,
+        has_failed: bool,
+        draining: &[NodeId],
+        now: BootInstant,
+    ) -> Option<Successor> {
         if has_failed {
-            return self.replacement(StepDownCause::Impaired, now);
+            return self.replacement(StepDownCause::Impaired, draining, now);
         }
         let is_usable = self.is_majority(1 + self.count_voters(|peer| peer.is_connected(now)));
-        let replacement = if is_usable { None } else { self.replacement(StepDownCause::Unreachable, now) };
+        let replacement =
+            if is_usable { None } else { self.replacement(StepDownCause::Unreachable, draining, now) };
         replacement.or_else(|| {
-            let ratings =
-                self.other_voters().filter_map(|(node, _)| Some((self.better_rating(node, now)?, node)));
+            let staying = self.other_voters().filter(|(node, _)| !draining.contains(node));
+            let ratings = staying.filter_map(|(node, _)| Some((self.better_rating(node, now)?, node)));
             ratings.max().map(|(_, node)| Successor { node, cause: StepDownCause::FewerConnections })
         })
     }
 
     /// Returns the voter that most voters could use instead of this unusable leader, if they are a majority.
-    fn replacement(&self, cause: StepDownCause, now: BootInstant) -> Option<Successor> {
+    fn replacement(&self, cause: StepDownCause, draining: &[NodeId], now: BootInstant) -> Option<Successor> {
         let ratings =
             self.other_voters().filter_map(|(node, _)| Some((self.rating(node, cause, now)?, node)));
-        let (rating, node) = ratings.max()?;
-        self.is_majority(rating).then_some(Successor { node, cause })
+        let usable = ratings.filter(|(rating, _)| self.is_majority(*rating));
+        let (_, node) = usable.max_by_key(|&(rating, node)| (!draining.contains(&node), rating, node))?;
+        Some(Successor { node, cause })
     }
 
     /// Returns the number of voters that could use `node` instead of this unusable leader, or `None` if
@@ -154,7 +162,7 @@ mod tests {
     }
 
     fn cause(peers: &Peers, has_failed: bool) -> Option<StepDownCause> {
-        peers.successor(has_failed, NOW).map(|successor| successor.cause)
+        peers.successor(has_failed, &[], NOW).map(|successor| successor.cause)
     }
 
     #[test]
@@ -171,6 +179,17 @@ mod tests {
     }
 
     #[test]
+    fn draining_voter_is_the_last_resort_of_a_failed_leader() {
+        let mut peers = of_three();
+        respond(&mut peers, 2, Some(serving_with(&[3])));
+        respond(&mut peers, 3, Some(serving_with(&[1, 2])));
+        let chosen = |draining| peers.successor(true, draining, NOW).map(|successor| successor.node.0);
+        assert_eq!(chosen(&[]), Some(3));
+        assert_eq!(chosen(&[NodeId(3)]), Some(2));
+        assert_eq!(chosen(&[NodeId(2), NodeId(3)]), Some(3));
+    }
+
+    #[test]
     fn leader_yields_to_voter_with_more_connections_but_not_to_an_equal() {
         let mut peers = of_three();
         peers.requested(NodeId(2), NOW);
@@ -181,7 +200,7 @@ mod tests {
         assert_eq!(cause(&peers, false), None, "node 3 loses packets");
         respond(&mut peers, 2, Some(serving_with(&[1, 3])));
         let successor = Successor { node: NodeId(2), cause: StepDownCause::FewerConnections };
-        assert_eq!(peers.successor(false, NOW), Some(successor));
+        assert_eq!(peers.successor(false, &[], NOW), Some(successor));
     }
 
     #[test]
@@ -234,7 +253,7 @@ mod tests {
         peers.set_members(NodeId(1), &members, members.into());
         let mut successor_after = |node, report| {
             respond_after(0, &mut peers, node, report);
-            peers.successor(false, NOW).map(|successor| successor.node.0)
+            peers.successor(false, &[], NOW).map(|successor| successor.node.0)
         };
         assert_eq!(successor_after(2, serving_with(&[1])), None, "node 2 has no majority either");
         assert_eq!(successor_after(3, serving_with(&[1, 5])), None, "node 3 has as many broken paths");
