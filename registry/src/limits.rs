@@ -257,23 +257,33 @@ pub const PEER_CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 pub const PEER_KEEPALIVE: Duration = Duration::from_secs(5);
 /// Timeout for the response to a keepalive ping.
 pub const PEER_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Replaces [`PEER_KEEPALIVE_TIMEOUT`] for appends and snapshots, behind which a ping may queue. A lack
+/// of progress reveals the failure of their connections sooner.
+pub const BULK_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Limit on the unsent bytes in the socket of such a connection, which delay its pings.
+pub const BULK_UNSENT_BYTES: u32 = 256 * 1024;
 /// HTTP/2 flow control window between nodes. Large enough to send a 2 MiB append without waiting
 /// for a window update.
 pub const PEER_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// Maximum message size between nodes. Appends and snapshot parts are smaller.
 pub const PEER_MESSAGE_BYTES: usize = 16 * 1024 * 1024;
-/// An append stream is closed if a response takes longer than this.
+/// An append stream is closed after this long without a response or a report of progress.
 pub const APPEND_PROGRESS: Duration = Duration::from_secs(2);
 /// Replaces [`APPEND_PROGRESS`] while the follower reports a slow disk.
 pub const APPEND_PROGRESS_SLOW_DISK: Duration = Duration::from_secs(30);
-/// Timeout for transferring a whole snapshot.
+/// A follower reports the progress of an append once it has been arriving for this long.
+pub const APPEND_SLOW: Duration = Duration::from_millis(250);
+/// Timeout for transferring a whole snapshot to a node of version 0.2.0 or older, which reports no progress.
 pub const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(300);
-/// How long a receiver waits for the next part of a snapshot. Allows for a slow disk on the sender.
+/// A snapshot transfer fails after this long without progress. Allows for a slow disk on the sender.
 pub const SNAPSHOT_PROGRESS: Duration = Duration::from_secs(10);
 /// Size of the parts in which a snapshot is transferred.
 pub const SNAPSHOT_PART_BYTES: usize = 256 * 1024;
 /// Timeout for a request to the leader, after which it is retried.
 pub const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Extends [`LEADER_TIMEOUT`] for a proposal, whose retry would add to the load of a slow link. Allows
+/// for sending it to the leader, and from there to the followers, at 1 Mbit/s.
+pub const PROPOSAL_TIME_PER_KIB: Duration = Duration::from_millis(16);
 
 /// Retry interval for a request to a new leader that a quorum has not confirmed yet. About one
 /// round trip.

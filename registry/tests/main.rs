@@ -14,6 +14,7 @@ mod model_many_ids;
 mod model_properties;
 mod model_readers;
 mod model_scripts;
+mod registry_bandwidth;
 mod registry_bounds;
 mod registry_cluster;
 mod registry_compaction;

@@ -1,16 +1,15 @@
 //! Tests that a node's disk usage stays bounded with large entries and with devices that connect
 //! only once.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use rollcall_registry::{
     LogBounds, Registrar,
-    commands::{Command, OpenSession, SetPolicy},
-    model::profile::Profile,
+    commands::{Command, SetPolicy},
 };
 
-use crate::cluster::{Node, NodeSetup, device, directory_bytes, open_session, setups, start, wait_until};
+use crate::cluster::{Node, NodeSetup, device, directory_bytes, large_session, setups, start, wait_until};
 
 const MIB: u64 = 1024 * 1024;
 /// The tolerance for the estimated log size, which can be off by 1 MiB at each end of the log.
@@ -20,14 +19,6 @@ const ESTIMATE_TOLERANCE: u64 = 2 * MIB;
 const SEGMENT_OVERHEAD: u64 = 4 * MIB;
 /// sled's space amplification while its contents are repeatedly replaced.
 const SPACE_AMPLIFICATION: u64 = 6;
-
-/// Returns a session with a unique profile of about `bytes`.
-fn large_session(attach_number: u64, bytes: usize) -> OpenSession {
-    let (serial, ballast) = (attach_number.to_string(), "x".repeat(bytes));
-    let labels = [("serial", serial.as_str()), ("ballast", ballast.as_str())];
-    let profile = Profile::new(["sign"], labels, ["echo"], 4);
-    OpenSession { profile: Arc::new(profile), ..open_session(attach_number) }
-}
 
 async fn start_alone(setup: &NodeSetup) -> Node {
     let mut node = start(setup, std::slice::from_ref(setup), 1).await;

@@ -54,6 +54,7 @@ mod refusals;
 mod reloading;
 mod send_tracker;
 mod server;
+mod small_frames;
 mod stall;
 #[cfg(test)]
 mod test_files;
@@ -92,6 +93,8 @@ pub use refusals::next_refusal;
 pub use reloading::{ReloadSource, Reloaded, Reloading};
 pub use send_tracker::SendTracker;
 pub use server::{Alpn, Clients, Protocols, ServerFiles, ServerTls};
+pub use small_frames::{SmallFrames, with_small_frames};
+pub use stall::unless_stalled;
 pub use text::{as_utf8, read_file, read_text, read_text_up_to, token_in};
 pub use tunnel_socket::TunnelSocket;
 pub use unauthenticated_limiter::UnauthenticatedRequest;

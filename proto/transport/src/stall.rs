@@ -32,7 +32,7 @@ impl Wake for Progress {
 }
 
 /// Runs `operation`, and returns `None` if nothing wakes it for `timeout`.
-pub(crate) async fn unless_stalled<T>(timeout: Duration, operation: impl Future<Output = T>) -> Option<T> {
+pub async fn unless_stalled<T>(timeout: Duration, operation: impl Future<Output = T>) -> Option<T> {
     let mut operation = pin!(operation);
     let mut timer = pin!(sleep(timeout));
     let progress = Arc::new(Progress::default());

@@ -34,7 +34,10 @@ use self::{
 use crate::{
     clock::{BootInstant, machine_now},
     leases::node_lease::NodeLease,
-    limits::{APPENDS_STALLED, COMMITS_STALLED, DISK_HEALTHY, DISK_STALLED, LEADER_SILENT, LEASE_FRESH},
+    limits::{
+        APPEND_PROGRESS, APPENDS_STALLED, COMMITS_STALLED, DISK_HEALTHY, DISK_STALLED, LEADER_SILENT,
+        LEASE_FRESH,
+    },
     model::ids::{NodeId, UnixMillis},
 };
 
@@ -102,9 +105,15 @@ struct State {
     appends: Stall,
     /// Has one more reference for each snapshot that is being received.
     snapshots: Arc<()>,
+    /// When a part of a slow append last arrived.
+    append_progress: Option<BootInstant>,
 }
 
 impl State {
+    fn is_receiving(&self, now: BootInstant) -> bool {
+        Arc::strong_count(&self.snapshots) > 1 || path::is_within(self.append_progress, APPEND_PROGRESS, now)
+    }
+
     fn impairment(&self, write_pending: Duration, now: BootInstant) -> Option<Impairment> {
         if self.is_data_lost {
             Some(Impairment::DataLost)
@@ -141,6 +150,7 @@ impl Health {
             commits: Stall::default(),
             appends: Stall::default(),
             snapshots: Arc::default(),
+            append_progress: None,
         };
         Self { state: Arc::new(Mutex::new(state)), writes, lease, started: machine_now() }
     }
@@ -163,8 +173,8 @@ impl Health {
         let now = BootInstant::now();
         let is_busy = self.writes().latency(now) >= DISK_HEALTHY;
         let mut state = self.state.lock();
-        // A large snapshot takes long, so it neither extends nor ends a stall.
-        if behind_at.is_none() || Arc::strong_count(&state.snapshots) == 1 {
+        // A snapshot or a slow append neither extends nor ends a stall.
+        if behind_at.is_none() || !state.is_receiving(now) {
             state.appends.observe(behind_at.filter(|_| !is_busy), now);
         }
     }
@@ -175,17 +185,22 @@ impl Health {
         self.state.lock().appends.end_unless_at(committed);
     }
 
+    pub(crate) fn record_append_progress(&self) {
+        self.state.lock().append_progress = Some(BootInstant::now());
+    }
+
     /// Returns a guard to hold while this node receives and installs a snapshot.
     pub(crate) fn receiving_snapshot(&self) -> Arc<()> {
         Arc::clone(&self.state.lock().snapshots)
     }
 
     /// Records this leader's commit index if it has uncommitted entries, and otherwise `None`. Returns
-    /// whether commits have stalled for a reason other than disks.
+    /// whether commits have stalled for a reason other than disks or bandwidth.
     pub(crate) fn has_commit_stalled(&self, waiting_at: Option<u64>) -> bool {
         let now = BootInstant::now();
         let mut state = self.state.lock();
-        let waiting_at = waiting_at.filter(|_| state.peers.has_healthy_majority(now));
+        let waiting_at = waiting_at
+            .filter(|_| state.peers.has_healthy_majority(now) && !state.peers.is_any_voter_receiving(now));
         state.commits.observe(waiting_at, now);
         state.commits.lasted() > COMMITS_STALLED
     }
@@ -239,6 +254,7 @@ impl Health {
         let now = BootInstant::now();
         let disk_latency = self.writes().latency(now);
         let write_pending = self.writes().pending_for(now);
+        let is_receiving = self.state.lock().is_receiving(now);
         Report {
             clock: machine_now(),
             started: self.started,
@@ -249,6 +265,7 @@ impl Health {
             connected: self.with_peers(|peers, now| peers.connected(now)),
             clear: self.with_peers(|peers, now| peers.clear(now)),
             is_data_lost: self.is_data_lost(),
+            is_receiving,
         }
     }
 }

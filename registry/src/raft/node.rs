@@ -28,6 +28,7 @@ use crate::{
     commands::{Command, NodeDown, NodeDownReason},
     fatal::{FatalReason, FatalSender},
     leases::lessor::{self, LessorHandle},
+    limits::BATCH_RETRY,
     model::ids::{Epoch, LogIndex, NodeId},
     observers::LocalObserver,
     registry::{ClusterStatus, Inner},
@@ -185,7 +186,14 @@ fn propose_later(leader: watch::Receiver<Option<LeaderClient>>) -> batcher::Prop
                 return false;
             };
             match leader.propose(&command).await {
-                Ok(ProposalResult::Committed(_)) => true,
+                Ok(ProposalResult::Committed(index)) => {
+                    // A lagging node that proposed the batch again would add to its backlog. The next
+                    // batch does not wait for this loop.
+                    while leader.view.applied_index() < index {
+                        tokio::time::sleep(BATCH_RETRY).await;
+                    }
+                    true
+                }
                 Ok(ProposalResult::Rejected(reason)) => {
                     tracing::warn!(reason, "the cluster rejected a batch of session changes");
                     false

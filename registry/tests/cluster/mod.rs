@@ -83,7 +83,9 @@ pub(crate) async fn serve(setup: &NodeSetup, join: &[NodeSetup], expect: usize) 
     let started = runtime.spawn(async move {
         let registry = start_when_free(config).await.unwrap();
         let incoming = TcpIncoming::from(TcpListener::bind(addr).await.unwrap());
-        let server = tonic::transport::Server::builder().add_routes(registry.peer_routes());
+        // Accept frames as large as a real node does.
+        let server =
+            tonic::transport::Server::builder().max_frame_size(256 * 1024).add_routes(registry.peer_routes());
         tokio::spawn(server.serve_with_incoming(incoming));
         registry
     });
@@ -266,4 +268,12 @@ pub(crate) fn open_session(attach_number: u64) -> OpenSession {
         remote_addr: "127.0.0.1:1".into(),
         only_if: None,
     }
+}
+
+/// Returns a session with a unique profile of about `bytes`.
+pub(crate) fn large_session(attach_number: u64, bytes: usize) -> OpenSession {
+    let (serial, ballast) = (attach_number.to_string(), "x".repeat(bytes));
+    let labels = [("serial", serial.as_str()), ("ballast", ballast.as_str())];
+    let profile = Profile::new(["sign"], labels, ["echo"], 4);
+    OpenSession { profile: Arc::new(profile), ..open_session(attach_number) }
 }

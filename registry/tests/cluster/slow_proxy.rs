@@ -20,6 +20,12 @@ impl SlowProxy {
         Self(proxy)
     }
 
+    /// Limits the bandwidth of each connection.
+    pub(crate) fn limit(&self, bytes_per_second: usize) {
+        self.0
+            .set(ProxyMode::Throttle { bytes: bytes_per_second / 100, interval: Duration::from_millis(10) });
+    }
+
     pub(crate) fn set_slow(&self, is_slow: bool) {
         self.0.set(if is_slow { SLOW } else { ProxyMode::Forward });
     }

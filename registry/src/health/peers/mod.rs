@@ -32,6 +32,7 @@ pub(crate) struct Report {
     pub(crate) connected: BTreeSet<NodeId>,
     pub(crate) clear: BTreeSet<NodeId>,
     pub(crate) is_data_lost: bool,
+    pub(crate) is_receiving: bool,
 }
 
 impl Report {
@@ -144,6 +145,20 @@ impl Peers {
     pub(crate) fn round_trip(&self, node: NodeId, now: BootInstant) -> Option<Duration> {
         let peer = self.peers.get(&node).filter(|peer| peer.is_reachable(now))?;
         peer.round_trips.iter().min().copied()
+    }
+
+    /// Returns whether `node` reports that a snapshot or a slow append is making progress.
+    pub(crate) fn is_receiving(&self, node: NodeId, now: BootInstant) -> bool {
+        self.report(node, now).is_some_and(|report| report.is_receiving)
+    }
+
+    pub(crate) fn is_any_voter_receiving(&self, now: BootInstant) -> bool {
+        self.voters.iter().any(|voter| self.is_receiving(*voter, now))
+    }
+
+    /// Returns whether `node` is reachable, but its version has no probes.
+    pub(crate) fn sends_no_reports(&self, node: NodeId, now: BootInstant) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.is_reachable(now) && peer.report.is_none())
     }
 
     /// Returns the latest report of `node`, if it is reachable.

@@ -10,7 +10,7 @@ use crate::{
     commands::Command,
     health::Health,
     leases::{lessor::LessorHandle, table::LeaseRenewal},
-    limits::{BATCH_RETRY, LEADER_TIMEOUT, LEASE_HEARTBEAT, MEMBERSHIP_TIMEOUT},
+    limits::{BATCH_RETRY, LEADER_TIMEOUT, LEASE_HEARTBEAT, MEMBERSHIP_TIMEOUT, PROPOSAL_TIME_PER_KIB},
     membership::change::{MembershipChange, MembershipChanged, MembershipError},
     metrics::{
         NOT_COMMITTED, RAFT_PROPOSAL_SECONDS, RAFT_PROPOSALS_FAILED, RAFT_PROPOSALS_PENDING,
@@ -72,6 +72,7 @@ impl LeaderClient {
         if matches!(*command.command(), Command::Batch(_)) {
             crate::faults::released(crate::faults::Failpoint::BatchesHeld).await;
         }
+        let kibibytes = u32::try_from(command.bytes().len() / 1024).unwrap_or(u32::MAX);
         let proposal = async {
             self.consensus.check_level(&command)?;
             match self.leader()? {
@@ -93,7 +94,7 @@ impl LeaderClient {
             }
         };
         let _pending = PendingProposal::begin();
-        let proposed = with_timeout(LEADER_TIMEOUT, proposal).await;
+        let proposed = with_timeout(LEADER_TIMEOUT + PROPOSAL_TIME_PER_KIB * kibibytes, proposal).await;
         count(&proposed, begun);
         proposed
     }

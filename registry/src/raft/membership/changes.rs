@@ -15,7 +15,7 @@ use tokio::{sync::Semaphore, time::Instant};
 use crate::{
     clock::{BootInstant, unix_now},
     commands::{Command, RemoveNode, SetSuffrage},
-    limits::{HAND_OVER_TIMEOUT, MEMBERSHIP_QUEUE_TIMEOUT, RAFT_ELECTION_MAX},
+    limits::{HAND_OVER_TIMEOUT, MEMBERSHIP_QUEUE_TIMEOUT},
     membership::{
         change::{MembershipChange, MembershipChanged, MembershipError, Refusal, Voters, check_promotion},
         promotion::{Learner, PromotionTracker},
@@ -304,7 +304,7 @@ impl MembershipChanger {
     /// Rejects a leadership transfer to a voter that lags far behind, because the cluster would
     /// accept no writes until it has caught up.
     async fn check_caught_up(&self, voter: NodeId) -> Result<(), MembershipError> {
-        if self.consensus.catches_up(voter, RAFT_ELECTION_MAX).await {
+        if self.consensus.catches_up(voter, self.consensus.reachable_within(voter)).await {
             return Ok(());
         }
         let name =

@@ -105,12 +105,18 @@ impl Consensus {
 
     /// Returns whether `node` is this leader or has replicated nearly all of its log.
     pub(crate) fn is_caught_up(&self, node: NodeId) -> bool {
-        node == self.member_id().node || is_replication_caught_up(&self.metrics(), node)
+        // On a slow link, even a few entries can take long.
+        let is_receiving = self.health.with_peers(|peers, now| peers.is_receiving(node, now));
+        node == self.member_id().node || (!is_receiving && is_replication_caught_up(&self.metrics(), node))
     }
 
-    /// Waits until `voter` has replicated nearly all of the log. Returns `false` on timeout.
+    /// Waits until `voter` has every entry that is committed now, and nearly all later ones. Returns
+    /// `false` on timeout.
     pub(super) async fn catches_up(&self, voter: NodeId, timeout: Duration) -> bool {
-        let catching_up = self.wait_for(|metrics| is_replication_caught_up(metrics, voter).then_some(()));
+        let committed = Some(self.committed());
+        let catching_up = self.wait_for(|metrics| {
+            (matched(metrics, voter) >= committed && is_replication_caught_up(metrics, voter)).then_some(())
+        });
         tokio::time::timeout(timeout, catching_up).await.is_ok_and(|caught_up| caught_up.is_some())
     }
 
@@ -155,6 +161,10 @@ impl Consensus {
 }
 
 fn is_replication_caught_up(metrics: &Metrics, node: NodeId) -> bool {
-    let matched = metrics.replication.as_ref().and_then(|at| at.get(&node.0)?.as_ref());
-    caught_up(matched.map(|log_id| log_id.index), metrics.last_log_index.unwrap_or(0))
+    caught_up(matched(metrics, node), metrics.last_log_index.unwrap_or(0))
+}
+
+/// Returns the index of the last entry that `node` has acknowledged.
+fn matched(metrics: &Metrics, node: NodeId) -> Option<u64> {
+    Some(metrics.replication.as_ref()?.get(&node.0)?.as_ref()?.index)
 }

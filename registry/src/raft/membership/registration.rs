@@ -15,7 +15,7 @@ use crate::{
     limits::LEASE_HEARTBEAT,
     model::{
         feature_level::FeatureLevel,
-        ids::{BootCounter, Incarnation, RegistrationCounter, StorageId},
+        ids::{BootCounter, Incarnation, LogIndex, RegistrationCounter, StorageId},
         node::Addresses,
     },
     raft::leader::client::{LeaderClient, ProposalResult},
@@ -30,6 +30,8 @@ const RETRY: Duration = Duration::from_millis(100);
 enum NextStep {
     /// Check again shortly. The registration may still be applied, or there is no leader.
     Wait,
+    /// The registration is committed at this index, so wait until this node has applied it.
+    CatchUp(LogIndex),
     /// Register again with the next registration counter.
     RegisterAgain,
     /// Stop the node with this human-readable reason, because a retry would also be rejected.
@@ -79,6 +81,7 @@ impl RegistrationTask {
         self.participation.allowed().await;
         let mut registration = RegistrationCounter(1);
         let mut registered_as = Incarnation(0);
+        let mut committed_at = LogIndex(0);
         loop {
             let incarnation = self.lease.incarnation();
             if registered_as != Incarnation(0) && incarnation != registered_as {
@@ -92,12 +95,15 @@ impl RegistrationTask {
                 RETRY
             } else if incarnation != Incarnation(0) {
                 self.renew_lease(incarnation).await
-            } else if self.leader.view.cluster_id().is_none() {
-                // The cluster's first command has not been applied yet.
+            } else if self.leader.view.cluster_id().is_none()
+                || self.leader.view.applied_index() < committed_at
+            {
+                // The cluster's first command or the last registration has not been applied yet.
                 RETRY
             } else {
                 match self.register(registration).await {
                     NextStep::Wait => {}
+                    NextStep::CatchUp(index) => committed_at = index,
                     NextStep::RegisterAgain => registration.0 += 1,
                     NextStep::Stop(reason) => return self.fatal.stop(FatalReason::Refused(reason)),
                 }
@@ -121,7 +127,10 @@ impl RegistrationTask {
             feature_level: self.feature_level,
         };
         match self.leader.propose_anywhere(&Arc::new(Command::NodeUp(up))).await {
-            Ok(ProposalResult::Committed(index)) => tracing::info!(%index, %registration, "registered"),
+            Ok(ProposalResult::Committed(index)) => {
+                tracing::info!(%index, %registration, "registered");
+                return NextStep::CatchUp(index);
+            }
             Ok(ProposalResult::Rejected(reason)) => {
                 tracing::warn!(reason, %registration, "the cluster rejected this node's registration");
                 let known = self.leader.view.node(self.leader.consensus.member_id().node);

@@ -151,6 +151,7 @@ pub(crate) fn report_to_proto(report: &Report) -> peer::ProbeResponse {
         connected: report.connected.iter().map(|node| node.0).collect(),
         clear: report.clear.iter().map(|node| node.0).collect(),
         data_lost: report.is_data_lost,
+        receiving: report.is_receiving,
         started_unix_ms: report.started.0,
         padding: Default::default(),
     }
@@ -166,6 +167,7 @@ pub(crate) fn report_from_proto(report: peer::ProbeResponse) -> Report {
         connected: report.connected.into_iter().map(NodeId).collect(),
         clear: report.clear.into_iter().map(NodeId).collect(),
         is_data_lost: report.data_lost,
+        is_receiving: report.receiving,
         started: UnixMillis(report.started_unix_ms),
     }
 }

@@ -25,13 +25,12 @@ use rollcall_proto::peer;
 
 use super::{
     client::{RpcError, failed, malformed, unreachable_because},
+    progress::Follower,
     wire,
 };
 use crate::{
-    health::Health,
-    limits::{APPEND_PROGRESS, APPEND_PROGRESS_SLOW_DISK, DISK_HEALTHY},
+    limits::APPEND_PROGRESS,
     metrics::RAFT_HEARTBEATS_FAILED,
-    model::ids::NodeId,
     raft::{
         log::purge_floor::PurgeFloor,
         type_config::{LogId, TypeConfig},
@@ -149,21 +148,6 @@ impl Drop for Heartbeat {
     }
 }
 
-/// The receiver of an append stream.
-pub(super) struct Follower {
-    pub(super) node: NodeId,
-    pub(super) health: Health,
-}
-
-impl Follower {
-    /// Returns how long to wait for a response. Reopening the stream does not help a follower with
-    /// a slow disk, because its next response would wait for an even later write.
-    fn progress_timeout(&self) -> Duration {
-        let latency = self.health.with_peers(|peers, now| Some(peers.report(self.node, now)?.disk_latency));
-        if latency >= Some(DISK_HEALTHY) { APPEND_PROGRESS_SLOW_DISK } else { APPEND_PROGRESS }
-    }
-}
-
 struct Responses {
     follower: Follower,
     stream: tonic::Streaming<peer::AppendResponse>,
@@ -200,7 +184,7 @@ impl Responses {
         self.received > 1 && self.floor.is_above(matching)
     }
 
-    /// Receives the next response. Fails if a request gets no response in time.
+    /// Receives the next response. Fails if a request makes no progress.
     async fn receive(&mut self) -> Result<Option<peer::AppendResponse>, RpcError> {
         let mut waited = Duration::ZERO;
         loop {
@@ -210,10 +194,10 @@ impl Responses {
             let unanswered = self.unanswered.count();
             match tokio::time::timeout(APPEND_PROGRESS, self.stream.message()).await {
                 Ok(next) => return next.map_err(|status| failed(&status)),
-                Err(_) if unanswered > 0 => {
+                Err(_) if unanswered > 0 && !self.follower.is_receiving() => {
                     waited += APPEND_PROGRESS;
-                    if waited >= self.follower.progress_timeout() {
-                        return Err(unreachable_because("timed out waiting for an append response"));
+                    if waited >= self.follower.append_timeout() {
+                        return Err(self.follower.abandon("timed out waiting for an append response"));
                     }
                 }
                 Err(_) => {}

@@ -34,6 +34,13 @@ pub(crate) enum Purpose {
     Leader,
 }
 
+impl Purpose {
+    /// Returns whether this traffic can fill a slow link for a long time.
+    pub(super) fn is_bulk(self) -> bool {
+        matches!(self, Self::Append | Self::Snapshot)
+    }
+}
+
 /// A cache of channels to all peers. Channels connect lazily and reconnect automatically, resolving
 /// the host name each time.
 #[derive(Debug, Clone)]
@@ -106,7 +113,7 @@ impl Channels {
         {
             return Ok(channel.clone());
         }
-        let channel = peer_channel::lazy(&self.connector, address)?;
+        let channel = peer_channel::lazy(&self.connector, address, purpose)?;
         open.insert((node, purpose), (address.to_owned(), channel.clone()));
         Ok(channel)
     }

@@ -18,17 +18,19 @@ use openraft::{
     },
 };
 use rollcall_proto::peer::{self, raft_service_client::RaftServiceClient};
+use rollcall_transport::{SmallFrames, with_small_frames};
 use tonic::{Request, Status, metadata::MetadataValue};
 
 use super::{
-    append_stream::{Appended, Follower, Heartbeat, UnansweredAppends, responses_for_raft},
+    append_stream::{Appended, Heartbeat, UnansweredAppends, responses_for_raft},
     channels::{Channels, Purpose},
     peer_channel::PeerChannel,
+    progress::Follower,
     snapshot_transfer, wire,
 };
 use crate::{
     health::Health,
-    limits::{APPEND_PROGRESS, PEER_MESSAGE_BYTES, RAFT_VOTE_TIMEOUT, SNAPSHOT_DEADLINE},
+    limits::{APPEND_PROGRESS, PEER_MESSAGE_BYTES, RAFT_VOTE_TIMEOUT},
     model::ids::NodeId,
     raft::{
         log::{entry_codec::EntryCodecError, purge_floor::PurgeFloor},
@@ -40,6 +42,7 @@ use crate::{
 };
 
 pub(crate) type RpcError = RPCError<TypeConfig>;
+type Client = RaftServiceClient<SmallFrames<PeerChannel>>;
 
 /// The metadata key that marks an append stream as a single heartbeat, whose response the leader
 /// does not take as proof that any entry is durable.
@@ -95,20 +98,20 @@ impl Network {
         address.unwrap_or_default()
     }
 
-    fn client(&self) -> Result<RaftServiceClient<PeerChannel>, RpcError> {
+    fn client(&self) -> Result<Client, RpcError> {
         self.client_for(self.purpose)
     }
 
     /// Returns a client on the heartbeat channel, for votes and leadership transfers. openraft
     /// issues these on the append client, whose own channel would queue them behind entries.
-    fn urgent_client(&self) -> Result<RaftServiceClient<PeerChannel>, RpcError> {
+    fn urgent_client(&self) -> Result<Client, RpcError> {
         self.client_for(Purpose::Heartbeat)
     }
 
-    fn client_for(&self, purpose: Purpose) -> Result<RaftServiceClient<PeerChannel>, RpcError> {
+    fn client_for(&self, purpose: Purpose) -> Result<Client, RpcError> {
         let channel = self.factory.channels.get(self.target, &self.address(), purpose);
         let channel = channel.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))?;
-        Ok(RaftServiceClient::new(channel)
+        Ok(RaftServiceClient::new(with_small_frames(channel))
             .max_decoding_message_size(PEER_MESSAGE_BYTES)
             .max_encoding_message_size(PEER_MESSAGE_BYTES))
     }
@@ -129,26 +132,39 @@ impl Network {
         if self.purpose == Purpose::Heartbeat {
             request.metadata_mut().insert(HEARTBEAT, MetadataValue::from_static("1"));
         }
-        let opened = self.within(timeout, client.append(request)).await?;
-        Ok(opened.into_inner())
+        let opened = tokio::time::timeout(timeout, client.append(request)).await;
+        let opened = opened.map_err(|_| self.follower().abandon("timed out opening an append stream"))?;
+        Ok(self.check(opened)?.into_inner())
+    }
+
+    fn follower(&self) -> Follower {
+        let NetworkFactory { health, channels, .. } = &self.factory;
+        Follower {
+            node: self.target,
+            purpose: self.purpose,
+            health: health.clone(),
+            channels: channels.clone(),
+        }
     }
 }
 
 impl Network {
-    /// Awaits `call` with a timeout, and handles an error that reports this node's removal.
+    /// Awaits `call` with a timeout.
     async fn within<T>(
         &self,
         timeout: Duration,
         call: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, RpcError> {
-        match tokio::time::timeout(timeout, call).await {
-            Ok(Ok(response)) => Ok(response),
-            Ok(Err(status)) => {
-                self.factory.removal.check(&status);
-                Err(failed(&status))
-            }
-            Err(_) => Err(unreachable_because("the request timed out")),
-        }
+        let result = tokio::time::timeout(timeout, call).await;
+        self.check(result.map_err(|_| unreachable_because("the request timed out"))?)
+    }
+
+    /// Converts a peer's error, and handles one that reports this node's removal.
+    fn check<T>(&self, result: Result<T, Status>) -> Result<T, RpcError> {
+        result.map_err(|status| {
+            self.factory.removal.check(&status);
+            failed(&status)
+        })
     }
 }
 
@@ -195,7 +211,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
             let requests = unanswered.requests(first, input);
             let responses = self.open_append(requests, option.hard_ttl().max(APPEND_PROGRESS)).await?;
             let floor = self.factory.floor.clone();
-            let follower = Follower { node: self.target, health: self.factory.health.clone() };
+            let follower = self.follower();
             Ok(Box::pin(responses_for_raft(responses, unanswered, floor, heartbeat, follower))
                 as BoxStream<'s, Appended>)
         })
@@ -241,10 +257,11 @@ impl RaftNetworkV2<TypeConfig> for Network {
             .await
             .map_err(|error| StreamingError::Network(NetworkError::new(&error)))?;
         let mut client = self.client()?;
-        let sending = self.within(SNAPSHOT_DEADLINE, client.install_snapshot(self.request(parts)));
+        let follower = self.follower();
+        let sending = follower.await_snapshot(client.install_snapshot(self.request(parts)));
         let response = tokio::select! {
             biased;
-            response = sending => response?,
+            response = sending => self.check(response?)?,
             closed = cancel => return Err(StreamingError::Closed(closed)),
         };
         let vote = wire::vote_from_proto(response.into_inner().vote).map_err(malformed)?;

@@ -6,6 +6,7 @@ pub(super) mod client;
 mod heartbeat;
 pub(super) mod peer_channel;
 pub(super) mod peer_context;
+mod progress;
 mod service;
 mod snapshot_transfer;
 pub(super) mod wire;

@@ -7,8 +7,8 @@ use rollcall_transport::Connector;
 use tonic::transport::Channel;
 use tonic::{ConnectError, Status, transport::Error};
 
-use super::channels::endpoint;
-use crate::limits::PEER_CONNECT_TIMEOUT;
+use super::channels::{Purpose, endpoint};
+use crate::limits::{BULK_KEEPALIVE_TIMEOUT, BULK_UNSENT_BYTES, PEER_CONNECT_TIMEOUT};
 
 /// A gRPC channel to one peer.
 #[cfg(not(feature = "simulation"))]
@@ -18,13 +18,18 @@ pub(crate) type PeerChannel = Channel;
 pub(crate) use crate::simulation::PeerChannel;
 
 /// Creates a channel that connects on its first request.
-pub(crate) fn lazy(connector: &Connector, address: &str) -> Result<PeerChannel, Error> {
+pub(crate) fn lazy(connector: &Connector, address: &str, purpose: Purpose) -> Result<PeerChannel, Error> {
     #[cfg(feature = "simulation")]
     if crate::simulation::is_on() {
         return Ok(PeerChannel::Simulated(address.to_owned()));
     }
-    let channel = endpoint(connector, address)?
-        .connect_with_connector_lazy(connector.clone().within(PEER_CONNECT_TIMEOUT));
+    let mut endpoint = endpoint(connector, address)?;
+    let mut connector = connector.clone().within(PEER_CONNECT_TIMEOUT);
+    if purpose.is_bulk() {
+        endpoint = endpoint.keep_alive_timeout(BULK_KEEPALIVE_TIMEOUT);
+        connector = connector.with_unsent_bytes(BULK_UNSENT_BYTES);
+    }
+    let channel = endpoint.connect_with_connector_lazy(connector);
     #[cfg(feature = "simulation")]
     let channel = PeerChannel::Dialled(channel);
     Ok(channel)

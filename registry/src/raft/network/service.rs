@@ -7,7 +7,7 @@ use openraft::raft::{TransferLeaderError, TransferLeaderRequest};
 use rollcall_proto::peer::{self, raft_service_server::RaftService};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{client::HEARTBEAT, heartbeat, peer_context::PeerContext, snapshot_transfer, wire};
+use super::{client::HEARTBEAT, heartbeat, peer_context::PeerContext, progress, snapshot_transfer, wire};
 use crate::{
     faults::{self, Failpoint},
     health::Impairment,
@@ -81,7 +81,7 @@ impl RaftService for RaftServer {
         // If the stream fails, the leader opens a new one and probes for where to resume.
         let state = (request.into_inner(), health.clone());
         let requests = futures::stream::unfold(state, move |(mut requests, health)| async move {
-            let request = requests.message().await;
+            let request = progress::receive_append(&health, requests.message()).await;
             if faults::is_on(Failpoint::RaftCut) || health.is_data_lost() {
                 return None;
             }

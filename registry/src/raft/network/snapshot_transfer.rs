@@ -7,6 +7,7 @@ use futures::{Stream, stream};
 use openraft::Snapshot as RaftSnapshot;
 use prost::bytes::Bytes;
 use rollcall_proto::{peer, peer::install_snapshot_request::Part, storage};
+use rollcall_transport::unless_stalled;
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 
@@ -123,12 +124,12 @@ pub(super) async fn receive(
     Ok((vote, RaftSnapshot { meta, snapshot: SnapshotData::Received(writer) }))
 }
 
-/// Receives the next part, with a timeout of [`SNAPSHOT_PROGRESS`].
+/// Receives the next part. Fails if none of its frames arrives for [`SNAPSHOT_PROGRESS`].
 #[allow(clippy::result_large_err)]
 async fn next_part(parts: &mut Streaming<peer::InstallSnapshotRequest>) -> Result<Option<Part>, Status> {
-    let next = tokio::time::timeout(SNAPSHOT_PROGRESS, parts.message()).await;
+    let next = unless_stalled(SNAPSHOT_PROGRESS, parts.message()).await;
     let next =
-        next.map_err(|_| Status::deadline_exceeded("timed out waiting for the next snapshot part"))??;
+        next.ok_or_else(|| Status::deadline_exceeded("timed out waiting for the next snapshot part"))??;
     Ok(match next {
         Some(message) => Some(message.part.ok_or_else(|| malformed(EntryCodecError::Missing("part")))?),
         None => None,
