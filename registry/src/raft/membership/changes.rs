@@ -307,8 +307,7 @@ impl MembershipChanger {
         if self.consensus.catches_up(voter, self.consensus.reachable_within(voter)).await {
             return Ok(());
         }
-        let name =
-            self.view.node(voter).map_or_else(|| format!("node {voter}"), |node| node.name.to_string());
+        let name = self.name_of(voter);
         let message = format!("{name} is still replicating the log: try again when it has caught up");
         Err(Refusal::NotCaughtUp.because(message))
     }
@@ -342,10 +341,11 @@ impl MembershipChanger {
             if leader != Some(target) {
                 let now = leader.map_or_else(
                     || "there is no leader yet".to_owned(),
-                    |leader| format!("node {leader} is the leader"),
+                    |leader| format!("{} is the leader", self.name_of(leader)),
                 );
                 return Err(MembershipError::Unknown(format!(
-                    "the leadership transfer to node {target} did not complete; {now}"
+                    "the leadership transfer to {} did not complete; {now}",
+                    self.name_of(target)
                 ))
                 .into());
             }
@@ -365,6 +365,10 @@ impl MembershipChanger {
         }
         let command = Command::SetSuffrage(SetSuffrage { node: node.id, promotion });
         Ok(self.consensus.write(command).await?.0)
+    }
+
+    fn name_of(&self, id: NodeId) -> String {
+        self.view.node(id).map_or_else(|| format!("node {id}"), |node| node.name.to_string())
     }
 
     fn named(&self, name: &str) -> Result<Arc<NodeView>, MembershipError> {
