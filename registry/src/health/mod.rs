@@ -173,7 +173,7 @@ impl Health {
         let now = BootInstant::now();
         let is_busy = self.writes().latency(now) >= DISK_HEALTHY;
         let mut state = self.state.lock();
-        // A snapshot or a slow append neither extends nor ends a stall.
+        // A transfer can take long, so it does not extend a stall.
         if behind_at.is_none() || !state.is_receiving(now) {
             state.appends.observe(behind_at.filter(|_| !is_busy), now);
         }
@@ -185,8 +185,11 @@ impl Health {
         self.state.lock().appends.end_unless_at(committed);
     }
 
+    /// Records that a part of a slow append has arrived, which ends a stall of appends.
     pub(crate) fn record_append_progress(&self) {
-        self.state.lock().append_progress = Some(BootInstant::now());
+        let mut state = self.state.lock();
+        state.append_progress = Some(BootInstant::now());
+        state.appends = Stall::default();
     }
 
     /// Returns a guard to hold while this node receives and installs a snapshot.

@@ -44,6 +44,11 @@ impl Peers {
         let replacement =
             if is_usable { None } else { self.replacement(StepDownCause::Unreachable, draining, now) };
         replacement.or_else(|| {
+            // A transfer that fills a link delays probes as packet loss does, and a new leader would
+            // have to begin it again.
+            if self.is_any_voter_receiving(now) {
+                return None;
+            }
             let staying = self.other_voters().filter(|(node, _)| !draining.contains(node));
             let ratings = staying.filter_map(|(node, _)| Some((self.better_rating(node, now)?, node)));
             ratings.max().map(|(_, node)| Successor { node, cause: StepDownCause::FewerConnections })
@@ -201,6 +206,8 @@ mod tests {
         respond(&mut peers, 2, Some(serving_with(&[1, 3])));
         let successor = Successor { node: NodeId(2), cause: StepDownCause::FewerConnections };
         assert_eq!(peers.successor(false, &[], NOW), Some(successor));
+        respond(&mut peers, 2, Some(Report { is_receiving: true, ..serving_with(&[1, 3]) }));
+        assert_eq!(cause(&peers, false), None, "a transfer is in progress");
     }
 
     #[test]
