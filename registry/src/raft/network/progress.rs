@@ -13,7 +13,8 @@ use super::{
     client::{RpcError, unreachable_because},
 };
 use crate::{
-    health::Health,
+    clock::BootInstant,
+    health::{Health, peers::Peers},
     limits::{
         APPEND_PROGRESS, APPEND_PROGRESS_SLOW_DISK, APPEND_SLOW, DISK_HEALTHY, PROBE_INTERVAL,
         SNAPSHOT_DEADLINE, SNAPSHOT_PROGRESS,
@@ -63,18 +64,15 @@ impl Follower {
     /// Awaits the `response` to a snapshot for as long as the follower is receiving or installing it.
     pub(super) async fn await_snapshot<T>(&self, response: impl Future<Output = T>) -> Result<T, RpcError> {
         let mut response = pin!(response);
-        let mut idle = Duration::ZERO;
-        let mut limit = SNAPSHOT_PROGRESS;
-        while idle < limit {
+        let mut wait = SnapshotWait::default();
+        loop {
             if let Ok(response) = timeout(PROBE_INTERVAL, &mut response).await {
                 return Ok(response);
             }
-            idle = if self.is_receiving() { Duration::ZERO } else { idle + PROBE_INTERVAL };
-            if self.health.with_peers(|peers, now| peers.sends_no_reports(self.node, now)) {
-                limit = SNAPSHOT_DEADLINE;
+            if !self.health.with_peers(|peers, now| wait.tick(peers, self.node, now)) {
+                return Err(self.abandon("the snapshot transfer has stalled"));
             }
         }
-        Err(self.abandon("the snapshot transfer has stalled"))
     }
 
     /// Returns the error for a transfer without progress. The next attempt gets a new connection,
@@ -84,5 +82,57 @@ impl Follower {
             self.channels.close(self.node, self.purpose);
         }
         unreachable_because(reason)
+    }
+}
+
+/// The leader's wait for the response to a snapshot.
+#[derive(Default)]
+struct SnapshotWait {
+    total: Duration,
+    idle: Duration,
+}
+
+impl SnapshotWait {
+    /// Advances by [`PROBE_INTERVAL`], and returns whether to keep waiting for `follower`.
+    fn tick(&mut self, peers: &Peers, follower: NodeId, now: BootInstant) -> bool {
+        self.total += PROBE_INTERVAL;
+        let is_active = peers.is_receiving(follower, now)
+            || (peers.sends_no_reports(follower, now) && self.total + SNAPSHOT_PROGRESS <= SNAPSHOT_DEADLINE);
+        self.idle = if is_active { Duration::ZERO } else { self.idle + PROBE_INTERVAL };
+        self.idle < SNAPSHOT_PROGRESS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::health::{path::ProbeTime, peers::Report};
+
+    /// Returns after how many seconds a snapshot is abandoned, if its receiver responds to probes with
+    /// `report` for `seconds` and then vanishes.
+    fn abandoned_after(report: Option<Report>, seconds: u64) -> u64 {
+        let (mut peers, mut wait) = (Peers::default(), SnapshotWait::default());
+        peers.set_members(NodeId(1), &[NodeId(2)], [NodeId(1)].into());
+        loop {
+            let now = BootInstant::default() + wait.total;
+            if wait.total.as_secs() < seconds {
+                peers.responded(NodeId(2), report.clone(), ProbeTime::default(), now);
+            }
+            if !wait.tick(&peers, NodeId(2), now) {
+                return wait.total.as_secs();
+            }
+        }
+    }
+
+    #[test]
+    fn snapshot_is_abandoned_once_the_follower_reports_no_progress() {
+        assert_eq!(abandoned_after(Some(Report::default()), 400), 10);
+        assert_eq!(abandoned_after(Some(Report { is_receiving: true, ..Report::default() }), 400), 410);
+    }
+
+    #[test]
+    fn follower_without_reports_has_until_the_deadline_unless_it_vanishes() {
+        assert_eq!(abandoned_after(None, 400), 300);
+        assert_eq!(abandoned_after(None, 20), 30);
     }
 }
