@@ -109,7 +109,8 @@ fn parse(filter: &str) -> Result<EnvFilter, ParseError> {
 /// an unreachable node, which the registry already reports once. The audit log is always enabled,
 /// so that nobody can hide an action by changing the filter first.
 fn directives(filter: &str) -> String {
-    let filter = if filter == "info" { "info,openraft=error" } else { filter };
+    // `raft_inner` logs errors that it also returns, such as one for each message after a clean stop.
+    let filter = if filter == "info" { "info,openraft=error,openraft::raft::raft_inner=off" } else { filter };
     let aliases = filter.split(',').filter_map(aliased);
     let directives: Vec<_> = aliases.chain([filter.to_owned()]).collect();
     format!("{},audit=info", directives.join(","))
