@@ -129,6 +129,11 @@ pub trait Registrar: Send + Sync + 'static {
     /// Returns this node's incarnation, or 0 while it is not registered.
     fn incarnation(&self) -> Incarnation;
 
+    /// Returns the round-trip time to the most distant reachable voter, or zero if it is unknown.
+    fn voter_round_trip(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Returns whether this node holds a valid lease. Without one, it accepts no forwarded calls
     /// and no new devices.
     fn lease_held(&self) -> bool;

@@ -339,6 +339,10 @@ impl Registrar for Registry {
         self.inner.lease.incarnation()
     }
 
+    fn voter_round_trip(&self) -> Duration {
+        self.inner.health.with_peers(|peers, now| peers.voter_round_trip(now))
+    }
+
     fn lease_held(&self) -> bool {
         self.inner.lease.held(BootInstant::now())
     }

@@ -53,6 +53,10 @@ impl Registrar for DeviceRegistrar {
         Registrar::incarnation(&self.0)
     }
 
+    fn voter_round_trip(&self) -> Duration {
+        Registrar::voter_round_trip(&self.0)
+    }
+
     fn lease_held(&self) -> bool {
         Registrar::lease_held(&self.0)
     }

@@ -203,7 +203,7 @@ impl Health {
         let now = BootInstant::now();
         let mut state = self.state.lock();
         let waiting_at = waiting_at
-            .filter(|_| state.peers.has_healthy_majority(now) && !state.peers.is_any_voter_receiving(now));
+            .filter(|_| state.peers.has_healthy_majority(now) && !state.peers.commits_await_transfer(now));
         state.commits.observe(waiting_at, now);
         state.commits.lasted() > COMMITS_STALLED
     }

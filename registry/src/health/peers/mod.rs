@@ -147,12 +147,24 @@ impl Peers {
         peer.round_trips.iter().min().copied()
     }
 
+    /// Returns the round-trip time to the most distant reachable voter.
+    pub(crate) fn voter_round_trip(&self, now: BootInstant) -> Duration {
+        self.voters.iter().filter_map(|voter| self.round_trip(*voter, now)).max().unwrap_or_default()
+    }
+
     /// Returns whether `node` reports that a snapshot or a slow append is making progress.
     pub(crate) fn is_receiving(&self, node: NodeId, now: BootInstant) -> bool {
         self.report(node, now).is_some_and(|report| report.is_receiving)
     }
 
-    pub(crate) fn is_any_voter_receiving(&self, now: BootInstant) -> bool {
+    /// Returns whether this leader has no quorum without the voters that may be receiving a slow transfer.
+    pub(crate) fn commits_await_transfer(&self, now: BootInstant) -> bool {
+        let reports = self.other_voters().filter_map(|(_, peer)| peer.recent_report(now));
+        let idle = reports.filter(|report| !report.is_receiving && report.has_healthy_disk()).count();
+        self.is_any_voter_receiving(now) && !self.is_majority(1 + idle)
+    }
+
+    fn is_any_voter_receiving(&self, now: BootInstant) -> bool {
         self.voters.iter().any(|voter| self.is_receiving(*voter, now))
     }
 
@@ -313,6 +325,17 @@ mod tests {
 
     pub(super) fn respond(peers: &mut Peers, node: u64, report: Option<Report>) {
         peers.responded(NodeId(node), report, ProbeTime::default(), NOW);
+    }
+
+    #[test]
+    fn transfer_explains_stalled_commits_only_if_the_quorum_needs_its_receiver() {
+        let mut peers = of_three();
+        let receiving = Report { is_receiving: true, ..Report::default() };
+        respond(&mut peers, 2, Some(receiving.clone()));
+        for (report, expected) in [(Some(Report::default()), false), (Some(receiving), true), (None, true)] {
+            respond(&mut peers, 3, report);
+            assert_eq!(peers.commits_await_transfer(NOW), expected);
+        }
     }
 
     #[test]

@@ -44,11 +44,6 @@ impl Peers {
         let replacement =
             if is_usable { None } else { self.replacement(StepDownCause::Unreachable, draining, now) };
         replacement.or_else(|| {
-            // A transfer that fills a link delays probes as packet loss does, and a new leader would
-            // have to begin it again.
-            if self.is_any_voter_receiving(now) {
-                return None;
-            }
             let staying = self.other_voters().filter(|(node, _)| !draining.contains(node));
             let ratings = staying.filter_map(|(node, _)| Some((self.better_rating(node, now)?, node)));
             ratings.max().map(|(_, node)| Successor { node, cause: StepDownCause::FewerConnections })
@@ -93,7 +88,8 @@ impl Peers {
         // An impaired successor would step down again. A single report does not prove an impairment,
         // because on a slow link a lease stops being fresh shortly before each renewal.
         let has_served = is_within(self.peers[&node].served, LEASE_FRESH, now);
-        let report = self.report(node, now).filter(|it| has_served && it.has_healthy_disk())?;
+        let report =
+            self.report(node, now).filter(|it| has_served && it.has_healthy_disk() && !it.is_receiving)?;
         let in_contact = report.in_contact.intersection(&self.voters).count();
         let connected = report.connected.intersection(&self.voters).count();
         let confirms = |other: &&NodeId| self.report(**other, now).is_none_or(|it| it.clear.contains(&node));
@@ -101,7 +97,9 @@ impl Peers {
 
         let own_unbroken = self.count_voters(|peer| peer.had_contact(PATH_BROKEN, now));
         let own_faultless = self.count_voters(|peer| peer.is_connected(now) && !peer.path.is_faulty(now));
+        // A transfer that fills a link delays probes as packet loss does.
         let has_less_loss = clear > own_faultless
+            && !self.is_any_voter_receiving(now)
             && self.is_majority(1 + clear)
             && self.reaches_as_many(node, &report.connected, now);
         let has_fewer_broken_paths = in_contact > own_unbroken && self.is_majority(1 + in_contact);
@@ -206,8 +204,18 @@ mod tests {
         respond(&mut peers, 2, Some(serving_with(&[1, 3])));
         let successor = Successor { node: NodeId(2), cause: StepDownCause::FewerConnections };
         assert_eq!(peers.successor(false, &[], NOW), Some(successor));
-        respond(&mut peers, 2, Some(Report { is_receiving: true, ..serving_with(&[1, 3]) }));
-        assert_eq!(cause(&peers, false), None, "a transfer is in progress");
+        respond(&mut peers, 3, Some(Report { is_receiving: true, ..connected_to(&[2]) }));
+        assert_eq!(cause(&peers, false), None, "a transfer explains the late probes");
+    }
+
+    #[test]
+    fn leader_with_a_broken_path_yields_during_a_transfer_but_not_to_its_receiver() {
+        let members = [1, 2, 3, 4, 5].map(NodeId);
+        let mut peers = Peers::default();
+        peers.set_members(NodeId(1), &members, members.into());
+        respond_after(0, &mut peers, 2, serving_with(&[1, 3, 4, 5]));
+        respond_after(0, &mut peers, 3, Report { is_receiving: true, ..serving_with(&[1, 2, 4, 5]) });
+        assert_eq!(peers.successor(false, &[], NOW).map(|successor| successor.node), Some(NodeId(2)));
     }
 
     #[test]
