@@ -456,6 +456,9 @@ pub const ROUTE_TIMEOUT: Duration = Duration::from_millis(100);
 /// How long a call waits for the replica to show the new session of a device that it names. Such a call
 /// has no alternative, and devices move during a drain, when a change of leader can delay the replica.
 pub const FOLLOW_TIMEOUT: Duration = Duration::from_secs(1);
+/// Extends [`FOLLOW_TIMEOUT`] by the round trips that a new leader needs to connect to a node, find the
+/// end of its log, and resume replication.
+pub const FOLLOW_ROUND_TRIPS: u32 = 8;
 /// A call that takes this long wakes its task once. The caller can defer work that only long calls
 /// need until that wakeup. See [`crate::Router::invoke`].
 pub const LONG_CALL: Duration = Duration::from_secs(1);

@@ -1,17 +1,19 @@
 //! A call that races with its device's move to another node is refused by the agent and rerouted,
 //! transparently to the caller.
 
-use std::future::poll_fn;
+use std::{future::poll_fn, sync::atomic::Ordering, time::Duration};
 
 use bytes::Bytes;
 use rollcall_proto::device::{self, RefusedReason, attach_request::Frame as Up};
-use rollcall_router::{Failure, Outcome, Reason, Reply};
+use rollcall_router::{Call, Failure, Outcome, Reason, Reply, limits};
 use tokio::task::JoinHandle;
 
 use crate::testbed::{
     Cluster,
     agent::{Agent, attach, profile},
-    call,
+    call, call_to,
+    pending_call::{failure, invoke, reply},
+    wait_until,
 };
 
 /// A group's only device, which has moved from the first node to the second. The first node has not
@@ -102,4 +104,68 @@ async fn call_is_not_executed_if_origin_never_sees_move() {
     let failure = ended(waiting).await.expect_err("call should fail while the route stays stale");
     assert_eq!((failure.reason, failure.outcome), (Reason::StaleRoute, Outcome::NotExecuted));
     refusing.abort();
+}
+
+/// Moves a device from the second node to the third, unseen by the first.
+async fn move_unseen() -> (Cluster, Agent) {
+    let cluster = Cluster::start(3).await;
+    let mut old = Agent::connect(cluster.router(2)).await;
+    old.attach(1, attach("d", 7, 1, profile(4))).await;
+    cluster.log.hold_back(0);
+    let mut new = Agent::connect(cluster.router(3)).await;
+    new.attach(1, attach("d", 7, 2, profile(4))).await;
+    old.finish();
+    wait_until("the old session has ended", || cluster.router(2).device_count() == 0).await;
+    (cluster, new)
+}
+
+/// Checks that `call` reaches the third node if the first one learns of the move after `lag`.
+async fn assert_follows(cluster: &Cluster, agent: Agent, call: Call, lag: Duration) {
+    let _agent = agent.echo();
+    let waiting = invoke(cluster.router(1), call);
+    tokio::time::sleep(lag).await;
+    cluster.log.catch_up(0);
+    let reply = reply(waiting).await;
+    assert_eq!((reply.node.as_str(), reply.attempts), ("n3", 2));
+}
+
+#[tokio::test]
+async fn lagging_origin_follows_device_from_node_that_has_stopped() {
+    for call in [call_to("d"), call()] {
+        let (cluster, agent) = move_unseen().await;
+        cluster.router(2).drain(Duration::ZERO).await;
+        cluster.registrar(2).leased.store(false, Ordering::Relaxed);
+        assert_follows(&cluster, agent, call, limits::ROUTE_TIMEOUT * 2).await;
+    }
+}
+
+#[tokio::test]
+async fn lagging_origin_follows_last_device_of_group() {
+    let (cluster, agent) = move_unseen().await;
+    assert_follows(&cluster, agent, call(), limits::ROUTE_TIMEOUT * 2).await;
+}
+
+#[tokio::test]
+async fn distant_origin_waits_longer_for_its_replica() {
+    for call in [call_to("d"), call()] {
+        let (cluster, agent) = move_unseen().await;
+        *cluster.registrar(1).round_trip.lock() = Duration::from_millis(300);
+        assert_follows(&cluster, agent, call, limits::FOLLOW_TIMEOUT * 3 / 2).await;
+    }
+}
+
+#[tokio::test]
+async fn draining_node_without_lease_delivers_no_forwarded_call() {
+    let cluster = Cluster::start(2).await;
+    let mut agent = Agent::attached(cluster.router(2), "d", 1).await;
+    tokio::select! {
+        () = cluster.router(2).drain(Duration::from_secs(60)) => panic!("the device has not moved"),
+        _go_away = agent.next() => {}
+    }
+    let _agent = agent.echo();
+    cluster.registrar(2).leased.store(false, Ordering::Relaxed);
+    for call in [call_to("d"), call()] {
+        let failure = failure(invoke(cluster.router(1), call)).await;
+        assert_eq!((failure.reason, failure.outcome), (Reason::HolderFenced, Outcome::NotExecuted));
+    }
 }

@@ -12,7 +12,7 @@ pub(super) mod search;
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use rollcall_registry::Registrar;
+use rollcall_registry::{Registrar, model::ids::NodeId};
 use tokio::time::Instant;
 
 pub(super) use self::{
@@ -41,8 +41,8 @@ use crate::{
 pub(super) enum Next {
     /// Choose a target and make an attempt.
     Attempt,
-    /// The target refused the call because the device has a newer session. Wait for that session to
-    /// appear in the local registry replica, then make another attempt.
+    /// The target refused the call because the device has a newer session, or the group's last device
+    /// has left it. Wait for the local registry replica to show that, then make another attempt.
     AwaitMove(Target, Box<Failure>),
     /// No device can receive the call, but a new one may still subscribe. Wait, then search again.
     AwaitSubscription,
@@ -147,6 +147,10 @@ impl<R: Registrar> Engine<R> {
         target: Target,
         mut refused: Failure,
     ) -> Next {
+        if refused.device_id.is_none() {
+            self.await_other_holder(active, target.node).await;
+            return Next::Attempt;
+        }
         let (call, table) = (&active.call, &self.sessions.table);
         let current =
             || self.session_of(call, refused.device_id.as_deref()?).ok().filter(|it| it.node == target.node);
@@ -163,13 +167,35 @@ impl<R: Registrar> Engine<R> {
         };
         // A call that names its device has no alternative. Nor has one that was sent to a draining node.
         let must_follow = call.device_id.is_some() || self.registry.view().is_draining(target.node);
-        let timeout = if must_follow { limits::FOLLOW_TIMEOUT } else { limits::ROUTE_TIMEOUT };
+        let timeout =
+            if must_follow { self.sessions.local_calls.follow_timeout() } else { limits::ROUTE_TIMEOUT };
         let until = call.deadline.min(Instant::now() + timeout);
         if table.arrivals.wait_for(until, || has_moved() && !is_opening()).await || target.session.is_none() {
             return Next::Attempt;
         }
         let verdict = decide_retry(active, target, &mut refused);
         self.act_on(verdict, &active.call, target, refused)
+    }
+
+    /// Waits until the replica shows where the group's devices went from `vacated`, or another candidate.
+    async fn await_other_holder(&self, active: &ActiveCall, vacated: NodeId) {
+        let (call, table, me) = (&active.call, &self.sessions.table, self.registry.node());
+        let labels: Vec<_> = call.labels().collect();
+        let is_settled = || {
+            let query = call.query(&labels);
+            let Ok(holders) = self.holders(query) else { return true };
+            let is_holder = |node| holders.iter().any(|it| it.node == node);
+            // A new session is in the registry shortly before it accepts calls.
+            let is_opening =
+                is_holder(me) && !table.opening.is_empty() && !table.entries.groups.has_capacity(query);
+            let is_candidate = |node| !active.search.out().node(node) && (node != me || !is_opening);
+            holders.iter().any(|it| is_candidate(it.node)) || !(is_holder(vacated) || is_opening)
+        };
+        let until = call.deadline.min(Instant::now() + self.sessions.local_calls.follow_timeout());
+        // The end of a session does not wake this wait.
+        while vacated != me && !is_settled() && Instant::now() < until {
+            table.arrivals.wait_for(until.min(Instant::now() + limits::ROUTE_TIMEOUT), is_settled).await;
+        }
     }
 
     /// Handles [`Next::AwaitSubscription`]. Waiting at the new device instead would occupy its capacity,

@@ -107,7 +107,9 @@ impl PeerCall<'_> {
         let (call, payload) = (self.call, &mut self.payload);
         let reply = ReplyTo::Sink(Arc::clone(link) as _, self.call_id);
         let serves = sessions.table.context.config.isolation == Isolation::ServeAll;
-        if !serves && !sessions.table.registry.lease_held() {
+        // A stopping node gives up its lease, but must still report that a device has moved. Delivery
+        // checks the lease again.
+        if !serves && !sessions.table.registry.lease_held() && !sessions.table.context.is_draining() {
             return Err((reply, failures::fenced()));
         }
         let name =

@@ -291,13 +291,18 @@ impl<R: Registrar> LocalCalls<R> {
         self.table.registry.view().applied_index() < index || !self.table.opening.is_empty()
     }
 
+    /// Returns how long a call without an alternative waits for the local replica.
+    pub(crate) fn follow_timeout(&self) -> Duration {
+        limits::FOLLOW_TIMEOUT + self.table.registry.voter_round_trip() * limits::FOLLOW_ROUND_TRIPS
+    }
+
     /// Waits until the local replica has applied `index` and the session with `epoch` has finished
     /// opening. Each wait is short, but longer for the replica if no other session can take the call.
     /// A group call, whose `epoch` is 0, may queue only at its last candidate.
     pub(crate) async fn catch_up(&self, index: LogIndex, epoch: Epoch, may_queue: bool) {
         let has_alternative = epoch == Epoch(0) && !may_queue;
         if self.table.registry.view().applied_index() < index {
-            let timeout = if has_alternative { limits::ROUTE_TIMEOUT } else { limits::FOLLOW_TIMEOUT };
+            let timeout = if has_alternative { limits::ROUTE_TIMEOUT } else { self.follow_timeout() };
             drop(self.table.registry.wait_applied(index, timeout).await);
         }
         let until = Instant::now() + limits::ROUTE_TIMEOUT;

@@ -137,6 +137,8 @@ pub(crate) struct FakeRegistrar {
     view: RegistryView,
     /// The value that `lease_held` returns.
     pub(crate) leased: AtomicBool,
+    /// The value that `voter_round_trip` returns.
+    pub(crate) round_trip: Mutex<Duration>,
     /// The latest argument of `set_serving_calls`.
     pub(crate) serving_calls: AtomicBool,
     /// If set, `open` fails with this error.
@@ -155,6 +157,7 @@ impl FakeRegistrar {
             log,
             view,
             leased: AtomicBool::new(true),
+            round_trip: Mutex::default(),
             serving_calls: AtomicBool::new(false),
             refuse: Mutex::new(None),
             committed_gate: tokio::sync::Mutex::default(),
@@ -217,6 +220,10 @@ impl Registrar for FakeRegistrar {
 
     fn incarnation(&self) -> Incarnation {
         self.log.incarnation(self.node)
+    }
+
+    fn voter_round_trip(&self) -> Duration {
+        *self.round_trip.lock()
     }
 
     fn lease_held(&self) -> bool {

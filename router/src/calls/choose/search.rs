@@ -218,13 +218,18 @@ impl Search {
         if standing == Standing::Out && !is_exhausted {
             self.consider(failure);
         }
+        // The last candidate has no device, so this node's replica is behind.
+        let is_vacated = matches!(failure.reason, Reason::StaleRoute | Reason::HolderDraining)
+            && failure.device_id.is_none()
+            && target.queueing == Queueing::Allowed
+            && !is_exhausted;
         // An older holder ignores the devices to avoid.
         if earlier == Some(Standing::Out) {
             scope = Scope::Node;
         }
         self.may_subscribe |= kind == Kind::MaySubscribe;
         self.marks.push(Mark { node, scope, standing });
-        if standing == Standing::Untried { Verdict::AwaitMove } else { Verdict::Continue }
+        if standing == Standing::Untried || is_vacated { Verdict::AwaitMove } else { Verdict::Continue }
     }
 
     fn consider(&mut self, failure: &Failure) {
