@@ -99,6 +99,14 @@ pub fn set_filter(filter: &str) -> Result<(), LoggingError> {
     Ok(())
 }
 
+/// Silences openraft if the filter is the default. It logs an error for each message that is in flight when
+/// it stops, whereas the registry reports a stop that fails.
+pub(crate) fn silence_raft() {
+    if filter() == "info" {
+        drop(set_filter("info,openraft=off"));
+    }
+}
+
 fn parse(filter: &str) -> Result<EnvFilter, ParseError> {
     EnvFilter::builder().parse(directives(filter))
 }
@@ -109,8 +117,7 @@ fn parse(filter: &str) -> Result<EnvFilter, ParseError> {
 /// an unreachable node, which the registry already reports once. The audit log is always enabled,
 /// so that nobody can hide an action by changing the filter first.
 fn directives(filter: &str) -> String {
-    // `raft_inner` logs errors that it also returns, such as one for each message after a clean stop.
-    let filter = if filter == "info" { "info,openraft=error,openraft::raft::raft_inner=off" } else { filter };
+    let filter = if filter == "info" { "info,openraft=error" } else { filter };
     let aliases = filter.split(',').filter_map(aliased);
     let directives: Vec<_> = aliases.chain([filter.to_owned()]).collect();
     format!("{},audit=info", directives.join(","))

@@ -48,6 +48,7 @@ use crate::{
         readiness::{Progress, update_periodically},
     },
     limits::{CLOSE_GRACE, COMMANDS_SETTLE, DIAGNOSIS_SCANS},
+    logging,
     namespace_usage::NamespaceUsage,
     security::{self, Certificates},
     telemetry::{
@@ -349,6 +350,7 @@ impl Node {
             // Boxed because the future of a membership change is large.
             Box::pin(leave_if_configured(&self.cluster, self.settings.leave_on_stop)).await;
             Box::pin(self.drain_control.release_votes()).await;
+            logging::silence_raft();
         }
         self.leave().await;
         // The last node of a cluster publishes its own disconnect events after it has left.
