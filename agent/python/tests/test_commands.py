@@ -215,6 +215,10 @@ def test_subscription_retries_hung_request_within_timeout(do, monkeypatch) -> No
     with http_node(hangs_once) as node:
         assert len(do(node.url, lambda client: client.events(), 1)) == 1
         released.set()
+
+
+@both
+def test_subscription_fails_if_retry_delay_exceeds_timeout(do) -> None:
     too_long = Answer(503, b'{"code": "unavailable", "message": "no leader", "retry_after": 60}', JSON)
     answers = sequence(UNAVAILABLE, UNAVAILABLE, too_long)
     with http_node(answers) as node, pytest.raises(NotExecuted, match="no leader"):
