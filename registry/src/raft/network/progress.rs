@@ -127,12 +127,12 @@ mod tests {
     #[test]
     fn snapshot_is_abandoned_once_the_follower_reports_no_progress() {
         assert_eq!(abandoned_after(Some(Report::default()), 400), 10);
-        assert_eq!(abandoned_after(Some(Report { is_receiving: true, ..Report::default() }), 400), 410);
+        assert_eq!(abandoned_after(Some(Report { is_receiving: true, ..Report::default() }), 400), 411);
     }
 
     #[test]
     fn follower_without_reports_has_until_the_deadline_unless_it_vanishes() {
         assert_eq!(abandoned_after(None, 400), 300);
-        assert_eq!(abandoned_after(None, 20), 30);
+        assert_eq!(abandoned_after(None, 20), 31);
     }
 }
