@@ -5,6 +5,7 @@ use std::{future::poll_fn, sync::atomic::Ordering, time::Duration};
 
 use bytes::Bytes;
 use rollcall_proto::device::{self, RefusedReason, attach_request::Frame as Up};
+use rollcall_registry::Registrar;
 use rollcall_router::{Call, Failure, Outcome, Reason, Reply, limits};
 use tokio::task::JoinHandle;
 
@@ -168,4 +169,37 @@ async fn draining_node_without_lease_delivers_no_forwarded_call() {
         let failure = failure(invoke(cluster.router(1), call)).await;
         assert_eq!((failure.reason, failure.outcome), (Reason::HolderFenced, Outcome::NotExecuted));
     }
+}
+
+#[tokio::test]
+async fn call_waits_for_registered_session_to_open() {
+    let calls = || [call(), call_to("d"), Call { affinity_key: Some("key".into()), ..call() }];
+    for (origin, call) in [1, 2].into_iter().flat_map(|origin| calls().map(|call| (origin, call))) {
+        let cluster = Cluster::start(2).await;
+        *cluster.registrar(2).round_trip.lock() = Duration::from_secs(1);
+        let opening = cluster.registrar(2).committed_gate.lock().await;
+        let mut agent = Agent::connect(cluster.router(2)).await;
+        let before = cluster.registrar(1).view().applied_index();
+        let _ = agent.send(1, Up::Attach(attach("d", 7, 1, profile(1)))).await;
+        wait_until("the session is registered", || cluster.registrar(1).view().applied_index() > before)
+            .await;
+        let waiting = invoke(cluster.router(origin), call);
+        tokio::time::sleep(limits::ROUTE_TIMEOUT * 3).await;
+        drop(opening);
+        let _agent = agent.echo();
+        assert_eq!(reply(waiting).await.node.as_str(), "n2");
+    }
+}
+
+#[tokio::test]
+async fn group_call_follows_last_device_from_lagging_origin() {
+    let Moving { cluster, old, new } = Moving::begin().await;
+    *cluster.registrar(1).round_trip.lock() = Duration::from_secs(1);
+    old.finish();
+    wait_until("the old session has ended", || cluster.router(1).device_count() == 0).await;
+    let _agent = new.echo();
+    let waiting = invoke(cluster.router(1), call());
+    tokio::time::sleep(limits::ROUTE_TIMEOUT * 2).await;
+    cluster.log.catch_up(0);
+    assert_eq!(reply(waiting).await.node.as_str(), "n2");
 }

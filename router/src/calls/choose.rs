@@ -148,7 +148,7 @@ impl<R: Registrar> Engine<R> {
         mut refused: Failure,
     ) -> Next {
         if refused.device_id.is_none() {
-            self.await_other_holder(active, target.node).await;
+            self.await_holder(active, target.node).await;
             return Next::Attempt;
         }
         let (call, table) = (&active.call, &self.sessions.table);
@@ -165,8 +165,9 @@ impl<R: Registrar> Engine<R> {
                 .is_some_and(|it| it.node == self.registry.node() && table.entries.live(it.epoch).is_none())
                 && !table.opening.is_empty()
         };
-        // A call that names its device has no alternative. Nor has one that was sent to a draining node.
-        let must_follow = call.device_id.is_some() || self.registry.view().is_draining(target.node);
+        // A call has no alternative if it was allowed to queue at one device, or was sent to a draining node.
+        let is_last_device = target.session.is_some() && target.queueing != Queueing::Forbidden;
+        let must_follow = is_last_device || self.registry.view().is_draining(target.node);
         let timeout =
             if must_follow { self.sessions.local_calls.follow_timeout() } else { limits::ROUTE_TIMEOUT };
         let until = call.deadline.min(Instant::now() + timeout);
@@ -177,24 +178,24 @@ impl<R: Registrar> Engine<R> {
         self.act_on(verdict, &active.call, target, refused)
     }
 
-    /// Waits until the replica shows where the group's devices went from `vacated`, or another candidate.
-    async fn await_other_holder(&self, active: &ActiveCall, vacated: NodeId) {
-        let (call, table, me) = (&active.call, &self.sessions.table, self.registry.node());
+    /// Waits until the group has a candidate again, or the replica shows that its devices have left `vacated`.
+    async fn await_holder(&self, active: &mut ActiveCall, vacated: NodeId) {
+        let ActiveCall { call, search, .. } = active;
+        let (local, table, me) = (&self.sessions.local_calls, &self.sessions.table, self.registry.node());
         let labels: Vec<_> = call.labels().collect();
+        let has_local_device = || local.has_device(call.query(&labels));
+        // Another node has waited for its opening sessions before it refused. This one has not.
+        let is_eligible = |node| !search.out().node(node) || (node == me && vacated == me);
+        let is_candidate = |node| is_eligible(node) && (node != me || has_local_device());
+        let is_changing =
+            |node| node == vacated || (node == me && is_eligible(me) && !table.opening.is_empty());
         let is_settled = || {
-            let query = call.query(&labels);
-            let Ok(holders) = self.holders(query) else { return true };
-            let is_holder = |node| holders.iter().any(|it| it.node == node);
-            // A new session is in the registry shortly before it accepts calls.
-            let is_opening =
-                is_holder(me) && !table.opening.is_empty() && !table.entries.groups.has_capacity(query);
-            let is_candidate = |node| !active.search.out().node(node) && (node != me || !is_opening);
-            holders.iter().any(|it| is_candidate(it.node)) || !(is_holder(vacated) || is_opening)
+            let holders = self.holders(call.query(&labels)).unwrap_or_default();
+            holders.iter().any(|it| is_candidate(it.node)) || !holders.iter().any(|it| is_changing(it.node))
         };
-        let until = call.deadline.min(Instant::now() + self.sessions.local_calls.follow_timeout());
-        // The end of a session does not wake this wait.
-        while vacated != me && !is_settled() && Instant::now() < until {
-            table.arrivals.wait_for(until.min(Instant::now() + limits::ROUTE_TIMEOUT), is_settled).await;
+        table.arrivals.poll_for(call.deadline.min(Instant::now() + local.follow_timeout()), is_settled).await;
+        if vacated == me && has_local_device() {
+            search.retry_last();
         }
     }
 

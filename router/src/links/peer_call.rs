@@ -180,7 +180,13 @@ async fn start_later<R: Registrar>(
 ) {
     // This cannot fail, because the frame has been parsed before.
     let Ok(call) = ForwardedCall::read(&contents) else { return };
-    sessions.local_calls.catch_up(LogIndex(call.route_index), Epoch(call.epoch), call.may_queue).await;
+    let is_missing = || match call.epoch {
+        0 => sessions.local_calls.is_group_missing(call.query()),
+        epoch => sessions.local_calls.is_session_missing(call.namespace, call.device_id, Epoch(epoch)),
+    };
+    // A group call, whose epoch is 0, may queue only at its last candidate.
+    let has_alternative = call.epoch == 0 && !call.may_queue;
+    sessions.local_calls.catch_up(LogIndex(call.route_index), has_alternative, is_missing).await;
     if !link.resume(call_id) {
         return;
     }

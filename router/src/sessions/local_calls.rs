@@ -14,6 +14,7 @@ use rollcall_registry::{
         ids::{Epoch, LogIndex, NodeId},
         profile::ANY_ACTION,
     },
+    view::Route,
 };
 use tokio::time::Instant;
 
@@ -296,19 +297,42 @@ impl<R: Registrar> LocalCalls<R> {
         limits::FOLLOW_TIMEOUT + self.table.registry.voter_round_trip() * limits::FOLLOW_ROUND_TRIPS
     }
 
-    /// Waits until the local replica has applied `index` and the session with `epoch` has finished
-    /// opening. Each wait is short, but longer for the replica if no other session can take the call.
-    /// A group call, whose `epoch` is 0, may queue only at its last candidate.
-    pub(crate) async fn catch_up(&self, index: LogIndex, epoch: Epoch, may_queue: bool) {
-        let has_alternative = epoch == Epoch(0) && !may_queue;
+    /// Waits until the local replica has applied `index`, and the session for which `is_missing` checks has
+    /// finished opening. The registry shows a session up to a round trip before it accepts calls.
+    pub(crate) async fn catch_up(
+        &self,
+        index: LogIndex,
+        has_alternative: bool,
+        is_missing: impl Fn() -> bool,
+    ) {
+        let timeout = if has_alternative { limits::ROUTE_TIMEOUT } else { self.follow_timeout() };
+        let until = Instant::now() + timeout;
         if self.table.registry.view().applied_index() < index {
-            let timeout = if has_alternative { limits::ROUTE_TIMEOUT } else { self.follow_timeout() };
             drop(self.table.registry.wait_applied(index, timeout).await);
         }
-        let until = Instant::now() + limits::ROUTE_TIMEOUT;
-        let has_opened =
-            || has_alternative || self.table.entries.live(epoch).is_some() || self.table.opening.is_empty();
-        self.table.arrivals.wait_for(until, has_opened).await;
+        let is_settled = || has_alternative || self.table.opening.is_empty() || !is_missing();
+        self.table.arrivals.poll_for(until, is_settled).await;
+    }
+
+    /// Returns `true` if the registry has the session with `epoch`, but the session table does not.
+    pub(crate) fn is_session_missing(&self, namespace: &str, device: &str, epoch: Epoch) -> bool {
+        let route = self.table.registry.view().route(namespace, device);
+        matches!(route, Route::Held { session, .. } if session.epoch == epoch)
+            && self.table.entries.get(epoch).is_none()
+    }
+
+    /// Returns `true` if the registry has a local device for `query`, but the session table does not.
+    pub(crate) fn is_group_missing(&self, query: GroupQuery<'_>) -> bool {
+        let (registry, mut holders) = (&self.table.registry, Vec::new());
+        registry.view().group_holders(query.namespace, query.group, query.action, query.labels, &mut holders);
+        holders.iter().any(|it| it.node == registry.node())
+            && !self.has_device(GroupQuery { avoided: &[], ..query })
+    }
+
+    /// Returns `true` if a live session would accept or refuse a call for `query`.
+    pub(crate) fn has_device(&self, query: GroupQuery<'_>) -> bool {
+        self.table.entries.groups.pick(query, Rotation::Keep, |_| true).is_some()
+            || self.group_mismatch(query).is_some()
     }
 }
 

@@ -150,6 +150,13 @@ impl Search {
         *self = Self { first_wait: self.first_wait, ..Self::default() };
     }
 
+    /// Makes the candidate that refused last untried again. Its attempt still counts towards the limit.
+    pub(super) fn retry_last(&mut self) {
+        if let Some(mark) = self.marks.last_mut() {
+            mark.standing = Standing::Untried;
+        }
+    }
+
     /// Returns the candidates that are out.
     pub(in crate::calls) fn out(&self) -> Skip<'_> {
         Skip { marks: &self.marks, from: Standing::Out }
@@ -218,7 +225,7 @@ impl Search {
         if standing == Standing::Out && !is_exhausted {
             self.consider(failure);
         }
-        // The last candidate has no device, so this node's replica is behind.
+        // The last candidate has no device, so this node's replica is behind, or a session is still opening.
         let is_vacated = matches!(failure.reason, Reason::StaleRoute | Reason::HolderDraining)
             && failure.device_id.is_none()
             && target.queueing == Queueing::Allowed

@@ -40,6 +40,12 @@ impl Arrivals {
         true
     }
 
+    /// Like [`Self::wait_for`], but also checks periodically, because the end of a session is not an arrival.
+    pub(crate) async fn poll_for(&self, until: Instant, condition: impl Fn() -> bool + Copy) {
+        let next_check = || until.min(Instant::now() + crate::limits::ROUTE_TIMEOUT);
+        while !self.wait_for(next_check(), condition).await && Instant::now() < until {}
+    }
+
     /// Subscribes to future arrivals.
     pub(crate) fn watch(&self) -> ArrivalWatch<'_> {
         ArrivalWatch { arrivals: self, seen: self.count.load(Ordering::Acquire) }
