@@ -61,7 +61,7 @@ impl Run<'_> {
             let node = &nodes[node];
             let leader = &nodes[leader].name;
             if self.cluster.leader(HEAL_TIMEOUT).await?.name != *leader {
-                self.cli.run(&["cluster", "transfer-leadership", "--to", leader]).await?;
+                self.transfer_leadership(round, leader).await?;
             }
             self.store_state(round, node).await?;
             self.restart(round, node).await.with_context(|| format!("failed to restart {}", node.name))?;
@@ -70,6 +70,21 @@ impl Run<'_> {
         self.writes.progress(self.level).await?;
         let (records, commands) = self.writes.check(self.cluster).await?;
         println!("{round:?}: {commands} commands; so far {records} records and {} replies", self.replies);
+        Ok(())
+    }
+
+    /// A released leader refuses a transfer until it has promoted and probed a restarted node, which its
+    /// status does not show. Any other refusal is an error, as is any refusal once all nodes are upgraded.
+    async fn transfer_leadership(&self, round: Round, leader: &str) -> anyhow::Result<()> {
+        let transfer = async || {
+            let output = self.cli.output(&["cluster", "transfer-leadership", "--to", leader]).await?;
+            let is_early =
+                ["CHANGE_IN_PROGRESS", "NOT_REACHABLE"].iter().any(|it| output.stderr.contains(it));
+            ensure!(!is_early || round == Round::Restart, "{output:?}");
+            Ok(output)
+        };
+        let output = wait_until("the leader is ready for a transfer", HEAL_TIMEOUT, transfer).await?;
+        ensure!(output.code == Some(0), "failed to transfer leadership to {leader}: {output:?}");
         Ok(())
     }
 
