@@ -203,3 +203,16 @@ async fn group_call_follows_last_device_from_lagging_origin() {
     cluster.log.catch_up(0);
     assert_eq!(reply(waiting).await.node.as_str(), "n2");
 }
+
+#[tokio::test]
+async fn lost_connection_affects_only_calls_to_its_own_groups() {
+    let (cluster, agent) = move_unseen().await;
+    let mut lost = Agent::connect(cluster.router(2)).await;
+    let other = device::Profile { groups: vec!["other".into()], ..profile(1) };
+    lost.attach(1, attach("lost", 8, 1, other)).await;
+    drop(lost);
+    wait_until("the connection is lost", || cluster.router(2).device_count() == 0).await;
+    let refused = failure(invoke(cluster.router(2), Call { group: "other".into(), ..call() })).await;
+    assert_eq!(refused.reason, Reason::NotConnected);
+    assert_follows(&cluster, agent, call(), limits::ROUTE_TIMEOUT * 2).await;
+}

@@ -142,7 +142,7 @@ impl<R: Registrar> LocalCalls<R> {
     ///
     /// # Errors
     /// Returns `reply` with the failure. If this node has no matching device, the reason is
-    /// `HOLDER_DRAINING` while it drains, `NOT_CONNECTED` if it has resumable sessions, and
+    /// `HOLDER_DRAINING` while it drains, `NOT_CONNECTED` if the group has resumable sessions, and
     /// `STALE_ROUTE` otherwise.
     pub(crate) fn to_group(
         &self,
@@ -209,23 +209,24 @@ impl<R: Registrar> LocalCalls<R> {
                 }
             }
         }
-        let mut failure = refused.unwrap_or_else(|| self.no_local_device());
+        let mut failure = refused.unwrap_or_else(|| self.no_local_device(query));
         // The node has no device with room, so the origin need not ask for another one.
         failure.device_id.take_if(|_| failure.reason == Reason::DeviceBusy);
         Err((reply, failure))
     }
 
     /// Returns the failure for a group call that matches no live session on this node.
-    fn no_local_device(&self) -> Failure {
-        match (self.table.context.is_draining(), self.table.entries.resumable_count()) {
+    fn no_local_device(&self, query: GroupQuery<'_>) -> Failure {
+        let may_resume = self.table.entries.resumable_groups.contains(query.namespace, query.group);
+        match (self.table.context.is_draining(), may_resume) {
             (true, _) => {
                 Failure::not_executed(Reason::HolderDraining, "the device's node is draining before shutdown")
             }
-            (false, 0) => Failure::not_executed(
+            (false, false) => Failure::not_executed(
                 Reason::StaleRoute,
                 "no matching device of the group is connected to this node",
             ),
-            (false, _) => failures::detached(),
+            (false, true) => failures::detached(),
         }
     }
 

@@ -13,6 +13,7 @@ pub(crate) mod entries;
 pub(crate) mod groups;
 pub(crate) mod opening;
 mod record_sync;
+mod resumable_groups;
 mod site_loss;
 pub(crate) mod sites;
 pub(crate) mod transition;

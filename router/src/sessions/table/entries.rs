@@ -12,6 +12,7 @@ use rollcall_registry::{
 
 use super::{
     groups::GroupIndex,
+    resumable_groups::ResumableGroups,
     transition::{Entry, Version},
 };
 use crate::{
@@ -48,6 +49,7 @@ pub(crate) struct Entries {
     shards: [RwLock<Shard>; SHARDS],
     /// The live sessions by group.
     pub(crate) groups: GroupIndex,
+    pub(crate) resumable_groups: ResumableGroups,
     live: AtomicUsize,
     resumable: AtomicUsize,
     closing: AtomicUsize,
@@ -64,7 +66,13 @@ impl Entries {
         let mut shard = self.shard(epoch).write();
         let before = shard.entries.get(&epoch);
         let Some(after) = change(before) else { return };
+        if let Some(Entry::Resumable(session)) = &after {
+            self.resumable_groups.add(session);
+        }
         self.groups.replace(before.and_then(Entry::live), after.as_ref().and_then(Entry::live));
+        if let Some(Entry::Resumable(session)) = before {
+            self.resumable_groups.remove(session);
+        }
         // Add before subtracting, so that a session whose state stays the same is always counted.
         if let Some(count) = self.count_of(after.as_ref()) {
             count.fetch_add(1, Ordering::Relaxed);
