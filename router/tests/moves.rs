@@ -216,3 +216,17 @@ async fn lost_connection_affects_only_calls_to_its_own_groups() {
     assert_eq!(refused.reason, Reason::NotConnected);
     assert_follows(&cluster, agent, call(), limits::ROUTE_TIMEOUT * 2).await;
 }
+
+#[tokio::test]
+async fn lost_connection_stops_affecting_calls_once_its_session_has_ended() {
+    let cluster = Cluster::start(3).await;
+    let mut lost = Agent::connect(cluster.router(2)).await;
+    lost.attach(1, attach("d", 7, 1, profile(4))).await;
+    drop(lost);
+    wait_until("the connection is lost", || cluster.router(2).device_count() == 0).await;
+    assert_eq!(failure(invoke(cluster.router(1), call())).await.reason, Reason::NotConnected);
+    cluster.log.hold_back(0);
+    let mut agent = Agent::connect(cluster.router(3)).await;
+    agent.attach(1, attach("d", 7, 2, profile(4))).await;
+    assert_follows(&cluster, agent, call(), limits::ROUTE_TIMEOUT * 2).await;
+}
