@@ -44,6 +44,8 @@ struct Run<'a> {
     level: FeatureLevel,
     /// Whether the current version has a higher feature level than the release.
     has_new_level: bool,
+    /// The names of the nodes that run the current version.
+    upgraded: BTreeSet<String>,
     /// The commands for [`SLEEPER`].
     queued: Vec<SentCommand>,
     /// The kinds of failure in [`Round::Baseline`], by caller.
@@ -60,8 +62,9 @@ impl Run<'_> {
         for (node, leader) in [(0, 1), (1, 0), (2, 2)] {
             let node = &nodes[node];
             let leader = &nodes[leader].name;
-            if self.cluster.leader(HEAL_TIMEOUT).await?.name != *leader {
-                self.transfer_leadership(round, leader).await?;
+            let previous = &self.cluster.leader(HEAL_TIMEOUT).await?.name;
+            if previous != leader {
+                self.transfer_leadership(previous, leader).await?;
             }
             self.store_state(round, node).await?;
             self.restart(round, node).await.with_context(|| format!("failed to restart {}", node.name))?;
@@ -73,18 +76,18 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// A released leader refuses a transfer until it has promoted and probed a restarted node, which its
-    /// status does not show. Any other refusal is an error, as is any refusal once all nodes are upgraded.
-    async fn transfer_leadership(&self, round: Round, leader: &str) -> anyhow::Result<()> {
+    /// A released leader can refuse a transfer shortly after a node has restarted, although its status
+    /// shows a settled cluster. An upgraded leader must accept the first request.
+    async fn transfer_leadership(&self, from: &str, to: &str) -> anyhow::Result<()> {
         let transfer = async || {
-            let output = self.cli.output(&["cluster", "transfer-leadership", "--to", leader]).await?;
+            let output = self.cli.output(&["cluster", "transfer-leadership", "--to", to]).await?;
             let is_early =
                 ["CHANGE_IN_PROGRESS", "NOT_REACHABLE"].iter().any(|it| output.stderr.contains(it));
-            ensure!(!is_early || round == Round::Restart, "{output:?}");
+            ensure!(!is_early || self.upgraded.contains(from), "{output:?}");
             Ok(output)
         };
         let output = wait_until("the leader is ready for a transfer", HEAL_TIMEOUT, transfer).await?;
-        ensure!(output.code == Some(0), "failed to transfer leadership to {leader}: {output:?}");
+        ensure!(output.code == Some(0), "failed to transfer leadership from {from} to {to}: {output:?}");
         Ok(())
     }
 
@@ -103,8 +106,14 @@ impl Run<'_> {
 
     async fn restart(&mut self, round: Round, node: &Node) -> anyhow::Result<()> {
         let version = match round {
-            Round::Baseline | Round::Rollback => &release().await?.binaries,
-            Round::PinnedUpgrade | Round::Upgrade | Round::Restart => binaries().await?,
+            Round::Baseline | Round::Rollback => {
+                self.upgraded.remove(&node.name);
+                &release().await?.binaries
+            }
+            Round::PinnedUpgrade | Round::Upgrade | Round::Restart => {
+                self.upgraded.insert(node.name.clone());
+                binaries().await?
+            }
         };
         let pin = format!("--max-feature-level={}", self.level);
         let pin = (round == Round::PinnedUpgrade && node.name == "n1").then_some(pin.as_str());
@@ -223,6 +232,7 @@ async fn upgrade_and_rollback_under_load_lose_nothing() -> anyhow::Result<()> {
         fleet,
         level,
         has_new_level: level < FeatureLevel::NEWEST,
+        upgraded: BTreeSet::new(),
         queued: Vec::new(),
         baseline: BTreeSet::new(),
         failures: Vec::new(),
