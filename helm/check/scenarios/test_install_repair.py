@@ -56,8 +56,8 @@ def test_upgrade_repairs_a_failed_install(release, mistake):
 
 @pytest.mark.parametrize(
     "values",
-    [{"updateStrategy": "OnDelete"}, {"persistence": {"whenDeleted": "Delete"}}, {"persistence": {"enabled": False}}],
-    ids=["manual", "delete", "no-volumes"],
+    [{"updateStrategy": "OnDelete"}, {"persistence": {"whenDeleted": "Delete"}}],
+    ids=["manual", "delete"],
 )
 def test_notes_print_the_repair_when_the_chart_must_not(namespace, release, values):
     release.configure(values)
@@ -68,6 +68,26 @@ def test_notes_print_the_repair_when_the_chart_must_not(namespace, release, valu
     assert uids(namespace, "statefulsets") == sets
     namespace.shell(command)
     release.wait_settled()
+    release.write()
+
+
+@pytest.mark.parametrize("learners", [0, 1])
+def test_repair_without_volumes_stops_all_voters_before_it_starts_any(namespace, release, learners):
+    release.configure({"persistence": {"enabled": False}, "learners": {"replicas": learners}})
+    install_stalled(release, MISSING_IMAGE)
+    sets = uids(namespace, "statefulsets")
+    notes = release.upgrade().stdout
+    assert uids(namespace, "statefulsets") == sets
+    # This pod must not found a cluster with the new ones, because its data is about to be deleted.
+    wait_until(lambda: namespace.journal("started", pod="rollcall-2"), "the rolling update has started a pod")
+
+    namespace.shell("\n".join(line for line in notes.splitlines() if f"kubectl -n {namespace.name} delete" in line))
+    assert not uids(namespace, "pods").keys() & {"rollcall-0", "rollcall-1", "rollcall-2"}
+
+    assert "repeat this upgrade" in notes
+    release.upgrade({}, "--wait")
+    release.wait_settled()
+    release.wait_voters(3)
     release.write()
 
 
