@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::ensure;
-use rollcall_proto::api::TransferLeadershipRequest;
+use rollcall_proto::api::{SaveSnapshotRequest, TransferLeadershipRequest};
 use tokio::time::{Instant, sleep};
 
 use super::{NodeUsage, TIMEOUT};
@@ -31,6 +31,10 @@ pub(super) async fn idle_usage(
         Ok(())
     })
     .await;
+    // The log and its caches grow between snapshots, by about as much as the heap's tolerance.
+    for node in &cluster.nodes {
+        wait_until("the node writes a snapshot", TIMEOUT, async || write_snapshot(node).await).await?;
+    }
     let mut least =
         wait_until("every node's usage is sampled", TIMEOUT, async || measure(cluster).await).await?;
     let until = Instant::now() + quiet;
@@ -41,6 +45,14 @@ pub(super) async fn idle_usage(
         least.iter_mut().zip(later).for_each(|(least, later)| least.least(later));
     }
     Ok(least)
+}
+
+/// Makes `node` write a snapshot, after which it purges its log.
+async fn write_snapshot(node: &Node) -> anyhow::Result<()> {
+    let request = SaveSnapshotRequest { stale: true };
+    let mut parts = node.api()?.cluster.save_snapshot(request).await?.into_inner();
+    while parts.message().await?.is_some() {}
+    Ok(())
 }
 
 async fn measure(cluster: &Cluster) -> anyhow::Result<Vec<NodeUsage>> {
