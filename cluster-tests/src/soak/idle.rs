@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use rollcall_proto::api::{SaveSnapshotRequest, TransferLeadershipRequest};
 use tokio::time::{Instant, sleep};
 
@@ -31,9 +31,9 @@ pub(super) async fn idle_usage(
         Ok(())
     })
     .await;
-    // The log and its caches grow between snapshots, by about as much as the heap's tolerance.
+    // The log and its caches grow between snapshots, by more than half of the heap's tolerance.
     for node in &cluster.nodes {
-        wait_until("the node writes a snapshot", TIMEOUT, async || write_snapshot(node).await).await?;
+        write_snapshot(node).await.with_context(|| format!("{} failed to write a snapshot", node.name))?;
     }
     let mut least =
         wait_until("every node's usage is sampled", TIMEOUT, async || measure(cluster).await).await?;
