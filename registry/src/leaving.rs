@@ -1,7 +1,10 @@
 //! Graceful shutdown: announcing a drain, ending the incarnation, stopping Raft, and optionally
 //! leaving the cluster.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use tokio::time::{Instant, sleep};
 
@@ -17,11 +20,12 @@ use crate::{
 
 impl Registry {
     /// Marks this node as draining, so that other nodes send it no new work. Best effort: gives up
-    /// after a short time.
+    /// after a short time. A node without a cluster no longer offers to found one.
     ///
     /// # Cancel safety
     /// If the future is dropped, the node may or may not be marked as draining.
     pub async fn start_draining(&self) {
+        self.inner.is_stopping.store(true, Ordering::Relaxed);
         let incarnation = self.inner.lease.incarnation();
         let Some(raft_node) = self.inner.raft_node.get().filter(|_| incarnation != Incarnation(0)) else {
             return;

@@ -1,7 +1,11 @@
 //! [`Registry`], which ties together the data directory, log, Raft, registration, batcher and read
 //! view.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    path::PathBuf,
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use rollcall_transport::{Connector, critical_task};
@@ -145,6 +149,8 @@ pub(crate) struct Inner {
     /// The log and state machine, until Raft starts and takes them.
     pub(crate) parts: Mutex<Option<(Log, Machine)>>,
     pub(crate) raft_node: OnceCell<RaftNode>,
+    /// Set by [`Registry::start_draining`], which also works before the node has joined a cluster.
+    pub(crate) is_stopping: AtomicBool,
 }
 
 impl Registry {
@@ -186,6 +192,7 @@ impl Registry {
                 backups: Arc::new(Semaphore::new(CONCURRENT_BACKUPS)),
                 parts: Mutex::new(Some((opened.log, opened.machine))),
                 raft_node: OnceCell::new(),
+                is_stopping: AtomicBool::new(false),
             }),
         };
         Ok(registry)

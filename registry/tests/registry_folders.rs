@@ -46,6 +46,32 @@ async fn wiped_founder_does_not_bootstrap_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stopping_node_leaves_the_founding_to_its_replacement() {
+    // The first node would propose the cluster, and the last would consent to it.
+    for position in [0, 2] {
+        let root = tempfile::tempdir().unwrap();
+        let setups = setups(root.path(), &["n1", "n2", "n3"]);
+        let mut nodes = Vec::new();
+        for setup in &setups {
+            nodes.push(serve(setup, &setups, 3).await);
+        }
+        Box::pin(nodes[position].registry.start_draining()).await;
+        nodes.iter_mut().for_each(crate::cluster::Node::join);
+        tokio::time::sleep(3 * JOIN_EVERY).await;
+        nodes.remove(position).stop().await;
+
+        let mut replacement = setups[position].clone();
+        replacement.dir = root.path().join("empty");
+        wait_until("the port is free", || std::net::TcpListener::bind(replacement.addr).is_ok()).await;
+        nodes.push(start(&replacement, &setups, 3).await);
+        for node in &mut nodes {
+            node.wait_joined().await;
+        }
+        stop_all(nodes).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn removed_sole_founder_does_not_bootstrap_second_cluster() {
     let root = tempfile::tempdir().unwrap();
     let setup = setups(root.path(), &["n1"]).remove(0);
