@@ -1,7 +1,10 @@
 //! Closes connections without losing requests.
 //!
 //! HTTP/2 announces a close with `GOAWAY`. HTTP/1.1 can announce it only in a response, so closing
-//! an idle connection races with the client's next request.
+//! an idle connection races with the client's next request (RFC 9112, section 9.5).
+//!
+//! An unsolicited 408 or 503 before the close would do more harm than that race. It hides the close
+//! from the stale-connection check of Apache's HTTP client, whose next request then fails.
 
 use std::{
     future::Future,
