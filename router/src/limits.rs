@@ -398,6 +398,8 @@ pub const DETOUR_CHECK: Duration = Duration::from_millis(500);
 pub const DETOUR_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between link heartbeats.
 pub const LINK_HEARTBEAT: Duration = Duration::from_millis(200);
+/// Number of heartbeats whose round trips a link stores, which covers about ten seconds.
+pub const LINK_HEARTBEAT_HISTORY: usize = 50;
 /// A link that has received nothing for this long stops accepting new calls.
 pub const LINK_SILENT: Duration = Duration::from_millis(750);
 /// A link that has received nothing for this long is considered broken and is redialled. The
@@ -465,6 +467,14 @@ pub const LONG_CALL: Duration = Duration::from_secs(1);
 /// How long after a call's deadline its origin node waits for the device's node to report the stage
 /// in which the deadline expired.
 pub const STAGE_REPORT_TIMEOUT: Duration = Duration::from_millis(30);
+/// The longest time before its deadline at which a call to a distant node is cancelled. It exceeds the
+/// longest supported round trip between nodes.
+pub const MAX_CANCEL_LEAD: Duration = Duration::from_millis(500);
+/// Deducted from that lead, so that the report does not arrive before the deadline. Links with a shorter
+/// round trip have no lead.
+pub const CANCEL_LEAD_MARGIN: Duration = Duration::from_millis(5);
+/// Number of round trips that a link measures before it has a lead. The first ones may include a pause.
+pub const CANCEL_LEAD_SAMPLES: usize = 5;
 /// Maximum number of calls waiting for a device to connect or subscribe, per node. Further calls fail
 /// with `OVERLOADED`.
 pub const CONNECT_WAITERS: usize = 10_000;

@@ -10,6 +10,7 @@ mod broadcast;
 mod busy_devices;
 mod choosing;
 mod credits;
+mod distant_nodes;
 mod draining;
 mod duplicate_ids;
 mod events;

@@ -64,8 +64,24 @@ impl SentAttempt {
         Failure::deadline(stage, Outcome::Unknown)
     }
 
-    /// Waits for the result until `deadline`, then cancels the attempt and gives the holder
-    /// `limits::STAGE_REPORT_TIMEOUT` to report the stage in which the deadline expired.
+    /// Returns when to cancel the attempt if it has no result. Check again at that time, because the
+    /// link may have become faster.
+    ///
+    /// A distant holder's report takes a round trip, so the cancellation leaves that much before the
+    /// deadline. Any reply that it prevents would have been too late. If the round trip takes more than
+    /// half of the attempt's time, the device is not at fault, and the stage remains `forward`.
+    pub(super) fn cancel_at(&self, began: Instant, deadline: Instant) -> Instant {
+        if let Some(Carrier::Link(_, ticket)) = &self.carrier
+            && let Some(lead) = ticket.cancel_lead()
+            && began + lead * 2 <= deadline
+        {
+            return deadline - lead;
+        }
+        deadline
+    }
+
+    /// Waits for the result until [`Self::cancel_at`], then cancels the attempt. The holder has until
+    /// `limits::STAGE_REPORT_TIMEOUT` after `deadline` to report the stage that the call had reached.
     ///
     /// Wakes the task once after `limits::LONG_CALL`; see [`crate::Router::invoke`].
     pub(super) async fn answer(
@@ -74,9 +90,10 @@ impl SentAttempt {
         began: Instant,
         deadline: Instant,
     ) -> DeliveryResult {
-        let mut answered = timeout_at(deadline.min(began + limits::LONG_CALL), &mut answer).await;
-        if answered.is_err() {
-            answered = timeout_at(deadline, &mut answer).await;
+        let cancel_at = || self.cancel_at(began, deadline);
+        let mut answered = timeout_at(cancel_at().min(began + limits::LONG_CALL), &mut answer).await;
+        while answered.is_err() && Instant::now() < cancel_at() {
+            answered = timeout_at(cancel_at(), &mut answer).await;
         }
         if answered.is_err() {
             self.cancel(CancelReason::Deadline);

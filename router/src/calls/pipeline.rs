@@ -133,8 +133,8 @@ struct Entry {
     /// stale result.
     id: u64,
     tag: u64,
-    /// Initially the call's deadline. Once `is_late` is set, the time at which to stop waiting for
-    /// the holder's report.
+    /// Initially [`SentAttempt::cancel_at`]. Once `is_late` is set, the time at which to stop waiting
+    /// for the holder's report.
     due: Instant,
     is_late: bool,
     active: ActiveCall,
@@ -250,7 +250,7 @@ impl<R: Registrar> Pipeline<R> {
         let reply = ReplyTo::Sink(Arc::clone(&self.inbox) as _, id);
         match self.engine.start(&mut active, reply, &mut self.group_cache, now) {
             Ok(sent) => {
-                let due = active.call.deadline;
+                let due = sent.cancel_at(active.route.began, active.call.deadline);
                 self.deadlines.add(due);
                 let key = self.entries.insert(Entry { id, tag, due, is_late: false, active, sent });
                 self.by_tag.insert(tag, key);
@@ -370,7 +370,7 @@ impl<R: Registrar> Pipeline<R> {
     }
 
     /// Expires overdue calls in two steps: it first cancels them, and fails them if there is still
-    /// no result after `limits::STAGE_REPORT_TIMEOUT`. Returns `true` if the timer fired.
+    /// no result `limits::STAGE_REPORT_TIMEOUT` after the deadline. Returns `true` if the timer fired.
     ///
     /// This scans the whole table, but the timer's resolution limits it to once per millisecond.
     fn end_late(&mut self, cx: &mut Context<'_>) -> bool {
@@ -384,8 +384,12 @@ impl<R: Registrar> Pipeline<R> {
                     expired.push(entry.id);
                     continue;
                 }
-                entry.sent.cancel(CancelReason::Deadline);
-                (entry.is_late, entry.due) = (true, now + limits::STAGE_REPORT_TIMEOUT);
+                let deadline = entry.active.call.deadline;
+                entry.due = entry.sent.cancel_at(entry.active.route.began, deadline);
+                if entry.due <= now {
+                    entry.sent.cancel(CancelReason::Deadline);
+                    (entry.is_late, entry.due) = (true, now.max(deadline) + limits::STAGE_REPORT_TIMEOUT);
+                }
             }
             self.deadlines.add(entry.due);
         }

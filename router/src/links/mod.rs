@@ -27,6 +27,7 @@
 mod channel;
 pub(crate) mod dialer;
 pub(crate) mod frames;
+mod heartbeats;
 pub(crate) mod hints;
 pub(crate) mod inbound;
 pub(crate) mod late_results;

@@ -29,7 +29,8 @@ use tokio::time::Instant;
 
 use super::{
     frames::call::{self, RoutedCall},
-    outbound_state::{Heartbeats, State},
+    heartbeats::Heartbeats,
+    outbound_state::State,
     outbox::Outbox,
     pending::{SentCall, SettledResults},
 };
@@ -56,6 +57,8 @@ pub(crate) struct OutboundLink {
     pressure: AtomicU32,
     /// Number of calls for which the peer reported the picked device.
     picked: AtomicU64,
+    /// A copy of [`Heartbeats::cancel_lead`] that can be read without the lock, or 0 without a transport.
+    cancel_lead_ms: AtomicU64,
 }
 
 impl OutboundLink {
@@ -68,6 +71,7 @@ impl OutboundLink {
             load: AtomicUsize::new(0),
             pressure: AtomicU32::new(0),
             picked: AtomicU64::new(0),
+            cancel_lead_ms: AtomicU64::new(0),
         }
     }
 
@@ -99,7 +103,7 @@ impl OutboundLink {
 
     /// Returns the round-trip time of the last acknowledged heartbeat.
     pub(crate) fn round_trip(&self) -> Option<Duration> {
-        self.state.lock().heartbeats.round_trip
+        self.state.lock().heartbeats.round_trip()
     }
 
     /// Queues a call without waiting. Its result will be sent to `waiter`.
@@ -222,6 +226,7 @@ impl OutboundLink {
         state.session = 0;
         state.outbox = Outbox::new();
         self.load.store(0, Ordering::Relaxed);
+        self.cancel_lead_ms.store(0, Ordering::Relaxed);
         // Partially received replies are discarded. Their calls either fail or wait for a late
         // result.
         state.credit = ReceiveCredit::new(limits::LINK_CREDIT_BYTES);
@@ -238,14 +243,8 @@ impl OutboundLink {
         state.last_received = (state.last_received + late).min(now);
         let silence = now.saturating_duration_since(state.last_received);
         self.up.store(silence < limits::LINK_SILENT, Ordering::Release);
-        if state
-            .heartbeats
-            .sent
-            .is_none_or(|sent| now.saturating_duration_since(sent) >= limits::LINK_HEARTBEAT)
-        {
-            state.heartbeats.number += 1;
-            state.heartbeats.sent = Some(now);
-            let beat = LinkBeat { number: state.heartbeats.number, ..own };
+        if let Some(number) = state.heartbeats.send_if_due(now) {
+            let beat = LinkBeat { number, ..own };
             state.outbox.push_control(&CallFrame { call_id: 0, kind: Some(call_frame::Kind::Beat(beat)) });
         }
         let waker = state.waker.take();
@@ -305,6 +304,12 @@ pub(crate) struct LinkTicket {
 }
 
 impl LinkTicket {
+    /// Returns the link's [`Heartbeats::cancel_lead`], or `None` if it is zero.
+    pub(crate) fn cancel_lead(&self) -> Option<Duration> {
+        let millis = self.link.cancel_lead_ms.load(Ordering::Relaxed);
+        (millis > 0).then(|| Duration::from_millis(millis))
+    }
+
     /// Cancels the call. After [`CancelReason::Deadline`], the call stays pending until
     /// [`Self::forget`], so that the holder can report the stage in which the deadline expired.
     pub(crate) fn cancel(&self, why: CancelReason) {

@@ -1,7 +1,7 @@
 //! The mutex-protected state of an outbound link: outgoing frames, pending calls, and the credit
 //! for incoming replies.
 
-use std::{task::Waker, time::Duration};
+use std::task::Waker;
 
 use bytes::Bytes;
 use rollcall_proto::peer::{CallFrame, CancelForward, call_frame};
@@ -10,18 +10,12 @@ use tokio::time::Instant;
 
 use super::{
     frames::{self, field},
+    heartbeats::Heartbeats,
     outbound::{orphans::Orphans, replays},
     outbox::{LinkEnd, Outbox, WaitingFrame},
     pending::{PartialReply, PendingCall, PendingCalls, SettledResults},
 };
 use crate::{limits, model::delivery::DeviceReply};
-
-#[derive(Default)]
-pub(super) struct Heartbeats {
-    pub(super) number: u64,
-    pub(super) sent: Option<Instant>,
-    pub(super) round_trip: Option<Duration>,
-}
 
 pub(super) struct State {
     /// Number of the current link session, or 0 while no transport is open.

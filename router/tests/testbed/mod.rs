@@ -61,12 +61,21 @@ impl Cluster {
 
     /// Like `start`, but applies `change` to each node's configuration.
     pub(crate) async fn with(count: u64, change: impl Fn(&mut RouterConfig)) -> Self {
+        Self::routed(count, change, |address| address).await
+    }
+
+    /// Like `with`, but peers reach each node through the address that `route` returns for it.
+    pub(crate) async fn routed(
+        count: u64,
+        change: impl Fn(&mut RouterConfig),
+        route: impl Fn(SocketAddr) -> SocketAddr,
+    ) -> Self {
         let mut listeners = Vec::new();
         let mut proxies = Vec::new();
         for _ in 0..count {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("failed to bind a loopback port");
             proxies.push(
-                Proxy::to(listener.local_addr().expect("failed to get the local address"))
+                Proxy::to(route(listener.local_addr().expect("failed to get the local address")))
                     .expect("failed to start the proxy"),
             );
             listeners.push(listener);

@@ -100,9 +100,9 @@ impl OutboundLink {
             }
             Some(reply_frame::Kind::Beat(beat)) => {
                 self.pressure.store(beat.pressure_percent.min(100), Ordering::Relaxed);
-                if beat.number == state.heartbeats.number {
-                    state.heartbeats.round_trip = state.heartbeats.sent.map(|sent| sent.elapsed());
-                }
+                state.heartbeats.acknowledge(beat.number, now);
+                let lead = u64::try_from(state.heartbeats.cancel_lead().as_millis()).unwrap_or(0);
+                self.cancel_lead_ms.store(lead, Ordering::Relaxed);
             }
             Some(reply_frame::Kind::CreditBytes(bytes)) => state.outbox.add_credit(call_id, bytes),
             Some(reply_frame::Kind::Picked(picked)) => return Ok(state.picked(call_id, picked)),

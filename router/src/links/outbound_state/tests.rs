@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use prost::Message;
 use rollcall_proto::peer::LinkRequest;
 use rollcall_registry::model::ids::{DeviceKey, Epoch, Incarnation, InstanceId, LogIndex, NodeId};
