@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use crate::testbed::{
     Cluster,
     agent::Agent,
-    call_to, call_within,
+    call_within,
     pending_call::{failure, invoke, late_at},
     wait_until,
 };
@@ -44,8 +44,9 @@ async fn timeout_at(stage: Stage, mut make: impl AsyncFnMut(Call) -> Failure) ->
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn call_that_times_out_in_a_distant_queue_is_not_executed() {
     let (_link, cluster, mut agent) = start(1).await;
-    let _running = invoke(cluster.router(1), call_to("d"));
+    let _running = invoke(cluster.router(1), call_within("d", Duration::from_secs(120)));
     let _received = agent.next_call().await;
+    let _cancelled = agent.hang();
     let late = timeout_at(Stage::Queue, |call| failure(invoke(cluster.router(1), call))).await;
     assert_eq!(late.outcome, Outcome::NotExecuted);
 }
