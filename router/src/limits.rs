@@ -400,6 +400,8 @@ pub const DETOUR_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 pub const LINK_HEARTBEAT: Duration = Duration::from_millis(200);
 /// Number of heartbeats whose round trips a link stores, which covers about ten seconds.
 pub const LINK_HEARTBEAT_HISTORY: usize = 50;
+/// Maximum number of calls that a holder checks for delivery per heartbeat. Each check locks a connection.
+pub const DELIVERY_CHECKS: usize = 1_024;
 /// A link that has received nothing for this long stops accepting new calls.
 pub const LINK_SILENT: Duration = Duration::from_millis(750);
 /// A link that has received nothing for this long is considered broken and is redialled. The

@@ -20,7 +20,7 @@ use crate::testbed::{
     Cluster,
     agent::{Agent, attach, profile},
     call, call_to, call_within,
-    pending_call::late_at,
+    pending_call::{invoke, late_at},
     registrar::FakeRegistrar,
     wait_until,
 };
@@ -127,11 +127,13 @@ impl Wake for Wakes {
 #[tokio::test]
 async fn received_result_is_used_even_if_polled_late() {
     let cluster = Cluster::start(2).await;
-    let mut agent = Agent::attached(cluster.router(2), "d", 2).await;
+    let mut agent = Agent::attached(cluster.router(2), "d", 1).await;
+    // Occupy the device, because only the holder's result can have the stage `queue`.
+    let _running = invoke(cluster.router(2), call_to("d"));
+    let _received = agent.next_call().await;
     let mut pipeline = cluster.router(1).pipeline();
     let timeout = Duration::from_millis(500);
     pipeline.start(1, call_within("d", timeout));
-    let _received = agent.next_call().await;
     tokio::time::sleep(timeout).await;
     // The next poll cancels the overdue call. The holder then reports the stage in which the
     // deadline expired.
@@ -143,7 +145,7 @@ async fn received_result_is_used_even_if_polled_late() {
     })
     .await;
     let failure = ended(&mut pipeline).await.result.expect_err("call should time out");
-    assert_eq!((failure.reason, failure.stage), (Reason::Deadline, Some(Stage::Device)));
+    assert_eq!((failure.reason, failure.stage), (Reason::Deadline, Some(Stage::Queue)));
 }
 
 #[tokio::test]

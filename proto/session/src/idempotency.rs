@@ -204,6 +204,12 @@ impl<K: Clone + Eq + Hash, W, A: Clone, H: Clone, T: Timestamp> IdempotencyTable
         }
     }
 
+    /// Returns the handle of a running execution.
+    pub fn handle(&mut self, key: &K, execution: ExecutionId) -> Option<&H> {
+        let Stage::Running { handle, .. } = self.stage(key, execution)? else { return None };
+        handle.as_ref()
+    }
+
     /// Ends an execution and returns its waiters, to which the caller must deliver the result.
     pub fn finish(
         &mut self,

@@ -55,13 +55,10 @@ impl SentAttempt {
 
     /// Stops waiting for an overdue result and returns the call's `DEADLINE` failure.
     pub(super) fn give_up(&self) -> Failure {
-        let stage = if let Some(Carrier::Link(_, ticket)) = &self.carrier {
-            ticket.forget();
-            Stage::Forward
-        } else {
-            Stage::Device
-        };
-        Failure::deadline(stage, Outcome::Unknown)
+        match &self.carrier {
+            Some(Carrier::Link(_, ticket)) => ticket.give_up(),
+            Some(Carrier::Device(_)) | None => Failure::deadline(Stage::Device, Outcome::Unknown),
+        }
     }
 
     /// Returns when to cancel the attempt if it has no result. Check again at that time, because the
@@ -69,7 +66,7 @@ impl SentAttempt {
     ///
     /// A distant holder's report takes a round trip, so the cancellation leaves that much before the
     /// deadline. Any reply that it prevents would have been too late. If the round trip takes more than
-    /// half of the attempt's time, the device is not at fault, and the stage remains `forward`.
+    /// half of the attempt's time, there is no lead, or the device would be blamed for the distance.
     pub(super) fn cancel_at(&self, began: Instant, deadline: Instant) -> Instant {
         if let Some(Carrier::Link(_, ticket)) = &self.carrier
             && let Some(lead) = ticket.cancel_lead()

@@ -8,6 +8,7 @@
 //!
 //! The link also carries late results for calls that originated on this node; see `replays`.
 
+mod deliveries;
 mod replays;
 mod results;
 mod state;
@@ -29,6 +30,7 @@ use tokio::{sync::Notify, time::Instant};
 
 pub(super) use self::state::PartialCall;
 use self::{
+    deliveries::DeliveryReport,
     results::Holder,
     state::{Call, State},
 };
@@ -124,7 +126,7 @@ impl InboundLink {
                 if cancel.deadline { CancelReason::Deadline } else { CancelReason::Cancelled },
             ),
             Some(call_frame::Kind::Beat(beat)) => {
-                let beat = LinkBeat { number: beat.number, ..own };
+                let beat = LinkBeat { number: beat.number, delivered_calls: self.newly_delivered(), ..own };
                 self.push(|state| state.push_control(0, reply_frame::Kind::Beat(beat)));
                 self.report_picked_devices(now);
             }
@@ -274,7 +276,7 @@ impl InboundLink {
                 && let Some(call) = state.calls.get_mut(&call_id)
             {
                 let chosen_locally = load.is_some();
-                *call = Call::Running(ticket, token, load);
+                *call = Call::Running(ticket, token, load, DeliveryReport::Pending);
                 if chosen_locally {
                     state.chosen.push_back((call_id, now));
                 }

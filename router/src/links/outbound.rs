@@ -166,13 +166,18 @@ impl OutboundLink {
         answers.send();
     }
 
-    fn forget(&self, call_id: u64) {
-        let waker = {
+    fn give_up(&self, call_id: u64) -> Failure {
+        let (pending, waker) = {
             let mut state = self.state.lock();
-            drop(state.remove(call_id));
-            state.waker_if_due()
+            (state.remove(call_id), state.waker_if_due())
         };
         wake(waker);
+        // The device is not at fault if its reply is arriving, or may be stuck on a silent link.
+        let at_device =
+            pending.filter(|pending| pending.delivered && pending.partial.is_none() && self.is_up());
+        let Some(pending) = at_device else { return Failure::deadline(Stage::Forward, Outcome::Unknown) };
+        let device_id = Some(pending.sent.target.device.device).filter(|device| !device.is_empty());
+        Failure { device_id, ..Failure::deadline(Stage::Device, Outcome::Unknown) }
     }
 
     /// Starts a new link session after a successful dial and returns its number.
@@ -311,14 +316,15 @@ impl LinkTicket {
     }
 
     /// Cancels the call. After [`CancelReason::Deadline`], the call stays pending until
-    /// [`Self::forget`], so that the holder can report the stage in which the deadline expired.
+    /// [`Self::give_up`], so that the holder can report the stage in which the deadline expired.
     pub(crate) fn cancel(&self, why: CancelReason) {
         self.link.cancel(self.call_id, why);
     }
 
-    /// Removes the call from the link without waiting for a result.
-    pub(crate) fn forget(&self) {
-        self.link.forget(self.call_id);
+    /// Removes the call from the link without waiting for a result. Returns a `DEADLINE` failure with
+    /// the last known stage.
+    pub(crate) fn give_up(&self) -> Failure {
+        self.link.give_up(self.call_id)
     }
 }
 

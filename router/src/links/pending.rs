@@ -43,6 +43,8 @@ pub(crate) struct PendingCall {
     /// Set once the transport has taken the entire payload. Until then, the call cannot have been
     /// executed.
     pub(crate) payload_sent: bool,
+    /// Set once the holder has reported that the call has reached its device.
+    pub(crate) delivered: bool,
     /// Set if the link broke while the call was pending.
     pub(crate) orphaned: Option<Box<OrphanedCall>>,
     /// Set while a chunked reply is arriving.
@@ -112,6 +114,7 @@ impl PendingCalls {
             waiter,
             frame_sent: false,
             payload_sent: false,
+            delivered: false,
             orphaned: None,
             partial: None,
         });

@@ -247,6 +247,11 @@ impl Connection {
         }
     }
 
+    /// See [`State::has_written`].
+    pub(crate) fn has_written(&self, live: &LiveSession, tag: Tag) -> bool {
+        self.state.lock().has_written(live, tag)
+    }
+
     /// See [`State::answered_elsewhere`].
     pub(crate) fn answered_elsewhere(
         self: &Arc<Self>,

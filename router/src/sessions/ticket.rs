@@ -7,6 +7,7 @@ use super::{
 };
 
 /// A handle to an accepted call.
+#[derive(Clone)]
 pub(crate) enum Ticket {
     /// The call has a dedicated execution.
     Own(SessionCall),
@@ -17,6 +18,15 @@ pub(crate) enum Ticket {
 }
 
 impl Ticket {
+    /// Returns `true` if the call is known to have been written to its device, and has not completed.
+    pub(crate) fn is_at_device(&self) -> bool {
+        match self {
+            Self::Own(call) => call.is_at_device(),
+            Self::Shared(waiter) => waiter.execution().is_some_and(|call| call.is_at_device()),
+            Self::Answered => false,
+        }
+    }
+
     /// Cancels the call. The caller gets a failure immediately, and the device is told to cancel if
     /// it has received the call and no other caller is waiting for it.
     pub(crate) fn cancel(&self, why: CancelReason) {
@@ -37,6 +47,10 @@ pub(crate) struct SessionCall {
 }
 
 impl SessionCall {
+    fn is_at_device(&self) -> bool {
+        self.live.connection.has_written(&self.live, self.tag)
+    }
+
     pub(crate) fn cancel(&self, why: CancelReason) {
         self.live.connection.cancel(&self.live, self.tag, why);
     }

@@ -200,6 +200,7 @@ impl Link {
                 number: script.number(),
                 in_flight: script.number(),
                 pressure_percent: script.number() as u32,
+                delivered_calls: vec![0, call_id],
             }),
             _ => Kind::Picked(PickedDevice {
                 device_id: script.name(),

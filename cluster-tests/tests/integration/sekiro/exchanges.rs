@@ -97,10 +97,10 @@ async fn run_every_exchange() -> anyhow::Result<()> {
         r#"{"clientId":"phone-1","message":"it failed","status":-1,"data":null}"#,
     )?;
 
-    // Call the device's node. Another node names the device only if it gets a report from that node
-    // within `STAGE_REPORT_TIMEOUT` of the deadline, which a busy machine can exceed.
+    // The timeout is long enough for the device's node to report which device it chose, unless the
+    // machine stalls.
     let path = "/business/invoke?group=demo&action=a&invoke_timeout=1500";
-    let late = get(&there, path).await?;
+    let late = get(here, path).await?;
     is("timeout", &late, r#"{"clientId":"phone-1","message":"timeout","ok":false,"seq":4,"status":-1}"#)?;
     ensure!(phone.called().await?.number == 4, "unexpected sequence number");
     let text = http(here, "POST /business/invoke\r\ncontent-type: text/plain", "group=demo").await?;

@@ -41,7 +41,7 @@ impl InboundLink {
             return self.deliver_late(call, answer);
         }
         let group_calls = match call {
-            Call::Running(_, _, load) | Call::Refused(load) => load.map(|load| load.calls()),
+            Call::Running(_, _, load, _) | Call::Refused(load) => load.map(|load| load.calls()),
             Call::Assembling(_) => {
                 state.end_payload(call_id);
                 None
@@ -71,7 +71,7 @@ impl InboundLink {
     }
 
     fn deliver_late(&self, call: Call, answer: DeliveryResult) {
-        if let Call::Running(Ticket::Own(place), token, _) = call {
+        if let Call::Running(Ticket::Own(place), token, ..) = call {
             let (device, epoch) = (place.live.key.clone(), place.live.epoch);
             let answer = answer.map_err(|failure| failure.on_node(self.node_name.as_str()));
             self.late.pass_on(LateResult { token, device, epoch, answer });

@@ -9,7 +9,7 @@ use rollcall_registry::rng::SeededMap;
 use rollcall_session::{Assembly, Flow, ReceiveCredit};
 use tokio::time::Instant;
 
-use super::replays::Replays;
+use super::{deliveries::DeliveryReport, replays::Replays};
 use crate::{
     limits, links::outbox::Outbox, model::call_token::CallToken, placement::group_load::GroupLoad,
     sessions::ticket::Ticket,
@@ -24,7 +24,7 @@ pub(super) enum Call {
     /// Being delivered to a device or cancelled there. The device may have received the call.
     Starting,
     /// Running on a device or queued for it. A group call also has its group's load counter.
-    Running(Ticket, CallToken, Option<Arc<GroupLoad>>),
+    Running(Ticket, CallToken, Option<Arc<GroupLoad>>, DeliveryReport),
     /// Not accepted by any device. A group call has its group's load counter.
     Refused(Option<Arc<GroupLoad>>),
 }
@@ -43,6 +43,8 @@ pub(super) struct State {
     /// IDs and start times of the calls whose device this node picked, oldest first.
     /// `InboundLink::report_picked_devices` reports those devices to the origin.
     pub(super) chosen: VecDeque<(u64, Instant)>,
+    /// IDs of the calls that the next heartbeats check for delivery. Refilled from `calls` when empty.
+    pub(super) unreported: Vec<u64>,
     pub(super) replays: Replays,
     pub(super) outbox: Outbox,
     /// Flow control for incoming chunked payloads.
@@ -56,6 +58,7 @@ impl State {
         Self {
             calls: SeededMap::default(),
             chosen: VecDeque::new(),
+            unreported: Vec::new(),
             replays: Replays::default(),
             outbox: Outbox::new(),
             credit: ReceiveCredit::new(limits::LINK_CREDIT_BYTES),

@@ -103,6 +103,11 @@ impl OutboundLink {
                 state.heartbeats.acknowledge(beat.number, now);
                 let lead = u64::try_from(state.heartbeats.cancel_lead().as_millis()).unwrap_or(0);
                 self.cancel_lead_ms.store(lead, Ordering::Relaxed);
+                for call_id in beat.delivered_calls {
+                    if let Some(pending) = state.pending.get_mut(call_id) {
+                        pending.delivered = true;
+                    }
+                }
             }
             Some(reply_frame::Kind::CreditBytes(bytes)) => state.outbox.add_credit(call_id, bytes),
             Some(reply_frame::Kind::Picked(picked)) => return Ok(state.picked(call_id, picked)),

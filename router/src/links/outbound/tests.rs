@@ -103,3 +103,21 @@ async fn closing_link_ends_its_idle_request_body() {
         assert!(ended.expect("the task should not panic").is_none());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn delivered_call_is_blamed_on_its_device_unless_the_link_delays_the_reply() {
+    let link = open_link();
+    let [undelivered, running, replying, cut_off] = [(); 4].map(|()| send(&link).0);
+    let beat = LinkBeat { delivered_calls: vec![running, replying, cut_off], ..LinkBeat::default() };
+    let frames = vec![
+        ReplyFrame { call_id: 0, kind: Some(reply_frame::Kind::Beat(beat)), group_calls: None },
+        frame(replying, ForwardReply { payload_bytes: 9, ..ForwardReply::default() }),
+    ];
+    assert!(link.received(&LinkResponse { frames }.encode_to_vec().into(), Instant::now()).is_ok());
+    assert_eq!(link.give_up(undelivered).stage, Some(Stage::Forward));
+    assert_eq!(link.give_up(running).stage, Some(Stage::Device));
+    assert_eq!(link.give_up(replying).stage, Some(Stage::Forward));
+    tokio::time::advance(limits::LINK_SILENT).await;
+    link.tick(LinkBeat::default(), Duration::ZERO);
+    assert_eq!(link.give_up(cut_off).stage, Some(Stage::Forward));
+}

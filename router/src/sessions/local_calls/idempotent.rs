@@ -173,6 +173,11 @@ impl Waiter {
         self.runs.state.lock().table.started(&self.key, self.run, call);
     }
 
+    /// Returns the session's handle for the execution while it is running.
+    pub(crate) fn execution(&self) -> Option<SessionCall> {
+        self.runs.state.lock().table.handle(&self.key, self.run).cloned()
+    }
+
     /// Aborts an execution that the session refused. Callers that have joined in the meantime
     /// receive `failure`. Returns this waiter's own `ReplyTo`, unless it was already used.
     pub(crate) fn not_started(&self, execution: ReplyTo, failure: &Failure) -> Option<ReplyTo> {

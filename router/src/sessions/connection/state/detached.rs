@@ -209,6 +209,12 @@ impl State {
         unclaimed
     }
 
+    /// Returns `true` if the session is still attached here, and its device owes a result for the call.
+    pub(crate) fn has_written(&self, live: &LiveSession, tag: Tag) -> bool {
+        let Some(Slot::Open(open)) = self.slots.get(&live.slot) else { return false };
+        open.live.is_version_of(live) && open.device.expects(tag)
+    }
+
     /// Cancels a call. If its session has moved, returns the new connection and slot, on which the
     /// cancellation must be repeated.
     pub(crate) fn cancel(
