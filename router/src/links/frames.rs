@@ -195,7 +195,7 @@ mod tests {
             packet.extend(b"part");
             let chunk = LinkChunk { data: Bytes::from_static(b"part"), last };
             let kind = Some(reply_frame::Kind::Chunk(chunk));
-            let frame = ReplyFrame { call_id: 300, kind, group_calls: None };
+            let frame = ReplyFrame { call_id: 300, kind, ..Default::default() };
             assert_eq!(LinkResponse::decode(&packet[..]), Ok(LinkResponse { frames: vec![frame] }));
             let packet = Bytes::from(packet);
             let frame = frames(&packet)

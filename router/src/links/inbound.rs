@@ -23,7 +23,7 @@ use std::{
 use bytes::Bytes;
 use hashbrown::hash_map::Entry;
 use parking_lot::Mutex;
-use rollcall_proto::peer::{CallFrame, LinkBeat, PickedDevice, call_frame, reply_frame};
+use rollcall_proto::peer::{CallFrame, LinkBeat, PickedDevice, ReplyFrame, call_frame, reply_frame};
 use rollcall_registry::model::ids::{DeviceKey, Epoch};
 use rollcall_session::{Assembled, Assembly, Payload};
 use tokio::{sync::Notify, time::Instant};
@@ -126,8 +126,12 @@ impl InboundLink {
                 if cancel.deadline { CancelReason::Deadline } else { CancelReason::Cancelled },
             ),
             Some(call_frame::Kind::Beat(beat)) => {
-                let beat = LinkBeat { number: beat.number, delivered_calls: self.newly_delivered(), ..own };
-                self.push(|state| state.push_control(0, reply_frame::Kind::Beat(beat)));
+                let response = ReplyFrame {
+                    kind: Some(reply_frame::Kind::Beat(LinkBeat { number: beat.number, ..own })),
+                    delivered_calls: self.newly_delivered(),
+                    ..Default::default()
+                };
+                self.push(|state| state.outbox.push_control(&response));
                 self.report_picked_devices(now);
             }
             Some(call_frame::Kind::CreditBytes(bytes)) => {

@@ -107,7 +107,7 @@ pub(crate) fn question_of(question: peer::AskCalls) -> FormerCallsQuery {
 /// Returns a heartbeat with this node's current load. The caller fills in the sequence number.
 pub(crate) fn beat(context: &RouterContext) -> peer::LinkBeat {
     let in_flight = context.device_calls.load(Ordering::Relaxed);
-    peer::LinkBeat { in_flight, pressure_percent: context.load_monitor.percent(), ..Default::default() }
+    peer::LinkBeat { number: 0, in_flight, pressure_percent: context.load_monitor.percent() }
 }
 
 /// Returns `None` if `duration` is out of range for protobuf.

@@ -168,7 +168,7 @@ impl Link {
                     Some(call_frame::Kind::Call(_)) => self.received_ids.push(call_id),
                     Some(call_frame::Kind::Beat(beat)) => {
                         let kind = Some(Kind::Beat(beat));
-                        let beat = ReplyFrame { call_id, kind, group_calls: None };
+                        let beat = ReplyFrame { call_id, kind, ..Default::default() };
                         self.send_packet(LinkResponse { frames: vec![beat] }).await;
                     }
                     _ => {}
@@ -200,7 +200,6 @@ impl Link {
                 number: script.number(),
                 in_flight: script.number(),
                 pressure_percent: script.number() as u32,
-                delivered_calls: vec![0, call_id],
             }),
             _ => Kind::Picked(PickedDevice {
                 device_id: script.name(),
@@ -208,6 +207,10 @@ impl Link {
                 instance: script.number(),
             }),
         };
-        ReplyFrame { call_id, kind: Some(kind), group_calls: script.flag().then(|| script.number()) }
+        let group_calls = script.flag().then(|| script.number());
+        // The list belongs in heartbeats. In other frames, it bypasses the fast parser.
+        let has_list = matches!(kind, Kind::Beat(_)) || group_calls == Some(0);
+        let delivered_calls = if has_list { vec![0, call_id] } else { Vec::new() };
+        ReplyFrame { call_id, kind: Some(kind), group_calls, delivered_calls }
     }
 }

@@ -191,7 +191,7 @@ mod tests {
             write(call_id, group_calls, &reply, payload, &mut written);
             written.extend(following);
             let kind = Some(reply_frame::Kind::Reply(Box::new(message.clone())));
-            let packet = LinkResponse { frames: vec![ReplyFrame { call_id, group_calls, kind }] };
+            let packet = LinkResponse { frames: vec![ReplyFrame { call_id, group_calls, kind, ..Default::default() }] };
             prop_assert_eq!(LinkResponse::decode(&written[..]), Ok(packet));
 
             let mut written = Vec::new();

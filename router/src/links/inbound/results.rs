@@ -65,7 +65,8 @@ impl InboundLink {
             Err(failure) => {
                 let failure = wire::failure_to_proto(failure.on_node(self.node_name.as_str()));
                 let kind = Some(reply_frame::Kind::Failure(Box::new(failure)));
-                state.outbox.push_message(call_id, &ReplyFrame { call_id, kind, group_calls });
+                let frame = ReplyFrame { call_id, kind, group_calls, ..Default::default() };
+                state.outbox.push_message(call_id, &frame);
             }
         }
     }

@@ -89,7 +89,7 @@ impl State {
 
     /// Queues a control frame, which is sent ahead of all other frames.
     pub(super) fn push_control(&mut self, call_id: u64, kind: reply_frame::Kind) {
-        self.outbox.push_control(&ReplyFrame { call_id, kind: Some(kind), group_calls: None });
+        self.outbox.push_control(&ReplyFrame { call_id, kind: Some(kind), ..Default::default() });
     }
 
     /// Takes the writer's waker if there is anything to send.

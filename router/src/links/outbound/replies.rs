@@ -90,7 +90,7 @@ impl OutboundLink {
     }
 
     fn rare_frame(&self, frame: ReplyFrame, now: Instant) -> Result<FrameStatus, &'static str> {
-        let ReplyFrame { call_id, group_calls, kind } = frame;
+        let ReplyFrame { call_id, group_calls, kind, delivered_calls } = frame;
         let mut state = self.state.lock();
         match kind {
             Some(reply_frame::Kind::Failure(failure)) => {
@@ -103,7 +103,7 @@ impl OutboundLink {
                 state.heartbeats.acknowledge(beat.number, now);
                 let lead = u64::try_from(state.heartbeats.cancel_lead().as_millis()).unwrap_or(0);
                 self.cancel_lead_ms.store(lead, Ordering::Relaxed);
-                for call_id in beat.delivered_calls {
+                for call_id in delivered_calls {
                     if let Some(pending) = state.pending.get_mut(call_id) {
                         pending.delivered = true;
                     }
@@ -115,8 +115,8 @@ impl OutboundLink {
             // so that the fast path can parse it.
             Some(kind @ (reply_frame::Kind::Reply(_) | reply_frame::Kind::Chunk(_))) => {
                 drop(state);
-                let usual: Bytes =
-                    ReplyFrame { call_id, group_calls, kind: Some(kind) }.encode_to_vec().into();
+                let frame = ReplyFrame { call_id, group_calls, kind: Some(kind), ..Default::default() };
+                let usual: Bytes = frame.encode_to_vec().into();
                 return self.reply_frame(&usual, &usual, now);
             }
             None => return Err("unknown frame type"),

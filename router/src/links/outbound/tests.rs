@@ -45,7 +45,7 @@ fn open_link() -> Arc<OutboundLink> {
 }
 
 fn frame(call_id: u64, reply: ForwardReply) -> ReplyFrame {
-    ReplyFrame { call_id, kind: Some(reply_frame::Kind::Reply(Box::new(reply))), group_calls: None }
+    ReplyFrame { call_id, kind: Some(reply_frame::Kind::Reply(Box::new(reply))), ..Default::default() }
 }
 
 #[tokio::test]
@@ -108,9 +108,9 @@ async fn closing_link_ends_its_idle_request_body() {
 async fn delivered_call_is_blamed_on_its_device_unless_the_link_delays_the_reply() {
     let link = open_link();
     let [undelivered, running, replying, cut_off] = [(); 4].map(|()| send(&link).0);
-    let beat = LinkBeat { delivered_calls: vec![running, replying, cut_off], ..LinkBeat::default() };
+    let beat = Some(reply_frame::Kind::Beat(LinkBeat::default()));
     let frames = vec![
-        ReplyFrame { call_id: 0, kind: Some(reply_frame::Kind::Beat(beat)), group_calls: None },
+        ReplyFrame { kind: beat, delivered_calls: vec![running, replying, cut_off], ..Default::default() },
         frame(replying, ForwardReply { payload_bytes: 9, ..ForwardReply::default() }),
     ];
     assert!(link.received(&LinkResponse { frames }.encode_to_vec().into(), Instant::now()).is_ok());

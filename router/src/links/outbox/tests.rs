@@ -56,7 +56,7 @@ fn long_payload_is_chunked_and_small_frames_overtake() {
     push_reply(&mut outbox, 1, payload.clone());
     push_reply(&mut outbox, 2, Bytes::from_static(b"small"));
     let beat = Some(Kind::Beat(LinkBeat::default()));
-    outbox.push_control(&ReplyFrame { call_id: 0, kind: beat, group_calls: None });
+    outbox.push_control(&ReplyFrame { call_id: 0, kind: beat, ..Default::default() });
     let packet = outbox.take_packet(0, &mut Everything).expect("outbox should yield a packet");
     assert!(packet.parts().any(|part| part.as_ptr() == payload.as_ptr()), "first chunk should not be copied");
     assert_eq!(frames(packet), [(0, 0), (1, chunk), (2, 5), (1, chunk)]);
