@@ -41,7 +41,7 @@ def test_stream_buffer_matches_golden_script() -> None:
             case ["pass", seconds]:
                 now += int(seconds)
             case ["room"]:
-                effects.append("room" if buffer.room > 0 else "full")
+                effects.append("room" if buffer.capacity > 0 else "full")
             case _:
                 raise AssertionError(words)
         return "\n".join([*effects, *(describe(*reply) for reply in buffer.replies(now))])

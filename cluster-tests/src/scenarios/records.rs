@@ -15,7 +15,7 @@ pub(super) struct Newcomers {
 
 impl Newcomers {
     /// Attaches devices to a node, with `name` as the prefix of their ids.
-    pub(super) async fn let_in(through: &Node, name: &str) -> anyhow::Result<Self> {
+    pub(super) async fn attach(through: &Node, name: &str) -> anyhow::Result<Self> {
         let names: Vec<_> = (0..NEWCOMERS).map(|number| format!("{name}-{number}")).collect();
         let url = through.device_url();
         let attaching = names.iter().map(|name| {

@@ -34,7 +34,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let counted = CallCounters::read(&through).await?;
     let load = testbed.load(LoadPlan::new(through.clone(), called.clone())).await?;
 
-    let newcomers = Newcomers::let_in(&through[0], &format!("new-{:?}", testbed.journal.now())).await?;
+    let newcomers = Newcomers::attach(&through[0], &format!("new-{:?}", testbed.journal.now())).await?;
     let killed_at = testbed.journal.now();
     let since = Instant::now();
     leader.kill9()?;

@@ -61,7 +61,7 @@ pub(super) async fn kill_holder(
     let load = testbed.load(LoadPlan::new(through.clone(), all)).await?;
     let sleep_calls = testbed.sleep_calls(&through[0], &lost, LONG_CALL).await?;
 
-    let newcomers = Newcomers::let_in(&through[0], &format!("new-{:?}", testbed.journal.now())).await?;
+    let newcomers = Newcomers::attach(&through[0], &format!("new-{:?}", testbed.journal.now())).await?;
     let killed_at = testbed.journal.now();
     let since = Instant::now();
     victim.kill9()?;

@@ -228,11 +228,11 @@ class Start(NamedTuple):
     may_stream: bool = False
 
 
-class SetRoom(NamedTuple):
-    """Let a handler produce `room` more bytes before it is paused."""
+class SetCapacity(NamedTuple):
+    """Let a handler produce `capacity` more bytes before it is paused."""
 
     call: int
-    room: int
+    capacity: int
 
 
 class Abort(NamedTuple):
@@ -253,7 +253,7 @@ class Done(NamedTuple):
 
 #: The effects on a connection's send queue.
 Write = Agree | AddCredit | CancelResult | SetWindow | Discard | Send | SendResult | End
-Effect = Write | Dial | Renew | Drop | Start | SetRoom | Abort | Report | Done
+Effect = Write | Dial | Renew | Drop | Start | SetCapacity | Abort | Report | Done
 
 
 def result_of(outcome: Reply | Failed, max_payload: int, error_bytes: int) -> Result:

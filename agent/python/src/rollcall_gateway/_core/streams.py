@@ -19,7 +19,7 @@ from .._session.stream_buffer import StreamBuffer, StreamFailure, StreamReply, S
 from . import limits
 from .admission import Route
 from .entry import Caller, cancelled
-from .events import Abort, Effect, Failed, Reply, SendResult, SetRoom
+from .events import Abort, Effect, Failed, Reply, SendResult, SetCapacity
 
 _DONE = StreamStatus("done")
 _GONE = StreamStatus("gone")
@@ -83,7 +83,7 @@ class StreamTable:
         stream = self._running[call_id]
         stream.buffer.push(data)
         yield from _send(stream.buffer.replies(now))
-        yield SetRoom(call_id, stream.buffer.room)
+        yield SetCapacity(call_id, stream.buffer.capacity)
 
     def finished(self, call_id: int, outcome: Reply | Failed | None, now: float) -> Iterator[Effect]:
         """Ends the output of a stream. Only a `Reply` ends it successfully."""
@@ -112,7 +112,7 @@ class StreamTable:
             yield from _send(
                 stream.buffer.read(caller, part, received, min(max_bytes, max_payload), call.remaining, now)
             )
-            yield SetRoom(stream.call_id, stream.buffer.room)
+            yield SetCapacity(stream.call_id, stream.buffer.capacity)
             self._schedule(stream)
         elif control.verb == "write":
             yield from _send([(caller, StreamFailure("the stream is not a tunnel, so it accepts no input"))])

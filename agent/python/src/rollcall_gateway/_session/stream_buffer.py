@@ -48,7 +48,7 @@ class StreamBuffer(Generic[R]):
 
     def __init__(self, window: int) -> None:
         #: How many more bytes the handler may produce. Negative after a piece that overran the window.
-        self.room = window
+        self.capacity = window
         #: The output that is not in a part yet.
         self._uncut = bytearray()
         #: The unacknowledged parts. The first has the number `_received`.
@@ -60,9 +60,9 @@ class StreamBuffer(Generic[R]):
         self._reads: dict[int, _HeldRead[R]] = {}
 
     def push(self, data: bytes | bytearray) -> None:
-        """Appends output, even if the buffer has no room."""
+        """Appends output, even if the buffer has no capacity."""
         self._uncut += data
-        self.room -= len(data)
+        self.capacity -= len(data)
 
     def end(self, error: str | None) -> None:
         """Ends the output, with the handler's error message if it failed."""
@@ -71,7 +71,7 @@ class StreamBuffer(Generic[R]):
     def take(self, max_bytes: int) -> bytes:
         """Removes and returns the payload of the opening reply, which needs no acknowledgement."""
         taken = self._cut(max_bytes)
-        self.room += len(taken)
+        self.capacity += len(taken)
         return taken
 
     def read(
@@ -82,7 +82,7 @@ class StreamBuffer(Generic[R]):
             yield request, OUT_OF_ORDER
             return
         while self._received < received:
-            self.room += len(self._parts.popleft())
+            self.capacity += len(self._parts.popleft())
             self._received += 1
         if earlier := self._reads.get(part):
             yield earlier.request, WAIT

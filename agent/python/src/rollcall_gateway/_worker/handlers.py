@@ -198,11 +198,11 @@ class Handlers:
         if not run.is_in_thread:
             run.task.cancel()
 
-    def set_room(self, call_id: int, room: int) -> None:
-        """Lets a streaming handler produce `room` more bytes."""
+    def set_capacity(self, call_id: int, capacity: int) -> None:
+        """Lets a streaming handler produce `capacity` more bytes."""
         run = self._running.get(call_id)
         if run and run.output:
-            run.output.set_room(room)
+            run.output.set_capacity(capacity)
 
     async def clean_up(self) -> None:
         """Aborts all handlers, and gives them `CLEANUP_TIMEOUT` to end before the process may exit."""

@@ -15,7 +15,7 @@ from .._session.pacer import Pacer
 from .._session.result_queue import Outgoing, ResultQueue
 from .._websocket.protocol import WebSocket
 from .dial import Dialler, NotOpened
-from .event_room import EventRoom
+from .event_budget import EventBudget
 
 #: Maximum size of an incoming frame. Ample for a chunk, or for a call's names and metadata.
 FRAME_BYTES = 8 * 1024 * 1024
@@ -43,8 +43,8 @@ class Link(WebSocket):
         self.queue = ResultQueue()
         self.queue.push_first(0, hello)
         #: The budget for events that are queued on this connection.
-        self.event_room = EventRoom()
-        #: Events that any thread has emitted and charged to `event_room`, until `queue_events` takes them.
+        self.event_budget = EventBudget()
+        #: Events that any thread has emitted and charged to `event_budget`, until `queue_events` takes them.
         self.emitted: deque[Event] = deque()
         #: The time at which the connection becomes idle, unless it receives more data.
         self.active_until = 0.0
@@ -96,7 +96,7 @@ class Link(WebSocket):
                 if frame.call is not None:
                     self._report(Written(frame.call))
                 if isinstance(frame.body, Event):
-                    self.event_room.release(frame.body)
+                    self.event_budget.release(frame.body)
         except Exception as error:  # noqa: BLE001 the device reconnects
             log_exception(f"failed to send a frame to {self.server}", error)
             self.fail(f"failed: {reason(error)}")

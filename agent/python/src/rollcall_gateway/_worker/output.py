@@ -59,7 +59,7 @@ class Output:
         self._changed = threading.Condition()
         self._pending = bytearray()
         #: The generator is paused while `_pending` has this many bytes.
-        self._room = STREAM_WINDOW_BYTES
+        self._capacity = STREAM_WINDOW_BYTES
         self._is_flush_due = False
         self._is_stopped = False
         #: Wakes an async generator that is paused.
@@ -93,17 +93,17 @@ class Output:
                     break
         return self._outcome()
 
-    def set_room(self, room: int) -> None:
+    def set_capacity(self, capacity: int) -> None:
         """Sets how many bytes the generator may produce beyond those that were delivered."""
         with self._changed:
-            self._room = room
+            self._capacity = capacity
             self._changed.notify()
         self._resumed.set()
 
     def stop(self) -> None:
         """Closes the generator at its current or next `yield`, and discards its output."""
         self._is_stopped = True
-        self.set_room(0)
+        self.set_capacity(0)
 
     def flush(self) -> None:
         """Delivers the pieces that have accumulated."""
@@ -113,11 +113,11 @@ class Output:
             self._is_flush_due = False
             data = self._pending
             self._pending = bytearray()
-            self._room -= len(data)
+            self._capacity -= len(data)
         self._deliver(Reply(data, self._content_type, self._metadata))
 
     def _may_proceed(self) -> bool:
-        return self._deliver is None or self._is_stopped or len(self._pending) < self._room
+        return self._deliver is None or self._is_stopped or len(self._pending) < self._capacity
 
     def _put(self, piece: object) -> None:
         data, content_type = self._encode(piece)

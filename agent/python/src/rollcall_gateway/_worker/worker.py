@@ -37,7 +37,7 @@ from .._core.events import (
     Report,
     SendResult,
     SetActions,
-    SetRoom,
+    SetCapacity,
     SetWindow,
     Start,
     State,
@@ -160,7 +160,7 @@ class Worker:
     def emit(self, event: Event) -> bool:
         """Queues an event, and returns False if it was dropped. Thread-safe."""
         link = self._event_link
-        if link is None or os.getpid() != self._process or not link.event_room.take(event):
+        if link is None or os.getpid() != self._process or not link.event_budget.take(event):
             return False
         link.emitted.append(event)
         return self._schedule(link.queue_events)
@@ -292,8 +292,8 @@ class Worker:
             self._write(self._links[effect.connection], effect)
         elif isinstance(effect, Abort):
             self._handlers.abort(effect.call)
-        elif isinstance(effect, SetRoom):
-            self._handlers.set_room(effect.call, effect.room)
+        elif isinstance(effect, SetCapacity):
+            self._handlers.set_capacity(effect.call, effect.capacity)
         elif isinstance(effect, Report):
             self._report(effect.state)
         elif isinstance(effect, Done):

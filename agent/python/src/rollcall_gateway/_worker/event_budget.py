@@ -8,7 +8,7 @@ from .._core import limits
 from .._session.messages import Event
 
 
-class EventRoom:
+class EventBudget:
     """The byte budget for the events that are queued on one connection. Thread-safe."""
 
     def __init__(self) -> None:
@@ -19,9 +19,9 @@ class EventRoom:
     def take(self, event: Event) -> bool:
         """Reserves capacity for `event`. Returns False if there is not enough."""
         with self._lock:
-            has_room = _size(event) <= self._free
-            self._free -= _size(event) if has_room else 0
-            return has_room
+            has_capacity = _size(event) <= self._free
+            self._free -= _size(event) if has_capacity else 0
+            return has_capacity
 
     def release(self, event: Event) -> None:
         """Releases the reservation of an event that was handed to the transport."""
