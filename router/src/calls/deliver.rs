@@ -1,7 +1,10 @@
 //! The deliver stage: hands a call to a local device or a link, and converts the result for the
 //! caller.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use compact_str::CompactString;
 use rollcall_registry::{Registrar, model::ids::DeviceKey};
@@ -63,18 +66,9 @@ impl SentAttempt {
 
     /// Returns when to cancel the attempt if it has no result. Check again at that time, because the
     /// link may have become faster.
-    ///
-    /// A distant holder's report takes a round trip, so the cancellation leaves that much before the
-    /// deadline. Any reply that it prevents would have been too late. If the round trip takes more than
-    /// half of the attempt's time, there is no lead, or the device would be blamed for the distance.
     pub(super) fn cancel_at(&self, began: Instant, deadline: Instant) -> Instant {
-        if let Some(Carrier::Link(_, ticket)) = &self.carrier
-            && let Some(lead) = ticket.cancel_lead()
-            && began + lead * 2 <= deadline
-        {
-            return deadline - lead;
-        }
-        deadline
+        let Some(Carrier::Link(_, ticket)) = &self.carrier else { return deadline };
+        ticket.cancel_lead().map_or(deadline, |lead| early_cancel_at(began, deadline, lead))
     }
 
     /// Waits for the result until [`Self::cancel_at`], then cancels the attempt. The holder has until
@@ -273,4 +267,26 @@ fn delivery(call: &Call, token: CallToken) -> Box<Delivery> {
         accept_gzip: call.accept_gzip,
         report_start: call.handler_start.is_some(),
     })
+}
+
+/// Returns when to cancel a call to a distant holder, whose report takes `lead` to obtain.
+///
+/// Any reply that the cancellation prevents would have been too late. A call with less time than `lead`
+/// keeps its deadline: no report could arrive in time, and the link may have become faster.
+fn early_cancel_at(began: Instant, deadline: Instant, lead: Duration) -> Instant {
+    if began + lead < deadline { deadline - lead } else { deadline }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn call_is_cancelled_early_whenever_the_report_can_arrive_in_time() {
+        let began = Instant::now();
+        let at = |millis| began + Duration::from_millis(millis);
+        for (deadline, expected) in [(1_000, 700), (500, 200), (310, 10), (300, 300), (100, 100)] {
+            assert_eq!(early_cancel_at(began, at(deadline), Duration::from_millis(300)), at(expected));
+        }
+    }
 }
