@@ -1,6 +1,12 @@
 //! Handler input and output: [`Call`], [`Reply`] and [`HandlerError`].
 
-use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    fmt,
+    panic::{RefUnwindSafe, UnwindSafe},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use rollcall_proto::device as wire;
@@ -44,6 +50,10 @@ pub struct Call {
     /// The node's size limit for the reply.
     pub(crate) max_payload: u64,
 }
+
+// The private fields hold only channels and counters, which a handler's panic leaves consistent.
+impl UnwindSafe for Call {}
+impl RefUnwindSafe for Call {}
 
 impl Call {
     /// Returns the time left until the deadline, or `None` if the call has no deadline.

@@ -42,6 +42,9 @@ pub const INBOX_BATCHES: usize = 16;
 /// Unused. Formerly the number of frames in a batch.
 #[deprecated(note = "has no effect: frames are not read ahead")]
 pub const INBOX_BATCH: usize = 256;
+/// Unused. Formerly the number of handlers that one task started before yielding.
+#[deprecated(note = "has no effect: each offloaded handler has a task")]
+pub const HANDLERS_A_TURN: usize = 64;
 
 #[cfg(test)]
 mod tests {
@@ -71,5 +74,6 @@ mod tests {
         assert_eq!(crate::limits::SAID_LONGEST, crate::limits::DURATION_MAX);
         assert_eq!(crate::limits::BLOCK_MOST, crate::limits::BLOCK_MAX);
         assert_eq!(crate::limits::KEPT_PIPES, crate::limits::OPEN_PIPES);
+        assert_eq!(crate::limits::HANDLERS_A_TURN, 64);
     }
 }

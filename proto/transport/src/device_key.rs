@@ -6,6 +6,7 @@
 
 use std::{
     io::Write,
+    panic::{RefUnwindSafe, UnwindSafe},
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -50,6 +51,10 @@ pub struct DeviceKey {
     /// How many seconds the nodes' clock is ahead of the local clock.
     ahead_s: AtomicI64,
 }
+
+// The key pair and the last session are each replaced whole, so a panic leaves them consistent.
+impl UnwindSafe for DeviceKey {}
+impl RefUnwindSafe for DeviceKey {}
 
 #[derive(Debug)]
 struct Pair {
