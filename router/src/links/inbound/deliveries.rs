@@ -1,4 +1,4 @@
-//! Reports to the origin which long-running calls have reached their devices.
+//! Reports to the origin which running calls have reached their devices.
 //!
 //! After a deadline, the origin waits only briefly for the holder's failure. If jitter or load delays
 //! that failure, these earlier reports still attribute the timeout to the device.
@@ -14,8 +14,7 @@ pub(super) enum DeliveryReport {
 }
 
 impl InboundLink {
-    /// Returns the calls to list in the response to a heartbeat. Each call is listed at most once, and
-    /// only if it was running at an earlier heartbeat.
+    /// Returns the calls to list in the response to a heartbeat. Each call is listed at most once.
     pub(super) fn newly_delivered(&self) -> Vec<u64> {
         // Sessions are queried without the link's lock, which their results need.
         let candidates = self.next_candidates().into_iter();
@@ -27,6 +26,11 @@ impl InboundLink {
                 *report = DeliveryReport::Sent;
             }
         }
+        delivered
+    }
+
+    pub(super) fn next_candidates(&self) -> Vec<(u64, Ticket)> {
+        let state = &mut *self.state.lock();
         if state.unreported.is_empty() {
             let pending = state
                 .calls
@@ -34,11 +38,6 @@ impl InboundLink {
                 .filter(|(_, call)| matches!(call, Call::Running(.., DeliveryReport::Pending)));
             state.unreported = pending.map(|(id, _)| *id).collect();
         }
-        delivered
-    }
-
-    fn next_candidates(&self) -> Vec<(u64, Ticket)> {
-        let state = &mut *self.state.lock();
         let running =
             std::iter::from_fn(|| state.unreported.pop()).filter_map(|id| match state.calls.get(&id)? {
                 Call::Running(ticket, ..) => Some((id, ticket.clone())),

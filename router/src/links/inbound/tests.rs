@@ -89,3 +89,21 @@ fn call_cancelled_just_before_it_starts_is_cancelled_in_its_session() {
         assert!(result.try_recv().is_ok(), "the session should be told to cancel the call");
     }
 }
+
+#[test]
+fn delivery_checks_start_with_the_first_heartbeat_and_reach_every_call() {
+    let link = link_with_postponed_call();
+    let calls = Vec::from_iter(0..=limits::DELIVERY_CHECKS as u64);
+    for &call in &calls {
+        let token = CallToken { origin: NodeId(1), incarnation: Incarnation(1), call };
+        link.state
+            .lock()
+            .calls
+            .insert(call, Call::Running(Ticket::Answered, token, None, DeliveryReport::Pending));
+    }
+    let first = link.next_candidates();
+    assert_eq!(first.len(), limits::DELIVERY_CHECKS);
+    let mut checked = Vec::from_iter(first.into_iter().chain(link.next_candidates()).map(|(id, _)| id));
+    checked.sort_unstable();
+    assert_eq!(checked, calls);
+}
