@@ -336,6 +336,9 @@ pub const LINK_CALLS: usize = 100_000;
 /// size of a busy writer. A lower value makes packets smaller, and each packet costs both nodes a
 /// wakeup and a system call.
 pub const LINK_SHARED_FRAMES: usize = 64;
+/// A link is congested if its heartbeats take this many milliseconds longer than those of another link to
+/// the same peer. Jitter and the interval between measurements stay below it.
+pub const LINK_CONGESTED_MS: u64 = 150;
 /// Weight of calls in a link's load: this many calls in flight count as one queued frame. About a
 /// thousand calls in flight therefore reach `LINK_SHARED_FRAMES`.
 pub const LINK_CALLS_A_FRAME: usize = 16;

@@ -2,6 +2,7 @@
 
 use std::{future::poll_fn, time::Duration};
 
+use bytes::Bytes;
 use rollcall_registry::model::ids::NodeId;
 use rollcall_router::{Call, Failure, Outcome, Stage, limits};
 use rollcall_testkit::link::{Link, LinkProfile};
@@ -84,4 +85,26 @@ async fn stage_of_a_delivered_call_survives_a_late_report() {
         assert_eq!((late.stage, late.device_id.as_deref()), (Some(Stage::Device), Some("d")));
     }
     assert_ne!(failure(queued).await.stage, Some(Stage::Device));
+}
+
+/// Echoes a payload whose transfer outlasts the link's timeout in each direction.
+async fn echo_slowly(bits_per_second: u32, payload_bytes: usize) {
+    let link = Link::new(LinkProfile { round_trip: ROUND_TRIP, bits_per_second, loss: 0.0 });
+    let route = |address| link.route(address).expect("failed to start the link");
+    let cluster = Cluster::routed(2, |_| {}, route).await;
+    let _echo = Agent::attached(cluster.router(2), "d", 1).await.echo();
+    let payload = Bytes::from(vec![7; payload_bytes]);
+    let call = Call { payload: payload.clone(), ..call_within("d", Duration::from_secs(60)) };
+    let echoed = cluster.router(1).invoke(call).await.expect("the link should stay open");
+    assert!(echoed.payload == payload, "the payload has changed");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn link_survives_while_its_heartbeats_queue_behind_a_request() {
+    echo_slowly(1_000_000, 750_000).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn link_survives_a_packet_that_takes_longer_than_its_timeout() {
+    echo_slowly(330_000, limits::PACKET_BYTES).await;
 }

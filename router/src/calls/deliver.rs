@@ -171,7 +171,7 @@ impl<R: Registrar> Engine<R> {
         reply: ReplyTo,
     ) -> Result<LinkTicket, Failure> {
         let call = &active.call;
-        let link = peer.link().ok_or_else(unreachable)?;
+        let link = peer.link_for(call.payload.len()).ok_or_else(unreachable)?;
         let token = self.token();
         let device = active.device().filter(|_| target.session.is_some()).unwrap_or_default();
         let is_repeatable = call.idempotent || call.kind == CallKind::StreamRequest;

@@ -177,7 +177,8 @@ impl<R: Registrar> Dialer<R> {
                     }
                 }
                 packet = answers.next() => match packet {
-                    Ok(packet) => {
+                    Ok(None) => self.link.note_progress(Instant::now()),
+                    Ok(Some(packet)) => {
                         traffic.received.increment(packet.len() as u64);
                         match self.link.received(&packet, Instant::now()) {
                             Ok(received) => {

@@ -46,6 +46,16 @@ impl Heartbeats {
         self.round_trips().next_back()
     }
 
+    /// Returns the current round-trip time including queues: the last measured one, or the age of the
+    /// oldest unacknowledged heartbeat if that is longer.
+    pub(super) fn delay(&self, now: Instant) -> Duration {
+        let oldest = self.recent.iter().rev().take_while(|heartbeat| heartbeat.round_trip.is_none()).last();
+        oldest
+            .map(|heartbeat| now.saturating_duration_since(heartbeat.sent))
+            .max(self.round_trip())
+            .unwrap_or_default()
+    }
+
     /// Returns how long before its deadline a call should be cancelled, so that the holder's report
     /// arrives just after the deadline.
     ///
@@ -91,6 +101,7 @@ mod tests {
         assert_eq!(heartbeats.round_trip(), None);
         heartbeats.acknowledge(1, start + ms(300));
         assert_eq!(heartbeats.round_trip(), Some(ms(300)));
+        assert_eq!([400, 900].map(|at| heartbeats.delay(start + ms(at))), [ms(300), ms(700)]);
     }
 
     #[test]

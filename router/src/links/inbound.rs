@@ -126,13 +126,7 @@ impl InboundLink {
                 if cancel.deadline { CancelReason::Deadline } else { CancelReason::Cancelled },
             ),
             Some(call_frame::Kind::Beat(beat)) => {
-                let response = ReplyFrame {
-                    kind: Some(reply_frame::Kind::Beat(LinkBeat { number: beat.number, ..own })),
-                    delivered_calls: self.newly_delivered(),
-                    ..Default::default()
-                };
-                self.push(|state| state.outbox.push_control(&response));
-                self.report_picked_devices(now);
+                self.send_beat(LinkBeat { number: beat.number, ..own }, now)
             }
             Some(call_frame::Kind::CreditBytes(bytes)) => {
                 self.push(|state| state.outbox.add_credit(call_id, bytes));
@@ -142,6 +136,27 @@ impl InboundLink {
             }
         }
         Ok(None)
+    }
+
+    /// Sends an unrequested heartbeat if one is due, because the origin's heartbeats may be queued behind
+    /// the data that has just arrived. Returns when the next one is due.
+    pub(crate) fn report_progress(&self, own: LinkBeat, now: Instant) -> Instant {
+        let due = *self.state.lock().last_beat.get_or_insert(now) + limits::LINK_HEARTBEAT;
+        if now < due {
+            return due;
+        }
+        self.send_beat(own, now);
+        now + limits::LINK_HEARTBEAT
+    }
+
+    fn send_beat(&self, beat: LinkBeat, now: Instant) {
+        let kind = Some(reply_frame::Kind::Beat(beat));
+        let frame = ReplyFrame { kind, delivered_calls: self.newly_delivered(), ..Default::default() };
+        self.push(|state| {
+            state.last_beat = Some(now);
+            state.outbox.push_control(&frame);
+        });
+        self.report_picked_devices(now);
     }
 
     /// Registers a new call. Returns its payload if the call is ready for delivery, or `None` if it

@@ -11,13 +11,15 @@
 //! than a small call. A packet is assembled only when the transport is ready for it (`outbox`,
 //! `packets`). Payloads longer than `limits::CHUNK_BYTES` are split into chunks, which small frames
 //! can overtake. The chunks are sent once the receiver has granted credit for them, apart from a
-//! window of `limits::LINK_CHUNK_WINDOW_BYTES` that saves the round trip.
+//! window of `limits::LINK_CHUNK_WINDOW_BYTES` that saves the round trip. Nothing overtakes the bytes in
+//! a connection's buffers, so small calls also avoid the link that carries large payloads (`peer`).
 //!
 //! # Failure detection
 //! The origin sends a heartbeat every `limits::LINK_HEARTBEAT`, and the holder responds with its
 //! load. A link takes no new calls after `limits::LINK_SILENT` without traffic, and is redialled
 //! after `limits::LINK_DEAD`. While no link to a running peer is up, a third node carries one
-//! (`relay`).
+//! (`relay`). On a slow path, heartbeats queue behind payloads, so a part of a packet counts as traffic,
+//! and the holder keeps responding for as long as data arrives.
 //!
 //! When a link breaks, calls that were not completely sent fail with the outcome `NOT_EXECUTED`. A
 //! non-idempotent call that may have reached a known device becomes an *orphan*. It waits for up to

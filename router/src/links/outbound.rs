@@ -59,6 +59,8 @@ pub(crate) struct OutboundLink {
     picked: AtomicU64,
     /// A copy of [`Heartbeats::cancel_lead`] that can be read without the lock, or 0 without a transport.
     cancel_lead_ms: AtomicU64,
+    /// A recent value of [`Heartbeats::delay`], in milliseconds.
+    delay_ms: AtomicU64,
 }
 
 impl OutboundLink {
@@ -72,6 +74,7 @@ impl OutboundLink {
             pressure: AtomicU32::new(0),
             picked: AtomicU64::new(0),
             cancel_lead_ms: AtomicU64::new(0),
+            delay_ms: AtomicU64::new(0),
         }
     }
 
@@ -88,6 +91,11 @@ impl OutboundLink {
     /// Returns the number of calls for which the peer reported the picked device.
     pub(crate) fn picked(&self) -> u64 {
         self.picked.load(Ordering::Relaxed)
+    }
+
+    /// Returns a recent value of [`Heartbeats::delay`], in milliseconds.
+    pub(super) fn delay_ms(&self) -> u64 {
+        self.delay_ms.load(Ordering::Relaxed)
     }
 
     /// Returns a recent value of [`State::load`].
@@ -248,6 +256,8 @@ impl OutboundLink {
         state.last_received = (state.last_received + late).min(now);
         let silence = now.saturating_duration_since(state.last_received);
         self.up.store(silence < limits::LINK_SILENT, Ordering::Release);
+        let delay = u64::try_from(state.heartbeats.delay(now).as_millis()).unwrap_or(u64::MAX);
+        self.delay_ms.store(delay, Ordering::Relaxed);
         if let Some(number) = state.heartbeats.send_if_due(now) {
             let beat = LinkBeat { number, ..own };
             state.outbox.push_control(&CallFrame { call_id: 0, kind: Some(call_frame::Kind::Beat(beat)) });

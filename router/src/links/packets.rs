@@ -110,30 +110,29 @@ impl IncomingPackets {
         Self { body, messages: MessageReader::new(limits::LINK_MESSAGE_BYTES) }
     }
 
-    /// Returns the next packet. A packet that arrived in a single HTTP/2 frame is not copied.
+    /// Returns the next packet, or `None` if only a part of it has arrived, which shows that a slow link
+    /// is making progress. A packet that arrived in a single HTTP/2 frame is not copied.
     ///
     /// # Errors
     /// Returns the reason why the stream ended.
     ///
     /// # Cancel safety
     /// No data is lost if the future is dropped.
-    pub(crate) async fn next(&mut self) -> Result<Bytes, &'static str> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, &'static str> {
         const CLOSED: &str = "closed by peer";
         const FAILED: &str = "transport error";
-        loop {
-            if let Some(packet) =
-                self.messages.next_message().map_err(|_| "invalid or oversized gRPC message")?
-            {
-                return Ok(packet);
-            }
-            match self.body.frame().await.ok_or(CLOSED)?.map_err(|_| FAILED)?.into_data() {
-                Ok(piece) => self.messages.push(piece),
-                Err(trailers) => {
-                    let status = trailers.trailers_ref().and_then(Status::from_header_map);
-                    return Err(if status.is_none_or(|it| it.code() == Code::Ok) { CLOSED } else { FAILED });
-                }
+        const INVALID: &str = "invalid or oversized gRPC message";
+        if let Some(packet) = self.messages.next_message().map_err(|_| INVALID)? {
+            return Ok(Some(packet));
+        }
+        match self.body.frame().await.ok_or(CLOSED)?.map_err(|_| FAILED)?.into_data() {
+            Ok(piece) => self.messages.push(piece),
+            Err(trailers) => {
+                let status = trailers.trailers_ref().and_then(Status::from_header_map);
+                return Err(if status.is_none_or(|it| it.code() == Code::Ok) { CLOSED } else { FAILED });
             }
         }
+        self.messages.next_message().map_err(|_| INVALID)
     }
 }
 
@@ -171,8 +170,9 @@ mod tests {
     async fn packets_are_reassembled_across_data_frames() {
         let mut packets =
             incoming(vec![data(b"\0\0\0\0\x03one\0\0"), data(b"\0\0\x03t"), data(b"wo"), status("0")]);
-        assert_eq!(packets.next().await, Ok(Bytes::from_static(b"one")));
-        assert_eq!(packets.next().await, Ok(Bytes::from_static(b"two")));
+        assert_eq!(packets.next().await, Ok(Some(Bytes::from_static(b"one"))));
+        assert_eq!(packets.next().await, Ok(None));
+        assert_eq!(packets.next().await, Ok(Some(Bytes::from_static(b"two"))));
         assert_eq!(packets.next().await, Err("closed by peer"));
     }
 

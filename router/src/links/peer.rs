@@ -45,16 +45,32 @@ impl Peer {
         }
     }
 
+    /// Returns a link that is up, for a small frame.
+    pub(crate) fn link(&self) -> Option<&Arc<OutboundLink>> {
+        self.link_for(0)
+    }
+
     /// Returns a link that is up. The same link is used until it gets busy, so that calls and their
     /// replies are batched into fewer packets.
-    pub(crate) fn link(&self) -> Option<&Arc<OutboundLink>> {
+    ///
+    /// A chunked payload can fill the buffers of a slow connection for seconds. It therefore prefers a
+    /// link that is already congested, or else the last one, and small payloads prefer the opposite.
+    pub(crate) fn link_for(&self, payload_bytes: usize) -> Option<&Arc<OutboundLink>> {
         let (detour, direct) = self.links.split_last()?;
         if self.prefers_detour.load(Ordering::Relaxed) && detour.is_up() {
             return Some(detour);
         }
         let up = direct.iter().filter(|link| link.is_up());
-        up.min_by_key(|link| link.load() / limits::LINK_SHARED_FRAMES)
-            .or_else(|| detour.is_up().then_some(detour))
+        let fastest = up.clone().map(|link| link.delay_ms()).min().unwrap_or(0);
+        let is_congested =
+            |link: &OutboundLink| link.delay_ms().saturating_sub(fastest) > limits::LINK_CONGESTED_MS;
+        let load = |link: &OutboundLink| link.load() / limits::LINK_SHARED_FRAMES;
+        let best = if payload_bytes > limits::CHUNK_BYTES {
+            up.rev().min_by_key(|link| (load(link), !is_congested(link)))
+        } else {
+            up.min_by_key(|link| (is_congested(link), load(link)))
+        };
+        best.or_else(|| detour.is_up().then_some(detour))
     }
 
     pub(super) fn direct_links(&self) -> &[Arc<OutboundLink>] {
@@ -100,6 +116,8 @@ impl Drop for Peer {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use rollcall_registry::model::ids::{DeviceKey, Epoch};
 
     use super::*;
@@ -118,5 +136,22 @@ mod tests {
             peer.links[0].check_session(&device, Epoch(1));
         }
         assert_eq!(chosen(), Some(1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn small_calls_avoid_large_payloads_and_congestion() {
+        let peer = Peer::new(NodeId(1), NodeId(2), "n2".into(), String::new(), 2);
+        let position = |link| peer.links.iter().position(|it| Arc::ptr_eq(it, link));
+        let chosen = || [0, limits::CHUNK_BYTES + 1].map(|bytes| peer.link_for(bytes).and_then(position));
+        for link in &peer.links {
+            link.opened();
+        }
+        assert_eq!(chosen(), [Some(0), Some(1)]);
+
+        // The first link gets no response to its heartbeat, as if a large reply were ahead of it.
+        peer.links[0].tick(Default::default(), Duration::ZERO);
+        tokio::time::advance(Duration::from_millis(limits::LINK_CONGESTED_MS + 1)).await;
+        peer.links[0].tick(Default::default(), Duration::ZERO);
+        assert_eq!(chosen(), [Some(1), Some(0)]);
     }
 }

@@ -37,6 +37,7 @@ impl<R: Registrar> LinkReader<R> {
     /// the resume window and cancels the calls that are still running.
     pub(super) async fn run(self, mut packets: IncomingPackets) {
         let mut link_delay = LinkDelay::new(Instant::now());
+        let mut next_report = Instant::now();
         let broken = loop {
             let packet = tokio::select! {
                 // Polling packets first cannot starve `over`, because packets soon stop on a closed
@@ -48,8 +49,15 @@ impl<R: Registrar> LinkReader<R> {
             match packet {
                 Ok(Ok(_)) if faults::is_on(Failpoint::LinksCut) => break CUT_OFF,
                 Ok(Ok(packet)) => {
-                    if let Err(broken) = self.packet(&packet, &mut link_delay) {
+                    let now = Instant::now();
+                    if let Some(packet) = packet
+                        && let Err(broken) = self.packet(&packet, &mut link_delay, now)
+                    {
                         break broken;
+                    }
+                    if now >= next_report {
+                        next_report =
+                            self.link.report_progress(wire::beat(&self.server.sessions.table.context), now);
                     }
                 }
                 Ok(Err(ended)) => break ended,
@@ -65,8 +73,7 @@ impl<R: Registrar> LinkReader<R> {
         link.abandon();
     }
 
-    fn packet(&self, packet: &Bytes, link_delay: &mut LinkDelay) -> Result<(), &'static str> {
-        let now = Instant::now();
+    fn packet(&self, packet: &Bytes, link_delay: &mut LinkDelay, now: Instant) -> Result<(), &'static str> {
         let since = link_delay.due(frames::made_at_ms(packet)?, now);
         frames::frames(packet).try_for_each(|frame| self.frame(packet, frame?, since, now))
     }

@@ -45,6 +45,8 @@ pub(super) struct State {
     pub(super) chosen: VecDeque<(u64, Instant)>,
     /// IDs of the calls that the next heartbeats check for delivery. Refilled from `calls` when empty.
     pub(super) unreported: Vec<u64>,
+    /// When the last heartbeat was queued or, before that, when the first data arrived.
+    pub(super) last_beat: Option<Instant>,
     pub(super) replays: Replays,
     pub(super) outbox: Outbox,
     /// Flow control for incoming chunked payloads.
@@ -59,6 +61,7 @@ impl State {
             calls: SeededMap::default(),
             chosen: VecDeque::new(),
             unreported: Vec::new(),
+            last_beat: None,
             replays: Replays::default(),
             outbox: Outbox::new(),
             credit: ReceiveCredit::new(limits::LINK_CREDIT_BYTES),

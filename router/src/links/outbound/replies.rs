@@ -28,6 +28,11 @@ pub(crate) struct FrameCounts {
 }
 
 impl OutboundLink {
+    /// Records that data has arrived from the holder, even if only a part of a packet.
+    pub(crate) fn note_progress(&self, now: Instant) {
+        self.state.lock().last_received = now;
+    }
+
     /// Processes a packet received at `now`. The lock is taken per frame, so other tasks can send
     /// calls in between.
     ///
@@ -35,7 +40,7 @@ impl OutboundLink {
     /// Returns a description of the protocol violation. The link must then be closed.
     pub(crate) fn received(&self, packet: &Bytes, now: Instant) -> Result<FrameCounts, &'static str> {
         let mut received = FrameCounts::default();
-        self.state.lock().last_received = now;
+        self.note_progress(now);
         let checked = frames::frames(packet).try_for_each(|frame| {
             match self.reply_frame(packet, frame?, now)? {
                 FrameStatus::Expected => {}
