@@ -40,7 +40,9 @@ jobs:
       matrix:
         stage: ${{ fromJSON(needs.list.outputs.stages) }}
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ matrix.stage == 'soak' && 180 || 60 }}
+    # Each runner starts without the builds that a stage's budget assumes. On two cores, they add up
+    # to an hour.
+    timeout-minutes: ${{ matrix.stage == 'soak' && 270 || 150 }}
     # The stages need Debian 12's packages, and root with the right to create namespaces and mounts.
     # The instruction budgets apply to this version of Rust.
     container:
