@@ -271,8 +271,8 @@ pub const RETURNED_CALLS: usize = 2 * CAPACITY as usize;
 pub const QUEUED_LATE_RESULTS: usize = 4_096;
 /// Maximum total payload size of the queued late results.
 pub const QUEUED_LATE_RESULT_BYTES: u64 = 64 * 1024 * 1024;
-/// Maximum number of chunked late results being reassembled on one link. Each device sends one at a
-/// time, so this covers many devices. Further ones are dropped.
+/// How many late results of the maximum size one link reassembles at a time, or proportionally more
+/// smaller ones. Each device sends one at a time, so this covers many devices. Further ones are dropped.
 pub const ARRIVING_REPLAYS: usize = 256;
 /// Timeout of a query about the calls of a device's previous session. The queried node waits this
 /// long for the new session to open, and the sender repeats the query after this time.
@@ -347,6 +347,9 @@ pub const PACKET_FRAMES: usize = 512;
 /// Size at which no more frames are added to a packet. Even with one more frame, the packet stays
 /// below [`LINK_MESSAGE_BYTES`].
 pub const PACKET_BYTES: usize = 128 * 1024;
+/// Small frames count toward a link's measured rate if a packet has this many bytes of them. Shorter
+/// packets, such as heartbeats, therefore cause no probes.
+pub const LINK_MEASURED_BYTES: usize = 2 * 1024;
 /// The largest packet that a link accepts. All released versions use this limit.
 pub const LINK_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 /// Total flow control credit for the chunked payloads (those above [`CHUNK_BYTES`]) that are being

@@ -3,6 +3,7 @@
 use std::{future::poll_fn, time::Duration};
 
 use bytes::Bytes;
+use futures::future::join_all;
 use rollcall_registry::model::ids::NodeId;
 use rollcall_router::{Call, Failure, Outcome, Stage, limits};
 use rollcall_testkit::link::{Link, LinkProfile};
@@ -12,7 +13,7 @@ use crate::testbed::{
     Cluster,
     agent::Agent,
     call_within,
-    pending_call::{failure, invoke, late_at},
+    pending_call::{failure, invoke, late_at, reply},
     wait_until,
 };
 
@@ -87,24 +88,51 @@ async fn stage_of_a_delivered_call_survives_a_late_report() {
     assert_ne!(failure(queued).await.stage, Some(Stage::Device));
 }
 
-/// Echoes a payload whose transfer outlasts the link's timeout in each direction.
-async fn echo_slowly(bits_per_second: u32, payload_bytes: usize) {
+/// Returns two nodes with one link in each direction, over a slow path.
+async fn start_slow(bits_per_second: u32) -> (Link, Cluster) {
     let link = Link::new(LinkProfile { round_trip: ROUND_TRIP, bits_per_second, loss: 0.0 });
     let route = |address| link.route(address).expect("failed to start the link");
-    let cluster = Cluster::routed(2, |_| {}, route).await;
-    let _echo = Agent::attached(cluster.router(2), "d", 1).await.echo();
+    let cluster = Cluster::routed(2, |config| config.links_per_peer = 1, route).await;
+    (link, cluster)
+}
+
+/// Echoes concurrent payloads whose transfer outlasts the link's timeout in each direction.
+async fn echo_slowly(bits_per_second: u32, calls: u32, payload_bytes: usize) {
+    let (_link, cluster) = start_slow(bits_per_second).await;
+    let _echo = Agent::attached(cluster.router(2), "d", calls).await.echo();
     let payload = Bytes::from(vec![7; payload_bytes]);
     let call = Call { payload: payload.clone(), ..call_within("d", Duration::from_secs(60)) };
-    let echoed = cluster.router(1).invoke(call).await.expect("the link should stay open");
-    assert!(echoed.payload == payload, "the payload has changed");
+    for echoed in join_all((0..calls).map(|_| cluster.router(1).invoke(call.clone()))).await {
+        assert!(echoed.expect("the link should stay open").payload == payload, "the payload has changed");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn link_survives_while_its_heartbeats_queue_behind_a_request() {
-    echo_slowly(1_000_000, 750_000).await;
+    echo_slowly(1_000_000, 1, 750_000).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn link_survives_a_packet_that_takes_longer_than_its_timeout() {
-    echo_slowly(330_000, limits::PACKET_BYTES).await;
+async fn link_survives_payloads_that_take_longer_than_its_timeout() {
+    tokio::join!(
+        echo_slowly(32_000, 1, 20_000),
+        echo_slowly(96_000, 1, 70_000),
+        echo_slowly(96_000, 20, 3_000)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn small_reply_overtakes_a_large_one_on_the_same_link() {
+    let (_link, cluster) = start_slow(512_000).await;
+    let mut agent = Agent::attached(cluster.router(2), "d", 2).await;
+    let mut calls = Vec::new();
+    for payload_bytes in [384 * 1024, 10] {
+        calls.push(invoke(cluster.router(1), call_within("d", Duration::from_secs(60))));
+        let call = agent.next_call().await;
+        agent.answer(1, &call, vec![7; payload_bytes].into()).await;
+    }
+    let (small, large) = (calls.remove(1), calls.remove(0));
+    reply(small).await;
+    assert!(!large.is_finished(), "the small reply waited for the large one");
+    reply(large).await;
 }

@@ -134,6 +134,15 @@ impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
         if self.sent - self.delivered < limit { self.probe_spacing() as usize } else { 0 }
     }
 
+    /// Returns how many bytes the link carries in a short time, even while large payloads have to wait.
+    pub fn batch_limit(&self, now: T) -> usize {
+        let is_known = match self.probes.front() {
+            Some(oldest) => !self.is_overdue(oldest, now),
+            None => now < self.acknowledged_at + RESTART_DELAY,
+        };
+        (if is_known { self.probe_spacing() } else { MIN_PROBE_SPACING }) as usize
+    }
+
     /// Returns when the oldest pending probe was sent.
     pub fn waiting_since(&self) -> Option<T> {
         self.probes.front().map(|probe| probe.at)
@@ -154,6 +163,14 @@ impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
     pub fn part_sent(&mut self, bytes: usize, now: T) {
         self.has_unprobed_part = true;
         self.add_sent(bytes, now);
+    }
+
+    /// Records a batch of frames that is sent regardless of the limit, so that it measures the link too.
+    pub fn batch_sent(&mut self, bytes: usize, now: T) {
+        // Otherwise a steady flow of batches would make large payloads wait forever.
+        if self.chunk_limit(now) > 0 {
+            self.add_sent(bytes, now);
+        }
     }
 
     fn add_sent(&mut self, bytes: usize, now: T) {

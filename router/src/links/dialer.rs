@@ -133,6 +133,7 @@ impl<R: Registrar> Dialer<R> {
             (wire::CLUSTER_ID, HeaderValue::try_from(cluster.to_string())?),
             (wire::SOURCE_ID, self.registry.node().0.into()),
             (wire::TARGET_ID, self.target.id.0.into()),
+            (wire::PROBES, 1.into()),
         ];
         metadata.extend(relay.map(|relay| (wire::RELAY_ID, relay.id.0.into())));
         let address = &relay.unwrap_or(&self.target).address;
@@ -145,6 +146,9 @@ impl<R: Registrar> Dialer<R> {
         }
         if response.status() != StatusCode::OK {
             return Err(DialError::NoNode(response.status()));
+        }
+        if response.headers().contains_key(wire::PROBES) {
+            self.link.enable_pacing(Instant::now());
         }
         self.link.opened();
         tracing::debug!(peer = %self.target.name, "connected to peer");

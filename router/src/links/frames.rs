@@ -37,17 +37,18 @@ impl From<Malformed> for &'static str {
 
 /// The field numbers of packets and frames.
 pub(crate) mod field {
+    use rollcall_proto::field_numbers::peer::{call_frame, link_response, reply_frame};
     pub(crate) use rollcall_proto::field_numbers::peer::{
         call_frame::{CALL, CALL_ID, CHUNK, REPLAY, REPLAY_CHUNK},
         link_chunk::{DATA, LAST},
         link_request::{FRAMES as FRAME, MADE_AT_MS},
         reply_frame::{GROUP_CALLS, REPLY},
     };
-    use rollcall_proto::field_numbers::peer::{link_response, reply_frame};
 
     // Both directions of a link share the code for these fields, so their numbers must match.
     const _: () = assert!(FRAME == link_response::FRAMES);
     const _: () = assert!(CALL_ID == reply_frame::CALL_ID && CHUNK == reply_frame::CHUNK);
+    const _: () = assert!(call_frame::PROBE == reply_frame::PROBE && call_frame::ACK == reply_frame::ACK);
 }
 
 /// The part of a payload that is sent with its call or reply frame.

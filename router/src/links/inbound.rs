@@ -97,6 +97,11 @@ impl InboundLink {
         }
     }
 
+    /// Paces the link, whose origin acknowledges probes.
+    pub(super) fn enable_pacing(&self, now: Instant) {
+        self.state.lock().outbox.pacing.enable(now);
+    }
+
     /// Handles any frame other than a call or a call's chunk. `own` contains this node's load,
     /// which is sent in response to a heartbeat. Returns the message that the frame completes, if
     /// any.
@@ -131,6 +136,10 @@ impl InboundLink {
             Some(call_frame::Kind::CreditBytes(bytes)) => {
                 self.push(|state| state.outbox.add_credit(call_id, bytes));
             }
+            Some(call_frame::Kind::Probe(number)) => {
+                self.push(|state| state.outbox.pacing.probe_received(number, now));
+            }
+            Some(call_frame::Kind::Ack(ack)) => self.push(|state| state.outbox.pacing.ack_received(ack, now)),
             Some(call_frame::Kind::Call(_) | call_frame::Kind::Chunk(_)) | None => {
                 return Err("unknown frame type");
             }
@@ -220,6 +229,7 @@ impl InboundLink {
         (data, last): (Bytes, bool),
     ) -> Result<Option<Box<PartialCall>>, &'static str> {
         let mut state = self.state.lock();
+        state.outbox.pacing.chunk_received();
         // Ignore chunks of a call that has been refused or cancelled.
         let Some(call) = state.calls.get_mut(&call_id) else { return Ok(None) };
         let Call::Assembling(arriving) = call else {
@@ -396,7 +406,7 @@ impl InboundLink {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        let packet = state.outbox.take_packet(0, &mut Holder);
+        let packet = state.outbox.take_packet(0, &mut Holder, Instant::now());
         if packet.is_some() {
             return Poll::Ready(packet);
         }

@@ -209,7 +209,8 @@ impl<R: Registrar> LateResults<R> {
         }
         // If the origin has left the cluster, no caller is waiting for the result.
         let Some(peer) = self.peers.get(origin) else { return };
-        let unsent = match peer.link() {
+        let bytes = late.answer.as_ref().map_or(0, |reply| reply.payload.len());
+        let unsent = match peer.link_for(usize::try_from(bytes).unwrap_or(usize::MAX)) {
             Some(link) => link.pass_on(late),
             None => Some(late),
         };

@@ -12,7 +12,8 @@
 //! `packets`). Payloads longer than `limits::CHUNK_BYTES` are split into chunks, which small frames
 //! can overtake. The chunks are sent once the receiver has granted credit for them, apart from a
 //! window of `limits::LINK_CHUNK_WINDOW_BYTES` that saves the round trip. Nothing overtakes the bytes in
-//! a connection's buffers, so small calls also avoid the link that carries large payloads (`peer`).
+//! a connection's buffers, so chunks follow the measured rate of the path (`pacing`), and small calls avoid
+//! the link that carries large payloads (`peer`).
 //!
 //! # Failure detection
 //! The origin sends a heartbeat every `limits::LINK_HEARTBEAT`, and the holder responds with its
@@ -37,6 +38,7 @@ mod link_delay;
 pub(crate) mod outbound;
 mod outbound_state;
 mod outbox;
+mod pacing;
 pub(crate) mod packets;
 pub(crate) mod peer;
 mod peer_call;

@@ -199,6 +199,11 @@ impl OutboundLink {
         state.session
     }
 
+    /// Paces the link session that is about to open, whose holder acknowledges probes.
+    pub(super) fn enable_pacing(&self, now: Instant) {
+        self.state.lock().outbox.pacing.enable(now);
+    }
+
     /// Returns the number of the next link session. The request body needs it before the dial
     /// completes.
     pub(crate) fn next_session(&self) -> u64 {

@@ -115,6 +115,7 @@ impl State {
         (data, last): (Bytes, bool),
         answers: &mut SettledResults,
     ) -> Result<FrameStatus, &'static str> {
+        self.outbox.pacing.chunk_received();
         let Some(pending) = self.pending.get_mut(call_id) else { return Ok(FrameStatus::Late) };
         let Some(partial) = &mut pending.partial else {
             return Err("received a chunk before the first frame of its reply");
@@ -142,7 +143,7 @@ impl State {
     /// marked as sent.
     pub(super) fn take_packet(&mut self, now: Instant) -> Option<Payload> {
         let made_at_ms = self.age_ms(now);
-        self.outbox.take_packet(made_at_ms, &mut Origin { pending: &mut self.pending, now })
+        self.outbox.take_packet(made_at_ms, &mut Origin { pending: &mut self.pending, now }, now)
     }
 
     /// Returns the link's load in frames. Calls in flight add a small weight, so that one link does

@@ -3,15 +3,21 @@
 //! Frames are encoded when they are queued. Small frames are stored back to back in one buffer to
 //! avoid an allocation per frame. Payload parts longer than `limits::LINK_COPIED_BYTES` are never
 //! copied: the packet refers to their original buffers. `FrameScheduler` determines the order of
-//! control frames, small frames and chunks.
+//! control frames, small frames and chunks, and `Pacing` the sizes of chunks and packets.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::{Message, encoding::uint64};
-use rollcall_proto::grpc_messages::{PREFIX_BYTES, prefix};
+use rollcall_proto::{
+    grpc_messages::{PREFIX_BYTES, prefix},
+    peer::{CallFrame, call_frame},
+};
 use rollcall_session::{Flow, FrameScheduler, Next, Payload};
 use tokio::time::Instant;
 
-use super::frames::{FirstPart, field, write_chunk};
+use super::{
+    frames::{FirstPart, field, write_chunk},
+    pacing::Pacing,
+};
 use crate::limits;
 
 /// Hooks that an outbox calls for each frame that it adds to a packet, except for control frames.
@@ -51,6 +57,7 @@ impl WaitingFrame {
 pub(super) struct Outbox {
     order: FrameScheduler<Vec<u8>, WaitingFrame, u64>,
     small: ByteQueue,
+    pub(super) pacing: Pacing,
     /// Total size of queued frames and payloads, excluding control frames.
     queued_bytes: u64,
     /// Reusable buffer for building packets.
@@ -66,6 +73,7 @@ impl Outbox {
         Self {
             order,
             small: ByteQueue::default(),
+            pacing: Pacing::new(Instant::now()),
             queued_bytes: 0,
             packet: BytesMut::new(),
             has_waited: false,
@@ -77,9 +85,9 @@ impl Outbox {
         self.order.queued()
     }
 
-    /// Returns `true` if nothing is ready to be sent.
+    /// Returns `true` if nothing is waiting to be sent, except for payloads without credit.
     pub(super) fn is_idle(&self) -> bool {
-        self.order.is_idle()
+        self.order.is_idle() && !self.pacing.has_ack()
     }
 
     /// Returns `true` if a call with a payload of `payload_bytes` would exceed the queue limits.
@@ -111,7 +119,7 @@ impl Outbox {
         write: impl FnOnce(FirstPart<'_>, &mut Vec<u8>),
     ) {
         let total = payload.len();
-        let mut first = payload.take(limits::CHUNK_BYTES);
+        let mut first = payload.take(self.pacing.first_part(total));
         let part = FirstPart { bytes: &first, total };
         let bytes = self.small.push(|into| write(part, into));
         if part.is_copied() {
@@ -146,20 +154,34 @@ impl Outbox {
 
     /// Builds the next packet, including the gRPC length prefix, or returns `None` if there is
     /// nothing to send. A `made_at_ms` of 0 omits the timestamp.
-    pub(super) fn take_packet(&mut self, made_at_ms: u64, end: &mut impl LinkEnd) -> Option<Payload> {
+    pub(super) fn take_packet(
+        &mut self,
+        made_at_ms: u64,
+        end: &mut impl LinkEnd,
+        now: Instant,
+    ) -> Option<Payload> {
         if self.is_idle() {
             return None;
         }
-        let (mut parts, mut frames) = (LongParts::default(), 0);
-        self.packet.reserve(self.small.len().min(limits::PACKET_BYTES) + AROUND_BYTES);
+        let (mut parts, mut chunk_bytes) = (LongParts::default(), 0);
+        let packet_bytes = self.pacing.begin_packet(now);
+        self.packet.reserve(self.small.len().min(packet_bytes) + AROUND_BYTES);
         self.packet.put_bytes(0, PREFIX_BYTES);
-        while frames < limits::PACKET_FRAMES
-            && parts.bytes + self.packet.len() < limits::PACKET_BYTES
-            && let Some(next) = self.order.pop()
-        {
+        let ack = self.pacing.take_ack();
+        let mut frames = usize::from(self.put_pacing(ack));
+        while frames < limits::PACKET_FRAMES && parts.bytes + self.packet.len() < packet_bytes {
+            let chunk_limit = if self.order.has_parts() { self.pacing.chunk_limit(now) } else { 0 };
+            let Some(next) = self.order.pop_limited(chunk_limit) else { break };
+            if let Next::Chunk { data, .. } = &next {
+                chunk_bytes += data.len();
+                self.pacing.chunk_sent(data.len(), now);
+            }
             frames += usize::from(self.put(next, &mut parts, end));
         }
         self.small.release();
+        let other_bytes = parts.bytes + self.packet.len() - chunk_bytes;
+        let probe = self.pacing.end_packet(other_bytes, self.order.has_parts(), now);
+        frames += usize::from(self.put_pacing(probe));
         if frames == 0 {
             self.packet.clear();
             return None;
@@ -170,6 +192,15 @@ impl Outbox {
         let length = self.packet.len() - PREFIX_BYTES + parts.bytes;
         self.packet[..PREFIX_BYTES].copy_from_slice(&prefix(length));
         Some(parts.within(self.packet.split().freeze()))
+    }
+
+    /// Appends a probe or an acknowledgement, which have the same encoding in both directions. Returns
+    /// `false` if there is none.
+    fn put_pacing(&mut self, kind: Option<call_frame::Kind>) -> bool {
+        let Some(kind) = kind else { return false };
+        let frame = CallFrame { call_id: 0, kind: Some(kind) };
+        prost::encoding::message::encode(field::FRAME, &frame, &mut self.packet);
+        true
     }
 
     /// Appends a frame to the packet. Returns `false` if `end` dropped it.

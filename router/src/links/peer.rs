@@ -53,8 +53,8 @@ impl Peer {
     /// Returns a link that is up. The same link is used until it gets busy, so that calls and their
     /// replies are batched into fewer packets.
     ///
-    /// A chunked payload can fill the buffers of a slow connection for seconds. It therefore prefers a
-    /// link that is already congested, or else the last one, and small payloads prefer the opposite.
+    /// A large payload adds a queueing delay to a slow connection. It therefore prefers the last link, and
+    /// small payloads prefer the first one that is not congested.
     pub(crate) fn link_for(&self, payload_bytes: usize) -> Option<&Arc<OutboundLink>> {
         let (detour, direct) = self.links.split_last()?;
         if self.prefers_detour.load(Ordering::Relaxed) && detour.is_up() {
@@ -66,7 +66,7 @@ impl Peer {
             |link: &OutboundLink| link.delay_ms().saturating_sub(fastest) > limits::LINK_CONGESTED_MS;
         let load = |link: &OutboundLink| link.load() / limits::LINK_SHARED_FRAMES;
         let best = if payload_bytes > limits::CHUNK_BYTES {
-            up.rev().min_by_key(|link| (load(link), !is_congested(link)))
+            up.rev().min_by_key(|link| load(link))
         } else {
             up.min_by_key(|link| (is_congested(link), load(link)))
         };
@@ -148,10 +148,10 @@ mod tests {
         }
         assert_eq!(chosen(), [Some(0), Some(1)]);
 
-        // The first link gets no response to its heartbeat, as if a large reply were ahead of it.
+        // The first link gets no response to its heartbeat, so it is congested or has stalled.
         peer.links[0].tick(Default::default(), Duration::ZERO);
         tokio::time::advance(Duration::from_millis(limits::LINK_CONGESTED_MS + 1)).await;
         peer.links[0].tick(Default::default(), Duration::ZERO);
-        assert_eq!(chosen(), [Some(1), Some(0)]);
+        assert_eq!(chosen(), [Some(1), Some(1)]);
     }
 }

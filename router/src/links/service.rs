@@ -18,6 +18,7 @@ use rollcall_registry::{
     faults::{self, Failpoint},
     model::ids::NodeId,
 };
+use tokio::time::Instant;
 use tonic::{
     Status,
     body::Body,
@@ -94,11 +95,15 @@ impl<R: Registrar> LinkServer<R> {
         let config = &self.sessions.table.context.config;
         let late = Arc::clone(&self.late_results) as Arc<dyn OtherNodes>;
         let link = Arc::new(InboundLink::new(config.node_name.clone(), config.max_payload_bytes, late));
+        if request.headers().contains_key(wire::PROBES) {
+            link.enable_pacing(Instant::now());
+        }
         let source = node_id(request.headers(), wire::SOURCE_ID);
         let reader = LinkReader { server: self.clone(), link: Arc::clone(&link), source };
         tokio::spawn(reader.run(IncomingPackets::new(request.into_body())));
         let mut response = Response::new(Body::new(ReplyPackets::new(link)));
         response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
+        response.headers_mut().insert(wire::PROBES, 1.into());
         response
     }
 

@@ -29,6 +29,8 @@ pub(crate) const SOURCE_ID: &str = "rollcall-source-id";
 pub(crate) const TARGET_ID: &str = "rollcall-target-id";
 /// Request header with the ID of the node that should pass the link on to its target.
 pub(crate) const RELAY_ID: &str = "rollcall-relay-id";
+/// Request and response header whose presence shows that the sender acknowledges probes.
+pub(crate) const PROBES: &str = "rollcall-link-probes";
 
 pub(crate) fn token_to_proto(token: CallToken) -> peer::CallToken {
     peer::CallToken { origin: token.origin.0, incarnation: token.incarnation.0, call: token.call }

@@ -8,9 +8,9 @@ use prost::Message;
 use rollcall_proto::{
     device::attach_response::Frame as Down,
     peer::{
-        AskCalls, CallFrame, CallToken, CancelForward, ForwardCall, ForwardReply, LinkBeat, LinkChunk,
-        LinkRequest, LinkResponse, ReplayedAnswer, call_frame::Kind, link_service_client::LinkServiceClient,
-        replayed_answer::Answer,
+        AskCalls, CallFrame, CallToken, CancelForward, ForwardCall, ForwardReply, LinkAck, LinkBeat,
+        LinkChunk, LinkRequest, LinkResponse, ReplayedAnswer, call_frame::Kind,
+        link_service_client::LinkServiceClient, replayed_answer::Answer,
     },
 };
 use rollcall_registry::{Registrar, model::ids::DeviceKey};
@@ -102,6 +102,7 @@ impl Origin {
             ("rollcall-cluster-id", cluster.as_str()),
             ("rollcall-source-id", "2"),
             ("rollcall-target-id", "1"),
+            ("rollcall-link-probes", "1"),
         ] {
             request.metadata_mut().insert(name, value.parse().expect("metadata value should be valid"));
         }
@@ -135,6 +136,8 @@ fn frame(script: &mut Script<'_>, stage: &FuzzEnvironment, tokens: &[CallToken])
         10 => Kind::Beat(LinkBeat { number: script.number(), ..Default::default() }),
         11 | 12 => Kind::Replay(replay(script, stage, tokens)),
         13 => Kind::ReplayChunk(chunk(script)),
+        15 if script.flag() => Kind::Probe(script.number() as u32),
+        15 => Kind::Ack(LinkAck { number: script.number() as u32, clock_us: script.number() }),
         _ => {
             let (device, epoch) = device(script, stage);
             Kind::Ask(AskCalls {

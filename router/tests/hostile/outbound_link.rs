@@ -7,7 +7,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use futures::StreamExt;
 use prost::Message;
 use rollcall_proto::peer::{
-    CallFrame, LinkBeat, LinkChunk, LinkRequest, LinkResponse, PickedDevice, ReplyFrame, call_frame,
+    CallFrame, LinkAck, LinkBeat, LinkChunk, LinkRequest, LinkResponse, PickedDevice, ReplyFrame, call_frame,
     link_service_server::{LinkService, LinkServiceServer},
     reply_frame::Kind,
 };
@@ -147,7 +147,9 @@ impl LinkService for Holder {
         let (answers, sent) = mpsc::channel(64);
         let link = Link { calls: request.into_inner(), answers, received_ids: Vec::new() };
         self.opened.send(link).await.map_err(|_| Status::unavailable("the fuzz run has ended"))?;
-        Ok(Response::new(ReceiverStream::new(sent)))
+        let mut response = Response::new(ReceiverStream::new(sent));
+        response.metadata_mut().insert("rollcall-link-probes", 1.into());
+        Ok(response)
     }
 }
 
@@ -201,6 +203,8 @@ impl Link {
                 in_flight: script.number(),
                 pressure_percent: script.number() as u32,
             }),
+            15 if script.flag() => Kind::Probe(script.number() as u32),
+            15 => Kind::Ack(LinkAck { number: script.number() as u32, clock_us: script.number() }),
             _ => Kind::Picked(PickedDevice {
                 device_id: script.name(),
                 epoch: script.number(),

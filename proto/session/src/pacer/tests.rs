@@ -246,3 +246,27 @@ fn pending_probes_are_bounded() {
     }
     assert_eq!(link.pacer.probes.len(), MAX_PROBES);
 }
+
+#[test]
+fn batches_follow_the_latest_measurement() {
+    let mut link = Link::new(100);
+    assert_eq!(link.pacer.batch_limit(link.now), 4 * KIB);
+    link.send(16 * MIB, 10_000);
+    assert!(link.pacer.batch_limit(link.now) > CHUNK_BYTES);
+    assert_eq!(link.pacer.batch_limit(link.now + RESTART_DELAY), 4 * KIB);
+    link.pacer.part_sent(CHUNK_BYTES, link.now);
+    assert!(link.probe_if_due(false));
+    assert_eq!(link.pacer.batch_limit(link.now + Duration::from_secs(1)), 4 * KIB);
+}
+
+#[test]
+fn batches_cannot_hold_back_large_payloads_forever() {
+    let mut link = Link::new(100);
+    link.pacer.batch_sent(MIB, link.now);
+    assert_eq!(link.pacer.chunk_limit(link.now), 0);
+    assert!(link.probe_if_due(true));
+    link.pacer.batch_sent(64 * MIB, link.now);
+    link.now += link.round_trip;
+    link.pacer.acknowledge(link.number, Some(CLOCK_OFFSET), link.now);
+    assert_ne!(link.pacer.chunk_limit(link.now), 0);
+}

@@ -9,16 +9,24 @@ use crate::{limits, links::wire};
 
 /// Replays whose chunks are still arriving.
 ///
-/// Chunked replays beyond [`limits::ARRIVING_REPLAYS`] are dropped, and their callers get the
-/// outcome `UNKNOWN` when the resume window ends.
+/// Together they may have the size of [`limits::ARRIVING_REPLAYS`] of the largest payloads. Further ones
+/// are dropped, and their callers get the outcome `UNKNOWN` when the resume window ends.
 #[derive(Default)]
 pub(super) struct Replays {
-    arriving: HashMap<u64, (ReplayedAnswer, Assembly)>,
+    /// Each replay, with its payload so far and the payload's final length.
+    arriving: HashMap<u64, (ReplayedAnswer, Assembly, u64)>,
+    bytes: u64,
 }
 
 impl Replays {
     pub(super) fn clear(&mut self) {
-        self.arriving.clear();
+        *self = Self::default();
+    }
+
+    fn remove(&mut self, number: u64) -> Option<(ReplayedAnswer, Assembly)> {
+        let (replay, assembly, bytes) = self.arriving.remove(&number)?;
+        self.bytes -= bytes;
+        Some((replay, assembly))
     }
 }
 
@@ -32,11 +40,14 @@ impl InboundLink {
         if expected <= first.len() as u64 {
             return whole(replay, first.into());
         }
-        if expected <= self.max_payload_bytes {
-            let arriving = &mut self.state.lock().replays.arriving;
-            if arriving.len() < limits::ARRIVING_REPLAYS {
-                arriving.insert(number, (replay, Assembly::new(first, expected)));
-            }
+        let replays = &mut self.state.lock().replays;
+        replays.remove(number);
+        if expected <= self.max_payload_bytes
+            && replays.bytes + expected <= self.max_payload_bytes * limits::ARRIVING_REPLAYS as u64
+            && replays.arriving.len() < limits::LINK_QUEUE_FRAMES
+        {
+            replays.bytes += expected;
+            replays.arriving.insert(number, (replay, Assembly::new(first, expected), expected));
         }
         None
     }
@@ -46,14 +57,15 @@ impl InboundLink {
         number: u64,
         chunk: LinkChunk,
     ) -> Result<Option<ReceivedMessage>, &'static str> {
-        let arriving = &mut self.state.lock().replays.arriving;
+        let mut state = self.state.lock();
+        state.outbox.pacing.chunk_received();
         // Ignore chunks of a replay that was dropped.
-        let Some((_, assembly)) = arriving.get_mut(&number) else { return Ok(None) };
+        let Some((_, assembly, _)) = state.replays.arriving.get_mut(&number) else { return Ok(None) };
         match assembly.push(chunk.data, chunk.last) {
             Assembled::Partly => Ok(None),
             Assembled::Mismatch => Err("a replay's chunks do not add up to its payload_bytes"),
             Assembled::Whole => {
-                let Some((replay, assembly)) = arriving.remove(&number) else { return Ok(None) };
+                let Some((replay, assembly)) = state.replays.remove(number) else { return Ok(None) };
                 Ok(whole(replay, assembly.into_payload()))
             }
         }

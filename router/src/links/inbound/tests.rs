@@ -2,7 +2,7 @@ use std::{task::Waker, thread, time::Duration};
 
 use parking_lot::MutexGuard;
 use prost::Message;
-use rollcall_proto::peer::LinkResponse;
+use rollcall_proto::peer::{ForwardReply, LinkChunk, LinkResponse, ReplayedAnswer, replayed_answer::Answer};
 use rollcall_registry::model::ids::{Incarnation, NodeId};
 use tokio::sync::oneshot;
 
@@ -106,4 +106,21 @@ fn delivery_checks_start_with_the_first_heartbeat_and_reach_every_call() {
     let mut checked = Vec::from_iter(first.into_iter().chain(link.next_candidates()).map(|(id, _)| id));
     checked.sort_unstable();
     assert_eq!(checked, calls);
+}
+
+#[test]
+fn arriving_replays_are_limited_by_their_total_size() {
+    let link = link_with_postponed_call();
+    for (payload_bytes, accepted) in [(1_024, limits::ARRIVING_REPLAYS), (256, 4 * limits::ARRIVING_REPLAYS)]
+    {
+        let numbers = 0..=accepted as u64;
+        for number in numbers.clone() {
+            let answer = Some(Answer::Reply(ForwardReply { payload_bytes, ..Default::default() }));
+            assert!(link.replay(number, ReplayedAnswer { answer, ..Default::default() }).is_none());
+        }
+        let rest = LinkChunk { data: vec![7; payload_bytes as usize].into(), last: true };
+        let completed =
+            numbers.filter(|number| matches!(link.replay_chunk(*number, rest.clone()), Ok(Some(_))));
+        assert_eq!(completed.count(), accepted);
+    }
 }

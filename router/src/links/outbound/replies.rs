@@ -115,6 +115,8 @@ impl OutboundLink {
                 }
             }
             Some(reply_frame::Kind::CreditBytes(bytes)) => state.outbox.add_credit(call_id, bytes),
+            Some(reply_frame::Kind::Probe(number)) => state.outbox.pacing.probe_received(number, now),
+            Some(reply_frame::Kind::Ack(ack)) => state.outbox.pacing.ack_received(ack, now),
             Some(reply_frame::Kind::Picked(picked)) => return Ok(state.picked(call_id, picked)),
             // The frame has a valid but non-canonical encoding, with repeated fields. Re-encode it
             // so that the fast path can parse it.

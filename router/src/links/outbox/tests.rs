@@ -57,13 +57,15 @@ fn long_payload_is_chunked_and_small_frames_overtake() {
     push_reply(&mut outbox, 2, Bytes::from_static(b"small"));
     let beat = Some(Kind::Beat(LinkBeat::default()));
     outbox.push_control(&ReplyFrame { call_id: 0, kind: beat, ..Default::default() });
-    let packet = outbox.take_packet(0, &mut Everything).expect("outbox should yield a packet");
+    let packet =
+        outbox.take_packet(0, &mut Everything, Instant::now()).expect("outbox should yield a packet");
     assert!(packet.parts().any(|part| part.as_ptr() == payload.as_ptr()), "first chunk should not be copied");
     assert_eq!(frames(packet), [(0, 0), (1, chunk), (2, 5), (1, chunk)]);
     push_reply(&mut outbox, 3, Bytes::new());
-    let packet = outbox.take_packet(0, &mut Everything).expect("outbox should yield a packet");
+    let packet =
+        outbox.take_packet(0, &mut Everything, Instant::now()).expect("outbox should yield a packet");
     assert_eq!(frames(packet), [(3, 0), (1, 1)]);
-    assert!(outbox.take_packet(0, &mut Everything).is_none());
+    assert!(outbox.take_packet(0, &mut Everything, Instant::now()).is_none());
     assert_eq!(outbox.queued_bytes, 0);
 }
 
@@ -73,19 +75,62 @@ fn payload_beyond_window_waits_for_credit_or_is_dropped() {
     for is_wanted in [true, false] {
         let mut outbox = Outbox::new();
         push_reply(&mut outbox, 1, vec![7; without_credit + rest].into());
-        let sent = std::iter::from_fn(|| outbox.take_packet(0, &mut Everything)).flat_map(frames);
+        let sent =
+            std::iter::from_fn(|| outbox.take_packet(0, &mut Everything, Instant::now())).flat_map(frames);
         assert_eq!(sent.map(|(_, bytes)| bytes).sum::<usize>(), without_credit);
         assert_eq!(outbox.queued_bytes, rest as u64);
         if is_wanted {
             outbox.add_credit(1, 9);
-            assert_eq!(outbox.take_packet(0, &mut Everything).map(frames), Some(vec![(1, 9)]));
+            assert_eq!(
+                outbox.take_packet(0, &mut Everything, Instant::now()).map(frames),
+                Some(vec![(1, 9)])
+            );
         } else {
             outbox.drop_payload(1);
             outbox.add_credit(1, 9);
-            assert!(outbox.take_packet(0, &mut Everything).is_none());
+            assert!(outbox.take_packet(0, &mut Everything, Instant::now()).is_none());
             assert_eq!(outbox.queued_bytes, 0);
         }
     }
+}
+
+/// Takes all packets that `outbox` is ready to send, and returns their frames.
+fn drain(outbox: &mut Outbox, now: Instant) -> Vec<Vec<Kind>> {
+    let packets = std::iter::from_fn(|| outbox.take_packet(0, &mut Everything, now));
+    let decode = |packet| LinkResponse::decode(message_of(packet)).expect("failed to decode the packet");
+    packets.map(|packet| decode(packet).frames.into_iter().filter_map(|frame| frame.kind).collect()).collect()
+}
+
+fn payload_bytes(packet: &[Kind]) -> usize {
+    let bytes = |frame: &Kind| match frame {
+        Kind::Reply(reply) => reply.payload.len(),
+        Kind::Chunk(chunk) => chunk.data.len(),
+        _ => 0,
+    };
+    packet.iter().map(bytes).sum()
+}
+
+#[test]
+fn paced_link_sends_little_until_it_is_known_to_be_fast() {
+    let (mut outbox, mut peer, mut now) = (Outbox::new(), Outbox::new(), Instant::now());
+    outbox.pacing.enable(now);
+    push_reply(&mut outbox, 1, vec![7; 1 << 20].into());
+    let first = drain(&mut outbox, now);
+    let sizes: Vec<usize> = first.iter().map(|packet| payload_bytes(packet)).collect();
+    assert_eq!((sizes.iter().max(), sizes.iter().sum()), (Some(&(4 * 1024)), 33 * 1024));
+    push_reply(&mut outbox, 2, Bytes::from_static(b"small"));
+    assert_eq!(payload_bytes(&drain(&mut outbox, now).concat()), 5, "only the small reply should be sent");
+
+    now += std::time::Duration::from_millis(1);
+    for frame in first.concat() {
+        let Kind::Probe(number) = frame else { continue };
+        peer.pacing.probe_received(number, now);
+    }
+    let [Kind::Ack(ack)] = drain(&mut peer, now).concat()[..] else { panic!("expected one acknowledgement") };
+    outbox.pacing.ack_received(ack, now);
+    let rest = drain(&mut outbox, now);
+    assert_eq!(payload_bytes(&rest[0]), limits::PACKET_BYTES);
+    assert_eq!(outbox.queued_bytes, 0);
 }
 
 #[test]

@@ -1,0 +1,102 @@
+//! Paces one direction of a link with a [`Pacer`], and acknowledges the probes of the other. Free of I/O.
+//!
+//! Without pacing, a large payload fills the buffers of a slow path, and small frames wait behind it for
+//! seconds. Packets also follow the measured rate, because the receiver sees no progress until an HTTP/2
+//! frame is complete, and would close a link that is still working.
+
+use std::time::Duration;
+
+use rollcall_proto::peer::{LinkAck, call_frame::Kind};
+use rollcall_session::{Pacer, limits::FIRST_PART_BYTES};
+use tokio::time::Instant;
+
+use crate::limits;
+
+/// The pacing state of one end of a link session.
+pub(super) struct Pacing {
+    /// `None` if the peer does not acknowledge probes, as before 0.3.0.
+    pacer: Option<Pacer<Instant>>,
+    /// A recent value of [`Pacer::batch_limit`]. Heartbeats refresh it on an idle link.
+    batch_bytes: usize,
+    probes: u32,
+    /// The response to the peer's latest probe, until it is sent. It also stands for earlier probes.
+    ack: Option<LinkAck>,
+    /// The origin of the clock in acknowledgements.
+    created: Instant,
+}
+
+impl Pacing {
+    /// Creates the state for a link that is not paced.
+    pub(super) fn new(now: Instant) -> Self {
+        Self { pacer: None, batch_bytes: usize::MAX, probes: 0, ack: None, created: now }
+    }
+
+    /// Starts to pace a link of unknown speed.
+    pub(super) fn enable(&mut self, now: Instant) {
+        self.batch_bytes = self.pacer.insert(Pacer::new(0, now)).batch_limit(now);
+    }
+
+    /// Returns how much of a payload of `bytes` its first frame may carry.
+    pub(super) fn first_part(&self, bytes: u64) -> usize {
+        let is_slow = self.batch_bytes < limits::CHUNK_BYTES;
+        if is_slow && bytes > self.batch_bytes as u64 { FIRST_PART_BYTES } else { limits::CHUNK_BYTES }
+    }
+
+    /// Starts a packet, and returns the size at which it is full.
+    pub(super) fn begin_packet(&mut self, now: Instant) -> usize {
+        if let Some(pacer) = &self.pacer {
+            self.batch_bytes = pacer.batch_limit(now);
+        }
+        self.batch_bytes.min(limits::PACKET_BYTES)
+    }
+
+    /// Returns the maximum size of the next chunk, or 0 if a probe or its response must come first.
+    pub(super) fn chunk_limit(&self, now: Instant) -> usize {
+        match &self.pacer {
+            Some(pacer) if pacer.is_probe_due(true, now) => 0,
+            Some(pacer) => pacer.chunk_limit(now),
+            None => usize::MAX,
+        }
+    }
+
+    pub(super) fn chunk_sent(&mut self, bytes: usize, now: Instant) {
+        self.pacer.iter_mut().for_each(|pacer| pacer.part_sent(bytes, now));
+    }
+
+    /// Ends a packet that has `other_bytes` beside its chunks. Returns the probe to append, if one is due.
+    pub(super) fn end_packet(&mut self, other_bytes: usize, has_parts: bool, now: Instant) -> Option<Kind> {
+        let pacer = self.pacer.as_mut()?;
+        if other_bytes >= limits::LINK_MEASURED_BYTES {
+            pacer.batch_sent(other_bytes, now);
+        }
+        pacer.is_probe_due(has_parts, now).then(|| {
+            self.probes = self.probes.wrapping_add(1);
+            pacer.probe_sent(self.probes, now);
+            Kind::Probe(self.probes)
+        })
+    }
+
+    pub(super) fn has_ack(&self) -> bool {
+        self.ack.is_some()
+    }
+
+    pub(super) fn take_ack(&mut self) -> Option<Kind> {
+        self.ack.take().map(Kind::Ack)
+    }
+
+    pub(super) fn chunk_received(&mut self) {
+        self.pacer.iter_mut().for_each(Pacer::part_received);
+    }
+
+    pub(super) fn probe_received(&mut self, number: u32, now: Instant) {
+        let clock = now.saturating_duration_since(self.created).as_micros();
+        self.ack = Some(LinkAck { number, clock_us: u64::try_from(clock).unwrap_or(u64::MAX) });
+    }
+
+    pub(super) fn ack_received(&mut self, ack: LinkAck, now: Instant) {
+        if let Some(pacer) = &mut self.pacer {
+            pacer.acknowledge(ack.number, Some(Duration::from_micros(ack.clock_us)), now);
+            self.batch_bytes = pacer.batch_limit(now);
+        }
+    }
+}
