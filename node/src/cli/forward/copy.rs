@@ -42,7 +42,7 @@ pub(super) async fn forward_stdio(
     let input = async {
         let mut stdin = pipes::stdin();
         while let Some(piece) = unless_failed(&mut writer, stdin.recv()).await? {
-            writer.write(piece?).await?;
+            writer.feed(piece?).await?;
         }
         Ok(writer.finish().await?)
     };
@@ -208,7 +208,7 @@ async fn send_input(
         match (read, reset.get()) {
             (Ok(0), None) => return unless_reset(abandoned, writer.finish()).await,
             (Ok(0), Some(kind)) => break io::Error::from(*kind),
-            (Ok(_), _) => unless_reset(abandoned, writer.write(buffer.split().freeze())).await?,
+            (Ok(_), _) => unless_reset(abandoned, writer.feed(buffer.split().freeze())).await?,
             (Err(error), _) => break error,
         }
     };

@@ -232,3 +232,32 @@ async fn idle_tunnel_polls_only_if_the_device_cannot_watch() {
         assert!(others.contains(&(requests.len() - watches)), "{} requests", requests.len());
     }
 }
+
+/// A device 100 ms away that stores the parts of a tunnel's input.
+#[derive(Default)]
+struct DistantSink(Mutex<std::collections::BTreeMap<u64, Bytes>>);
+
+#[tonic::async_trait]
+impl StreamChannel for DistantSink {
+    async fn send(&self, request: Request, part: Bytes, _: Duration) -> Result<StreamResponse, CallError> {
+        let Operation::Write(number) = request.operation else { panic!("unexpected request {request:?}") };
+        sleep(Duration::from_millis(100)).await;
+        self.0.lock().insert(number, part);
+        Ok(StreamResponse::new(Some(&Status::Done.to_string()), Bytes::new()))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn small_pieces_are_merged_for_a_distant_device() {
+    let (device, input, began) = (Arc::<DistantSink>::default(), output(8_000_000), Instant::now());
+    let mut writer = TunnelWriter::new(Requests::new(Arc::clone(&device) as _, StreamId(1)), 300_000, None);
+    for piece in input.chunks(1_000) {
+        writer.feed(input.slice_ref(piece)).await.unwrap();
+    }
+    // Waiting for a failure sends the rest. Without a task, the tunnel then counts as cut.
+    assert_eq!(writer.failed().await.reason, Reason::DeviceLost);
+    let parts: Vec<Bytes> = device.0.lock().values().cloned().collect();
+    assert!(parts.concat() == input, "the input has changed");
+    assert_eq!((parts[0].len(), parts.iter().map(Bytes::len).max()), (1_000, Some(300_000)));
+    assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
+}

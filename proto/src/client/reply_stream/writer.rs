@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use rollcall_session::stream::{Operation, Status};
 use tokio::sync::mpsc;
 
@@ -32,6 +32,8 @@ pub struct TunnelWriter {
     next_part: u64,
     /// The unconfirmed writes in order, each with its size and the size that it could have had.
     writes: VecDeque<(InFlight, usize, usize)>,
+    /// The merged input of [`Self::feed`] that waits for a confirmation. Empty while there is capacity.
+    queued: VecDeque<BytesMut>,
     recovery: Recovery,
     error: Option<CallError>,
     /// Keeps the stream open, and is closed when the stream's task ends.
@@ -46,6 +48,7 @@ impl TunnelWriter {
             pace: Pace::default(),
             next_part: 0,
             writes: VecDeque::new(),
+            queued: VecDeque::new(),
             recovery: Recovery::default(),
             error: None,
             task: close,
@@ -64,8 +67,40 @@ impl TunnelWriter {
     pub async fn write(&mut self, mut bytes: Bytes) -> Result<(), CallError> {
         while !bytes.is_empty() {
             self.wait_for_capacity().await?;
-            let allowed = self.pace.part_bytes().min(self.max_bytes);
+            let allowed = self.part_bytes();
             self.start(bytes.split_to(bytes.len().min(allowed)), allowed);
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::write`], but merges pieces while too much is unconfirmed. Only a few writes can be in
+    /// flight, so many small ones would leave the path to a distant device mostly idle.
+    ///
+    /// Merged bytes are sent only while a method of this writer is running. Await [`Self::failed`] while
+    /// there is nothing to write.
+    ///
+    /// # Errors
+    ///
+    /// Fails if an earlier write has failed. Further calls return the same error.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, a prefix of `bytes` may still be sent.
+    pub async fn feed(&mut self, mut bytes: Bytes) -> Result<(), CallError> {
+        self.error.clone().map_or(Ok(()), Err)?;
+        while !bytes.is_empty() {
+            let allowed = self.part_bytes();
+            if self.is_oldest_finished()
+                || self.queued.iter().map(BytesMut::len).sum::<usize>() >= self.pace.window()
+            {
+                self.confirm_oldest().await?;
+            } else if self.has_capacity() {
+                self.start(bytes.split_to(bytes.len().min(allowed)), allowed);
+            } else if let Some(last) = self.queued.back_mut().filter(|last| last.len() < allowed) {
+                last.extend_from_slice(&bytes.split_to(bytes.len().min(allowed - last.len())));
+            } else {
+                self.queued.push_back(BytesMut::new());
+            }
         }
         Ok(())
     }
@@ -112,14 +147,23 @@ impl TunnelWriter {
 
     async fn wait_for_capacity(&mut self) -> Result<(), CallError> {
         self.error.clone().map_or(Ok(()), Err)?;
-        while let Some((oldest, ..)) = self.writes.front() {
-            let bytes: usize = self.writes.iter().map(|(_, bytes, _)| bytes).sum();
-            if !oldest.is_finished() && self.writes.len() < PARTS_IN_FLIGHT && bytes < self.pace.window() {
-                break;
-            }
+        while self.is_oldest_finished() || !self.has_capacity() {
             self.confirm_oldest().await?;
         }
         Ok(())
+    }
+
+    fn is_oldest_finished(&self) -> bool {
+        self.writes.front().is_some_and(|(oldest, ..)| oldest.is_finished())
+    }
+
+    fn has_capacity(&self) -> bool {
+        let bytes: usize = self.writes.iter().map(|(_, bytes, _)| bytes).sum();
+        self.writes.len() < PARTS_IN_FLIGHT && bytes < self.pace.window()
+    }
+
+    fn part_bytes(&self) -> usize {
+        self.pace.part_bytes().min(self.max_bytes)
     }
 
     async fn confirm_oldest(&mut self) -> Result<(), CallError> {
@@ -128,11 +172,26 @@ impl TunnelWriter {
             Ok(completed) => {
                 self.pace.completed(*bytes, *allowed, &completed);
                 self.writes.pop_front();
+                self.start_queued();
                 Ok(())
             }
             Err(error) => {
                 self.writes.clear();
+                self.queued.clear();
                 Err(self.error.insert(error).clone())
+            }
+        }
+    }
+
+    fn start_queued(&mut self) {
+        while self.has_capacity()
+            && let Some(mut merged) = self.queued.pop_front()
+        {
+            // The allowed size may have shrunk since the bytes were merged.
+            let allowed = self.part_bytes();
+            self.start(merged.split_to(merged.len().min(allowed)).freeze(), allowed);
+            if !merged.is_empty() {
+                self.queued.push_front(merged);
             }
         }
     }
