@@ -338,6 +338,7 @@ fn template(broadcast: Broadcast) -> Call {
         affinity_key: None,
         failed_attempts: None,
         handler_start: None,
+        abandoned_at_device: None,
         request_id: broadcast.request_id,
         idempotent: broadcast.idempotent,
         accept_gzip: false,

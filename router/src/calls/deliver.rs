@@ -2,7 +2,10 @@
 //! caller.
 
 use std::{
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -38,6 +41,8 @@ pub(super) struct SentAttempt {
     pub(super) target: Target,
     /// The local device or link that has the call. `None` once the result has arrived.
     carrier: Option<Carrier>,
+    /// See [`Call::abandoned_at_device`].
+    abandoned_at_device: Option<Arc<AtomicBool>>,
 }
 
 enum Carrier {
@@ -53,6 +58,14 @@ impl SentAttempt {
             Some(Carrier::Device(ticket)) => ticket.cancel(why),
             Some(Carrier::Link(_, ticket)) => ticket.cancel(why),
             None => {}
+        }
+    }
+
+    fn is_at_device(&self) -> bool {
+        match &self.carrier {
+            Some(Carrier::Device(ticket)) => ticket.is_at_device(),
+            Some(Carrier::Link(_, ticket)) => ticket.is_at_device(),
+            None => false,
         }
     }
 
@@ -104,6 +117,9 @@ impl SentAttempt {
 
 impl Drop for SentAttempt {
     fn drop(&mut self) {
+        if let Some(abandoned) = &self.abandoned_at_device {
+            abandoned.store(self.is_at_device(), Ordering::Relaxed);
+        }
         self.cancel(CancelReason::Cancelled);
     }
 }
@@ -127,7 +143,8 @@ impl<R: Registrar> Engine<R> {
             let ticket = ticket.map_err(|failure| failure.on_node(peer.name.clone()))?;
             Carrier::Link(peer, ticket)
         };
-        Ok(SentAttempt { target, carrier: Some(carrier) })
+        let abandoned_at_device = active.call.abandoned_at_device.clone();
+        Ok(SentAttempt { target, carrier: Some(carrier), abandoned_at_device })
     }
 
     fn to_device(&self, active: &ActiveCall, target: Target, reply: ReplyTo) -> Result<Ticket, Failure> {

@@ -32,7 +32,7 @@ use super::{
     heartbeats::Heartbeats,
     outbound_state::State,
     outbox::Outbox,
-    pending::{SentCall, SettledResults},
+    pending::{PendingCall, SentCall, SettledResults},
 };
 use crate::{
     limits,
@@ -180,12 +180,16 @@ impl OutboundLink {
             (state.remove(call_id), state.waker_if_due())
         };
         wake(waker);
-        // The device is not at fault if its reply is arriving, or may be stuck on a silent link.
-        let at_device =
-            pending.filter(|pending| pending.delivered && pending.partial.is_none() && self.is_up());
+        let at_device = pending.filter(|pending| self.awaits_device(pending));
         let Some(pending) = at_device else { return Failure::deadline(Stage::Forward, Outcome::Unknown) };
         let device_id = Some(pending.sent.target.device.device).filter(|device| !device.is_empty());
         Failure { device_id, ..Failure::deadline(Stage::Device, Outcome::Unknown) }
+    }
+
+    /// Returns `true` if the call is known to be waiting for its device. The device is not at fault if its
+    /// reply is arriving, or may be stuck on a silent link.
+    fn awaits_device(&self, pending: &PendingCall) -> bool {
+        pending.delivered && pending.partial.is_none() && self.is_up()
     }
 
     /// Starts a new link session after a successful dial and returns its number.
@@ -328,6 +332,11 @@ impl LinkTicket {
     pub(crate) fn cancel_lead(&self) -> Option<Duration> {
         let millis = self.link.cancel_lead_ms.load(Ordering::Relaxed);
         (millis > 0).then(|| Duration::from_millis(millis))
+    }
+
+    /// Returns `true` if the call is known to be waiting for its device.
+    pub(crate) fn is_at_device(&self) -> bool {
+        self.link.state.lock().pending.get(self.call_id).is_some_and(|call| self.link.awaits_device(call))
     }
 
     /// Cancels the call. After [`CancelReason::Deadline`], the call stays pending until

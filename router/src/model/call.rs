@@ -1,6 +1,9 @@
 //! Transport-independent types for calls and replies.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use compact_str::CompactString;
@@ -60,6 +63,8 @@ pub struct Call {
     /// If set, tracks the call's progress on the device. Works only if the device is connected to
     /// this node.
     pub handler_start: Option<Arc<HandlerStart>>,
+    /// If present, this flag is set when the call is dropped or cancelled while its device has it.
+    pub abandoned_at_device: Option<Arc<AtomicBool>>,
 }
 
 /// How a call relates to a [`stream`].
@@ -100,6 +105,7 @@ impl Call {
             deadline: arrived + Duration::from_secs(30),
             failed_attempts: None,
             handler_start: None,
+            abandoned_at_device: None,
         }
     }
 }

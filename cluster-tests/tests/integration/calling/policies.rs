@@ -154,3 +154,43 @@ async fn apply_rules_and_lose_the_leader() -> anyhow::Result<()> {
     }
     cluster.finish().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn callers_that_give_up_on_a_hung_device_open_its_breaker() -> anyhow::Result<()> {
+    retry_if_stalled(give_up_on_a_hung_device).await
+}
+
+async fn give_up_on_a_hung_device() -> anyhow::Result<()> {
+    const BREAKER: &str = r#"
+[[policies]]
+group = "hung"
+default_timeout = "2s"
+rules = [{ name = "guard", breaker = { failure_percent = 1, min_calls = 1, pause = "1m" } }]
+"#;
+    const GIVE_UP_AFTER: Duration = Duration::from_secs(3);
+    let cluster = Cluster::start(3).await?;
+    let (holder, other, idle) = cluster.leader_and_two_others().await?;
+    let device = DeviceBuilder::new("hung", "hung").capacity(2).attach(&[holder.device_url()]).await?;
+    apply(&holder, &cluster, BREAKER).await?;
+    cluster.caught_up(SPREAD_TIMEOUT).await?;
+    // With a distant deadline, the callers always give up first.
+    let hang =
+        InvokeRequest { timeout: Some(Duration::from_secs(25).try_into()?), ..sleep_for("hung", 60_000) };
+    let give_up = async |node: &Node| {
+        let api = node.api()?;
+        ensure!(tokio::time::timeout(GIVE_UP_AFTER, api.call(hang.clone())).await.is_err(), "the call ended");
+        anyhow::Ok(())
+    };
+    tokio::try_join!(give_up(&holder), give_up(&other))?;
+    ensure!(device.started() == 2, "{} calls reached the device", device.started());
+    for node in [&holder, &other] {
+        wait_until("the breaker opens", SPREAD_TIMEOUT, async || {
+            let refused = refusal(node.api()?.call(call("hung", "echo")).await)?;
+            ensure!(refused.brief().1 == "DEVICE_EJECTED", "{refused:?}");
+            Ok(())
+        })
+        .await?;
+    }
+    idle.api()?.call(call("hung", "echo")).await?;
+    cluster.finish().await
+}

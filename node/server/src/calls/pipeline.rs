@@ -108,9 +108,10 @@ impl CallPipeline {
 
     /// Cancels the call with `tag`, if there is one. Its result is still returned.
     pub fn cancel(&mut self, tag: u64) {
-        // Drop the policy state so that the cancellation does not trigger a fallback.
-        self.ruled.remove(&tag);
         self.calls.cancel(tag);
+        // Drop the policy state so that the cancellation does not trigger a fallback. Breakers need to
+        // know where the call was cancelled, so this comes second.
+        self.ruled.remove(&tag);
     }
 
     /// Polls for the next result and its tag. Failures are redacted according to the permissions of

@@ -58,6 +58,7 @@ pub(super) fn to_call(request: CallRequest, arrival: Arrival, limits: &CallLimit
         affinity_key: (!request.affinity_key.is_empty()).then_some(request.affinity_key),
         failed_attempts: None,
         handler_start: None,
+        abandoned_at_device: None,
         among: None,
         request_id: request_id(request.request_id),
         idempotent: request.idempotent,

@@ -13,7 +13,7 @@
 //!   `from:ADDRESS`, `device:ID`, `idempotent`, `timeout:TIME`, `label:KEY=VALUE` and metadata as
 //!   `KEY=VALUE`.
 //! - `TIME NAME answered` and `TIME NAME failed REASON OUTCOME [STAGE]` complete it.
-//! - `TIME NAME abandoned` abandons it.
+//! - `TIME NAME abandoned [device]` abandons it, optionally while its device has it.
 //!
 //! Reports and samples:
 //!
@@ -21,7 +21,16 @@
 //! - `TIME expire-reports` expires old reports.
 //! - `TIME report` and `TIME samples` print this node's usage report and samples.
 
-use std::{collections::BTreeMap, fmt::Write, mem, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fmt::Write,
+    mem,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use metrics::Counter;
 use parking_lot::Mutex;
@@ -57,6 +66,7 @@ struct Script {
     default_timeout: Duration,
     pressure: u32,
     calls: BTreeMap<String, RuledCall>,
+    abandoned_at_device: BTreeMap<String, Arc<AtomicBool>>,
     effects: String,
 }
 
@@ -72,6 +82,7 @@ impl Script {
             default_timeout: Duration::from_secs(30),
             pressure: 0,
             calls: BTreeMap::new(),
+            abandoned_at_device: BTreeMap::new(),
             effects: String::new(),
         }
     }
@@ -86,7 +97,7 @@ impl Script {
                 *self.target.0.lock() = chain;
             }
             ["timeout", time] => self.default_timeout = Duration::from_millis(number(time).into()),
-            ["nodes", count] => self.states.nodes.store(number(count), std::sync::atomic::Ordering::Relaxed),
+            ["nodes", count] => self.states.nodes.store(number(count), Relaxed),
             ["pressure", percent] => self.pressure = number(percent),
             [time, ref rest @ ..] => {
                 let now = self.start + Duration::from_millis(number(time).into());
@@ -131,8 +142,11 @@ impl Script {
                     [name, "calls", caller, action, ref details @ ..] => {
                         self.call(name, caller, action, details, now)
                     }
-                    [name, "abandoned"] => {
-                        drop(self.calls.remove(name).expect("named call should be in flight"))
+                    [name, "abandoned", ref stage @ ..] => {
+                        if stage == ["device"] {
+                            self.abandoned_at_device[name].store(true, Relaxed);
+                        }
+                        self.calls.remove(name).expect("named call should be in flight").abandoned(now);
                     }
                     [name, "answered"] => {
                         let reply = stored_reply(&"device reply".into(), &Headers::default(), now, now);
@@ -205,6 +219,7 @@ impl Script {
         let origin = Origin { caller: &identity, address };
         let (mut ruled, refused) =
             RuledCall::new(states, chain, &call).evaluate(&self.target, &mut call, origin, || pressure, now);
+        self.abandoned_at_device.extend(call.abandoned_at_device.clone().map(|flag| (name.to_owned(), flag)));
         for copied in ruled.take_copies() {
             self.print_line(format_args!("{name}: copied to the group {}", copied.call.group));
         }

@@ -5,7 +5,7 @@ use std::{
     net::IpAddr,
     sync::{
         Arc,
-        atomic::{AtomicU32, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
     },
     time::{Duration, SystemTime},
 };
@@ -101,6 +101,8 @@ pub(in crate::calls) struct RuledCall {
     /// The breakers that the call passed, each with its index in `chain.breakers`.
     breakers: Vec<(usize, Arc<Breaker>, AdmittedAs)>,
     time_allowed: TimeAllowed,
+    /// For breakers: when the call was admitted, and its [`Call::abandoned_at_device`].
+    watched: Option<(Instant, Arc<AtomicBool>)>,
     /// The index of the `steer` rule that was applied.
     steered: Option<usize>,
     /// The indexes of the applicable `fallback` rules, in reverse order for popping. Each has the
@@ -194,6 +196,9 @@ impl RuledCall {
                 rule.does.apply(call);
             }
         }
+        if refused.is_none() && !ruled.breakers.is_empty() {
+            ruled.watched = Some((now, Arc::clone(call.abandoned_at_device.insert(Arc::default()))));
+        }
         if ruled.sampled.is_some() {
             // A sample shows the reply to an operator, and masks the secrets in its text.
             call.accept_gzip = false;
@@ -233,6 +238,7 @@ impl RuledCall {
             usages: Vec::new(),
             breakers: Vec::new(),
             time_allowed: TimeAllowed::Full,
+            watched: None,
             steered: None,
             fallbacks: Vec::new(),
             spare: None,
@@ -377,6 +383,28 @@ impl RuledCall {
     /// sample. A fallback may replace `result` or request another call.
     pub(in crate::calls) fn ended(&mut self, result: &mut Result<Reply, Failure>, now: Instant) -> Next {
         let is_failure = has_failed(result, self.time_allowed).filter(|_| !self.is_dry_run);
+        self.leave_breakers(is_failure, now);
+        let next = self.next(result, now);
+        if matches!(next, Next::End)
+            && let Some(sampled) = self.sampled.take()
+        {
+            self.keep(*sampled, result, now);
+        }
+        next
+    }
+
+    /// Ends a call without a result. A caller that gives up by its own timer is as much evidence
+    /// against the device as a deadline of that length.
+    pub(super) fn abandoned(&mut self, now: Instant) {
+        let has_timed_out = self.watched.take().is_some_and(|(admitted, at_device)| {
+            let waited = now.saturating_duration_since(admitted);
+            at_device.load(Relaxed)
+                && TimeAllowed::of(waited, self.chain.default_timeout) == TimeAllowed::Full
+        });
+        self.leave_breakers(has_timed_out.then_some(true), now);
+    }
+
+    fn leave_breakers(&mut self, is_failure: Option<bool>, now: Instant) {
         for (at, breaker, admitted_as) in std::mem::take(&mut self.breakers) {
             let rule = &self.chain.breakers[at];
             if breaker.ended(&rule.does, admitted_as, is_failure, self.states.since(now)) {
@@ -387,13 +415,6 @@ impl RuledCall {
                 );
             }
         }
-        let next = self.next(result, now);
-        if matches!(next, Next::End)
-            && let Some(sampled) = self.sampled.take()
-        {
-            self.keep(*sampled, result, now);
-        }
-        next
     }
 
     fn next(&mut self, result: &mut Result<Reply, Failure>, now: Instant) -> Next {
@@ -491,10 +512,8 @@ fn account(call: &Call, rule: &str, apart: &[&str]) -> CompactString {
 impl Drop for RuledCall {
     fn drop(&mut self) {
         self.usages.iter().for_each(|(_, usage)| usage.end());
-        // Release any probes of a call that was abandoned or refused by a later rule.
-        for (at, breaker, admitted_as) in &self.breakers {
-            let now = self.states.since(Instant::now());
-            breaker.ended(&self.chain.breakers[*at].does, *admitted_as, None, now);
+        if !self.breakers.is_empty() {
+            self.abandoned(Instant::now());
         }
     }
 }
