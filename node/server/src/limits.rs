@@ -578,9 +578,12 @@ const _: () = assert!(SMALL_CALL_BYTES <= MIN_HEADERS_BYTES);
 /// The idle timeout of an HTTP/1.1 connection. It exceeds the ten minutes for which load balancers
 /// keep idle connections, so that they never send a request on one that the node has just closed.
 pub const HTTP1_IDLE_TIMEOUT: Duration = Duration::from_secs(620);
-/// How long a closing, idle HTTP/1.1 connection waits for one more request, whose response can
-/// announce the close. A stopping node has only [`CLOSE_GRACE`] after it has drained.
+/// How long an idle HTTP/1.1 connection of a stopping node waits for one more request, whose response
+/// can announce the close.
 pub const HTTP1_ENDING: Duration = Duration::from_secs(1);
+/// Replaces [`HTTP1_ENDING`] for callers if another node can take them over, up to half of `drain_grace`.
+/// Node.js and httpx stop using a connection that has been idle for 5 s, so they never race with the close.
+pub const HTTP1_HANDOVER: Duration = Duration::from_secs(6);
 /// The number of streams that a client may reset before the node has processed them. Beyond it, the
 /// connection is closed to mitigate rapid reset attacks (CVE-2023-44487). The limit is generous
 /// because callers legitimately reset calls that time out while a busy node stalls.

@@ -6,6 +6,7 @@ mod connection_age;
 mod consistency;
 mod dev_command;
 mod draining;
+mod idle_connections;
 mod late_follower;
 mod load;
 mod login;

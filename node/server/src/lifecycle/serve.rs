@@ -47,7 +47,7 @@ use crate::{
         drain_control::StopRequests,
         readiness::{Progress, update_periodically},
     },
-    limits::{CLOSE_GRACE, COMMANDS_SETTLE, DIAGNOSIS_SCANS},
+    limits::{CLOSE_GRACE, COMMANDS_SETTLE, DIAGNOSIS_SCANS, HTTP1_HANDOVER, LAST_OPENED},
     logging,
     namespace_usage::NamespaceUsage,
     security::{self, Certificates},
@@ -462,10 +462,17 @@ impl Node {
             grace_s = self.settings.drain_grace.as_secs_f64(),
             "draining: sending devices and callers to other nodes"
         );
+        let grace = self.settings.drain_grace;
+        let DrainSignals { streams, last_requests, .. } = &self.close_api;
+        if self.has_successor() {
+            last_requests.extend_to(HTTP1_HANDOVER.min(grace / 2));
+        }
         self.close_devices.cancel();
         self.close_api.draining.cancel();
-        let (grace, streams) = (self.settings.drain_grace, &self.close_api.streams);
-        let drained = self.router.drain_with(grace, || streams.is_empty());
+        // A connection that is still open after this time is busy, and gets no further request.
+        let closed_at = Instant::now() + LAST_OPENED + last_requests.timeout();
+        let is_idle = || streams.is_empty() && (last_requests.is_empty() || Instant::now() >= closed_at);
+        let drained = self.router.drain_with(grace, is_idle);
         tokio::pin!(drained);
         // Announce concurrently, so that a leaderless cluster delays neither the drain nor the
         // exit.
@@ -474,6 +481,12 @@ impl Node {
             _ = futures::future::join(self.announce_drain(), streams.cut_within(grace)) => {}
         }
         drained.await;
+    }
+
+    /// Returns `true` if another node can take over this node's callers.
+    fn has_successor(&self) -> bool {
+        let me = self.cluster.node();
+        self.cluster.view().nodes().iter().any(|node| node.id != me && node.up && !node.draining)
     }
 
     /// Announces the drain to the cluster, and transfers leadership early so that the cluster

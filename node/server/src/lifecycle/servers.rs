@@ -205,7 +205,8 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
         max_age,
     };
     let port = Port::new(unary_calls.layer(grpc), routes).with_calls(Arc::clone(&by_http));
-    let serving = listener::serve_with_fast_path(incoming, port, by_http, options, api.closing.draining);
+    let DrainSignals { draining, last_requests, .. } = api.closing;
+    let serving = listener::serve_with_fast_path(incoming, port, by_http, options, draining, last_requests);
     (tokio::spawn(critical_task(serving)), calls)
 }
 

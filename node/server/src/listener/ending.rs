@@ -1,7 +1,9 @@
 //! Closes connections without losing requests.
 //!
 //! HTTP/2 announces a close with `GOAWAY`. HTTP/1.1 can announce it only in a response, so closing
-//! an idle connection races with the client's next request (RFC 9112, section 9.5).
+//! an idle connection races with the client's next request (RFC 9112, section 9.5). A connection
+//! that has reached its maximum age therefore stays open until its next response. When the node stops,
+//! it waits for that request, or for the client to close the connection (`last_requests`).
 //!
 //! An unsolicited 408 or 503 before the close would do more harm than that race. It hides the close
 //! from the stale-connection check of Apache's HTTP client, whose next request then fails.
@@ -14,10 +16,10 @@ use std::{
 
 use http::{HeaderValue, Response, StatusCode, header::CONNECTION};
 use pin_project_lite::pin_project;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::unread_body::Unread;
+use super::{LastRequests, unread_body::Unread};
 
 /// The conditions under which a connection starts to close. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -26,6 +28,7 @@ pub(crate) struct CloseSignal {
     pub(crate) stop: CancellationToken,
     /// When the connection reaches its maximum age, if it has one.
     pub(crate) retires_at: Option<Instant>,
+    pub(crate) last_requests: LastRequests,
 }
 
 impl CloseSignal {
@@ -36,6 +39,12 @@ impl CloseSignal {
             () = sleep_until(age) => {}
             () = self.stop.cancelled() => {}
         }
+    }
+
+    /// Resolves when an idle HTTP/1.1 connection has to close without an announcement.
+    pub(crate) async fn overdue(&self) {
+        self.stop.cancelled().await;
+        sleep(self.last_requests.timeout()).await;
     }
 
     /// Returns whether the connection should be closing.
@@ -97,7 +106,11 @@ mod tests {
     async fn responses_announce_close_after_stop_or_max_age() {
         let age = Instant::now() + Duration::from_secs(60);
         for by_age in [false, true] {
-            let ending = CloseSignal { stop: CancellationToken::new(), retires_at: Some(age) };
+            let ending = CloseSignal {
+                stop: CancellationToken::new(),
+                retires_at: Some(age),
+                last_requests: LastRequests::default(),
+            };
             assert!(!sends_close(Some(ending.clone())).await);
             match by_age {
                 true => sleep_until(age).await,

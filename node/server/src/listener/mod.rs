@@ -5,10 +5,12 @@ mod batched_writes;
 mod connection_task;
 pub(crate) mod ending;
 mod header_timer;
+mod last_requests;
 pub(crate) mod request_body;
 pub(crate) mod serve;
 mod unread_body;
 pub(crate) mod upgraded;
 
+pub(crate) use last_requests::LastRequests;
 pub(crate) use request_body::{BodyError, RequestBody};
 pub(crate) use serve::{FastPath, ServerOptions, serve, serve_with_fast_path};

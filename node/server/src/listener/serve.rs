@@ -28,13 +28,13 @@ use super::{
     connection_task::{ConnectionTask, StreamExecutor},
     ending::{CloseSignal, LastResponse},
     header_timer::HeaderTimer,
+    last_requests::{CountedConnection, LastRequests},
     unread_body::TrackedBody,
 };
 use crate::{
     config::ConnectionLimits,
     limits::{
-        CONNECTION_WINDOW_BYTES, HTTP1_ENDING, KEEPALIVE_TIMEOUT, LAST_OPENED, LOCAL_RESETS, PENDING_RESETS,
-        RETIRED_GRACE,
+        CONNECTION_WINDOW_BYTES, KEEPALIVE_TIMEOUT, LAST_OPENED, LOCAL_RESETS, PENDING_RESETS, RETIRED_GRACE,
     },
     when_woken::when_woken,
 };
@@ -99,16 +99,17 @@ pub(crate) async fn serve<S, B>(
     B: Body<Data = Bytes> + Send + 'static,
     B::Error: Into<BoxError>,
 {
-    Server::new(service, None::<Arc<Infallible>>, options).run(incoming, stop).await;
+    Server::new(service, None::<Arc<Infallible>>, options, LastRequests::default()).run(incoming, stop).await;
 }
 
-/// Like [`serve`], but offers each connection to `fast_path` first.
+/// Like [`serve`], but offers each connection to `fast_path` first, and counts it in `last_requests`.
 pub(crate) async fn serve_with_fast_path<S, B>(
     incoming: Incoming,
     service: S,
     fast_path: Arc<impl FastPath>,
     options: ServerOptions,
     stop: CancellationToken,
+    last_requests: LastRequests,
 ) where
     S: Service<Request<TrackedBody>, Response = Response<B>, Error = Infallible>,
     S: Clone + Send + Sync + 'static,
@@ -116,7 +117,7 @@ pub(crate) async fn serve_with_fast_path<S, B>(
     B: Body<Data = Bytes> + Send + 'static,
     B::Error: Into<BoxError>,
 {
-    Server::new(service, Some(fast_path), options).run(incoming, stop).await;
+    Server::new(service, Some(fast_path), options, last_requests).run(incoming, stop).await;
 }
 
 struct Server<S, F> {
@@ -125,6 +126,7 @@ struct Server<S, F> {
     options: ServerOptions,
     /// Cancelled when the connections should close.
     ending: CancellationToken,
+    last_requests: LastRequests,
 }
 
 impl<S, B, F: FastPath> Server<S, F>
@@ -135,8 +137,14 @@ where
     B: Body<Data = Bytes> + Send + 'static,
     B::Error: Into<BoxError>,
 {
-    fn new(service: S, fast_path: Option<Arc<F>>, options: ServerOptions) -> Arc<Self> {
-        Arc::new(Self { service: Arc::new(service), fast_path, options, ending: CancellationToken::new() })
+    fn new(
+        service: S,
+        fast_path: Option<Arc<F>>,
+        options: ServerOptions,
+        last_requests: LastRequests,
+    ) -> Arc<Self> {
+        let ending = CancellationToken::new();
+        Arc::new(Self { service: Arc::new(service), fast_path, options, ending, last_requests })
     }
 
     async fn run(self: Arc<Self>, mut incoming: Incoming, stop: CancellationToken) {
@@ -164,28 +172,44 @@ where
                 Some(age) => connection.retiring(age.mul_f64(rand::random_range(0.9..1.1)), RETIRED_GRACE),
                 None => connection,
             };
+            let counted = self.last_requests.count();
             match &self.fast_path {
-                Some(path) => tokio::spawn(Arc::clone(self).serve_fast(connection, Arc::clone(path))),
-                None => tokio::spawn(self.serve(connection)),
+                Some(path) => {
+                    tokio::spawn(Arc::clone(self).serve_fast(connection, counted, Arc::clone(path)))
+                }
+                None => tokio::spawn(self.serve(connection, counted)),
             };
         }
     }
 
     /// Serves a connection on the fast path, and then with hyper if the fast path hands it over.
-    async fn serve_fast(self: Arc<Self>, connection: Connection, fast_path: Arc<F>) {
+    async fn serve_fast(
+        self: Arc<Self>,
+        connection: Connection,
+        counted: CountedConnection,
+        fast_path: Arc<F>,
+    ) {
         let ending = self.ending_of(&connection);
         if let Some(connection) = fast_path.serve_connection(connection, ending, self.options.idle).await {
             // Spawn a new task, to free the memory of the fast path's future.
-            tokio::spawn(self.serve(connection));
+            tokio::spawn(self.serve(connection, counted));
         }
     }
 
     fn ending_of(&self, connection: &Connection) -> CloseSignal {
-        CloseSignal { stop: self.ending.clone(), retires_at: connection.peer().retires_at }
+        CloseSignal {
+            stop: self.ending.clone(),
+            retires_at: connection.peer().retires_at,
+            last_requests: self.last_requests.clone(),
+        }
     }
 
     /// Serves a connection with hyper.
-    fn serve(&self, connection: Connection) -> impl Future<Output = ()> + Send + use<S, B, F> {
+    fn serve(
+        &self,
+        connection: Connection,
+        counted: CountedConnection,
+    ) -> impl Future<Output = ()> + Send + use<S, B, F> {
         let (peer, ending) = (connection.peer().clone(), self.ending_of(&connection));
         let timer = HeaderTimer::new(self.options.limits.request_timeout, peer.budget.clone());
         let is_http1 = timer.is_http1();
@@ -206,19 +230,23 @@ where
             if let Either::Right(_) = select(when_woken(pin!(ending.begun())), &mut task).await {
                 return;
             }
-            let pause = match is_http1.load(Relaxed) {
-                // Give a busy client time to receive `connection: close` in a response.
-                true => HTTP1_ENDING,
-                // The connection is new, and its first request is probably in transit.
-                false if !budget.has_received() => LAST_OPENED,
-                false => Duration::ZERO,
-            };
-            if timeout(pause, &mut task).await.is_err() {
-                if let Some(connection) = task.connection() {
-                    connection.graceful_shutdown();
-                }
-                (&mut task).await;
+            // A new connection's first request is probably in transit.
+            if !is_http1.load(Relaxed)
+                && !budget.has_received()
+                && timeout(LAST_OPENED, &mut task).await.is_ok()
+            {
+                return;
             }
+            if is_http1.load(Relaxed)
+                && let Either::Right(_) = select(when_woken(pin!(ending.overdue())), &mut task).await
+            {
+                return;
+            }
+            drop(counted);
+            if let Some(connection) = task.connection() {
+                connection.graceful_shutdown();
+            }
+            (&mut task).await;
         }
     }
 }

@@ -9,7 +9,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tonic::Request;
 
-use crate::{access::SessionCredential, api::error::Refusal, calls::OpenStreams, limits::RETIRED_AFTER};
+use crate::{
+    access::SessionCredential, api::error::Refusal, calls::OpenStreams, limits::RETIRED_AFTER,
+    listener::LastRequests,
+};
 
 /// Signals for the two phases of API shutdown. Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -21,6 +24,8 @@ pub struct DrainSignals {
     pub drained: CancellationToken,
     /// The streamed replies that the drain waits for.
     pub streams: OpenStreams,
+    /// The HTTP/1.1 connections that the drain waits for.
+    pub(crate) last_requests: LastRequests,
 }
 
 /// Why a stream is about to end.

@@ -35,7 +35,7 @@ use self::{
 };
 use super::reply_headers::HttpReply;
 use crate::{
-    limits::{HTTP1_ENDING, PIPELINED_AHEAD, SMALL_CALL_BYTES, SMALL_CALL_TIMEOUT},
+    limits::{PIPELINED_AHEAD, SMALL_CALL_BYTES, SMALL_CALL_TIMEOUT},
     listener::ending::CloseSignal,
 };
 
@@ -70,7 +70,7 @@ pub(super) struct CallConnection<C> {
 enum Alarm {
     /// The idle timer fired.
     Idle,
-    /// The connection is closing, and the grace period for a final request has passed.
+    /// The node is stopping, and the grace period for a final request has passed.
     Ended,
 }
 
@@ -96,8 +96,7 @@ impl<C: Calls> CallConnection<C> {
         let (alarms, end) = (FuturesUnordered::new(), ending.clone());
         alarms.push(alarm_after(idle));
         let ended = async move {
-            end.begun().await;
-            sleep(HTTP1_ENDING).await;
+            end.overdue().await;
             Alarm::Ended
         };
         alarms.push(ended.boxed());
