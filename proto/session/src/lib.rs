@@ -38,7 +38,7 @@ pub use idempotency::{
     Begun, Bounds, Digest, Ending, ExecutionId, IdempotencyTable, Known, Left, Refusal, Timestamp, WaiterId,
     call_digest,
 };
-pub use pacer::Pacer;
+pub use pacer::{Pacer, PacerProfile};
 pub use payload::{Assembled, Assembly, Payload};
 pub use receive_credit::{Full, ReceiveCredit};
 pub use result_queue::ResultQueue;

@@ -15,14 +15,42 @@ use std::{collections::VecDeque, ops::Sub, time::Duration};
 
 use crate::Timestamp;
 
-/// How long data may wait in queues, in addition to the allowance for TCP's slow start.
-const QUEUE_DELAY: Duration = Duration::from_millis(500);
+/// How much a pacer may queue on its path.
+#[derive(Debug)]
+pub struct PacerProfile {
+    /// How long data may wait in queues, in addition to the allowance for TCP's slow start.
+    queue_delay: Duration,
+    max_slow_start_delay: Duration,
+    initial_limit: u64,
+    min_limit: u64,
+}
+
+impl PacerProfile {
+    /// For a device's connection. The initial limit is about what TCP sends in its first two round trips,
+    /// and takes 8 s at 32 kbit/s.
+    pub const DEVICE: Self = Self {
+        queue_delay: Duration::from_millis(500),
+        max_slow_start_delay: Duration::from_secs(3),
+        initial_limit: 32 * 1024,
+        min_limit: 16 * 1024,
+    };
+    /// For a link between nodes. The heartbeats of Raft and of other links share the path's queue, and
+    /// time out in less than a second.
+    pub const NODE: Self = Self {
+        queue_delay: Duration::from_millis(200),
+        max_slow_start_delay: Duration::from_millis(200),
+        initial_limit: 12 * 1024,
+        min_limit: 4 * 1024,
+    };
+
+    /// Returns how long a probe may wait in queues on its way to the peer.
+    fn allowed_delay(&self, round_trip: Duration) -> Duration {
+        self.queue_delay + (round_trip * SLOW_START_ROUND_TRIPS).min(self.max_slow_start_delay)
+    }
+}
+
 /// TCP's slow start keeps data in the socket's queue for this many round trips.
 const SLOW_START_ROUND_TRIPS: u32 = 3;
-const MAX_SLOW_START_DELAY: Duration = Duration::from_secs(3);
-/// About what TCP sends in its first two round trips. It takes 8 s at 32 kbit/s.
-const INITIAL_LIMIT: u64 = 32 * 1024;
-const MIN_LIMIT: u64 = 16 * 1024;
 const MAX_LIMIT: u64 = 64 * 1024 * 1024;
 /// The limit starts again after a pause of this length, in which the link may have changed.
 const RESTART_DELAY: Duration = Duration::from_secs(20);
@@ -43,6 +71,7 @@ const RESOLUTION: u32 = 16;
 pub struct Pacer<T> {
     /// The pending probes, oldest first.
     probes: VecDeque<Probe<T>>,
+    profile: &'static PacerProfile,
     limit: u64,
     duplex_limit: u64,
     sent: u64,
@@ -84,15 +113,21 @@ struct Delays {
 }
 
 impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
-    /// Creates the pacer for a link of unknown speed.
+    /// Creates the pacer for a device's link of unknown speed.
     ///
     /// `duplex_limit` is for peers that do not report their clock, and otherwise 0. It is the minimum
     /// limit while their responses wait behind a large payload, and say little about this direction.
     pub fn new(duplex_limit: u64, now: T) -> Self {
+        Self { duplex_limit, ..Self::with_profile(&PacerProfile::DEVICE, now) }
+    }
+
+    /// Creates the pacer for a link of unknown speed, whose peer reports its clock.
+    pub fn with_profile(profile: &'static PacerProfile, now: T) -> Self {
         Self {
             probes: VecDeque::new(),
-            limit: INITIAL_LIMIT,
-            duplex_limit,
+            profile,
+            limit: profile.initial_limit,
+            duplex_limit: 0,
             sent: 0,
             probed: 0,
             delivered: 0,
@@ -128,7 +163,7 @@ impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
             _ if self.is_draining => 0,
             Some(oldest) if self.is_behind_payload(oldest) => self.limit.max(self.duplex_limit),
             // The link may have become much slower, which only the response will tell.
-            Some(oldest) if self.is_overdue(oldest, now) => MIN_LIMIT,
+            Some(oldest) if self.is_overdue(oldest, now) => self.profile.min_limit,
             _ => self.limit,
         };
         if self.sent - self.delivered < limit { self.probe_spacing() as usize } else { 0 }
@@ -193,7 +228,7 @@ impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
             self.measured_at = Some(now);
         }
         if self.probes.is_empty() && now >= self.acknowledged_at + RESTART_DELAY {
-            self.limit = self.limit.min(INITIAL_LIMIT);
+            self.limit = self.limit.min(self.profile.initial_limit);
         }
         (self.probed, self.probed_at, self.has_unprobed_part) = (sent, now, false);
         self.probes.push_back(Probe { number, at: now, burst_at, sent, in_transit, parts_received });
@@ -237,7 +272,7 @@ impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
 
     fn adjust_limit(&mut self, probe: &Probe<T>, delays: Delays, now: T) {
         let Delays { total, queued, round_trip } = delays;
-        let (allowed, unqueued) = (allowed_delay(round_trip), total - queued);
+        let (allowed, unqueued) = (self.profile.allowed_delay(round_trip), total - queued);
         let is_behind_payload = self.is_behind_payload(probe);
         // Without the peer's clock, the delay may have arisen in either direction.
         let is_ambiguous = is_behind_payload && self.fastest.is_none();
@@ -255,9 +290,10 @@ impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
             (true, true) => self.limit.min(self.duplex_limit),
             (true, false) => 0,
         };
-        self.limit = estimate.max(floor).clamp(MIN_LIMIT, MAX_LIMIT);
+        self.limit = estimate.max(floor).clamp(self.profile.min_limit, MAX_LIMIT);
         // A slight delay is usual on a full link, and a lower limit removes it.
-        let is_unexplained = queued > allowed && (queued > allowed * 3 / 2 || estimate < MIN_LIMIT);
+        let is_unexplained =
+            queued > allowed && (queued > allowed * 3 / 2 || estimate < self.profile.min_limit);
         let idle_time = if is_behind_payload { unqueued } else { round_trip };
         let may_drain = self.measured_at.is_none_or(|at| now >= at + idle_time * ROUND_TRIPS_PER_DRAIN);
         self.is_draining |= is_unexplained && may_drain && !is_ambiguous;
@@ -272,13 +308,9 @@ impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
     }
 
     fn is_overdue(&self, probe: &Probe<T>, now: T) -> bool {
-        self.round_trip.is_some_and(|round_trip| now > probe.at + round_trip + allowed_delay(round_trip))
+        self.round_trip
+            .is_some_and(|round_trip| now > probe.at + round_trip + self.profile.allowed_delay(round_trip))
     }
-}
-
-/// Returns how long a probe may wait in queues on its way to the peer.
-fn allowed_delay(round_trip: Duration) -> Duration {
-    QUEUE_DELAY + (round_trip * SLOW_START_ROUND_TRIPS).min(MAX_SLOW_START_DELAY)
 }
 
 #[cfg(test)]

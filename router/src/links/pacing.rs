@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use rollcall_proto::peer::{LinkAck, call_frame::Kind};
-use rollcall_session::{Pacer, limits::FIRST_PART_BYTES};
+use rollcall_session::{Pacer, PacerProfile, limits::FIRST_PART_BYTES};
 use tokio::time::Instant;
 
 use crate::limits;
@@ -33,7 +33,7 @@ impl Pacing {
 
     /// Starts to pace a link of unknown speed.
     pub(super) fn enable(&mut self, now: Instant) {
-        self.batch_bytes = self.pacer.insert(Pacer::new(0, now)).batch_limit(now);
+        self.batch_bytes = self.pacer.insert(Pacer::with_profile(&PacerProfile::NODE, now)).batch_limit(now);
     }
 
     /// Returns how much of a payload of `bytes` its first frame may carry.

@@ -154,7 +154,7 @@ fn limit_stays_within_its_bounds_whatever_the_clock_reports() {
         link.burst();
         link.now += link.round_trip;
         link.pacer.acknowledge(link.number, Some(Duration::from_millis(millis)), link.now);
-        assert!((MIN_LIMIT..=MAX_LIMIT).contains(&(link.pacer.limit)));
+        assert!((PacerProfile::DEVICE.min_limit..=MAX_LIMIT).contains(&(link.pacer.limit)));
         assert_ne!(link.pacer.chunk_limit(link.now), 0);
     }
 }
@@ -164,7 +164,7 @@ fn limit_starts_again_after_a_pause() {
     let mut link = Link::new(100);
     link.send(64 * MIB, 10_000);
     link.now += RESTART_DELAY;
-    assert_eq!(link.burst() as u64, INITIAL_LIMIT);
+    assert_eq!(link.burst() as u64, PacerProfile::DEVICE.initial_limit);
 }
 
 #[test]
@@ -204,7 +204,7 @@ fn only_a_payload_that_arrives_after_a_probe_raises_the_limit() {
     let mut link = Link::without_clock(100);
     link.pacer.part_received();
     let first = link.burst();
-    assert_eq!(first as u64, INITIAL_LIMIT);
+    assert_eq!(first as u64, PacerProfile::DEVICE.initial_limit);
     link.pacer.part_received();
     assert_eq!(first + link.burst(), MIB);
 }
@@ -269,4 +269,15 @@ fn batches_cannot_hold_back_large_payloads_forever() {
     link.now += link.round_trip;
     link.pacer.acknowledge(link.number, Some(CLOCK_OFFSET), link.now);
     assert_ne!(link.pacer.chunk_limit(link.now), 0);
+}
+
+#[test]
+fn link_between_nodes_stays_busy_with_a_short_queue() {
+    for (round_trip, rate) in [(2, 32), (100, 128), (300, 32), (300, 128), (300, 10_000)] {
+        let pacer = Pacer::with_profile(&PacerProfile::NODE, Duration::ZERO);
+        let mut link = Link { pacer, ..Link::new(round_trip) };
+        let transfer = link.send(30 * rate as usize * KIB, rate);
+        let is_good = transfer.delay < Duration::from_millis(750) && transfer.idle < Duration::from_secs(2);
+        assert!(is_good, "{round_trip} ms, {rate} KiB/s: {transfer:?}");
+    }
 }

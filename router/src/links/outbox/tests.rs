@@ -117,7 +117,7 @@ fn paced_link_sends_little_until_it_is_known_to_be_fast() {
     push_reply(&mut outbox, 1, vec![7; 1 << 20].into());
     let first = drain(&mut outbox, now);
     let sizes: Vec<usize> = first.iter().map(|packet| payload_bytes(packet)).collect();
-    assert_eq!((sizes.iter().max(), sizes.iter().sum()), (Some(&(4 * 1024)), 33 * 1024));
+    assert_eq!((sizes.iter().max(), sizes.iter().sum()), (Some(&(4 * 1024)), 13 * 1024));
     push_reply(&mut outbox, 2, Bytes::from_static(b"small"));
     assert_eq!(payload_bytes(&drain(&mut outbox, now).concat()), 5, "only the small reply should be sent");
 
