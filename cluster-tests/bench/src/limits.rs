@@ -75,7 +75,7 @@ pub(crate) const STORM_DEVICES: usize = 10_000;
 pub(crate) const STORM_OPENING: usize = 256;
 /// Duration of the latency measurement before the node is killed.
 pub(crate) const STORM_CALM: Duration = Duration::from_secs(10);
-/// Duration of the latency measurement afterwards. It exceeds the time that the devices need to reconnect.
+/// Duration of the latency measurement afterwards. It is repeated until all devices have reconnected.
 pub(crate) const STORM_CALLS: Duration = Duration::from_secs(15);
 /// Number of rounds of all attacks. Each round takes almost a minute.
 pub(crate) const ATTACK_ROUNDS: usize = 5;

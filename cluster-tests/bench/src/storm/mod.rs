@@ -9,10 +9,11 @@
 
 pub(crate) mod devices;
 
-use std::{process::ExitCode, time::Duration};
+use std::{cell::Cell, process::ExitCode, time::Duration};
 
 use anyhow::Context;
 use clap::Args;
+use futures::FutureExt;
 use rollcall_agent::Access;
 use rollcall_cluster_tests::{ClusterPlan, SPREAD_TIMEOUT};
 use tokio::time::Instant;
@@ -118,7 +119,18 @@ async fn storm(options: &Options, report: &mut Report) -> anyhow::Result<()> {
     let cpu_before = processor::seconds(&cluster.nodes[..2])?;
     let begun = Instant::now();
     cluster.nodes[2].kill9()?;
-    let ((calls, echoes), (half, all)) = tokio::try_join!(measure(STORM_CALLS), back(&mut devices, begun))?;
+    let are_back = Cell::new(false);
+    let measure_storm = async {
+        let (mut calls, mut echoes) = (Vec::new(), Vec::new());
+        while !are_back.get() {
+            let window = measure(STORM_CALLS).await?;
+            calls.extend(window.0);
+            echoes.extend(window.1);
+        }
+        anyhow::Ok((calls, echoes))
+    };
+    let reconnect = back(&mut devices, begun).inspect(|_| are_back.set(true));
+    let ((calls, echoes), (half, all)) = tokio::try_join!(measure_storm, reconnect)?;
     report.add(STORMY, p99(&calls, begun + all));
     report.add(ECHO_STORMY, p99(&echoes, begun + all));
     report.add(CPU, processor::seconds(&cluster.nodes[..2])? - cpu_before);
