@@ -581,7 +581,7 @@ pub const HTTP1_IDLE_TIMEOUT: Duration = Duration::from_secs(620);
 /// How long an idle HTTP/1.1 connection of a stopping node waits for one more request, whose response
 /// can announce the close.
 pub const HTTP1_ENDING: Duration = Duration::from_secs(1);
-/// Replaces [`HTTP1_ENDING`] for callers if another node can take them over, up to half of `drain_grace`.
+/// How long a draining node keeps idle HTTP/1.1 connections after it has delivered its streams and replies.
 /// Node.js and httpx stop using a connection that has been idle for 5 s, so they never race with the close.
 pub const HTTP1_HANDOVER: Duration = Duration::from_secs(6);
 /// The number of streams that a client may reset before the node has processed them. Beyond it, the

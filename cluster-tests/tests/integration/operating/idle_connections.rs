@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{
-    Cluster, ClusterPlan, DeviceBuilder, HEAL_TIMEOUT, Node, SPREAD_TIMEOUT, retry_if_stalled, wait_until,
+    Cluster, ClusterPlan, DeviceBuilder, HEAL_TIMEOUT, Node, SPREAD_TIMEOUT, StreamingDevice,
+    retry_if_stalled, wait_until,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -36,16 +37,27 @@ impl Caller {
 
     /// Makes a call, and returns whether its response announces a close.
     async fn call(&mut self) -> anyhow::Result<bool> {
-        let (host, length) = (self.stream.peer_addr()?, self.payload.len());
-        let head =
-            format!("POST /v1/groups/idle/actions/echo HTTP/1.1\r\nhost: {host}\r\ncontent-length: {length}");
-        self.stream.write_all(format!("{head}\r\n\r\n{}", self.payload).as_bytes()).await?;
+        let payload = self.payload.clone();
+        Ok(self.post("echo", &payload).await?.contains("\r\nconnection: close\r\n"))
+    }
+
+    /// Returns the response up to the echo of `payload`.
+    async fn post(&mut self, action: &str, payload: &str) -> anyhow::Result<String> {
+        let (host, length) = (self.stream.peer_addr()?, payload.len());
+        let head = format!("POST /v1/groups/idle/actions/{action} HTTP/1.1\r\nhost: {host}");
+        self.stream
+            .write_all(format!("{head}\r\ncontent-length: {length}\r\n\r\n{payload}").as_bytes())
+            .await?;
+        self.read_until(payload).await
+    }
+
+    async fn read_until(&mut self, text: &str) -> anyhow::Result<String> {
         let mut response = Vec::new();
-        while !response.ends_with(self.payload.as_bytes()) {
+        while !String::from_utf8_lossy(&response).contains(text) {
             let read = self.stream.read_buf(&mut response).await?;
             ensure!(read > 0, "the connection closed after {:?}", String::from_utf8_lossy(&response));
         }
-        Ok(String::from_utf8(response)?.contains("\r\nconnection: close\r\n"))
+        Ok(String::from_utf8(response)?)
     }
 
     async fn makes_last_call(mut self) -> anyhow::Result<()> {
@@ -82,6 +94,31 @@ async fn reuse_during_a_drain() -> anyhow::Result<()> {
     ensure!(status?.success(), "the node did not stop cleanly");
     leaving.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn draining_node_serves_the_call_that_follows_a_long_stream() -> anyhow::Result<()> {
+    retry_if_stalled(reuse_after_a_stream).await
+}
+
+async fn reuse_after_a_stream() -> anyhow::Result<()> {
+    let cluster = Cluster::start(3).await?;
+    let (_, leaving, other) = cluster.leader_and_two_others().await?;
+    let mut device = StreamingDevice::attach("idle", "idle", &[other.device_url()]).await?;
+    cluster.caught_up(SPREAD_TIMEOUT).await?;
+    let mut caller = Caller::of_both_kinds(&leaving).await?.remove(0);
+    caller.post("feed?stream=true", "first piece").await?;
+    let feed = device.next_feed().await?;
+    let reuse = async {
+        // Outlast the time for which the node keeps idle connections.
+        sleep(3 * IDLE_TIME).await;
+        drop(feed);
+        caller.read_until("0\r\n\r\n").await?;
+        sleep(IDLE_TIME).await;
+        caller.makes_last_call().await
+    };
+    tokio::try_join!(leaving.stop(), reuse)?;
     cluster.finish().await
 }
 

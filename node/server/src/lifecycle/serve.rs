@@ -1,8 +1,8 @@
 //! Runs a node from startup to shutdown. The parent module describes the phases.
 
-use std::{sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use futures::future::join_all;
+use futures::future::{join_all, join3};
 use metrics_exporter_prometheus::PrometheusHandle;
 use rollcall_logging::LogGuard;
 use rollcall_registry::{LogBounds, MembershipChange, Registrar, Registry, RegistryConfig};
@@ -11,7 +11,7 @@ use rollcall_transport::{ConnectRate, IdentityLimiter, critical_task, incoming};
 use tokio::{
     sync::{Semaphore, watch},
     task::JoinHandle,
-    time::{Instant, timeout, timeout_at},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -47,7 +47,7 @@ use crate::{
         drain_control::StopRequests,
         readiness::{Progress, update_periodically},
     },
-    limits::{CLOSE_GRACE, COMMANDS_SETTLE, DIAGNOSIS_SCANS, HTTP1_HANDOVER, LAST_OPENED},
+    limits::{CLOSE_GRACE, COMMANDS_SETTLE, DIAGNOSIS_SCANS, HTTP1_HANDOVER, UNSENT_REPLIES_POLL},
     logging,
     namespace_usage::NamespaceUsage,
     security::{self, Certificates},
@@ -343,7 +343,7 @@ impl Node {
         // Leave some time for events even if calls have used the whole grace period.
         let events_deadline = || deadline.max(Instant::now() + CLOSE_GRACE);
         if ended.is_ok() {
-            self.drain().await;
+            Box::pin(self.drain(api)).await;
             event_followers::hand_over(&events, &cluster, events_deadline()).await;
             // Commit the last device command results while the node is still a member.
             close(std::mem::take(&mut self.delivery), COMMANDS_SETTLE).await;
@@ -456,7 +456,7 @@ impl Node {
 
     /// Stops accepting devices and callers, sends the connected ones to other nodes, waits for
     /// calls in flight, and closes the sessions.
-    async fn drain(&self) {
+    async fn drain(&self, api: Option<SocketAddr>) {
         self.progress.send_modify(|progress| progress.draining = true);
         tracing::info!(
             grace_s = self.settings.drain_grace.as_secs_f64(),
@@ -464,23 +464,33 @@ impl Node {
         );
         let grace = self.settings.drain_grace;
         let DrainSignals { streams, last_requests, .. } = &self.close_api;
-        if self.has_successor() {
-            last_requests.extend_to(HTTP1_HANDOVER.min(grace / 2));
-        }
+        let held = self.has_successor().then(|| last_requests.hold());
+        let await_last_requests = async {
+            if let (Some(_held), Some(api)) = (held, api) {
+                self.await_last_requests(api).await;
+            }
+        };
         self.close_devices.cancel();
         self.close_api.draining.cancel();
-        // A connection that is still open after this time is busy, and gets no further request.
-        let closed_at = Instant::now() + LAST_OPENED + last_requests.timeout();
-        let is_idle = || streams.is_empty() && (last_requests.is_empty() || Instant::now() >= closed_at);
-        let drained = self.router.drain_with(grace, is_idle);
+        let drained = self.router.drain_with(grace, || streams.is_empty() && !last_requests.are_expected());
         tokio::pin!(drained);
         // Announce concurrently, so that a leaderless cluster delays neither the drain nor the
         // exit.
         tokio::select! {
             () = &mut drained => return,
-            _ = futures::future::join(self.announce_drain(), streams.cut_within(grace)) => {}
+            _ = join3(self.announce_drain(), streams.cut_within(grace), await_last_requests) => {}
         }
         drained.await;
+    }
+
+    /// Resolves when callers are unlikely to reuse their HTTP/1.1 connections. A response that began
+    /// before the drain has not announced the close, so the idle time counts from the last one's end.
+    async fn await_last_requests(&self, api: SocketAddr) {
+        while !self.close_api.streams.is_empty() {
+            sleep(UNSENT_REPLIES_POLL).await;
+        }
+        unsent_replies::delivered(api).await;
+        sleep(HTTP1_HANDOVER.min(self.settings.drain_grace / 2)).await;
     }
 
     /// Returns `true` if another node can take over this node's callers.

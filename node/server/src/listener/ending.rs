@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::{LastRequests, unread_body::Unread};
+use crate::limits::HTTP1_ENDING;
 
 /// The conditions under which a connection starts to close. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -44,7 +45,8 @@ impl CloseSignal {
     /// Resolves when an idle HTTP/1.1 connection has to close without an announcement.
     pub(crate) async fn overdue(&self) {
         self.stop.cancelled().await;
-        sleep(self.last_requests.timeout()).await;
+        sleep(HTTP1_ENDING).await;
+        self.last_requests.released().await;
     }
 
     /// Returns whether the connection should be closing.

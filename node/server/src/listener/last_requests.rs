@@ -1,40 +1,39 @@
 //! Lets a stopping node keep serving until its HTTP/1.1 connections have closed by agreement.
 
-use std::{
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
-    time::Duration,
+use std::sync::{
+    Arc, OnceLock,
+    atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
-use crate::limits::HTTP1_ENDING;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Counts the connections of a listener that may use HTTP/1.1, and sets how long idle ones stay open
-/// after the listener has stopped. Cheap to clone.
+/// Counts the connections of a listener that may use HTTP/1.1, and can keep them open after the listener
+/// has stopped. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LastRequests(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
-    timeout: OnceLock<Duration>,
+    released: OnceLock<CancellationToken>,
     connections: AtomicUsize,
 }
 
 impl LastRequests {
-    /// Raises the timeout. This must happen before the listener stops, and at most once.
-    pub(crate) fn extend_to(&self, timeout: Duration) {
-        self.0.timeout.get_or_init(|| timeout.max(HTTP1_ENDING));
+    /// Keeps idle connections open until the guard is dropped. Call it once, before the listener stops.
+    pub(crate) fn hold(&self) -> DropGuard {
+        self.0.released.get_or_init(CancellationToken::new).clone().drop_guard()
     }
 
-    /// Returns how long an idle connection waits for a request whose response can announce the close.
-    pub(crate) fn timeout(&self) -> Duration {
-        self.0.timeout.get().copied().unwrap_or(HTTP1_ENDING)
+    /// Resolves once connections are not being held.
+    pub(super) async fn released(&self) {
+        if let Some(released) = self.0.released.get() {
+            released.cancelled().await;
+        }
     }
 
-    /// Returns `true` if no connection is counted.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.connections.load(Relaxed) == 0
+    /// Returns `true` if a connection is being held, and may therefore send another request.
+    pub(crate) fn are_expected(&self) -> bool {
+        self.0.released.get().is_some_and(|it| !it.is_cancelled()) && self.0.connections.load(Relaxed) > 0
     }
 
     pub(super) fn count(&self) -> CountedConnection {
