@@ -23,6 +23,7 @@ pub struct PacerProfile {
     max_slow_start_delay: Duration,
     initial_limit: u64,
     min_limit: u64,
+    min_restart_delay: Duration,
 }
 
 impl PacerProfile {
@@ -33,6 +34,7 @@ impl PacerProfile {
         max_slow_start_delay: Duration::from_secs(3),
         initial_limit: 32 * 1024,
         min_limit: 16 * 1024,
+        min_restart_delay: RESTART_DELAY,
     };
     /// For a link between nodes. The heartbeats of Raft and of other links share the path's queue, and
     /// time out in less than a second.
@@ -41,6 +43,7 @@ impl PacerProfile {
         max_slow_start_delay: Duration::from_millis(200),
         initial_limit: 12 * 1024,
         min_limit: 4 * 1024,
+        min_restart_delay: Duration::from_secs(1),
     };
 
     /// Returns how long a probe may wait in queues on its way to the peer.
@@ -52,7 +55,7 @@ impl PacerProfile {
 /// TCP's slow start keeps data in the socket's queue for this many round trips.
 const SLOW_START_ROUND_TRIPS: u32 = 3;
 const MAX_LIMIT: u64 = 64 * 1024 * 1024;
-/// The limit starts again after a pause of this length, in which the link may have changed.
+/// The limit starts again after a pause of at most this length, in which the link may have changed.
 const RESTART_DELAY: Duration = Duration::from_secs(20);
 /// The data between two probes is sent together, so fewer probes would mostly measure its own queue.
 const PROBES_PER_LIMIT: u64 = 16;
@@ -173,7 +176,7 @@ impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
     pub fn batch_limit(&self, now: T) -> usize {
         let is_known = match self.probes.front() {
             Some(oldest) => !self.is_overdue(oldest, now),
-            None => now < self.acknowledged_at + RESTART_DELAY,
+            None => now < self.restart_at(),
         };
         (if is_known { self.probe_spacing() } else { MIN_PROBE_SPACING }) as usize
     }
@@ -186,7 +189,7 @@ impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
     /// Records a payload of `bytes` that is sent in one frame, and returns true, if the link is known to
     /// have room for it. Otherwise the payload should be sent in parts.
     pub fn try_send_whole(&mut self, bytes: usize, now: T) -> bool {
-        let is_measured = self.round_trip.is_some() && now < self.acknowledged_at + RESTART_DELAY;
+        let is_measured = self.round_trip.is_some() && now < self.restart_at();
         let fits = self.sent - self.delivered + bytes as u64 <= self.limit && self.chunk_limit(now) > 0;
         if is_measured && fits {
             self.add_sent(bytes, now);
@@ -227,7 +230,7 @@ impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
         if in_transit == 0 {
             self.measured_at = Some(now);
         }
-        if self.probes.is_empty() && now >= self.acknowledged_at + RESTART_DELAY {
+        if self.probes.is_empty() && now >= self.restart_at() {
             self.limit = self.limit.min(self.profile.initial_limit);
         }
         (self.probed, self.probed_at, self.has_unprobed_part) = (sent, now, false);
@@ -297,6 +300,12 @@ impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
         let idle_time = if is_behind_payload { unqueued } else { round_trip };
         let may_drain = self.measured_at.is_none_or(|at| now >= at + idle_time * ROUND_TRIPS_PER_DRAIN);
         self.is_draining |= is_unexplained && may_drain && !is_ambiguous;
+    }
+
+    /// Returns when a pause makes the limit start again. Like draining, a restart costs one round trip.
+    fn restart_at(&self) -> T {
+        let delay = self.round_trip.unwrap_or_default() * ROUND_TRIPS_PER_DRAIN;
+        self.acknowledged_at + delay.clamp(self.profile.min_restart_delay, RESTART_DELAY)
     }
 
     fn probe_spacing(&self) -> u64 {

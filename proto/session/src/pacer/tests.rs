@@ -281,3 +281,14 @@ fn link_between_nodes_stays_busy_with_a_short_queue() {
         assert!(is_good, "{round_trip} ms, {rate} KiB/s: {transfer:?}");
     }
 }
+
+#[test]
+fn link_between_nodes_restarts_sooner_if_that_costs_less() {
+    for (round_trip, pause, restarts) in [(2, 2, true), (300, 2, false), (300, 10, true)] {
+        let pacer = Pacer::with_profile(&PacerProfile::NODE, Duration::ZERO);
+        let mut link = Link { pacer, ..Link::new(round_trip) };
+        link.send(16 * MIB, 10_000);
+        link.now += Duration::from_secs(pause);
+        assert_eq!(link.burst() == 12 * KIB, restarts, "{round_trip} ms, after {pause} s");
+    }
+}
