@@ -23,14 +23,16 @@ struct Caller {
 }
 
 impl Caller {
-    /// Returns a connection for small calls and one for large calls, which the node serves differently.
-    async fn of_both_kinds(node: &Node) -> anyhow::Result<Vec<Self>> {
+    /// Returns connections that have made one call. The node serves small and large calls differently, so
+    /// their first and next calls cover both sizes, and the change from one to the other.
+    async fn of_all_kinds(node: &Node) -> anyhow::Result<Vec<Self>> {
+        let payload = |bytes| "x".repeat(bytes) + "end";
         let mut callers = Vec::new();
-        for bytes in [1, 100_000] {
+        for (first, next) in [(1, 1), (100_000, 100_000), (1, 100_000)] {
             let stream = TcpStream::connect((node.addresses.host, node.addresses.api)).await?;
-            let mut caller = Self { stream, payload: "x".repeat(bytes) + "end" };
+            let mut caller = Self { stream, payload: payload(first) };
             caller.call().await?;
-            callers.push(caller);
+            callers.push(Self { payload: payload(next), ..caller });
         }
         Ok(callers)
     }
@@ -77,8 +79,8 @@ async fn reuse_during_a_drain() -> anyhow::Result<()> {
     let (_, leaving, other) = cluster.leader_and_two_others().await?;
     let _device = DeviceBuilder::new("idle", "idle").attach(&[other.device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
-    let callers = Caller::of_both_kinds(&leaving).await?;
-    let _never_reused = Caller::of_both_kinds(&leaving).await?;
+    let callers = Caller::of_all_kinds(&leaving).await?;
+    let _never_reused = Caller::of_all_kinds(&leaving).await?;
     let reuse = async {
         wait_until("the node refuses connections", HEAL_TIMEOUT, async || {
             let connected = TcpStream::connect((leaving.addresses.host, leaving.addresses.api)).await;
@@ -107,7 +109,7 @@ async fn reuse_after_a_stream() -> anyhow::Result<()> {
     let (_, leaving, other) = cluster.leader_and_two_others().await?;
     let mut device = StreamingDevice::attach("idle", "idle", &[other.device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
-    let mut caller = Caller::of_both_kinds(&leaving).await?.remove(0);
+    let mut caller = Caller::of_all_kinds(&leaving).await?.remove(0);
     caller.post("feed?stream=true", "first piece").await?;
     let feed = device.next_feed().await?;
     let reuse = async {
@@ -126,7 +128,7 @@ async fn reuse_after_a_stream() -> anyhow::Result<()> {
 async fn idle_connection_outlives_its_maximum_age_until_the_next_call() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).flag("max-connection-age", "3s").start().await?;
     let _device = DeviceBuilder::new("idle", "idle").attach(&[cluster.nodes[0].device_url()]).await?;
-    let callers = Caller::of_both_kinds(&cluster.nodes[0]).await?;
+    let callers = Caller::of_all_kinds(&cluster.nodes[0]).await?;
     sleep(Duration::from_secs(3) + IDLE_TIME).await;
     for caller in callers {
         caller.makes_last_call().await?;

@@ -230,12 +230,13 @@ where
             if let Either::Right(_) = select(when_woken(pin!(ending.begun())), &mut task).await {
                 return;
             }
-            // A new connection's first request is probably in transit.
-            if !is_http1.load(Relaxed)
-                && !budget.has_received()
-                && timeout(LAST_OPENED, &mut task).await.is_ok()
-            {
-                return;
+            if !is_http1.load(Relaxed) {
+                // A new connection's first request is probably in transit. Otherwise one poll lets hyper
+                // read the request that the fast path may have handed over.
+                let pause = if budget.has_received() { Duration::ZERO } else { LAST_OPENED };
+                if timeout(pause, &mut task).await.is_ok() {
+                    return;
+                }
             }
             if is_http1.load(Relaxed)
                 && let Either::Right(_) = select(when_woken(pin!(ending.overdue())), &mut task).await
