@@ -15,7 +15,10 @@ use tempfile::TempDir;
 
 use crate::storage::{
     DataDir, LogBackend, SledLog, StorageError, StoredEntry, StoredLogId,
-    sled_log::{open::open, sync_file::SyncFile},
+    sled_log::{
+        open::{open, wait_for_release},
+        sync_file::SyncFile,
+    },
 };
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,6 +43,13 @@ impl TestDirectory {
         DataDir::open(self.directory.path(), "n1").unwrap()
     }
 
+    /// Returns the directory once sled has released its lock, which can outlast a dropped log.
+    pub(super) fn closed_dir(&self) -> DataDir {
+        let dir = self.dir();
+        wait_for_release(&dir.log_path().join("db"));
+        dir
+    }
+
     pub(super) fn open(&self) -> Result<SledLog, StorageError> {
         SledLog::open(&self.dir())
     }
@@ -51,7 +61,7 @@ impl TestDirectory {
 
     /// Gives a test direct access to the sled tree, to corrupt it.
     pub(super) fn with_tree(&self, damage: impl FnOnce(&sled::Tree)) {
-        let dir = self.dir();
+        let dir = self.closed_dir();
         let db = sled::open(dir.log_path()).unwrap();
         damage(&db.open_tree(crate::storage::keyspaces::TREE).unwrap());
         db.flush().unwrap();

@@ -4,7 +4,7 @@ use tokio::time::timeout;
 
 use super::fixture::*;
 use crate::{
-    limits::{LOG_APPEND_WAIT, LOG_BACKLOG_BYTES},
+    limits::{LOG_APPEND_WAIT, LOG_BACKLOG_BYTES, LOG_RELEASE_WAIT},
     storage::{LogBackend, SledLog, StorageError, StoredVote},
 };
 
@@ -139,11 +139,12 @@ async fn open_waits_for_previous_lock_release() {
     append(&log, entries(1, 0..1)).await.unwrap();
     log.close().await.unwrap();
     drop(log);
-    let dir = directory.dir();
+    let dir = directory.closed_dir();
     let held = std::fs::File::open(dir.log_path().join("db")).unwrap();
     assert!(fs4::fs_std::FileExt::try_lock_exclusive(&held).unwrap());
-    let opening = tokio::task::spawn_blocking(move || SledLog::open(&dir));
-    assert!(!opening.is_finished());
+    let mut opening = tokio::task::spawn_blocking(move || SledLog::open(&dir));
+    let early = timeout(LOG_RELEASE_WAIT / 25, &mut opening).await;
+    assert!(early.is_err(), "opening should wait while the lock is held");
     drop(held);
     let log =
         timeout(TIMEOUT, opening).await.expect("log should open once the lock is released").unwrap().unwrap();
