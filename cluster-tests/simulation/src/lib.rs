@@ -25,6 +25,7 @@ mod convergence;
 mod delivery;
 mod device_registrar;
 mod devices;
+pub mod durability;
 pub mod elections;
 mod environment;
 mod faults;

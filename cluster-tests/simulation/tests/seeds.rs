@@ -5,7 +5,8 @@ use std::{thread, time::Duration};
 
 use anyhow::{Context, anyhow};
 use rollcall_simulation::{
-    Coverage, FaultMode, Mutation, PartialFailure, Scenario, TraceMode, elections, membership, run,
+    Coverage, FaultMode, Mutation, PartialFailure, Scenario, TraceMode, durability, elections, membership,
+    run,
 };
 
 /// The first few seeds, and regression seeds with a description of the bug that each found.
@@ -23,6 +24,7 @@ const CORPUS: &[(u64, &str)] = &[
         "an abandoned attach committed late and marked calls as not started that the device later received",
     ),
     (2044, "after a pause, a leader mistook stale responses for fresh ones and renewed its own lease"),
+    (1_035_815_781, "a follower acknowledged a snapshot of entries that it had applied but not stored"),
     (2_145_237_774, "a snapshot without batches was reported as an entry without events"),
     (2_145_239_231, "the checker counted calls whose results a node had declined against the capacity"),
     (2_145_239_912, "a reply had the epoch that its session received after the call was sent"),
@@ -111,6 +113,12 @@ fn disk_losing_acknowledged_writes_is_detected() -> anyhow::Result<()> {
         }
     }
     anyhow::bail!("no invariant detected a disk that loses acknowledged writes")
+}
+
+#[test]
+fn follower_rejoins_after_losing_unstored_entries_of_a_snapshot() -> anyhow::Result<()> {
+    (0..3)
+        .try_for_each(|seed| durability::crash_after_redundant_snapshot(seed).context(format!("seed {seed}")))
 }
 
 #[test]

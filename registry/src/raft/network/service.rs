@@ -3,7 +3,9 @@
 use std::pin::Pin;
 
 use futures::{Stream, StreamExt};
-use openraft::raft::{TransferLeaderError, TransferLeaderRequest};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
+};
 use rollcall_proto::peer::{self, raft_service_server::RaftService};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -12,7 +14,11 @@ use crate::{
     faults::{self, Failpoint},
     health::Impairment,
     model::ids::NodeId,
-    raft::{consensus::Consensus, log::entry_codec::EntryCodecError},
+    raft::{
+        consensus::Consensus,
+        log::entry_codec::EntryCodecError,
+        type_config::{Snapshot, Vote},
+    },
 };
 
 /// Implements `rollcall.peer.v1.RaftService`.
@@ -114,8 +120,8 @@ impl RaftService for RaftServer {
         let _receiving = self.context.inner.health.receiving_snapshot();
         let (vote, snapshot) =
             snapshot_transfer::receive(request.into_inner(), &self.context.snapshots()).await?;
-        let response = consensus.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
-        Ok(Response::new(peer::InstallSnapshotResponse { vote: Some(wire::vote_to_proto(&response.vote)) }))
+        let vote = install_durably(&consensus, vote, snapshot).await?;
+        Ok(Response::new(peer::InstallSnapshotResponse { vote: Some(wire::vote_to_proto(&vote)) }))
     }
 
     async fn transfer_leader(
@@ -144,6 +150,27 @@ impl RaftService for RaftServer {
             }
         }
         Ok(Response::new(peer::TransferLeaderResponse { accepted: accepted.is_ok() }))
+    }
+}
+
+/// Installs a snapshot from the leader with `vote`, and returns this node's vote. If the two are equal,
+/// the snapshot's entries are durable.
+///
+/// openraft skips a snapshot of entries that it knows to be committed, and responds at once, although
+/// they may still be waiting for the disk. It acknowledges an append only after all earlier writes, so
+/// an empty one follows the snapshot.
+#[allow(clippy::result_large_err)]
+async fn install_durably(consensus: &Consensus, vote: Vote, snapshot: Snapshot) -> Result<Vote, Status> {
+    let prev_log_id = snapshot.meta.last_log_id;
+    let response = consensus.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
+    if response.vote != vote {
+        return Ok(response.vote);
+    }
+    let empty = AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: None };
+    match consensus.raft.append_entries(empty).await.map_err(stopped)? {
+        AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_) => Ok(vote),
+        AppendEntriesResponse::HigherVote(higher) => Ok(higher),
+        AppendEntriesResponse::Conflict => Err(Status::internal("the log conflicts with the snapshot")),
     }
 }
 
