@@ -449,8 +449,11 @@ pub const PATH_CLEAR_LATE_PROBES: usize = 1;
 /// A node that has blamed its own network serves again only after this many consecutive probes without a
 /// delay. They take eight seconds, and rarely occur by chance at 15% packet loss.
 pub const PATH_CALM_PROBES: usize = 16;
-/// Size of a padded probe, which fills a jumbo frame.
+/// Maximum size of a padded probe, which fills a jumbo frame.
 pub const PROBE_PADDING_BYTES: usize = 9_000;
+/// Minimum size of a padded probe. It fills an Ethernet frame, because the response may travel in larger
+/// segments than the request, if only the sender has discovered a smaller MTU on the path.
+pub const PROBE_PADDING_MIN_BYTES: usize = 1_500;
 /// Interval between padded probes. It is the longest with which devices still leave within 15 s.
 pub const PADDED_PROBE_INTERVAL: Duration = Duration::from_secs(4);
 /// A path is faulty once this many consecutive padded probes are lost. The first may have used a

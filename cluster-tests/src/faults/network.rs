@@ -1,4 +1,4 @@
-//! A virtual network for injecting packet loss and partitions.
+//! A virtual network for injecting packet loss, partitions and low bandwidth.
 //!
 //! Each node runs in a network namespace connected to one bridge. The test process, with its
 //! callers and devices, is also on the bridge. This requires root, `ip` and `iptables`; without
@@ -35,6 +35,8 @@ pub struct Host {
     pub namespace: String,
     /// The address on the bridge.
     pub address: Ipv4Addr,
+    /// The interface at the bridge's end of the host's link.
+    bridge_port: String,
 }
 
 /// Selects packets to drop until [`Network::heal`] is called.
@@ -47,6 +49,8 @@ pub enum Loss {
     Port(Ipv4Addr, u16),
     /// Each packet that enters a host, with this probability.
     Random(Ipv4Addr, f64),
+    /// All packets to and from a host that exceed this many bytes, as with a wrong MTU.
+    Large(Ipv4Addr, u16),
 }
 
 impl Network {
@@ -103,7 +107,7 @@ impl Network {
         let number = u8::try_from(self.hosts.len())?;
         let (namespace, outside) = (format!("{}n{number}", self.prefix), format!("{}v{number}", self.prefix));
         let address = self.address_of(number);
-        let host = Host { namespace: namespace.clone(), address };
+        let host = Host { namespace: namespace.clone(), address, bridge_port: outside.clone() };
         reaper::forget_namespace(&namespace);
         // Register the host first, so that a partial setup is cleaned up too.
         self.hosts.push(host.clone());
@@ -134,7 +138,33 @@ impl Network {
                 let every = ["INPUT", "-m", "statistic", "--mode", "random", "--probability", &probability];
                 self.rule(host, &every)
             }
+            Loss::Large(host, bytes) => {
+                let allowed = format!(":{bytes}");
+                let large = |chain| self.rule(host, &[chain, "-m", "length", "!", "--length", &allowed]);
+                large("INPUT").and_then(|()| large("OUTPUT"))
+            }
         }
+    }
+
+    /// Sets the MTU of all hosts, for new connections. They then send each TCP segment as a separate
+    /// packet, as on a physical network.
+    pub fn set_mtu(&self, bytes: u16) -> anyhow::Result<()> {
+        let mtu = bytes.to_string();
+        self.hosts.iter().try_for_each(|host| {
+            run("ip", &["link", "set", &host.bridge_port, "mtu", &mtu])?;
+            run("ip", &["-n", &host.namespace, "link", "set", "eth0", "mtu", &mtu, "gso_max_segs", "1"])
+        })
+    }
+
+    /// Limits all traffic of a host to this rate in each direction, for as long as the network exists.
+    ///
+    /// # Errors
+    /// Fails if the kernel lacks the `tbf` queueing discipline.
+    pub fn limit_rate(&self, at: Ipv4Addr, bits_per_second: u32) -> anyhow::Result<()> {
+        let (host, rate) = (self.host(at)?, format!("{bits_per_second}bit"));
+        let limit = ["root", "tbf", "rate", &rate, "burst", "1600", "limit", "64000"];
+        run("tc", &[&["qdisc", "add", "dev", &host.bridge_port], &limit[..]].concat())?;
+        run("tc", &[&["-n", &host.namespace, "qdisc", "add", "dev", "eth0"], &limit[..]].concat())
     }
 
     /// Partitions the hosts in `one` from those in `other`, in both directions.

@@ -27,8 +27,8 @@ use tower::Service;
 
 use crate::{
     ClientConnection, ClientFiles, ClientTls, Connection, HttpProxies, HttpProxy, Network, Protocols,
-    Reloaded, TlsError, addresses::Addresses, http_proxy::host_and_port, limits, stall::unless_stalled,
-    unsent::limit_unsent,
+    Reloaded, SegmentSize, TlsError, addresses::Addresses, http_proxy::host_and_port, limits,
+    stall::unless_stalled, unsent::limit_unsent,
 };
 
 /// A connector for `http://` (plaintext) and `https://` (TLS) URLs.
@@ -46,6 +46,8 @@ pub struct Connector {
     timeout_kind: TimeoutKind,
     /// The limit on unsent bytes per socket, or `None` for the system default.
     unsent_bytes: Option<u32>,
+    /// Receives the segment size of each new connection.
+    segment_size: Option<SegmentSize>,
     /// The idle time before TCP keepalive probes.
     keepalive: Duration,
     /// The simulated network, if any.
@@ -117,6 +119,7 @@ impl Connector {
             timeout: limits::CONNECT_TIMEOUT,
             timeout_kind: TimeoutKind::Total,
             unsent_bytes: None,
+            segment_size: None,
             keepalive: limits::TCP_KEEPALIVE,
             network: None,
             proxies: None,
@@ -172,6 +175,12 @@ impl Connector {
     #[must_use]
     pub fn with_unsent_bytes(self, bytes: u32) -> Self {
         Self { unsent_bytes: Some(bytes), ..self }
+    }
+
+    /// Stores the segment size of each new connection in `size`.
+    #[must_use]
+    pub fn reporting_segment_size(self, size: SegmentSize) -> Self {
+        Self { segment_size: Some(size), ..self }
     }
 
     /// Sets the idle time before TCP keepalive probes. Defaults to [`limits::TCP_KEEPALIVE`].
@@ -381,6 +390,9 @@ impl Connector {
         SockRef::from(&tcp).set_tcp_keepalive(&TcpKeepalive::new().with_time(self.keepalive))?;
         if let Some(bytes) = self.unsent_bytes {
             limit_unsent(&tcp, bytes);
+        }
+        if let Some(size) = &self.segment_size {
+            size.record(&tcp);
         }
         reached.advance(Step::Tls);
         let connection = match uri.scheme_str() {

@@ -15,6 +15,7 @@ mod mutations;
 mod node_links;
 mod node_loss;
 mod other_clusters;
+mod path_probes;
 mod released;
 mod restarts;
 mod snapshot_transfer;

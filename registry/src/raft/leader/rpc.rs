@@ -10,7 +10,7 @@ use super::client::{LeaderClient, ProposalResult};
 use crate::{
     health::peers::Report,
     leases::table::LeaseRenewal,
-    limits::{PEER_MESSAGE_BYTES, PROBE_PADDING_BYTES},
+    limits::{PEER_MESSAGE_BYTES, PROBE_PADDING_BYTES, PROBE_PADDING_MIN_BYTES},
     membership::change::{MembershipChange, MembershipChanged},
     model::ids::{Incarnation, LogIndex, NodeId},
     raft::{
@@ -127,10 +127,13 @@ impl LeaderClient {
         }
     }
 
-    /// Sends a probe that needs packets of the maximum size in both directions.
+    /// Sends a probe that needs packets of the maximum size in both directions. It is no larger, because
+    /// on a slow link it delays the other probes, which looks like packet loss.
     pub(crate) async fn padded_probe_at(&self, node: NodeId) -> Result<(), LeaderError> {
         let address = self.address_of(node).ok_or(LeaderError::NotLeader(None))?;
-        let request = self.request(node, peer::ProbeRequest { padding: vec![0; PROBE_PADDING_BYTES].into() });
+        let segment = self.channels.segment_bytes(node, Purpose::PaddedProbe).unwrap_or(PROBE_PADDING_BYTES);
+        let padding = vec![0; segment.clamp(PROBE_PADDING_MIN_BYTES, PROBE_PADDING_BYTES)].into();
+        let request = self.request(node, peer::ProbeRequest { padding });
         let response = self.client_at(node, &address, Purpose::PaddedProbe)?.probe(request).await;
         response.map(drop).map_err(|status| LeaderError::Unknown(status.message().to_owned()))
     }

@@ -4,7 +4,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
-use rollcall_transport::Connector;
+use rollcall_transport::{Connector, SegmentSize};
 use tonic::transport::Endpoint;
 
 use super::peer_channel::{self, PeerChannel};
@@ -46,15 +46,19 @@ impl Purpose {
 #[derive(Debug, Clone)]
 pub(crate) struct Channels {
     connector: Connector,
-    open: Arc<Mutex<HashMap<(NodeId, Purpose), AddressedChannel>>>,
+    open: Arc<Mutex<HashMap<(NodeId, Purpose), OpenChannel>>>,
     /// The nodes that responded at an address other than their registered one, each with its
     /// `(registered, actual)` addresses. The actual address is used until the registered one
     /// changes.
     moved: Arc<Mutex<HashMap<NodeId, (String, String)>>>,
 }
 
-/// A channel and the address that it connects to.
-type AddressedChannel = (String, PeerChannel);
+#[derive(Debug)]
+struct OpenChannel {
+    address: String,
+    channel: PeerChannel,
+    segment_size: SegmentSize,
+}
 
 impl Channels {
     pub(crate) fn new(connector: Connector) -> Self {
@@ -108,14 +112,22 @@ impl Channels {
     ) -> Result<PeerChannel, tonic::transport::Error> {
         let address = if faults::is_on(Failpoint::RaftCut) { UNREACHABLE } else { address };
         let mut open = self.open.lock();
-        if let Some((known, channel)) = open.get(&(node, purpose))
-            && known == address
+        if let Some(known) = open.get(&(node, purpose))
+            && known.address == address
         {
-            return Ok(channel.clone());
+            return Ok(known.channel.clone());
         }
-        let channel = peer_channel::lazy(&self.connector, address, purpose)?;
-        open.insert((node, purpose), (address.to_owned(), channel.clone()));
+        let segment_size = SegmentSize::default();
+        let connector = self.connector.clone().reporting_segment_size(segment_size.clone());
+        let channel = peer_channel::lazy(&connector, address, purpose)?;
+        let opened = OpenChannel { address: address.to_owned(), channel: channel.clone(), segment_size };
+        open.insert((node, purpose), opened);
         Ok(channel)
+    }
+
+    /// Returns the size of the largest TCP segments on a channel, if it has connected.
+    pub(crate) fn segment_bytes(&self, node: NodeId, purpose: Purpose) -> Option<usize> {
+        self.open.lock().get(&(node, purpose))?.segment_size.bytes()
     }
 }
 
