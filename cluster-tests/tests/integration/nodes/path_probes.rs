@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{ClusterPlan, HEAL_TIMEOUT, Loss, not_run, retry_if_stalled, wait_until};
-use rollcall_registry::limits::FLAP_WINDOW;
+use rollcall_registry::limits::{FLAP_WINDOW, PADDED_PROBE_INTERVAL};
 use tokio::time::{Instant, sleep};
 
 const NO_NETWORK: &str = "requires permission to create an isolated network";
@@ -46,6 +46,8 @@ async fn voter_that_loses_only_jumbo_frames_withdraws() -> anyhow::Result<()> {
     network.set_mtu(9_000)?;
     cluster.nodes.iter().try_for_each(|node| node.start())?;
     cluster.settled(HEAL_TIMEOUT).await?;
+    // The first probe of a connection has the maximum size, so the fault must begin after it.
+    sleep(2 * PADDED_PROBE_INTERVAL).await;
 
     let (_, _, faulty) = cluster.leader_and_two_others().await?;
     network.lose(Loss::Large(faulty.addresses.host, 8_900))?;
