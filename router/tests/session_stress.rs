@@ -79,6 +79,11 @@ impl Controller {
                     self.sessions[response.slot as usize - 1] = attached;
                 }
                 Some(Down::AttachRefused(refused)) => refusal = Some(refused),
+                // An unanswered call would use the device's capacity for as long as the connection lasts.
+                Some(Down::Call(call)) => {
+                    agent.answer(response.slot, &call, call.payload.clone()).await;
+                    continue;
+                }
                 _ => continue,
             }
             pending.retain(|slot| *slot != response.slot);
