@@ -131,6 +131,7 @@ impl<R: Registrar> Router<R> {
             sessions: Arc::clone(&self.inner.sessions),
             late_results: Arc::clone(&self.inner.late_results),
             peers: Arc::clone(&self.inner.peers),
+            pairing: Arc::default(),
         }
     }
 

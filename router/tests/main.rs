@@ -21,6 +21,7 @@ mod health;
 mod held_calls;
 mod hostile;
 mod idempotent;
+mod lanes;
 mod lease_loss;
 mod leaving;
 mod links;

@@ -387,7 +387,7 @@ pub const MAX_ORIGINS: usize = 64;
 /// descriptor.
 pub const MIN_OPEN_FILES: u64 = 65_536;
 /// The number of file descriptors reserved for the node's own use, capped at a quarter of the open
-/// file limit. Half of the reserve covers nine peers with ten connections each, plus probes and
+/// file limit. Half of the reserve covers nine peers with 14 connections each, plus probes and
 /// scrapers. The Raft log and snapshots need less than the other half.
 pub const OPEN_FILES_RESERVED: u64 = 512;
 

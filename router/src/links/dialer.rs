@@ -6,7 +6,9 @@
 
 use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use compact_str::CompactString;
+use futures::future::try_join;
 use parking_lot::Mutex;
 use rollcall_registry::{
     Registrar,
@@ -23,19 +25,20 @@ use tonic::{
     body::Body,
     codegen::{
         StdError,
-        http::{HeaderValue, StatusCode, header},
+        http::{HeaderValue, Response, StatusCode, header},
     },
 };
 
 use super::{
     channel,
+    lanes::Lane,
     outbound::OutboundLink,
-    packets::{CallPackets, IncomingPackets},
+    packets::{CallPackets, IncomingLanes, IncomingPackets},
     peer::Peer,
     relay::Detour,
     wire,
 };
-use crate::{context::RouterContext, limits};
+use crate::{context::RouterContext, limits, metrics::Traffic};
 
 /// The reason reported when the `LinksCut` failpoint closes a link.
 pub(super) const CUT_OFF: &str = "link cut by fault injection";
@@ -106,6 +109,7 @@ impl<R: Registrar> Dialer<R> {
             }
             Err(error) => error,
         };
+        self.link.dial_failed();
         let mut outage = outage.lock();
         if matches!(error, DialError::TimedOut) {
             outage.dial_timeout = (timeout * 2).min(limits::DIAL_TIMEOUT_MAX);
@@ -121,19 +125,43 @@ impl<R: Registrar> Dialer<R> {
         Attempt::Failed
     }
 
-    async fn dial(&self, relay: Option<&Target>) -> Result<IncomingPackets, DialError> {
+    /// Opens both lanes concurrently, so that the second one adds no round trips.
+    async fn dial(&self, relay: Option<&Target>) -> Result<IncomingLanes, DialError> {
         if faults::is_on(Failpoint::LinksCut) {
             return Err(DialError::CutOff);
         }
+        let id = rng::random::<u64>();
+        let (main, bulk) =
+            try_join(self.dial_lane(Lane::Main, id, relay), self.dial_lane(Lane::Bulk, id, relay)).await?;
+        if main.headers().contains_key(wire::PROBES) {
+            self.link.enable_pacing(Instant::now());
+        }
+        // An older node takes the bulk lane for another link, which ends with its request body.
+        let bulk = main.headers().contains_key(wire::MAIN_LANE).then(|| {
+            self.link.add_bulk_lane(Instant::now());
+            IncomingPackets::new(bulk.into_body())
+        });
+        self.link.opened();
+        tracing::debug!(peer = %self.target.name, "connected to peer");
+        Ok(IncomingLanes::new(IncomingPackets::new(main.into_body()), bulk))
+    }
+
+    async fn dial_lane(
+        &self,
+        lane: Lane,
+        id: u64,
+        relay: Option<&Target>,
+    ) -> Result<Response<Body>, DialError> {
         let cluster = self.registry.view().cluster_id().ok_or(DialError::NoCluster)?;
         let session = self.link.next_session();
         let traffic = self.context.metrics.traffic(&self.target.name);
-        let packets = Body::new(CallPackets::new(Arc::clone(&self.link), session, traffic));
+        let packets = Body::new(CallPackets::new(Arc::clone(&self.link), session, lane, traffic));
         let mut metadata = vec![
             (wire::CLUSTER_ID, HeaderValue::try_from(cluster.to_string())?),
             (wire::SOURCE_ID, self.registry.node().0.into()),
             (wire::TARGET_ID, self.target.id.0.into()),
             (wire::PROBES, 1.into()),
+            (wire::lane_header(lane), id.into()),
         ];
         metadata.extend(relay.map(|relay| (wire::RELAY_ID, relay.id.0.into())));
         let address = &relay.unwrap_or(&self.target).address;
@@ -147,16 +175,11 @@ impl<R: Registrar> Dialer<R> {
         if response.status() != StatusCode::OK {
             return Err(DialError::NoNode(response.status()));
         }
-        if response.headers().contains_key(wire::PROBES) {
-            self.link.enable_pacing(Instant::now());
-        }
-        self.link.opened();
-        tracing::debug!(peer = %self.target.name, "connected to peer");
-        Ok(IncomingPackets::new(response.into_body()))
+        Ok(response)
     }
 
     /// Reads reply packets and sends heartbeats until the link breaks. Returns the reason.
-    async fn serve_link(&self, mut answers: IncomingPackets, relay: Option<NodeId>) -> &'static str {
+    async fn serve_link(&self, mut lanes: IncomingLanes, relay: Option<NodeId>) -> &'static str {
         let traffic = self.context.metrics.traffic(&self.target.name);
         let mut ticks = tokio::time::interval(limits::LINK_HEARTBEAT / 2);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -180,22 +203,39 @@ impl<R: Registrar> Dialer<R> {
                         return "heartbeat timeout";
                     }
                 }
-                packet = answers.next() => match packet {
-                    Ok(None) => self.link.note_progress(Instant::now()),
-                    Ok(Some(packet)) => {
-                        traffic.received.increment(packet.len() as u64);
-                        match self.link.received(&packet, Instant::now()) {
-                            Ok(received) => {
-                                self.context.metrics.late.increment(received.late);
-                                self.context.metrics.picked.increment(received.picked);
-                            }
-                            Err(broken) => return broken,
-                        }
+                (lane, packet) = lanes.next() => match packet {
+                    Ok(packet) => if let Err(broken) = self.receive(lane, packet, &traffic) {
+                        return broken;
+                    },
+                    Err(ended) => {
+                        self.drain(lanes, &traffic).await;
+                        return ended;
                     }
-                    Err(ended) => return ended,
                 },
             }
         }
+    }
+
+    /// Reads the replies that are still in transit on one lane after the other has ended.
+    async fn drain(&self, mut lanes: IncomingLanes, traffic: &Traffic) {
+        self.link.stop_accepting();
+        while lanes.is_open()
+            && let Ok((lane, Ok(packet))) = tokio::time::timeout(limits::LINK_DEAD, lanes.next()).await
+            && self.receive(lane, packet, traffic).is_ok()
+        {}
+    }
+
+    /// Processes a packet, or records progress if only a part of one has arrived.
+    fn receive(&self, lane: Lane, packet: Option<Bytes>, traffic: &Traffic) -> Result<(), &'static str> {
+        let Some(packet) = packet else {
+            self.link.note_progress(lane, Instant::now());
+            return Ok(());
+        };
+        traffic.received.increment(packet.len() as u64);
+        let received = self.link.received(lane, &packet, Instant::now())?;
+        self.context.metrics.late.increment(received.late);
+        self.context.metrics.picked.increment(received.picked);
+        Ok(())
     }
 }
 

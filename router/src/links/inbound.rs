@@ -1,7 +1,7 @@
 //! The holder's end of a link.
 //!
 //! [`InboundLink`] tracks each forwarded call from its first frame until its result is queued for the
-//! origin. It is shared by the link's reader, the device sessions that produce results, and the
+//! origin. It is shared by the readers of its lanes, the device sessions that produce results, and the
 //! transport that polls for packets. A call normally goes from `Starting` to `Running`. Before
 //! that, it may be `Assembling` while its chunks arrive, or `CatchingUp` while the local registry
 //! replica is behind the origin's.
@@ -35,8 +35,13 @@ use self::{
     state::{Call, State},
 };
 use super::{
-    frames::call::ForwardedCall, late_results::FormerCallsQuery, outbound::wake, outbox::Outbox,
-    peer_call::ArrivedFrame, wire,
+    frames::call::ForwardedCall,
+    lanes::{Lane, Outboxes},
+    late_results::FormerCallsQuery,
+    outbound::wake,
+    pacing::Pacing,
+    peer_call::ArrivedFrame,
+    wire,
 };
 use crate::{
     limits,
@@ -71,7 +76,7 @@ pub(crate) struct InboundLink {
     max_payload_bytes: u64,
     /// Routes the results that are produced after the link has closed.
     late: Arc<dyn OtherNodes>,
-    /// Notified when the link is closed.
+    /// Notified when the link is closed. The reader that wakes up closes it again, which wakes the other one.
     pub(crate) over: Notify,
     state: Mutex<State>,
 }
@@ -99,7 +104,17 @@ impl InboundLink {
 
     /// Paces the link, whose origin acknowledges probes.
     pub(super) fn enable_pacing(&self, now: Instant) {
-        self.state.lock().outbox.pacing.enable(now);
+        self.state.lock().outboxes.main.pacing.enable(now);
+    }
+
+    /// Gives the link a bulk lane. The origin sends no calls until both lanes have opened.
+    pub(super) fn add_bulk_lane(&self, now: Instant) {
+        self.state.lock().outboxes.add_bulk_lane(now);
+    }
+
+    /// Shows the origin that data arrives on the bulk lane, unless a recent packet has done so.
+    pub(super) fn report_bulk_progress(&self, now: Instant) {
+        self.state.lock().outboxes.keep_bulk_lane_alive(limits::BULK_LANE_KEEPALIVE / 2, now);
     }
 
     /// Handles any frame other than a call or a call's chunk. `own` contains this node's load,
@@ -110,6 +125,7 @@ impl InboundLink {
     /// Returns a description of the protocol violation. The link must then be closed.
     pub(crate) fn received(
         &self,
+        lane: Lane,
         frame: CallFrame,
         own: LinkBeat,
         now: Instant,
@@ -117,7 +133,7 @@ impl InboundLink {
         let call_id = frame.call_id;
         match frame.kind {
             Some(call_frame::Kind::Replay(replay)) => return Ok(self.replay(call_id, replay)),
-            Some(call_frame::Kind::ReplayChunk(chunk)) => return self.replay_chunk(call_id, chunk),
+            Some(call_frame::Kind::ReplayChunk(chunk)) => return self.replay_chunk(lane, call_id, chunk),
             Some(call_frame::Kind::Ask(ask)) if ask.doubted => {
                 let device = DeviceKey::new(&ask.namespace, &ask.device_id);
                 return Ok(Some(ReceivedMessage::Doubt(device, Epoch(ask.epoch))));
@@ -134,12 +150,14 @@ impl InboundLink {
                 self.send_beat(LinkBeat { number: beat.number, ..own }, now)
             }
             Some(call_frame::Kind::CreditBytes(bytes)) => {
-                self.push(|state| state.outbox.add_credit(call_id, bytes));
+                self.push(|state| state.outboxes.add_credit(call_id, bytes));
             }
             Some(call_frame::Kind::Probe(number)) => {
-                self.push(|state| state.outbox.pacing.probe_received(number, now));
+                self.push(|state| state.outboxes.pace(lane, |pacing| pacing.probe_received(number, now)));
             }
-            Some(call_frame::Kind::Ack(ack)) => self.push(|state| state.outbox.pacing.ack_received(ack, now)),
+            Some(call_frame::Kind::Ack(ack)) => {
+                self.push(|state| state.outboxes.pace(lane, |pacing| pacing.ack_received(ack, now)))
+            }
             Some(call_frame::Kind::Call(_) | call_frame::Kind::Chunk(_)) | None => {
                 return Err("unknown frame type");
             }
@@ -163,7 +181,7 @@ impl InboundLink {
         let frame = ReplyFrame { kind, delivered_calls: self.newly_delivered(), ..Default::default() };
         self.push(|state| {
             state.last_beat = Some(now);
-            state.outbox.push_control(&frame);
+            state.outboxes.main.push_control(&frame);
         });
         self.report_picked_devices(now);
     }
@@ -181,7 +199,7 @@ impl InboundLink {
     ) -> Result<Option<Payload>, &'static str> {
         let (arrived, expected) = (call.payload.len() as u64, call.payload_bytes);
         let mut state = self.state.lock();
-        if state.outbox.queued() > 2 * limits::LINK_CALLS {
+        if state.outboxes.queued() > 2 * limits::LINK_CALLS {
             return Err("the origin node is not reading its replies");
         }
         let has_capacity = state.calls.len() < limits::LINK_CALLS;
@@ -225,11 +243,12 @@ impl InboundLink {
     /// Returns a description of the protocol violation. The link must then be closed.
     pub(crate) fn chunk(
         &self,
+        lane: Lane,
         call_id: u64,
         (data, last): (Bytes, bool),
     ) -> Result<Option<Box<PartialCall>>, &'static str> {
         let mut state = self.state.lock();
-        state.outbox.pacing.chunk_received();
+        state.outboxes.pace(lane, Pacing::chunk_received);
         // Ignore chunks of a call that has been refused or cancelled.
         let Some(call) = state.calls.get_mut(&call_id) else { return Ok(None) };
         let Call::Assembling(arriving) = call else {
@@ -368,7 +387,7 @@ impl InboundLink {
         let (lost, waker) = {
             let mut state = self.state.lock();
             state.closed = true;
-            state.outbox = Outbox::new();
+            state.outboxes = Outboxes::new();
             state.chosen.clear();
             state.replays.clear();
             let ends = |_: &u64, call: &mut Call| !matches!(call, Call::Running(Ticket::Own(_), ..));
@@ -395,18 +414,21 @@ impl InboundLink {
         }
     }
 
-    /// Polls for the next packet to send. Returns `None` once the link is closed.
-    pub(crate) fn poll_packet(&self, cx: &Context<'_>) -> Poll<Option<Payload>> {
+    /// Polls for the next packet to send on `lane`. Returns `None` once the link is closed.
+    pub(crate) fn poll_packet(&self, lane: Lane, cx: &Context<'_>) -> Poll<Option<Payload>> {
         let mut state = self.state.lock();
         if state.closed {
             return Poll::Ready(None);
         }
+        if lane == Lane::Bulk {
+            return state.outboxes.poll_bulk_packet(0, &mut Holder, Instant::now(), cx).map(Some);
+        }
         let calls = state.calls.len();
-        if state.outbox.awaits_more(calls) {
+        if state.outboxes.main.awaits_more(calls) {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        let packet = state.outbox.take_packet(0, &mut Holder, Instant::now());
+        let packet = state.outboxes.main.take_packet(0, &mut Holder, Instant::now());
         if packet.is_some() {
             return Poll::Ready(packet);
         }

@@ -12,15 +12,16 @@
 //! `packets`). Payloads longer than `limits::CHUNK_BYTES` are split into chunks, which small frames
 //! can overtake. The chunks are sent once the receiver has granted credit for them, apart from a
 //! window of `limits::LINK_CHUNK_WINDOW_BYTES` that saves the round trip. Nothing overtakes the bytes in
-//! a connection's buffers, so chunks follow the measured rate of the path (`pacing`), and small calls avoid
-//! the link that carries large payloads (`peer`).
+//! a connection's buffers, so each link has a second connection for large payloads (`lanes`, `pairing`), and
+//! chunks follow the measured rate of the path (`pacing`).
 //!
 //! # Failure detection
 //! The origin sends a heartbeat every `limits::LINK_HEARTBEAT`, and the holder responds with its
 //! load. A link takes no new calls after `limits::LINK_SILENT` without traffic, and is redialled
 //! after `limits::LINK_DEAD`. While no link to a running peer is up, a third node carries one
 //! (`relay`). On a slow path, heartbeats queue behind payloads, so a part of a packet counts as traffic,
-//! and the holder keeps responding for as long as data arrives.
+//! and the holder keeps responding for as long as data arrives. A link also breaks if its bulk lane ends,
+//! or is silent for `limits::BULK_LANE_DEAD`.
 //!
 //! When a link breaks, calls that were not completely sent fail with the outcome `NOT_EXECUTED`. A
 //! non-idempotent call that may have reached a known device becomes an *orphan*. It waits for up to
@@ -33,6 +34,7 @@ pub(crate) mod frames;
 mod heartbeats;
 pub(crate) mod hints;
 pub(crate) mod inbound;
+mod lanes;
 pub(crate) mod late_results;
 mod link_delay;
 pub(crate) mod outbound;
@@ -40,6 +42,7 @@ mod outbound_state;
 mod outbox;
 mod pacing;
 pub(crate) mod packets;
+pub(crate) mod pairing;
 pub(crate) mod peer;
 mod peer_call;
 pub(crate) mod peers;

@@ -30,8 +30,8 @@ use tokio::time::Instant;
 use super::{
     frames::call::{self, RoutedCall},
     heartbeats::Heartbeats,
+    lanes::{Lane, Outboxes},
     outbound_state::State,
-    outbox::Outbox,
     pending::{PendingCall, SentCall, SettledResults},
 };
 use crate::{
@@ -48,6 +48,8 @@ pub(crate) struct OutboundLink {
     me: NodeId,
     state: Mutex<State>,
     up: AtomicBool,
+    /// Whether the bulk lane has received nothing for [`limits::BULK_LANE_SILENT`].
+    is_bulk_silent: AtomicBool,
     /// Upper bound on the number of orphaned calls. Completed calls stay counted until the next
     /// `end_orphans`.
     orphaned: AtomicUsize,
@@ -69,6 +71,7 @@ impl OutboundLink {
             me,
             state: Mutex::new(State::new()),
             up: AtomicBool::new(false),
+            is_bulk_silent: AtomicBool::new(false),
             orphaned: AtomicUsize::new(0),
             load: AtomicUsize::new(0),
             pressure: AtomicU32::new(0),
@@ -81,6 +84,11 @@ impl OutboundLink {
     /// Returns `true` if the link accepts calls.
     pub(crate) fn is_up(&self) -> bool {
         self.up.load(Ordering::Acquire)
+    }
+
+    /// Returns `true` if large payloads are not known to get through.
+    pub(super) fn is_bulk_silent(&self) -> bool {
+        self.is_bulk_silent.load(Ordering::Relaxed)
     }
 
     /// Returns the peer's last reported pressure, in percent.
@@ -106,7 +114,7 @@ impl OutboundLink {
     /// Returns `true` if no call is pending and no frame is queued.
     pub(crate) fn is_idle(&self) -> bool {
         let state = self.state.lock();
-        state.pending.len() + state.outbox.queued() == 0
+        state.pending.len() + state.outboxes.queued() == 0
     }
 
     /// Returns the round-trip time of the last acknowledged heartbeat.
@@ -131,15 +139,16 @@ impl OutboundLink {
                 return Err(unreachable());
             }
             let payload = &routed.call.payload;
-            if state.outbox.is_full(payload.len() as u64) {
+            if state.outboxes.is_full(payload.len() as u64) {
                 return Err(Failure::not_executed(
                     Reason::Overloaded,
                     "the send queue of the link to the device's node is full",
                 ));
             }
-            let call_id = state.pending.insert(routed.token.call, waiter, sent);
+            let lane = state.outboxes.lane_for(payload.len() as u64);
+            let call_id = state.pending.insert(routed.token.call, lane, waiter, sent);
             let (deadline, payload) = (Some(routed.call.deadline), payload.clone().into());
-            state.outbox.push(call_id, deadline, Flow::OnCredit, payload, |first, into| {
+            state.outboxes.push(call_id, deadline, Flow::OnCredit, payload, |first, into| {
                 call::write(call_id, routed, first, into);
             });
             self.load.store(state.load(), Ordering::Relaxed);
@@ -157,7 +166,8 @@ impl OutboundLink {
             let (frame_sent, orphaned) = (pending.frame_sent, pending.orphaned.is_some());
             if frame_sent && !orphaned {
                 let cancel = CancelForward { deadline: why == CancelReason::Deadline, answered: false };
-                state.send_cancel(call_id, cancel);
+                let lane = pending.cancel_lane();
+                state.send_cancel(call_id, lane, cancel);
             }
             // After a deadline, keep the call pending so that the holder can report the stage in
             // which it expired.
@@ -189,7 +199,7 @@ impl OutboundLink {
     /// Returns `true` if the call is known to be waiting for its device. The device is not at fault if its
     /// reply is arriving, or may be stuck on a silent link.
     fn awaits_device(&self, pending: &PendingCall) -> bool {
-        pending.delivered && pending.partial.is_none() && self.is_up()
+        pending.delivered && pending.partial.is_none() && self.is_up() && !self.is_bulk_silent()
     }
 
     /// Starts a new link session after a successful dial and returns its number.
@@ -199,13 +209,39 @@ impl OutboundLink {
         state.session = state.sessions;
         state.last_received = Instant::now();
         state.heartbeats = Heartbeats::default();
+        if state.bulk_received.is_none() {
+            state.outboxes.wake_bulk_writer();
+        }
         self.up.store(true, Ordering::Release);
         state.session
     }
 
     /// Paces the link session that is about to open, whose holder acknowledges probes.
     pub(super) fn enable_pacing(&self, now: Instant) {
-        self.state.lock().outbox.pacing.enable(now);
+        self.state.lock().outboxes.main.pacing.enable(now);
+    }
+
+    /// Gives the link session that is about to open a bulk lane.
+    pub(super) fn add_bulk_lane(&self, now: Instant) {
+        let mut state = self.state.lock();
+        state.outboxes.add_bulk_lane(now);
+        state.bulk_received = Some(now);
+    }
+
+    /// Ends the request bodies of a failed dial, of which one lane may have opened.
+    pub(super) fn dial_failed(&self) {
+        let waker = {
+            let mut state = self.state.lock();
+            state.sessions += 1;
+            self.close(&mut state);
+            state.waker.take()
+        };
+        wake(waker);
+    }
+
+    /// Refuses new calls, because one lane has ended.
+    pub(super) fn stop_accepting(&self) {
+        self.up.store(false, Ordering::Release);
     }
 
     /// Returns the number of the next link session. The request body needs it before the dial
@@ -246,7 +282,9 @@ impl OutboundLink {
     fn close(&self, state: &mut State) {
         self.up.store(false, Ordering::Release);
         state.session = 0;
-        state.outbox = Outbox::new();
+        state.outboxes = Outboxes::new();
+        state.bulk_received = None;
+        self.is_bulk_silent.store(false, Ordering::Relaxed);
         self.load.store(0, Ordering::Relaxed);
         self.cancel_lead_ms.store(0, Ordering::Relaxed);
         // Partially received replies are discarded. Their calls either fail or wait for a late
@@ -265,27 +303,42 @@ impl OutboundLink {
         state.last_received = (state.last_received + late).min(now);
         let silence = now.saturating_duration_since(state.last_received);
         self.up.store(silence < limits::LINK_SILENT, Ordering::Release);
+        state.bulk_received = state.bulk_received.map(|at| (at + late).min(now));
+        let bulk_silence = state.bulk_received.map_or(Duration::ZERO, |at| now.saturating_duration_since(at));
+        self.is_bulk_silent.store(bulk_silence >= limits::BULK_LANE_SILENT, Ordering::Relaxed);
+        state.outboxes.keep_bulk_lane_alive(limits::BULK_LANE_KEEPALIVE, now);
         let delay = u64::try_from(state.heartbeats.delay(now).as_millis()).unwrap_or(u64::MAX);
         self.delay_ms.store(delay, Ordering::Relaxed);
         if let Some(number) = state.heartbeats.send_if_due(now) {
             let beat = LinkBeat { number, ..own };
-            state.outbox.push_control(&CallFrame { call_id: 0, kind: Some(call_frame::Kind::Beat(beat)) });
+            state
+                .outboxes
+                .main
+                .push_control(&CallFrame { call_id: 0, kind: Some(call_frame::Kind::Beat(beat)) });
         }
         let waker = state.waker.take();
         drop(state);
         wake(waker);
-        silence < limits::LINK_DEAD
+        silence < limits::LINK_DEAD && bulk_silence < limits::BULK_LANE_DEAD
     }
 
-    /// Polls for the next packet to send in link session `session`. Returns `None` once that
-    /// session has closed or been replaced by a newer one.
-    pub(crate) fn poll_packet(&self, session: u64, cx: &Context<'_>) -> Poll<Option<Payload>> {
+    /// Polls for the next packet to send on `lane` in link session `session`. Returns `None` once that
+    /// session has closed or been replaced by a newer one, or has opened without that lane.
+    pub(crate) fn poll_packet(&self, session: u64, lane: Lane, cx: &Context<'_>) -> Poll<Option<Payload>> {
         let mut state = self.state.lock();
         if state.session != session && state.sessions >= session {
             return Poll::Ready(None);
         }
+        if lane == Lane::Bulk {
+            if state.session == session && state.bulk_received.is_none() {
+                return Poll::Ready(None);
+            }
+            let packet = state.poll_bulk_packet(Instant::now(), cx);
+            self.load.store(state.load(), Ordering::Relaxed);
+            return packet.map(Some);
+        }
         let calls = state.pending.len();
-        if state.outbox.awaits_more(calls) {
+        if state.outboxes.main.awaits_more(calls) {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }

@@ -1,7 +1,7 @@
 //! The mutex-protected state of an outbound link: outgoing frames, pending calls, and the credit
 //! for incoming replies.
 
-use std::task::Waker;
+use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use rollcall_proto::peer::{CallFrame, CancelForward, call_frame};
@@ -11,8 +11,9 @@ use tokio::time::Instant;
 use super::{
     frames::{self, field},
     heartbeats::Heartbeats,
+    lanes::{Lane, Outboxes},
     outbound::{orphans::Orphans, replays},
-    outbox::{LinkEnd, Outbox, WaitingFrame},
+    outbox::{LinkEnd, WaitingFrame},
     pending::{PartialReply, PendingCall, PendingCalls, SettledResults},
 };
 use crate::{limits, model::delivery::DeviceReply};
@@ -21,7 +22,7 @@ pub(super) struct State {
     /// Number of the current link session, or 0 while no transport is open.
     pub(super) session: u64,
     pub(super) sessions: u64,
-    pub(super) outbox: Outbox,
+    pub(super) outboxes: Outboxes,
     pub(super) pending: PendingCalls,
     pub(super) orphans: Orphans,
     /// Number of replays queued so far, used to generate their IDs.
@@ -29,6 +30,8 @@ pub(super) struct State {
     /// Flow control for incoming chunked replies.
     pub(super) credit: ReceiveCredit<u64>,
     pub(super) last_received: Instant,
+    /// When data last arrived on the bulk lane, if the link has one.
+    pub(super) bulk_received: Option<Instant>,
     pub(super) heartbeats: Heartbeats,
     pub(super) waker: Option<Waker>,
     /// The reference time from which packet timestamps are measured.
@@ -40,12 +43,13 @@ impl State {
         Self {
             session: 0,
             sessions: 0,
-            outbox: Outbox::new(),
+            outboxes: Outboxes::new(),
             pending: PendingCalls::default(),
             orphans: Orphans::default(),
             replays: 0,
             credit: ReceiveCredit::new(limits::LINK_CREDIT_BYTES),
             last_received: Instant::now(),
+            bulk_received: None,
             heartbeats: Heartbeats::default(),
             waker: None,
             born: Instant::now(),
@@ -62,7 +66,7 @@ impl State {
     /// reply.
     pub(super) fn remove(&mut self, call_id: u64) -> Option<PendingCall> {
         let pending = self.pending.remove(call_id)?;
-        self.outbox.drop_payload(call_id);
+        self.outboxes.drop_payload(pending.lane, call_id);
         if let Some(partial) = &pending.partial {
             self.credit.end(call_id);
             self.drop_reply(call_id, partial.payload_bytes);
@@ -80,7 +84,7 @@ impl State {
     fn send_credit(&mut self) {
         while let Some((call_id, bytes)) = self.credit.next_credit() {
             let kind = Some(call_frame::Kind::CreditBytes(bytes));
-            self.outbox.push_control(&CallFrame { call_id, kind });
+            self.outboxes.main.push_control(&CallFrame { call_id, kind });
         }
     }
 
@@ -115,7 +119,6 @@ impl State {
         (data, last): (Bytes, bool),
         answers: &mut SettledResults,
     ) -> Result<FrameStatus, &'static str> {
-        self.outbox.pacing.chunk_received();
         let Some(pending) = self.pending.get_mut(call_id) else { return Ok(FrameStatus::Late) };
         let Some(partial) = &mut pending.partial else {
             return Err("received a chunk before the first frame of its reply");
@@ -139,28 +142,36 @@ impl State {
         }
     }
 
-    /// Builds the next packet. Calls that have already ended are omitted, and the included ones are
+    /// Builds the main lane's next packet. Calls that have already ended are omitted, and the included ones are
     /// marked as sent.
     pub(super) fn take_packet(&mut self, now: Instant) -> Option<Payload> {
         let made_at_ms = self.age_ms(now);
-        self.outbox.take_packet(made_at_ms, &mut Origin { pending: &mut self.pending, now }, now)
+        self.outboxes.main.take_packet(made_at_ms, &mut Origin { pending: &mut self.pending, now }, now)
+    }
+
+    /// Like [`Self::take_packet`], for the bulk lane.
+    pub(super) fn poll_bulk_packet(&mut self, now: Instant, cx: &Context<'_>) -> Poll<Payload> {
+        let made_at_ms = self.age_ms(now);
+        self.outboxes.poll_bulk_packet(made_at_ms, &mut Origin { pending: &mut self.pending, now }, now, cx)
     }
 
     /// Returns the link's load in frames. Calls in flight add a small weight, so that one link does
     /// not approach the holder's per-link call limit while another has spare capacity.
     pub(super) fn load(&self) -> usize {
-        self.outbox.queued() + self.pending.len() / limits::LINK_CALLS_A_FRAME
+        self.outboxes.queued() + self.pending.len() / limits::LINK_CALLS_A_FRAME
     }
 
-    /// Discards the unsent payload of a call and queues a cancel frame for the holder.
-    pub(super) fn send_cancel(&mut self, call_id: u64, cancel: CancelForward) {
-        self.outbox.drop_payload(call_id);
-        self.outbox.push_control(&CallFrame { call_id, kind: Some(call_frame::Kind::Cancel(cancel)) });
+    /// Discards the unsent payload of a call and queues a cancel frame. `lane` is the call's
+    /// [`PendingCall::cancel_lane`].
+    pub(super) fn send_cancel(&mut self, call_id: u64, lane: Lane, cancel: CancelForward) {
+        self.outboxes.drop_payload(lane, call_id);
+        self.outboxes
+            .push_control(lane, &CallFrame { call_id, kind: Some(call_frame::Kind::Cancel(cancel)) });
     }
 
     /// Takes the writer's waker if there is anything to send.
     pub(super) fn waker_if_due(&mut self) -> Option<Waker> {
-        if self.outbox.is_idle() { None } else { self.waker.take() }
+        if self.outboxes.main.is_idle() { None } else { self.waker.take() }
     }
 }
 

@@ -64,6 +64,8 @@ pub(super) struct Outbox {
     packet: BytesMut,
     /// Whether the writer has already yielded once for the next packet.
     has_waited: bool,
+    /// Whether the next packet is sent even if it has no frames.
+    is_packet_required: bool,
 }
 
 impl Outbox {
@@ -77,6 +79,7 @@ impl Outbox {
             queued_bytes: 0,
             packet: BytesMut::new(),
             has_waited: false,
+            is_packet_required: false,
         }
     }
 
@@ -87,13 +90,16 @@ impl Outbox {
 
     /// Returns `true` if nothing is waiting to be sent, except for payloads without credit.
     pub(super) fn is_idle(&self) -> bool {
-        self.order.is_idle() && !self.pacing.has_ack()
+        self.order.is_idle() && !self.pacing.has_ack() && !self.is_packet_required
     }
 
-    /// Returns `true` if a call with a payload of `payload_bytes` would exceed the queue limits.
-    pub(super) fn is_full(&self, payload_bytes: u64) -> bool {
-        self.queued() >= limits::LINK_QUEUE_FRAMES
-            || self.queued_bytes + payload_bytes > limits::LINK_QUEUE_BYTES
+    pub(super) fn queued_bytes(&self) -> u64 {
+        self.queued_bytes
+    }
+
+    /// Makes [`Self::take_packet`] return a packet, even if there are no frames to send.
+    pub(super) fn require_packet(&mut self) {
+        self.is_packet_required = true;
     }
 
     /// Queues a control frame, which is sent ahead of all other frames.
@@ -182,7 +188,7 @@ impl Outbox {
         let other_bytes = parts.bytes + self.packet.len() - chunk_bytes;
         let probe = self.pacing.end_packet(other_bytes, self.order.has_parts(), now);
         frames += usize::from(self.put_pacing(probe));
-        if frames == 0 {
+        if !std::mem::take(&mut self.is_packet_required) && frames == 0 {
             self.packet.clear();
             return None;
         }

@@ -5,7 +5,8 @@
 
 use std::{
     convert::Infallible,
-    pin::Pin,
+    future::poll_fn,
+    pin::{Pin, pin},
     sync::Arc,
     task::{Context, Poll, ready},
 };
@@ -21,24 +22,25 @@ use tonic::{
     codegen::http::{HeaderMap, HeaderValue},
 };
 
-use super::{inbound::InboundLink, outbound::OutboundLink};
+use super::{inbound::InboundLink, lanes::Lane, outbound::OutboundLink};
 use crate::{limits, metrics::Traffic};
 
 type NextPart = Poll<Option<Result<Frame<Bytes>, Infallible>>>;
 
-/// The request body of one link session, sent from origin to holder. Each packet is built when the
+/// The request body of one lane of a link session, sent from origin to holder. Each packet is built when the
 /// transport polls for it.
 pub(crate) struct CallPackets {
     link: Arc<OutboundLink>,
     session: u64,
+    lane: Lane,
     traffic: Traffic,
     /// The part of the current packet that the transport has not taken yet.
     rest: Payload,
 }
 
 impl CallPackets {
-    pub(crate) fn new(link: Arc<OutboundLink>, session: u64, traffic: Traffic) -> Self {
-        Self { link, session, traffic, rest: Payload::default() }
+    pub(crate) fn new(link: Arc<OutboundLink>, session: u64, lane: Lane, traffic: Traffic) -> Self {
+        Self { link, session, lane, traffic, rest: Payload::default() }
     }
 }
 
@@ -48,7 +50,7 @@ impl HttpBody for CallPackets {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> NextPart {
         if self.rest.is_empty() {
-            let Some(packet) = ready!(self.link.poll_packet(self.session, cx)) else {
+            let Some(packet) = ready!(self.link.poll_packet(self.session, self.lane, cx)) else {
                 return Poll::Ready(None);
             };
             self.traffic.sent.increment(packet.len() - PREFIX_BYTES as u64);
@@ -62,14 +64,15 @@ impl HttpBody for CallPackets {
 /// closes the link.
 pub(crate) struct ReplyPackets {
     link: Arc<InboundLink>,
+    lane: Lane,
     /// The part of the current packet that the transport has not taken yet.
     rest: Payload,
     has_ended: bool,
 }
 
 impl ReplyPackets {
-    pub(crate) fn new(link: Arc<InboundLink>) -> Self {
-        Self { link, rest: Payload::default(), has_ended: false }
+    pub(crate) fn new(link: Arc<InboundLink>, lane: Lane) -> Self {
+        Self { link, lane, rest: Payload::default(), has_ended: false }
     }
 }
 
@@ -82,7 +85,7 @@ impl HttpBody for ReplyPackets {
             return Poll::Ready(None);
         }
         if self.rest.is_empty() {
-            let Some(packet) = ready!(self.link.poll_packet(cx)) else {
+            let Some(packet) = ready!(self.link.poll_packet(self.lane, cx)) else {
                 self.has_ended = true;
                 let status = HeaderMap::from_iter([(Status::GRPC_STATUS, HeaderValue::from_static("0"))]);
                 return Poll::Ready(Some(Ok(Frame::trailers(status))));
@@ -133,6 +136,42 @@ impl IncomingPackets {
             }
         }
         self.messages.next_message().map_err(|_| INVALID)
+    }
+}
+
+/// The response bodies of a link session.
+pub(super) struct IncomingLanes {
+    /// The lanes that have not ended. The first one is polled first.
+    open: Vec<(Lane, IncomingPackets)>,
+}
+
+impl IncomingLanes {
+    pub(super) fn new(main: IncomingPackets, bulk: Option<IncomingPackets>) -> Self {
+        let bulk = bulk.map(|bulk| (Lane::Bulk, bulk));
+        Self { open: [(Lane::Main, main)].into_iter().chain(bulk).collect() }
+    }
+
+    /// Returns `true` if a lane has not ended yet.
+    pub(super) fn is_open(&self) -> bool {
+        !self.open.is_empty()
+    }
+
+    /// Like [`IncomingPackets::next`], for whichever lane is ready. Neither lane can starve the other.
+    pub(super) async fn next(&mut self) -> (Lane, Result<Option<Bytes>, &'static str>) {
+        let (index, packet) = poll_fn(|cx| {
+            let mut polled =
+                self.open.iter_mut().map(|(_, packets)| pin!(packets.next()).poll(cx)).enumerate();
+            let ready = polled.find(|(_, packet)| packet.is_ready());
+            ready.map_or(Poll::Pending, |(index, packet)| packet.map(|packet| (index, packet)))
+        })
+        .await;
+        let lane = self.open[index].0;
+        if packet.is_err() {
+            self.open.remove(index);
+        } else {
+            self.open[index..].rotate_left(1);
+        }
+        (lane, packet)
     }
 }
 

@@ -5,7 +5,7 @@ use rollcall_session::Assembly;
 use slab::Slab;
 use tokio::time::Instant;
 
-use super::hints;
+use super::{hints, lanes::Lane};
 use crate::model::{
     delivery::{DeliveryResult, DeviceReply, OnLoss, ReplyTo},
     outcome::{Failure, Outcome, Reason},
@@ -37,6 +37,8 @@ pub(crate) struct PendingCall {
     call_id: u64,
     pub(crate) sent: SentCall,
     pub(crate) waiter: ReplyTo,
+    /// The lane of the call's payload.
+    pub(super) lane: Lane,
     /// Set once the transport has taken the call's first frame. From then on, the holder may have
     /// state for the call.
     pub(crate) frame_sent: bool,
@@ -74,6 +76,11 @@ impl PendingCall {
         self.call_id
     }
 
+    /// Returns a lane on which a cancel frame cannot overtake the call.
+    pub(super) fn cancel_lane(&self) -> Lane {
+        if self.delivered { Lane::Main } else { self.lane }
+    }
+
     fn outlives_its_link(&self) -> bool {
         self.payload_sent && self.sent.on_loss == OnLoss::Wait && self.sent.target.session.is_some()
     }
@@ -104,7 +111,7 @@ pub(crate) type SettledResult = (ReplyTo, DeliveryResult);
 impl PendingCalls {
     /// Adds a call and returns its ID. The ID consists of the high 32 bits of `draw` and, in the
     /// low 32 bits, the slab key. The high bits of `draw` must differ from those of recent calls.
-    pub(crate) fn insert(&mut self, draw: u64, waiter: ReplyTo, sent: SentCall) -> u64 {
+    pub(super) fn insert(&mut self, draw: u64, lane: Lane, waiter: ReplyTo, sent: SentCall) -> u64 {
         let vacant = self.entries.vacant_entry();
         // The ID 0 is reserved for frames that do not belong to a call.
         let call_id = (draw >> 32).max(1) << 32 | vacant.key() as u64;
@@ -112,6 +119,7 @@ impl PendingCalls {
             call_id,
             sent,
             waiter,
+            lane,
             frame_sent: false,
             payload_sent: false,
             delivered: false,

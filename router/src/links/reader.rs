@@ -1,4 +1,4 @@
-//! The holder's read loop for a link. Frames are processed in order, and each call is handed to its
+//! The holder's read loop for one lane of a link. Frames are processed in order, and each call is handed to its
 //! device before the next frame is parsed.
 
 use std::sync::Arc;
@@ -17,8 +17,10 @@ use super::{
     dialer::CUT_OFF,
     frames::{self, RawFrame, call::ForwardedCall, field},
     inbound::{InboundLink, PartialCall, ReceivedMessage},
+    lanes::Lane,
     link_delay::LinkDelay,
     packets::IncomingPackets,
+    pairing::LinkKey,
     peer_call::{ArrivedFrame, PeerCall},
     service::LinkServer,
     wire,
@@ -30,6 +32,9 @@ pub(super) struct LinkReader<R> {
     pub(super) link: Arc<InboundLink>,
     /// The node that opened the link.
     pub(super) source: NodeId,
+    pub(super) lane: Lane,
+    /// Set if the link has two lanes.
+    pub(super) key: Option<LinkKey>,
 }
 
 impl<R: Registrar> LinkReader<R> {
@@ -38,12 +43,16 @@ impl<R: Registrar> LinkReader<R> {
     pub(super) async fn run(self, mut packets: IncomingPackets) {
         let mut link_delay = LinkDelay::new(Instant::now());
         let mut next_report = Instant::now();
+        let timeout = match self.lane {
+            Lane::Main => limits::LINK_DEAD,
+            Lane::Bulk => limits::BULK_LANE_DEAD,
+        };
         let broken = loop {
             let packet = tokio::select! {
                 // Polling packets first cannot starve `over`, because packets soon stop on a closed
                 // link.
                 biased;
-                packet = tokio::time::timeout(limits::LINK_DEAD, packets.next()) => packet,
+                packet = tokio::time::timeout(timeout, packets.next()) => packet,
                 () = self.link.over.notified() => break "transport closed",
             };
             match packet {
@@ -55,7 +64,9 @@ impl<R: Registrar> LinkReader<R> {
                     {
                         break broken;
                     }
-                    if now >= next_report {
+                    if self.lane == Lane::Bulk {
+                        self.link.report_bulk_progress(now);
+                    } else if now >= next_report {
                         next_report =
                             self.link.report_progress(wire::beat(&self.server.sessions.table.context), now);
                     }
@@ -64,8 +75,9 @@ impl<R: Registrar> LinkReader<R> {
                 Err(_elapsed) => break "heartbeat timeout",
             }
         };
-        tracing::debug!(reason = broken, "inbound link closed");
-        let Self { server, link, .. } = self;
+        tracing::debug!(reason = broken, lane = ?self.lane, "inbound link closed");
+        let Self { server, link, key, .. } = self;
+        key.into_iter().for_each(|key| server.pairing.forget(key));
         link.close();
         let window = server.sessions.table.context.config.resume_window;
         drop(server);
@@ -92,7 +104,7 @@ impl<R: Registrar> LinkReader<R> {
                 Ok(())
             }
             field::CHUNK => {
-                let whole = self.link.chunk(call_id, frames::read_chunk(packet, contents)?)?;
+                let whole = self.link.chunk(self.lane, call_id, frames::read_chunk(packet, contents)?)?;
                 let Some(PartialCall { contents, assembly, since }) = whole.map(|whole| *whole) else {
                     return Ok(());
                 };
@@ -113,8 +125,8 @@ impl<R: Registrar> LinkReader<R> {
             let usual: Bytes = frame.encode_to_vec().into();
             return self.frame(&usual, &usual, since, now);
         }
-        let LinkServer { sessions, late_results, peers } = &self.server;
-        match self.link.received(frame, wire::beat(&sessions.table.context), now)? {
+        let LinkServer { sessions, late_results, peers, .. } = &self.server;
+        match self.link.received(self.lane, frame, wire::beat(&sessions.table.context), now)? {
             Some(ReceivedMessage::Replay(replayed)) => {
                 let through = peers.get(self.source).map(|peer| peer.name.clone());
                 late_results.arrived(*replayed, &through.unwrap_or_default());

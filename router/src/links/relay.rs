@@ -64,7 +64,8 @@ impl<R: Registrar> Detour<R> {
 /// Passes a link's `request` on to the holder at `address`, and returns the holder's response.
 pub(super) async fn pass_on(connector: Connector, address: String, request: Request<Body>) -> Response<Body> {
     let (head, packets) = request.into_parts();
-    let headers = [wire::CLUSTER_ID, wire::SOURCE_ID, wire::TARGET_ID, wire::PROBES];
+    let headers =
+        [wire::CLUSTER_ID, wire::SOURCE_ID, wire::TARGET_ID, wire::PROBES, wire::MAIN_LANE, wire::BULK_LANE];
     let headers =
         headers.into_iter().filter_map(|name| Some((name, head.headers.get(name)?.clone()))).collect();
     let opened =

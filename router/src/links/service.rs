@@ -33,8 +33,10 @@ use tonic::{
 use super::{
     dialer::CUT_OFF,
     inbound::InboundLink,
+    lanes::Lane,
     late_results::LateResults,
     packets::{IncomingPackets, ReplyPackets},
+    pairing::Pairing,
     peers::Peers,
     reader::LinkReader,
     relay, wire,
@@ -46,6 +48,7 @@ pub struct LinkServer<R> {
     pub(crate) sessions: Arc<DeviceSessions<R>>,
     pub(crate) late_results: Arc<LateResults<R>>,
     pub(crate) peers: Arc<Peers<R>>,
+    pub(crate) pairing: Arc<Pairing>,
 }
 
 impl<R> Clone for LinkServer<R> {
@@ -54,6 +57,7 @@ impl<R> Clone for LinkServer<R> {
             sessions: Arc::clone(&self.sessions),
             late_results: Arc::clone(&self.late_results),
             peers: Arc::clone(&self.peers),
+            pairing: Arc::clone(&self.pairing),
         }
     }
 }
@@ -92,19 +96,34 @@ enum Route {
 
 impl<R: Registrar> LinkServer<R> {
     fn link(&self, request: Request<Body>) -> Response<Body> {
+        let (head, packets) = request.into_parts();
+        let source = node_id(&head.headers, wire::SOURCE_ID);
+        let lane = if head.headers.contains_key(wire::BULK_LANE) { Lane::Bulk } else { Lane::Main };
+        let key = number(&head.headers, wire::lane_header(lane)).map(|id| (source, id));
+        let create = || self.new_link(head.headers.contains_key(wire::PROBES), key.is_some());
+        let link = key.map_or_else(create, |key| self.pairing.join(key, lane, create));
+        let reader = LinkReader { server: self.clone(), link: Arc::clone(&link), source, lane, key };
+        tokio::spawn(reader.run(IncomingPackets::new(packets)));
+        let mut response = Response::new(Body::new(ReplyPackets::new(link, lane)));
+        response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
+        response.headers_mut().insert(wire::PROBES, 1.into());
+        if let Some((_, id)) = key {
+            response.headers_mut().insert(wire::lane_header(lane), id.into());
+        }
+        response
+    }
+
+    fn new_link(&self, is_paced: bool, has_bulk_lane: bool) -> Arc<InboundLink> {
         let config = &self.sessions.table.context.config;
         let late = Arc::clone(&self.late_results) as Arc<dyn OtherNodes>;
         let link = Arc::new(InboundLink::new(config.node_name.clone(), config.max_payload_bytes, late));
-        if request.headers().contains_key(wire::PROBES) {
+        if is_paced {
             link.enable_pacing(Instant::now());
         }
-        let source = node_id(request.headers(), wire::SOURCE_ID);
-        let reader = LinkReader { server: self.clone(), link: Arc::clone(&link), source };
-        tokio::spawn(reader.run(IncomingPackets::new(request.into_body())));
-        let mut response = Response::new(Body::new(ReplyPackets::new(link)));
-        response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
-        response.headers_mut().insert(wire::PROBES, 1.into());
-        response
+        if has_bulk_lane {
+            link.add_bulk_lane(Instant::now());
+        }
+        link
     }
 
     /// Checks that the request comes from a node of this cluster and is addressed to this node.
@@ -149,6 +168,9 @@ impl<R: Registrar> LinkServer<R> {
 
 /// Returns the node ID in the header `name`, or 0 if the header is missing or invalid.
 fn node_id(metadata: &HeaderMap, name: &str) -> NodeId {
-    let given = metadata.get(name).and_then(|value| value.to_str().ok());
-    NodeId(given.and_then(|id| id.parse().ok()).unwrap_or_default())
+    NodeId(number(metadata, name).unwrap_or_default())
+}
+
+fn number(metadata: &HeaderMap, name: &str) -> Option<u64> {
+    metadata.get(name)?.to_str().ok()?.parse().ok()
 }

@@ -7,7 +7,7 @@ use rollcall_proto::{api, duration, peer};
 use rollcall_registry::model::ids::{DeviceKey, Epoch, Incarnation, NodeId};
 use rollcall_session::Payload;
 
-use super::late_results::FormerCallsQuery;
+use super::{lanes::Lane, late_results::FormerCallsQuery};
 use crate::{
     context::RouterContext,
     limits,
@@ -31,6 +31,18 @@ pub(crate) const TARGET_ID: &str = "rollcall-target-id";
 pub(crate) const RELAY_ID: &str = "rollcall-relay-id";
 /// Request and response header whose presence shows that the sender acknowledges probes.
 pub(crate) const PROBES: &str = "rollcall-link-probes";
+/// Request and response header of a link's main lane, with an ID that the origin chose for the link session.
+pub(crate) const MAIN_LANE: &str = "rollcall-main-lane";
+/// Like [`MAIN_LANE`], for the bulk lane.
+pub(crate) const BULK_LANE: &str = "rollcall-bulk-lane";
+
+/// Returns the header that identifies `lane`.
+pub(super) fn lane_header(lane: Lane) -> &'static str {
+    match lane {
+        Lane::Main => MAIN_LANE,
+        Lane::Bulk => BULK_LANE,
+    }
+}
 
 pub(crate) fn token_to_proto(token: CallToken) -> peer::CallToken {
     peer::CallToken { origin: token.origin.0, incarnation: token.incarnation.0, call: token.call }

@@ -145,6 +145,10 @@ impl LinkService for Holder {
         request: Request<Streaming<LinkRequest>>,
     ) -> Result<Response<Self::LinkStream>, Status> {
         let (answers, sent) = mpsc::channel(64);
+        // The holder does not confirm the lanes, so the router sends everything on the main one.
+        if request.metadata().contains_key("rollcall-bulk-lane") {
+            return Ok(Response::new(ReceiverStream::new(sent)));
+        }
         let link = Link { calls: request.into_inner(), answers, received_ids: Vec::new() };
         self.opened.send(link).await.map_err(|_| Status::unavailable("the fuzz run has ended"))?;
         let mut response = Response::new(ReceiverStream::new(sent));

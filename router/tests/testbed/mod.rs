@@ -29,7 +29,7 @@ use rollcall_registry::{
 use rollcall_router::{Call, Router, RouterConfig};
 use rollcall_testkit::proxy::{Proxy, ProxyMode};
 use tokio::{net::TcpListener, time::Instant};
-use tokio_stream::wrappers::TcpListenerStream;
+use tonic::transport::server::TcpIncoming;
 
 use registrar::{FakeRegistrar, Log, Replica};
 
@@ -201,7 +201,8 @@ impl Cluster {
 fn serve(router: &Router<FakeRegistrar>, listener: TcpListener) {
     let service = router.link_service();
     tokio::spawn(async move {
-        let incoming = TcpListenerStream::new(listener);
+        // With a paused clock, any timeout expires while Nagle's algorithm delays a segment.
+        let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
         let mut server = tonic::transport::Server::builder().initial_connection_window_size(8 * 1024 * 1024);
         server.add_service(service).serve_with_incoming(incoming).await.expect("link server failed");
     });

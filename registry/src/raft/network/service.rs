@@ -156,7 +156,7 @@ impl RaftService for RaftServer {
 /// Installs a snapshot from the leader with `vote`, and returns this node's vote. If the two are equal,
 /// the snapshot's entries are durable.
 ///
-/// openraft skips a snapshot of entries that it knows to be committed, and responds at once, although
+/// openraft skips a snapshot of entries that it knows to be committed, and responds immediately, although
 /// they may still be waiting for the disk. It acknowledges an append only after all earlier writes, so
 /// an empty one follows the snapshot.
 #[allow(clippy::result_large_err)]

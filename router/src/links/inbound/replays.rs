@@ -5,7 +5,10 @@ use rollcall_proto::peer::{LinkChunk, ReplayedAnswer, replayed_answer};
 use rollcall_session::{Assembled, Assembly, Payload};
 
 use super::{InboundLink, ReceivedMessage};
-use crate::{limits, links::wire};
+use crate::{
+    limits,
+    links::{lanes::Lane, pacing::Pacing, wire},
+};
 
 /// Replays whose chunks are still arriving.
 ///
@@ -54,11 +57,12 @@ impl InboundLink {
 
     pub(super) fn replay_chunk(
         &self,
+        lane: Lane,
         number: u64,
         chunk: LinkChunk,
     ) -> Result<Option<ReceivedMessage>, &'static str> {
         let mut state = self.state.lock();
-        state.outbox.pacing.chunk_received();
+        state.outboxes.pace(lane, Pacing::chunk_received);
         // Ignore chunks of a replay that was dropped.
         let Some((_, assembly, _)) = state.replays.arriving.get_mut(&number) else { return Ok(None) };
         match assembly.push(chunk.data, chunk.last) {

@@ -58,7 +58,7 @@ impl InboundLink {
         match answer {
             Ok(mut reply) => {
                 let payload = std::mem::take(&mut reply.payload);
-                state.outbox.push(call_id, None, Flow::OnCredit, payload, |first, into| {
+                state.outboxes.push(call_id, None, Flow::OnCredit, payload, |first, into| {
                     reply::write(call_id, group_calls, &reply, first, into);
                 });
             }
@@ -66,7 +66,7 @@ impl InboundLink {
                 let failure = wire::failure_to_proto(failure.on_node(self.node_name.as_str()));
                 let kind = Some(reply_frame::Kind::Failure(Box::new(failure)));
                 let frame = ReplyFrame { call_id, kind, group_calls, ..Default::default() };
-                state.outbox.push_message(call_id, &frame);
+                state.outboxes.main.push_message(call_id, &frame);
             }
         }
     }

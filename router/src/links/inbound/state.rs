@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::{deliveries::DeliveryReport, replays::Replays};
 use crate::{
-    limits, links::outbox::Outbox, model::call_token::CallToken, placement::group_load::GroupLoad,
+    limits, links::lanes::Outboxes, model::call_token::CallToken, placement::group_load::GroupLoad,
     sessions::ticket::Ticket,
 };
 
@@ -48,7 +48,7 @@ pub(super) struct State {
     /// When the last heartbeat was queued or, before that, when the first data arrived.
     pub(super) last_beat: Option<Instant>,
     pub(super) replays: Replays,
-    pub(super) outbox: Outbox,
+    pub(super) outboxes: Outboxes,
     /// Flow control for incoming chunked payloads.
     pub(super) credit: ReceiveCredit<u64>,
     pub(super) waker: Option<Waker>,
@@ -63,7 +63,7 @@ impl State {
             unreported: Vec::new(),
             last_beat: None,
             replays: Replays::default(),
-            outbox: Outbox::new(),
+            outboxes: Outboxes::new(),
             credit: ReceiveCredit::new(limits::LINK_CREDIT_BYTES),
             waker: None,
             closed: false,
@@ -92,11 +92,11 @@ impl State {
 
     /// Queues a control frame, which is sent ahead of all other frames.
     pub(super) fn push_control(&mut self, call_id: u64, kind: reply_frame::Kind) {
-        self.outbox.push_control(&ReplyFrame { call_id, kind: Some(kind), ..Default::default() });
+        self.outboxes.main.push_control(&ReplyFrame { call_id, kind: Some(kind), ..Default::default() });
     }
 
     /// Takes the writer's waker if there is anything to send.
     pub(super) fn waker_if_due(&mut self) -> Option<Waker> {
-        if self.outbox.is_idle() { None } else { self.waker.take() }
+        if self.outboxes.main.is_idle() { None } else { self.waker.take() }
     }
 }

@@ -37,7 +37,7 @@ fn link_with_postponed_call() -> InboundLink {
 
 /// Returns the outcome of the failure in the link's next packet.
 fn outcome(link: &InboundLink) -> Outcome {
-    let Poll::Ready(Some(packet)) = link.poll_packet(&Context::from_waker(Waker::noop())) else {
+    let Poll::Ready(Some(packet)) = link.poll_packet(Lane::Main, &Context::from_waker(Waker::noop())) else {
         panic!("expected a pending packet");
     };
     match LinkResponse::decode(message_of(packet)).expect("failed to decode the packet").frames.remove(0).kind
@@ -119,8 +119,8 @@ fn arriving_replays_are_limited_by_their_total_size() {
             assert!(link.replay(number, ReplayedAnswer { answer, ..Default::default() }).is_none());
         }
         let rest = LinkChunk { data: vec![7; payload_bytes as usize].into(), last: true };
-        let completed =
-            numbers.filter(|number| matches!(link.replay_chunk(*number, rest.clone()), Ok(Some(_))));
+        let completed = numbers
+            .filter(|number| matches!(link.replay_chunk(Lane::Main, *number, rest.clone()), Ok(Some(_))));
         assert_eq!(completed.count(), accepted);
     }
 }

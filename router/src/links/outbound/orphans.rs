@@ -100,7 +100,11 @@ impl OutboundLink {
                 return Some(answer);
             };
             if pending.frame_sent && pending.orphaned.is_none() {
-                state.send_cancel(token.call, CancelForward { deadline: false, answered: true });
+                state.send_cancel(
+                    token.call,
+                    pending.cancel_lane(),
+                    CancelForward { deadline: false, answered: true },
+                );
             }
             answers.push(pending.waiter, answer);
             state.waker.take()

@@ -28,7 +28,7 @@ impl OutboundLink {
         let waker = {
             let mut state = self.state.lock();
             let bytes = replayed.answer.as_ref().map_or(0, |reply| reply.payload.len());
-            if state.session == 0 || !self.is_up() || state.outbox.is_full(bytes) {
+            if state.session == 0 || !self.is_up() || state.outboxes.is_full(bytes) {
                 return Some(replayed);
             }
             state.replays = state.replays.wrapping_add(1);
@@ -38,14 +38,14 @@ impl OutboundLink {
                 Ok(mut reply) => {
                     let payload = std::mem::take(&mut reply.payload);
                     // Bypass flow control, because the receiver does not grant credit for replays.
-                    state.outbox.push(number, None, Flow::Free, payload, |first, into| {
+                    state.outboxes.push(number, None, Flow::Free, payload, |first, into| {
                         reply::write_replay(number, (token, &device, epoch), &reply, first, into);
                     });
                 }
                 Err(failure) => {
                     let replay = wire::failed_replay(token, &device, epoch, failure);
                     let kind = Some(call_frame::Kind::Replay(replay));
-                    state.outbox.push_message(number, &CallFrame { call_id: number, kind });
+                    state.outboxes.main.push_message(number, &CallFrame { call_id: number, kind });
                 }
             }
             state.waker.take()
@@ -72,7 +72,7 @@ impl OutboundLink {
             if state.session == 0 {
                 return;
             }
-            state.outbox.push_control(&frame);
+            state.outboxes.main.push_control(&frame);
             self.load.store(state.load(), Ordering::Relaxed);
             state.waker.take()
         };

@@ -11,7 +11,9 @@ use super::{OutboundLink, wake};
 use crate::{
     links::{
         frames::{self, RawFrame, field, reply},
+        lanes::Lane,
         outbound_state::FrameStatus,
+        pacing::Pacing,
         pending::SettledResults,
         wire,
     },
@@ -29,8 +31,12 @@ pub(crate) struct FrameCounts {
 
 impl OutboundLink {
     /// Records that data has arrived from the holder, even if only a part of a packet.
-    pub(crate) fn note_progress(&self, now: Instant) {
-        self.state.lock().last_received = now;
+    pub(crate) fn note_progress(&self, lane: Lane, now: Instant) {
+        let mut state = self.state.lock();
+        match lane {
+            Lane::Main => state.last_received = now,
+            Lane::Bulk => state.bulk_received = Some(now),
+        }
     }
 
     /// Processes a packet received at `now`. The lock is taken per frame, so other tasks can send
@@ -38,11 +44,16 @@ impl OutboundLink {
     ///
     /// # Errors
     /// Returns a description of the protocol violation. The link must then be closed.
-    pub(crate) fn received(&self, packet: &Bytes, now: Instant) -> Result<FrameCounts, &'static str> {
+    pub(crate) fn received(
+        &self,
+        lane: Lane,
+        packet: &Bytes,
+        now: Instant,
+    ) -> Result<FrameCounts, &'static str> {
         let mut received = FrameCounts::default();
-        self.note_progress(now);
+        self.note_progress(lane, now);
         let checked = frames::frames(packet).try_for_each(|frame| {
-            match self.reply_frame(packet, frame?, now)? {
+            match self.reply_frame(lane, packet, frame?, now)? {
                 FrameStatus::Expected => {}
                 FrameStatus::Late => received.late += 1,
                 FrameStatus::Picked => received.picked += 1,
@@ -59,17 +70,27 @@ impl OutboundLink {
         checked.map(|()| received)
     }
 
-    fn reply_frame(&self, packet: &Bytes, frame: &[u8], now: Instant) -> Result<FrameStatus, &'static str> {
+    fn reply_frame(
+        &self,
+        lane: Lane,
+        packet: &Bytes,
+        frame: &[u8],
+        now: Instant,
+    ) -> Result<FrameStatus, &'static str> {
         let RawFrame { call_id, kind, contents, group_calls } = RawFrame::read(frame)?;
         match kind {
             field::REPLY => self.reply(call_id, reply::read(packet, contents)?, group_calls, now),
             field::CHUNK => {
                 let (chunk, mut answers) = (frames::read_chunk(packet, contents)?, SettledResults::default());
-                let status = self.state.lock().continue_reply(call_id, chunk, &mut answers);
+                let status = {
+                    let mut state = self.state.lock();
+                    state.outboxes.pace(lane, Pacing::chunk_received);
+                    state.continue_reply(call_id, chunk, &mut answers)
+                };
                 answers.send();
                 status
             }
-            _ => self.rare_frame(frames::decode(frame)?, now),
+            _ => self.rare_frame(lane, frames::decode(frame)?, now),
         }
     }
 
@@ -94,7 +115,7 @@ impl OutboundLink {
         Ok(FrameStatus::Expected)
     }
 
-    fn rare_frame(&self, frame: ReplyFrame, now: Instant) -> Result<FrameStatus, &'static str> {
+    fn rare_frame(&self, lane: Lane, frame: ReplyFrame, now: Instant) -> Result<FrameStatus, &'static str> {
         let ReplyFrame { call_id, group_calls, kind, delivered_calls } = frame;
         let mut state = self.state.lock();
         match kind {
@@ -114,9 +135,13 @@ impl OutboundLink {
                     }
                 }
             }
-            Some(reply_frame::Kind::CreditBytes(bytes)) => state.outbox.add_credit(call_id, bytes),
-            Some(reply_frame::Kind::Probe(number)) => state.outbox.pacing.probe_received(number, now),
-            Some(reply_frame::Kind::Ack(ack)) => state.outbox.pacing.ack_received(ack, now),
+            Some(reply_frame::Kind::CreditBytes(bytes)) => state.outboxes.add_credit(call_id, bytes),
+            Some(reply_frame::Kind::Probe(number)) => {
+                state.outboxes.pace(lane, |pacing| pacing.probe_received(number, now))
+            }
+            Some(reply_frame::Kind::Ack(ack)) => {
+                state.outboxes.pace(lane, |pacing| pacing.ack_received(ack, now))
+            }
             Some(reply_frame::Kind::Picked(picked)) => return Ok(state.picked(call_id, picked)),
             // The frame has a valid but non-canonical encoding, with repeated fields. Re-encode it
             // so that the fast path can parse it.
@@ -124,7 +149,7 @@ impl OutboundLink {
                 drop(state);
                 let frame = ReplyFrame { call_id, group_calls, kind: Some(kind), ..Default::default() };
                 let usual: Bytes = frame.encode_to_vec().into();
-                return self.reply_frame(&usual, &usual, now);
+                return self.reply_frame(lane, &usual, &usual, now);
             }
             None => return Err("unknown frame type"),
         }

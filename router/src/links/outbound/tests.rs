@@ -1,13 +1,13 @@
 use prost::Message;
 use rollcall_proto::{
     fields::put_bytes,
-    peer::{ForwardReply, LinkResponse, ReplyFrame, reply_frame},
+    peer::{ForwardReply, LinkRequest, LinkResponse, ReplyFrame, reply_frame},
 };
 use rollcall_registry::model::ids::{DeviceKey, Epoch, Incarnation, LogIndex};
 
 use super::*;
 use crate::{
-    links::{frames::field, pending::CallTarget},
+    links::{frames::field, packets::message_of, pending::CallTarget},
     model::{
         call::Call,
         call_token::CallToken,
@@ -17,11 +17,19 @@ use crate::{
 
 /// Sends a call on an open link. Returns the call's ID and the receiver for its result.
 fn send(link: &Arc<OutboundLink>) -> (u64, tokio::sync::oneshot::Receiver<DeliveryResult>) {
+    send_payload(link, 0)
+}
+
+fn send_payload(
+    link: &Arc<OutboundLink>,
+    bytes: usize,
+) -> (u64, tokio::sync::oneshot::Receiver<DeliveryResult>) {
     let (waiter, answer) = tokio::sync::oneshot::channel();
     let target = CallTarget { device: DeviceKey::new("", "d"), session: None };
     let sent = SentCall { incarnation: Incarnation(1), target, on_loss: OnLoss::Wait, hint: None };
     let token = CallToken { origin: NodeId(1), incarnation: Incarnation(1), call: 1 };
-    let (call, queueing) = (Call::new("g", "a", "r"), Queueing::Allowed);
+    let (call, queueing) =
+        (Call { payload: vec![7; bytes].into(), ..Call::new("g", "a", "r") }, Queueing::Allowed);
     let (epoch, index) = (Epoch(0), LogIndex(1));
     let routed = RoutedCall {
         call: &call,
@@ -56,8 +64,11 @@ async fn duplicate_first_reply_frame_closes_link() {
         let reply = ForwardReply { payload_bytes: 9, ..ForwardReply::default() };
         LinkResponse { frames: vec![frame(call_id, reply)] }.encode_to_vec().into()
     };
-    assert!(link.received(&begins(), Instant::now()).is_ok());
-    assert_eq!(link.received(&begins(), Instant::now()).err(), Some("duplicate first frame of a reply"));
+    assert!(link.received(Lane::Main, &begins(), Instant::now()).is_ok());
+    assert_eq!(
+        link.received(Lane::Main, &begins(), Instant::now()).err(),
+        Some("duplicate first frame of a reply")
+    );
 }
 
 #[tokio::test]
@@ -69,7 +80,7 @@ async fn reply_split_within_one_frame_is_merged() {
     let both = [first.encode_to_vec(), second.encode_to_vec()].concat();
     let mut packet = Vec::new();
     put_bytes(field::FRAME, &both, &mut packet);
-    assert!(link.received(&packet.into(), Instant::now()).is_ok());
+    assert!(link.received(Lane::Main, &packet.into(), Instant::now()).is_ok());
     let reply = answer.await.expect("result should be delivered").expect("call should succeed");
     assert_eq!((reply.device_id.as_str(), reply.epoch), ("d", Epoch(7)));
 }
@@ -95,7 +106,7 @@ async fn closing_link_ends_its_idle_request_body() {
     for close in closers {
         let link = open_link();
         let of_body = Arc::clone(&link);
-        let body = tokio::spawn(std::future::poll_fn(move |cx| of_body.poll_packet(1, cx)));
+        let body = tokio::spawn(std::future::poll_fn(move |cx| of_body.poll_packet(1, Lane::Main, cx)));
         tokio::task::yield_now().await;
         assert!(!body.is_finished());
         close(&link);
@@ -113,11 +124,64 @@ async fn delivered_call_is_blamed_on_its_device_unless_the_link_delays_the_reply
         ReplyFrame { kind: beat, delivered_calls: vec![running, replying, cut_off], ..Default::default() },
         frame(replying, ForwardReply { payload_bytes: 9, ..ForwardReply::default() }),
     ];
-    assert!(link.received(&LinkResponse { frames }.encode_to_vec().into(), Instant::now()).is_ok());
+    assert!(
+        link.received(Lane::Main, &LinkResponse { frames }.encode_to_vec().into(), Instant::now()).is_ok()
+    );
     assert_eq!(link.give_up(undelivered).stage, Some(Stage::Forward));
     assert_eq!(link.give_up(running).stage, Some(Stage::Device));
     assert_eq!(link.give_up(replying).stage, Some(Stage::Forward));
     tokio::time::advance(limits::LINK_SILENT).await;
     link.tick(LinkBeat::default(), Duration::ZERO);
     assert_eq!(link.give_up(cut_off).stage, Some(Stage::Forward));
+}
+
+fn poll(link: &OutboundLink, session: u64, lane: Lane) -> Poll<Option<Payload>> {
+    link.poll_packet(session, lane, &Context::from_waker(Waker::noop()))
+}
+
+/// Takes all packets of `lane`, and returns the number of cancel frames in them.
+fn cancels(link: &OutboundLink, lane: Lane) -> usize {
+    let mut frames = Vec::new();
+    // A short packet is returned only by the second poll.
+    while let Poll::Ready(Some(packet)) =
+        [poll; 2].iter().map(|poll| poll(link, 1, lane)).find(Poll::is_ready).unwrap_or(Poll::Pending)
+    {
+        frames.extend(LinkRequest::decode(message_of(packet)).expect("failed to decode the packet").frames);
+    }
+    frames.iter().filter(|frame| matches!(frame.kind, Some(call_frame::Kind::Cancel(_)))).count()
+}
+
+#[tokio::test]
+async fn cancel_follows_a_large_call_until_its_delivery_is_confirmed() {
+    for (delivered, expected) in [(false, [0, 1]), (true, [1, 0])] {
+        let link = Arc::new(OutboundLink::new(NodeId(1)));
+        link.add_bulk_lane(Instant::now());
+        link.opened();
+        let (call_id, _answer) = send_payload(&link, limits::CHUNK_BYTES + 1);
+        assert_eq!(cancels(&link, Lane::Bulk), 0);
+        let kind = Some(reply_frame::Kind::Beat(LinkBeat::default()));
+        let delivered_calls = Vec::from_iter(delivered.then_some(call_id));
+        let frames = vec![ReplyFrame { kind, delivered_calls, ..Default::default() }];
+        assert!(
+            link.received(Lane::Main, &LinkResponse { frames }.encode_to_vec().into(), Instant::now())
+                .is_ok()
+        );
+        link.cancel(call_id, CancelReason::Cancelled);
+        assert_eq!([Lane::Main, Lane::Bulk].map(|lane| cancels(&link, lane)), expected);
+    }
+}
+
+#[tokio::test]
+async fn lanes_of_a_failed_dial_and_an_unconfirmed_bulk_lane_end() {
+    let link = Arc::new(OutboundLink::new(NodeId(1)));
+    let has_ended = |session| {
+        [Lane::Main, Lane::Bulk].map(|lane| matches!(poll(&link, session, lane), Poll::Ready(None)))
+    };
+    let failed = link.next_session();
+    assert_eq!(has_ended(failed), [false, false]);
+    link.dial_failed();
+    let next = link.next_session();
+    assert_eq!((has_ended(failed), has_ended(next)), ([true, true], [false, false]));
+    link.opened();
+    assert_eq!(has_ended(next), [false, true]);
 }

@@ -27,7 +27,7 @@ fn pending(state: &mut State) -> u64 {
         on_loss: OnLoss::Wait,
         hint: None,
     };
-    state.pending.insert(0, ReplyTo::Caller(tokio::sync::oneshot::channel().0), sent)
+    state.pending.insert(0, Lane::Main, ReplyTo::Caller(tokio::sync::oneshot::channel().0), sent)
 }
 
 /// Queues the frame for `call` in the outbox.
@@ -46,7 +46,7 @@ fn push(state: &mut State, call_id: u64, call: &Call) {
         avoided: &[],
     };
     let payload = call.payload.clone().into();
-    state.outbox.push(call_id, Some(call.deadline), Flow::OnCredit, payload, |first, into| {
+    state.outboxes.push(call_id, Some(call.deadline), Flow::OnCredit, payload, |first, into| {
         frames::call::write(call_id, &routed, first, into);
     });
 }
@@ -119,7 +119,7 @@ fn call_ended_while_queued_is_not_sent() {
     calls[..3].iter().for_each(|call_id| drop(state.remove(*call_id)));
     let sent: Vec<u64> = sent(&mut state, Instant::now()).iter().map(|frame| frame.call_id).collect();
     assert_eq!(sent, calls[3..]);
-    assert!(!state.outbox.is_full(limits::LINK_QUEUE_BYTES), "ended calls should not occupy the outbox");
+    assert!(!state.outboxes.is_full(limits::LINK_QUEUE_BYTES), "ended calls should not occupy the outbox");
     let none = state.take_packet(Instant::now());
     assert!(none.is_none());
 }
