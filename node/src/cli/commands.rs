@@ -25,7 +25,7 @@ use super::{
     exit::Exit,
     format,
     output::{self, Format, Output},
-    pages,
+    overload, pages,
     payload_args::PayloadArgs,
 };
 
@@ -406,7 +406,8 @@ impl List {
         let mut client = self.common.client().await?;
         let Filter { group, device, command_key: key, namespace } = self.filter;
         let request = CountCommandsRequest { namespace, group, device_id: device, key, min_index: 0 };
-        let counts = client.count_commands(request).await?.into_inner();
+        let counts =
+            overload::retry(async || client.count_commands(request.clone()).await).await?.into_inner();
         match form {
             Format::Json => output::print_json(&counts_as_json(&counts))?,
             Format::Text => {

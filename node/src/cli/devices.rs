@@ -37,7 +37,7 @@ use super::{
     devices_edit::{Create, Policy, Update},
     format,
     output::{self, Format, Output},
-    reopen,
+    overload, reopen,
 };
 
 /// Examples shown in `--help`.
@@ -381,7 +381,8 @@ impl Watch {
             device_id: self.device.clone(),
             after,
         };
-        Ok(self.common.client().await?.watch_devices(request).await?.into_inner())
+        let mut client = self.common.client().await?;
+        Ok(overload::retry(async || client.watch_devices(request.clone()).await).await?.into_inner())
     }
 }
 

@@ -20,7 +20,7 @@ use super::{
     devices::Common,
     format,
     output::{self, Format},
-    reopen,
+    overload, reopen,
 };
 
 /// Examples shown in `--help`.
@@ -107,7 +107,7 @@ impl Events {
             queue: self.queue.clone(),
             announce_end: true,
         };
-        Ok(client.subscribe_events(request).await?.into_inner())
+        Ok(overload::retry(async || client.subscribe_events(request.clone()).await).await?.into_inner())
     }
 }
 

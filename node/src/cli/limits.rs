@@ -48,6 +48,11 @@ pub(super) const ADVICE_NAMES_SHOWN: usize = 8;
 pub(super) const BATCH_IN_FLIGHT: usize = 32;
 /// How long such a command retries one change that a node asks it to retry.
 pub(super) const BATCH_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a command repeats a read that an overloaded node refuses.
+pub(super) const OVERLOAD_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The shortest delay before such a retry. It doubles with each refusal, up to the maximum.
+pub(super) const OVERLOAD_BACKOFF_MIN: Duration = Duration::from_millis(100);
+pub(super) const OVERLOAD_BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// How often `rollcall devices label` tries to update a record that others keep changing.
 pub(super) const LABEL_ATTEMPTS: u32 = 10;
 /// The maximum size of an imported file, which is enough for about a million rows.

@@ -47,6 +47,7 @@ mod log;
 mod login;
 mod nodes;
 mod output;
+mod overload;
 mod pages;
 mod payload_args;
 mod permissions;

@@ -2,7 +2,7 @@
 
 use rollcall_server::limits::MAX_PAGE_SIZE;
 
-use super::CliError;
+use super::{CliError, overload};
 
 /// Returns the page size to request when at most `limit` items are wanted.
 pub(super) fn size(limit: Option<usize>) -> i32 {
@@ -10,11 +10,25 @@ pub(super) fn size(limit: Option<usize>) -> i32 {
 }
 
 /// Reads all items, up to `limit`. `ask` takes a page token and returns that page's items and the
-/// next page's token.
+/// next page's token. A page that an overloaded node refuses is requested again.
+///
+/// # Errors
+/// Returns the first other error from `ask`, or the refusal if it persists.
+pub(super) async fn read<T>(
+    limit: Option<usize>,
+    mut ask: impl AsyncFnMut(String) -> Result<(Vec<T>, String), CliError>,
+) -> Result<Vec<T>, CliError> {
+    read_without_retries(limit, async |page_token: String| {
+        overload::retry(async || ask(page_token.clone()).await).await
+    })
+    .await
+}
+
+/// Like [`read`], for optional information that is not worth waiting for.
 ///
 /// # Errors
 /// Returns the first error from `ask`.
-pub(super) async fn read<T>(
+pub(super) async fn read_without_retries<T>(
     limit: Option<usize>,
     mut ask: impl AsyncFnMut(String) -> Result<(Vec<T>, String), CliError>,
 ) -> Result<Vec<T>, CliError> {

@@ -10,6 +10,7 @@ use serde_json::json;
 use super::{
     CliError, client,
     output::{self, Format, Output},
+    overload,
 };
 
 /// Examples shown in `--help`.
@@ -31,7 +32,8 @@ impl Usage {
     pub(super) async fn run(self) -> Result<(), CliError> {
         let mut client = RegistryServiceClient::new(self.nodes.connect().await?);
         let request = GetNamespaceUsageRequest { namespace: self.namespace.clone() };
-        let usage = client.get_namespace_usage(request).await?.into_inner();
+        let usage =
+            overload::retry(async || client.get_namespace_usage(request.clone()).await).await?.into_inner();
         match self.output.output {
             Format::Json => {
                 let resources = usage.resources.iter().map(|ResourceUsage { resource, used, limit, quota, per_node }| {

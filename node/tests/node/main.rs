@@ -19,6 +19,7 @@ mod invoke_stream;
 mod logs;
 mod names;
 mod outcomes;
+mod overload;
 mod policies;
 mod ports;
 mod records;

@@ -78,7 +78,7 @@ impl Names {
             page_size: pages::size(None),
             ..ListGroupsRequest::default()
         };
-        let groups = pages::read(Some(ADVICE_NAMES), async |page_token| {
+        let groups = pages::read_without_retries(Some(ADVICE_NAMES), async |page_token| {
             let request = ListGroupsRequest { page_token, ..request.clone() };
             let page = self.client.clone().list_groups(request).await?.into_inner();
             Ok((page.groups.into_iter().map(|group| group.name).collect(), page.next_page_token))
@@ -215,7 +215,7 @@ impl Names {
             page_size: pages::size(Some(limit)),
             ..ListDevicesRequest::default()
         };
-        let devices = pages::read(Some(limit), async |page_token| {
+        let devices = pages::read_without_retries(Some(limit), async |page_token| {
             let request = ListDevicesRequest { page_token, ..request.clone() };
             let page = self.client.clone().list_devices(request).await?.into_inner();
             Ok((page.devices, page.next_page_token))
