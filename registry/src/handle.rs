@@ -150,6 +150,10 @@ pub trait Registrar: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Reports that links have delivered `bytes` of large payloads to or from this node. The node does not
+    /// blame its network for the delays that they cause.
+    fn record_transfer(&self, _bytes: u64) {}
+
     /// Waits until this node has applied `index`.
     ///
     /// # Errors

@@ -437,6 +437,9 @@ pub const PROBE_BUSY_CHECK: Duration = Duration::from_millis(50);
 /// If that timer is this late, the interval is not blamed on the network. A probe passes through
 /// several tasks, whose delays together must stay below [`PROBE_LATE`].
 pub const PROBE_BUSY_LAG: Duration = Duration::from_millis(20);
+/// While its links deliver data at this rate, a node does not blame its network for late probes. It is half
+/// of the slowest supported bandwidth, and far more than TCP achieves at 30% packet loss.
+pub const TRANSFER_BYTES_PER_SECOND: u64 = 64_000;
 /// A path is faulty at this many late probes, of the 30 in a [`FLAP_WINDOW`]. That takes about five
 /// seconds at 30% packet loss, and is rare below 5%.
 pub const PATH_FAULTY_PENALTY: usize = 5;

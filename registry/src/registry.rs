@@ -362,6 +362,12 @@ impl Registrar for Registry {
         self.inner.health.with_peers(|peers, now| peers.relays_to(node, now))
     }
 
+    fn record_transfer(&self, bytes: u64) {
+        if bytes > 0 {
+            self.inner.health.with_peers(|peers, now| peers.record_transfer(bytes, now));
+        }
+    }
+
     async fn wait_applied(&self, index: LogIndex, timeout: Duration) -> Result<(), ReadError> {
         self.inner.observers.wait_applied(index, timeout).await
     }

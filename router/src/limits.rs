@@ -415,11 +415,11 @@ pub const LINK_SILENT: Duration = Duration::from_millis(750);
 pub const LINK_DEAD: Duration = Duration::from_secs(3);
 /// The origin sends a packet on a bulk lane at least this often, and the holder responds.
 pub const BULK_LANE_KEEPALIVE: Duration = Duration::from_millis(500);
-/// Calls prefer another link if a bulk lane has received nothing for this long.
-pub const BULK_LANE_SILENT: Duration = Duration::from_millis(1_500);
-/// A link is considered broken if its bulk lane has received nothing for this long. The main lane detects
-/// a failed peer, so this timeout can allow for TCP's retransmissions after a path has slowed down.
-pub const BULK_LANE_DEAD: Duration = Duration::from_secs(10);
+/// Calls prefer another link if one lane has received nothing for this long.
+pub const LANE_SILENT: Duration = Duration::from_millis(1_500);
+/// A link is considered broken if one lane has received nothing for this long. The other lane shows that the
+/// peer is running, so this timeout can allow for TCP's retransmissions after a path has slowed down.
+pub const LANE_DEAD: Duration = Duration::from_secs(10);
 /// Timeout for dialling a peer.
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout doubles up to this value while dials time out. Opening a link with TLS takes four
@@ -544,6 +544,6 @@ const _: () = assert!(LIVENESS_TIMEOUT.as_secs() < PEER_LIVENESS_TIMEOUT.as_secs
 const _: () = assert!(MIN_RETRY_AFTER.as_millis() < MAX_RETRY_AFTER.as_millis());
 const _: () = assert!(LINK_HEARTBEAT.as_millis() * 3 <= LINK_SILENT.as_millis());
 const _: () = assert!(LINK_SILENT.as_millis() < LINK_DEAD.as_millis());
-const _: () = assert!(BULK_LANE_KEEPALIVE.as_millis() * 3 <= BULK_LANE_SILENT.as_millis());
+const _: () = assert!(BULK_LANE_KEEPALIVE.as_millis() * 3 <= LANE_SILENT.as_millis());
 const _: () = assert!(BROADCAST_IN_FLIGHT <= MAX_BROADCAST_IN_FLIGHT);
 const _: () = assert!(BROADCAST_ID_BYTES <= u32::MAX as usize);

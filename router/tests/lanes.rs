@@ -196,7 +196,7 @@ async fn small_calls_pass_a_large_request_that_is_in_transit() {
 async fn calls_avoid_a_stalled_bulk_lane() {
     let mut setup = Setup::start(2).await;
     let large = setup.held_reply().await;
-    sleep(limits::BULK_LANE_SILENT + limits::BULK_LANE_KEEPALIVE).await;
+    sleep(limits::LANE_SILENT + limits::BULK_LANE_KEEPALIVE).await;
     let next = setup.call(Bytes::new());
     let call = setup.agent.next_call().await;
     setup.agent.answer(1, &call, vec![7; LARGE_BYTES].into()).await;
@@ -238,7 +238,7 @@ async fn large_reply_in_transit_arrives_after_the_main_lane_has_closed() {
 async fn idle_bulk_lane_keeps_its_link_open() {
     let Setup { cluster, agent, connections, .. } = Setup::start(1).await;
     let (_echo, opened) = (agent.echo(), connections.load(Relaxed));
-    sleep(limits::BULK_LANE_DEAD + limits::BULK_LANE_SILENT).await;
+    sleep(limits::LANE_DEAD + limits::LANE_SILENT).await;
     reply(invoke(cluster.router(1), Call { payload: vec![7; LARGE_BYTES].into(), ..call_to("d") })).await;
     assert_eq!(connections.load(Relaxed), opened, "a link was dialled again");
 }

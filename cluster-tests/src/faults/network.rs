@@ -156,15 +156,16 @@ impl Network {
         })
     }
 
-    /// Limits all traffic of a host to this rate in each direction, for as long as the network exists.
+    /// Limits all traffic of a host to this rate in each direction, with a queue of `queue_bytes`. The limit
+    /// replaces an earlier one, and lasts as long as the network.
     ///
     /// # Errors
     /// Fails if the kernel lacks the `tbf` queueing discipline.
-    pub fn limit_rate(&self, at: Ipv4Addr, bits_per_second: u32) -> anyhow::Result<()> {
+    pub fn limit_rate(&self, at: Ipv4Addr, bits_per_second: u32, queue_bytes: u32) -> anyhow::Result<()> {
         let (host, rate) = (self.host(at)?, format!("{bits_per_second}bit"));
-        let limit = ["root", "tbf", "rate", &rate, "burst", "1600", "limit", "64000"];
-        run("tc", &[&["qdisc", "add", "dev", &host.bridge_port], &limit[..]].concat())?;
-        run("tc", &[&["-n", &host.namespace, "qdisc", "add", "dev", "eth0"], &limit[..]].concat())
+        let limit = ["root", "tbf", "rate", &rate, "burst", "1600", "limit", &queue_bytes.to_string()];
+        run("tc", &[&["qdisc", "replace", "dev", &host.bridge_port], &limit[..]].concat())?;
+        run("tc", &[&["-n", &host.namespace, "qdisc", "replace", "dev", "eth0"], &limit[..]].concat())
     }
 
     /// Partitions the hosts in `one` from those in `other`, in both directions.
@@ -192,7 +193,8 @@ impl Network {
         self.hosts.iter().try_for_each(|host| within(&host.namespace, &["-F"]).map(drop))
     }
 
-    fn host(&self, at: Ipv4Addr) -> anyhow::Result<&Host> {
+    /// Returns the host with this address.
+    pub fn host(&self, at: Ipv4Addr) -> anyhow::Result<&Host> {
         let host = self.hosts.iter().find(|host| host.address == at);
         host.with_context(|| format!("{at} is not a host in this network"))
     }

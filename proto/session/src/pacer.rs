@@ -24,6 +24,7 @@ pub struct PacerProfile {
     initial_limit: u64,
     min_limit: u64,
     min_restart_delay: Duration,
+    max_probe_spacing: u64,
 }
 
 impl PacerProfile {
@@ -35,6 +36,7 @@ impl PacerProfile {
         initial_limit: 32 * 1024,
         min_limit: 16 * 1024,
         min_restart_delay: RESTART_DELAY,
+        max_probe_spacing: MAX_PROBE_SPACING,
     };
     /// For a link between nodes. The heartbeats of Raft and of other links share the path's queue, and
     /// time out in less than a second.
@@ -44,7 +46,11 @@ impl PacerProfile {
         initial_limit: 12 * 1024,
         min_limit: 4 * 1024,
         min_restart_delay: Duration::from_secs(1),
+        max_probe_spacing: MAX_PROBE_SPACING,
     };
+    /// For the connection that carries a link's large payloads. Its responses must show progress about once a
+    /// second, even just after the path has slowed down to 1 Mbit/s.
+    pub const NODE_BULK: Self = Self { max_probe_spacing: 64 * 1024, ..Self::NODE };
 
     /// Returns how long a probe may wait in queues on its way to the peer.
     fn allowed_delay(&self, round_trip: Duration) -> Duration {
@@ -181,6 +187,11 @@ impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
         (if is_known { self.probe_spacing() } else { MIN_PROBE_SPACING }) as usize
     }
 
+    /// Returns how many of the recorded bytes are known to have arrived.
+    pub fn delivered(&self) -> u64 {
+        self.delivered
+    }
+
     /// Returns when the oldest pending probe was sent.
     pub fn waiting_since(&self) -> Option<T> {
         self.probes.front().map(|probe| probe.at)
@@ -309,7 +320,7 @@ impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
     }
 
     fn probe_spacing(&self) -> u64 {
-        (self.limit / PROBES_PER_LIMIT).clamp(MIN_PROBE_SPACING, MAX_PROBE_SPACING)
+        (self.limit / PROBES_PER_LIMIT).clamp(MIN_PROBE_SPACING, self.profile.max_probe_spacing)
     }
 
     fn is_behind_payload(&self, probe: &Probe<T>) -> bool {

@@ -13,12 +13,13 @@
 //!
 //! These decisions only affect availability. Safety rests on Raft and the leases alone.
 //!
-//! `writes`, `path`, `peers`, `quiet` and `stall` hold the decision logic, and `raft::monitor` drives it.
+//! `writes`, `path`, `peers`, `quiet`, `stall` and `transfers` hold the decision logic, and `raft::monitor` drives it.
 
 pub(crate) mod path;
 pub(crate) mod peers;
 mod quiet;
 mod stall;
+mod transfers;
 pub(crate) mod writes;
 
 use std::{fmt, sync::Arc, time::Duration};

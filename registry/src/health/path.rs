@@ -58,6 +58,19 @@ impl Path {
         self.is_suspect = self.late >= PATH_AVOIDED_LATE_PROBES || (self.is_suspect && self.late > 0);
     }
 
+    /// Like [`Self::record_response`], but forgives the delays during a transfer that began at `since`.
+    pub(super) fn record_response_in_transfer(
+        &mut self,
+        time: ProbeTime,
+        since: BootInstant,
+        now: BootInstant,
+    ) {
+        if self.is_reachable(since) {
+            self.responded = Some(now);
+        }
+        self.record_response(ProbeTime { busy: time.round_trip, ..time }, now);
+    }
+
     pub(super) fn record_padded_probe(&mut self, is_lost: bool, now: BootInstant) {
         self.padded_lost =
             if is_lost && self.is_reachable(now) { self.padded_lost.saturating_add(1) } else { 0 };

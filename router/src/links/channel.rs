@@ -1,30 +1,20 @@
 //! Opens the transport for a link: an HTTP/2 connection, or a simulated channel in simulation
 //! tests.
 
-use std::future::poll_fn;
-
+use hyper::client::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use rollcall_transport::Connector;
-#[cfg(not(feature = "simulation"))]
-use tonic::transport::Channel;
 use tonic::{
     body::Body,
     codegen::{
-        Service, StdError,
-        http::{HeaderValue, Method, Request, Response, Uri, Version, header},
+        StdError,
+        http::{HeaderValue, Method, Request, Response, Uri, Version, header, uri::PathAndQuery},
     },
     metadata::GRPC_CONTENT_TYPE,
-    transport::{Endpoint, Error},
 };
-
-#[cfg(feature = "simulation")]
-pub(super) use rollcall_registry::simulation::PeerChannel as LinkChannel;
 
 use super::wire;
 use crate::limits;
-
-/// The transport of one link.
-#[cfg(not(feature = "simulation"))]
-pub(super) type LinkChannel = Channel;
 
 /// Connects to the peer at `address` and sends a link's request, with `metadata` as its headers.
 pub(super) async fn open(
@@ -33,7 +23,6 @@ pub(super) async fn open(
     metadata: Vec<(&'static str, HeaderValue)>,
     packets: Body,
 ) -> Result<Response<Body>, StdError> {
-    let mut channel = dial(connector, address).await?;
     let mut request = Request::new(packets);
     *request.method_mut() = Method::POST;
     *request.version_mut() = Version::HTTP_2;
@@ -44,23 +33,31 @@ pub(super) async fn open(
     for (name, value) in metadata {
         headers.insert(name, value);
     }
-    poll_fn(|cx| channel.poll_ready(cx)).await?;
-    let response = channel.call(request).await?;
-    Ok(response)
-}
-
-async fn dial(connector: &Connector, address: &str) -> Result<LinkChannel, Error> {
     #[cfg(feature = "simulation")]
     if rollcall_registry::simulation::is_on() {
-        return Ok(LinkChannel::Simulated(address.to_owned()));
+        let mut channel = rollcall_registry::simulation::PeerChannel::Simulated(address.to_owned());
+        return tonic::codegen::Service::call(&mut channel, request).await;
     }
-    let channel = Endpoint::from_shared(connector.url(address))?
+    let mut uri = connector.url(address).parse::<Uri>()?.into_parts();
+    uri.path_and_query = Some(PathAndQuery::from_static(wire::LINK_METHOD));
+    *request.uri_mut() = Uri::from_parts(uri)?;
+    let mut connection = connect(connector, request.uri()).await?;
+    Ok(connection.send_request(request).await?.map(Body::new))
+}
+
+/// Uses hyper directly, because tonic's channel buffers up to a megabyte. The pacer cannot hold back such
+/// data if the path slows down.
+async fn connect(connector: &Connector, uri: &Uri) -> Result<http2::SendRequest<Body>, StdError> {
+    let connector =
+        connector.clone().within(limits::DIAL_TIMEOUT_MAX).with_unsent_bytes(limits::UNSENT_BYTES);
+    let (requests, connection) = http2::Builder::new(TokioExecutor::new())
         .initial_stream_window_size(limits::LINK_WINDOW_BYTES)
         .initial_connection_window_size(limits::LINK_WINDOW_BYTES)
         .max_frame_size(limits::LINK_FRAME_BYTES)
-        .connect_with_connector(connector.clone().within(limits::DIAL_TIMEOUT_MAX))
+        .max_send_buf_size(limits::UNSENT_BYTES as usize)
+        .handshake(TokioIo::new(connector.open(uri).await?))
         .await?;
-    #[cfg(feature = "simulation")]
-    let channel = LinkChannel::Dialled(channel);
-    Ok(channel)
+    // A connection error also fails the request, and is reported there.
+    tokio::spawn(connection);
+    Ok(requests)
 }

@@ -39,7 +39,6 @@ use super::{
     lanes::{Lane, Outboxes},
     late_results::FormerCallsQuery,
     outbound::wake,
-    pacing::Pacing,
     peer_call::ArrivedFrame,
     wire,
 };
@@ -104,7 +103,17 @@ impl InboundLink {
 
     /// Paces the link, whose origin acknowledges probes.
     pub(super) fn enable_pacing(&self, now: Instant) {
-        self.state.lock().outboxes.main.pacing.enable(now);
+        self.state.lock().outboxes.enable_pacing(now);
+    }
+
+    /// See [`Outboxes::take_transferred`].
+    pub(super) fn take_transferred(&self, now: Instant) -> u64 {
+        let mut state = self.state.lock();
+        let bytes = state.outboxes.take_transferred();
+        if bytes > 0 {
+            state.transferred_at = Some(now);
+        }
+        bytes
     }
 
     /// Gives the link a bulk lane. The origin sends no calls until both lanes have opened.
@@ -112,9 +121,9 @@ impl InboundLink {
         self.state.lock().outboxes.add_bulk_lane(now);
     }
 
-    /// Shows the origin that data arrives on the bulk lane, unless a recent packet has done so.
-    pub(super) fn report_bulk_progress(&self, now: Instant) {
-        self.state.lock().outboxes.keep_bulk_lane_alive(limits::BULK_LANE_KEEPALIVE / 2, now);
+    /// Returns `true` if a part of a large payload has been delivered within [`limits::LINK_DEAD`].
+    pub(super) fn is_transferring(&self, now: Instant) -> bool {
+        self.state.lock().transferred_at.is_some_and(|at| now < at + limits::LINK_DEAD)
     }
 
     /// Handles any frame other than a call or a call's chunk. `own` contains this node's load,
@@ -166,9 +175,17 @@ impl InboundLink {
     }
 
     /// Sends an unrequested heartbeat if one is due, because the origin's heartbeats may be queued behind
-    /// the data that has just arrived. Returns when the next one is due.
-    pub(crate) fn report_progress(&self, own: LinkBeat, now: Instant) -> Instant {
-        let due = *self.state.lock().last_beat.get_or_insert(now) + limits::LINK_HEARTBEAT;
+    /// the data that has just arrived. On the bulk lane, any packet serves that purpose. Returns when the next
+    /// report is due.
+    pub(crate) fn report_progress(&self, lane: Lane, own: LinkBeat, now: Instant) -> Instant {
+        let due = {
+            let mut state = self.state.lock();
+            if lane == Lane::Bulk {
+                state.outboxes.keep_bulk_lane_alive(limits::LINK_HEARTBEAT, now);
+                return now + limits::LINK_HEARTBEAT;
+            }
+            *state.last_beat.get_or_insert(now) + limits::LINK_HEARTBEAT
+        };
         if now < due {
             return due;
         }
@@ -248,7 +265,7 @@ impl InboundLink {
         (data, last): (Bytes, bool),
     ) -> Result<Option<Box<PartialCall>>, &'static str> {
         let mut state = self.state.lock();
-        state.outboxes.pace(lane, Pacing::chunk_received);
+        state.outboxes.pace(lane, |pacing| pacing.chunk_received(data.len()));
         // Ignore chunks of a call that has been refused or cancelled.
         let Some(call) = state.calls.get_mut(&call_id) else { return Ok(None) };
         let Call::Assembling(arriving) = call else {

@@ -10,7 +10,7 @@ use std::{
 };
 
 use prost::Message;
-use rollcall_session::{Flow, Payload};
+use rollcall_session::{Flow, PacerProfile, Payload};
 use tokio::time::Instant;
 
 use super::{
@@ -67,9 +67,14 @@ impl Outboxes {
         Self { main: Outbox::new(), bulk: None, bulk_writer: Writer::default() }
     }
 
+    /// Starts to pace the main lane.
+    pub(super) fn enable_pacing(&mut self, now: Instant) {
+        self.main.pacing.enable(&PacerProfile::NODE, now);
+    }
+
     pub(super) fn add_bulk_lane(&mut self, now: Instant) {
         let mut outbox = Outbox::new();
-        outbox.pacing.enable(now);
+        outbox.pacing.enable(&PacerProfile::NODE_BULK, now);
         self.bulk = Some(Box::new(BulkLane { outbox, sent_at: now }));
     }
 
@@ -144,6 +149,12 @@ impl Outboxes {
     /// Passes a chunk, probe or acknowledgement that has arrived on `lane` to that lane's pacing.
     pub(super) fn pace(&mut self, lane: Lane, received: impl FnOnce(&mut Pacing)) {
         self.change(lane, |outbox| received(&mut outbox.pacing));
+    }
+
+    /// Returns the sum of [`Pacing::take_transferred`] for both lanes.
+    pub(super) fn take_transferred(&mut self) -> u64 {
+        self.main.pacing.take_transferred()
+            + self.bulk.as_mut().map_or(0, |bulk| bulk.outbox.pacing.take_transferred())
     }
 
     /// Makes the bulk lane send a packet, even an empty one, if it has sent none for `interval`.

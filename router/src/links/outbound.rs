@@ -48,8 +48,8 @@ pub(crate) struct OutboundLink {
     me: NodeId,
     state: Mutex<State>,
     up: AtomicBool,
-    /// Whether the bulk lane has received nothing for [`limits::BULK_LANE_SILENT`].
-    is_bulk_silent: AtomicBool,
+    /// Whether one lane has received nothing for [`limits::LANE_SILENT`].
+    has_silent_lane: AtomicBool,
     /// Upper bound on the number of orphaned calls. Completed calls stay counted until the next
     /// `end_orphans`.
     orphaned: AtomicUsize,
@@ -71,7 +71,7 @@ impl OutboundLink {
             me,
             state: Mutex::new(State::new()),
             up: AtomicBool::new(false),
-            is_bulk_silent: AtomicBool::new(false),
+            has_silent_lane: AtomicBool::new(false),
             orphaned: AtomicUsize::new(0),
             load: AtomicUsize::new(0),
             pressure: AtomicU32::new(0),
@@ -86,9 +86,9 @@ impl OutboundLink {
         self.up.load(Ordering::Acquire)
     }
 
-    /// Returns `true` if large payloads are not known to get through.
-    pub(super) fn is_bulk_silent(&self) -> bool {
-        self.is_bulk_silent.load(Ordering::Relaxed)
+    /// Returns `true` if one of the lanes may have stalled.
+    pub(super) fn has_silent_lane(&self) -> bool {
+        self.has_silent_lane.load(Ordering::Relaxed)
     }
 
     /// Returns the peer's last reported pressure, in percent.
@@ -199,7 +199,7 @@ impl OutboundLink {
     /// Returns `true` if the call is known to be waiting for its device. The device is not at fault if its
     /// reply is arriving, or may be stuck on a silent link.
     fn awaits_device(&self, pending: &PendingCall) -> bool {
-        pending.delivered && pending.partial.is_none() && self.is_up() && !self.is_bulk_silent()
+        pending.delivered && pending.partial.is_none() && self.is_up() && !self.has_silent_lane()
     }
 
     /// Starts a new link session after a successful dial and returns its number.
@@ -209,7 +209,7 @@ impl OutboundLink {
         state.session = state.sessions;
         state.last_received = Instant::now();
         state.heartbeats = Heartbeats::default();
-        if state.bulk_received.is_none() {
+        if state.lanes_received.is_none() {
             state.outboxes.wake_bulk_writer();
         }
         self.up.store(true, Ordering::Release);
@@ -218,14 +218,19 @@ impl OutboundLink {
 
     /// Paces the link session that is about to open, whose holder acknowledges probes.
     pub(super) fn enable_pacing(&self, now: Instant) {
-        self.state.lock().outboxes.main.pacing.enable(now);
+        self.state.lock().outboxes.enable_pacing(now);
+    }
+
+    /// See [`Outboxes::take_transferred`].
+    pub(super) fn take_transferred(&self) -> u64 {
+        self.state.lock().outboxes.take_transferred()
     }
 
     /// Gives the link session that is about to open a bulk lane.
     pub(super) fn add_bulk_lane(&self, now: Instant) {
         let mut state = self.state.lock();
         state.outboxes.add_bulk_lane(now);
-        state.bulk_received = Some(now);
+        state.lanes_received = Some([now; 2]);
     }
 
     /// Ends the request bodies of a failed dial, of which one lane may have opened.
@@ -283,8 +288,8 @@ impl OutboundLink {
         self.up.store(false, Ordering::Release);
         state.session = 0;
         state.outboxes = Outboxes::new();
-        state.bulk_received = None;
-        self.is_bulk_silent.store(false, Ordering::Relaxed);
+        state.lanes_received = None;
+        self.has_silent_lane.store(false, Ordering::Relaxed);
         self.load.store(0, Ordering::Relaxed);
         self.cancel_lead_ms.store(0, Ordering::Relaxed);
         // Partially received replies are discarded. Their calls either fail or wait for a late
@@ -301,11 +306,13 @@ impl OutboundLink {
         let now = Instant::now();
         let mut state = self.state.lock();
         state.last_received = (state.last_received + late).min(now);
+        state.lanes_received = state.lanes_received.map(|lanes| lanes.map(|at| (at + late).min(now)));
         let silence = now.saturating_duration_since(state.last_received);
+        let lane_silence = state
+            .lanes_received
+            .map_or(silence, |[main, bulk]| now.saturating_duration_since(main.min(bulk)));
         self.up.store(silence < limits::LINK_SILENT, Ordering::Release);
-        state.bulk_received = state.bulk_received.map(|at| (at + late).min(now));
-        let bulk_silence = state.bulk_received.map_or(Duration::ZERO, |at| now.saturating_duration_since(at));
-        self.is_bulk_silent.store(bulk_silence >= limits::BULK_LANE_SILENT, Ordering::Relaxed);
+        self.has_silent_lane.store(lane_silence >= limits::LANE_SILENT, Ordering::Relaxed);
         state.outboxes.keep_bulk_lane_alive(limits::BULK_LANE_KEEPALIVE, now);
         let delay = u64::try_from(state.heartbeats.delay(now).as_millis()).unwrap_or(u64::MAX);
         self.delay_ms.store(delay, Ordering::Relaxed);
@@ -319,7 +326,7 @@ impl OutboundLink {
         let waker = state.waker.take();
         drop(state);
         wake(waker);
-        silence < limits::LINK_DEAD && bulk_silence < limits::BULK_LANE_DEAD
+        silence < limits::LINK_DEAD && lane_silence < limits::LANE_DEAD
     }
 
     /// Polls for the next packet to send on `lane` in link session `session`. Returns `None` once that
@@ -330,7 +337,7 @@ impl OutboundLink {
             return Poll::Ready(None);
         }
         if lane == Lane::Bulk {
-            if state.session == session && state.bulk_received.is_none() {
+            if state.session == session && state.lanes_received.is_none() {
                 return Poll::Ready(None);
             }
             let packet = state.poll_bulk_packet(Instant::now(), cx);

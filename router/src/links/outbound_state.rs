@@ -29,9 +29,11 @@ pub(super) struct State {
     pub(super) replays: u64,
     /// Flow control for incoming chunked replies.
     pub(super) credit: ReceiveCredit<u64>,
+    /// When data last arrived, apart from keepalives on the bulk lane. They also pass a path that loses only
+    /// large packets.
     pub(super) last_received: Instant,
-    /// When data last arrived on the bulk lane, if the link has one.
-    pub(super) bulk_received: Option<Instant>,
+    /// When anything last arrived on the main and the bulk lane, if the link has both.
+    pub(super) lanes_received: Option<[Instant; 2]>,
     pub(super) heartbeats: Heartbeats,
     pub(super) waker: Option<Waker>,
     /// The reference time from which packet timestamps are measured.
@@ -49,7 +51,7 @@ impl State {
             replays: 0,
             credit: ReceiveCredit::new(limits::LINK_CREDIT_BYTES),
             last_received: Instant::now(),
-            bulk_received: None,
+            lanes_received: None,
             heartbeats: Heartbeats::default(),
             waker: None,
             born: Instant::now(),

@@ -19,6 +19,8 @@ pub(super) struct Pacing {
     /// A recent value of [`Pacer::batch_limit`]. Heartbeats refresh it on an idle link.
     batch_bytes: usize,
     probes: u32,
+    /// See [`Self::take_transferred`].
+    transferred: u64,
     /// The response to the peer's latest probe, until it is sent. It also stands for earlier probes.
     ack: Option<LinkAck>,
     /// The origin of the clock in acknowledgements.
@@ -28,12 +30,12 @@ pub(super) struct Pacing {
 impl Pacing {
     /// Creates the state for a link that is not paced.
     pub(super) fn new(now: Instant) -> Self {
-        Self { pacer: None, batch_bytes: usize::MAX, probes: 0, ack: None, created: now }
+        Self { pacer: None, batch_bytes: usize::MAX, probes: 0, transferred: 0, ack: None, created: now }
     }
 
     /// Starts to pace a link of unknown speed.
-    pub(super) fn enable(&mut self, now: Instant) {
-        self.batch_bytes = self.pacer.insert(Pacer::with_profile(&PacerProfile::NODE, now)).batch_limit(now);
+    pub(super) fn enable(&mut self, profile: &'static PacerProfile, now: Instant) {
+        self.batch_bytes = self.pacer.insert(Pacer::with_profile(profile, now)).batch_limit(now);
     }
 
     /// Returns how much of a payload of `bytes` its first frame may carry.
@@ -84,7 +86,8 @@ impl Pacing {
         self.ack.take().map(Kind::Ack)
     }
 
-    pub(super) fn chunk_received(&mut self) {
+    pub(super) fn chunk_received(&mut self, bytes: usize) {
+        self.transferred += bytes as u64;
         self.pacer.iter_mut().for_each(Pacer::part_received);
     }
 
@@ -95,8 +98,15 @@ impl Pacing {
 
     pub(super) fn ack_received(&mut self, ack: LinkAck, now: Instant) {
         if let Some(pacer) = &mut self.pacer {
+            let delivered = pacer.delivered();
             pacer.acknowledge(ack.number, Some(Duration::from_micros(ack.clock_us)), now);
+            self.transferred += pacer.delivered() - delivered;
             self.batch_bytes = pacer.batch_limit(now);
         }
+    }
+
+    /// Returns the bytes that have been acknowledged or have arrived in chunks since the previous call.
+    pub(super) fn take_transferred(&mut self) -> u64 {
+        std::mem::take(&mut self.transferred)
     }
 }

@@ -54,7 +54,7 @@ impl Peer {
     /// replies are batched into fewer packets.
     ///
     /// Large payloads prefer the last link, because an older peer's links have no bulk lane. Small ones prefer
-    /// the first link that is not congested. Both avoid a silent bulk lane, which a reply may need.
+    /// the first link that is not congested. Both avoid a link with a silent lane, which the reply may need.
     pub(crate) fn link_for(&self, payload_bytes: usize) -> Option<&Arc<OutboundLink>> {
         let (detour, direct) = self.links.split_last()?;
         if self.prefers_detour.load(Ordering::Relaxed) && detour.is_up() {
@@ -66,9 +66,9 @@ impl Peer {
             |link: &OutboundLink| link.delay_ms().saturating_sub(fastest) > limits::LINK_CONGESTED_MS;
         let load = |link: &OutboundLink| link.load() / limits::LINK_SHARED_FRAMES;
         let best = if payload_bytes > limits::CHUNK_BYTES {
-            up.rev().min_by_key(|link| (link.is_bulk_silent(), load(link)))
+            up.rev().min_by_key(|link| (link.has_silent_lane(), load(link)))
         } else {
-            up.min_by_key(|link| (is_congested(link), link.is_bulk_silent(), load(link)))
+            up.min_by_key(|link| (is_congested(link), link.has_silent_lane(), load(link)))
         };
         best.or_else(|| detour.is_up().then_some(detour))
     }

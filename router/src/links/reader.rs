@@ -43,16 +43,13 @@ impl<R: Registrar> LinkReader<R> {
     pub(super) async fn run(self, mut packets: IncomingPackets) {
         let mut link_delay = LinkDelay::new(Instant::now());
         let mut next_report = Instant::now();
-        let timeout = match self.lane {
-            Lane::Main => limits::LINK_DEAD,
-            Lane::Bulk => limits::BULK_LANE_DEAD,
-        };
+        let mut received_at = Instant::now();
         let broken = loop {
             let packet = tokio::select! {
                 // Polling packets first cannot starve `over`, because packets soon stop on a closed
                 // link.
                 biased;
-                packet = tokio::time::timeout(timeout, packets.next()) => packet,
+                packet = tokio::time::timeout(limits::LINK_DEAD, packets.next()) => packet,
                 () = self.link.over.notified() => break "transport closed",
             };
             match packet {
@@ -64,14 +61,15 @@ impl<R: Registrar> LinkReader<R> {
                     {
                         break broken;
                     }
-                    if self.lane == Lane::Bulk {
-                        self.link.report_bulk_progress(now);
-                    } else if now >= next_report {
-                        next_report =
-                            self.link.report_progress(wire::beat(&self.server.sessions.table.context), now);
+                    received_at = now;
+                    if now >= next_report {
+                        let table = &self.server.sessions.table;
+                        next_report = self.link.report_progress(self.lane, wire::beat(&table.context), now);
+                        table.registry.record_transfer(self.link.take_transferred(now));
                     }
                 }
                 Ok(Err(ended)) => break ended,
+                Err(_elapsed) if self.may_wait(received_at, Instant::now()) => {}
                 Err(_elapsed) => break "heartbeat timeout",
             }
         };
@@ -83,6 +81,12 @@ impl<R: Registrar> LinkReader<R> {
         drop(server);
         tokio::time::sleep(window).await;
         link.abandon();
+    }
+
+    /// Returns `true` if the lane stays open although it has been silent since `since`. The main lane detects
+    /// a failed origin, unless a transfer is delaying it.
+    fn may_wait(&self, since: Instant, now: Instant) -> bool {
+        now < since + limits::LANE_DEAD && (self.lane == Lane::Bulk || self.link.is_transferring(now))
     }
 
     fn packet(&self, packet: &Bytes, link_delay: &mut LinkDelay, now: Instant) -> Result<(), &'static str> {

@@ -82,7 +82,7 @@ settings! {
         "Maximum connections from one address to the peer listener, and also the maximum new connections \
          per second. Excess connections are closed immediately. Raise it if more than a hundred nodes \
          share an address. 0 means unlimited",
-        "A node opens fewer than ten connections to each other node";
+        "A node opens about ten connections to each other node";
 
     Advanced HTTP_CONNECTIONS = "http_connections", "COUNT", Text("1000"),
         "Like `peer_connections`, but for the HTTP listener",

@@ -24,6 +24,7 @@ pub(super) fn for_peers(settings: &Settings, certificates: &Certificates) -> Lis
     ListenerOptions {
         files,
         address_setting: Some("peer_connections"),
+        unsent_bytes: Some(UNSENT_BYTES),
         ..common(settings, certificates.peers.as_ref(), limiter)
     }
 }

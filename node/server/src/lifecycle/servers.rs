@@ -278,7 +278,7 @@ pub(super) fn serve_peers(
         limits: *limits,
         streams: None,
         frame_bytes: LINK_FRAME_BYTES,
-        unsent_bytes: None,
+        unsent_bytes: Some(UNSENT_BYTES),
         stream_window_bytes: STREAM_WINDOW_BYTES,
         keepalive: KEEPALIVE_INTERVAL,
         inline: &[],

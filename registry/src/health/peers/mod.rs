@@ -10,6 +10,7 @@ use std::{
 use super::{
     Impairment, Standing,
     path::{Path, ProbeTime, is_within},
+    transfers::Transfers,
 };
 use crate::{
     clock::BootInstant,
@@ -44,6 +45,9 @@ impl Report {
 #[derive(Debug, Default)]
 struct Peer {
     path: Path,
+    /// Like `path`, without the delays that this node's own transfers may have caused. Only this node's verdict
+    /// on its network uses it, because other nodes need to know about every delay.
+    idle_path: Path,
     /// When this node last received a request from the peer.
     requested: Option<BootInstant>,
     /// The last response. `None` if the peer's version has no probes.
@@ -80,6 +84,7 @@ pub(crate) struct Peers {
     peers: BTreeMap<NodeId, Peer>,
     /// Whether this node had a [network fault](Self::network_fault) at the last response.
     is_blamed: bool,
+    transfers: Transfers,
 }
 
 impl Peers {
@@ -104,9 +109,13 @@ impl Peers {
         let Some(peer) = self.peers.get_mut(&node) else { return };
         // The silence of a restart says nothing about the network.
         if peer.report.as_ref().map(|it| it.started) != report.as_ref().map(|it| it.started) {
-            peer.path = Path::default();
+            (peer.path, peer.idle_path) = Default::default();
         }
         peer.path.record_response(time, now);
+        match self.transfers.since(now) {
+            Some(since) => peer.idle_path.record_response_in_transfer(time, since, now),
+            None => peer.idle_path.record_response(time, now),
+        }
         if report.as_ref().is_some_and(|report| report.is_serving) {
             peer.served = Some(now);
         }
@@ -128,10 +137,18 @@ impl Peers {
 
     /// Records the result of a padded probe. Returns whether it has revealed that large packets are lost.
     pub(crate) fn record_padded_probe(&mut self, node: NodeId, is_lost: bool, now: BootInstant) -> bool {
-        let Some(Peer { path, .. }) = self.peers.get_mut(&node) else { return false };
-        let was_known = path.loses_only_large_packets(now);
+        let Some(Peer { path, idle_path, .. }) = self.peers.get_mut(&node) else { return false };
+        let was_known = idle_path.loses_only_large_packets(now);
         path.record_padded_probe(is_lost, now);
-        !was_known && path.loses_only_large_packets(now)
+        if !is_lost || self.transfers.since(now).is_none() {
+            idle_path.record_padded_probe(is_lost, now);
+        }
+        !was_known && idle_path.loses_only_large_packets(now)
+    }
+
+    /// Records that links have delivered `bytes` of large payloads to or from this node.
+    pub(crate) fn record_transfer(&mut self, bytes: u64, now: BootInstant) {
+        self.transfers.record(bytes, now);
     }
 
     /// Records that `node` has reached this node's peer port.
@@ -220,7 +237,7 @@ impl Peers {
         let steadier = self.steadier(now);
         if steadier.is_empty() {
             None
-        } else if steadier.iter().all(|node| self.peers[node].path.loses_only_large_packets(now)) {
+        } else if steadier.iter().all(|node| self.peers[node].idle_path.loses_only_large_packets(now)) {
             Some(Impairment::LargePacketsLost)
         } else {
             Some(Impairment::Flapping)
@@ -237,7 +254,8 @@ impl Peers {
             let usable = if self.is_blamed { &report.connected } else { &report.clear };
             self.is_majority(1 + usable.intersection(&self.voters).filter(|it| **it != self.me).count())
         };
-        let is_faulty = |peer: &Peer| peer.path.is_faulty(now) || (self.is_blamed && !peer.path.is_calm(now));
+        let is_faulty =
+            |peer: &Peer| peer.idle_path.is_faulty(now) || (self.is_blamed && !peer.idle_path.is_calm(now));
         let better_off = || {
             self.other_voters()
                 .filter(|(_, peer)| is_faulty(peer) || !peer.is_reachable(now))
@@ -359,6 +377,42 @@ mod tests {
         assert_eq!(steadier(2, [&[3], &[]], Duration::ZERO), 0);
         assert_eq!(steadier(2, [&[], &[]], Duration::ZERO), 0);
         assert_eq!(steadier(2, [&[3], &[2]], FLAP_WINDOW), 0);
+    }
+
+    /// Returns this node's fault after the `events`, 500 ms apart, on both paths. `.` is a fast response, `s` a
+    /// slow one, `_` none, and `P` a fast one beside a lost padded probe. `transferred` gives each one's bytes.
+    fn fault_beside(events: &str, transferred: impl Fn(char) -> u64) -> Option<Impairment> {
+        let (mut peers, mut now) = (of_three(), NOW);
+        for event in events.chars() {
+            now = now + Duration::from_millis(500);
+            peers.record_transfer(transferred(event), now);
+            let round_trip = Duration::from_millis(if event == 's' { 400 } else { 1 });
+            for (node, other) in [(2, 3), (3, 2)].into_iter().filter(|_| event != '_') {
+                let time = ProbeTime { round_trip, ..ProbeTime::default() };
+                peers.responded(NodeId(node), Some(connected_to(&[other])), time, now);
+                peers.record_padded_probe(NodeId(node), event == 'P', now);
+            }
+        }
+        assert!(peers.peers.values().all(|peer| peer.path.is_faulty(now)), "reports should show every delay");
+        peers.network_fault(now)
+    }
+
+    #[test]
+    fn delays_during_own_transfers_are_no_fault() {
+        for (events, fault) in [
+            ("..sssss.", Impairment::Flapping),
+            ("..___.___.", Impairment::Flapping),
+            ("..PP", Impairment::LargePacketsLost),
+        ] {
+            assert_eq!(fault_beside(events, |_| 0), Some(fault), "{events}");
+            assert_eq!(fault_beside(events, |_| 62_500), None, "{events}");
+        }
+    }
+
+    #[test]
+    fn bursts_do_not_hide_interruptions() {
+        let bursts = |event| if event == '.' { 100_000_000 } else { 0 };
+        assert_eq!(fault_beside("..___.___.", bursts), Some(Impairment::Flapping));
     }
 
     #[test]

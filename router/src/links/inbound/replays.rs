@@ -7,7 +7,7 @@ use rollcall_session::{Assembled, Assembly, Payload};
 use super::{InboundLink, ReceivedMessage};
 use crate::{
     limits,
-    links::{lanes::Lane, pacing::Pacing, wire},
+    links::{lanes::Lane, wire},
 };
 
 /// Replays whose chunks are still arriving.
@@ -62,7 +62,7 @@ impl InboundLink {
         chunk: LinkChunk,
     ) -> Result<Option<ReceivedMessage>, &'static str> {
         let mut state = self.state.lock();
-        state.outboxes.pace(lane, Pacing::chunk_received);
+        state.outboxes.pace(lane, |pacing| pacing.chunk_received(chunk.data.len()));
         // Ignore chunks of a replay that was dropped.
         let Some((_, assembly, _)) = state.replays.arriving.get_mut(&number) else { return Ok(None) };
         match assembly.push(chunk.data, chunk.last) {

@@ -47,6 +47,8 @@ pub(super) struct State {
     pub(super) unreported: Vec<u64>,
     /// When the last heartbeat was queued or, before that, when the first data arrived.
     pub(super) last_beat: Option<Instant>,
+    /// When a part of a large payload was last delivered, in either direction.
+    pub(super) transferred_at: Option<Instant>,
     pub(super) replays: Replays,
     pub(super) outboxes: Outboxes,
     /// Flow control for incoming chunked payloads.
@@ -62,6 +64,7 @@ impl State {
             chosen: VecDeque::new(),
             unreported: Vec::new(),
             last_beat: None,
+            transferred_at: None,
             replays: Replays::default(),
             outboxes: Outboxes::new(),
             credit: ReceiveCredit::new(limits::LINK_CREDIT_BYTES),

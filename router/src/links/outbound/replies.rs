@@ -13,7 +13,6 @@ use crate::{
         frames::{self, RawFrame, field, reply},
         lanes::Lane,
         outbound_state::FrameStatus,
-        pacing::Pacing,
         pending::SettledResults,
         wire,
     },
@@ -32,10 +31,16 @@ pub(crate) struct FrameCounts {
 impl OutboundLink {
     /// Records that data has arrived from the holder, even if only a part of a packet.
     pub(crate) fn note_progress(&self, lane: Lane, now: Instant) {
+        self.note_traffic(lane, false, now);
+    }
+
+    fn note_traffic(&self, lane: Lane, is_keepalive: bool, now: Instant) {
         let mut state = self.state.lock();
-        match lane {
-            Lane::Main => state.last_received = now,
-            Lane::Bulk => state.bulk_received = Some(now),
+        if !is_keepalive {
+            state.last_received = now;
+        }
+        if let Some(lanes) = &mut state.lanes_received {
+            lanes[lane as usize] = now;
         }
     }
 
@@ -51,7 +56,7 @@ impl OutboundLink {
         now: Instant,
     ) -> Result<FrameCounts, &'static str> {
         let mut received = FrameCounts::default();
-        self.note_progress(lane, now);
+        self.note_traffic(lane, packet.is_empty(), now);
         let checked = frames::frames(packet).try_for_each(|frame| {
             match self.reply_frame(lane, packet, frame?, now)? {
                 FrameStatus::Expected => {}
@@ -84,7 +89,7 @@ impl OutboundLink {
                 let (chunk, mut answers) = (frames::read_chunk(packet, contents)?, SettledResults::default());
                 let status = {
                     let mut state = self.state.lock();
-                    state.outboxes.pace(lane, Pacing::chunk_received);
+                    state.outboxes.pace(lane, |pacing| pacing.chunk_received(chunk.0.len()));
                     state.continue_reply(call_id, chunk, &mut answers)
                 };
                 answers.send();

@@ -185,3 +185,24 @@ async fn lanes_of_a_failed_dial_and_an_unconfirmed_bulk_lane_end() {
     link.opened();
     assert_eq!(has_ended(next), [false, true]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn transfer_keeps_a_link_up_for_a_while_but_keepalives_do_not() {
+    let probe = ReplyFrame { kind: Some(reply_frame::Kind::Probe(1)), ..Default::default() };
+    for (frames, up, open) in [
+        (vec![probe], limits::LANE_DEAD, limits::LANE_DEAD),
+        (vec![], limits::LINK_SILENT, limits::LINK_DEAD),
+    ] {
+        let (link, start) = (OutboundLink::new(NodeId(1)), Instant::now());
+        link.add_bulk_lane(start);
+        link.opened();
+        let packet = LinkResponse { frames }.encode_to_vec().into();
+        while link.tick(LinkBeat::default(), Duration::ZERO) {
+            assert_eq!(link.is_up(), start.elapsed() < up);
+            assert_eq!(link.has_silent_lane(), start.elapsed() >= limits::LANE_SILENT);
+            tokio::time::advance(Duration::from_millis(250)).await;
+            assert!(link.received(Lane::Bulk, &packet, Instant::now()).is_ok());
+        }
+        assert_eq!(start.elapsed(), open);
+    }
+}

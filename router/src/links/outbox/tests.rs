@@ -113,7 +113,7 @@ fn payload_bytes(packet: &[Kind]) -> usize {
 #[test]
 fn paced_link_sends_little_until_it_is_known_to_be_fast() {
     let (mut outbox, mut peer, mut now) = (Outbox::new(), Outbox::new(), Instant::now());
-    outbox.pacing.enable(now);
+    outbox.pacing.enable(&rollcall_session::PacerProfile::NODE, now);
     push_reply(&mut outbox, 1, vec![7; 1 << 20].into());
     let first = drain(&mut outbox, now);
     let sizes: Vec<usize> = first.iter().map(|packet| payload_bytes(packet)).collect();

@@ -1,0 +1,35 @@
+//! Tracks whether this node's links are delivering large payloads, free of I/O.
+//!
+//! A transfer fills the queue of a slow network, which delays and drops probes just as packet loss does.
+//! But a faulty network cannot keep delivering data, so such probes are no reason to blame it.
+
+use std::time::Duration;
+
+use crate::{
+    clock::BootInstant,
+    limits::{PEER_SILENT, TRANSFER_BYTES_PER_SECOND},
+};
+
+/// The latest period in which links delivered at least [`TRANSFER_BYTES_PER_SECOND`].
+#[derive(Debug, Default)]
+pub(super) struct Transfers {
+    since: BootInstant,
+    /// When the period ends without further data. A burst extends it by at most [`PEER_SILENT`], so that it
+    /// cannot hide an interruption.
+    until: BootInstant,
+}
+
+impl Transfers {
+    pub(super) fn record(&mut self, bytes: u64, now: BootInstant) {
+        if now >= self.until {
+            (self.since, self.until) = (now, now);
+        }
+        let duration = Duration::from_millis(bytes.saturating_mul(1_000) / TRANSFER_BYTES_PER_SECOND);
+        self.until = (self.until + duration.min(PEER_SILENT)).min(now + PEER_SILENT);
+    }
+
+    /// Returns when the current period began, or `None` if there is none.
+    pub(super) fn since(&self, now: BootInstant) -> Option<BootInstant> {
+        (now < self.until).then_some(self.since)
+    }
+}
