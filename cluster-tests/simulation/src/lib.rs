@@ -30,6 +30,7 @@ pub mod elections;
 mod environment;
 mod faults;
 mod isolation;
+pub mod leases;
 pub mod limits;
 mod machine;
 pub mod membership;

@@ -5,8 +5,8 @@ use std::{thread, time::Duration};
 
 use anyhow::{Context, anyhow};
 use rollcall_simulation::{
-    Coverage, FaultMode, Mutation, PartialFailure, Scenario, TraceMode, durability, elections, membership,
-    run,
+    Coverage, FaultMode, Mutation, PartialFailure, Scenario, TraceMode, durability, elections, leases,
+    membership, run,
 };
 
 /// The first few seeds, and regression seeds with a description of the bug that each found.
@@ -119,6 +119,13 @@ fn disk_losing_acknowledged_writes_is_detected() -> anyhow::Result<()> {
 fn follower_rejoins_after_losing_unstored_entries_of_a_snapshot() -> anyhow::Result<()> {
     (0..3)
         .try_for_each(|seed| durability::crash_after_redundant_snapshot(seed).context(format!("seed {seed}")))
+}
+
+#[test]
+fn lease_survives_a_round_trip_that_exceeds_its_heartbeat_interval() -> anyhow::Result<()> {
+    (0..3).try_for_each(|seed| {
+        leases::follower_on_a_slow_path(seed, Duration::from_millis(1_900)).context(format!("seed {seed}"))
+    })
 }
 
 #[test]

@@ -10,7 +10,7 @@ use crate::{
     commands::Command,
     health::Health,
     leases::{lessor::LessorHandle, table::LeaseRenewal},
-    limits::{BATCH_RETRY, LEADER_TIMEOUT, LEASE_HEARTBEAT, MEMBERSHIP_TIMEOUT, PROPOSAL_TIME_PER_KIB},
+    limits::{BATCH_RETRY, LEADER_TIMEOUT, LEASE_TTL, MEMBERSHIP_TIMEOUT, PROPOSAL_TIME_PER_KIB},
     membership::change::{MembershipChange, MembershipChanged, MembershipError},
     metrics::{
         NOT_COMMITTED, RAFT_PROPOSAL_SECONDS, RAFT_PROPOSALS_FAILED, RAFT_PROPOSALS_PENDING,
@@ -195,9 +195,7 @@ impl LeaderClient {
                 }
             }
         };
-        // Time out after one heartbeat interval, when sending a new heartbeat is more useful than
-        // waiting for the response.
-        with_timeout(LEASE_HEARTBEAT, renewal).await
+        with_timeout(LEASE_TTL, renewal).await
     }
 
     /// Returns the leader's commit index, confirmed by a quorum.

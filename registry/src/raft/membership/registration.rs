@@ -3,7 +3,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::sync::Notify;
+use futures::{StreamExt, stream::FuturesUnordered};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep_until},
+};
 
 use super::rollback_check::Participation;
 use crate::{
@@ -82,6 +86,8 @@ impl RegistrationTask {
         let mut registration = RegistrationCounter(1);
         let mut registered_as = Incarnation(0);
         let mut committed_at = LogIndex(0);
+        // A heartbeat does not wait for the previous one, whose late response still extends the lease.
+        let mut renewals = FuturesUnordered::new();
         loop {
             let incarnation = self.lease.incarnation();
             if registered_as != Incarnation(0) && incarnation != registered_as {
@@ -94,7 +100,8 @@ impl RegistrationTask {
                 // unreachable only until the leader has its new address.
                 RETRY
             } else if incarnation != Incarnation(0) {
-                self.renew_lease(incarnation).await
+                renewals.push(self.renew_lease(incarnation));
+                LEASE_HEARTBEAT
             } else if self.leader.view.cluster_id().is_none()
                 || self.leader.view.applied_index() < committed_at
             {
@@ -109,9 +116,19 @@ impl RegistrationTask {
                 }
                 RETRY
             };
-            // `Notify` stores a permit, so a notification sent earlier in this iteration is not
-            // lost and ends the wait immediately.
-            let _ = tokio::time::timeout(delay, self.changed.notified()).await;
+            let mut next = Instant::now() + delay;
+            loop {
+                tokio::select! {
+                    biased;
+                    Some(is_renewed) = renewals.next() => if !is_renewed && renewals.is_empty() {
+                        next = next.min(Instant::now() + RETRY);
+                    },
+                    // `Notify` stores a permit, so a notification sent earlier in this iteration is not
+                    // lost and ends the wait immediately.
+                    () = self.changed.notified() => break,
+                    () = sleep_until(next) => break,
+                }
+            }
         }
     }
 
@@ -142,25 +159,20 @@ impl RegistrationTask {
         NextStep::Wait
     }
 
-    /// Sends one heartbeat and returns the delay until the next.
-    async fn renew_lease(&self, incarnation: Incarnation) -> Duration {
+    /// Sends one heartbeat and returns whether it has renewed the lease.
+    async fn renew_lease(&self, incarnation: Incarnation) -> bool {
         let sent = BootInstant::now();
         match self.leader.renew_lease(incarnation).await {
             Ok(Some(LeaseRenewal::Granted(ttl))) => {
                 self.lease.renewed(incarnation, sent, ttl);
-                LEASE_HEARTBEAT.saturating_sub(BootInstant::now().since(sent))
+                return true;
             }
             // The `NodeDown` entry will be applied here shortly. Stop using the rest of the lease
             // right away.
-            Ok(Some(LeaseRenewal::Lapsed)) => {
-                self.lease.refused(incarnation);
-                RETRY
-            }
-            Ok(None) => RETRY,
-            Err(error) => {
-                tracing::debug!(%error, "failed to renew the lease");
-                RETRY
-            }
+            Ok(Some(LeaseRenewal::Lapsed)) => self.lease.refused(incarnation),
+            Ok(None) => {}
+            Err(error) => tracing::debug!(%error, "failed to renew the lease"),
         }
+        false
     }
 }
