@@ -23,6 +23,7 @@ from benchmarks import (
     nginx,
     packages,
     round_trips,
+    slowdown,
     tunnel,
     versions,
 )
@@ -43,6 +44,7 @@ BENCHMARKS = {
     "dark": dark,
     "network": network,
     "large-replies": large_replies,
+    "slowdown": slowdown,
     "mqtt": mqtt,
     "tunnel": tunnel,
     "versions": versions,
