@@ -92,7 +92,12 @@ impl Cluster {
             _slot: cluster_slot,
         };
         if let Some(certificates) = &cluster.certificates {
-            let names: Vec<String> = (1..=9).map(|number| format!("n{number}")).collect();
+            let names: Vec<String> = (1..=9)
+                .map(|number| match &cluster.network {
+                    Some(network) => format!("n{number}={}", network.address_of(number - 1)),
+                    None => format!("n{number}"),
+                })
+                .collect();
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
             certificates.renew(&names, &[], 30).await?;
             cluster.write_rules()?;

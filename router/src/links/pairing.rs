@@ -7,7 +7,7 @@ use rollcall_registry::{model::ids::NodeId, rng::SeededMap};
 
 use super::{inbound::InboundLink, lanes::Lane};
 
-/// The origin of a link, and the ID that it has chosen for the link session.
+/// The node that dialled a link, and the ID that the origin has chosen for the link session.
 pub(super) type LinkKey = (NodeId, u64);
 
 /// The links of which only one lane has arrived. Each entry belongs to a request that is being read.

@@ -30,8 +30,7 @@ use crate::limits;
 pub(super) struct LinkReader<R> {
     pub(super) server: LinkServer<R>,
     pub(super) link: Arc<InboundLink>,
-    /// The node that opened the link.
-    pub(super) source: NodeId,
+    pub(super) origin: NodeId,
     pub(super) lane: Lane,
     /// Set if the link has two lanes.
     pub(super) key: Option<LinkKey>,
@@ -132,7 +131,7 @@ impl<R: Registrar> LinkReader<R> {
         let LinkServer { sessions, late_results, peers, .. } = &self.server;
         match self.link.received(self.lane, frame, wire::beat(&sessions.table.context), now)? {
             Some(ReceivedMessage::Replay(replayed)) => {
-                let through = peers.get(self.source).map(|peer| peer.name.clone());
+                let through = peers.get(self.origin).map(|peer| peer.name.clone());
                 late_results.arrived(*replayed, &through.unwrap_or_default());
             }
             Some(ReceivedMessage::Doubt(device, epoch)) => {

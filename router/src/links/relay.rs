@@ -61,13 +61,19 @@ impl<R: Registrar> Detour<R> {
     }
 }
 
-/// Passes a link's `request` on to the holder at `address`, and returns the holder's response.
-pub(super) async fn pass_on(connector: Connector, address: String, request: Request<Body>) -> Response<Body> {
+/// Passes a link's `request` on to the holder at `address`, and returns the holder's response. The relay
+/// `me` becomes the request's source, because the holder compares that with the certificate.
+pub(super) async fn pass_on(
+    connector: Connector,
+    me: NodeId,
+    address: String,
+    request: Request<Body>,
+) -> Response<Body> {
     let (head, packets) = request.into_parts();
-    let headers =
-        [wire::CLUSTER_ID, wire::SOURCE_ID, wire::TARGET_ID, wire::PROBES, wire::MAIN_LANE, wire::BULK_LANE];
-    let headers =
-        headers.into_iter().filter_map(|name| Some((name, head.headers.get(name)?.clone()))).collect();
+    let kept = [wire::CLUSTER_ID, wire::TARGET_ID, wire::PROBES, wire::MAIN_LANE, wire::BULK_LANE];
+    let headers = kept.into_iter().map(|name| (name, name)).chain([(wire::ORIGIN_ID, wire::SOURCE_ID)]);
+    let headers = headers.filter_map(|(name, from)| Some((name, head.headers.get(from)?.clone())));
+    let headers = headers.chain([(wire::SOURCE_ID, me.0.into())]).collect();
     let opened =
         timeout(limits::DIAL_TIMEOUT_MAX, channel::open(&connector, &address, headers, packets)).await;
     opened.unwrap_or_else(|elapsed| Err(elapsed.into())).unwrap_or_else(|error| {

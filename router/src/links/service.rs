@@ -80,7 +80,9 @@ impl<R: Registrar> Service<Request<Body>> for LinkServer<R> {
             Ok(Route::Local) => ready(Ok(self.link(request))).boxed(),
             Ok(Route::Onward(address)) => {
                 let connector = self.sessions.table.context.config.connector.clone();
-                relay::pass_on(connector, address, request).map(Ok).boxed()
+                relay::pass_on(connector, self.sessions.table.registry.node(), address, request)
+                    .map(Ok)
+                    .boxed()
             }
             Err(refusal) => ready(Ok(refusal.into_http())).boxed(),
         }
@@ -101,8 +103,9 @@ impl<R: Registrar> LinkServer<R> {
         let lane = if head.headers.contains_key(wire::BULK_LANE) { Lane::Bulk } else { Lane::Main };
         let key = number(&head.headers, wire::lane_header(lane)).map(|id| (source, id));
         let create = || self.new_link(head.headers.contains_key(wire::PROBES), key.is_some());
+        let origin = number(&head.headers, wire::ORIGIN_ID).map_or(source, NodeId);
         let link = key.map_or_else(create, |key| self.pairing.join(key, lane, create));
-        let reader = LinkReader { server: self.clone(), link: Arc::clone(&link), source, lane, key };
+        let reader = LinkReader { server: self.clone(), link: Arc::clone(&link), origin, lane, key };
         tokio::spawn(reader.run(IncomingPackets::new(packets)));
         let mut response = Response::new(Body::new(ReplyPackets::new(link, lane)));
         response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);

@@ -23,12 +23,14 @@ use crate::{
 pub(crate) const LINK_METHOD: &str = "/rollcall.peer.v1.LinkService/Link";
 /// Request header with the cluster ID.
 pub(crate) const CLUSTER_ID: &str = "rollcall-cluster-id";
-/// Request header with the ID of the dialling node.
+/// Request header with the ID of the dialling node, which must match its certificate.
 pub(crate) const SOURCE_ID: &str = "rollcall-source-id";
 /// Request header with the ID of the node being dialled.
 pub(crate) const TARGET_ID: &str = "rollcall-target-id";
 /// Request header with the ID of the node that should pass the link on to its target.
 pub(crate) const RELAY_ID: &str = "rollcall-relay-id";
+/// Request header with the ID of the link's origin, if the dialling node is a relay.
+pub(crate) const ORIGIN_ID: &str = "rollcall-origin-id";
 /// Request and response header whose presence shows that the sender acknowledges probes.
 pub(crate) const PROBES: &str = "rollcall-link-probes";
 /// Request and response header of a link's main lane, with an ID that the origin chose for the link session.

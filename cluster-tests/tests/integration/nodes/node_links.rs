@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use rollcall_cluster_tests::{
     Cluster, ClusterPlan, DeviceBuilder, FORM_TIMEOUT, HEAL_TIMEOUT, Proxy, ProxyMode, SPREAD_TIMEOUT,
-    TestDevice, call, refusal, retry_if_stalled, wait_until,
+    TestDevice, call, not_run, refusal, retry_if_stalled, wait_until,
 };
 use rollcall_proto::api::{InvokeRequest, NodeState};
 use rollcall_registry::{faults::Failpoint, limits::LEASE_TTL};
@@ -76,6 +76,36 @@ async fn without_links() -> anyhow::Result<()> {
     })
     .await?;
     unchanged(&cluster, term, &device, epoch).await?;
+    cluster.finish().await
+}
+
+/// On loopback, every node's certificate covers the address of every other.
+#[tokio::test(flavor = "multi_thread")]
+async fn broken_path_is_relayed_between_nodes_with_distinct_certificates() -> anyhow::Result<()> {
+    let cluster = ClusterPlan::of(3).own_network().secured().start().await?;
+    let Some(network) = cluster.network() else {
+        not_run("requires permission to create an isolated network");
+        return cluster.finish().await;
+    };
+    let (_, caller, holder) = cluster.leader_and_two_others().await?;
+    let access = cluster.certificates()?.access(Some("harness"))?;
+    let _device = DeviceBuilder::new("far", "wired").access(access).attach(&[holder.device_url()]).await?;
+    cluster.caught_up(SPREAD_TIMEOUT).await?;
+    network.part(&[caller.addresses.host], &[holder.addresses.host])?;
+    let payload = bytes::Bytes::from(vec![7; 200_000]);
+    let reply = wait_until("a large call is relayed", HEAL_TIMEOUT, async || {
+        let timeout = Some(Duration::from_secs(3).try_into()?);
+        let request = InvokeRequest {
+            device_id: "far".into(),
+            payload: payload.clone(),
+            timeout,
+            ..call("wired", "echo")
+        };
+        Ok(caller.api()?.call(request).await?)
+    })
+    .await?;
+    ensure!(reply.payload == payload, "the payload has changed");
+    network.heal()?;
     cluster.finish().await
 }
 
