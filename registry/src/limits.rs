@@ -437,9 +437,11 @@ pub const PROBE_BUSY_CHECK: Duration = Duration::from_millis(50);
 /// If that timer is this late, the interval is not blamed on the network. A probe passes through
 /// several tasks, whose delays together must stay below [`PROBE_LATE`].
 pub const PROBE_BUSY_LAG: Duration = Duration::from_millis(20);
-/// While its links deliver data at this rate, a node does not blame its network for late probes. It is half
+/// While it exchanges large payloads, entries or a snapshot at this rate, a node does not blame its network for late probes. It is half
 /// of the slowest supported bandwidth, and far more than TCP achieves at 30% packet loss.
 pub const TRANSFER_BYTES_PER_SECOND: u64 = 64_000;
+/// Shorter frames of Raft requests, such as heartbeats, do not count towards that rate.
+pub const TRANSFER_FRAME_BYTES: usize = 1_024;
 /// A path is faulty at this many late probes, of the 30 in a [`FLAP_WINDOW`]. That takes about five
 /// seconds at 30% packet loss, and is rare below 5%.
 pub const PATH_FAULTY_PENALTY: usize = 5;
@@ -452,6 +454,10 @@ pub const PATH_CLEAR_LATE_PROBES: usize = 1;
 /// A node that has blamed its own network serves again only after this many consecutive probes without a
 /// delay. They take eight seconds, and rarely occur by chance at 15% packet loss.
 pub const PATH_CALM_PROBES: usize = 16;
+/// Maximum size of the TCP segments between nodes, which fills an Ethernet frame. A connection keeps the size
+/// with which it began, so probes could not show that larger ones arrive. Padded probes are exempt, because
+/// callers and devices may use jumbo frames.
+pub const PEER_SEGMENT_BYTES: u32 = 1_460;
 /// Maximum size of a padded probe, which fills a jumbo frame.
 pub const PROBE_PADDING_BYTES: usize = 9_000;
 /// Minimum size of a padded probe. It fills an Ethernet frame, because the response may travel in larger

@@ -51,6 +51,8 @@ pub enum Loss {
     Random(Ipv4Addr, f64),
     /// All packets to and from a host that exceed this many bytes, as with a wrong MTU.
     Large(Ipv4Addr, u16),
+    /// All packets from the first host to the second that exceed this many bytes.
+    LargeOneWay(Ipv4Addr, Ipv4Addr, u16),
 }
 
 impl Network {
@@ -138,6 +140,10 @@ impl Network {
                 let every = ["INPUT", "-m", "statistic", "--mode", "random", "--probability", &probability];
                 self.rule(host, &every)
             }
+            Loss::LargeOneWay(from, to, bytes) => self.rule(
+                to,
+                &["INPUT", "-s", &from.to_string(), "-m", "length", "!", "--length", &format!(":{bytes}")],
+            ),
             Loss::Large(host, bytes) => {
                 let allowed = format!(":{bytes}");
                 let large = |chain| self.rule(host, &[chain, "-m", "length", "!", "--length", &allowed]);

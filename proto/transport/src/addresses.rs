@@ -3,12 +3,13 @@
 use std::{future::Future, io, net::SocketAddr, pin::Pin, vec};
 
 use futures::{StreamExt, stream::FuturesUnordered};
+use socket2::SockRef;
 use tokio::{
-    net::{TcpStream, lookup_host},
+    net::{TcpSocket, TcpStream, lookup_host},
     time::sleep,
 };
 
-use crate::limits::NEXT_ADDRESS_DELAY;
+use crate::{limits::NEXT_ADDRESS_DELAY, platform};
 
 type Connecting = Pin<Box<dyn Future<Output = io::Result<TcpStream>> + Send>>;
 
@@ -16,6 +17,7 @@ type Connecting = Pin<Box<dyn Future<Output = io::Result<TcpStream>> + Send>>;
 pub(crate) struct Addresses {
     left: vec::IntoIter<SocketAddr>,
     connecting: FuturesUnordered<Connecting>,
+    segment_limit: Option<u32>,
 }
 
 impl Addresses {
@@ -28,7 +30,16 @@ impl Addresses {
     }
 
     pub(crate) fn new(found: Vec<SocketAddr>) -> Self {
-        Self { left: alternating(found).into_iter(), connecting: FuturesUnordered::new() }
+        Self {
+            left: alternating(found).into_iter(),
+            connecting: FuturesUnordered::new(),
+            segment_limit: None,
+        }
+    }
+
+    /// See [`Connector::with_segment_limit`](crate::Connector::with_segment_limit).
+    pub(crate) fn with_segment_limit(self, segment_limit: Option<u32>) -> Self {
+        Self { segment_limit, ..self }
     }
 
     /// Returns the number of addresses that are untried or still connecting.
@@ -45,7 +56,9 @@ impl Addresses {
     /// This method is cancel safe. Attempts in progress continue on the next call.
     pub(crate) async fn next(&mut self) -> Option<io::Result<TcpStream>> {
         loop {
-            self.connecting.extend(self.left.next().map(|address| Box::pin(connect(address)) as Connecting));
+            self.connecting.extend(
+                self.left.next().map(|address| Box::pin(connect(address, self.segment_limit)) as Connecting),
+            );
             let is_last = self.left.len() == 0;
             tokio::select! {
                 connected = self.connecting.next() => return connected,
@@ -55,8 +68,15 @@ impl Addresses {
     }
 }
 
-async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(address).await?;
+async fn connect(address: SocketAddr, segment_limit: Option<u32>) -> io::Result<TcpStream> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    // The handshake announces the limit, so it also applies to the server's segments.
+    if let Some(bytes) = segment_limit
+        && let Err(error) = platform::set_segment_limit(&SockRef::from(&socket), bytes)
+    {
+        tracing::debug!(%error, "failed to set TCP_MAXSEG on a socket");
+    }
+    let stream = socket.connect(address).await?;
     stream.set_nodelay(true)?;
     Ok(stream)
 }

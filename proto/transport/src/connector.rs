@@ -46,6 +46,8 @@ pub struct Connector {
     timeout_kind: TimeoutKind,
     /// The limit on unsent bytes per socket, or `None` for the system default.
     unsent_bytes: Option<u32>,
+    /// The maximum size of TCP segments, or `None` for the size that the MTU allows.
+    segment_limit: Option<u32>,
     /// Receives the segment size of each new connection.
     segment_size: Option<SegmentSize>,
     /// The idle time before TCP keepalive probes.
@@ -119,6 +121,7 @@ impl Connector {
             timeout: limits::CONNECT_TIMEOUT,
             timeout_kind: TimeoutKind::Total,
             unsent_bytes: None,
+            segment_limit: None,
             segment_size: None,
             keepalive: limits::TCP_KEEPALIVE,
             network: None,
@@ -175,6 +178,12 @@ impl Connector {
     #[must_use]
     pub fn with_unsent_bytes(self, bytes: u32) -> Self {
         Self { unsent_bytes: Some(bytes), ..self }
+    }
+
+    /// Limits TCP segments in both directions to `bytes`, where the system supports that, or removes the limit.
+    #[must_use]
+    pub fn with_segment_limit(self, bytes: Option<u32>) -> Self {
+        Self { segment_limit: bytes, ..self }
     }
 
     /// Stores the segment size of each new connection in `size`.
@@ -300,6 +309,7 @@ impl Connector {
         };
         let resolved = timeout(dns_timeout, Addresses::resolve(host, port)).await;
         let addresses = resolved.map_err(|_elapsed| reached.timed_out(dns_timeout))??;
+        let addresses = addresses.with_segment_limit(self.segment_limit);
         let mut problem = None;
         let opening = self.try_all(uri, host, addresses, &reached, &mut problem);
         match self.in_time(start, &reached, opening).await {

@@ -49,6 +49,17 @@ pub(crate) fn segment_size(_socket: &Socket) -> io::Result<u32> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
+/// Sets `TCP_MAXSEG`.
+#[cfg(unix)]
+pub(crate) fn set_segment_limit(socket: &Socket, bytes: u32) -> io::Result<()> {
+    socket.set_tcp_mss(bytes)
+}
+
+#[cfg(not(unix))]
+pub(crate) fn set_segment_limit(_socket: &Socket, _bytes: u32) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// Makes `listener` drop SYN segments, with a classic BPF program that runs on the TCP header.
 #[cfg(target_os = "linux")]
 pub(crate) fn drop_syn(listener: &Socket) -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! Tracks whether this node's links are delivering large payloads, free of I/O.
+//! Tracks whether this node is transferring large payloads, entries or a snapshot, free of I/O.
 //!
 //! A transfer fills the queue of a slow network, which delays and drops probes just as packet loss does.
 //! But a faulty network cannot keep delivering data, so such probes are no reason to blame it.
@@ -10,7 +10,7 @@ use crate::{
     limits::{PEER_SILENT, TRANSFER_BYTES_PER_SECOND},
 };
 
-/// The latest period in which links delivered at least [`TRANSFER_BYTES_PER_SECOND`].
+/// The latest period in which transfers delivered at least [`TRANSFER_BYTES_PER_SECOND`].
 #[derive(Debug, Default)]
 pub(super) struct Transfers {
     since: BootInstant,

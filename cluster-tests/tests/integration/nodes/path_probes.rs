@@ -6,13 +6,39 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use futures::future::try_join;
 use rollcall_cluster_tests::{
-    ClusterPlan, HEAL_TIMEOUT, Loss, Process, binaries, call, not_run, retry_if_stalled, tool, wait_until,
+    Api, Cluster, ClusterPlan, HEAL_TIMEOUT, Loss, Node, Process, binaries, call, not_run, retry_if_stalled,
+    tool, wait_until,
 };
-use rollcall_proto::api::InvokeRequest;
-use rollcall_registry::limits::{FLAP_WINDOW, PADDED_PROBE_INTERVAL};
+use rollcall_proto::api::{InvokeRequest, SendCommandRequest, command_service_client::CommandServiceClient};
+use rollcall_registry::limits::{FLAP_WINDOW, PADDED_PROBE_INTERVAL, PROBE_INTERVAL};
 use tokio::time::{Instant, sleep, sleep_until};
 
 const NO_NETWORK: &str = "requires permission to create an isolated network";
+const REPLY_BYTES: usize = 600_000;
+
+/// Starts the device `d` in the namespace of `holder`, so that faults affect only the traffic between nodes.
+async fn local_device(cluster: &Cluster, holder: &Node) -> anyhow::Result<Process> {
+    let host = cluster.network().context(NO_NETWORK)?.host(holder.addresses.host)?;
+    let (agent, server) = (binaries().await?.agent.display().to_string(), holder.device_url());
+    let zeros = format!("zeros=exec:head -c {REPLY_BYTES} /dev/zero");
+    let arguments = [
+        &["netns", "exec", &host.namespace, &agent, "--server", &server][..],
+        &["--device-id", "d", "--group", "g", "--capacity", "8", "--action", "echo=echo", "--action", &zeros],
+    ];
+    let log = cluster.scratch().path().join("agent.log");
+    let process = Process::spawn("agent", &tool("ip").context("ip is missing")?, &arguments.concat(), &log)?;
+    for node in &cluster.nodes {
+        wait_until("the device replies", HEAL_TIMEOUT, async || node.api()?.echo("g", "d").await).await?;
+    }
+    Ok(process)
+}
+
+async fn large_reply(api: &Api) -> anyhow::Result<()> {
+    let timeout = Some(Duration::from_secs(60).try_into()?);
+    let reply = api.call(InvokeRequest { device_id: "d".into(), timeout, ..call("g", "zeros") }).await?;
+    ensure!(reply.payload.len() == REPLY_BYTES, "the reply has {} bytes", reply.payload.len());
+    Ok(())
+}
 
 #[tokio::test]
 async fn idle_voter_stays_ready_at_256_kbit() -> anyhow::Result<()> {
@@ -45,7 +71,6 @@ async fn holder_keeps_serving_when_its_network_slows_down_during_large_replies()
 }
 
 async fn during_a_slowdown() -> anyhow::Result<()> {
-    const REPLY_BYTES: usize = 600_000;
     /// One second at 1 Mbit/s.
     const QUEUE_BYTES: u32 = 125_000;
     let cluster = ClusterPlan::of(3).own_network().start().await?;
@@ -58,42 +83,12 @@ async fn during_a_slowdown() -> anyhow::Result<()> {
         not_run(format!("requires traffic control: {error:#}"));
         return cluster.finish().await;
     }
-    // The device shares the holder's namespace, so that only the links between nodes are slow.
-    let (agent, zeros) = (
-        binaries().await?.agent.display().to_string(),
-        format!("zeros=exec:head -c {REPLY_BYTES} /dev/zero"),
-    );
-    let namespace = &network.host(holder.addresses.host)?.namespace;
-    let arguments = [
-        "netns",
-        "exec",
-        namespace,
-        &agent,
-        "--server",
-        &holder.device_url(),
-        "--device-id",
-        "d",
-        "--group",
-        "g",
-        "--capacity",
-        "8",
-        "--action",
-        "echo=echo",
-        "--action",
-        &zeros,
-    ];
-    let log = cluster.scratch().path().join("agent.log");
-    let _agent = Process::spawn("agent", &tool("ip").context("ip is missing")?, &arguments, &log)?;
-    let api = origin.api()?;
-    wait_until("the device replies", HEAL_TIMEOUT, async || api.echo("g", "d").await).await?;
+    let (api, _agent) = (origin.api()?, local_device(&cluster, &holder).await?);
 
     let slowdown = Instant::now() + Duration::from_secs(2);
     let transfers = async || {
         while Instant::now() < slowdown + Duration::from_secs(3) {
-            let timeout = Some(Duration::from_secs(60).try_into()?);
-            let reply =
-                api.call(InvokeRequest { device_id: "d".into(), timeout, ..call("g", "zeros") }).await?;
-            ensure!(reply.payload.len() == REPLY_BYTES, "the reply has {} bytes", reply.payload.len());
+            large_reply(&api).await?;
         }
         // Late probes count only once faster ones follow.
         sleep(Duration::from_secs(3)).await;
@@ -139,5 +134,62 @@ async fn voter_that_loses_only_jumbo_frames_withdraws() -> anyhow::Result<()> {
     })
     .await?;
     network.heal()?;
+    cluster.finish().await
+}
+
+#[tokio::test]
+async fn links_do_not_need_frames_that_are_larger_than_a_probe() -> anyhow::Result<()> {
+    let cluster = ClusterPlan::of(3).own_network().prepare().await?;
+    let Some(network) = cluster.network() else {
+        not_run(NO_NETWORK);
+        return cluster.finish().await;
+    };
+    network.set_mtu(65_520)?;
+    cluster.nodes.iter().try_for_each(|node| node.start())?;
+    cluster.settled(HEAL_TIMEOUT).await?;
+    let (_, origin, holder) = cluster.leader_and_two_others().await?;
+    let _agent = local_device(&cluster, &holder).await?;
+    network.lose(Loss::LargeOneWay(holder.addresses.host, origin.addresses.host, 10_000))?;
+    large_reply(&origin.api()?).await?;
+    network.heal()?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn voter_stays_ready_while_entries_fill_its_slow_link() -> anyhow::Result<()> {
+    retry_if_stalled(during_replication).await
+}
+
+async fn during_replication() -> anyhow::Result<()> {
+    let cluster = ClusterPlan::of(3).own_network().start().await?;
+    let Some(network) = cluster.network() else {
+        not_run(NO_NETWORK);
+        return cluster.finish().await;
+    };
+    let (leader, _, slow) = cluster.leader_and_two_others().await?;
+    if let Err(error) = network.limit_rate(slow.addresses.host, 1_000_000, 64_000) {
+        not_run(format!("requires traffic control: {error:#}"));
+        return cluster.finish().await;
+    }
+    let _agent = local_device(&cluster, &leader).await?;
+    // A probe is late only compared with an earlier one.
+    sleep(2 * PROBE_INTERVAL).await;
+    let mut commands = CommandServiceClient::new(leader.api()?.channel);
+    for _ in 0..20 {
+        let request = SendCommandRequest {
+            group: "g".into(),
+            action: "echo".into(),
+            device_id: "d".into(),
+            payload: vec![7; 30_000].into(),
+            ..Default::default()
+        };
+        commands.send_command(request).await?;
+    }
+    let until = Instant::now() + Duration::from_secs(15);
+    while Instant::now() < until {
+        let (_, reasons) = slow.get("/readyz").await?;
+        ensure!(!reasons.contains("packet"), "{reasons}");
+        sleep(Duration::from_millis(500)).await;
+    }
     cluster.finish().await
 }

@@ -77,6 +77,7 @@ impl Certificates {
                 (Some(peers), Connector::tls_only(client_files)?)
             }
         };
+        let connector = connector.with_segment_limit(Some(rollcall_registry::limits::PEER_SEGMENT_BYTES));
         Ok(Self { services, pages, peers, connector })
     }
 

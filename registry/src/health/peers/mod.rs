@@ -146,7 +146,7 @@ impl Peers {
         !was_known && idle_path.loses_only_large_packets(now)
     }
 
-    /// Records that links have delivered `bytes` of large payloads to or from this node.
+    /// Records that a transfer has delivered `bytes` to or from this node.
     pub(crate) fn record_transfer(&mut self, bytes: u64, now: BootInstant) {
         self.transfers.record(bytes, now);
     }

@@ -118,14 +118,17 @@ impl Channels {
             return Ok(known.channel.clone());
         }
         let segment_size = SegmentSize::default();
-        let connector = self.connector.clone().reporting_segment_size(segment_size.clone());
+        let mut connector = self.connector.clone();
+        if purpose == Purpose::PaddedProbe {
+            connector = connector.with_segment_limit(None).reporting_segment_size(segment_size.clone());
+        }
         let channel = peer_channel::lazy(&connector, address, purpose)?;
         let opened = OpenChannel { address: address.to_owned(), channel: channel.clone(), segment_size };
         open.insert((node, purpose), opened);
         Ok(channel)
     }
 
-    /// Returns the size of the largest TCP segments on a channel, if it has connected.
+    /// Returns the size of the largest TCP segments on a channel for padded probes, if it has connected.
     pub(crate) fn segment_bytes(&self, node: NodeId, purpose: Purpose) -> Option<usize> {
         self.open.lock().get(&(node, purpose))?.segment_size.bytes()
     }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use rollcall_proto::peer::{
     membership_service_server::MembershipServiceServer, raft_service_server::RaftServiceServer,
 };
-use tonic::Status;
+use tonic::{Status, service::LayerExt};
+use tower::util::MapRequestLayer;
 
-use super::service::RaftServer;
+use super::{progress, service::RaftServer};
 use crate::{
     commands::Command,
     limits::PEER_MESSAGE_BYTES,
@@ -30,6 +31,9 @@ pub(crate) fn peer_routes(registry: &Registry) -> tonic::service::Routes {
     let raft = RaftServiceServer::new(RaftServer { context: context.clone() })
         .max_decoding_message_size(PEER_MESSAGE_BYTES)
         .max_encoding_message_size(PEER_MESSAGE_BYTES);
+    let health = registry.inner.health.clone();
+    let raft =
+        MapRequestLayer::new(move |request| progress::measure(request, health.clone())).named_layer(raft);
     let membership = MembershipServiceServer::new(MembershipServer { context })
         .max_decoding_message_size(PEER_MESSAGE_BYTES);
     tonic::service::Routes::new(raft).add_service(membership)

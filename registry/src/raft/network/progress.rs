@@ -6,7 +6,10 @@
 
 use std::{future::poll_fn, pin::pin, time::Duration};
 
+use http::Request;
+use http_body_util::BodyExt;
 use tokio::time::{Instant, timeout};
+use tonic::body::Body;
 
 use super::{
     channels::{Channels, Purpose},
@@ -17,7 +20,7 @@ use crate::{
     health::{Health, peers::Peers},
     limits::{
         APPEND_PROGRESS, APPEND_PROGRESS_SLOW_DISK, APPEND_SLOW, DISK_HEALTHY, PROBE_INTERVAL,
-        SNAPSHOT_DEADLINE, SNAPSHOT_PROGRESS,
+        SNAPSHOT_DEADLINE, SNAPSHOT_PROGRESS, TRANSFER_FRAME_BYTES,
     },
     model::ids::NodeId,
 };
@@ -39,6 +42,19 @@ pub(super) async fn receive_append<T>(health: &Health, message: impl Future<Outp
         result
     })
     .await
+}
+
+/// Records the body of a Raft request as a transfer while it arrives, because it delays probes on a slow link.
+pub(super) fn measure(request: Request<Body>, health: Health) -> Request<Body> {
+    request.map(|body| {
+        Body::new(body.map_frame(move |frame| {
+            let bytes = frame.data_ref().map_or(0, |data| data.len());
+            if bytes >= TRANSFER_FRAME_BYTES {
+                health.with_peers(|peers, now| peers.record_transfer(bytes as u64, now));
+            }
+            frame
+        }))
+    })
 }
 
 /// The receiver of an append stream or a snapshot.
