@@ -20,7 +20,7 @@ use tokio::{
         tcp::{ReadHalf, WriteHalf},
     },
     sync::watch,
-    time::sleep,
+    time::{sleep, timeout},
 };
 
 use crate::testbed::{
@@ -91,7 +91,7 @@ impl Setup {
     async fn echo(&mut self) {
         let payload = Bytes::from_static(b"small");
         let pending = invoke(self.cluster.router(1), Call { payload: payload.clone(), ..call_to("d") });
-        let call = self.agent.next_call().await;
+        let call = timeout(limits::LINK_DEAD, self.agent.next_call()).await.expect("the call is held up");
         self.agent.answer(1, &call, call.payload.clone()).await;
         assert!(reply(pending).await.payload == payload, "the payload has changed");
     }
