@@ -344,7 +344,10 @@ impl<R: Registrar> Router<R> {
                 progressed = progressed.max(started.elapsed());
             }
             let device_calls = sessions.table.context.device_calls.load(Ordering::Relaxed);
-            let idle = device_calls == 0 && self.calls_in_flight() == 0 && is_idle();
+            let idle = device_calls == 0
+                && self.calls_in_flight() == 0
+                && !self.inner.peers.is_delivering()
+                && is_idle();
             if idle
                 && (self.device_count() == 0 || started.elapsed() >= settled)
                 && !sessions.awaits_moves(started.elapsed().saturating_sub(progressed))

@@ -3,6 +3,7 @@
 use std::{
     io,
     net::SocketAddr,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -241,4 +242,16 @@ async fn idle_bulk_lane_keeps_its_link_open() {
     sleep(limits::LANE_DEAD + limits::LANE_SILENT).await;
     reply(invoke(cluster.router(1), Call { payload: vec![7; LARGE_BYTES].into(), ..call_to("d") })).await;
     assert_eq!(connections.load(Relaxed), opened, "a link was dialled again");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn drain_waits_for_a_large_reply_that_is_in_transit() {
+    let mut setup = Setup::start(1).await;
+    let large = setup.held_reply().await;
+    setup.agent.finish();
+    let mut drain = pin!(setup.cluster.router(2).drain(LONG));
+    assert!(timeout(limits::DRAIN_SETTLE * 2, &mut drain).await.is_err(), "the drain has ended too early");
+    setup.gate.send_replace(Gate::Open);
+    reply(large).await;
+    timeout(LONG / 2, drain).await.expect("the drain should end");
 }

@@ -192,6 +192,11 @@ impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
         self.delivered
     }
 
+    /// Returns how many of the recorded bytes are not known to have arrived yet.
+    pub fn in_transit(&self) -> u64 {
+        self.sent - self.delivered
+    }
+
     /// Returns when the oldest pending probe was sent.
     pub fn waiting_since(&self) -> Option<T> {
         self.probes.front().map(|probe| probe.at)

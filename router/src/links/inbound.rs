@@ -106,6 +106,11 @@ impl InboundLink {
         self.state.lock().outboxes.enable_pacing(now);
     }
 
+    /// See [`Outboxes::is_delivering`].
+    pub(super) fn is_delivering(&self) -> bool {
+        self.state.lock().outboxes.is_delivering()
+    }
+
     /// See [`Outboxes::take_transferred`].
     pub(super) fn take_transferred(&self, now: Instant) -> u64 {
         let mut state = self.state.lock();

@@ -109,6 +109,12 @@ impl Outboxes {
         self.main.queued() + self.bulk.as_ref().map_or(0, |bulk| bulk.outbox.queued())
     }
 
+    /// Returns `true` if a call or a result is queued, or a part of a large one is still in transit.
+    pub(super) fn is_delivering(&self) -> bool {
+        let mut outboxes = [&self.main].into_iter().chain(self.bulk.as_ref().map(|bulk| &bulk.outbox));
+        outboxes.any(|outbox| outbox.queued_bytes() > 0 || outbox.pacing.has_data_in_transit())
+    }
+
     /// Returns `true` if a call with a payload of `payload_bytes` would exceed the queue limits.
     pub(super) fn is_full(&self, payload_bytes: u64) -> bool {
         let queued_bytes =

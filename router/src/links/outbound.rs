@@ -221,6 +221,11 @@ impl OutboundLink {
         self.state.lock().outboxes.enable_pacing(now);
     }
 
+    /// See [`Outboxes::is_delivering`].
+    pub(super) fn is_delivering(&self) -> bool {
+        self.state.lock().outboxes.is_delivering()
+    }
+
     /// See [`Outboxes::take_transferred`].
     pub(super) fn take_transferred(&self) -> u64 {
         self.state.lock().outboxes.take_transferred()

@@ -78,6 +78,11 @@ impl Pacing {
         })
     }
 
+    /// Returns `true` if the peer has yet to acknowledge a chunk or a large batch.
+    pub(super) fn has_data_in_transit(&self) -> bool {
+        self.pacer.as_ref().is_some_and(|pacer| pacer.in_transit() > 0)
+    }
+
     pub(super) fn has_ack(&self) -> bool {
         self.ack.is_some()
     }

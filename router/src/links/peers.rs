@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 
 use super::{
     dialer::{Dialer, Target},
+    inbound::InboundLink,
     peer::Peer,
     relay::Detour,
 };
@@ -24,6 +25,8 @@ pub(crate) struct Peers<R> {
     /// Peers that were removed or changed their address. Each stays listed while calls still refer
     /// to it, so that those calls can receive late results.
     previous: RwLock<Vec<Weak<Peer>>>,
+    /// The links that peers have opened.
+    inbound: RwLock<Vec<Weak<InboundLink>>>,
     /// See [`Self::near_nodes`].
     near_nodes: AtomicU64,
 }
@@ -31,7 +34,7 @@ pub(crate) struct Peers<R> {
 impl<R: Registrar> Peers<R> {
     pub(crate) fn new(registry: Arc<R>, context: Arc<RouterContext>) -> Self {
         let (table, previous) = (RwLock::default(), RwLock::default());
-        Self { registry, context, table, previous, near_nodes: AtomicU64::new(0) }
+        Self { registry, context, table, previous, inbound: RwLock::default(), near_nodes: AtomicU64::new(0) }
     }
 
     pub(crate) fn get(&self, node: NodeId) -> Option<Arc<Peer>> {
@@ -55,6 +58,19 @@ impl<R: Registrar> Peers<R> {
         let mut peers: Vec<_> = self.table.read().values().cloned().collect();
         peers.extend(self.previous.read().iter().filter_map(Weak::upgrade));
         peers
+    }
+
+    /// Adds a link that a peer has opened, and forgets those that have ended.
+    pub(super) fn add_inbound(&self, link: &Arc<InboundLink>) {
+        let mut inbound = self.inbound.write();
+        inbound.retain(|link| link.strong_count() > 0);
+        inbound.push(Arc::downgrade(link));
+    }
+
+    /// Returns `true` if a link has yet to deliver a call or a result, which would be lost if this node stopped.
+    pub(crate) fn is_delivering(&self) -> bool {
+        self.inbound.read().iter().filter_map(Weak::upgrade).any(|link| link.is_delivering())
+            || self.all().iter().flat_map(|peer| &peer.links).any(|link| link.is_delivering())
     }
 
     /// Returns the peers that have orphaned calls.

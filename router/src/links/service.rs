@@ -126,6 +126,7 @@ impl<R: Registrar> LinkServer<R> {
         if has_bulk_lane {
             link.add_bulk_lane(Instant::now());
         }
+        self.peers.add_inbound(&link);
         link
     }
 
