@@ -437,8 +437,9 @@ pub const PROBE_BUSY_CHECK: Duration = Duration::from_millis(50);
 /// If that timer is this late, the interval is not blamed on the network. A probe passes through
 /// several tasks, whose delays together must stay below [`PROBE_LATE`].
 pub const PROBE_BUSY_LAG: Duration = Duration::from_millis(20);
-/// While it exchanges large payloads, entries or a snapshot at this rate, a node does not blame its network for late probes. It is half
-/// of the slowest supported bandwidth, and far more than TCP achieves at 30% packet loss.
+/// While it exchanges large payloads, entries or a snapshot at this rate, a node does not blame its network
+/// for late probes. It is half of the slowest supported bandwidth, and far more than TCP achieves at 30%
+/// packet loss.
 pub const TRANSFER_BYTES_PER_SECOND: u64 = 64_000;
 /// Shorter frames of Raft requests, such as heartbeats, do not count towards that rate.
 pub const TRANSFER_FRAME_BYTES: usize = 1_024;

@@ -38,7 +38,8 @@ pub const CHUNK_BYTES: usize = 64 * 1024;
 pub const SLOW_CHUNK_BYTES: usize = 8 * 1024;
 /// The first part of a large payload. It is small, so that the rest can be paced.
 pub const FIRST_PART_BYTES: usize = 1024;
-/// The limit on unsent bytes in the HTTP/2 buffer of a device connection or a link, and separately in its socket.
+/// The limit on unsent bytes in the HTTP/2 buffer of a device connection or a link, and separately in its
+/// socket.
 ///
 /// Small frames must wait behind buffered bytes. The default buffers hold megabytes, which take
 /// seconds to send on a phone's uplink. Bytes in flight do not count, so a fast link stays

@@ -180,7 +180,8 @@ impl Connector {
         Self { unsent_bytes: Some(bytes), ..self }
     }
 
-    /// Limits TCP segments in both directions to `bytes`, where the system supports that, or removes the limit.
+    /// Limits TCP segments in both directions to `bytes`, where the system supports that, or removes the
+    /// limit.
     #[must_use]
     pub fn with_segment_limit(self, bytes: Option<u32>) -> Self {
         Self { segment_limit: bytes, ..self }

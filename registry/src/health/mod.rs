@@ -13,7 +13,8 @@
 //!
 //! These decisions only affect availability. Safety rests on Raft and the leases alone.
 //!
-//! `writes`, `path`, `peers`, `quiet`, `stall` and `transfers` hold the decision logic, and `raft::monitor` drives it.
+//! `writes`, `path`, `peers`, `quiet`, `stall` and `transfers` hold the decision logic, and `raft::monitor`
+//! drives it.
 
 pub(crate) mod path;
 pub(crate) mod peers;

@@ -180,8 +180,8 @@ impl InboundLink {
     }
 
     /// Sends an unrequested heartbeat if one is due, because the origin's heartbeats may be queued behind
-    /// the data that has just arrived. On the bulk lane, any packet serves that purpose. Returns when the next
-    /// report is due.
+    /// the data that has just arrived. On the bulk lane, any packet serves that purpose. Returns when the
+    /// next report is due.
     pub(crate) fn report_progress(&self, lane: Lane, own: LinkBeat, now: Instant) -> Instant {
         let due = {
             let mut state = self.state.lock();

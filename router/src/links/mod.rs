@@ -20,8 +20,8 @@
 //! load. A link takes no new calls after `limits::LINK_SILENT` without traffic, and is redialled
 //! after `limits::LINK_DEAD`. While no link to a running peer is up, a third node carries one
 //! (`relay`). On a slow path, heartbeats queue behind payloads, so a part of a packet counts as traffic,
-//! and the holder keeps responding for as long as data arrives. Traffic on either lane counts, but a link also
-//! breaks if one lane ends, or is silent for `limits::LANE_DEAD`.
+//! and the holder keeps responding for as long as data arrives. Traffic on either lane counts, but a link
+//! also breaks if one lane ends, or is silent for `limits::LANE_DEAD`.
 //!
 //! When a link breaks, calls that were not completely sent fail with the outcome `NOT_EXECUTED`. A
 //! non-idempotent call that may have reached a known device becomes an *orphan*. It waits for up to

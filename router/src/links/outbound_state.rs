@@ -144,8 +144,8 @@ impl State {
         }
     }
 
-    /// Builds the main lane's next packet. Calls that have already ended are omitted, and the included ones are
-    /// marked as sent.
+    /// Builds the main lane's next packet. Calls that have already ended are omitted, and the included ones
+    /// are marked as sent.
     pub(super) fn take_packet(&mut self, now: Instant) -> Option<Payload> {
         let made_at_ms = self.age_ms(now);
         self.outboxes.main.take_packet(made_at_ms, &mut Origin { pending: &mut self.pending, now }, now)

@@ -67,7 +67,8 @@ impl<R: Registrar> Peers<R> {
         inbound.push(Arc::downgrade(link));
     }
 
-    /// Returns `true` if a link has yet to deliver a call or a result, which would be lost if this node stopped.
+    /// Returns `true` if a link has yet to deliver a call or a result, which would be lost if this node
+    /// stopped.
     pub(crate) fn is_delivering(&self) -> bool {
         self.inbound.read().iter().filter_map(Weak::upgrade).any(|link| link.is_delivering())
             || self.all().iter().flat_map(|peer| &peer.links).any(|link| link.is_delivering())

@@ -1,5 +1,5 @@
-//! The holder's read loop for one lane of a link. Frames are processed in order, and each call is handed to its
-//! device before the next frame is parsed.
+//! The holder's read loop for one lane of a link. Frames are processed in order, and each call is handed to
+//! its device before the next frame is parsed.
 
 use std::sync::Arc;
 

@@ -45,8 +45,8 @@ impl Report {
 #[derive(Debug, Default)]
 struct Peer {
     path: Path,
-    /// Like `path`, without the delays that this node's own transfers may have caused. Only this node's verdict
-    /// on its network uses it, because other nodes need to know about every delay.
+    /// Like `path`, without the delays that this node's own transfers may have caused. Only this node's
+    /// verdict on its network uses it, because other nodes need to know about every delay.
     idle_path: Path,
     /// When this node last received a request from the peer.
     requested: Option<BootInstant>,
@@ -379,8 +379,9 @@ mod tests {
         assert_eq!(steadier(2, [&[3], &[2]], FLAP_WINDOW), 0);
     }
 
-    /// Returns this node's fault after the `events`, 500 ms apart, on both paths. `.` is a fast response, `s` a
-    /// slow one, `_` none, and `P` a fast one beside a lost padded probe. `transferred` gives each one's bytes.
+    /// Returns this node's fault after the `events`, 500 ms apart, on both paths. `.` is a fast response,
+    /// `s` a slow one, `_` none, and `P` a fast one beside a lost padded probe. `transferred` gives each
+    /// one's bytes.
     fn fault_beside(events: &str, transferred: impl Fn(char) -> u64) -> Option<Impairment> {
         let (mut peers, mut now) = (of_three(), NOW);
         for event in events.chars() {

@@ -44,7 +44,8 @@ pub(super) async fn receive_append<T>(health: &Health, message: impl Future<Outp
     .await
 }
 
-/// Records the body of a Raft request as a transfer while it arrives, because it delays probes on a slow link.
+/// Records the body of a Raft request as a transfer while it arrives, because it delays probes on a slow
+/// link.
 pub(super) fn measure(request: Request<Body>, health: Health) -> Request<Body> {
     request.map(|body| {
         Body::new(body.map_frame(move |frame| {
