@@ -443,6 +443,11 @@ pub const PROBE_BUSY_LAG: Duration = Duration::from_millis(20);
 pub const TRANSFER_BYTES_PER_SECOND: u64 = 64_000;
 /// Shorter frames of Raft requests, such as heartbeats, do not count towards that rate.
 pub const TRANSFER_FRAME_BYTES: usize = 1_024;
+/// A transfer explains late probes only if this many consecutive ones take [`PROBE_QUEUED`] longer than
+/// usual.
+pub const QUEUED_PROBES: usize = 3;
+/// See [`QUEUED_PROBES`].
+pub const PROBE_QUEUED: Duration = Duration::from_millis(50);
 /// A path is faulty at this many late probes, of the 30 in a [`FLAP_WINDOW`]. That takes about five
 /// seconds at 30% packet loss, and is rare below 5%.
 pub const PATH_FAULTY_PENALTY: usize = 5;
@@ -464,6 +469,8 @@ pub const PROBE_PADDING_BYTES: usize = 9_000;
 /// Minimum size of a padded probe. It fills an Ethernet frame, because the response may travel in larger
 /// segments than the request, if only the sender has discovered a smaller MTU on the path.
 pub const PROBE_PADDING_MIN_BYTES: usize = 1_500;
+/// The round trips that a padded probe needs on a new connection with TLS.
+pub const PADDED_PROBE_ROUND_TRIPS: u32 = 4;
 /// Interval between padded probes. It is the longest with which devices still leave within 15 s.
 pub const PADDED_PROBE_INTERVAL: Duration = Duration::from_secs(4);
 /// A path is faulty once this many consecutive padded probes are lost. The first may have used a

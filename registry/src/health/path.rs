@@ -11,8 +11,9 @@ use std::{collections::VecDeque, time::Duration};
 use crate::{
     clock::BootInstant,
     limits::{
-        FLAP_WINDOW, INTERRUPTION_PENALTY, PADDED_PROBES_LOST, PATH_AVOIDED_LATE_PROBES, PATH_CALM_PROBES,
-        PATH_CLEAR_LATE_PROBES, PATH_FAULTY_PENALTY, PEER_SILENT, PROBE_LATE,
+        FLAP_WINDOW, INTERRUPTION_PENALTY, PADDED_PROBE_ROUND_TRIPS, PADDED_PROBES_LOST,
+        PATH_AVOIDED_LATE_PROBES, PATH_CALM_PROBES, PATH_CLEAR_LATE_PROBES, PATH_FAULTY_PENALTY, PEER_SILENT,
+        PROBE_LATE, PROBE_QUEUED, PROBE_TIMEOUT, QUEUED_PROBES,
     },
 };
 
@@ -31,6 +32,11 @@ pub(super) struct Path {
     responded: Option<BootInstant>,
     /// The responses of the last [`FLAP_WINDOW`], except those that ended an interruption.
     responses: VecDeque<(BootInstant, ProbeTime)>,
+    /// Whether each of the `responses` arrived during a transfer.
+    in_transfer: VecDeque<bool>,
+    /// The round trip without a queue: the shortest one in the last window that ended outside a transfer, or
+    /// since then.
+    idle_round_trip: Option<Duration>,
     /// The number of late `responses`.
     late: usize,
     /// When the last two silences began that have ended, the older one first.
@@ -45,33 +51,40 @@ pub(super) struct Path {
 
 impl Path {
     pub(super) fn record_response(&mut self, time: ProbeTime, now: BootInstant) {
-        if self.is_reachable(now) {
+        self.record_response_beside(None, time, now);
+    }
+
+    /// Like [`Self::record_response`], but forgives the delays that the queue of a transfer explains.
+    /// `transfer` is the time at which the current one began.
+    pub(super) fn record_response_beside(
+        &mut self,
+        transfer: Option<BootInstant>,
+        time: ProbeTime,
+        now: BootInstant,
+    ) {
+        if self.is_reachable(transfer.unwrap_or(now)) {
             self.responses.push_back((now, time));
+            self.in_transfer.push_back(transfer.is_some());
         } else {
             self.interruptions = [self.interruptions[1], self.responded];
             self.padded_lost = 0;
         }
         self.responded = Some(now);
         self.responses.retain(|(at, _)| now.since(*at) < FLAP_WINDOW);
+        self.in_transfer.drain(..self.in_transfer.len() - self.responses.len());
+        let earlier = self.idle_round_trip.filter(|_| transfer.is_some());
+        self.idle_round_trip = self.responses.iter().map(|(_, time)| time.round_trip).chain(earlier).min();
         self.late = (0..self.responses.len()).filter(|index| self.is_late(*index)).count();
         self.was_lossy = self.is_lossy(now) && self.late > PATH_CLEAR_LATE_PROBES;
         self.is_suspect = self.late >= PATH_AVOIDED_LATE_PROBES || (self.is_suspect && self.late > 0);
     }
 
-    /// Like [`Self::record_response`], but forgives the delays during a transfer that began at `since`.
-    pub(super) fn record_response_in_transfer(
-        &mut self,
-        time: ProbeTime,
-        since: BootInstant,
-        now: BootInstant,
-    ) {
-        if self.is_reachable(since) {
-            self.responded = Some(now);
-        }
-        self.record_response(ProbeTime { busy: time.round_trip, ..time }, now);
-    }
-
     pub(super) fn record_padded_probe(&mut self, is_lost: bool, now: BootInstant) {
+        // Behind a long queue, a new connection with TLS does not open in time.
+        let latest = self.responses.back().map(|(_, time)| time.round_trip);
+        if is_lost && self.is_reachable(now) && latest > Some(PROBE_TIMEOUT / PADDED_PROBE_ROUND_TRIPS) {
+            return;
+        }
         self.padded_lost =
             if is_lost && self.is_reachable(now) { self.padded_lost.saturating_add(1) } else { 0 };
     }
@@ -129,7 +142,19 @@ impl Path {
     fn is_late(&self, index: usize) -> bool {
         let (_, ProbeTime { round_trip, busy }) = self.responses[index];
         let is_faster = |(_, other): &(_, ProbeTime)| other.round_trip + PROBE_LATE + busy < round_trip;
-        self.responses.range(..index).any(is_faster) && self.responses.range(index..).any(is_faster)
+        self.responses.range(..index).any(is_faster)
+            && self.responses.range(index..).any(is_faster)
+            && !self.is_queued(index)
+    }
+
+    /// Returns whether a response arrived during a transfer, among enough consecutive slow ones. A queue
+    /// delays every probe, but packet loss only some.
+    fn is_queued(&self, index: usize) -> bool {
+        let limit = self.idle_round_trip.unwrap_or_default() + PROBE_QUEUED;
+        let is_slow = |(_, time): &&(_, ProbeTime)| time.round_trip > limit;
+        let before = self.responses.range(..index).rev().take_while(is_slow).count();
+        let after = self.responses.range(index..).take_while(is_slow).count();
+        self.in_transfer[index] && before + after >= QUEUED_PROBES
     }
 }
 
@@ -187,6 +212,17 @@ mod tests {
     fn lossy_path_recovers_only_once_it_is_clear() {
         assert_eq!(rating(&format!("..sssss{}", ".........s".repeat(6))), "lossy");
         assert_eq!(rating(&format!("..sssss{}", ".".repeat(30))), "clear");
+    }
+
+    #[test]
+    fn padded_probe_behind_a_long_queue_proves_nothing() {
+        for (millis, is_blamed) in [(300, true), (800, false)] {
+            let (mut path, now) = (Path::default(), BootInstant::default());
+            let time = ProbeTime { round_trip: Duration::from_millis(millis), ..Default::default() };
+            (0..2).for_each(|_| path.record_response(time, now));
+            (0..PADDED_PROBES_LOST).for_each(|_| path.record_padded_probe(true, now));
+            assert_eq!(path.loses_only_large_packets(now), is_blamed);
+        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Tracks whether this node is transferring large payloads, entries or a snapshot, free of I/O.
 //!
 //! A transfer fills the queue of a slow network, which delays and drops probes just as packet loss does.
-//! But a faulty network cannot keep delivering data, so such probes are no reason to blame it.
+//! A network that keeps delivering data behind such a queue is not at fault.
 
 use std::time::Duration;
 

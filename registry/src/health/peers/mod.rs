@@ -112,10 +112,7 @@ impl Peers {
             (peer.path, peer.idle_path) = Default::default();
         }
         peer.path.record_response(time, now);
-        match self.transfers.since(now) {
-            Some(since) => peer.idle_path.record_response_in_transfer(time, since, now),
-            None => peer.idle_path.record_response(time, now),
-        }
+        peer.idle_path.record_response_beside(self.transfers.since(now), time, now);
         if report.as_ref().is_some_and(|report| report.is_serving) {
             peer.served = Some(now);
         }
@@ -408,6 +405,11 @@ mod tests {
             assert_eq!(fault_beside(events, |_| 0), Some(fault), "{events}");
             assert_eq!(fault_beside(events, |_| 62_500), None, "{events}");
         }
+    }
+
+    #[test]
+    fn packet_loss_during_a_transfer_is_a_fault() {
+        assert_eq!(fault_beside("..s.ss..s.s.", |_| 62_500), Some(Impairment::Flapping));
     }
 
     #[test]
