@@ -44,6 +44,8 @@ enum Gate {
     /// One direction of one connection is stopped.
     Holding,
     Open,
+    /// Like `Open`, followed by `Armed`.
+    Rearmed,
     /// The stopped connection is closed.
     CutHeld,
     /// All other connections are closed.
@@ -81,7 +83,11 @@ impl Setup {
 
     /// Makes a call whose large reply stops just before its end.
     async fn held_reply(&mut self) -> PendingCall {
-        let large = self.call(Bytes::new());
+        self.held_reply_to(call_within("d", LONG)).await
+    }
+
+    async fn held_reply_to(&mut self, call: Call) -> PendingCall {
+        let large = invoke(self.cluster.router(1), call);
         let call = self.agent.next_call().await;
         self.agent.answer(1, &call, marked()).await;
         self.await_holding().await;
@@ -155,10 +161,11 @@ async fn forward(
             return to.shutdown().await;
         }
         let data = &buffer[..length];
-        if *gate.borrow() == Gate::Armed && data.windows(MARKER.len()).any(|window| window == MARKER) {
+        let is_armed = matches!(*gate.borrow(), Gate::Armed | Gate::Rearmed);
+        if is_armed && data.windows(MARKER.len()).any(|window| window == MARKER) {
             is_held.send_replace(true);
             gate.send_replace(Gate::Holding);
-            let _ = gate.subscribe().wait_for(|gate| *gate == Gate::Open).await;
+            let _ = gate.subscribe().wait_for(|gate| matches!(gate, Gate::Open | Gate::Rearmed)).await;
         }
         to.write_all(data).await?;
     }
@@ -228,7 +235,8 @@ async fn link_is_dialled_again_if_its_bulk_lane_stalls_or_closes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_reply_in_transit_arrives_after_the_main_lane_has_closed() {
     let mut setup = Setup::start(1).await;
-    let large = setup.held_reply().await;
+    // The reply to a group call cannot arrive as a late result until its device has been reported.
+    let large = setup.held_reply_to(Call { device_id: None, ..call_within("d", LONG) }).await;
     setup.gate.send_replace(Gate::CutOthers);
     wait_until("the link is down", || !is_up(&setup.cluster)).await;
     setup.gate.send_replace(Gate::Open);
@@ -254,4 +262,31 @@ async fn drain_waits_for_a_large_reply_that_is_in_transit() {
     setup.gate.send_replace(Gate::Open);
     reply(large).await;
     timeout(LONG / 2, drain).await.expect("the drain should end");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_reply_survives_the_loss_of_its_connection() {
+    let mut setup = Setup::start(1).await;
+    let large = setup.held_reply().await;
+    setup.gate.send_replace(Gate::CutHeld);
+    assert!(reply(large).await.payload == marked(), "the payload has changed");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn abandoned_reply_is_not_sent_any_further() {
+    let mut setup = Setup::start(1).await;
+    let large = setup.call(Bytes::new());
+    let call = setup.agent.next_call().await;
+    // The second marker is beyond the data that can be in transit.
+    setup.agent.answer(1, &call, [&marked()[..], &vec![7; 12 << 20], &marked()].concat().into()).await;
+    setup.await_holding().await;
+    large.abort();
+    assert!(large.await.is_err());
+    // The holder has seen the cancellation once a later call has completed.
+    setup.echo().await;
+    setup.gate.send_replace(Gate::Rearmed);
+    // A drain ends when no reply is left, unless the second marker stops the connection.
+    setup.agent.finish();
+    setup.cluster.router(2).drain(LONG).await;
+    assert_eq!(*setup.gate.borrow(), Gate::Rearmed);
 }

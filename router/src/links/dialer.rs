@@ -199,7 +199,7 @@ impl<R: Registrar> Dialer<R> {
                             return DETOUR_UNUSED;
                         }
                     }
-                    self.registry.record_transfer(self.link.take_transferred());
+                    self.registry.record_transfer(self.link.take_transferred(due));
                     if !self.link.tick(wire::beat(&self.context), due.elapsed()) {
                         return "heartbeat timeout";
                     }

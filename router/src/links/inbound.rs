@@ -221,7 +221,7 @@ impl InboundLink {
     ) -> Result<Option<Payload>, &'static str> {
         let (arrived, expected) = (call.payload.len() as u64, call.payload_bytes);
         let mut state = self.state.lock();
-        if state.outboxes.queued() > 2 * limits::LINK_CALLS {
+        if state.outboxes.queued().max(state.unconfirmed.len()) > 2 * limits::LINK_CALLS {
             return Err("the origin node is not reading its replies");
         }
         let has_capacity = state.calls.len() < limits::LINK_CALLS;
@@ -381,9 +381,16 @@ impl InboundLink {
         wake(waker);
     }
 
-    /// Discards a call whose result has reached the origin by another route.
+    /// Discards a call and the rest of its reply, because the origin has the result or no longer wants it.
     fn drop_answered(&self, call_id: u64) {
-        let dropped = self.state.lock().calls.remove(&call_id);
+        let dropped = {
+            let mut state = self.state.lock();
+            state.unconfirmed.remove(&call_id);
+            for lane in [Lane::Main, Lane::Bulk] {
+                state.outboxes.drop_payload(lane, call_id);
+            }
+            state.calls.remove(&call_id)
+        };
         if let Some(Call::Running(ticket, ..)) = dropped {
             ticket.cancel(CancelReason::Cancelled);
         }
@@ -403,10 +410,11 @@ impl InboundLink {
 
     /// Closes the link.
     ///
-    /// Calls that a device is running continue, and their results are routed as late results.
+    /// Calls that a device is running continue, and their results are routed as late results, as are
+    /// large replies that the origin has not confirmed.
     /// Idempotent calls are detached from the link instead, because the origin can retry them.
     pub(crate) fn close(&self) {
-        let (lost, waker) = {
+        let (lost, unconfirmed, waker) = {
             let mut state = self.state.lock();
             state.closed = true;
             state.outboxes = Outboxes::new();
@@ -414,11 +422,12 @@ impl InboundLink {
             state.replays.clear();
             let ends = |_: &u64, call: &mut Call| !matches!(call, Call::Running(Ticket::Own(_), ..));
             let lost: Vec<Call> = state.calls.extract_if(ends).map(|(_, call)| call).collect();
-            (lost, state.waker.take())
+            (lost, std::mem::take(&mut state.unconfirmed), state.waker.take())
         };
         self.over.notify_one();
         wake(waker);
         Self::give_up(lost);
+        unconfirmed.into_values().for_each(|late| self.late.pass_on(late));
     }
 
     /// Cancels the calls that are still running. Called once the link has been closed for the

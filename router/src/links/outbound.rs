@@ -227,8 +227,18 @@ impl OutboundLink {
     }
 
     /// See [`Outboxes::take_transferred`].
-    pub(super) fn take_transferred(&self) -> u64 {
-        self.state.lock().outboxes.take_transferred()
+    pub(super) fn take_transferred(&self, now: Instant) -> u64 {
+        let bytes = self.state.lock().outboxes.take_transferred();
+        if bytes > 0 {
+            self.note_transfer(now);
+        }
+        bytes
+    }
+
+    /// Records that a transfer with the peer is making progress. It may fill the path's queue, so the link
+    /// keeps accepting calls although its heartbeats are late.
+    pub(super) fn note_transfer(&self, now: Instant) {
+        self.state.lock().transferred_at = Some(now);
     }
 
     /// Gives the link session that is about to open a bulk lane.
@@ -316,7 +326,8 @@ impl OutboundLink {
         let lane_silence = state
             .lanes_received
             .map_or(silence, |[main, bulk]| now.saturating_duration_since(main.min(bulk)));
-        self.up.store(silence < limits::LINK_SILENT, Ordering::Release);
+        let is_transferring = state.transferred_at.is_some_and(|at| now < at + limits::LANE_SILENT);
+        self.up.store(silence < limits::LINK_SILENT || is_transferring, Ordering::Release);
         self.has_silent_lane.store(lane_silence >= limits::LANE_SILENT, Ordering::Relaxed);
         state.outboxes.keep_bulk_lane_alive(limits::BULK_LANE_KEEPALIVE, now);
         let delay = u64::try_from(state.heartbeats.delay(now).as_millis()).unwrap_or(u64::MAX);

@@ -34,6 +34,8 @@ pub(super) struct State {
     pub(super) last_received: Instant,
     /// When anything last arrived on the main and the bulk lane, if the link has both.
     pub(super) lanes_received: Option<[Instant; 2]>,
+    /// When a part of a large payload was last delivered to or from the peer.
+    pub(super) transferred_at: Option<Instant>,
     pub(super) heartbeats: Heartbeats,
     pub(super) waker: Option<Waker>,
     /// The reference time from which packet timestamps are measured.
@@ -52,6 +54,7 @@ impl State {
             credit: ReceiveCredit::new(limits::LINK_CREDIT_BYTES),
             last_received: Instant::now(),
             lanes_received: None,
+            transferred_at: None,
             heartbeats: Heartbeats::default(),
             waker: None,
             born: Instant::now(),
@@ -76,9 +79,15 @@ impl State {
         Some(pending)
     }
 
-    /// Grants credit for a reply that will be discarded. Without credit, the holder would keep the
-    /// reply queued indefinitely.
+    /// Tells the holder that a chunked reply has arrived or is no longer wanted.
+    fn release_reply(&mut self, call_id: u64) {
+        self.send_cancel(call_id, Lane::Main, CancelForward { deadline: false, answered: true });
+    }
+
+    /// Abandons a reply. An older holder sends it anyway, and without credit would keep it queued
+    /// indefinitely.
     fn drop_reply(&mut self, call_id: u64, bytes: u64) {
+        self.release_reply(call_id);
         self.credit.grant_for_discard(call_id, bytes);
         self.send_credit();
     }
@@ -131,6 +140,7 @@ impl State {
             Assembled::Whole => {
                 let whole = pending.partial.take();
                 self.credit.end(call_id);
+                self.release_reply(call_id);
                 self.send_credit();
                 if let Some(pending) = self.remove(call_id)
                     && let Some(whole) = whole

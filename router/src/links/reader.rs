@@ -31,6 +31,8 @@ pub(super) struct LinkReader<R> {
     pub(super) server: LinkServer<R>,
     pub(super) link: Arc<InboundLink>,
     pub(super) origin: NodeId,
+    /// The node that dialled this one: the origin or its relay.
+    pub(super) source: NodeId,
     pub(super) lane: Lane,
     /// Set if the link has two lanes.
     pub(super) key: Option<LinkKey>,
@@ -64,7 +66,7 @@ impl<R: Registrar> LinkReader<R> {
                     if now >= next_report {
                         let table = &self.server.sessions.table;
                         next_report = self.link.report_progress(self.lane, wire::beat(&table.context), now);
-                        table.registry.record_transfer(self.link.take_transferred(now));
+                        self.report_transfer(now);
                     }
                 }
                 Ok(Err(ended)) => break ended,
@@ -80,6 +82,16 @@ impl<R: Registrar> LinkReader<R> {
         drop(server);
         tokio::time::sleep(window).await;
         link.abandon();
+    }
+
+    fn report_transfer(&self, now: Instant) {
+        let bytes = self.link.take_transferred(now);
+        self.server.sessions.table.registry.record_transfer(bytes);
+        if bytes > 0
+            && let Some(peer) = self.server.peers.get(self.source)
+        {
+            peer.direct_links().iter().for_each(|link| link.note_transfer(now));
+        }
     }
 
     /// Returns `true` if the lane stays open although it has been silent since `since`. The main lane detects

@@ -105,7 +105,7 @@ impl<R: Registrar> LinkServer<R> {
         let create = || self.new_link(head.headers.contains_key(wire::PROBES), key.is_some());
         let origin = number(&head.headers, wire::ORIGIN_ID).map_or(source, NodeId);
         let link = key.map_or_else(create, |key| self.pairing.join(key, lane, create));
-        let reader = LinkReader { server: self.clone(), link: Arc::clone(&link), origin, lane, key };
+        let reader = LinkReader { server: self.clone(), link: Arc::clone(&link), origin, source, lane, key };
         tokio::spawn(reader.run(IncomingPackets::new(packets)));
         let mut response = Response::new(Body::new(ReplyPackets::new(link, lane)));
         response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);

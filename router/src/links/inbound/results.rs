@@ -12,6 +12,7 @@ use super::{
 use crate::{
     links::{
         frames::{field, reply},
+        lanes::Lane,
         outbound::wake,
         outbox::{LinkEnd, WaitingFrame},
         wire,
@@ -38,7 +39,12 @@ impl InboundLink {
         let Some(call) = state.calls.remove(&call_id) else { return };
         if state.closed {
             drop(state);
-            return self.deliver_late(call, answer);
+            return self.as_late(&call, answer).into_iter().for_each(|late| self.late.pass_on(late));
+        }
+        if let Ok(reply) = &answer
+            && state.outboxes.lane_for(reply.payload.len()) == Lane::Bulk
+        {
+            state.unconfirmed.extend(self.as_late(&call, answer.clone()).map(|late| (call_id, late)));
         }
         let group_calls = match call {
             Call::Running(_, _, load, _) | Call::Refused(load) => load.map(|load| load.calls()),
@@ -71,12 +77,12 @@ impl InboundLink {
         }
     }
 
-    fn deliver_late(&self, call: Call, answer: DeliveryResult) {
-        if let Call::Running(Ticket::Own(place), token, ..) = call {
-            let (device, epoch) = (place.live.key.clone(), place.live.epoch);
-            let answer = answer.map_err(|failure| failure.on_node(self.node_name.as_str()));
-            self.late.pass_on(LateResult { token, device, epoch, answer });
-        }
+    /// Returns `None` for a call whose origin does not wait for a late result.
+    fn as_late(&self, call: &Call, answer: DeliveryResult) -> Option<LateResult> {
+        let Call::Running(Ticket::Own(place), token, ..) = call else { return None };
+        let (device, epoch) = (place.live.key.clone(), place.live.epoch);
+        let answer = answer.map_err(|failure| failure.on_node(self.node_name.as_str()));
+        Some(LateResult { token: *token, device, epoch, answer })
     }
 }
 

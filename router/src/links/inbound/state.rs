@@ -11,7 +11,10 @@ use tokio::time::Instant;
 
 use super::{deliveries::DeliveryReport, replays::Replays};
 use crate::{
-    limits, links::lanes::Outboxes, model::call_token::CallToken, placement::group_load::GroupLoad,
+    limits,
+    links::lanes::Outboxes,
+    model::{call_token::CallToken, delivery::LateResult},
+    placement::group_load::GroupLoad,
     sessions::ticket::Ticket,
 };
 
@@ -49,6 +52,9 @@ pub(super) struct State {
     pub(super) last_beat: Option<Instant>,
     /// When a part of a large payload was last delivered, in either direction.
     pub(super) transferred_at: Option<Instant>,
+    /// The replies on the bulk lane that the origin has not released yet. They become late results if the
+    /// link breaks.
+    pub(super) unconfirmed: SeededMap<u64, LateResult>,
     pub(super) replays: Replays,
     pub(super) outboxes: Outboxes,
     /// Flow control for incoming chunked payloads.
@@ -64,6 +70,7 @@ impl State {
             chosen: VecDeque::new(),
             unreported: Vec::new(),
             last_beat: None,
+            unconfirmed: SeededMap::default(),
             transferred_at: None,
             replays: Replays::default(),
             outboxes: Outboxes::new(),

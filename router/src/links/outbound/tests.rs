@@ -206,3 +206,15 @@ async fn transfer_keeps_a_link_up_for_a_while_but_keepalives_do_not() {
         assert_eq!(start.elapsed(), open);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn transfer_on_another_link_keeps_a_silent_link_up() {
+    let link = open_link();
+    tokio::time::advance(limits::LINK_SILENT).await;
+    link.note_transfer(Instant::now());
+    for is_up in [true, false] {
+        assert!(link.tick(LinkBeat::default(), Duration::ZERO));
+        assert_eq!(link.is_up(), is_up);
+        tokio::time::advance(limits::LANE_SILENT).await;
+    }
+}

@@ -77,10 +77,11 @@ fn abandoned_long_reply_still_receives_credit() {
     };
     let credited = |state: &mut State| -> Vec<u64> {
         let call_id = |frame: CallFrame| match frame.kind {
-            Some(call_frame::Kind::CreditBytes(_)) => frame.call_id,
+            Some(call_frame::Kind::CreditBytes(_)) => Some(frame.call_id),
+            Some(call_frame::Kind::Cancel(_)) => None,
             _ => panic!("expected a credit frame"),
         };
-        sent(state, Instant::now()).into_iter().map(call_id).collect()
+        sent(state, Instant::now()).into_iter().filter_map(call_id).collect()
     };
     let (first, second) = (pending(&mut state), pending(&mut state));
     begin(&mut state, first, limits::LINK_CREDIT_BYTES);
