@@ -25,6 +25,9 @@ pub struct PacerProfile {
     min_limit: u64,
     min_restart_delay: Duration,
     max_probe_spacing: u64,
+    /// Any delay beyond this counts as queueing, even on a drained connection. Otherwise several pacers on
+    /// one path would each take the others' queue for distance, and add their own.
+    max_round_trip: Duration,
 }
 
 impl PacerProfile {
@@ -37,6 +40,7 @@ impl PacerProfile {
         min_limit: 16 * 1024,
         min_restart_delay: RESTART_DELAY,
         max_probe_spacing: MAX_PROBE_SPACING,
+        max_round_trip: Duration::MAX,
     };
     /// For a link between nodes. The heartbeats of Raft and of other links share the path's queue, and
     /// time out in less than a second.
@@ -47,6 +51,7 @@ impl PacerProfile {
         min_limit: 4 * 1024,
         min_restart_delay: Duration::from_secs(1),
         max_probe_spacing: MAX_PROBE_SPACING,
+        max_round_trip: Duration::from_millis(500),
     };
     /// For the connection that carries a link's large payloads. Its responses must show progress about once a
     /// second, even just after the path has slowed down to 1 Mbit/s.
@@ -265,6 +270,7 @@ impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
             Some(clock) => self.time_in_queue(&probe, clock).min(delay),
             None => delay.saturating_sub(self.round_trip.unwrap_or(delay)),
         };
+        let queued = queued.max(delay.saturating_sub(self.profile.max_round_trip));
         let is_measurement = probe.in_transit == 0 && !self.is_behind_payload(&probe);
         let round_trip = match self.round_trip {
             Some(shortest) if !is_measurement => shortest.min(delay - queued),

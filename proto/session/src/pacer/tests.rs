@@ -292,3 +292,11 @@ fn link_between_nodes_restarts_sooner_if_that_costs_less() {
         assert_eq!(link.burst() == 12 * KIB, restarts, "{round_trip} ms, after {pause} s");
     }
 }
+
+#[test]
+fn link_between_nodes_does_not_add_to_the_queue_of_other_links() {
+    let pacer = Pacer::with_profile(&PacerProfile::NODE, Duration::ZERO);
+    let mut link = Link { pacer, ..Link::new(1_200) };
+    link.send(MIB, 128);
+    assert!(link.burst() <= 12 * KIB);
+}
