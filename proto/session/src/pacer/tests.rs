@@ -295,8 +295,10 @@ fn link_between_nodes_restarts_sooner_if_that_costs_less() {
 
 #[test]
 fn link_between_nodes_does_not_add_to_the_queue_of_other_links() {
-    let pacer = Pacer::with_profile(&PacerProfile::NODE, Duration::ZERO);
-    let mut link = Link { pacer, ..Link::new(1_200) };
-    link.send(MIB, 128);
-    assert!(link.burst() <= 12 * KIB);
+    // To one pacer, the queue of the others looks like a long round trip.
+    for round_trip in [700, 1_200, 2_000] {
+        let pacer = Pacer::with_profile(&PacerProfile::NODE, Duration::ZERO);
+        let transfer = Link { pacer, ..Link::new(round_trip) }.send(MIB, 128);
+        assert!(transfer.delay < Duration::from_millis(500), "{round_trip} ms: {transfer:?}");
+    }
 }
