@@ -443,10 +443,10 @@ pub const PROBE_BUSY_LAG: Duration = Duration::from_millis(20);
 pub const TRANSFER_BYTES_PER_SECOND: u64 = 64_000;
 /// Shorter frames of Raft requests, such as heartbeats, do not count towards that rate.
 pub const TRANSFER_FRAME_BYTES: usize = 1_024;
-/// A transfer explains late probes only if this many consecutive ones take [`PROBE_QUEUED`] longer than
-/// usual.
-pub const QUEUED_PROBES: usize = 3;
-/// See [`QUEUED_PROBES`].
+/// A transfer explains a late probe if half of those within this distance have queued. Not all do, because
+/// the pacer lets the path drain at times.
+pub const NEARBY_PROBES: usize = 3;
+/// A probe has queued if it takes this much longer than on an idle path.
 pub const PROBE_QUEUED: Duration = Duration::from_millis(50);
 /// A path is faulty at this many late probes, of the 30 in a [`FLAP_WINDOW`]. That takes about five
 /// seconds at 30% packet loss, and is rare below 5%.

@@ -11,9 +11,9 @@ use std::{collections::VecDeque, time::Duration};
 use crate::{
     clock::BootInstant,
     limits::{
-        FLAP_WINDOW, INTERRUPTION_PENALTY, PADDED_PROBE_ROUND_TRIPS, PADDED_PROBES_LOST,
+        FLAP_WINDOW, INTERRUPTION_PENALTY, NEARBY_PROBES, PADDED_PROBE_ROUND_TRIPS, PADDED_PROBES_LOST,
         PATH_AVOIDED_LATE_PROBES, PATH_CALM_PROBES, PATH_CLEAR_LATE_PROBES, PATH_FAULTY_PENALTY, PEER_SILENT,
-        PROBE_LATE, PROBE_QUEUED, PROBE_TIMEOUT, QUEUED_PROBES,
+        PROBE_LATE, PROBE_QUEUED, PROBE_TIMEOUT,
     },
 };
 
@@ -147,14 +147,14 @@ impl Path {
             && !self.is_queued(index)
     }
 
-    /// Returns whether a response arrived during a transfer, among enough consecutive slow ones. A queue
-    /// delays every probe, but packet loss only some.
+    /// Returns whether a response arrived during a transfer in which at least half of the nearby ones were
+    /// slow. A queue delays most probes, but packet loss only some.
     fn is_queued(&self, index: usize) -> bool {
         let limit = self.idle_round_trip.unwrap_or_default() + PROBE_QUEUED;
-        let is_slow = |(_, time): &&(_, ProbeTime)| time.round_trip > limit;
-        let before = self.responses.range(..index).rev().take_while(is_slow).count();
-        let after = self.responses.range(index..).take_while(is_slow).count();
-        self.in_transfer[index] && before + after >= QUEUED_PROBES
+        let nearby = index.saturating_sub(NEARBY_PROBES)..self.responses.len().min(index + NEARBY_PROBES + 1);
+        let nearby = nearby.filter(|other| self.in_transfer[*other]);
+        let slow = nearby.clone().filter(|other| self.responses[*other].1.round_trip > limit).count();
+        self.in_transfer[index] && 2 * slow >= nearby.count()
     }
 }
 

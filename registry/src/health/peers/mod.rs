@@ -399,6 +399,7 @@ mod tests {
     fn delays_during_own_transfers_are_no_fault() {
         for (events, fault) in [
             ("..sssss.", Impairment::Flapping),
+            ("..ss.ss.ss.", Impairment::Flapping),
             ("..___.___.", Impairment::Flapping),
             ("..PP", Impairment::LargePacketsLost),
         ] {
@@ -409,7 +410,7 @@ mod tests {
 
     #[test]
     fn packet_loss_during_a_transfer_is_a_fault() {
-        assert_eq!(fault_beside("..s.ss..s.s.", |_| 62_500), Some(Impairment::Flapping));
+        assert_eq!(fault_beside("..s..s..s..s..s..", |_| 62_500), Some(Impairment::Flapping));
     }
 
     #[test]
