@@ -3,6 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::future::OptionFuture;
 use parking_lot::Mutex;
 use prost::Message;
 use rollcall_proto::{
@@ -33,6 +34,9 @@ const IDLE_TIMEOUT: Duration = Duration::from_millis(1);
 const MAX_READS: usize = 256;
 /// A device that receives calls but never replies.
 const MUTE: &str = "b";
+/// The headers that identify the lanes of a link.
+pub(super) const MAIN_LANE: &str = "rollcall-main-lane";
+pub(super) const BULK_LANE: &str = "rollcall-bulk-lane";
 
 /// Runs the fuzz input `bytes` as an origin against a complete router. Returns the number of calls
 /// that reached a device.
@@ -41,26 +45,28 @@ pub(crate) fn inbound_link(bytes: &[u8]) -> usize {
         let mut script = Script::new(bytes);
         let tokens = Arc::new(Mutex::new(Vec::new()));
         let mute = tokio::spawn(listen(Agent::attached(stage.router(), MUTE, 3).await, Arc::clone(&tokens)));
-        let mut origin = Origin::open(stage).await;
-        for _ in 0..STEPS {
+        let mut origin = Origin::open(stage, None).await;
+        for number in 0..STEPS {
             if script.is_over() {
                 break;
             }
-            match script.one_of(32) {
-                0..=2 => origin.read_packets().await,
+            let (step, is_bulk) = script.step();
+            match step {
+                0..=2 => origin.lane(is_bulk).read_packets().await,
                 3..=5 => stage.call(&mut script),
                 6 | 7 => sleep(script.pause()).await,
-                8 => origin = Origin::open(stage).await,
+                // IDs repeat, so that a lane also joins a link that has one already.
+                8 => origin = Origin::open(stage, is_bulk.then_some(number as u64 / 4)).await,
                 9 => {
                     if let Ok(packet) = LinkRequest::decode(script.raw()) {
-                        origin.send_packet(packet, stage).await;
+                        origin.send_packet(is_bulk, packet, stage).await;
                     }
                 }
                 _ => {
                     let frame = |script: &mut Script<'_>| frame(script, stage, &tokens.lock());
                     let frames = (0..=script.one_of(3)).map(|_| frame(&mut script)).collect();
                     let packet = LinkRequest { frames, made_at_ms: script.number() };
-                    origin.send_packet(packet, stage).await;
+                    origin.send_packet(is_bulk, packet, stage).await;
                 }
             }
         }
@@ -87,13 +93,40 @@ pub(super) fn named(token: &[u8]) -> CallToken {
     CallToken { origin: number(0), incarnation: number(8), call: number(16) }
 }
 
+/// The origin's end of one link.
 struct Origin {
+    /// Set if the link has two lanes.
+    id: Option<u64>,
+    main: Lane,
+    bulk: Option<Lane>,
+}
+
+impl Origin {
+    async fn open(stage: &FuzzEnvironment, id: Option<u64>) -> Self {
+        let main = Lane::open(stage, id.map(|id| (MAIN_LANE, id))).await;
+        let bulk = OptionFuture::from(id.map(|id| Lane::open(stage, Some((BULK_LANE, id))))).await;
+        Self { id, main, bulk }
+    }
+
+    fn lane(&mut self, is_bulk: bool) -> &mut Lane {
+        self.bulk.as_mut().filter(|_| is_bulk).unwrap_or(&mut self.main)
+    }
+
+    /// Sends a packet, or opens a new link if the router has closed this one.
+    async fn send_packet(&mut self, is_bulk: bool, packet: LinkRequest, stage: &FuzzEnvironment) {
+        if self.lane(is_bulk).packets.send(packet).await.is_err() {
+            *self = Self::open(stage, self.id).await;
+        }
+    }
+}
+
+struct Lane {
     packets: mpsc::Sender<LinkRequest>,
     answers: Streaming<LinkResponse>,
 }
 
-impl Origin {
-    async fn open(stage: &FuzzEnvironment) -> Self {
+impl Lane {
+    async fn open(stage: &FuzzEnvironment, header: Option<(&'static str, u64)>) -> Self {
         let cluster =
             stage.cluster.registrar(1).view().cluster_id().expect("cluster ID should be set").to_string();
         let (packets, sent) = mpsc::channel(64);
@@ -106,16 +139,12 @@ impl Origin {
         ] {
             request.metadata_mut().insert(name, value.parse().expect("metadata value should be valid"));
         }
+        if let Some((name, id)) = header {
+            request.metadata_mut().insert(name, id.into());
+        }
         // There is no network connection, but frames are still encoded and decoded.
         let opened = LinkServiceClient::new(stage.router().link_service()).link(request).await;
         Self { packets, answers: opened.expect("failed to open the link").into_inner() }
-    }
-
-    /// Sends a packet, opening a new link first if the router has closed this one.
-    async fn send_packet(&mut self, packet: LinkRequest, stage: &FuzzEnvironment) {
-        if self.packets.send(packet).await.is_err() {
-            *self = Self::open(stage).await;
-        }
     }
 
     async fn read_packets(&mut self) {

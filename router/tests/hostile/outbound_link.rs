@@ -32,7 +32,7 @@ use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Request, Response, Status, Streaming, transport::Server};
 
 use super::{
-    inbound_link::reply,
+    inbound_link::{BULK_LANE, MAIN_LANE, reply},
     script::Script,
     stage::{FuzzEnvironment, STEPS, play},
 };
@@ -41,8 +41,8 @@ use crate::testbed::wait_until;
 /// The idle time after which all pending packets are assumed to have been received. It is long
 /// because the paused clock advances while packets are in transit.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(100);
-/// Time allowed for the router to dial.
-const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time allowed for the router to read a packet.
+const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of packets read per step.
 const MAX_READS: usize = 16;
 const HOLDER: NodeId = NodeId(2);
@@ -54,37 +54,36 @@ pub(crate) fn outbound_link(bytes: &[u8]) -> usize {
         let mut script = Script::new(bytes);
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("failed to bind a loopback port");
         join(stage, listener.local_addr().expect("failed to get the local address"));
-        let (opened, mut links) = mpsc::channel(4);
-        let server = tokio::spawn(serve(listener, Holder { opened }));
+        let (opened, mut lanes) = mpsc::channel(8);
+        let (_, has_bulk_lane) = Script::new(bytes).step();
+        let server = tokio::spawn(serve(listener, Holder { opened, has_bulk_lane }));
         // With a paused clock, the dial would time out before the handshake completes.
         resume();
-        let mut link = timeout(DIAL_TIMEOUT, links.recv())
-            .await
-            .expect("router should dial the holder")
-            .expect("holder should accept a link");
         let is_up = || stage.router().link(HOLDER).is_some_and(|link| link.up);
         wait_until("the link is up", is_up).await;
         pause();
+        let mut link = Link::default();
         for _ in 0..STEPS {
+            while let Ok(lane) = lanes.try_recv() {
+                link.replace(lane);
+            }
             if script.is_over() {
                 break;
             }
-            match script.one_of(32) {
-                0..=5 => link.read_packets().await,
+            let (step, is_bulk) = script.step();
+            match step {
+                0..=5 => link.read_packets(is_bulk).await,
                 6..=13 => stage.call(&mut script),
                 14 => sleep(script.pause()).await,
                 15 => {
                     if let Ok(packet) = LinkResponse::decode(script.raw()) {
-                        link.send_packet(packet).await;
+                        link.send_packet(is_bulk, packet).await;
                     }
                 }
                 _ => {
                     let frames = (0..=script.one_of(3)).map(|_| link.frame(&mut script)).collect();
-                    link.send_packet(LinkResponse { frames }).await;
+                    link.send_packet(is_bulk, LinkResponse { frames }).await;
                 }
-            }
-            while let Ok(another) = links.try_recv() {
-                link = another;
             }
         }
         server.abort();
@@ -133,7 +132,9 @@ async fn serve(listener: TcpListener, holder: Holder) {
 }
 
 struct Holder {
-    opened: mpsc::Sender<Link>,
+    opened: mpsc::Sender<Lane>,
+    /// If not set, the router sends everything on the main lane, as it does for an older node.
+    has_bulk_lane: bool,
 }
 
 #[tonic::async_trait]
@@ -145,37 +146,61 @@ impl LinkService for Holder {
         request: Request<Streaming<LinkRequest>>,
     ) -> Result<Response<Self::LinkStream>, Status> {
         let (answers, sent) = mpsc::channel(64);
-        // The holder does not confirm the lanes, so the router sends everything on the main one.
-        if request.metadata().contains_key("rollcall-bulk-lane") {
-            return Ok(Response::new(ReceiverStream::new(sent)));
-        }
-        let link = Link { calls: request.into_inner(), answers, received_ids: Vec::new() };
-        self.opened.send(link).await.map_err(|_| Status::unavailable("the fuzz run has ended"))?;
         let mut response = Response::new(ReceiverStream::new(sent));
+        let is_bulk = request.metadata().contains_key(BULK_LANE);
+        if is_bulk && !self.has_bulk_lane {
+            return Ok(response);
+        }
+        if let Some(id) = request.metadata().get(MAIN_LANE).filter(|_| self.has_bulk_lane) {
+            response.metadata_mut().insert(MAIN_LANE, id.clone());
+        }
         response.metadata_mut().insert("rollcall-link-probes", 1.into());
+        let lane = Lane { is_bulk, calls: request.into_inner(), answers };
+        self.opened.send(lane).await.map_err(|_| Status::unavailable("the fuzz run has ended"))?;
         Ok(response)
     }
 }
 
-/// The holder's end of one link.
-struct Link {
+struct Lane {
+    is_bulk: bool,
     calls: Streaming<LinkRequest>,
     answers: mpsc::Sender<Result<LinkResponse, Status>>,
+}
+
+/// The holder's end of the latest link.
+#[derive(Default)]
+struct Link {
+    main: Option<Lane>,
+    bulk: Option<Lane>,
     /// IDs of the calls received so far.
     received_ids: Vec<u64>,
 }
 
 impl Link {
-    async fn read_packets(&mut self) {
+    fn replace(&mut self, lane: Lane) {
+        if lane.is_bulk {
+            self.bulk = Some(lane);
+        } else {
+            self.main = Some(lane);
+            self.received_ids.clear();
+        }
+    }
+
+    fn lane(&mut self, is_bulk: bool) -> &mut Lane {
+        self.bulk.as_mut().filter(|_| is_bulk).or(self.main.as_mut()).expect("router should have dialled")
+    }
+
+    async fn read_packets(&mut self, is_bulk: bool) {
         for _ in 0..MAX_READS {
-            let Ok(Ok(Some(packet))) = timeout(IDLE_TIMEOUT, self.calls.message()).await else { return };
+            let next = timeout(IDLE_TIMEOUT, self.lane(is_bulk).calls.message());
+            let Ok(Ok(Some(packet))) = next.await else { return };
             for CallFrame { call_id, kind } in packet.frames {
                 match kind {
                     Some(call_frame::Kind::Call(_)) => self.received_ids.push(call_id),
                     Some(call_frame::Kind::Beat(beat)) => {
                         let kind = Some(Kind::Beat(beat));
                         let beat = ReplyFrame { call_id, kind, ..Default::default() };
-                        self.send_packet(LinkResponse { frames: vec![beat] }).await;
+                        self.send_packet(is_bulk, LinkResponse { frames: vec![beat] }).await;
                     }
                     _ => {}
                 }
@@ -185,8 +210,8 @@ impl Link {
 
     /// Sends a packet. It is lost if the router has closed the link, in which case the router
     /// redials.
-    async fn send_packet(&self, packet: LinkResponse) {
-        let _ = timeout(DIAL_TIMEOUT, self.answers.send(Ok(packet))).await;
+    async fn send_packet(&mut self, is_bulk: bool, packet: LinkResponse) {
+        let _ = timeout(SEND_TIMEOUT, self.lane(is_bulk).answers.send(Ok(packet))).await;
     }
 
     fn frame(&self, script: &mut Script<'_>) -> ReplyFrame {

@@ -52,6 +52,12 @@ impl<'a> Script<'a> {
         usize::from(self.byte()) % count.max(1)
     }
 
+    /// Returns a step in `0..32`, and a flag from the same byte.
+    pub(crate) fn step(&mut self) -> (u8, bool) {
+        let byte = self.byte();
+        (byte % 32, byte >= 128)
+    }
+
     /// Returns a small number or, occasionally, a boundary value.
     pub(crate) fn number(&mut self) -> u64 {
         match self.byte() {
