@@ -18,7 +18,7 @@ use rollcall_server::api::error::status;
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     net::TcpListener,
-    time::timeout,
+    time::{sleep, timeout},
 };
 use tonic::body::Body;
 use tower::ServiceExt;
@@ -85,13 +85,34 @@ async fn lists_and_counts_are_repeated() {
 #[tokio::test(flavor = "multi_thread")]
 async fn watches_are_repeated() {
     let node = TestNode::ready(&[]).await;
-    for command in [&["devices", "watch"][..], &["events"]] {
+    for command in [&["devices", "watch"][..], &["events", "--topic", "rollcall.*"]] {
         let address = shedding_proxy(&node).await.to_string();
         let mut watch = rollcall();
-        watch.args(command).args(["--addr", &address]).stdout(Stdio::null()).stderr(Stdio::piped());
+        watch.args(command).args(["--addr", &address]).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut watch = watch.kill_on_drop(true).spawn().expect("failed to run rollcall");
         let mut lines = BufReader::new(watch.stderr.take().expect("stderr should be piped")).lines();
         let first = timeout(Duration::from_secs(30), lines.next_line()).await.expect("nothing was printed");
         assert_eq!(first.expect("failed to read stderr").as_deref(), Some(NOTICE), "{command:?}");
+        let mut lines = BufReader::new(watch.stdout.take().expect("stdout should be piped")).lines();
+        let shows_device = async {
+            while !lines
+                .next_line()
+                .await
+                .expect("failed to read stdout")
+                .expect("the watch ended")
+                .contains("pad")
+            {}
+        };
+        // The watch shows only what happens after its retry, of which it gives no sign.
+        let connect = async {
+            for number in 0.. {
+                attach(node.devices().await, &format!("pad-{}-{number}", command[0]), &["sign"], &[]).await;
+                sleep(Duration::from_millis(200)).await;
+            }
+        };
+        tokio::select! {
+            shown = timeout(Duration::from_secs(30), shows_device) => shown.expect("the device was not shown"),
+            () = connect => {}
+        }
     }
 }
