@@ -134,14 +134,7 @@ impl fmt::Display for CliError {
         match self {
             Self::Config(error) => write!(f, "{error}"),
             Self::Usage(text) | Self::Io(text) | Self::Local(_, text) => f.write_str(text),
-            Self::Unreachable(tried) => {
-                f.write_str("no node could be reached")?;
-                for (address, problem) in tried {
-                    write!(f, "\n  {address}: {problem}")?;
-                }
-                let specific = tried.iter().find_map(|(_, problem)| connection_hint(problem));
-                write!(f, "\n  hint: {}", specific.unwrap_or(ADDRESS_HINT))
-            }
+            Self::Unreachable(tried) => f.write_str(&describe_unreachable(tried, Some(ADDRESS_HINT))),
             Self::Answer(status) => Failure::of_status(status).fmt_with_hint(f),
             Self::Call(error) => Failure::of_call(error).fmt_with_hint(f),
             Self::Serve(error) => write!(f, "{error}"),
@@ -150,12 +143,21 @@ impl fmt::Display for CliError {
     }
 }
 
+/// Lists the addresses that were tried and their errors. `default_hint` applies if no error has its own.
+pub(super) fn describe_unreachable(tried: &[(String, String)], default_hint: Option<&str>) -> String {
+    let hint = tried.iter().find_map(|(_, problem)| connection_hint(problem)).or(default_hint);
+    let mut lines = vec!["no node could be reached".to_owned()];
+    lines.extend(tried.iter().map(|(address, problem)| format!("{address}: {problem}")));
+    lines.extend(hint.map(|hint| format!("hint: {hint}")));
+    lines.join("\n  ")
+}
+
 const ADDRESS_HINT: &str = "--addr or ROLLCALL_ADDR must be a node's API address, such as http://host:7400";
 
 /// The hint for an address that belongs to another listener.
 pub(super) const DEFAULT_PORTS: &str = "use the port of `api_addr`: by default 7400, while 7401 is for devices, 7402 for peers and 7403 for metrics";
 
-/// Returns the next step after a failed TLS handshake, based on the message from rustls.
+/// Returns the next step after a failed handshake, based on the message from rustls or the connector.
 fn connection_hint(problem: &str) -> Option<&'static str> {
     let mentions = |parts: &[&str]| parts.iter().any(|part| problem.contains(part));
     if mentions(&["UnknownIssuer", "BadSignature"]) {
@@ -170,6 +172,11 @@ fn connection_hint(problem: &str) -> Option<&'static str> {
         )
     } else if mentions(&["UnknownCA", "DecryptError", "CertificateExpired"]) {
         Some("the node rejected --cert: it must be unexpired, and issued by a CA in the node's `client_ca`")
+    } else if mentions(&["handshake timed out"]) {
+        Some(
+            "the port accepts connections, but does not respond: the node may be frozen, the path may lose large \
+             packets, or the port may belong to another program",
+        )
     } else {
         None
     }

@@ -294,6 +294,15 @@ async fn unreachable_nodes_exit_with_3() {
     assert!(printed.contains("hint: --addr"), "{printed}");
 }
 
+#[tokio::test]
+async fn frozen_node_is_not_reported_as_a_wrong_address() {
+    let frozen = std::net::TcpListener::bind("127.0.0.1:0").expect("failed to bind a port");
+    let address = frozen.local_addr().expect("failed to get the local address");
+    let output = run(&["nodes", "list", "--addr", &address.to_string()]).await;
+    assert_eq!(code(&output), 3);
+    assert!(err(&output).contains("hint: the port accepts connections, but does not respond"), "{output:?}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn invoke_prints_only_the_payload_on_stdout() {
     let node = TestNode::ready(&[]).await;

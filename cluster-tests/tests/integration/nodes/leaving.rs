@@ -221,6 +221,7 @@ async fn doctor_reports_down_node() -> anyhow::Result<()> {
     ] {
         ensure!(table.stdout.contains(expected), "{expected:?} is missing: {table:?}");
     }
+    ensure!(!table.stdout.contains("--addr"), "the address was not the user's choice: {table:?}");
     cluster.finish().await
 }
 

@@ -133,6 +133,9 @@ fn about_node(report: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> Vec<Findin
                 "examining a node requires the `administer` permission for the whole cluster"
             } else if network::is_reached(report, reports) {
                 "other nodes still reach it: check `advertise_api_addr`, and the path from here to its API port"
+            } else if learner && report.node.version.is_empty() {
+                "the node has not finished joining: if it is running, check its log and the path to its peer port \
+                 (firewalls, MTU); otherwise start it, or run `rollcall nodes remove`"
             } else {
                 "start the node, or run `rollcall nodes remove` if it is permanently lost"
             };
@@ -433,6 +436,16 @@ mod tests {
             ..Default::default()
         }];
         assert!(!suggests_recovery([Ok(&reaching), Err(&silent), Err(&silent)]), "only n2's API is blocked");
+    }
+
+    #[test]
+    fn node_that_is_still_joining_is_not_assumed_to_be_stopped() {
+        let refused = "connection refused".to_owned();
+        for (version, advice) in [("", "the node has not finished joining"), ("1", "start the node")] {
+            let node = Node { role: NodeRole::Learner as i32, version: version.into(), ..Node::default() };
+            let findings = about_node(&NodeReport { node: &node, examined: Err(&refused) }, &[]);
+            assert!(findings[0].todo.starts_with(advice), "{}", findings[0].todo);
+        }
     }
 
     #[test]

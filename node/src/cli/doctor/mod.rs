@@ -24,7 +24,9 @@ use self::{
     findings::{Examination, Finding, NodeReport, Severity},
 };
 use super::{
-    CliError, Exit, client, format,
+    CliError, Exit, client,
+    exit::describe_unreachable,
+    format,
     limits::DOCTOR_TIMEOUT,
     nodes,
     output::{self, Format, Output, Watch},
@@ -92,7 +94,11 @@ impl Doctor {
 /// Examines a node and measures its clock offset from the local clock.
 async fn examine(nodes: &client::Nodes, node: &Node) -> Result<Examination, String> {
     let query = async {
-        let channel = nodes.connect_to(&node.api_addr).await.map_err(|error| error.to_string())?;
+        let channel = nodes.connect_to(&node.api_addr).await.map_err(|error| match error {
+            // The address comes from the cluster, so a hint about `--addr` would mislead.
+            CliError::Unreachable(tried) => describe_unreachable(&tried, None),
+            error => error.to_string(),
+        })?;
         let mut client = ClusterServiceClient::new(channel);
         // Warm up the connection, so that its setup time is not counted as clock offset.
         client.get_cluster(GetClusterRequest {}).await.map_err(|status| status.message().to_owned())?;
