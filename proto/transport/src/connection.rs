@@ -63,14 +63,16 @@ pub struct Connection {
     age: Option<ConnectionAge>,
     /// Counts the connection against its address until it is dropped.
     _permit: Option<ConnectionPermit>,
-    /// A timer that runs while writes are blocked because the client is not reading.
+    /// Whether writes fail once they have been blocked for `STALL_TIMEOUT`.
+    has_write_timeout: bool,
+    /// A timer that runs while writes are blocked because the peer is not reading.
     stalled: Option<Pin<Box<Sleep>>>,
     lingering: Lingering,
     is_listener_closed: Option<Arc<AtomicBool>>,
     /// Whether the client has begun with the HTTP/2 preface.
     has_preface: bool,
     goaway: GoawayDetector,
-    /// The value of the `listener` metric label.
+    /// The value of the `listener` metric label. Empty for an outgoing connection.
     listener: &'static str,
     /// Dropping this sender notifies the server that the connection has closed. See
     /// [`Self::holding`].
@@ -126,6 +128,7 @@ impl Connection {
             first_request: None,
             age: None,
             _permit: None,
+            has_write_timeout: false,
             stalled: None,
             lingering: Lingering::Never,
             is_listener_closed: None,
@@ -150,7 +153,13 @@ impl Connection {
         self._permit = permit;
         self.lingering = Lingering::Later;
         self.listener = listener;
+        self.enable_write_timeout();
         self
+    }
+
+    /// Makes writes fail once they have been blocked for [`limits::STALL_TIMEOUT`].
+    pub(crate) fn enable_write_timeout(&mut self) {
+        self.has_write_timeout = true;
     }
 
     /// Sets a maximum age. The server should close the connection gracefully after `age`. If it is
@@ -225,6 +234,7 @@ impl Connection {
     /// reaction. Writes no longer time out.
     pub fn disable_lingering(&mut self) {
         self.lingering = Lingering::Never;
+        self.has_write_timeout = false;
     }
 
     /// Returns true if ALPN negotiated HTTP/2.
@@ -232,14 +242,16 @@ impl Connection {
         matches!(&self.stream, Stream::Tls(stream) if stream.get_ref().1.alpn_protocol() == Some(b"h2"))
     }
 
-    /// Counts a forced close with the label `why`, and returns the error that ends the connection.
+    /// Returns the error that ends the connection. A listener counts it with the label `why`.
     fn cut<T>(&self, why: &'static str) -> io::Result<T> {
-        metrics::cut(self.listener, why);
+        if !self.listener.is_empty() {
+            metrics::cut(self.listener, why);
+        }
         Err(io::ErrorKind::TimedOut.into())
     }
 
     /// Passes `written` through, or fails if writes have been blocked for `STALL_TIMEOUT`.
-    /// Otherwise a client that stops reading would pin its replies in memory forever.
+    /// Otherwise a peer that stops reading would pin the unsent data in memory forever.
     fn unless_stalled<T>(
         &mut self,
         written: Poll<io::Result<T>>,
@@ -249,7 +261,7 @@ impl Connection {
             self.stalled = None;
             return written;
         }
-        if matches!(self.lingering, Lingering::Never) {
+        if !self.has_write_timeout {
             return written;
         }
         let timer = self.stalled.get_or_insert_with(|| Box::pin(sleep(limits::STALL_TIMEOUT)));

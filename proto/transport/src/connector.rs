@@ -46,6 +46,7 @@ pub struct Connector {
     timeout_kind: TimeoutKind,
     /// The limit on unsent bytes per socket, or `None` for the system default.
     unsent_bytes: Option<u32>,
+    has_write_timeout: bool,
     /// The maximum size of TCP segments, or `None` for the size that the MTU allows.
     segment_limit: Option<u32>,
     /// Receives the segment size of each new connection.
@@ -121,6 +122,7 @@ impl Connector {
             timeout: limits::CONNECT_TIMEOUT,
             timeout_kind: TimeoutKind::Total,
             unsent_bytes: None,
+            has_write_timeout: false,
             segment_limit: None,
             segment_size: None,
             keepalive: limits::TCP_KEEPALIVE,
@@ -178,6 +180,14 @@ impl Connector {
     #[must_use]
     pub fn with_unsent_bytes(self, bytes: u32) -> Self {
         Self { unsent_bytes: Some(bytes), ..self }
+    }
+
+    /// Fails a connection whose writes have been blocked for [`limits::STALL_TIMEOUT`]. HTTP/2 closes a
+    /// connection only after it has written all frames, so one on a dead path would otherwise stay open
+    /// until TCP gives up, about 15 minutes later.
+    #[must_use]
+    pub fn with_write_timeout(self) -> Self {
+        Self { has_write_timeout: true, ..self }
     }
 
     /// Limits TCP segments in both directions to `bytes`, where the system supports that, or removes the
@@ -406,10 +416,13 @@ impl Connector {
             size.record(&tcp);
         }
         reached.advance(Step::Tls);
-        let connection = match uri.scheme_str() {
+        let mut connection = match uri.scheme_str() {
             Some("https") => self.tls_handshake(uri, host, tcp).await?,
             _ => Connection::plain(tcp),
         };
+        if self.has_write_timeout {
+            connection.enable_write_timeout();
+        }
         reached.advance(Step::FirstFrame);
         match self.protocols {
             Protocols::Grpc => ClientConnection::after_first_frame(connection).await,

@@ -48,8 +48,11 @@ pub(super) async fn open(
 /// Uses hyper directly, because tonic's channel buffers up to a megabyte. The pacer cannot hold back such
 /// data if the path slows down.
 async fn connect(connector: &Connector, uri: &Uri) -> Result<http2::SendRequest<Body>, StdError> {
-    let connector =
-        connector.clone().within(limits::DIAL_TIMEOUT_MAX).with_unsent_bytes(limits::UNSENT_BYTES);
+    let connector = connector
+        .clone()
+        .within(limits::DIAL_TIMEOUT_MAX)
+        .with_unsent_bytes(limits::UNSENT_BYTES)
+        .with_write_timeout();
     let (requests, connection) = http2::Builder::new(TokioExecutor::new())
         .initial_stream_window_size(limits::LINK_WINDOW_BYTES)
         .initial_connection_window_size(limits::LINK_WINDOW_BYTES)

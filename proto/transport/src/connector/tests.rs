@@ -142,3 +142,18 @@ async fn scheme_mismatch_error_names_correct_scheme() {
     let by_tls = problem(&connector, &format!("https://{}", serving().await)).await;
     assert!(by_tls.contains("needs http://"), "{by_tls}");
 }
+
+#[tokio::test]
+async fn blocked_write_times_out_only_on_request() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (uri, plain) = (uri(listener.local_addr().unwrap()), Connector::system().for_web());
+    for (connector, expected) in
+        [(plain.clone(), None), (plain.with_write_timeout(), Some(io::ErrorKind::TimedOut))]
+    {
+        let mut connection = connector.open(&uri).await.unwrap();
+        tokio::time::pause();
+        let written = timeout(limits::STALL_TIMEOUT * 10, connection.write_all(&vec![0; 32 << 20])).await;
+        assert_eq!(written.ok().map(|written| written.unwrap_err().kind()), expected);
+        tokio::time::resume();
+    }
+}

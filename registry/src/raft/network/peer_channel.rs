@@ -27,7 +27,7 @@ pub(crate) fn lazy(connector: &Connector, address: &str, purpose: Purpose) -> Re
     let mut connector = connector.clone().within(PEER_CONNECT_TIMEOUT);
     if purpose.is_bulk() {
         endpoint = endpoint.keep_alive_timeout(BULK_KEEPALIVE_TIMEOUT);
-        connector = connector.with_unsent_bytes(BULK_UNSENT_BYTES);
+        connector = connector.with_unsent_bytes(BULK_UNSENT_BYTES).with_write_timeout();
     }
     let channel = endpoint.connect_with_connector_lazy(connector);
     #[cfg(feature = "simulation")]
