@@ -35,7 +35,7 @@ declare_metrics! {
     Gauge IDEMPOTENT_RUNS = "rollcall_idempotent_runs";
     /// Results that a reconnected device delivered over a different connection than the call
     Counter REPLAYED = "rollcall_replayed_answers_total";
-    /// Long-running group calls for which the holder reported the chosen device to this node
+    /// Group calls, slow or with a large reply, for which the holder reported the chosen device to this node
     Counter PICKED = "rollcall_picked_devices_total";
     /// Frames that were dropped because their call had already ended
     Counter LATE = "rollcall_late_replies_total";

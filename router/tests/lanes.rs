@@ -50,6 +50,8 @@ enum Gate {
     CutHeld,
     /// All other connections are closed.
     CutOthers,
+    /// The stopped connection continues, and all others are closed.
+    OnlyHeld,
 }
 
 /// Two nodes, of which the second holds the device `d`, and the gate in their connections.
@@ -135,8 +137,11 @@ async fn serve(mut client: TcpStream, server: SocketAddr, gate: watch::Sender<Ga
     client.set_nodelay(true).and(server.set_nodelay(true))?;
     let ((from_client, to_client), (from_server, to_server)) = (client.split(), server.split());
     let (is_held, mut changes) = (watch::Sender::new(false), gate.subscribe());
-    let cut =
-        changes.wait_for(|gate| *gate == if *is_held.borrow() { Gate::CutHeld } else { Gate::CutOthers });
+    let cut = changes.wait_for(|gate| match gate {
+        Gate::CutHeld => *is_held.borrow(),
+        Gate::CutOthers | Gate::OnlyHeld => !*is_held.borrow(),
+        _ => false,
+    });
     // A failure of one direction does not discard the data that the other one holds.
     let both = futures::future::join(
         forward(from_client, to_server, &gate, &is_held),
@@ -165,7 +170,8 @@ async fn forward(
         if is_armed && data.windows(MARKER.len()).any(|window| window == MARKER) {
             is_held.send_replace(true);
             gate.send_replace(Gate::Holding);
-            let _ = gate.subscribe().wait_for(|gate| matches!(gate, Gate::Open | Gate::Rearmed)).await;
+            let continues = |gate: &Gate| matches!(gate, Gate::Open | Gate::Rearmed | Gate::OnlyHeld);
+            let _ = gate.subscribe().wait_for(continues).await;
         }
         to.write_all(data).await?;
     }
@@ -235,11 +241,11 @@ async fn link_is_dialled_again_if_its_bulk_lane_stalls_or_closes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_reply_in_transit_arrives_after_the_main_lane_has_closed() {
     let mut setup = Setup::start(1).await;
-    // The reply to a group call cannot arrive as a late result until its device has been reported.
-    let large = setup.held_reply_to(Call { device_id: None, ..call_within("d", LONG) }).await;
+    let large = setup.held_reply().await;
     setup.gate.send_replace(Gate::CutOthers);
     wait_until("the link is down", || !is_up(&setup.cluster)).await;
-    setup.gate.send_replace(Gate::Open);
+    // Without other connections, the reply cannot arrive as a late result.
+    setup.gate.send_replace(Gate::OnlyHeld);
     assert!(reply(large).await.payload == marked(), "the payload has changed");
 }
 
@@ -266,10 +272,12 @@ async fn drain_waits_for_a_large_reply_that_is_in_transit() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_reply_survives_the_loss_of_its_connection() {
-    let mut setup = Setup::start(1).await;
-    let large = setup.held_reply().await;
-    setup.gate.send_replace(Gate::CutHeld);
-    assert!(reply(large).await.payload == marked(), "the payload has changed");
+    for call in [call_within("d", LONG), Call { device_id: None, ..call_within("d", LONG) }] {
+        let mut setup = Setup::start(1).await;
+        let large = setup.held_reply_to(call).await;
+        setup.gate.send_replace(Gate::CutHeld);
+        assert!(reply(large).await.payload == marked(), "the payload has changed");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

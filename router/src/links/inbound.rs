@@ -23,7 +23,7 @@ use std::{
 use bytes::Bytes;
 use hashbrown::hash_map::Entry;
 use parking_lot::Mutex;
-use rollcall_proto::peer::{CallFrame, LinkBeat, PickedDevice, ReplyFrame, call_frame, reply_frame};
+use rollcall_proto::peer::{CallFrame, LinkBeat, ReplyFrame, call_frame, reply_frame};
 use rollcall_registry::model::ids::{DeviceKey, Epoch};
 use rollcall_session::{Assembled, Assembly, Payload};
 use tokio::{sync::Notify, time::Instant};
@@ -368,12 +368,7 @@ impl InboundLink {
                 && now.saturating_duration_since(since) >= limits::PICKED_AFTER
             {
                 state.chosen.pop_front();
-                let Some(Call::Running(Ticket::Own(place), ..)) = state.calls.get(&call_id) else { continue };
-                let picked = PickedDevice {
-                    device_id: place.live.key.device.to_string(),
-                    epoch: place.live.epoch.0,
-                    instance: place.live.instance.0,
-                };
+                let Some(picked) = state.calls.get(&call_id).and_then(Call::picked_device) else { continue };
                 state.push_control(call_id, reply_frame::Kind::Picked(picked));
             }
             state.waker_if_due()

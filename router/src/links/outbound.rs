@@ -48,7 +48,7 @@ pub(crate) struct OutboundLink {
     me: NodeId,
     state: Mutex<State>,
     up: AtomicBool,
-    /// Whether one lane has received nothing for [`limits::LANE_SILENT`].
+    /// Whether one lane has received nothing for [`limits::LANE_SILENT`], or both for [`limits::LINK_SILENT`].
     has_silent_lane: AtomicBool,
     /// Upper bound on the number of orphaned calls. Completed calls stay counted until the next
     /// `end_orphans`.
@@ -327,8 +327,9 @@ impl OutboundLink {
             .lanes_received
             .map_or(silence, |[main, bulk]| now.saturating_duration_since(main.min(bulk)));
         let is_transferring = state.transferred_at.is_some_and(|at| now < at + limits::LANE_SILENT);
-        self.up.store(silence < limits::LINK_SILENT || is_transferring, Ordering::Release);
-        self.has_silent_lane.store(lane_silence >= limits::LANE_SILENT, Ordering::Relaxed);
+        let is_silent = silence >= limits::LINK_SILENT;
+        self.up.store(!is_silent || is_transferring, Ordering::Release);
+        self.has_silent_lane.store(is_silent || lane_silence >= limits::LANE_SILENT, Ordering::Relaxed);
         state.outboxes.keep_bulk_lane_alive(limits::BULK_LANE_KEEPALIVE, now);
         let delay = u64::try_from(state.heartbeats.delay(now).as_millis()).unwrap_or(u64::MAX);
         self.delay_ms.store(delay, Ordering::Relaxed);

@@ -44,7 +44,7 @@ impl InboundLink {
         if let Ok(reply) = &answer
             && state.outboxes.lane_for(reply.payload.len()) == Lane::Bulk
         {
-            state.unconfirmed.extend(self.as_late(&call, answer.clone()).map(|late| (call_id, late)));
+            self.retain_reply(&mut state, call_id, &call, answer.clone());
         }
         let group_calls = match call {
             Call::Running(_, _, load, _) | Call::Refused(load) => load.map(|load| load.calls()),
@@ -58,6 +58,19 @@ impl InboundLink {
         let waker = state.waker.take();
         drop(state);
         wake(waker);
+    }
+
+    /// Keeps a large reply until the origin has confirmed it, so that it can be resent as a late result.
+    fn retain_reply(&self, state: &mut State, call_id: u64, call: &Call, answer: DeliveryResult) {
+        state.unconfirmed.extend(self.as_late(call, answer).map(|late| (call_id, late)));
+        // The origin accepts a late result only if it knows the device. Either lane may be the one that fails.
+        if let Some(picked) = call.picked_device() {
+            let frame =
+                ReplyFrame { call_id, kind: Some(reply_frame::Kind::Picked(picked)), ..Default::default() };
+            for lane in [Lane::Main, Lane::Bulk] {
+                state.outboxes.push_control(lane, &frame);
+            }
+        }
     }
 
     fn push_result(&self, state: &mut State, call_id: u64, group_calls: Option<u64>, answer: DeliveryResult) {

@@ -4,7 +4,7 @@
 use std::{collections::VecDeque, sync::Arc, task::Waker};
 
 use bytes::Bytes;
-use rollcall_proto::peer::{ReplyFrame, reply_frame};
+use rollcall_proto::peer::{PickedDevice, ReplyFrame, reply_frame};
 use rollcall_registry::rng::SeededMap;
 use rollcall_session::{Assembly, Flow, ReceiveCredit};
 use tokio::time::Instant;
@@ -30,6 +30,18 @@ pub(super) enum Call {
     Running(Ticket, CallToken, Option<Arc<GroupLoad>>, DeliveryReport),
     /// Not accepted by any device. A group call has its group's load counter.
     Refused(Option<Arc<GroupLoad>>),
+}
+
+impl Call {
+    /// Returns the device of a group call that can have a late result.
+    pub(super) fn picked_device(&self) -> Option<PickedDevice> {
+        let Self::Running(Ticket::Own(place), _, Some(_), _) = self else { return None };
+        Some(PickedDevice {
+            device_id: place.live.key.device.to_string(),
+            epoch: place.live.epoch.0,
+            instance: place.live.instance.0,
+        })
+    }
 }
 
 /// A call whose payload is incomplete.

@@ -54,9 +54,11 @@ impl Orphans {
 }
 
 impl State {
-    /// Records which device the holder picked for a group call.
+    /// Records which device the holder picked for a group call. The report may be repeated on the other lane,
+    /// even after the result.
     pub(in crate::links) fn picked(&mut self, call_id: u64, picked: PickedDevice) -> FrameStatus {
-        let Some(pending) = self.pending.get_mut(call_id) else { return FrameStatus::Late };
+        let unnamed = self.pending.get_mut(call_id).filter(|pending| pending.sent.target.session.is_none());
+        let Some(pending) = unnamed else { return FrameStatus::Expected };
         pending.sent.target.device.device = picked.device_id.into();
         pending.sent.target.session = Some((Epoch(picked.epoch), InstanceId(picked.instance)));
         FrameStatus::Picked

@@ -189,9 +189,9 @@ async fn lanes_of_a_failed_dial_and_an_unconfirmed_bulk_lane_end() {
 #[tokio::test(start_paused = true)]
 async fn transfer_keeps_a_link_up_for_a_while_but_keepalives_do_not() {
     let probe = ReplyFrame { kind: Some(reply_frame::Kind::Probe(1)), ..Default::default() };
-    for (frames, up, open) in [
-        (vec![probe], limits::LANE_DEAD, limits::LANE_DEAD),
-        (vec![], limits::LINK_SILENT, limits::LINK_DEAD),
+    for (frames, trusted, up, open) in [
+        (vec![probe], limits::LANE_SILENT, limits::LANE_DEAD, limits::LANE_DEAD),
+        (vec![], limits::LINK_SILENT, limits::LINK_SILENT, limits::LINK_DEAD),
     ] {
         let (link, start) = (OutboundLink::new(NodeId(1)), Instant::now());
         link.add_bulk_lane(start);
@@ -199,7 +199,7 @@ async fn transfer_keeps_a_link_up_for_a_while_but_keepalives_do_not() {
         let packet = LinkResponse { frames }.encode_to_vec().into();
         while link.tick(LinkBeat::default(), Duration::ZERO) {
             assert_eq!(link.is_up(), start.elapsed() < up);
-            assert_eq!(link.has_silent_lane(), start.elapsed() >= limits::LANE_SILENT);
+            assert_eq!(link.has_silent_lane(), start.elapsed() >= trusted);
             tokio::time::advance(Duration::from_millis(250)).await;
             assert!(link.received(Lane::Bulk, &packet, Instant::now()).is_ok());
         }
@@ -217,4 +217,28 @@ async fn transfer_on_another_link_keeps_a_silent_link_up() {
         assert_eq!(link.is_up(), is_up);
         tokio::time::advance(limits::LANE_SILENT).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn device_is_not_blamed_while_only_a_transfer_keeps_the_link_up() {
+    let link = open_link();
+    let (call_id, _answer) = send(&link);
+    link.state.lock().pending.get_mut(call_id).expect("call should be pending").delivered = true;
+    let ticket = LinkTicket { link: Arc::clone(&link), call_id };
+    assert!(ticket.is_at_device());
+    tokio::time::advance(limits::LINK_SILENT).await;
+    link.note_transfer(Instant::now());
+    assert!(link.tick(LinkBeat::default(), Duration::ZERO) && link.is_up());
+    assert_eq!(ticket.give_up().stage, Some(Stage::Forward));
+}
+
+#[tokio::test]
+async fn repeated_report_of_a_picked_device_is_not_counted() {
+    let link = open_link();
+    let (call_id, _answer) = send(&link);
+    let kind = Some(reply_frame::Kind::Picked(Default::default()));
+    let picked = ReplyFrame { call_id, kind, ..Default::default() };
+    let frames = vec![picked.clone(), picked.clone(), frame(call_id, ForwardReply::default()), picked];
+    let counts = link.received(Lane::Main, &LinkResponse { frames }.encode_to_vec().into(), Instant::now());
+    assert_eq!(counts.map(|counts| (counts.picked, counts.late)), Ok((1, 0)));
 }
