@@ -137,13 +137,14 @@ impl Path {
         self.was_lossy || self.late + silences * INTERRUPTION_PENALTY >= PATH_FAULTY_PENALTY
     }
 
-    /// A response is late only compared with both an earlier and a later one, because a lasting change
-    /// of the round trip is a new route.
+    /// A response is late if an earlier one was faster, unless the round trip has changed for good, as on a
+    /// new route. Heavy loss delays every probe too, but each by a different time.
     fn is_late(&self, index: usize) -> bool {
         let (_, ProbeTime { round_trip, busy }) = self.responses[index];
         let is_faster = |(_, other): &(_, ProbeTime)| other.round_trip + PROBE_LATE + busy < round_trip;
+        let differs = |(_, other): &(_, ProbeTime)| other.round_trip.abs_diff(round_trip) > PROBE_LATE + busy;
         self.responses.range(..index).any(is_faster)
-            && self.responses.range(index..).any(is_faster)
+            && (differs(&self.responses[index - 1]) || self.responses.range(index..).any(is_faster))
             && !self.is_queued(index)
     }
 
@@ -167,16 +168,17 @@ mod tests {
     use super::*;
     use crate::limits::PROBE_INTERVAL;
 
-    /// Rates a path after one event per probe interval: `.` is a fast response, `s` a slow one, `b` a
-    /// slow one while this node is busy, and `_` none. `P` and `p` are fast responses beside a padded
-    /// probe that is lost or succeeds.
+    /// Rates a path after one event per probe interval: `.` is a fast response, `s` a slow one, `S` one
+    /// that is twice as slow, `b` a slow one while this node is busy, and `_` none. `P` and `p` are fast
+    /// responses beside a padded probe that is lost or succeeds.
     fn rating(events: &str) -> &'static str {
         let mut path = Path::default();
         let mut now = BootInstant::default();
         let slow_if = |is_slow| if is_slow { Duration::from_millis(210) } else { Duration::ZERO };
         for event in events.chars() {
             now = now + PROBE_INTERVAL;
-            let time = ProbeTime { round_trip: slow_if("sb".contains(event)), busy: slow_if(event == 'b') };
+            let round_trip = slow_if("sSb".contains(event)) + slow_if(event == 'S');
+            let time = ProbeTime { round_trip, busy: slow_if(event == 'b') };
             if event != '_' {
                 path.record_response(time, now);
             }
@@ -206,6 +208,12 @@ mod tests {
         assert_eq!(rating("....ssssssss"), "clear");
         assert_eq!(rating("ssssssss...."), "clear");
         assert_eq!(rating("..b.bb.bbb."), "clear");
+    }
+
+    #[test]
+    fn varying_delay_of_every_probe_is_packet_loss() {
+        assert_eq!(rating("..sSsSs"), "lossy");
+        assert_eq!(rating("..ssssssSssssss"), "neither");
     }
 
     #[test]
