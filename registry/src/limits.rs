@@ -481,6 +481,9 @@ pub const PEER_REPORT_FRESH: Duration = Duration::from_secs(1);
 /// A node reports that it is serving only while this much of its lease remains, which means that it
 /// has not missed a renewal.
 pub const LEASE_FRESH: Duration = Duration::from_secs(2);
+/// How long a node with packet loss continues to renew its lease while it has sessions. The router sends
+/// all devices away in this time, and the rest of the lease covers their reconnects.
+pub const LEASE_KEPT_FOR_MOVES: Duration = Duration::from_secs(5);
 /// A node is impaired after this long without a message from a leader, if its peers are serving.
 /// Longer than an election and than [`MAX_SILENT_LEADER_TIMEOUT`].
 pub const LEADER_SILENT: Duration = Duration::from_secs(3);

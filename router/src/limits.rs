@@ -545,5 +545,9 @@ const _: () = assert!(MIN_RETRY_AFTER.as_millis() < MAX_RETRY_AFTER.as_millis())
 const _: () = assert!(LINK_HEARTBEAT.as_millis() * 3 <= LINK_SILENT.as_millis());
 const _: () = assert!(LINK_SILENT.as_millis() < LINK_DEAD.as_millis());
 const _: () = assert!(BULK_LANE_KEEPALIVE.as_millis() * 3 <= LANE_SILENT.as_millis());
+const _: () = assert!(
+    EVACUATE_AFTER.as_secs() + EVACUATE_WITHIN.as_secs()
+        <= rollcall_registry::limits::LEASE_KEPT_FOR_MOVES.as_secs()
+);
 const _: () = assert!(BROADCAST_IN_FLIGHT <= MAX_BROADCAST_IN_FLIGHT);
 const _: () = assert!(BROADCAST_ID_BYTES <= u32::MAX as usize);

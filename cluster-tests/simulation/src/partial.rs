@@ -276,7 +276,7 @@ pub(crate) fn run(cluster: &mut Cluster, seed: u64) -> Result<(Vec<Violation>, D
 }
 
 /// Sets all links to and from `machine`.
-fn set_links(cluster: &mut Cluster, machine: usize, link: LinkState) {
+pub(crate) fn set_links(cluster: &mut Cluster, machine: usize, link: LinkState) {
     for other in (1..MACHINES).map(|offset| (machine + offset) % MACHINES) {
         cluster.apply(Fault::Link(machine, other, link));
         cluster.apply(Fault::Link(other, machine, link));

@@ -129,6 +129,11 @@ fn lease_survives_a_round_trip_that_exceeds_its_heartbeat_interval() -> anyhow::
 }
 
 #[test]
+fn lossy_node_keeps_its_lease_while_its_devices_can_move() -> anyhow::Result<()> {
+    (0..3).try_for_each(|seed| leases::lossy_follower(seed).context(format!("seed {seed}")))
+}
+
+#[test]
 fn majority_elects_leader_while_old_leader_reaches_one_voter() -> anyhow::Result<()> {
     for seed in 0..3 {
         let took = elections::reelection_beside_a_minority_leader(seed)?;
@@ -183,6 +188,15 @@ fn cluster_routes_around_each_kind_of_partial_failure() -> anyhow::Result<()> {
     for seed in 0..PartialFailure::ALL.len() as u64 {
         let replay = format!("cargo run -p rollcall-simulation -- --faults partial --replay {seed}");
         assert_eq!(run(&partial(seed))?.violations, [], "seed {seed} failed: {replay}");
+    }
+    Ok(())
+}
+
+#[test]
+fn loss_that_delays_every_probe_is_not_mistaken_for_a_new_route() -> anyhow::Result<()> {
+    for seed in [5_430, 6_970, 25_340, 4_039_061_352] {
+        assert_eq!(PartialFailure::of(seed), PartialFailure::Lossy);
+        assert_eq!(run(&partial(seed))?.violations, [], "seed {seed}");
     }
     Ok(())
 }

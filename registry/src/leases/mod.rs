@@ -13,8 +13,10 @@
 //! - A leader grants leases only while a quorum has recently acknowledged it.
 //! - A new leader starts by granting a full lease to every node that is up.
 //!
-//! [`table`] holds the leader's side and [`node_lease`] the node's side.
+//! [`table`] holds the leader's side and [`node_lease`] the node's side. `withdrawal` decides when a node
+//! gives its lease up.
 
 pub(crate) mod lessor;
 pub mod node_lease;
 pub mod table;
+pub(crate) mod withdrawal;

@@ -14,8 +14,11 @@ use crate::{
     clock::{BootInstant, unix_now},
     commands::{Command, NodeUp},
     fatal::{FatalReason, FatalSender},
-    health::Impairment,
-    leases::{node_lease::NodeLease, table::LeaseRenewal},
+    leases::{
+        node_lease::NodeLease,
+        table::LeaseRenewal,
+        withdrawal::{Stake, Withdrawal},
+    },
     limits::LEASE_HEARTBEAT,
     model::{
         feature_level::FeatureLevel,
@@ -88,6 +91,7 @@ impl RegistrationTask {
         let mut committed_at = LogIndex(0);
         // A heartbeat does not wait for the previous one, whose late response still extends the lease.
         let mut renewals = FuturesUnordered::new();
+        let mut withdrawal = Withdrawal::default();
         loop {
             let incarnation = self.lease.incarnation();
             if registered_as != Incarnation(0) && incarnation != registered_as {
@@ -95,9 +99,7 @@ impl RegistrationTask {
             }
             registered_as = incarnation;
             let impairment = self.leader.health.impairment();
-            let delay = if impairment.is_some_and(|it| it != Impairment::Unreachable || incarnation.0 != 0) {
-                // Let the lease lapse. An unreachable node may still register, because it may be
-                // unreachable only until the leader has its new address.
+            let delay = if !withdrawal.wants_lease(impairment, self.stake(incarnation), BootInstant::now()) {
                 RETRY
             } else if incarnation != Incarnation(0) {
                 renewals.push(self.renew_lease(incarnation));
@@ -129,6 +131,16 @@ impl RegistrationTask {
                     () = sleep_until(next) => break,
                 }
             }
+        }
+    }
+
+    fn stake(&self, incarnation: Incarnation) -> Stake {
+        if incarnation == Incarnation(0) {
+            Stake::Nothing
+        } else if self.leader.view.sessions_of(self.leader.consensus.member_id().node) == 0 {
+            Stake::Registration
+        } else {
+            Stake::Sessions
         }
     }
 
