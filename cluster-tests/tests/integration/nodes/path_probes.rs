@@ -10,7 +10,7 @@ use rollcall_cluster_tests::{
     tool, wait_until,
 };
 use rollcall_proto::api::{InvokeRequest, SendCommandRequest, command_service_client::CommandServiceClient};
-use rollcall_registry::limits::{FLAP_WINDOW, PADDED_PROBE_INTERVAL, PROBE_INTERVAL};
+use rollcall_registry::limits::{FLAP_WINDOW, PROBE_INTERVAL};
 use tokio::time::{Instant, sleep, sleep_until};
 
 const NO_NETWORK: &str = "requires permission to create an isolated network";
@@ -41,7 +41,7 @@ async fn large_reply(api: &Api) -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn idle_voter_stays_ready_at_256_kbit() -> anyhow::Result<()> {
+async fn idle_voter_stays_ready_at_192_kbit() -> anyhow::Result<()> {
     retry_if_stalled(on_a_slow_link).await
 }
 
@@ -52,7 +52,7 @@ async fn on_a_slow_link() -> anyhow::Result<()> {
         return cluster.finish().await;
     };
     let (_, _, slow) = cluster.leader_and_two_others().await?;
-    if let Err(error) = network.limit_rate(slow.addresses.host, 256_000, 64_000) {
+    if let Err(error) = network.limit_rate(slow.addresses.host, 192_000, 64_000) {
         not_run(format!("requires traffic control: {error:#}"));
         return cluster.finish().await;
     }
@@ -122,8 +122,6 @@ async fn voter_that_loses_only_jumbo_frames_withdraws() -> anyhow::Result<()> {
     network.set_mtu(9_000)?;
     cluster.nodes.iter().try_for_each(|node| node.start())?;
     cluster.settled(HEAL_TIMEOUT).await?;
-    // The first probe of a connection has the maximum size, so the fault must begin after it.
-    sleep(2 * PADDED_PROBE_INTERVAL).await;
 
     let (_, _, faulty) = cluster.leader_and_two_others().await?;
     network.lose(Loss::Large(faulty.addresses.host, 8_900))?;

@@ -131,7 +131,8 @@ impl LeaderClient {
     /// on a slow link it delays the other probes, which looks like packet loss.
     pub(crate) async fn padded_probe_at(&self, node: NodeId) -> Result<(), LeaderError> {
         let address = self.address_of(node).ok_or(LeaderError::NotLeader(None))?;
-        let segment = self.channels.segment_bytes(node, Purpose::PaddedProbe).unwrap_or(PROBE_PADDING_BYTES);
+        // The first probe opens the connection that reveals the size.
+        let segment = self.channels.segment_bytes(node, Purpose::PaddedProbe).unwrap_or_default();
         let padding = vec![0; segment.clamp(PROBE_PADDING_MIN_BYTES, PROBE_PADDING_BYTES)].into();
         let request = self.request(node, peer::ProbeRequest { padding });
         let response = self.client_at(node, &address, Purpose::PaddedProbe)?.probe(request).await;

@@ -56,7 +56,8 @@ pub(crate) struct Channels {
 #[derive(Debug)]
 struct OpenChannel {
     address: String,
-    channel: PeerChannel,
+    /// `None` after [`Channels::close`].
+    channel: Option<PeerChannel>,
     segment_size: SegmentSize,
 }
 
@@ -76,7 +77,9 @@ impl Channels {
 
     /// Drops one channel, so that its next request opens a new connection.
     pub(crate) fn close(&self, node: NodeId, purpose: Purpose) {
-        self.open.lock().remove(&(node, purpose));
+        if let Some(known) = self.open.lock().get_mut(&(node, purpose)) {
+            known.channel = None;
+        }
     }
 
     /// Records that a node with the address `registered` was found at `found`.
@@ -112,23 +115,24 @@ impl Channels {
     ) -> Result<PeerChannel, tonic::transport::Error> {
         let address = if faults::is_on(Failpoint::RaftCut) { UNREACHABLE } else { address };
         let mut open = self.open.lock();
-        if let Some(known) = open.get(&(node, purpose))
-            && known.address == address
-        {
-            return Ok(known.channel.clone());
+        let known = open.get(&(node, purpose)).filter(|known| known.address == address);
+        if let Some(channel) = known.and_then(|known| known.channel.clone()) {
+            return Ok(channel);
         }
-        let segment_size = SegmentSize::default();
+        let segment_size = known.map(|known| known.segment_size.clone()).unwrap_or_default();
         let mut connector = self.connector.clone();
         if purpose == Purpose::PaddedProbe {
             connector = connector.with_segment_limit(None).reporting_segment_size(segment_size.clone());
         }
         let channel = peer_channel::lazy(&connector, address, purpose)?;
-        let opened = OpenChannel { address: address.to_owned(), channel: channel.clone(), segment_size };
+        let opened =
+            OpenChannel { address: address.to_owned(), channel: Some(channel.clone()), segment_size };
         open.insert((node, purpose), opened);
         Ok(channel)
     }
 
-    /// Returns the size of the largest TCP segments on a channel for padded probes, if it has connected.
+    /// Returns the size of the largest TCP segments on the latest connection for padded probes, even if it
+    /// has been closed.
     pub(crate) fn segment_bytes(&self, node: NodeId, purpose: Purpose) -> Option<usize> {
         self.open.lock().get(&(node, purpose))?.segment_size.bytes()
     }
