@@ -240,7 +240,7 @@ impl InboundLink {
             None
         };
         if let Some(refusal) = refusal {
-            vacant.insert(Call::Starting);
+            vacant.insert(Call::Refused(None));
             drop(state);
             self.answer(call_id, Err(refusal));
             return Ok(None);
@@ -297,7 +297,7 @@ impl InboundLink {
         let Some(call) = state.calls.get_mut(&call_id) else { return };
         let (stage, outcome) = match call {
             Call::Running(..) => {
-                let running = std::mem::replace(call, Call::Starting);
+                let running = std::mem::replace(call, Call::Cancelling);
                 drop(state);
                 // The session reports the result through `answer`, either immediately or later.
                 if let Call::Running(ticket, ..) = running {
@@ -305,8 +305,12 @@ impl InboundLink {
                 }
                 return;
             }
-            // Another task is delivering the call right now. That task cancels it in `started`.
-            Call::Starting => (Stage::Device, Outcome::Unknown),
+            Call::Answered(_) => return,
+            // If another task is delivering the call right now, that task cancels it in `started`.
+            Call::Starting | Call::Cancelling => {
+                *call = Call::Cancelling;
+                (Stage::Device, Outcome::Unknown)
+            }
             Call::CatchingUp | Call::Assembling(_) | Call::Refused(_) => {
                 (Stage::Forward, Outcome::NotExecuted)
             }
@@ -337,7 +341,8 @@ impl InboundLink {
         }
     }
 
-    /// Marks a call as running, or cancels it if the origin is no longer waiting for it.
+    /// Marks a call as running and sends its result if there already is one. Cancels the call if the origin
+    /// is no longer waiting for it.
     pub(crate) fn started(&self, started: AcceptedCall, now: Instant) {
         let AcceptedCall { call_id, token, ticket, load } = started;
         let closed = {
@@ -346,7 +351,10 @@ impl InboundLink {
                 && let Some(call) = state.calls.get_mut(&call_id)
             {
                 let chosen_locally = load.is_some();
-                *call = Call::Running(ticket, token, load, DeliveryReport::Pending);
+                let running = Call::Running(ticket, token, load, DeliveryReport::Pending);
+                if let Call::Answered(answer) = std::mem::replace(call, running) {
+                    return self.finish(state, call_id, *answer);
+                }
                 if chosen_locally {
                     state.chosen.push_back((call_id, now));
                 }
@@ -354,7 +362,7 @@ impl InboundLink {
             }
             state.closed
         };
-        // The call has already completed or been cancelled, or the link has closed.
+        // The call has been cancelled, or the link has closed.
         ticket.cancel(if closed { CancelReason::Lost } else { CancelReason::Cancelled });
     }
 

@@ -32,11 +32,16 @@ impl ResultSink for InboundLink {
 }
 
 impl InboundLink {
-    /// Removes a call and sends its result, releasing the lock on `state`.
+    /// Removes a call and sends its result, releasing the lock on `state`. The result of a call that is still
+    /// starting is sent by [`Self::started`].
     // Inlined because every forwarded call passes through here.
     #[inline(always)]
     pub(super) fn finish(&self, mut state: MutexGuard<'_, State>, call_id: u64, answer: DeliveryResult) {
         let Some(call) = state.calls.remove(&call_id) else { return };
+        if let Call::Starting = call {
+            state.calls.insert(call_id, Call::Answered(Box::new(answer)));
+            return;
+        }
         if state.closed {
             drop(state);
             return self.as_late(&call, answer).into_iter().for_each(|late| self.late.pass_on(late));
@@ -52,7 +57,7 @@ impl InboundLink {
                 state.end_payload(call_id);
                 None
             }
-            Call::CatchingUp | Call::Starting => None,
+            Call::CatchingUp | Call::Starting | Call::Answered(_) | Call::Cancelling => None,
         };
         self.push_result(&mut state, call_id, group_calls, answer);
         let waker = state.waker.take();

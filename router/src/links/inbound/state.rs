@@ -13,7 +13,10 @@ use super::{deliveries::DeliveryReport, replays::Replays};
 use crate::{
     limits,
     links::lanes::Outboxes,
-    model::{call_token::CallToken, delivery::LateResult},
+    model::{
+        call_token::CallToken,
+        delivery::{DeliveryResult, LateResult},
+    },
     placement::group_load::GroupLoad,
     sessions::ticket::Ticket,
 };
@@ -24,8 +27,13 @@ pub(super) enum Call {
     Assembling(Box<PartialCall>),
     /// Waiting for the local registry replica to reach the call's route index.
     CatchingUp,
-    /// Being delivered to a device or cancelled there. The device may have received the call.
+    /// Being delivered to a device, which may have received the call.
     Starting,
+    /// Answered while it was still `Starting`. The result waits for the call's ticket, without which it
+    /// could not be resent.
+    Answered(Box<DeliveryResult>),
+    /// Being cancelled at its device.
+    Cancelling,
     /// Running on a device or queued for it. A group call also has its group's load counter.
     Running(Ticket, CallToken, Option<Arc<GroupLoad>>, DeliveryReport),
     /// Not accepted by any device. A group call has its group's load counter.

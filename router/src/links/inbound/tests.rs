@@ -64,6 +64,20 @@ fn call_cancelled_while_starting_has_unknown_outcome() {
 }
 
 #[test]
+fn result_of_a_starting_call_waits_for_its_ticket_and_outlasts_a_cancellation() {
+    let link = link_with_postponed_call();
+    assert!(link.resume(CALL));
+    link.answer(CALL, Err(Failure::not_executed(Reason::Overloaded, "the device is busy")));
+    link.cancel(CALL, CancelReason::Deadline);
+    assert!(link.poll_packet(Lane::Main, &Context::from_waker(Waker::noop())).is_pending());
+
+    let token = CallToken { origin: NodeId(1), incarnation: Incarnation(1), call: CALL };
+    link.started(AcceptedCall { call_id: CALL, token, ticket: Ticket::Answered, load: None }, Instant::now());
+    assert_eq!(outcome(&link), Outcome::NotExecuted);
+    assert!(link.state.lock().calls.is_empty());
+}
+
+#[test]
 fn call_cancelled_just_before_it_starts_is_cancelled_in_its_session() {
     // A waiter that has joined another caller's execution shows its cancellation without a session.
     let calls = IdempotentCalls::new();
