@@ -14,4 +14,5 @@ mod nodes;
 mod operating;
 mod security;
 mod sekiro;
+mod sole_browser;
 mod web;

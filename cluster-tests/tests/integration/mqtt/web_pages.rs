@@ -3,12 +3,11 @@
 use std::path::Path;
 
 use anyhow::ensure;
-use rollcall_cluster_tests::{
-    Browser, ClusterPlan, HEAL_TIMEOUT, WebSite, not_run, npm_packages, wait_until,
-};
+use rollcall_cluster_tests::{ClusterPlan, HEAL_TIMEOUT, WebSite, not_run, npm_packages, wait_until};
 use rollcall_testkit::link::{Link, LinkProfile};
 
 use super::request;
+use crate::sole_browser::SoleBrowser;
 
 /// Resolves to the code in CONNACK.
 const DEVICE: &str = "new Promise((resolve) => {
@@ -24,7 +23,7 @@ async fn mqtt_js_in_a_page_is_a_device_if_its_origin_is_allowed() -> anyhow::Res
         not_run("requires the package mqtt");
         return Ok(());
     };
-    let Some(browser) = Browser::start().await? else {
+    let Some(browser) = SoleBrowser::start().await? else {
         not_run("requires Chromium");
         return Ok(());
     };

@@ -4,8 +4,8 @@ use std::{fs, path::Path, process::Stdio};
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{
-    Browser, DeviceBuilder, HEAL_TIMEOUT, SPREAD_TIMEOUT, Scratch, WebSite, not_run, npm_packages,
-    python_with, require_node_js, wait_until,
+    DeviceBuilder, HEAL_TIMEOUT, SPREAD_TIMEOUT, Scratch, WebSite, not_run, npm_packages, python_with,
+    require_node_js, wait_until,
 };
 use rollcall_proto::FILE_DESCRIPTOR_SET;
 use serde_json::{Value, json};
@@ -13,6 +13,7 @@ use tokio::process::Command;
 use tonic_types::pb;
 
 use super::{CLUSTER, PAGES};
+use crate::sole_browser::SoleBrowser;
 
 /// The JavaScript client code. [`expected`] returns its expected results.
 const PLAY: &str = include_str!("pages/connect.js");
@@ -26,6 +27,7 @@ async fn stock_connect_clients_handle_calls_errors_and_streams() -> anyhow::Resu
         return Ok(());
     };
     let Some(node) = require_node_js() else { return Ok(()) };
+    let browser = SoleBrowser::start().await?;
     let (cluster, scratch) = (CLUSTER.acquire().await?, Scratch::new("connect")?);
     let descriptors = [FILE_DESCRIPTOR_SET, pb::FILE_DESCRIPTOR_SET].concat();
     fs::write(scratch.path().join(DESCRIPTORS), descriptors)?;
@@ -38,7 +40,7 @@ async fn stock_connect_clients_handle_calls_errors_and_streams() -> anyhow::Resu
         let seen = in_node_js(&node, &packages, scratch.path(), &url, version).await?;
         ensure!(seen == expected(), "unexpected results over HTTP/{version}: {seen}");
     }
-    match Browser::start().await? {
+    match browser {
         None => not_run("Chromium is not installed"),
         Some(browser) => {
             let directories =

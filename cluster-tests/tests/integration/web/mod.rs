@@ -14,9 +14,11 @@ mod slow_line;
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{
-    Browser, ClusterPlan, HEAL_TIMEOUT, Page, SPREAD_TIMEOUT, SharedCluster, SharedClusterGuard, WebSite,
-    not_run, wait_until,
+    ClusterPlan, HEAL_TIMEOUT, Page, SPREAD_TIMEOUT, SharedCluster, SharedClusterGuard, WebSite, not_run,
+    wait_until,
 };
+
+use crate::sole_browser::SoleBrowser;
 
 /// Allows pages from 127.0.0.1. The same pages served from `localhost` have a disallowed origin.
 static CLUSTER: SharedCluster = SharedCluster::new(|| {
@@ -37,7 +39,7 @@ async fn was_never_lost(page: &Page) -> anyhow::Result<()> {
 /// A cluster, a browser, and a web site whose pages are devices.
 struct Web {
     cluster: SharedClusterGuard,
-    browser: Browser,
+    browser: SoleBrowser,
     site: WebSite,
     curl: curl::Curl,
 }
@@ -46,7 +48,7 @@ impl Web {
     /// Returns `None` if the browser or curl is not installed.
     async fn open() -> anyhow::Result<Option<Self>> {
         let Some(curl) = curl::Curl::require() else { return Ok(None) };
-        let Some(browser) = Browser::start().await? else {
+        let Some(browser) = SoleBrowser::start().await? else {
             not_run("Chromium is not installed");
             return Ok(None);
         };

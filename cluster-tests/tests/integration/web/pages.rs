@@ -84,7 +84,7 @@ async fn foreign_origin_can_neither_call_nor_attach() -> anyhow::Result<()> {
     .await?;
 
     // A page from an allowed origin can make the call and read the reply.
-    let url = url.replace("never", "title");
+    let url = format!("{}/v1/groups/pages/actions/title?device_id=tab-2", node.api_url());
     let title =
         device.eval(&format!("fetch('{url}', {{method: 'POST'}}).then((answer) => answer.json())")).await?;
     ensure!(title == device.eval("document.title").await?, "{title}");

@@ -14,9 +14,10 @@ mod tab;
 use std::{fs, path::PathBuf};
 
 use anyhow::ensure;
-use rollcall_cluster_tests::{Browser, Cluster, ClusterPlan, Scratch, not_run, tokens::sha256};
+use rollcall_cluster_tests::{Cluster, ClusterPlan, Scratch, not_run, tokens::sha256};
 
 use self::tab::Tab;
+use crate::sole_browser::SoleBrowser;
 
 const DESKTOP: (u32, u32) = (1_480, 1_120);
 
@@ -67,13 +68,13 @@ struct Fixture {
     scratch: Scratch,
     /// The nodes reload this file when it changes.
     access_file: PathBuf,
-    browser: Browser,
+    browser: SoleBrowser,
 }
 
 impl Fixture {
     /// Returns `None` if no browser is installed.
     async fn start(plan: ClusterPlan) -> anyhow::Result<Option<Self>> {
-        let Some(browser) = Browser::start().await? else {
+        let Some(browser) = SoleBrowser::start().await? else {
             not_run("Chromium is not installed");
             return Ok(None);
         };
