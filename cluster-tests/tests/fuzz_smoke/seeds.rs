@@ -191,7 +191,13 @@ fn raft_messages() -> Vec<Vec<u8>> {
     let snapshot = snapshots().swap_remove(0).into();
     vec![
         peer::AppendRequest { vote, prev_log_id, leader_commit, entries }.encode_to_vec(),
-        peer::VoteRequest { vote, last_log_id: Some(log_id()), leadership_transfer: true }.encode_to_vec(),
+        peer::VoteRequest {
+            vote,
+            last_log_id: Some(log_id()),
+            leadership_transfer: true,
+            transferring_leader: None,
+        }
+        .encode_to_vec(),
         peer::InstallSnapshotRequest { part: Some(peer::install_snapshot_request::Part::Data(snapshot)) }
             .encode_to_vec(),
         peer::ProposeRequest { command: None, encoded: logged_commands().swap_remove(0).into() }

@@ -86,6 +86,10 @@ impl IdentityFiles {
 }
 
 /// Returns the crypto provider for all TLS configurations.
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but is quick to build for every target"
+)]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -10,7 +10,10 @@ use std::{
 use openraft::{
     Config, Instant, Raft, ReadPolicy, SnapshotPolicy,
     async_runtime::watch::WatchReceiver,
-    errors::{ClientWriteError, ForwardReason, InitializeError, LinearizableReadError, RaftError},
+    errors::{
+        ChangeMembershipError, ClientWriteError, ForwardReason, InitializeError, LinearizableReadError,
+        RaftError,
+    },
 };
 
 use super::{
@@ -264,6 +267,10 @@ impl Consensus {
                 let leader = forward.leader_id.map(NodeId).or_else(|| self.leader());
                 LeaderError::NotLeader(leader)
             }
+            // A new leader changes no membership until it has committed an entry of its own term.
+            RaftError::APIError(ClientWriteError::ChangeMembershipError(
+                ChangeMembershipError::UncommittedLeaderLog(_),
+            )) => LeaderError::NotLeader(self.leader()),
             RaftError::APIError(other) => LeaderError::Unknown(other.to_string()),
             RaftError::Fatal(fatal) => LeaderError::Unknown(format!("consensus has stopped: {fatal}")),
         }
@@ -372,9 +379,8 @@ fn config() -> Result<Config, openraft::ConfigError> {
         // Elections are enabled once peers have confirmed that this node's disk was not rolled
         // back.
         enable_elect: false,
-        // A restarted leader must win a new election, because a leader replicates entries before
-        // they reach its own disk. If it crashed and resumed leadership in the same term, it would
-        // write different entries under log ids that its followers already have.
+        // A restarted leader would campaign immediately, before that confirmation and without a
+        // pre-vote.
         enable_leader_restore: Some(false),
         install_snapshot_timeout: millis(SNAPSHOT_DEADLINE),
         max_payload_entries: 1_024,

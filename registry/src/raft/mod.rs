@@ -21,7 +21,6 @@ mod membership;
 mod monitor;
 mod network;
 mod node;
-pub mod rpc_timeouts;
 #[cfg(feature = "simulation")]
 pub mod seeded_runtime;
 pub mod snapshot;

@@ -257,7 +257,7 @@ pub(crate) fn status(raft_node: &RaftNode, known: ClusterStatus) -> ClusterStatu
         committed: LogIndex(metrics.local_committed.as_ref().map_or(0, |committed| committed.index)),
         last_log: LogIndex(metrics.last_log_index.unwrap_or(0)),
         voters: membership.voter_ids().map(NodeId).collect(),
-        learners: membership.learner_ids().map(NodeId).collect(),
+        learners: membership.non_write_voter_ids().map(NodeId).collect(),
         has_quorum,
         ..known
     }

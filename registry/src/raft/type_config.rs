@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{log::logged_command::LoggedCommand, rpc_timeouts::LongerRpcTimeouts};
+use super::log::logged_command::LoggedCommand;
 use crate::model::response::Response;
 
 /// A node's entry in the Raft membership.
@@ -33,7 +33,7 @@ openraft::declare_raft_types!(
         R = Response,
         NodeId = u64,
         Node = Member,
-        AsyncRuntime = LongerRpcTimeouts<Runtime>,
+        AsyncRuntime = Runtime,
 );
 
 pub type Entry = openraft::alias::EntryOf<TypeConfig>;

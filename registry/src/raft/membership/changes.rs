@@ -158,7 +158,7 @@ impl MembershipChanger {
         ttl: Duration,
     ) -> Result<Option<NodeId>, MembershipChangeError> {
         let members = self.consensus.metrics();
-        let learners = members.membership_config.membership().learner_ids().map(NodeId);
+        let learners = members.membership_config.membership().non_write_voter_ids().map(NodeId);
         let is_down = |node: &Arc<NodeView>| {
             !node.up && node.incarnation.0 != 0 && node.promotion == Promotion::Automatic
         };
@@ -422,7 +422,7 @@ impl MembershipChanger {
         };
         Ok(MembershipView {
             voters: Voters { all, reachable },
-            learners: membership.learner_ids().map(learner).collect(),
+            learners: membership.non_write_voter_ids().map(learner).collect(),
             last_log: metrics.last_log_index.unwrap_or(0),
             term: metrics.current_term,
         })

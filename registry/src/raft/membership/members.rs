@@ -33,7 +33,7 @@ impl Consensus {
     }
 
     pub(super) fn is_learner(&self, node: NodeId) -> bool {
-        self.metrics().membership_config.membership().learner_ids().any(|id| id == node.0)
+        self.metrics().membership_config.membership().non_write_voter_ids().any(|id| id == node.0)
     }
 
     /// Returns whether Raft is in a committed joint configuration, meaning that a voter change is

@@ -6,15 +6,15 @@
 
 use std::{future::Future, time::Duration};
 
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, stream};
 use openraft::{
     AnyError, RaftNetworkFactory, RaftNetworkV2,
     base::{BoxFuture, BoxStream},
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::RPCOption,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-        TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use rollcall_proto::peer::{self, raft_service_client::RaftServiceClient};
@@ -22,7 +22,7 @@ use rollcall_transport::{SmallFrames, with_small_frames};
 use tonic::{Request, Status, metadata::MetadataValue};
 
 use super::{
-    append_stream::{Appended, Heartbeat, UnansweredAppends, responses_for_raft},
+    append_stream::{Appended, SentAppends, responses_for_raft},
     channels::{Channels, Purpose},
     peer_channel::PeerChannel,
     progress::Follower,
@@ -30,7 +30,8 @@ use super::{
 };
 use crate::{
     health::Health,
-    limits::{APPEND_PROGRESS, PEER_MESSAGE_BYTES, RAFT_VOTE_TIMEOUT},
+    limits::{APPEND_PROGRESS, PEER_MESSAGE_BYTES, RAFT_HEARTBEAT_TIMEOUT, RAFT_VOTE_TIMEOUT},
+    metrics::RAFT_HEARTBEATS_FAILED,
     model::ids::NodeId,
     raft::{
         log::{entry_codec::EntryCodecError, purge_floor::PurgeFloor},
@@ -125,16 +126,38 @@ impl Network {
     async fn open_append(
         &self,
         requests: impl Stream<Item = peer::AppendRequest> + Send + 'static,
-        timeout: Duration,
     ) -> Result<tonic::Streaming<peer::AppendResponse>, RpcError> {
         let mut client = self.client()?;
         let mut request = self.request(requests);
         if self.purpose == Purpose::Heartbeat {
             request.metadata_mut().insert(HEARTBEAT, MetadataValue::from_static("1"));
         }
-        let opened = tokio::time::timeout(timeout, client.append(request)).await;
+        let opened = tokio::time::timeout(APPEND_PROGRESS, client.append(request)).await;
         let opened = opened.map_err(|_| self.follower().abandon("timed out opening an append stream"))?;
         Ok(self.check(opened)?.into_inner())
+    }
+
+    /// Sends a single append on its own stream.
+    async fn append_once(&self, request: &AppendEntriesRequest<TypeConfig>, timeout: Duration) -> Appended {
+        let exchange = async {
+            let mut responses =
+                self.open_append(stream::iter([wire::append_request_to_proto(request)])).await?;
+            let response = self.check(responses.message().await)?;
+            // Dropping a stream before its end would reset it.
+            self.check(responses.trailers().await)?;
+            response.ok_or_else(|| unreachable_because("the peer ended the stream"))
+        };
+        let response = tokio::time::timeout(timeout, exchange).await;
+        let response = response.map_err(|_| unreachable_because("the request timed out"))??;
+        wire::append_result_from_proto(response).map_err(malformed)
+    }
+
+    async fn heartbeat(&self, request: &AppendEntriesRequest<TypeConfig>) -> Appended {
+        if self.factory.health.is_quiet() {
+            return Err(unreachable_because("heartbeats are suspended because the quorum is lost"));
+        }
+        let response = self.append_once(request, RAFT_HEARTBEAT_TIMEOUT).await;
+        response.inspect_err(|_| metrics::counter!(RAFT_HEARTBEATS_FAILED).increment(1))
     }
 
     fn follower(&self) -> Follower {
@@ -171,49 +194,28 @@ impl Network {
 impl RaftNetworkV2<TypeConfig> for Network {
     type SnapshotData = SnapshotData;
 
-    async fn append_entries(
-        &mut self,
-        rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
-        let request = wire::append_request_to_proto(&rpc);
-        let timeout = option.hard_ttl();
-        let mut responses = self.open_append(futures::stream::iter([request]), timeout).await?;
-        let response = self.within(timeout, responses.message()).await?;
-        let response = response.ok_or_else(|| unreachable_because("the peer ended the stream"))?;
-        Ok(match wire::append_result_from_proto(response).map_err(malformed)? {
-            Ok(matching) => AppendEntriesResponse::PartialSuccess(matching),
-            Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-            Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
-        })
+    async fn append_entries(&mut self, rpc: AppendEntriesRequest<TypeConfig>, option: RPCOption) -> Appended {
+        self.append_once(&rpc, option.hard_ttl()).await
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
-        mut input: S,
-        option: RPCOption,
+        input: S,
+        _option: RPCOption,
     ) -> BoxFuture<'s, Result<BoxStream<'s, Appended>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         Box::pin(async move {
-            // Poll the first request before connecting, because that is when openraft applies its
-            // backoff. Otherwise openraft would retry a failed connection thousands of times a
-            // second.
-            let Some(first) = input.next().await else {
-                return Ok(Box::pin(futures::stream::empty()) as BoxStream<'s, Appended>);
-            };
-            if self.purpose == Purpose::Heartbeat && self.factory.health.is_quiet() {
-                return Err(unreachable_because("heartbeats are suspended because the quorum is lost"));
+            let network = &*self;
+            if network.purpose == Purpose::Heartbeat {
+                return Ok(input
+                    .then(move |request| async move { network.heartbeat(&request).await })
+                    .boxed());
             }
-            let heartbeat = (self.purpose == Purpose::Heartbeat).then(Heartbeat::default);
-            let unanswered = UnansweredAppends::default();
-            let requests = unanswered.requests(first, input);
-            let responses = self.open_append(requests, option.hard_ttl().max(APPEND_PROGRESS)).await?;
-            let floor = self.factory.floor.clone();
-            let follower = self.follower();
-            Ok(Box::pin(responses_for_raft(responses, unanswered, floor, heartbeat, follower))
-                as BoxStream<'s, Appended>)
+            let sent = SentAppends::default();
+            let responses = network.open_append(sent.requests(input)).await?;
+            Ok(responses_for_raft(responses, sent, network.factory.floor.clone(), network.follower()).boxed())
         })
     }
 

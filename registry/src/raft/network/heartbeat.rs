@@ -1,14 +1,15 @@
 //! Responds to Raft heartbeats without waiting for the disk.
 //!
-//! openraft responds to a heartbeat only after all earlier writes are durable. With slow disks, the
-//! leader would lose its quorum whenever it replicates an entry, and could renew no lease.
+//! openraft handles no message while it waits for the log, which happens for each vote, and for an
+//! append when the log's queue is full. With slow disks, the leader would lose its quorum whenever it
+//! replicates several entries, and could renew no lease.
 
 use std::pin::pin;
 
 use futures::{StreamExt, stream};
 use openraft::{
     errors::Fatal,
-    raft::{AppendEntriesRequest, StreamAppendResult},
+    raft::{AppendEntriesRequest, AppendResult},
 };
 
 use crate::{
@@ -23,7 +24,7 @@ pub(super) async fn respond(
     consensus: Consensus,
     health: Health,
     request: AppendEntriesRequest<TypeConfig>,
-) -> Option<Result<StreamAppendResult<TypeConfig>, Fatal<TypeConfig>>> {
+) -> Option<Result<AppendResult<TypeConfig>, Fatal<TypeConfig>>> {
     let leader = ballot(&request.vote);
     let matching = request.prev_log_id;
     let is_empty = request.entries.is_empty();

@@ -3,9 +3,7 @@
 use std::pin::Pin;
 
 use futures::{Stream, StreamExt};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
-};
+use openraft::raft::{TransferLeaderError, TransferLeaderRequest};
 use rollcall_proto::peer::{self, raft_service_server::RaftService};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -14,11 +12,7 @@ use crate::{
     faults::{self, Failpoint},
     health::Impairment,
     model::ids::NodeId,
-    raft::{
-        consensus::Consensus,
-        log::entry_codec::EntryCodecError,
-        type_config::{Snapshot, Vote},
-    },
+    raft::{consensus::Consensus, log::entry_codec::EntryCodecError},
 };
 
 /// Implements `rollcall.peer.v1.RaftService`.
@@ -52,8 +46,9 @@ impl RaftService for RaftServer {
         request: Request<peer::VoteRequest>,
     ) -> Result<Response<peer::VoteResponse>, Status> {
         let (consensus, candidate) = self.accept(&request)?;
-        let request = wire::vote_request_from_proto(request.into_inner()).map_err(malformed)?;
-        let is_handed_over = request.leadership_transfer;
+        let request = wire::vote_request_from_proto(request.into_inner(), consensus.metrics().vote)
+            .map_err(malformed)?;
+        let is_handed_over = request.leadership_transfer_from.is_some();
         let response = consensus.raft.vote(request).await.map_err(stopped)?;
         if is_handed_over && response.vote_granted {
             tracing::info!(%candidate, "voted for the successor that the leader chose");
@@ -70,7 +65,8 @@ impl RaftService for RaftServer {
             return Err(Status::unavailable("elections are delayed because the disk is slow"));
         }
         let request = request.into_inner().request.ok_or(EntryCodecError::Missing("request"));
-        let request = wire::vote_request_from_proto(request.map_err(malformed)?).map_err(malformed)?;
+        let request = wire::vote_request_from_proto(request.map_err(malformed)?, consensus.metrics().vote)
+            .map_err(malformed)?;
         let response = consensus.raft.pre_vote(request).await.map_err(stopped)?;
         Ok(Response::new(peer::PreVoteResponse { response: Some(wire::vote_response_to_proto(&response)) }))
     }
@@ -120,7 +116,7 @@ impl RaftService for RaftServer {
         let _receiving = self.context.inner.health.receiving_snapshot();
         let (vote, snapshot) =
             snapshot_transfer::receive(request.into_inner(), &self.context.snapshots()).await?;
-        let vote = install_durably(&consensus, vote, snapshot).await?;
+        let vote = consensus.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?.vote;
         Ok(Response::new(peer::InstallSnapshotResponse { vote: Some(wire::vote_to_proto(&vote)) }))
     }
 
@@ -150,27 +146,6 @@ impl RaftService for RaftServer {
             }
         }
         Ok(Response::new(peer::TransferLeaderResponse { accepted: accepted.is_ok() }))
-    }
-}
-
-/// Installs a snapshot from the leader with `vote`, and returns this node's vote. If the two are equal,
-/// the snapshot's entries are durable.
-///
-/// openraft skips a snapshot of entries that it knows to be committed, and responds immediately, although
-/// they may still be waiting for the disk. It acknowledges an append only after all earlier writes, so
-/// an empty one follows the snapshot.
-#[allow(clippy::result_large_err)]
-async fn install_durably(consensus: &Consensus, vote: Vote, snapshot: Snapshot) -> Result<Vote, Status> {
-    let prev_log_id = snapshot.meta.last_log_id;
-    let response = consensus.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
-    if response.vote != vote {
-        return Ok(response.vote);
-    }
-    let empty = AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: None };
-    match consensus.raft.append_entries(empty).await.map_err(stopped)? {
-        AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_) => Ok(vote),
-        AppendEntriesResponse::HigherVote(higher) => Ok(higher),
-        AppendEntriesResponse::Conflict => Err(Status::internal("the log conflicts with the snapshot")),
     }
 }
 
