@@ -28,6 +28,7 @@ mod reply_compression;
 mod services;
 mod statuses;
 mod support;
+mod three_nodes;
 mod usage;
 mod validation;
 mod websocket;
