@@ -1,5 +1,5 @@
-# Common tasks; CONTRIBUTING.md explains them. Every recipe selects the whole workspace, so that all
-# of them share one build of the dependencies.
+# Common tasks; CONTRIBUTING.md explains them. No recipe selects a single package, because that changes
+# the features of its dependencies and rebuilds them.
 
 # List the recipes.
 default:
@@ -14,13 +14,17 @@ check:
     cargo fmt --all --check
     cargo clippy --workspace --all-targets -- -D warnings
 
-# Run the fast tests: unit tests, property tests and golden scripts.
+# Run the tests of the product's crates, including smoke tests on three nodes.
 test *filter:
-    cargo test --workspace --exclude 'rollcall-*-simulated' --lib -- {{ filter }}
+    cargo test -- {{ filter }}
+
+# Run only unit tests, property tests and golden scripts.
+test-unit *filter:
+    cargo test --lib -- {{ filter }}
 
 # Run black-box tests of a single node and the CLI.
 test-node *filter:
-    cargo test --workspace --test node -- {{ filter }}
+    cargo test --test node -- {{ filter }}
 
 # Run integration tests and fault scenarios on clusters of real processes.
 test-cluster *filter:
