@@ -16,7 +16,7 @@ use rollcall_cluster_tests::{
     tool, wait_until,
 };
 
-use crate::{
+use super::{
     CALLING, addresses_of,
     play::{Meaning, run, set_up_tools},
     to_run,

@@ -11,7 +11,7 @@ use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{Addresses, ClusterPlan, Scratch, binaries, not_run, tool};
 use tokio::process::Command;
 
-use crate::{
+use crate::documents::{
     ROOT,
     blocks::Block,
     play::{Meaning, run},
@@ -117,7 +117,7 @@ fn session(home: &Path, machines: &Path) -> anyhow::Result<Block> {
     for page in PAGES {
         blocks.extend(to_run(page, &[ON_THREE_MACHINES, THEN_THE_CA_SIGNS])?);
     }
-    let stand_ins = format!("{ROOT}/cluster-tests/tests/documents/operating/stand-ins");
+    let stand_ins = format!("{ROOT}/cluster-tests/tests/integration/documents/operating/stand-ins");
     let mut text = format!(
         "export PATH='{stand_ins}':$PATH HOME='{}' MACHINES='{}' no_proxy='*'\n",
         home.display(),

@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use anyhow::{Context, ensure};
 
-use crate::{ROOT, documents};
+use super::{ROOT, documents};
 
 #[test]
 fn documents_use_the_repository_address_and_version() -> anyhow::Result<()> {

@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{Cli, ClusterPlan, FORM_TIMEOUT, STOP_TIMEOUT, Scratch, wait_until};
 use rustix::process::Signal;
 
-use crate::{
+use super::{
     blocks::Block,
     play::{Meaning, run},
     read, to_run,

@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 
-use crate::ROOT;
+use super::ROOT;
 
 /// Directories that contain no documents of this project.
 const SKIPPED_DIRECTORIES: [&str; 3] = ["target", "node_modules", ".git"];

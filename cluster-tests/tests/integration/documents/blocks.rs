@@ -4,7 +4,7 @@
 
 use anyhow::Context;
 
-use crate::directives;
+use super::directives;
 
 /// A code block.
 #[derive(Debug, Clone, PartialEq, Eq)]

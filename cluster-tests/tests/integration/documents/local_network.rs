@@ -13,7 +13,7 @@ use rollcall_cluster_tests::{
 use rustix::process::Signal;
 use tokio::{net::TcpStream, process::Command};
 
-use crate::to_run;
+use super::to_run;
 
 pub(crate) const PAGE: &str = "docs/devices/local-network.md";
 pub(crate) const MARKER: &str = "with a phone";

@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{bail, ensure};
 use rollcall_cluster_tests::Cluster;
 
-use crate::{addresses_of, blocks::Block, play::run, to_run};
+use super::{addresses_of, blocks::Block, play::run, to_run};
 
 pub(crate) const MARKER: &str = "streams";
 const PAGE: &str = "docs/calling/streams.md";

@@ -13,7 +13,7 @@ use rollcall_cluster_tests::{binaries, not_run, path_with, python_with, require_
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::Command;
 
-use crate::{ROOT, blocks::Block};
+use super::{ROOT, blocks::Block};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Programs that blocks of any kind may use, although a base system lacks them.

@@ -8,7 +8,7 @@ pub(crate) use production::ON_THREE_MACHINES;
 use production::THEN_THE_CA_SIGNS;
 use rollcall_cluster_tests::{Cli, Cluster, ClusterPlan, HEAL_TIMEOUT, Scratch};
 
-use crate::{
+use super::{
     addresses_of,
     blocks::Block,
     play,

@@ -5,7 +5,7 @@ use std::{fs, path::Path, time::Duration};
 use anyhow::ensure;
 use rollcall_cluster_tests::{Process, Scratch, binaries, not_run, require};
 
-use crate::{ROOT, to_run};
+use super::{ROOT, to_run};
 
 pub(crate) const PAGE: &str = "docs/operating/one-server.md";
 pub(crate) const MARKERS: [&str; 3] = ["on one server", "with certbot", "with Caddy"];
@@ -43,7 +43,7 @@ async fn run(script: &str) -> anyhow::Result<()> {
         fs::write(scratch.path().join(format!("block-{number}")), block.text)?;
     }
     let built = binaries().await?;
-    let machines = Path::new(ROOT).join("cluster-tests/tests/documents/one_server/machines");
+    let machines = Path::new(ROOT).join("cluster-tests/tests/integration/documents/one_server/machines");
     let arguments = [Path::new(script), scratch.path(), built.rollcall.as_path(), built.agent.as_path()];
     let mut process = Process::spawn(script, &machines, &arguments, &scratch.path().join("output"))?;
     let status = process.wait(TIMEOUT).await?;
