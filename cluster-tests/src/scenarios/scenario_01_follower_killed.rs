@@ -10,11 +10,14 @@ use crate::{
     history::{CallRecord, Ending},
     invariants::Violation,
     testbed::{CallCounters, Environment, LoadPlan, TestBed, connect_pause},
+    wait::wait_for_count,
 };
 
 /// How long the load continues without the node, to cover link failure detection and the node's
 /// lease.
 const DOWNTIME: Duration = Duration::from_secs(2);
+/// The node stays down until this many calls have been sent, which takes longer on a busy machine.
+const MIN_CALLS: usize = 50;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 1,
@@ -38,7 +41,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     victim.kill9()?;
     let pause = connect_pause(&through[0], since, &format!("probe-{killed_at:?}")).await?;
     tokio::time::sleep(DOWNTIME.saturating_sub(since.elapsed())).await;
-    let until = testbed.journal.now();
+    let sent = || testbed.journal.calls().iter().filter(|call| call.sent_at > killed_at).count();
+    wait_for_count("enough calls were sent without the node", sent, |sent| sent >= MIN_CALLS).await?;
     let term_after = through[0].api()?.cluster().await?.term;
     victim.start()?;
 
@@ -51,11 +55,10 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     if term_after != term {
         violations.push(Violation::of("no_election", format!("term changed from {term} to {term_after}")));
     }
-    let during_fault = affected.iter().filter(|call| call.sent_at < until).count();
-    let validity =
-        Validity::when(during_fault >= 50, || format!("only {during_fault} calls overlapped the fault"));
     let took = affected.iter().filter_map(|call| call.took()).max();
-    Ok(RunReport::new(validity, violations).measured("connect pause", [pause]).measured("longest call", took))
+    Ok(RunReport::new(Validity::Valid, violations)
+        .measured("connect pause", [pause])
+        .measured("longest call", took))
 }
 
 /// Returns the calls that were in flight at `then` or started later.

@@ -7,13 +7,14 @@ use std::{fs, net::SocketAddr, path::PathBuf};
 
 use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{
-    Browser, FORM_TIMEOUT, Host, MqttConnect, MqttDevice, Network, Page, Process, STOP_TIMEOUT, Scratch,
-    binaries, not_run, path_with, require, wait_until,
+    FORM_TIMEOUT, Host, MqttConnect, MqttDevice, Network, Page, Process, STOP_TIMEOUT, Scratch, binaries,
+    not_run, path_with, require, wait_until,
 };
 use rustix::process::Signal;
 use tokio::{net::TcpStream, process::Command};
 
 use super::to_run;
+use crate::sole_browser::SoleBrowser;
 
 pub(crate) const PAGE: &str = "docs/devices/local-network.md";
 pub(crate) const MARKER: &str = "with a phone";
@@ -152,7 +153,7 @@ async fn scan(printed: &str, link: &str, scratch: &Scratch) -> anyhow::Result<()
 }
 
 async fn use_phone(link: &str, calls: &str, shells: &Shells, laptop: &Host) -> anyhow::Result<()> {
-    let Some(browser) = Browser::start().await? else {
+    let Some(browser) = SoleBrowser::start().await? else {
         not_run("the phone's page needs Chromium");
         return Ok(());
     };

@@ -17,7 +17,6 @@ use rollcall_cluster_tests::{
     scenarios::{Count, RunReport, Scenario, TestBeds, Validity, run_once, scenario},
     testbed::Environment,
 };
-use tokio::sync::RwLock;
 
 /// Liveness invariants that a stalled machine can also violate. A run that violates only these is
 /// repeated if a stall was measured.
@@ -33,23 +32,8 @@ const DISTURBANCES: [&str; 9] = [
     "no_session_is_lost",
 ];
 
-/// Every test locks this before it starts a cluster. One that needs all CPUs takes the write lock.
-static CPUS: RwLock<()> = RwLock::const_new(());
-
-/// Runs a scenario beside other tests.
-async fn once(number: u8) -> anyhow::Result<()> {
-    let _shared = CPUS.read().await;
-    in_each_environment(number).await
-}
-
-/// Runs a scenario while no other test of this binary is running.
-async fn once_alone(number: u8) -> anyhow::Result<()> {
-    let _exclusive = CPUS.write().await;
-    in_each_environment(number).await
-}
-
 /// Runs a scenario in each of its environments until a run is valid, and fails on any violation.
-async fn in_each_environment(number: u8) -> anyhow::Result<()> {
+async fn once(number: u8) -> anyhow::Result<()> {
     let scenario = scenario(number)?;
     for environment in scenario.environments {
         once_on(scenario, *environment).await?;
@@ -114,11 +98,9 @@ async fn once_on(scenario: &Scenario, environment: Environment) -> anyhow::Resul
     bail!("none of {MAX_ATTEMPTS} runs of scenario {number} was conclusive; last result: {last}")
 }
 
-/// A valid run needs 50 calls in two seconds, which unoptimized nodes may not reach beside other
-/// clusters.
 #[tokio::test(flavor = "multi_thread")]
 async fn follower_crash_loses_no_calls_or_sessions() -> anyhow::Result<()> {
-    once_alone(1).await
+    once(1).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

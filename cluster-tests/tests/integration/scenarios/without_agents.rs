@@ -81,7 +81,6 @@ fn plan() -> ClusterPlan {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mqtt_devices_leave_a_node_that_is_cut_off() -> anyhow::Result<()> {
-    let _shared = super::CPUS.read().await;
     let cluster = plan().start().await?;
     let nodes = cluster.running();
     let fleet = Fleet::attach(&nodes).await?;
@@ -95,7 +94,6 @@ async fn mqtt_devices_leave_a_node_that_is_cut_off() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_quorum_disconnects_only_mqtt_scouts_and_they_are_taken_back() -> anyhow::Result<()> {
-    let _shared = super::CPUS.read().await;
     let cluster = plan().start().await?;
     let nodes = cluster.running();
     let fleet = Fleet::attach(&nodes).await?;
