@@ -28,7 +28,7 @@ test-node *filter:
 
 # Run integration tests and fault scenarios on clusters of real processes.
 test-cluster *filter:
-    RUST_TEST_THREADS=5 cargo test --workspace --test integration -- {{ filter }}
+    RUST_TEST_THREADS=10 cargo test --workspace --test integration -- {{ filter }}
 
 # Run all checks required for a merge.
 ci:

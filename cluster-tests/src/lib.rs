@@ -51,6 +51,7 @@ pub use cluster::node::{Addresses, Node};
 pub use cluster::plan::ClusterPlan;
 pub use cluster::release::Release;
 pub use cluster::shared::{SharedCluster, SharedClusterGuard};
+pub use cluster::slot::ClusterSlot;
 pub use devices::agents::{AgentProcess, DeviceBuilder, TestDevice};
 pub use devices::mqtt::{MqttCall, MqttConnect, MqttDevice};
 pub use devices::naive::NaiveDevice;

@@ -19,6 +19,7 @@ where
     let deadline = begun + max_wait;
     let mut last = anyhow!("the first check did not finish before the timeout");
     loop {
+        let checked_at = Instant::now();
         match timeout_at(deadline, check()).await {
             Ok(Ok(seen)) => return Ok(seen),
             Ok(Err(observation)) => last = observation,
@@ -28,8 +29,16 @@ where
             let waited = begun.elapsed();
             return Err(last.context(format!("waited {waited:.1?} until {what}; last seen")));
         }
-        sleep(limits::POLL_INTERVAL).await;
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        sleep(poll_interval(checked_at.elapsed(), begun.elapsed().min(remaining))).await;
     }
+}
+
+/// Returns the delay before the next check. Repeating a check that runs the CLI or scrapes metrics
+/// would otherwise occupy a CPU for the whole wait. The delay stays below a tenth of `span`, the time
+/// to the nearer end of the wait, so that it neither prolongs short waits nor misses the deadline.
+fn poll_interval(check_time: Duration, span: Duration) -> Duration {
+    (10 * check_time).min(span / 10).clamp(limits::POLL_INTERVAL, limits::MAX_POLL_INTERVAL)
 }
 
 /// Waits until `fits(count())` holds. The timeout restarts whenever the count changes, because

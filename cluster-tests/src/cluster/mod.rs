@@ -77,7 +77,7 @@ impl Cluster {
         }
         let scratch = Scratch::new("cluster")?;
         let certificates = match plan.is_secured {
-            true => Some(Certificates::make(&scratch.directory("certificates")?, &[], &["harness"]).await?),
+            true => Some(Certificates::at(&scratch.directory("certificates")?)),
             false => None,
         };
         let mut cluster = Self {
@@ -99,7 +99,7 @@ impl Cluster {
                 })
                 .collect();
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
-            certificates.renew(&names, &[], 30).await?;
+            certificates.renew(&names, &["harness"], 30).await?;
             cluster.write_rules()?;
         }
         for _ in 0..cluster.plan.zones.len().max(cluster.plan.founders.into()) {
@@ -379,8 +379,8 @@ impl Cluster {
         }
     }
 
-    /// Removes the data at process exit, unless a test fails. For clusters in statics, which are
-    /// never dropped.
+    /// Removes the data at process exit, unless a test fails. For shared clusters, which no
+    /// test finishes.
     pub(crate) fn discard_at_exit(&self) {
         self.scratch.discard_at_exit();
     }

@@ -4,66 +4,54 @@
 use std::{
     ops::Deref,
     sync::{Arc, Weak},
+    thread,
 };
 
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
 
-use super::slot::ClusterSlot;
-use crate::{Cluster, ClusterPlan, retry};
+use crate::{Cluster, ClusterPlan, ClusterSlot, limits, retry};
 
-/// A lazily started cluster for use in a static. It stops at process exit, or when it is unused and
-/// another shared cluster starts.
+/// A lazily started cluster for use in a static. It stops when no test has used it for
+/// `SHARED_CLUSTER_LINGER`, because even idle nodes use CPU time.
 #[derive(Debug)]
 pub struct SharedCluster {
-    cluster: Mutex<Option<Arc<Cluster>>>,
     plan: fn() -> ClusterPlan,
-    /// The cluster slot, shared by all tests that use this cluster. The slot is released while the
+    users: Semaphore,
+    /// The cluster, and the slot that all of its tests share. The slot is released as soon as the
     /// cluster is unused, because other tests may be waiting for one.
-    cluster_slot: Mutex<Weak<ClusterSlot>>,
+    running: Mutex<(Weak<Cluster>, Weak<ClusterSlot>)>,
 }
-
-/// The running shared clusters. Tests run file by file, so a cluster that is unused when the next
-/// one starts is stopped to save CPU.
-static STARTED: parking_lot::Mutex<Vec<&'static SharedCluster>> = parking_lot::Mutex::new(Vec::new());
 
 impl SharedCluster {
     pub const fn new(plan: fn() -> ClusterPlan) -> Self {
-        Self { cluster: Mutex::const_new(None), plan, cluster_slot: Mutex::const_new(Weak::new()) }
+        Self {
+            plan,
+            users: Semaphore::const_new(limits::TESTS_PER_SHARED_CLUSTER),
+            running: Mutex::const_new((Weak::new(), Weak::new())),
+        }
     }
 
     /// Returns a guard for the cluster, starting the cluster if necessary.
     pub async fn acquire(&'static self) -> anyhow::Result<SharedClusterGuard> {
-        let cluster_slot = self.acquire_slot().await?;
-        let mut current = self.cluster.lock().await;
-        let cluster = match &*current {
-            Some(cluster) => Arc::clone(cluster),
+        let user = self.users.acquire().await?;
+        let mut running = self.running.lock().await;
+        // Upgrade first, so that the cluster does not stop while this test waits for a slot.
+        let cluster = running.0.upgrade();
+        let slot = match running.1.upgrade() {
+            Some(slot) => slot,
+            None => Arc::new(ClusterSlot::acquire().await?),
+        };
+        let cluster = match cluster {
+            Some(cluster) => cluster,
             None => {
-                STARTED.lock().retain(|other| !other.has_ended());
-                let cluster = Arc::new((self.plan)().beside_another().start().await?);
+                let cluster = (self.plan)().beside_another().start().await?;
                 cluster.discard_at_exit();
-                STARTED.lock().push(self);
-                Arc::clone(current.insert(cluster))
+                Arc::new(cluster)
             }
         };
+        *running = (Arc::downgrade(&cluster), Arc::downgrade(&slot));
         retry::forget_stalls();
-        Ok(SharedClusterGuard { cluster, finished: false, _slot: cluster_slot })
-    }
-
-    /// Stops the cluster if it is unused, and returns whether it did.
-    fn has_ended(&self) -> bool {
-        // If the lock is held, a test is about to use the cluster.
-        let Ok(mut cluster) = self.cluster.try_lock() else { return false };
-        cluster.take_if(|cluster| Arc::strong_count(cluster) == 1).is_some()
-    }
-
-    async fn acquire_slot(&self) -> anyhow::Result<Arc<ClusterSlot>> {
-        let mut current = self.cluster_slot.lock().await;
-        if let Some(cluster_slot) = current.upgrade() {
-            return Ok(cluster_slot);
-        }
-        let cluster_slot = Arc::new(ClusterSlot::acquire().await?);
-        *current = Arc::downgrade(&cluster_slot);
-        Ok(cluster_slot)
+        Ok(SharedClusterGuard { cluster, finished: false, _user: user, _slot: slot })
     }
 }
 
@@ -73,6 +61,7 @@ impl SharedCluster {
 pub struct SharedClusterGuard {
     cluster: Arc<Cluster>,
     finished: bool,
+    _user: SemaphorePermit<'static>,
     _slot: Arc<ClusterSlot>,
 }
 
@@ -101,5 +90,11 @@ impl Drop for SharedClusterGuard {
                 retry::record_crash(&crash);
             }
         }
+        // A thread, because the test's runtime ends with the test.
+        let cluster = Arc::clone(&self.cluster);
+        thread::spawn(move || {
+            thread::sleep(limits::SHARED_CLUSTER_LINGER);
+            drop(cluster);
+        });
     }
 }

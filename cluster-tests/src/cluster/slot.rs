@@ -1,54 +1,56 @@
 //! Limits the number of concurrent clusters across all test processes, using file locks.
+//!
+//! Most clusters spend most of their time waiting for timeouts, but a few need a whole CPU, and an
+//! overloaded cluster loses its leader and its leases. A fixed limit would be too low for the first
+//! kind or too high for the second. Beyond `CONCURRENT_CLUSTERS`, a cluster therefore starts only
+//! after a period in which the CPUs had idle time and no other cluster started.
 
 use std::{
     fs::{File, OpenOptions},
-    ops::Range,
     path::PathBuf,
 };
 
-use anyhow::{Context, bail};
+use anyhow::{Context, ensure};
 use fs4::fs_std::FileExt;
+use tokio::sync::Mutex;
 
 use crate::{host::idle_processors::IdleMeasurement, limits, wait::wait_until};
 
-/// A permit to run one cluster, released on drop.
+/// The tests of a process receive slots in the order of their requests.
+static QUEUE: Mutex<()> = Mutex::const_new(());
+
+/// A permit to run one cluster, released on drop. A [`crate::Cluster`] acquires its own, so only a
+/// test that starts nodes in another way needs one.
 #[derive(Debug)]
-pub(crate) struct ClusterSlot {
+pub struct ClusterSlot {
     _locked: File,
 }
 
 impl ClusterSlot {
-    /// Waits for a free slot. Extra slots are available while the CPUs are idle.
-    pub(crate) async fn acquire() -> anyhow::Result<Self> {
-        let mut measurement = None;
+    /// Waits until another cluster may start.
+    pub async fn acquire() -> anyhow::Result<Self> {
+        let _first = QUEUE.lock().await;
+        let _admitting = wait_until("this process may start a cluster", limits::SLOT_TIMEOUT, async || {
+            try_lock("admission")?.context("another test process is waiting for a cluster slot")
+        })
+        .await?;
+        let mut measurement = IdleMeasurement::begin()?;
         wait_until("a cluster slot is free", limits::SLOT_TIMEOUT, async || {
-            if let Some(slot) = Self::free(0..limits::CONCURRENT_CLUSTERS)? {
-                return Ok(slot);
-            }
-            if measurement.is_none() {
-                measurement = IdleMeasurement::begin()?;
-            }
-            let idle = measurement.as_ref().map(IdleMeasurement::result).transpose()?.flatten();
-            if idle == Some(true)
-                && let Some(slot) = Self::free(limits::CONCURRENT_CLUSTERS..limits::CLUSTERS_AT_MOST)?
-            {
-                return Ok(slot);
-            }
-            if idle.is_some() {
-                measurement = None;
-            }
-            bail!("{} clusters are running and the CPUs are busy", limits::CONCURRENT_CLUSTERS)
+            let is_idle = measurement.found_idle_time()?;
+            let mut free = Self::all_free()?;
+            let running = limits::CLUSTERS_AT_MOST - free.len();
+            ensure!(
+                running < limits::CONCURRENT_CLUSTERS || is_idle,
+                "{running} clusters are running and the CPUs are busy"
+            );
+            free.pop().with_context(|| format!("{running} clusters are running"))
         })
         .await
     }
 
-    fn free(numbers: Range<usize>) -> anyhow::Result<Option<Self>> {
-        for number in numbers {
-            if let Some(locked) = try_lock(&format!("turn-{number}"))? {
-                return Ok(Some(Self { _locked: locked }));
-            }
-        }
-        Ok(None)
+    fn all_free() -> anyhow::Result<Vec<Self>> {
+        let locks = (0..limits::CLUSTERS_AT_MOST).map(|number| try_lock(&format!("turn-{number}")));
+        locks.filter_map(Result::transpose).map(|locked| Ok(Self { _locked: locked? })).collect()
     }
 }
 

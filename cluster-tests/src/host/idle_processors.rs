@@ -1,39 +1,33 @@
 //! Measures whether the CPUs are idle enough to run another cluster.
 
-use std::{
-    fs::{self, File},
-    time::Instant,
-};
+use std::{fs, time::Instant};
 
 use anyhow::Context;
 
-use crate::{cluster::slot::try_lock, limits};
+use crate::limits;
 
-/// A running measurement of CPU idle time. A machine-wide lock allows one measurement at a time, so
-/// that each measurement includes the load of the most recently admitted cluster.
+/// Measures CPU idle time in consecutive periods of `CPU_SAMPLE_TIME`.
 #[derive(Debug)]
 pub(crate) struct IdleMeasurement {
     since: Instant,
     from: Ticks,
-    _locked: File,
 }
 
 impl IdleMeasurement {
-    /// Starts a measurement, or returns `None` if another test is measuring.
-    pub(crate) fn begin() -> anyhow::Result<Option<Self>> {
-        let Some(locked) = try_lock("look")? else { return Ok(None) };
-        Ok(Some(Self { since: Instant::now(), from: Ticks::now()?, _locked: locked }))
+    pub(crate) fn begin() -> anyhow::Result<Self> {
+        Ok(Self { since: Instant::now(), from: Ticks::now()? })
     }
 
-    /// Returns whether the idle share exceeds `IDLE_FOR_ANOTHER`, or `None` if the measurement
-    /// period has not elapsed.
-    pub(crate) fn result(&self) -> anyhow::Result<Option<bool>> {
+    /// If the current period has elapsed, starts the next one, and returns whether the idle share
+    /// exceeded `IDLE_FOR_ANOTHER`. Otherwise returns `false`.
+    pub(crate) fn found_idle_time(&mut self) -> anyhow::Result<bool> {
         if self.since.elapsed() < limits::CPU_SAMPLE_TIME {
-            return Ok(None);
+            return Ok(false);
         }
-        let now = Ticks::now()?;
-        let (idle, all) = (now.idle.saturating_sub(self.from.idle), now.all.saturating_sub(self.from.all));
-        Ok(Some(idle as f64 > all as f64 * limits::IDLE_FOR_ANOTHER))
+        let from = std::mem::replace(self, Self::begin()?).from;
+        let idle = self.from.idle.saturating_sub(from.idle);
+        let all = self.from.all.saturating_sub(from.all);
+        Ok(idle as f64 > all as f64 * limits::IDLE_FOR_ANOTHER)
     }
 }
 

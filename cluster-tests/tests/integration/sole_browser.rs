@@ -11,6 +11,11 @@ use tokio::sync::{Mutex, MutexGuard};
 
 static SLOT: Mutex<()> = Mutex::const_new(());
 
+/// Waits until no other test has a browser. A test whose subprocess starts one holds the guard.
+pub(crate) async fn reserve() -> MutexGuard<'static, ()> {
+    SLOT.lock().await
+}
+
 /// The only running browser of this process.
 pub(crate) struct SoleBrowser {
     browser: Browser,
@@ -23,7 +28,7 @@ impl SoleBrowser {
     /// Call this before acquiring a cluster. The test with the browser may be waiting for a cluster
     /// slot, so the opposite order could deadlock.
     pub(crate) async fn start() -> anyhow::Result<Option<Self>> {
-        let slot = SLOT.lock().await;
+        let slot = reserve().await;
         Ok(Browser::start().await?.map(|browser| Self { browser, _slot: slot }))
     }
 

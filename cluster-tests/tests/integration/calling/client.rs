@@ -168,7 +168,7 @@ async fn dropping_call_cancels_only_its_handler() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stream_reports_correct_outcomes_after_node_loss() -> anyhow::Result<()> {
-    let cluster = ClusterPlan::of(3).beside_another().start().await?;
+    let cluster = Cluster::start(3).await?;
     let (leader, lost, _) = cluster.leader_and_two_others().await?;
     let device = DeviceBuilder::new("cut", "cut").capacity(4).attach(&[leader.device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;

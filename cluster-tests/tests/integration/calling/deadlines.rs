@@ -271,7 +271,7 @@ async fn late_reply_is_counted_and_frees_capacity() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn in_flight_gauge_returns_to_zero_after_calls_end() -> anyhow::Result<()> {
-    let cluster = ClusterPlan::of(2).beside_another().start().await?;
+    let cluster = ClusterPlan::of(2).start().await?;
     let device =
         DeviceBuilder::new("busy", "busy").capacity(20).attach(&[cluster.nodes[0].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;

@@ -7,8 +7,8 @@ use std::{fs, net::SocketAddr, path::PathBuf};
 
 use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{
-    FORM_TIMEOUT, Host, MqttConnect, MqttDevice, Network, Page, Process, STOP_TIMEOUT, Scratch, binaries,
-    not_run, path_with, require, wait_until,
+    ClusterSlot, FORM_TIMEOUT, Host, MqttConnect, MqttDevice, Network, Page, Process, STOP_TIMEOUT, Scratch,
+    binaries, not_run, path_with, require, wait_until,
 };
 use rustix::process::Signal;
 use tokio::{net::TcpStream, process::Command};
@@ -54,6 +54,8 @@ async fn printed_lines_connect_devices_and_nothing_connects_without_the_token() 
         not_run("`rollcall dev --lan` needs root, ip and iptables for its network");
         return Ok(());
     };
+    let browser = SoleBrowser::start().await?;
+    let _slot = ClusterSlot::acquire().await?;
     let laptop = network.add_host()?;
     let pi = network.add_host()?;
     let scratch = Scratch::new("lan")?;
@@ -108,7 +110,7 @@ async fn printed_lines_connect_devices_and_nothing_connects_without_the_token() 
 
     let link = step("On a phone")?;
     scan(&printed, &link, &shells.scratch).await?;
-    use_phone(&link, &step("On this machine")?, &shells, &laptop).await?;
+    use_phone(browser, &link, &step("On this machine")?, &shells, &laptop).await?;
     check_strangers(mqtt, &shells, [&laptop, &pi], &dev).await?;
 
     dev.signal(Signal::INT)?;
@@ -152,8 +154,14 @@ async fn scan(printed: &str, link: &str, scratch: &Scratch) -> anyhow::Result<()
     Ok(())
 }
 
-async fn use_phone(link: &str, calls: &str, shells: &Shells, laptop: &Host) -> anyhow::Result<()> {
-    let Some(browser) = SoleBrowser::start().await? else {
+async fn use_phone(
+    browser: Option<SoleBrowser>,
+    link: &str,
+    calls: &str,
+    shells: &Shells,
+    laptop: &Host,
+) -> anyhow::Result<()> {
+    let Some(browser) = browser else {
         not_run("the phone's page needs Chromium");
         return Ok(());
     };

@@ -3,7 +3,7 @@
 use std::{fs, path::Path, time::Duration};
 
 use anyhow::ensure;
-use rollcall_cluster_tests::{Process, Scratch, binaries, not_run, require};
+use rollcall_cluster_tests::{ClusterSlot, Process, Scratch, binaries, not_run, require};
 
 use super::{ROOT, to_run};
 
@@ -38,6 +38,7 @@ async fn run(script: &str) -> anyhow::Result<()> {
     {
         return Ok(());
     }
+    let _slot = ClusterSlot::acquire().await?;
     let scratch = Scratch::new("one-server")?;
     for (number, (block, _)) in (1..).zip(to_run(PAGE, &MARKERS)?) {
         fs::write(scratch.path().join(format!("block-{number}")), block.text)?;

@@ -46,6 +46,7 @@ async fn javascript_devices_enrol_in_chromium() -> anyhow::Result<()> {
         return Ok(());
     };
     let path = path_with(&Path::new(env!("CARGO_TARGET_TMPDIR")).join("chromium"), &[chromium])?;
+    let _browser = crate::sole_browser::reserve().await;
     enrol("browser", &[("PATH", &path.to_string_lossy()), ("NODE_PATH", &packages.to_string_lossy())]).await
 }
 
