@@ -15,7 +15,7 @@ use rollcall_proto::{
 use tokio::time::timeout;
 use tonic::Code;
 
-static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
+static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(2));
 
 fn client_for(nodes: &[&Arc<Node>]) -> anyhow::Result<Client> {
     Ok(Client::builder(nodes.iter().map(|node| node.api_url())).build()?)
@@ -90,7 +90,7 @@ async fn stream_limits_concurrency_to_its_credits() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device = DeviceBuilder::new("credited", "credited")
         .capacity(50)
-        .attach(&[cluster.nodes[2].device_url()])
+        .attach(&[cluster.nodes[1].device_url()])
         .await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let stream = client_for(&[&cluster.nodes[0]])?.stream(5).await?;

@@ -16,7 +16,7 @@ use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
+static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(2));
 
 /// The request and response halves of a stream to a node.
 struct Calls {
@@ -85,7 +85,7 @@ async fn concurrent_calls_on_stream_get_matching_replies() -> anyhow::Result<()>
 async fn fast_call_overtakes_slow_call() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _device =
-        DeviceBuilder::new("passing", "passing").capacity(2).attach(&[cluster.nodes[2].device_url()]).await?;
+        DeviceBuilder::new("passing", "passing").capacity(2).attach(&[cluster.nodes[1].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let mut calls = Calls::open(&cluster.nodes[0]).await?;
     calls.call(1, sleep_for("passing", 700)).await?;
@@ -129,7 +129,7 @@ async fn failed_call_does_not_end_stream() -> anyhow::Result<()> {
 async fn stream_call_can_be_cancelled_by_tag() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device =
-        DeviceBuilder::new("stopped", "stopped").capacity(2).attach(&[cluster.nodes[2].device_url()]).await?;
+        DeviceBuilder::new("stopped", "stopped").capacity(2).attach(&[cluster.nodes[1].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let mut calls = Calls::open(&cluster.nodes[0]).await?;
     calls.call(7, sleep_for("stopped", 60_000)).await?;

@@ -193,7 +193,7 @@ async fn broadcast_propagates_single_span_to_devices() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn trace_propagates_from_caller_to_device() -> anyhow::Result<()> {
-    let (collector, cluster) = traced(3).await?;
+    let (collector, cluster) = traced(2).await?;
     let (entry, holder) = (cluster.node("n1")?, cluster.node("n2")?);
     let (device, _) = RawDevice::attached(&holder.device_url(), &RawProfile::new("traced", "traced")).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;

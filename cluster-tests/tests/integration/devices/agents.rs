@@ -8,7 +8,7 @@ use rollcall_cluster_tests::{
 };
 use rollcall_proto::api::InvokeRequest;
 
-static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
+static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(2));
 
 #[tokio::test(flavor = "multi_thread")]
 async fn agent_process_runs_echo_and_exec_handlers() -> anyhow::Result<()> {

@@ -68,9 +68,10 @@ async fn auto_rebalance_gives_new_node_equal_devices_and_calls() -> anyhow::Resu
     cluster.caught_up(SPREAD_TIMEOUT).await?;
 
     let mut answered: BTreeMap<String, u64> = BTreeMap::new();
+    let apis = cluster.nodes.iter().map(|node| node.api()).collect::<anyhow::Result<Vec<_>>>()?;
     for _ in 0..CALLS_EACH {
-        for node in cluster.running() {
-            *answered.entry(node.api()?.call(call("crowd", "echo")).await?.node).or_default() += 1;
+        for api in &apis {
+            *answered.entry(api.call(call("crowd", "echo")).await?.node).or_default() += 1;
         }
     }
     let is_balanced = answered.values().all(|calls| within_a_fifth(*calls, CALLS_EACH));

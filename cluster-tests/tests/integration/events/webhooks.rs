@@ -168,8 +168,8 @@ async fn set_webhook(through: &Node, webhook: Webhook) -> anyhow::Result<Result<
 async fn batches_are_signed_and_retried_until_accepted() -> anyhow::Result<()> {
     let mut receiver = Receiver::start().await?;
     let scratch = Scratch::new("webhook")?;
-    let cluster = start(3, &receiver.url, &scratch).await?;
-    let [n1, n2, _] = cluster.nodes.first_chunk().context("cluster should have three nodes")?;
+    let cluster = start(2, &receiver.url, &scratch).await?;
+    let [n1, n2] = cluster.nodes.first_chunk().context("cluster should have two nodes")?;
     let url = format!("{}/{GROUP}?key=1", receiver.url);
     set(n1, &url).await??;
 

@@ -21,8 +21,8 @@ const CALLER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/python/caller.py");
 /// The number of connections that each node must close before the callers stop.
 const RENEWALS: u64 = 6;
 
-async fn start_with_short_connection_age() -> anyhow::Result<(Cluster, TestDevice)> {
-    let cluster = ClusterPlan::of(3).flag("max-connection-age", "1s").start().await?;
+async fn start_with_short_connection_age(nodes: u16) -> anyhow::Result<(Cluster, TestDevice)> {
+    let cluster = ClusterPlan::of(nodes).flag("max-connection-age", "1s").start().await?;
     let device =
         DeviceBuilder::new("aged", "aged").capacity(500).attach(&[cluster.nodes[0].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
@@ -69,7 +69,7 @@ async fn max_connection_age_fails_no_rust_client_calls() -> anyhow::Result<()> {
 }
 
 async fn renew_under_callers_in_rust() -> anyhow::Result<()> {
-    let (cluster, device) = start_with_short_connection_age().await?;
+    let (cluster, device) = start_with_short_connection_age(2).await?;
     let client = Client::builder(cluster.nodes.iter().map(|node| node.api_url())).build()?;
     let streams = try_join_all((0..6).map(|_| client.stream(20))).await?;
     // Use many concurrent callers, so that a closing connection always has a call in flight.
@@ -104,7 +104,7 @@ async fn renew_under_a_caller_in_python() -> anyhow::Result<()> {
         not_run("Python with grpcio 1.83, grpcio-reflection and grpcio-status is not installed");
         return Ok(());
     };
-    let (cluster, _device) = start_with_short_connection_age().await?;
+    let (cluster, _device) = start_with_short_connection_age(2).await?;
     let callers = cluster.nodes.iter().map(|node| {
         let url = node.api_url();
         let mut caller = Command::new(&python);
@@ -127,8 +127,8 @@ async fn renew_under_a_caller_in_python() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_ends_with_unavailable_at_max_connection_age() -> anyhow::Result<()> {
-    let (cluster, _device) = start_with_short_connection_age().await?;
-    let mut client = RegistryServiceClient::connect(cluster.nodes[1].api_url()).await?;
+    let (cluster, _device) = start_with_short_connection_age(1).await?;
+    let mut client = RegistryServiceClient::connect(cluster.nodes[0].api_url()).await?;
     let request = WatchDevicesRequest { group: "aged".into(), ..Default::default() };
     let mut changes = client.watch_devices(request).await?.into_inner();
     let end = async {

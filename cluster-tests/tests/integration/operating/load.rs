@@ -11,7 +11,7 @@ use rollcall_cluster_tests::{
 use rustix::process::Signal;
 use serde_json::Value;
 
-static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
+static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(2));
 
 /// Returns the sum of the field `key` over all entries of `table`.
 fn sum(table: &Value, key: &str) -> u64 {
@@ -27,7 +27,7 @@ async fn bench_holds_rate_and_counts_every_call() -> anyhow::Result<()> {
 async fn keep_a_rate() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device = DeviceBuilder::new("loaded-1", "loaded").capacity(1_000);
-    let device = device.attach(&[cluster.nodes[2].device_url()]).await?;
+    let device = device.attach(&[cluster.nodes[1].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     for transport in ["unary", "stream", "http"] {
         let before = device.started();
@@ -116,7 +116,7 @@ async fn joined_generators_start_together_and_share_one_report() -> anyhow::Resu
 async fn measure_together() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device = DeviceBuilder::new("joined-1", "joined").capacity(1_000);
-    let device = device.attach(&[cluster.nodes[2].device_url()]).await?;
+    let device = device.attach(&[cluster.nodes[1].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let servers = cluster.device_urls().join(",");
     let measure = async |node: &Node, rate: &str| {

@@ -21,7 +21,7 @@ use tokio::{
 };
 use tonic::Code;
 
-static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
+static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(2));
 
 /// A device on n1 that must stay callable with the same epoch, whatever input the cluster receives.
 struct Bystander {

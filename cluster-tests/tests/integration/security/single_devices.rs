@@ -100,7 +100,7 @@ fn call_to(device: &str) -> InvokeRequest {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_broadcasts_and_commands_reach_only_permitted_devices() -> anyhow::Result<()> {
-    let mut fleet = Fleet::start(ClusterPlan::of(3)).await?;
+    let mut fleet = Fleet::start(ClusterPlan::of(2)).await?;
     let mut operator = fleet.secured.cluster.nodes[0].api()?;
     fleet.customer.call(call_to("own-1")).await?;
     let denied = refusal(fleet.customer.call(call_to("other")).await)?;

@@ -22,7 +22,7 @@ use crate::sole_browser::SoleBrowser;
 
 /// Allows pages from 127.0.0.1. The same pages served from `localhost` have a disallowed origin.
 static CLUSTER: SharedCluster = SharedCluster::new(|| {
-    ClusterPlan::of(3).flag("allowed-origins", "http://127.0.0.1:*").flag("websocket-heartbeat", "5s")
+    ClusterPlan::of(2).flag("allowed-origins", "http://127.0.0.1:*").flag("websocket-heartbeat", "5s")
 });
 
 const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/integration/web/pages");

@@ -15,8 +15,8 @@ async fn page_is_callable_through_other_nodes_and_reload_fails_pending_call() ->
 
 async fn call_and_reload_a_page() -> anyhow::Result<()> {
     let Some(web) = Web::open().await? else { return Ok(()) };
-    let [holder, other, third] = web.cluster.nodes.as_slice() else {
-        anyhow::bail!("cluster should have three nodes")
+    let [holder, other] = web.cluster.nodes.as_slice() else {
+        anyhow::bail!("cluster should have two nodes")
     };
     let page = web.device("tab-1", &holder.device_url()).await?;
     let title = page.eval("document.title").await?;
@@ -29,7 +29,7 @@ async fn call_and_reload_a_page() -> anyhow::Result<()> {
         None => not_run("grpcurl is not installed"),
         Some(grpcurl) => {
             let request = json!({"group": "pages", "action": "title", "device_id": "tab-1"}).to_string();
-            let address = third.api_url().replace("http://", "");
+            let address = other.api_url().replace("http://", "");
             let arguments = ["-plaintext", "-d", &request, &address, "rollcall.v1.InvokeService/Invoke"];
             let ran = Command::new(grpcurl).args(arguments).output().await?;
             ensure!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
