@@ -138,8 +138,8 @@ impl Attempts {
         };
         let is_temporary = matches!(
             error,
-            // `AboveLevel` is retried because a new cluster raises its feature level shortly after
-            // bootstrap.
+            // `AboveLevel` is retried because the leader raises the feature level shortly after the
+            // last member is upgraded.
             AdminError::Unknown | AdminError::NoLeader { .. } | AdminError::AboveLevel { .. }
         );
         match self {

@@ -203,8 +203,8 @@ impl Registry {
         raft::peer_routes(self)
     }
 
-    /// Founds or joins a cluster and registers this node. The peer listener must already be
-    /// serving.
+    /// Founds or joins a cluster, registers this node, and waits until the cluster's feature level
+    /// is at least [`FeatureLevel::OLDEST`]. The peer listener must already be serving.
     ///
     /// # Errors
     /// Transient errors are retried indefinitely, so only permanent ones are returned.
@@ -213,6 +213,14 @@ impl Registry {
     /// If the future is dropped, the method can be called again.
     pub async fn join(&self) -> Result<(), StartError> {
         raft::join(self).await
+    }
+
+    /// Returns a message for the operator if [`Self::join`] is waiting for members that keep the
+    /// cluster's feature level too low.
+    pub fn level_obstacle(&self) -> Option<String> {
+        // Without a lease, the local replica may still be replaying old entries.
+        let view = &self.inner.view;
+        self.lease_held().then(|| level::obstacle(view.feature_level(), &view.nodes()))?
     }
 
     /// Adds an observer, which receives the entries applied from now on. Call this before

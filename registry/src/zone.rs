@@ -7,10 +7,7 @@ use tokio::time::sleep;
 use crate::{
     commands::{Command, SetZone},
     limits::ZONE_RETRY,
-    model::{
-        feature_level::FeatureLevel,
-        ids::{Incarnation, NodeId},
-    },
+    model::ids::{Incarnation, NodeId},
     raft::RaftNode,
     registry::Registry,
 };
@@ -19,8 +16,7 @@ impl Registry {
     /// Records this node's zone, where an empty string means none, and waits until the local
     /// replica has applied it.
     ///
-    /// This waits for the node to register and for the cluster to reach the feature level for
-    /// zones, which can take indefinitely while a member runs an older version.
+    /// This waits for the node to join its cluster, which can take indefinitely.
     ///
     /// # Cancel safety
     /// If the future is dropped, the zone may or may not be recorded.
@@ -34,10 +30,8 @@ impl Registry {
                 if self.inner.view.zone_of(node) == zone {
                     return;
                 }
-                if self.inner.view.feature_level() >= FeatureLevel::ZONES {
-                    // Boxed because the future contains a whole proposal.
-                    Box::pin(propose(raft_node, node, incarnation, zone)).await;
-                }
+                // Boxed because the future contains a whole proposal.
+                Box::pin(propose(raft_node, node, incarnation, zone)).await;
             }
             sleep(ZONE_RETRY).await;
         }

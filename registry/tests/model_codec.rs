@@ -10,9 +10,7 @@ use proptest::{
 use prost::Message;
 use rollcall_proto::storage::{self as proto, command::Kind};
 use rollcall_registry::{
-    codec::{
-        CodecError, command_from_proto, command_to_proto, level_of, profile_from_proto, profile_to_proto,
-    },
+    codec::{CodecError, command_from_proto, command_to_proto, profile_from_proto, profile_to_proto},
     commands::{
         Batch, ChangeKind, Command, Expect, FoundCluster, FoundingMember, NodeUp, OpenSession, PutDevice,
         SessionChange,
@@ -115,21 +113,51 @@ fn running_cluster() -> Vec<Command> {
     ]
 }
 
+/// Encodes `batch` as the logs of feature level 0 contain it.
+fn by_change(batch: &Batch) -> proto::Batch {
+    use proto::session_change::Kind;
+    let change = |change: &SessionChange| proto::SessionChange {
+        namespace: change.device.namespace.to_string(),
+        device_id: change.device.device.to_string(),
+        kind: Some(match &change.kind {
+            ChangeKind::Open(open) => Kind::Open(proto::OpenSession {
+                instance: open.instance.0,
+                attach_number: open.attach_number.0,
+                profile: Some(profile_to_proto(&open.profile)),
+                remote_addr: open.remote_addr.to_string(),
+                only_if_epoch: open.only_if.map_or(0, |epoch| epoch.0),
+            }),
+            ChangeKind::Close(epoch) => Kind::Close(proto::CloseSession { epoch: epoch.0 }),
+            ChangeKind::Update(epoch, profile) => Kind::Update(proto::UpdateSession {
+                epoch: epoch.0,
+                profile: Some(profile_to_proto(profile)),
+            }),
+        }),
+    };
+    proto::Batch {
+        node_id: batch.node.0,
+        incarnation: batch.incarnation.0,
+        number: batch.number.0,
+        changes: batch.changes.iter().map(change).collect(),
+        at_unix_ms: batch.at.0,
+    }
+}
+
 proptest! {
     #[test]
     fn command_conversion_preserves_all_fields(written in any_message()) {
         let command = command_from_proto(written.clone()).unwrap();
-        prop_assert_eq!(command_to_proto(&command, FeatureLevel::FIRST), written);
+        match (&command, &written.kind) {
+            (Command::Batch(batch), Some(Kind::Batch(written))) => prop_assert_eq!(&by_change(batch), written),
+            _ => prop_assert_eq!(command_to_proto(&command), written),
+        }
     }
 
     #[test]
-    fn commands_round_trip_at_first_and_newest_level(command in any_command()) {
-        for level in [FeatureLevel::FIRST, FeatureLevel::NEWEST] {
-            let bytes = command_to_proto(&command, level).encode_to_vec();
-            let read = proto::Command::decode(bytes.as_slice()).unwrap();
-            prop_assert!(level_of(&read) <= level || !matches!(command, Command::Batch(_)));
-            prop_assert_eq!(command_from_proto(read).unwrap(), command.clone());
-        }
+    fn commands_round_trip(command in any_command()) {
+        let bytes = command_to_proto(&command).encode_to_vec();
+        let read = proto::Command::decode(bytes.as_slice()).unwrap();
+        prop_assert_eq!(command_from_proto(read).unwrap(), command);
     }
 
     #[test]
@@ -205,7 +233,7 @@ fn packed_batch_with_missing_columns_is_rejected() {
     let device = DeviceKey::new("", "a");
     batch.changes.push(SessionChange { device: device.clone(), kind: ChangeKind::Close(Epoch(1)) });
     batch.changes.push(SessionChange { device, kind: ChangeKind::Update(Epoch(1), Arc::default()) });
-    let written = command_to_proto(&Command::Batch(batch), FeatureLevel::NEWEST);
+    let written = command_to_proto(&Command::Batch(batch));
     let Some(Kind::PackedBatch(whole)) = &written.kind else { panic!("expected a packed batch") };
     let corruptions: [fn(&mut proto::PackedBatch); 15] = [
         |it| _ = it.names.pop(),

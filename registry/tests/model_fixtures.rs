@@ -89,9 +89,11 @@ fn log_predating_records_reproduces_old_snapshot() {
 }
 
 #[test]
-fn record_commands_and_first_level_batches_have_stable_encoding() {
-    for (line, command) in LOG_WITH_RECORDS.lines().zip(log(LOG_WITH_RECORDS)) {
-        assert_eq!(hex(&command_to_proto(&command, FeatureLevel::FIRST).encode_to_vec()), line);
+fn record_commands_have_stable_encoding() {
+    let entries = LOG_WITH_RECORDS.lines().zip(log(LOG_WITH_RECORDS));
+    // The batch has the encoding of level 0, which is only read.
+    for (line, command) in entries.filter(|(_, command)| !matches!(command, Command::Batch(_))) {
+        assert_eq!(hex(&command_to_proto(&command).encode_to_vec()), line);
     }
     let kinds: Vec<_> = log(LOG_WITH_RECORDS);
     assert!(matches!(&kinds[0], Command::PutDevice(put)
@@ -146,10 +148,7 @@ fn packed_batch_encoding_is_stable() {
         changes: changes.map(change).to_vec(),
         at: UnixMillis(5),
     });
-    assert_eq!(
-        hex(&command_to_proto(&batch, FeatureLevel::PACKED_BATCHES).encode_to_vec()),
-        PACKED_BATCH.trim()
-    );
+    assert_eq!(hex(&command_to_proto(&batch).encode_to_vec()), PACKED_BATCH.trim());
     assert_eq!(log(PACKED_BATCH), [batch]);
 }
 
@@ -160,7 +159,7 @@ fn group_policy_encoding_is_stable() {
     let entry = SetGroupPolicy { namespace: "default".into(), group: "sign".into(), policy, expect: None };
     let command = Command::SetGroupPolicy(entry);
     let written = format!("ca0116{GROUP_POLICY}");
-    assert_eq!(hex(&command_to_proto(&command, FeatureLevel::GROUP_POLICIES).encode_to_vec()), written);
+    assert_eq!(hex(&command_to_proto(&command).encode_to_vec()), written);
     assert_eq!(log(&written), std::slice::from_ref(&command));
 
     let mut state = State::new();
@@ -177,7 +176,7 @@ fn access_rules_encoding_is_stable() {
     let set = SetAccessRules { expect: Expect::NoRecord, new_etag: Etag(7), text: "x = 1".into() };
     let command = Command::SetAccessRules(set);
     let written = format!("d201121200210700000000000000{ACCESS_RULES}");
-    assert_eq!(hex(&command_to_proto(&command, FeatureLevel::ACCESS_RULES).encode_to_vec()), written);
+    assert_eq!(hex(&command_to_proto(&command).encode_to_vec()), written);
     assert_eq!(log(&written), std::slice::from_ref(&command));
 
     let mut state = State::new();
@@ -191,15 +190,14 @@ fn access_rules_encoding_is_stable() {
 }
 
 #[test]
-fn reusable_tokens_and_p256_keys_need_their_feature_level() {
+fn reusable_tokens_and_p256_keys_have_stable_encoding() {
     let (token, key) = ("01".repeat(32), "04".repeat(65));
     let device = "0a0764656661756c7412026431";
     let invited = format!("da013e0a20{token}1218{device}1a047369676e20e80730321809");
     let enrolled = format!("e201760a20{token}120d{device}1a41{key}2009");
     for written in [invited, enrolled] {
-        let encoded = command_to_proto(&log(&written)[0], FeatureLevel::FLEET_ENROLMENT);
+        let encoded = command_to_proto(&log(&written)[0]);
         assert_eq!(hex(&encoded.encode_to_vec()), written);
-        assert_eq!(rollcall_registry::commands::level_of(&encoded), FeatureLevel::FLEET_ENROLMENT);
     }
 }
 
@@ -213,7 +211,7 @@ fn enrolment_encoding_is_stable() {
     let revoked = format!("ea010f120d{device}");
     let commands = log(&[&*invited, &*enrolled, &*revoked].join("\n"));
     for (written, command) in [invited, enrolled, revoked].iter().zip(&commands) {
-        assert_eq!(hex(&command_to_proto(command, FeatureLevel::ENROLMENT).encode_to_vec()), *written);
+        assert_eq!(hex(&command_to_proto(command).encode_to_vec()), *written);
     }
 
     let mut state = State::new();
@@ -233,7 +231,7 @@ fn enrolment_encoding_is_stable() {
 fn device_command_encoding_is_stable() {
     let (changes, records) = DEVICE_COMMANDS.trim().split_once('\n').unwrap();
     let commands = log(changes);
-    assert_eq!(hex(&command_to_proto(&commands[0], FeatureLevel::DEVICE_COMMANDS).encode_to_vec()), changes);
+    assert_eq!(hex(&command_to_proto(&commands[0]).encode_to_vec()), changes);
     let Command::ChangeDeviceCommands(entry) = &commands[0] else { panic!("{:?}", commands[0]) };
     let command = DeviceCommandId(24_576);
     assert_eq!((entry.at, entry.changes.len()), (UnixMillis(9), 10));
@@ -257,7 +255,7 @@ fn device_command_encoding_is_stable() {
 fn node_zone_encoding_is_stable() {
     let set = SetZone { node: NodeId(2), incarnation: Incarnation(3), zone: "a".into() };
     let written = "920207080210031a0161";
-    assert_eq!(hex(&command_to_proto(&set.clone().into(), FeatureLevel::ZONES).encode_to_vec()), written);
+    assert_eq!(hex(&command_to_proto(&set.clone().into()).encode_to_vec()), written);
     assert_eq!(log(written), [Command::SetZone(set)]);
 
     let mut state = State::new();
@@ -278,7 +276,7 @@ fn raised_feature_level_encoding_is_stable() {
     let (raising, snapshot) = RAISED_LEVEL.trim().rsplit_once('\n').unwrap();
     let commands = log(raising);
     for (line, command) in raising.lines().zip(&commands) {
-        assert_eq!(hex(&command_to_proto(command, FeatureLevel::FIRST).encode_to_vec()), line);
+        assert_eq!(hex(&command_to_proto(command).encode_to_vec()), line);
     }
     let (first, raised) = (FeatureLevel(0), FeatureLevel(1));
     assert!(matches!(&commands[0], Command::NodeUp(up) if up.feature_level == raised));

@@ -11,7 +11,6 @@ use rollcall_registry::{
     commands::{ChangeKind, Command},
     model::{
         event::Event,
-        feature_level::FeatureLevel,
         ids::{DeviceCommandId, LogIndex},
         invariants,
         response::Response,
@@ -122,7 +121,7 @@ proptest! {
         // One replica applies all entries, while the other starts from an intermediate snapshot.
         let (mut straight, mut rejoined) = (State::new(), State::new());
         for (at, (index, command)) in world.log.iter().enumerate() {
-            let command = command_from_proto(command_to_proto(command, FeatureLevel::NEWEST)).unwrap();
+            let command = command_from_proto(command_to_proto(command)).unwrap();
             if at == cut {
                 rejoined.install(restored(&straight));
             }

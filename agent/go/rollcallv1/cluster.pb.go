@@ -228,7 +228,7 @@ type Node struct {
 	// True if the node remains a learner until an operator promotes it. Older nodes do not set this
 	// field.
 	VoteWithheld *bool `protobuf:"varint,13,opt,name=vote_withheld,json=voteWithheld,proto3,oneof" json:"vote_withheld,omitempty"`
-	// The node's `zone` setting. Empty if it has none or the feature level is below 6.
+	// The node's `zone` setting. Empty if it has none.
 	Zone          string `protobuf:"bytes,14,opt,name=zone,proto3" json:"zone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -5100,8 +5100,7 @@ type InviteDeviceRequest struct {
 	// How long the token is valid, 1 s to 365 days. Defaults to 1 day.
 	Ttl *durationpb.Duration `protobuf:"bytes,4,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	// How many devices may enrol with the token, at most 1,000,000. Defaults to 1. More than 1 needs
-	// a prefix in `device_id`, and feature level 8. Older nodes ignore this field, so check
-	// `Enrolment.max_uses` in the response.
+	// a prefix in `device_id`.
 	MaxUses       uint32 `protobuf:"varint,5,opt,name=max_uses,json=maxUses,proto3" json:"max_uses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -99,7 +99,7 @@ type RegistryServiceClient interface {
 	DeleteDevice(ctx context.Context, in *DeleteDeviceRequest, opts ...grpc.CallOption) (*DeleteDeviceResponse, error)
 	// Stops reporting an offline device as a problem, until it has connected again.
 	//
-	// Requires feature level 10. Fails with `NOT_FOUND` if there is no record, and with
+	// Fails with `NOT_FOUND` if there is no record, and with
 	// `FAILED_PRECONDITION` if the device has a session.
 	DismissDevice(ctx context.Context, in *DismissDeviceRequest, opts ...grpc.CallOption) (*DismissDeviceResponse, error)
 	// Returns the matching devices as the CSV file of `rollcall devices export`.
@@ -455,7 +455,7 @@ type RegistryServiceServer interface {
 	DeleteDevice(context.Context, *DeleteDeviceRequest) (*DeleteDeviceResponse, error)
 	// Stops reporting an offline device as a problem, until it has connected again.
 	//
-	// Requires feature level 10. Fails with `NOT_FOUND` if there is no record, and with
+	// Fails with `NOT_FOUND` if there is no record, and with
 	// `FAILED_PRECONDITION` if the device has a session.
 	DismissDevice(context.Context, *DismissDeviceRequest) (*DismissDeviceResponse, error)
 	// Returns the matching devices as the CSV file of `rollcall devices export`.

@@ -37,7 +37,6 @@ mod scenario_20_host_lost;
 mod scenario_21_link_down;
 mod scenario_22_return_after_node_down;
 mod scenario_23_drain_without_quorum;
-mod scenario_24_versions_mixed;
 mod scenario_25_restore_beside_the_old;
 mod scenario_26_stuck_fsync;
 mod scenario_27_members_change;
@@ -86,7 +85,6 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario_21_link_down::SCENARIO,
     scenario_22_return_after_node_down::SCENARIO,
     scenario_23_drain_without_quorum::SCENARIO,
-    scenario_24_versions_mixed::SCENARIO,
     scenario_25_restore_beside_the_old::SCENARIO,
     scenario_26_stuck_fsync::SCENARIO,
     scenario_27_members_change::SCENARIO,

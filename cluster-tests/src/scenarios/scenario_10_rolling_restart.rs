@@ -23,8 +23,7 @@ use crate::{
 /// The name of the samples that measure how long each device had no session. The value is zero for
 /// devices that moved before their node stopped.
 const WITHOUT_SESSION: &str = "device without session";
-pub(super) const MAKE_BEFORE_BREAK: Target =
-    Target { sample: WITHOUT_SESSION, most: Limit::Of(Duration::ZERO) };
+const MAKE_BEFORE_BREAK: Target = Target { sample: WITHOUT_SESSION, most: Limit::Of(Duration::ZERO) };
 /// The minimum number of idempotent calls, and of other calls, that must overlap the restarts.
 const MIN_OVERLAPPING_CALLS: usize = 100;
 
@@ -47,7 +46,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let mut violations = Vec::new();
     let mut took = Vec::new();
     for node in &nodes {
-        took.push(restart(testbed, node, &[], &mut violations).await?);
+        took.push(restart(testbed, node, &mut violations).await?);
     }
     let until = testbed.journal.now();
 
@@ -55,11 +54,10 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     Ok(report(testbed, violations, took, from..until))
 }
 
-/// Restarts a node with `flags`, and returns the time until the cluster has settled.
-pub(super) async fn restart(
+/// Restarts a node, and returns the time until the cluster has settled.
+async fn restart(
     testbed: &TestBed,
     node: &Node,
-    flags: &[&str],
     violations: &mut Vec<Violation>,
 ) -> anyhow::Result<Duration> {
     let since = Instant::now();
@@ -67,13 +65,13 @@ pub(super) async fn restart(
     if !status.success() {
         violations.push(Violation::of("it_exits_cleanly", format!("{}: {status}", node.name)));
     }
-    node.start_with(flags)?;
+    node.start()?;
     testbed.cluster.settled(HEAL_TIMEOUT).await?;
     Ok(since.elapsed())
 }
 
 /// Builds the report for calls and devices in the interval `during`.
-pub(super) fn report(
+fn report(
     testbed: &TestBed,
     mut violations: Vec<Violation>,
     took: Vec<Duration>,

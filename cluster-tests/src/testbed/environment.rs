@@ -2,15 +2,7 @@
 
 use std::time::Duration;
 
-use rollcall_registry::model::feature_level::FeatureLevel;
-
 use crate::{ClusterPlan, SPREAD_TIMEOUT};
-
-/// The previous version's newest feature level.
-pub(crate) const LEVEL_BEFORE: u32 = FeatureLevel::ZONES.0;
-/// `LEVEL_BEFORE` as a flag value.
-const LEVEL_BEFORE_FLAG: &str = "6";
-const _: () = assert!(LEVEL_BEFORE == 6, "LEVEL_BEFORE_FLAG should match LEVEL_BEFORE");
 
 /// The nodes' default heartbeat interval for a small number of connections.
 const DEFAULT_HEARTBEAT: Duration = Duration::from_secs(5);
@@ -31,8 +23,6 @@ pub enum Environment {
     PatientDevices,
     /// Three nodes on 127.0.0.1 with fault injection.
     Faults,
-    /// Three nodes on 127.0.0.1, capped at the previous version's feature level.
-    VersionBefore,
     /// Three nodes on 127.0.0.1 that each admit 100 devices per second, which two cores can sustain
     /// while also running the devices and callers.
     Admitting,
@@ -64,14 +54,6 @@ impl Environment {
         matches!(self, Self::OwnNetwork | Self::OwnNetworkFenced | Self::OwnNetworkDefaults)
     }
 
-    /// Returns flags for the initial start, which a scenario may omit when it restarts a node.
-    pub(crate) fn flags_at_start(self) -> &'static [&'static str] {
-        match self {
-            Self::VersionBefore => &["--max-feature-level", LEVEL_BEFORE_FLAG],
-            _ => &[],
-        }
-    }
-
     /// Returns the interval between the nodes' heartbeats to their devices.
     pub(crate) fn heartbeat(self) -> Duration {
         match self {
@@ -94,7 +76,7 @@ impl Environment {
         let heartbeat = format!("{}s", self.heartbeat().as_secs());
         let plan = ClusterPlan::of(3).flag("heartbeat-interval", &heartbeat).flag("drain-grace", "10s");
         match self {
-            Self::Loopback | Self::PatientDevices | Self::VersionBefore => plan,
+            Self::Loopback | Self::PatientDevices => plan,
             Self::Zones => plan.zones(&["a", "a", "b", "c"]),
             Self::Mqtt => plan.flag("mqtt-addr", "127.0.0.1:0"),
             Self::Admitting => plan.flag("connect-rate", "100"),

@@ -24,7 +24,6 @@ pub use call_counters::CallCounters;
 pub use connect_probe::{connect, connect_pause};
 pub use entry_point::KnownNodes;
 pub use environment::Environment;
-pub(crate) use environment::LEVEL_BEFORE;
 pub(crate) use load::ending as caller_ending;
 pub use load::{Load, LoadPlan};
 pub use open_loop::OpenLoopCalls;

@@ -71,7 +71,7 @@ impl TestBed {
         let long_links = if environment == Environment::Distant {
             start_apart(&mut cluster).await?
         } else {
-            cluster.nodes.iter().try_for_each(|node| node.start_with(environment.flags_at_start()))?;
+            cluster.nodes.iter().try_for_each(|node| node.start())?;
             Vec::new()
         };
         cluster.settled(FORM_TIMEOUT).await?;
@@ -121,10 +121,7 @@ impl TestBed {
         });
         self.devices = try_join_all(attaching).await?;
         self.background = BackgroundTraffic::begin(self.run, &self.cluster.running()).await?;
-        // The previous version's feature level has no streams.
-        if self.environment != Environment::VersionBefore {
-            self.background.open_streams(self.run, &self.cluster.running()).await?;
-        }
+        self.background.open_streams(self.run, &self.cluster.running()).await?;
         self.cluster.caught_up(SPREAD_TIMEOUT).await?;
         if self.previous.get_mut().is_none() {
             *self.previous.get_mut() = Some(self.registry().await?.1);

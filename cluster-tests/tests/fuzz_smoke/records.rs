@@ -7,7 +7,7 @@ use rollcall_proto::storage::{self, DeviceName, command::Kind, set_access_rules:
 use rollcall_registry::{
     codec::{command_from_proto, command_to_proto},
     commands::SetGroupPolicy,
-    model::{feature_level::FeatureLevel, ids::LogIndex, policy::GroupPolicy, state::State},
+    model::{ids::LogIndex, policy::GroupPolicy, state::State},
 };
 
 use super::from_hex;
@@ -55,7 +55,7 @@ fn group_policy() -> Option<Kind> {
     let seconds = |seconds| Some(Duration::from_secs(seconds));
     let policy = GroupPolicy::with_timeouts(seconds(5), seconds(60));
     let set = SetGroupPolicy { namespace: "default".into(), group: "sign".into(), policy, expect: None };
-    command_to_proto(&set.into(), FeatureLevel::NEWEST).kind
+    command_to_proto(&set.into()).kind
 }
 
 fn device_commands() -> Kind {

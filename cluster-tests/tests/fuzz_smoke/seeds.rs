@@ -273,7 +273,7 @@ api_addr = "127.0.0.1:7400"
 heartbeat_interval = "5s"
 max_payload = "4MiB"
 isolation = "serve_all"
-max_feature_level = 1
+max_feature_level = 10
 insecure = true
 "#;
     const SECURED: &str = r#"

@@ -42,7 +42,6 @@ impl fmt::Display for AdmitNode {
 
 impl LogCommand for AdmitNode {
     type Message = proto::AdmitNode;
-    const LEVEL: FeatureLevel = FeatureLevel::FIRST;
 
     fn to_proto(&self) -> proto::AdmitNode {
         proto::AdmitNode {

@@ -10,7 +10,6 @@ use super::{DeleteDevice, DismissDevice, InviteDevice, LogCommand, PutDevice, Re
 use crate::{
     codec::{CodecError, device_key_from_proto, device_key_to_proto},
     model::{
-        feature_level::FeatureLevel,
         ids::{DeviceKey, Epoch, LogIndex, UnixMillis},
         refusal::{CommandRefusal, RecordRefusal},
         state::{Applied, State},
@@ -71,7 +70,6 @@ impl fmt::Display for ChangeDeviceInGroups {
 
 impl LogCommand for ChangeDeviceInGroups {
     type Message = proto::ChangeDeviceInGroups;
-    const LEVEL: FeatureLevel = FeatureLevel::QUOTAS;
 
     fn to_proto(&self) -> proto::ChangeDeviceInGroups {
         let change = match &self.change {
@@ -128,14 +126,6 @@ impl LogCommand for ChangeDeviceInGroups {
                 let closed = close(&mut state.writer, &self.device, *epoch, *at).ok().flatten();
                 Ok(Applied::with(closed.into_iter().collect()))
             }
-        }
-    }
-
-    fn level_of(message: &proto::ChangeDeviceInGroups) -> FeatureLevel {
-        match &message.change {
-            Some(Change::Invite(invite)) => InviteDevice::level_of(invite).max(Self::LEVEL),
-            Some(Change::Dismiss(_)) => DismissDevice::LEVEL,
-            _ => Self::LEVEL,
         }
     }
 }

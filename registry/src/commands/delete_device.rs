@@ -9,7 +9,6 @@ use crate::{
     codec::{CodecError, device_key_from_proto, device_key_to_proto},
     model::{
         event::{CloseCause, Event},
-        feature_level::FeatureLevel,
         ids::{DeviceKey, Etag, LogIndex},
         refusal::{CommandRefusal, RecordRefusal},
         state::{Applied, State},
@@ -32,7 +31,6 @@ impl fmt::Display for DeleteDevice {
 
 impl LogCommand for DeleteDevice {
     type Message = proto::DeleteDevice;
-    const LEVEL: FeatureLevel = FeatureLevel::FIRST;
 
     fn to_proto(&self) -> proto::DeleteDevice {
         proto::DeleteDevice {

@@ -8,7 +8,6 @@ use super::LogCommand;
 use crate::{
     codec::{CodecError, device_key_from_proto, device_key_to_proto},
     model::{
-        feature_level::FeatureLevel,
         ids::{DeviceKey, Epoch, LogIndex},
         refusal::{CommandRefusal, RecordRefusal},
         state::{Applied, State},
@@ -33,7 +32,6 @@ impl fmt::Display for DismissDevice {
 
 impl LogCommand for DismissDevice {
     type Message = proto::DismissDevice;
-    const LEVEL: FeatureLevel = FeatureLevel::DISMISSALS;
 
     fn to_proto(&self) -> proto::DismissDevice {
         proto::DismissDevice { device: Some(device_key_to_proto(&self.device)), epoch: self.epoch.0 }

@@ -10,7 +10,6 @@ use crate::{
     limits::ENROLMENTS,
     model::{
         enrolment::{Enrolment, PublicKey, TokenDigest},
-        feature_level::FeatureLevel,
         ids::{DeviceKey, LogIndex, UnixMillis},
         refusal::{CommandRefusal, RecordRefusal},
         state::{Applied, State},
@@ -37,7 +36,6 @@ impl fmt::Display for EnrolDevice {
 
 impl LogCommand for EnrolDevice {
     type Message = proto::EnrolDevice;
-    const LEVEL: FeatureLevel = FeatureLevel::ENROLMENT;
 
     fn to_proto(&self) -> proto::EnrolDevice {
         proto::EnrolDevice {
@@ -76,12 +74,5 @@ impl LogCommand for EnrolDevice {
         enrolments.bind(self.device.clone(), enrolment);
         state.publish_cluster();
         Ok(Applied::default())
-    }
-
-    fn level_of(message: &proto::EnrolDevice) -> FeatureLevel {
-        match PublicKey::from_bytes(&message.public_key) {
-            Some(PublicKey::P256(_)) => FeatureLevel::FLEET_ENROLMENT,
-            Some(PublicKey::Ed25519(_)) | None => Self::LEVEL,
-        }
     }
 }

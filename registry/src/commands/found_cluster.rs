@@ -54,7 +54,6 @@ impl fmt::Display for FoundCluster {
 
 impl LogCommand for FoundCluster {
     type Message = proto::FoundCluster;
-    const LEVEL: FeatureLevel = FeatureLevel::FIRST;
 
     fn to_proto(&self) -> proto::FoundCluster {
         let member = |member: &FoundingMember| proto::FoundingMember {

@@ -10,7 +10,6 @@ use crate::{
     limits::ENROLMENT_TOKENS,
     model::{
         enrolment::{EnrolmentToken, TokenDigest},
-        feature_level::FeatureLevel,
         ids::{LogIndex, UnixMillis},
         refusal::CommandRefusal,
         state::{Applied, State},
@@ -38,7 +37,6 @@ impl fmt::Display for InviteDevice {
 
 impl LogCommand for InviteDevice {
     type Message = proto::InviteDevice;
-    const LEVEL: FeatureLevel = FeatureLevel::ENROLMENT;
 
     fn to_proto(&self) -> proto::InviteDevice {
         proto::InviteDevice {
@@ -66,10 +64,5 @@ impl LogCommand for InviteDevice {
         }
         state.publish_cluster();
         if is_full { Err(CommandRefusal::TooManyEnrolmentTokens) } else { Ok(Applied::default()) }
-    }
-
-    fn level_of(message: &proto::InviteDevice) -> FeatureLevel {
-        let is_reusable = message.invitation.as_ref().is_some_and(|invitation| invitation.max_uses > 0);
-        if is_reusable { FeatureLevel::FLEET_ENROLMENT } else { Self::LEVEL }
     }
 }

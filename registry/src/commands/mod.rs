@@ -9,9 +9,8 @@
 //! `commands!` invocation below.
 //!
 //! Older versions cannot decode a new command, and would drop a new field from their snapshots.
-//! Each command therefore declares its feature level in `LEVEL`, and fields added later are gated
-//! in `level_of` (see [`SetGroupPolicy`]). Add a new level to `model/feature_level.rs` and to the
-//! table in `ARCHITECTURE.md`.
+//! A new command therefore declares its feature level in `LEVEL`, and a new field is gated in
+//! `level_of`. Add the level to `model/feature_level.rs` and to `docs/reference/cluster.md`.
 
 use std::fmt;
 
@@ -37,14 +36,19 @@ pub use node_down::NodeDownReason;
 
 mod expect;
 
+/// The variant of [`Kind`] that each command is written as.
+mod kind {
+    pub(super) use super::Kind::{PackedBatch as Batch, *};
+}
+
 /// The encoding and behaviour of one command type.
 pub(crate) trait LogCommand: Sized + fmt::Display {
     /// The protobuf message written to the log.
     type Message;
 
-    /// The feature level that introduced the command. Nodes that only support lower levels cannot
-    /// decode it.
-    const LEVEL: FeatureLevel;
+    /// The feature level from which this version proposes the command. Only the commands with which
+    /// a node registers and stops have a level below the default.
+    const LEVEL: FeatureLevel = FeatureLevel::OLDEST;
 
     /// The maximum encoded size. Data that a command stores must fit in one snapshot record; a
     /// command that modifies many records may raise this to a whole log entry.
@@ -60,7 +64,7 @@ pub(crate) trait LogCommand: Sized + fmt::Display {
     /// unchanged when it returns an error.
     fn apply(&self, state: &mut State, index: LogIndex) -> Result<Applied, CommandRefusal>;
 
-    /// Returns the feature level required to decode `message`.
+    /// Returns the feature level that `message` requires, given the fields that it uses.
     fn level_of(_message: &Self::Message) -> FeatureLevel {
         Self::LEVEL
     }
@@ -84,11 +88,10 @@ macro_rules! commands {
             }
         })*
 
-        /// Encodes `command` for a cluster at feature level `level`.
-        pub fn command_to_proto(command: &Command, level: FeatureLevel) -> proto::Command {
+        /// Encodes `command` for the log.
+        pub fn command_to_proto(command: &Command) -> proto::Command {
             let kind = match command {
-                Command::Batch(batch) if level >= FeatureLevel::PACKED_BATCHES => Kind::PackedBatch(batch.pack()),
-                $(Command::$name(command) => Kind::$name(command.to_proto()),)*
+                $(Command::$name(command) => kind::$name(command.to_proto()),)*
             };
             proto::Command { kind: Some(kind) }
         }
@@ -100,18 +103,16 @@ macro_rules! commands {
         /// must not skip the entry.
         pub fn command_from_proto(command: proto::Command) -> Result<Command, CodecError> {
             Ok(match command.kind.ok_or(CodecError::UnknownKind("a command"))? {
-                Kind::PackedBatch(message) => Command::Batch(Batch::unpack(&message)?),
-                $(Kind::$name(message) => Command::$name($name::from_proto(message)?),)*
+                Kind::Batch(message) => Command::Batch(batch::by_change::read(message)?),
+                $(kind::$name(message) => Command::$name($name::from_proto(message)?),)*
             })
         }
 
-        /// Returns the feature level required to decode `command`. The cluster must have reached
-        /// that level before the command is written.
+        /// Returns the feature level that the cluster must have reached before `command` is proposed.
         pub fn level_of(command: &proto::Command) -> FeatureLevel {
             match &command.kind {
-                Some(Kind::PackedBatch(_)) => FeatureLevel::PACKED_BATCHES,
-                $(Some(Kind::$name(message)) => $name::level_of(message),)*
-                None => FeatureLevel::FIRST,
+                $(Some(kind::$name(message)) => $name::level_of(message),)*
+                Some(Kind::Batch(_)) | None => FeatureLevel::FIRST,
             }
         }
 

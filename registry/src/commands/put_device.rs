@@ -10,7 +10,6 @@ use crate::{
     codec::{CodecError, device_key_from_proto, device_key_to_proto, labels_from_proto, labels_to_proto},
     model::{
         event::{CloseCause, Event, SessionRef},
-        feature_level::FeatureLevel,
         ids::{AttachNumber, DeviceKey, Epoch, Etag, InstanceId, LogIndex, UnixMillis},
         profile::{Profile, canonical_labels, canonical_names},
         record::{Assignment, RecordOwner},
@@ -48,7 +47,6 @@ impl fmt::Display for PutDevice {
 
 impl LogCommand for PutDevice {
     type Message = proto::PutDevice;
-    const LEVEL: FeatureLevel = FeatureLevel::FIRST;
 
     fn to_proto(&self) -> proto::PutDevice {
         let groups = |groups: &Vec<CompactString>| proto::AssignedGroups {

@@ -33,7 +33,6 @@ impl fmt::Display for RaiseLevel {
 
 impl LogCommand for RaiseLevel {
     type Message = proto::RaiseLevel;
-    const LEVEL: FeatureLevel = FeatureLevel::FIRST;
 
     fn to_proto(&self) -> proto::RaiseLevel {
         proto::RaiseLevel {

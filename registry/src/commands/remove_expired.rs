@@ -10,7 +10,6 @@ use crate::{
     limits::LOG_ENTRY_BYTES,
     model::{
         event::Event,
-        feature_level::FeatureLevel,
         ids::{DeviceKey, LogIndex, UnixMillis},
         policy::RegistrationMode,
         refusal::CommandRefusal,
@@ -42,7 +41,6 @@ impl fmt::Display for RemoveExpired {
 
 impl LogCommand for RemoveExpired {
     type Message = proto::RemoveExpired;
-    const LEVEL: FeatureLevel = FeatureLevel::FIRST;
     const MAX_BYTES: usize = LOG_ENTRY_BYTES;
 
     fn to_proto(&self) -> proto::RemoveExpired {

@@ -9,7 +9,6 @@ use crate::{
     codec::CodecError,
     model::{
         event::Event,
-        feature_level::FeatureLevel,
         ids::{LogIndex, NodeId, UnixMillis},
         refusal::CommandRefusal,
         state::{Applied, State},
@@ -33,7 +32,6 @@ impl fmt::Display for RemoveNode {
 
 impl LogCommand for RemoveNode {
     type Message = proto::RemoveNode;
-    const LEVEL: FeatureLevel = FeatureLevel::FIRST;
 
     fn to_proto(&self) -> proto::RemoveNode {
         proto::RemoveNode { node_id: self.node.0, at_unix_ms: self.at.0 }

@@ -9,7 +9,6 @@ use crate::{
     codec::{CodecError, bytes_to_proto, device_key_from_proto, device_key_to_proto},
     model::{
         enrolment::TokenDigest,
-        feature_level::FeatureLevel,
         ids::{DeviceKey, LogIndex},
         refusal::{CommandRefusal, RecordRefusal},
         state::{Applied, State},
@@ -37,7 +36,6 @@ impl fmt::Display for RevokeEnrolment {
 
 impl LogCommand for RevokeEnrolment {
     type Message = proto::RevokeEnrolment;
-    const LEVEL: FeatureLevel = FeatureLevel::ENROLMENT;
 
     fn to_proto(&self) -> proto::RevokeEnrolment {
         let what = match self {

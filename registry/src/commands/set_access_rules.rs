@@ -8,7 +8,6 @@ use super::{Expect, LogCommand};
 use crate::{
     codec::CodecError,
     model::{
-        feature_level::FeatureLevel,
         ids::{Etag, LogIndex},
         policy::AccessRules,
         refusal::CommandRefusal,
@@ -37,7 +36,6 @@ impl fmt::Display for SetAccessRules {
 
 impl LogCommand for SetAccessRules {
     type Message = proto::SetAccessRules;
-    const LEVEL: FeatureLevel = FeatureLevel::ACCESS_RULES;
 
     fn to_proto(&self) -> proto::SetAccessRules {
         proto::SetAccessRules {

@@ -9,7 +9,6 @@ use super::LogCommand;
 use crate::{
     codec::CodecError,
     model::{
-        feature_level::FeatureLevel,
         ids::{Etag, LogIndex},
         policy::GroupPolicy,
         refusal::{CommandRefusal, RecordRefusal},
@@ -38,7 +37,6 @@ impl fmt::Display for SetGroupPolicy {
 
 impl LogCommand for SetGroupPolicy {
     type Message = proto::SetGroupPolicy;
-    const LEVEL: FeatureLevel = FeatureLevel::GROUP_POLICIES;
 
     fn to_proto(&self) -> proto::SetGroupPolicy {
         let command = self.policy.to_command(&self.namespace, &self.group);
@@ -65,9 +63,5 @@ impl LogCommand for SetGroupPolicy {
         policies.set(&self.namespace, &self.group, &self.policy)?;
         state.publish_cluster();
         Ok(Applied::default())
-    }
-
-    fn level_of(message: &proto::SetGroupPolicy) -> FeatureLevel {
-        GroupPolicy::level_of(message)
     }
 }

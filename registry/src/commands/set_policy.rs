@@ -11,7 +11,6 @@ use crate::{
         registration_to_proto,
     },
     model::{
-        feature_level::FeatureLevel,
         ids::LogIndex,
         policy::RegistrationMode,
         refusal::CommandRefusal,
@@ -38,7 +37,6 @@ impl fmt::Display for SetPolicy {
 
 impl LogCommand for SetPolicy {
     type Message = proto::SetPolicy;
-    const LEVEL: FeatureLevel = FeatureLevel::FIRST;
 
     fn to_proto(&self) -> proto::SetPolicy {
         let registration = self.registration.map(registration_to_proto);

@@ -8,7 +8,6 @@ use super::LogCommand;
 use crate::{
     codec::CodecError,
     model::{
-        feature_level::FeatureLevel,
         ids::{LogIndex, NodeId},
         node::Promotion,
         refusal::CommandRefusal,
@@ -32,7 +31,6 @@ impl fmt::Display for SetSuffrage {
 
 impl LogCommand for SetSuffrage {
     type Message = proto::SetSuffrage;
-    const LEVEL: FeatureLevel = FeatureLevel::FIRST;
 
     fn to_proto(&self) -> proto::SetSuffrage {
         let suffrage = match self.promotion {

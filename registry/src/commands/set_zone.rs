@@ -1,7 +1,4 @@
 //! The `SetZone` command.
-//!
-//! The zone is not a field of `NodeUp`, because a node may register before the cluster reaches the
-//! feature level for zones, and registering again would end its sessions.
 
 use std::fmt;
 
@@ -12,7 +9,6 @@ use super::LogCommand;
 use crate::{
     codec::CodecError,
     model::{
-        feature_level::FeatureLevel,
         ids::{Incarnation, LogIndex, NodeId},
         refusal::CommandRefusal,
         state::{Applied, State},
@@ -38,7 +34,6 @@ impl fmt::Display for SetZone {
 
 impl LogCommand for SetZone {
     type Message = proto::SetZone;
-    const LEVEL: FeatureLevel = FeatureLevel::ZONES;
 
     fn to_proto(&self) -> proto::SetZone {
         proto::SetZone { node_id: self.node.0, incarnation: self.incarnation.0, zone: self.zone.to_string() }

@@ -9,7 +9,6 @@ use crate::{
     codec::{CodecError, device_key_from_proto, device_key_to_proto},
     limits::LOG_ENTRY_BYTES,
     model::{
-        feature_level::FeatureLevel,
         ids::{DeviceKey, Epoch, LogIndex},
         refusal::CommandRefusal,
         state::{Applied, State},
@@ -35,7 +34,6 @@ impl fmt::Display for Sweep {
 
 impl LogCommand for Sweep {
     type Message = proto::Sweep;
-    const LEVEL: FeatureLevel = FeatureLevel::FIRST;
     const MAX_BYTES: usize = LOG_ENTRY_BYTES;
 
     fn to_proto(&self) -> proto::Sweep {

@@ -1,13 +1,27 @@
 //! Decides when to raise the cluster's feature level, and whether a node is compatible with it.
+//!
+//! Every log begins at level 0, and restored or reopened data can be at any earlier level. Below
+//! [`FeatureLevel::OLDEST`], a node takes part in Raft and registers, so that the leader can raise
+//! the level, but it does not serve, and proposes nothing else.
 
 use std::sync::Arc;
 
 use crate::{commands::RaiseLevel, model::feature_level::FeatureLevel, view::NodeView};
 
+/// Returns the newest level that `member` supports. A founding member that has not registered yet
+/// counts as supporting [`FeatureLevel::OLDEST`], so that a new cluster can serve without it.
+fn supported_by(member: &NodeView) -> FeatureLevel {
+    if member.incarnation.0 == 0 && member.feature_level == FeatureLevel::FIRST {
+        FeatureLevel::OLDEST
+    } else {
+        member.feature_level
+    }
+}
+
 /// Returns the newest level that all members support. For a member that is down, the level from its
 /// last registration is used.
 pub(crate) fn common(members: &[Arc<NodeView>]) -> FeatureLevel {
-    members.iter().map(|member| member.feature_level).min().unwrap_or_default()
+    members.iter().map(|member| supported_by(member)).min().unwrap_or_default()
 }
 
 /// Returns a command that raises the level, if all members support one above `cluster`.
@@ -15,6 +29,20 @@ pub(crate) fn raise(cluster: FeatureLevel, members: &[Arc<NodeView>]) -> Option<
     let level = common(members);
     let incarnations = || members.iter().map(|member| (member.id, member.incarnation)).collect();
     (level > cluster).then(|| RaiseLevel { level, members: incarnations() })
+}
+
+/// Returns a message for the operator if members keep the cluster below [`FeatureLevel::OLDEST`].
+pub(crate) fn obstacle(cluster: FeatureLevel, members: &[Arc<NodeView>]) -> Option<String> {
+    let oldest = FeatureLevel::OLDEST;
+    let outdated = members.iter().filter(|member| supported_by(member) < oldest);
+    let names: Vec<&str> = outdated.map(|member| member.name.as_str()).collect();
+    (cluster < oldest && !names.is_empty()).then(|| {
+        format!(
+            "the cluster is at feature level {cluster}, but this version needs level {oldest}: restart {} \
+             with version 0.3.0 or later and without max_feature_level",
+            names.join(", ")
+        )
+    })
 }
 
 /// Returns an error message if a node limited to level `max_level` cannot be a member of a cluster
@@ -67,9 +95,21 @@ mod tests {
     }
 
     #[test]
-    fn unregistered_member_blocks_feature_level_raise() {
-        assert_eq!(raise(FeatureLevel(0), &[member(1, 1), member(3, 0)]), None);
-        assert_eq!(raise(FeatureLevel(0), &[]), None);
+    fn unregistered_founder_allows_oldest_level_but_no_newer_one() {
+        let oldest = FeatureLevel::OLDEST;
+        let founder = Arc::new(NodeView { incarnation: Incarnation(0), ..(*member(3, 0)).clone() });
+        let members = [member(1, oldest.0 + 1), founder];
+        assert_eq!(raise(FeatureLevel::FIRST, &members).unwrap().level, oldest);
+        assert_eq!(raise(oldest, &members), None);
+        assert_eq!(obstacle(FeatureLevel::FIRST, &members), None);
+    }
+
+    #[test]
+    fn members_below_oldest_level_block_raise_and_are_named() {
+        let members = [member(1, 10), member(2, 9), member(3, 0)];
+        assert_eq!(raise(FeatureLevel::FIRST, &members), None);
+        let message = obstacle(FeatureLevel::FIRST, &members).unwrap();
+        assert!(message.contains("restart n2, n3 with"), "{message}");
     }
 
     #[test]

@@ -56,7 +56,7 @@ pub(crate) enum LeaderError {
     #[error(transparent)]
     TooLarge(#[from] TooLarge),
     /// The command was not written, because some members may be unable to decode it. The caller can
-    /// retry with an older encoding, or after the level has been raised.
+    /// retry after the level has been raised.
     #[error("the change requires feature level {command}, but the cluster is at level {cluster}")]
     AboveLevel {
         /// The level that the command requires.
@@ -234,13 +234,15 @@ impl Consensus {
 
     /// Rejects a command that some members cannot decode. `RaiseLevel` is allowed up to the newest
     /// level that all members support.
-    pub(super) fn check_level(&self, command: &LoggedCommand) -> Result<(), LeaderError> {
+    ///
+    /// Levels up to [`FeatureLevel::OLDEST`] are checked only by the proposer. This node may lead a
+    /// cluster below that level, whose older members must still be able to write.
+    fn check_level(&self, command: &LoggedCommand) -> Result<(), LeaderError> {
         let cluster = match command.command() {
             Command::RaiseLevel(_) => level::common(&self.view.nodes()),
-            _ => self.view.feature_level(),
+            _ => self.view.feature_level().max(FeatureLevel::OLDEST),
         };
-        let command = command.level();
-        if command > cluster { Err(LeaderError::AboveLevel { command, cluster }) } else { Ok(()) }
+        command.check_level(cluster)
     }
 
     /// Fills in the `min_log_position` of a `NodeDown`. Only the leader tracks that position.

@@ -6,10 +6,7 @@ use bytes::Bytes;
 use rollcall_registry::{
     Registrar,
     faults::{self, Failpoint},
-    model::{
-        feature_level::FeatureLevel,
-        ids::{Epoch, LogIndex},
-    },
+    model::ids::{Epoch, LogIndex},
     view::Route,
 };
 use rollcall_session::{Payload, stream};
@@ -120,13 +117,6 @@ impl PeerCall<'_> {
             true => Queueing::Allowed,
             false => Queueing::Forbidden,
         };
-        // An older origin would forward a caller's own stream request without checking it.
-        if queueing == Queueing::StreamRequest
-            && sessions.table.registry.view().feature_level() < FeatureLevel::STREAMS
-        {
-            let message = "the device's node is below the feature level of streams";
-            return Err((reply, Failure::not_executed(Reason::HolderUnreachable, message)));
-        }
         let terms = DeliveryOptions {
             token: wire::token_of(Some(call.token)),
             on_loss: if elsewhere || queueing == Queueing::StreamRequest {

@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{
-    ClusterPlan, CommandClient, DeviceBuilder, SPREAD_TIMEOUT, SharedCluster, command_to, refusal, sleep_for,
+    ClusterPlan, CommandClient, DeviceBuilder, SPREAD_TIMEOUT, SharedCluster, command_to, sleep_for,
     wait_until,
 };
 use rollcall_proto::api::{
@@ -117,26 +117,5 @@ async fn address_rules_match_command_sender() -> anyhow::Result<()> {
     ensure!(denied.held_by == "not-here" && closed.started() == 0, "{denied:?}");
     closed.shutdown().await;
     office.shutdown().await;
-    cluster.finish().await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn feature_level_6_delivers_commands_but_rejects_newer_features() -> anyhow::Result<()> {
-    const GROUP: &str = "old";
-    let cluster = ClusterPlan::of(1).flag("max-feature-level", "6").start().await?;
-    let node = &cluster.nodes[0];
-    let device = DeviceBuilder::new("old", GROUP).attach(&cluster.device_urls()).await?;
-    let commands = CommandClient::of(node)?;
-    let store = async || commands.store(command_to("old", GROUP, "echo")).await;
-    let id = wait_until("the cluster accepts commands", SPREAD_TIMEOUT, store).await?;
-    commands.until(&id, CommandState::Succeeded).await?;
-
-    let waves =
-        node.cli(&["commands", "send", GROUP, "echo", "--command-key", "k", "--waves", "1,100"]).await?;
-    ensure!(waves.code == Some(1) && waves.stderr.contains("feature level 7"), "{waves:?}");
-    set_policy(node, policy(GROUP, "not-here", from_loopback(), Kind::Deny(DenyRule::default()))).await?;
-    let refused = refusal(commands.send(command_to("old", GROUP, "echo")).await)?;
-    ensure!(refused.reason == "FEATURE_LEVEL_TOO_LOW" && device.started() == 1, "{refused:?}");
-    device.shutdown().await;
     cluster.finish().await
 }

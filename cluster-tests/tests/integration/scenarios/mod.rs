@@ -214,11 +214,6 @@ async fn drain_without_quorum_finishes_calls_and_exits() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mixed_version_cluster_works_and_can_roll_back() -> anyhow::Result<()> {
-    once(24).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn restored_cluster_is_isolated_from_original() -> anyhow::Result<()> {
     once(25).await
 }

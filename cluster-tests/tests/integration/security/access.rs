@@ -12,11 +12,10 @@ use rollcall_cluster_tests::{
     wait_until,
 };
 use rollcall_proto::api::{
-    BroadcastRequest, CreateDeviceRequest, DisconnectDeviceRequest, EndStreamRequest, GetClusterRequest,
-    GetDeviceRequest, GetDeviceStatusRequest, InvokeRequest, ListDevicesRequest, ListStreamsRequest,
-    UpdateDeviceRequest, WhoAmIRequest,
+    BroadcastRequest, CreateDeviceRequest, DisconnectDeviceRequest, EndStreamRequest, GetDeviceRequest,
+    GetDeviceStatusRequest, InvokeRequest, ListDevicesRequest, ListStreamsRequest, UpdateDeviceRequest,
+    WhoAmIRequest,
 };
-use rollcall_registry::model::feature_level::FeatureLevel;
 use serde_json::json;
 use tonic::{Code, Status};
 
@@ -283,15 +282,6 @@ async fn previous_group_administrator_cannot_reclaim_device() -> anyhow::Result<
         Ok(request)
     };
     operator.create_device(CreateDeviceRequest { device_id: "board".into(), ..Default::default() }).await?;
-    wait_until("the cluster reaches the newest feature level", SPREAD_TIMEOUT, async || {
-        let known = cluster.nodes[0].api()?.cluster.clone().get_cluster(GetClusterRequest::default()).await?;
-        ensure!(
-            known.into_inner().feature_level == FeatureLevel::NEWEST.0,
-            "feature level is not the newest yet"
-        );
-        Ok(())
-    })
-    .await?;
     for round in 0..30 {
         operator.update_device(assign("old")).await?;
         previous

@@ -1,10 +1,9 @@
-//! Tests how a JWT's claims appear in `WhoAmI` and the audit log, and their feature level.
+//! Tests how a JWT's claims appear in `WhoAmI` and the audit log.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{
     ClusterPlan, call,
     cluster::secured_cluster::{SecuredCluster, claims_with, noted, refused, rules},
-    refusal,
     tokens::TokenIssuer,
 };
 use rollcall_proto::api::{SetAccessRulesRequest, WhoAmIRequest};
@@ -12,9 +11,8 @@ use serde_json::json;
 use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn claims_work_from_a_file_but_are_not_stored_below_their_level() -> anyhow::Result<()> {
-    let plan = ClusterPlan::of(1).flag("max-feature-level", "9");
-    let secured = SecuredCluster::with(plan, "keys.json", TokenIssuer::new()?).await?;
+async fn claims_appear_in_who_am_i_and_the_audit_log() -> anyhow::Result<()> {
+    let secured = SecuredCluster::with(ClusterPlan::of(1), "keys.json", TokenIssuer::new()?).await?;
     let node = &secured.cluster.nodes[0];
     let fields = "roles_claim = ['realm', 'roles']\ngroups_claim = 'groups'\nname_claim = 'email'";
     let text = rules("shop").replace(r#"roles_claim = "roles""#, fields);
@@ -30,8 +28,8 @@ async fn claims_work_from_a_file_but_are_not_stored_below_their_level() -> anyho
     let caller = api.cluster.who_am_i(WhoAmIRequest {}).await?.into_inner();
     ensure!(caller.display_name == "u@corp.test" && caller.roles == ["operators"], "{caller:?}");
     ensure!(matches!(&caller.notes[..], [one] if one.contains("groups_claim")), "{caller:?}");
-    let stored = api.cluster.set_access_rules(SetAccessRulesRequest { text, ..Default::default() }).await;
-    assert_eq!(refusal(stored)?.reason, "FEATURE_LEVEL_TOO_LOW");
+    api.cluster.set_access_rules(SetAccessRulesRequest { text, ..Default::default() }).await?;
+
     noted(node, &["administrative action", "jwt:corp/u1", "u@corp.test"]).await?;
 
     for (role, what) in [("callers", "invoke reboot of sign"), ("none", "InvokeService/Invoke")] {

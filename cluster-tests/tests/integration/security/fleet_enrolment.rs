@@ -180,26 +180,3 @@ async fn invalid_requests_name_the_cause_and_pages_can_read_it() -> anyhow::Resu
     }
     cluster.finish().await
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn reusable_tokens_and_p256_keys_wait_for_feature_level() -> anyhow::Result<()> {
-    let Some(cluster) = start(ClusterPlan::of(1).flag("max-feature-level", "7")).await? else {
-        return Ok(());
-    };
-    let (token, _) = issue(&cluster, "pi-*", "1").await?;
-    let key = P256Key::new()?;
-    let (reusable, p256) = tokio::try_join!(
-        cluster.nodes[0].cli(&["enrol", "token", "pi-*", "--group", "sign", "--uses", "2"]),
-        enrol(&cluster, 0, &token, "pi-1", key.public()),
-    )?;
-    ensure!(reusable.stderr.contains("FEATURE_LEVEL_TOO_LOW"), "{reusable:?}");
-    expect(p256, 412, "upgrade every node")?;
-    expect(enrol(&cluster, 0, &token, "pi-1", &[1; 32]).await?, 200, "sign")?;
-    wait_until("the used token is gone", SPREAD_TIMEOUT, async || {
-        let list: Value = cluster.nodes[0].cli(&["enrol", "list", "--output", "json"]).await?.json()?;
-        ensure!(list["enrolments"].as_array().map(Vec::len) == Some(1), "{list}");
-        Ok(())
-    })
-    .await?;
-    cluster.finish().await
-}

@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf};
 
-use rollcall_registry::model::{feature_level::FeatureLevel, ids::DEFAULT_NAMESPACE};
+use rollcall_registry::model::ids::DEFAULT_NAMESPACE;
 use rollcall_transport::as_utf8;
 use serde::Deserialize;
 use thiserror::Error;
@@ -92,21 +92,6 @@ pub(super) fn read(text: &[u8]) -> Result<RulesFile, AccessError> {
     })?;
     parsed.issuers.iter().try_for_each(IssuerEntry::validate)?;
     Ok(parsed)
-}
-
-/// Returns the feature level from which all nodes interpret the valid rules in `text` alike.
-pub(crate) fn required_level(text: &str) -> FeatureLevel {
-    let is_extended = read(text.as_bytes()).is_ok_and(|parsed| {
-        parsed.issuers.iter().any(IssuerEntry::is_extended) || parsed.roles.iter().any(RoleEntry::is_extended)
-    });
-    if is_extended { FeatureLevel::EXTENDED_ACCESS_RULES } else { FeatureLevel::ACCESS_RULES }
-}
-
-impl RoleEntry {
-    fn is_extended(&self) -> bool {
-        self.members.iter().any(|member| member_names::is_claim(member))
-            || self.allow.iter().any(|rule| rule.invoke_devices.is_some())
-    }
 }
 
 /// Validates the rules in `text`, using `keys` as the key set of every issuer. Empty `keys` stand

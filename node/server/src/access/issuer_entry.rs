@@ -64,16 +64,6 @@ impl IssuerEntry {
         Some(if self.keys.is_some() { Source::Endpoints(issuer) } else { Source::Discovery(issuer) })
     }
 
-    /// Returns whether a node below feature level 10 would refuse this entry.
-    pub(super) fn is_extended(&self) -> bool {
-        self.keys.is_none()
-            || self.kubernetes.is_some()
-            || self.login.is_some()
-            || self.name_claim.is_some()
-            || self.groups_claim.is_some()
-            || matches!(self.roles_claim, Some(ClaimPath::Nested(_)))
-    }
-
     /// Checks that the fields fit together, and that every URL is safe to fetch.
     pub(super) fn validate(&self) -> Result<(), AccessError> {
         let checked = self.check_sources().and_then(|()| self.check_claims());

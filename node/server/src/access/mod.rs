@@ -54,7 +54,6 @@ pub use caller::{RuleChanges, StreamCaller};
 pub use control::AccessControl;
 pub use credential_expiry::CredentialExpiry;
 pub use device_access::{DeviceAccess, FrameDecision};
-pub(crate) use file::required_level;
 pub use file::{AccessError, check};
 pub use identity::{CallScope, Identity, Verb};
 pub use lint::lint;

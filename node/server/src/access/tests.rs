@@ -162,25 +162,6 @@ fn mistakes_in_an_issuer_are_refused_or_reported() {
     assert_eq!(lint(&text(&corp("groups_claim = 'https://corp.test/g'"), "'claim:corp/a'")), [""; 0]);
 }
 
-#[test]
-fn each_addition_to_the_rules_needs_level_10() {
-    let corp = |fields: &str| text(&format!("{CORP}\n{fields}"), "");
-    assert_eq!(required_level(&corp("roles_claim = 'roles'")).0, 2);
-    for rules in [
-        text("kubernetes = true", ""),
-        text("issuer = 'https://corp.test'", ""),
-        text(CORP, "'claim:corp/a'"),
-        corp("kubernetes = false"),
-        corp("roles_claim = ['roles']"),
-        corp("groups_claim = 'g'"),
-        corp("name_claim = 'n'"),
-        corp("login = { client_id = 'rollcall' }"),
-        corp("").replace("['read']", "['invoke'], invoke_devices = ['*']"),
-    ] {
-        assert_eq!(required_level(&rules).0, 10, "{rules}");
-    }
-}
-
 #[tokio::test]
 async fn discovery_supplies_keys_and_endpoints_and_keeps_them_during_an_outage() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

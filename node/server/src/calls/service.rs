@@ -324,12 +324,11 @@ impl CallService {
         let rules = self.rules_of(&request.namespace, &request.group);
         let mut opens = None;
         if let Some(text) = request.headers.get(stream::KEY) {
-            match streams::control(text, &request, self.inner.view.feature_level()) {
-                Ok(Some(Control::Open(kind))) => opens = Some(kind),
-                Ok(Some(Control::Request(control))) => {
+            match streams::control(text, &request) {
+                Ok(Control::Open(kind)) => opens = Some(kind),
+                Ok(Control::Request(control)) => {
                     return Ok(self.admit_stream_request(request, control, rules.as_deref(), context)?);
                 }
-                Ok(None) => {}
                 Err(invalid) => return Err(self.refuse(context, &CallNames::of(&request), invalid).into()),
             }
         }

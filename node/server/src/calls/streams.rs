@@ -2,11 +2,10 @@
 //! their requests, and audits tunnels. They depend on no state in the node.
 
 use metrics::{Counter, counter};
-use rollcall_registry::model::feature_level::FeatureLevel;
 use rollcall_router::{Call, CallKind, CallMetadata, Failure, Outcome, Reason, Reply};
 use rollcall_session::{
     limits::STREAM_PART_BYTES,
-    stream::{self, Malformed, Opening, Operation, Request, Status, StreamId, StreamKind},
+    stream::{self, Opening, Operation, Request, Status, StreamId, StreamKind},
 };
 
 use super::{CallError, CallRequest, Headers, InvalidField, OpenStreams, error::PAYLOAD, validate};
@@ -25,30 +24,16 @@ pub(super) enum Control {
     Request(Request),
 }
 
-/// Parses the control value `text` of `request`. Returns `None` if the call is to get a whole reply,
-/// because some nodes of the cluster could not pass on a stream's requests.
+/// Parses the control value `text` of `request`.
 ///
 /// # Errors
-/// Fails if the value is malformed, or conflicts with the call's other fields or the feature level.
-pub(super) fn control(
-    text: &str,
-    request: &CallRequest,
-    level: FeatureLevel,
-) -> Result<Option<Control>, CallError> {
+/// Fails if the value is malformed, or conflicts with the call's other fields.
+pub(super) fn control(text: &str, request: &CallRequest) -> Result<Control, CallError> {
     if request.idempotent {
         return Err(InvalidField::new("idempotent", "a stream cannot be idempotent").into());
     }
-    match text.parse() {
-        Ok(kind) if level >= FeatureLevel::STREAMS => return Ok(Some(Control::Open(kind))),
-        Ok(StreamKind::Reply) => return Ok(None),
-        Ok(StreamKind::Tunnel) => {
-            let needed = FeatureLevel::STREAMS;
-            let problem = format!(
-                "tunnels need feature level {needed}, but the cluster is at {level}: upgrade every node"
-            );
-            return Err(InvalidField::new("metadata", problem).into());
-        }
-        Err(Malformed) => {}
+    if let Ok(kind) = text.parse() {
+        return Ok(Control::Open(kind));
     }
     let Ok(parsed @ Request { operation, .. }) = text.parse() else {
         let problem = format!("`{}` must be `open`, `tunnel` or a request about an open stream", stream::KEY);
@@ -59,16 +44,7 @@ pub(super) fn control(
     }
     let max_bytes = if matches!(operation, Operation::Write(_)) { STREAM_PART_BYTES } else { 0 };
     validate::at_most(PAYLOAD, request.payload.len(), max_bytes)?;
-    // An older node lets callers choose a stream's ID, and does not audit tunnels. The failure is
-    // temporary, because this node may only be behind the one that opened the stream.
-    if level < FeatureLevel::STREAMS {
-        return Err(Failure::not_executed(
-            Reason::StaleRoute,
-            "this node is below the feature level of streams",
-        )
-        .into());
-    }
-    Ok(Some(Control::Request(parsed)))
+    Ok(Control::Request(parsed))
 }
 
 /// Allows the device to open a stream in reply to `call`.
@@ -152,30 +128,21 @@ mod tests {
 
     const ID: &str = "0123456789abcdef0123456789abcdef";
 
-    fn check(text: &str, payload_bytes: usize, level: FeatureLevel) -> Result<Option<Control>, Reason> {
+    fn check(text: &str, payload_bytes: usize) -> Result<Control, Reason> {
         let request = CallRequest {
             device_id: "d".into(),
             payload: vec![0; payload_bytes].into(),
             ..Default::default()
         };
-        control(&text.replace("ID", ID), &request, level).map_err(|error| Failure::from(error).reason)
+        control(&text.replace("ID", ID), &request).map_err(|error| Failure::from(error).reason)
     }
 
     #[test]
     fn only_writes_have_a_payload_and_callers_cannot_choose_ids() {
-        let check = |text, payload_bytes| check(text, payload_bytes, FeatureLevel::STREAMS);
         let write = Request { id: ID.parse().unwrap(), operation: Operation::Write(3) };
-        assert_eq!(check("write ID 3", STREAM_PART_BYTES), Ok(Some(Control::Request(write))));
+        assert_eq!(check("write ID 3", STREAM_PART_BYTES), Ok(Control::Request(write)));
         assert_eq!(check("write ID 3", STREAM_PART_BYTES + 1), Err(Reason::PayloadTooLarge));
         assert_eq!(check("keep ID", 1), Err(Reason::PayloadTooLarge));
         assert_eq!(check("tunnel ID", 0), Err(Reason::InvalidArgument));
-    }
-
-    #[test]
-    fn nothing_streams_while_the_cluster_may_have_older_nodes() {
-        let check = |text| check(text, 0, FeatureLevel::FLEET_ENROLMENT);
-        assert_eq!(check("open"), Ok(None));
-        assert_eq!(check("tunnel"), Err(Reason::InvalidArgument));
-        assert_eq!(check("read ID 0 0 9"), Err(Reason::StaleRoute));
     }
 }

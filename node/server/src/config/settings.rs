@@ -383,14 +383,18 @@ fn learner_ttl(text: &str) -> Result<Duration, BadValue> {
 
 fn max_feature_level(text: &str) -> Result<FeatureLevel, BadValue> {
     static ALLOWED: LazyLock<String> = LazyLock::new(|| {
-        let levels = FeatureLevel::FIRST.0..=FeatureLevel::NEWEST.0;
+        let levels = FeatureLevel::OLDEST.0..=FeatureLevel::NEWEST.0;
         levels.fold("newest".to_owned(), |listed, level| format!("{listed}, {level}"))
     });
     if text == "newest" {
         return Ok(FeatureLevel::NEWEST);
     }
     let level = text.parse().map(FeatureLevel).map_err(|_| BadValue::new("not a feature level", &ALLOWED))?;
-    if level <= FeatureLevel::NEWEST {
+    if level < FeatureLevel::OLDEST {
+        let problem = "this version does not run at that feature level: remove the setting from every node, \
+                       and let the cluster's level rise before you upgrade";
+        Err(BadValue::new(problem, &ALLOWED))
+    } else if level <= FeatureLevel::NEWEST {
         Ok(level)
     } else {
         Err(BadValue::new("this version does not support that feature level", &ALLOWED))

@@ -11,7 +11,6 @@ use rollcall_registry::{
     limits::COMMANDS_PER_ENTRY,
     model::{
         device_command::{DeviceCommand, DeviceCommandState},
-        feature_level::FeatureLevel,
         ids::{DeviceCommandId, DeviceKey, Epoch},
     },
 };
@@ -247,9 +246,7 @@ impl Delivery {
             }
             Effect::Withdraw(command) => drop(self.take_release(command)),
             Effect::Held { command, rule } => {
-                if self.attempts.cluster.view().feature_level() >= FeatureLevel::QUOTAS {
-                    self.holds.insert(command, rule);
-                }
+                self.holds.insert(command, rule);
             }
         }
     }

@@ -10,7 +10,6 @@ use rollcall_registry::{
     limits::{COMMANDS_PER_ENTRY, DEVICE_COMMAND_HEAD_BYTES},
     model::{
         device_command::{DeviceCommand, DeviceCommandRequest},
-        feature_level::FeatureLevel,
         ids::{DeviceCommandId, DeviceKey, LogIndex},
     },
 };
@@ -85,9 +84,8 @@ impl DeviceCommands {
     /// stores the rest.
     pub(crate) async fn send(&self, input: &CommandRequest) -> Result<StoredCommands, StoreError> {
         let view = self.inner.cluster.view();
-        let mut request = input.check(unix_now())?;
+        let request = input.check(unix_now())?;
         check_timeout(view, &request)?;
-        self.drop_unsupported_address(&mut request)?;
         if self.inner.writer.is_full() {
             return Err(StoreError::Busy);
         }
@@ -137,27 +135,6 @@ impl DeviceCommands {
             key: request.key.clone(),
             index,
         })
-    }
-
-    /// Removes the sender's IP address if the cluster's feature level is too low to store it.
-    ///
-    /// # Errors
-    /// Fails if dropping the address would change whether a rule denies the command.
-    fn drop_unsupported_address(&self, request: &mut DeviceCommandRequest) -> Result<(), AdminError> {
-        let cluster = self.inner.cluster.view().feature_level();
-        if cluster >= FeatureLevel::QUOTAS {
-            return Ok(());
-        }
-        let rules = self.rules();
-        let is_denied =
-            |request: &DeviceCommandRequest| rules.denied_by(DeviceCommandId(0), request).is_some();
-        let is_denied_with_address = is_denied(request);
-        request.sender_address = CompactString::default();
-        if is_denied(request) == is_denied_with_address {
-            Ok(())
-        } else {
-            Err(AdminError::AboveLevel { command: FeatureLevel::QUOTAS, cluster })
-        }
     }
 }
 

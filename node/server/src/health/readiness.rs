@@ -93,9 +93,10 @@ pub struct Observation {
     /// A peer has a leader, or has accepted one of this node's devices. Only queried when this node
     /// has no leader.
     pub peer_has_leader: bool,
-    /// The feature level is about to rise. Until then, the cluster may refuse to store policies and
-    /// device commands.
+    /// The feature level is about to rise. Until then, the cluster refuses the newest features.
     pub level_pending: bool,
+    /// Why the feature level stays too low for this node to serve, if it does.
+    pub level_obstacle: Option<String>,
 }
 
 /// Computes the next readiness state. The conditions for becoming ready are stricter than those for
@@ -112,13 +113,14 @@ pub fn next_readiness(before: &Readiness, seen: &Observation) -> Readiness {
         }
     };
     add(seen.draining, "draining".into());
-    add(!seen.joined, "not yet a member of its cluster".into());
+    add(!seen.joined && seen.level_obstacle.is_none(), "not yet a member of its cluster".into());
     add(seen.joined && !seen.has_quorum, "no leader with a quorum".into());
     add(seen.joined && !seen.lease_held, "the node has no valid lease".into());
     add(seen.apply_lag > MAX_APPLY_LAG, format!("{} log entries are not applied yet", seen.apply_lag));
     add(seen.level_pending && !before.may_degrade(), "the cluster's feature level is about to rise".into());
     let stuck = seen.writing_for > MAX_WRITE_TIME && !seen.is_another_disk_slow;
     add(stuck, format!("a disk write has been stalled for {} s", seen.writing_for.as_secs()));
+    reasons.extend(seen.level_obstacle.clone());
     reasons.extend(seen.impairment.map(|impairment| impairment.to_string()));
     if reasons.is_empty() {
         return Readiness::Ready;
@@ -196,6 +198,7 @@ async fn observe(
         impairment: status.impairment,
         peer_has_leader: alone && a_peer_has_leader(cluster, connector).await,
         level_pending: false,
+        level_obstacle: cluster.level_obstacle(),
     }
 }
 

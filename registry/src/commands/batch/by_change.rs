@@ -1,5 +1,4 @@
-//! The batch encoding at feature level 0, with one message per change. Later levels use the
-//! columnar encoding in `pack`.
+//! Decodes the batches that stored logs contain from feature level 0, with one message per change.
 
 use std::sync::Arc;
 
@@ -7,49 +6,14 @@ use rollcall_proto::storage::{self as proto, session_change::Kind};
 
 use super::{Batch, ChangeKind, OpenSession, SessionChange};
 use crate::{
-    codec::{CodecError, profile_from_proto, profile_to_proto},
+    codec::{CodecError, profile_from_proto},
     model::{
         ids::{AttachNumber, BatchNumber, DeviceKey, Epoch, Incarnation, InstanceId, NodeId, UnixMillis},
         profile::Profile,
     },
 };
 
-pub(super) fn write(batch: &Batch) -> proto::Batch {
-    proto::Batch {
-        node_id: batch.node.0,
-        incarnation: batch.incarnation.0,
-        number: batch.number.0,
-        changes: batch.changes.iter().map(change_to_proto).collect(),
-        at_unix_ms: batch.at.0,
-    }
-}
-
-fn change_to_proto(change: &SessionChange) -> proto::SessionChange {
-    let kind = match &change.kind {
-        ChangeKind::Open(open) => Kind::Open(open_to_proto(open)),
-        ChangeKind::Close(epoch) => Kind::Close(proto::CloseSession { epoch: epoch.0 }),
-        ChangeKind::Update(epoch, profile) => {
-            Kind::Update(proto::UpdateSession { epoch: epoch.0, profile: Some(profile_to_proto(profile)) })
-        }
-    };
-    proto::SessionChange {
-        namespace: change.device.namespace.to_string(),
-        device_id: change.device.device.to_string(),
-        kind: Some(kind),
-    }
-}
-
-fn open_to_proto(open: &OpenSession) -> proto::OpenSession {
-    proto::OpenSession {
-        instance: open.instance.0,
-        attach_number: open.attach_number.0,
-        profile: Some(profile_to_proto(&open.profile)),
-        remote_addr: open.remote_addr.to_string(),
-        only_if_epoch: open.only_if.map_or(0, |epoch| epoch.0),
-    }
-}
-
-pub(super) fn read(batch: proto::Batch) -> Result<Batch, CodecError> {
+pub(in crate::commands) fn read(batch: proto::Batch) -> Result<Batch, CodecError> {
     Ok(Batch {
         node: NodeId(batch.node_id),
         incarnation: Incarnation(batch.incarnation),

@@ -1,7 +1,7 @@
 //! The `Batch` command: session changes collected by one node. Each change is accepted or rejected
 //! individually.
 
-mod by_change;
+pub(super) mod by_change;
 pub(super) mod close;
 mod open;
 mod pack;
@@ -21,7 +21,6 @@ use crate::{
     model::{
         enrolment::Enrolments,
         event::{BatchOutcome, Event},
-        feature_level::FeatureLevel,
         ids::{
             AttachNumber, BatchNumber, DeviceKey, Epoch, Incarnation, InstanceId, LogIndex, NodeId,
             UnixMillis,
@@ -105,17 +104,15 @@ impl fmt::Display for Batch {
 }
 
 impl LogCommand for Batch {
-    type Message = proto::Batch;
-    const LEVEL: FeatureLevel = FeatureLevel::FIRST;
+    type Message = proto::PackedBatch;
     const MAX_BYTES: usize = LOG_ENTRY_BYTES;
 
-    /// Encodes for feature level 0. Later levels use [`Self::pack`].
-    fn to_proto(&self) -> proto::Batch {
-        by_change::write(self)
+    fn to_proto(&self) -> proto::PackedBatch {
+        self.pack()
     }
 
-    fn from_proto(message: proto::Batch) -> Result<Self, CodecError> {
-        by_change::read(message)
+    fn from_proto(message: proto::PackedBatch) -> Result<Self, CodecError> {
+        Self::unpack(&message)
     }
 
     fn apply(&self, state: &mut State, index: LogIndex) -> Result<Applied, CommandRefusal> {

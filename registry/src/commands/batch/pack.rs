@@ -13,9 +13,7 @@ use super::{Batch, ChangeKind, OpenSession, SessionChange};
 use crate::model::profile::Profile;
 
 impl Batch {
-    /// Encodes the batch for feature level
-    /// [`PACKED_BATCHES`](crate::model::feature_level::FeatureLevel) and above.
-    pub(in crate::commands) fn pack(&self) -> proto::PackedBatch {
+    pub(super) fn pack(&self) -> proto::PackedBatch {
         let mut packer = Packer::default();
         let columns = &mut packer.columns;
         columns.kinds.reserve(self.changes.len());

@@ -16,7 +16,7 @@ use crate::{
 };
 
 impl Batch {
-    pub(in crate::commands) fn unpack(message: &proto::PackedBatch) -> Result<Self, CodecError> {
+    pub(super) fn unpack(message: &proto::PackedBatch) -> Result<Self, CodecError> {
         Ok(Self {
             node: NodeId(message.node_id),
             incarnation: Incarnation(message.incarnation),

@@ -183,16 +183,6 @@ impl DeviceCommandChange {
     }
 }
 
-/// Returns whether `change` uses a variant or field that was introduced in feature level 7.
-pub(super) fn needs_quota_level(change: &proto::DeviceCommandChange) -> bool {
-    match &change.kind {
-        Some(Kind::Hold(_)) => true,
-        Some(Kind::Store(store)) => {
-            matches!(&store.request, Some(Request::NewRequest(request)) if !request.sender_address.is_empty())
-        }
-        _ => false,
-    }
-}
 
 impl StoredRequest {
     fn to_proto(&self) -> Request {

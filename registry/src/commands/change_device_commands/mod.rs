@@ -14,7 +14,6 @@ use crate::{
     limits::{EPOCH_POSITION_BITS, LOG_ENTRY_BYTES},
     model::{
         event::Event,
-        feature_level::FeatureLevel,
         ids::{LogIndex, UnixMillis},
         refusal::CommandRefusal,
         state::{Applied, State},
@@ -41,7 +40,6 @@ impl fmt::Display for ChangeDeviceCommands {
 
 impl LogCommand for ChangeDeviceCommands {
     type Message = proto::ChangeDeviceCommands;
-    const LEVEL: FeatureLevel = FeatureLevel::DEVICE_COMMANDS;
     const MAX_BYTES: usize = LOG_ENTRY_BYTES;
 
     fn to_proto(&self) -> proto::ChangeDeviceCommands {
@@ -76,10 +74,6 @@ impl LogCommand for ChangeDeviceCommands {
         let changed = context.changed;
         let events = if changed.is_empty() { Vec::new() } else { vec![Event::DeviceCommands(changed)] };
         Ok(Applied::with(events))
-    }
-
-    fn level_of(message: &proto::ChangeDeviceCommands) -> FeatureLevel {
-        if message.changes.iter().any(change::needs_quota_level) { FeatureLevel::QUOTAS } else { Self::LEVEL }
     }
 }
 

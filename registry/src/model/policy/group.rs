@@ -3,8 +3,8 @@
 //!
 //! The log and snapshots store the API's `GroupPolicy` message in encoded form, so that an older
 //! node preserves the fields that it does not recognize. Such a node enforces only the fields that
-//! it supports. If that would be harmful for a new field, gate the field in
-//! [`GroupPolicy::level_of`].
+//! it supports. If that would be harmful for a new field, gate the field with a
+//! `level_of` for the `SetGroupPolicy` command.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -24,7 +24,6 @@ use crate::{
     compact_bytes::compact_bytes,
     limits::{GROUP_POLICIES, MAX_GROUP_TIMEOUT, MIN_GROUP_TIMEOUT},
     model::{
-        feature_level::FeatureLevel,
         ids::{Etag, GroupKey},
         refusal::CommandRefusal,
     },
@@ -118,11 +117,6 @@ impl GroupPolicy {
         self.to_api("", "").quotas.unwrap_or_default()
     }
 
-    /// Returns the feature level required to store and enforce this policy.
-    pub fn feature_level(&self) -> FeatureLevel {
-        Self::level_of(&self.to_command("", ""))
-    }
-
     pub(crate) fn to_command(&self, namespace: &str, group: &str) -> SetGroupPolicy {
         SetGroupPolicy {
             namespace: namespace.to_owned(),
@@ -145,21 +139,6 @@ impl GroupPolicy {
         })
     }
 
-    /// Returns the feature level required to decode `message` and to preserve its fields in
-    /// snapshots.
-    pub(crate) fn level_of(message: &SetGroupPolicy) -> FeatureLevel {
-        if needs_quota_level(&message.other_fields) {
-            return FeatureLevel::QUOTAS;
-        }
-        // An etag or a namespace-wide policy also needs `OPEN_GROUP_POLICIES`, because older nodes
-        // support neither.
-        if message.other_fields.is_empty() && message.etag.is_none() && !message.group.is_empty() {
-            FeatureLevel::GROUP_POLICIES
-        } else {
-            FeatureLevel::OPEN_GROUP_POLICIES
-        }
-    }
-
     pub(super) fn to_record(&self, key: &GroupKey) -> GroupPolicyRecord {
         // The record has the same fields as the command, except for the etag.
         let SetGroupPolicy { namespace, group, default_timeout_ms, max_timeout_ms, other_fields, etag: _ } =
@@ -179,15 +158,6 @@ impl GroupPolicy {
         }
         Ok((GroupKey { namespace: command.namespace.into(), group: command.group.into() }, policy))
     }
-}
-
-/// Returns whether a policy has a field that level 6 nodes would silently fail to enforce.
-fn needs_quota_level(other_fields: &Bytes) -> bool {
-    let policy = api::GroupPolicy::decode(other_fields.clone()).unwrap_or_default();
-    let denies_redirected = |rule: &api::PolicyRule| matches!(rule.kind, Some(api::policy_rule::Kind::Deny(deny)) if deny.include_redirected);
-    policy.quotas.is_some()
-        || policy.webhook.is_some_and(|webhook| !webhook.authorization_secret.is_empty())
-        || policy.rules.iter().any(denies_redirected)
 }
 
 fn timeout(
@@ -349,22 +319,11 @@ mod tests {
     }
 
     #[test]
-    fn newer_policy_features_require_higher_feature_level() {
-        let policy = GroupPolicy::with_timeouts(Some(SECOND), None);
-        let level = |message: &SetGroupPolicy| GroupPolicy::level_of(message);
-        assert_eq!(level(&policy.to_command("default", "sign")), FeatureLevel::GROUP_POLICIES);
-        assert_eq!(level(&policy.to_command("default", "")), FeatureLevel::OPEN_GROUP_POLICIES);
-        let expecting = SetGroupPolicy { etag: Some(1), ..policy.to_command("default", "sign") };
-        assert_eq!(level(&expecting), FeatureLevel::OPEN_GROUP_POLICIES);
-    }
-
-    #[test]
-    fn unknown_field_is_preserved_and_requires_feature_level() {
+    fn unknown_field_is_preserved() {
         let key = GroupKey::new("", "sign");
         // An unknown varint field with number 1000.
         let newer = Bytes::from_static(&[0xc0, 0x3e, 7]);
         let command = SetGroupPolicy { other_fields: newer.clone(), ..SetGroupPolicy::default() };
-        assert_eq!(GroupPolicy::level_of(&command), FeatureLevel::OPEN_GROUP_POLICIES);
         let policy = GroupPolicy::from_command(&command).unwrap();
         assert_ne!(policy, GroupPolicy::default());
         assert_eq!(policy.to_record(&key).other_fields, newer);

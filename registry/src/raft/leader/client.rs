@@ -65,7 +65,7 @@ impl LeaderClient {
     /// Proposes a command once. Commands are idempotent, so the caller may retry if the outcome is
     /// unknown.
     pub(crate) async fn propose(&self, command: &Arc<Command>) -> Result<ProposalResult, LeaderError> {
-        let (command, begun) = (self.encode(command), Instant::now());
+        let (command, begun) = (LoggedCommand::new(Arc::clone(command)), Instant::now());
         // Compiled out in builds without failpoints, because the extra await would enlarge every
         // caller's future.
         #[cfg(any(debug_assertions, feature = "fault-injection"))]
@@ -74,7 +74,7 @@ impl LeaderClient {
         }
         let kibibytes = u32::try_from(command.bytes().len() / 1024).unwrap_or(u32::MAX);
         let proposal = async {
-            self.consensus.check_level(&command)?;
+            command.check_level(self.view.feature_level())?;
             match self.leader()? {
                 None => {
                     let (index, response) = self.consensus.write(command).await?;
@@ -120,7 +120,7 @@ impl LeaderClient {
         command: &Arc<Command>,
     ) -> Result<ProposalResult, LeaderError> {
         let mut result = self.propose(command).await;
-        let command = self.encode(command);
+        let command = LoggedCommand::new(Arc::clone(command));
         let me = self.consensus.member_id().node;
         for node in self.view.nodes().iter().filter(|node| node.id != me) {
             let mut next = Some(node.id);
@@ -226,11 +226,6 @@ impl LeaderClient {
             response = response => Some(response),
             () = self.consensus.stops_leading(leader) => None,
         }
-    }
-
-    /// Encodes a command for the feature level in the local replica.
-    fn encode(&self, command: &Arc<Command>) -> LoggedCommand {
-        LoggedCommand::new(Arc::clone(command), self.view.feature_level())
     }
 
     /// Returns the leader's id, or `None` if this node is the leader.

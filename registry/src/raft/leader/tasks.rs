@@ -1,7 +1,7 @@
 //! The leader's periodic tasks.
 //!
-//! On each tick, a leader with a quorum founds the cluster if that has not happened yet. Otherwise
-//! it:
+//! On each tick, a leader with a quorum founds the cluster and sets its feature level if that has
+//! not happened yet. Otherwise it:
 //!
 //! - promotes learners and balances the voters across zones;
 //! - completes membership changes left unfinished by a previous leader;
@@ -47,6 +47,7 @@ pub(crate) async fn run(
             gc.clear();
         } else if view.cluster_id().is_none() {
             found_cluster(&consensus, &directory).await;
+            raise_level(&consensus, &view).await;
         } else {
             promote_learner(&membership, &mut promotions).await;
             exchange_votes(&membership, &promotions, learner_ttl).await;

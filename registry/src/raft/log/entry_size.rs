@@ -59,7 +59,6 @@ mod tests {
     use crate::{
         commands::{Batch, ChangeKind, Expect, OpenSession, PutDevice},
         model::{
-            feature_level::FeatureLevel,
             ids::{AttachNumber, BatchNumber, DeviceKey, Etag, Incarnation, InstanceId, NodeId, UnixMillis},
             profile::Profile,
         },
@@ -79,7 +78,7 @@ mod tests {
         SessionChange { device: DeviceKey::new("default", "d"), kind: ChangeKind::Open(open) }
     }
 
-    fn batch(changes: usize, name_bytes: usize, level: FeatureLevel) -> LoggedCommand {
+    fn batch(changes: usize, name_bytes: usize) -> LoggedCommand {
         let changes = (0..changes).map(|number| opening(number, name_bytes)).collect();
         let batch = Batch {
             node: NodeId(u64::MAX),
@@ -88,17 +87,14 @@ mod tests {
             changes,
             at: UnixMillis(u64::MAX),
         };
-        LoggedCommand::new(Arc::new(Command::Batch(batch)), level)
+        Command::Batch(batch).into()
     }
 
     #[test]
     fn size_check_accepts_only_commands_that_fit_log() {
-        let levels = [FeatureLevel::FIRST, FeatureLevel::NEWEST];
         let batches = [(1, 0), (1, 200_000), (4, 250_000), (4_096, 120), (1_000, 990)];
-        for ((changes, name_bytes), level) in
-            batches.into_iter().flat_map(|it| levels.map(|level| (it, level)))
-        {
-            let command = batch(changes, name_bytes, level);
+        for (changes, name_bytes) in batches {
+            let command = batch(changes, name_bytes);
             let entry_bytes = command.bytes().len() + LOG_ENTRY_HEAD_BYTES;
             assert_eq!(
                 check(&command).is_ok(),
@@ -107,15 +103,13 @@ mod tests {
                      bytes in total)"
             );
         }
-        for level in levels {
-            assert!(check(&batch(1_000, 100, level)).is_ok());
-            assert!(check(&batch(5, 250_000, level)).is_err());
-        }
+        assert!(check(&batch(1_000, 100)).is_ok());
+        assert!(check(&batch(5, 250_000)).is_err());
     }
 
     #[test]
     fn single_record_has_lower_limit_than_entry() {
-        assert!(check(&batch(1, BATCH_BYTES, FeatureLevel::NEWEST)).is_err());
+        assert!(check(&batch(1, BATCH_BYTES)).is_err());
         let labels = vec![("k".into(), "v".repeat(BATCH_BYTES).into())];
         let put = PutDevice {
             device: DeviceKey::new("default", "d"),

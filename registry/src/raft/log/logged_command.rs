@@ -12,6 +12,7 @@ use crate::{
     commands::Command,
     compact_bytes::compact_bytes,
     model::feature_level::FeatureLevel,
+    raft::LeaderError,
 };
 
 /// A command and its encoding. Cheap to clone.
@@ -26,9 +27,9 @@ pub struct LoggedCommand {
 }
 
 impl LoggedCommand {
-    /// Encodes a locally proposed command for a cluster at `level`.
-    pub fn new(command: Arc<Command>, level: FeatureLevel) -> Self {
-        let written = command_to_proto(&command, level);
+    /// Encodes a locally proposed command.
+    pub fn new(command: Arc<Command>) -> Self {
+        let written = command_to_proto(&command);
         Self { command, bytes: written.encode_to_vec().into(), level: level_of(&written) }
     }
 
@@ -47,9 +48,10 @@ impl LoggedCommand {
         &self.command
     }
 
-    /// Returns the feature level required to decode the bytes.
-    pub fn level(&self) -> FeatureLevel {
-        self.level
+    /// Fails if the command requires a higher feature level than `cluster`.
+    pub(crate) fn check_level(&self, cluster: FeatureLevel) -> Result<(), LeaderError> {
+        let command = self.level;
+        if command > cluster { Err(LeaderError::AboveLevel { command, cluster }) } else { Ok(()) }
     }
 
     /// Returns the encoded `rollcall.storage.v1.Command`.
@@ -58,10 +60,9 @@ impl LoggedCommand {
     }
 }
 
-/// Encodes the command in its oldest supported form.
 impl From<Command> for LoggedCommand {
     fn from(command: Command) -> Self {
-        Self::new(Arc::new(command), FeatureLevel::FIRST)
+        Self::new(Arc::new(command))
     }
 }
 

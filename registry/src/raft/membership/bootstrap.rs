@@ -17,7 +17,10 @@ use crate::{
         bootstrap::{BootstrapStep, PeerDescription, next_step},
         founding::{Founding, founding_to_proto},
     },
-    model::ids::{ClusterId, NodeId, StorageId},
+    model::{
+        feature_level::FeatureLevel,
+        ids::{ClusterId, NodeId, StorageId},
+    },
     raft::{
         consensus::Consensus,
         network::{
@@ -32,7 +35,7 @@ use crate::{
     start_error::StartError,
 };
 
-/// Founds or joins a cluster, then waits until this node is registered.
+/// Founds or joins a cluster, then waits until this node is registered and may serve.
 pub(crate) async fn join(registry: &Registry) -> Result<(), StartError> {
     let inner = &registry.inner;
     let context = PeerContext { inner: Arc::clone(inner) };
@@ -48,6 +51,24 @@ pub(crate) async fn join(registry: &Registry) -> Result<(), StartError> {
     }
     bootstrap.wait_registered(member_id).await?;
     inner.directory.joined(member_id)?;
+    wait_for_level(registry).await
+}
+
+/// Waits until the cluster is at a feature level at which this version can serve.
+async fn wait_for_level(registry: &Registry) -> Result<(), StartError> {
+    let mut last_logged = None;
+    while registry.inner.view.feature_level() < FeatureLevel::OLDEST {
+        let obstacle = registry.level_obstacle();
+        if obstacle.is_some() && obstacle != last_logged {
+            tracing::warn!(reason = obstacle, "this node cannot serve yet");
+            last_logged = obstacle;
+        }
+        tokio::select! {
+            biased;
+            reason = registry.fatal() => return Err(StartError::Refused(reason.to_string())),
+            () = tokio::time::sleep(JOIN_EVERY / 10) => {}
+        }
+    }
     Ok(())
 }
 

@@ -7,10 +7,7 @@ use compact_str::CompactString;
 use rollcall_registry::{
     AdminError, Registrar, Registry, RegistryView,
     commands::{ChangeDeviceInGroups, Command, DeviceChange},
-    model::{
-        feature_level::FeatureLevel,
-        ids::{DeviceKey, LogIndex},
-    },
+    model::ids::{DeviceKey, LogIndex},
 };
 use rollcall_transport::Peer;
 use tonic::{Extensions, Request, Status};
@@ -124,10 +121,7 @@ pub(super) async fn authorize_device<T: Sync>(
     let Some(affected) = affected else {
         return Err(refuse(request.extensions(), &who, &format!("change the device {device}")));
     };
-    // Older nodes cannot enforce `Scope::Groups` when they apply the change. Until they are
-    // upgraded, only the check above applies.
-    let is_enforceable = view.feature_level() >= FeatureLevel::QUOTAS;
-    Ok(if is_enforceable { Scope::Groups(device, affected) } else { Scope::Namespace })
+    Ok(Scope::Groups(device, affected))
 }
 
 /// Returns the groups that a change of `device` affects, or `None` if it can affect any group.

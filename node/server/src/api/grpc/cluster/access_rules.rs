@@ -14,7 +14,7 @@ use rollcall_router::{Outcome, Reason};
 use tokio::task::spawn_blocking;
 
 use crate::{
-    access::{SessionCredential, required_level},
+    access::SessionCredential,
     api::{
         error::{Refusal, status::kind},
         grpc::{
@@ -48,11 +48,6 @@ pub(super) async fn set(
     check(credential, &request.text).await?;
     if expect.is_none() {
         catch_up(cluster).await?;
-    }
-    let needed = required_level(&request.text);
-    let level = cluster.view().feature_level();
-    if needed > level {
-        return Err(refusal(&AdminError::AboveLevel { command: needed, cluster: level }));
     }
     let (new_etag, is_stored) = (new_etag(), !request.text.is_empty());
     let expect = match (expect, cluster.view().access_rules()) {

@@ -15,7 +15,7 @@ use rollcall_proto::{
 use rollcall_registry::{
     Registrar, Registry,
     clock::unix_now,
-    model::{device_command::DeviceCommand, feature_level::FeatureLevel, ids::DeviceCommandId},
+    model::{device_command::DeviceCommand, ids::DeviceCommandId},
     view::DeviceCommandFilter,
 };
 use rollcall_router::{DeviceSet, Reason, Router};
@@ -332,7 +332,7 @@ impl CommandService for CommandApi {
             cancelled: counts.cancelled,
             active: counts.active,
             unanswered: counts.unanswered,
-            percent_supported: self.cluster.view().feature_level() >= FeatureLevel::QUOTAS,
+            percent_supported: true,
             index: index.0,
             cluster_id: cluster_id(&self.cluster),
         }))

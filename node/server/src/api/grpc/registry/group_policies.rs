@@ -18,10 +18,9 @@ use rollcall_proto::api::{
 };
 use rollcall_registry::{
     AdminError, Registrar, Registry, RegistryView,
-    commands::{Command, SetGroupPolicy, command_to_proto, level_of},
+    commands::{Command, SetGroupPolicy},
     limits::GROUP_POLICIES,
     model::{
-        feature_level::FeatureLevel,
         ids::{Etag, GroupKey, LogIndex},
         policy::{GroupPolicy, InvalidPolicy, ReplacedFields},
         refusal::RecordRefusal,
@@ -135,7 +134,7 @@ pub(crate) async fn apply(
             return Err(InvalidField::new("group", problem).within(&wanted.field_path).into());
         }
         if change.before != change.policy {
-            change.check(view)?;
+            change.check_etag().map_err(|error| change.refusal(&error))?;
             changes.push((wanted, change));
         }
     }
@@ -275,9 +274,8 @@ struct Change {
     group: GroupKey,
     before: GroupPolicy,
     policy: GroupPolicy,
-    /// The etag that the stored policy must have. `None` matches any, which is needed below
-    /// `FeatureLevel::OPEN_GROUP_POLICIES`, where etags are not compared.
-    expect: Option<Etag>,
+    /// The etag that the stored policy must have.
+    expect: Etag,
 }
 
 impl Change {
@@ -291,11 +289,10 @@ impl Change {
         let before = view.group_policy(namespace, group);
         let policy = before.replace(&new, replaced).and_then(quotas::without_empty).map_err(invalid)?;
         check_size(&policy.to_api(namespace, group))?;
-        let present = (view.feature_level() >= FeatureLevel::OPEN_GROUP_POLICIES).then(|| before.etag());
         // If the request changes nothing according to this replica, use the replica's etag as the
         // precondition instead of the request's etag. Otherwise a stale replica could commit an
         // outdated policy, including fields that the author may not change.
-        let expect = read_etag(&wanted.etag)?.filter(|_| before != policy).or(present);
+        let expect = read_etag(&wanted.etag)?.filter(|_| before != policy).unwrap_or_else(|| before.etag());
         let change = Self { group: GroupKey::new(namespace, group), before, policy, expect };
         validate::plain("group", &wanted.group, || {
             !change.is_new() || view.has_group(namespace, &wanted.group)
@@ -358,26 +355,20 @@ impl Change {
 
     fn command(&self) -> Command {
         let GroupKey { namespace, group } = self.group.clone();
-        Command::from(SetGroupPolicy { namespace, group, policy: self.policy.clone(), expect: self.expect })
+        Command::from(SetGroupPolicy {
+            namespace,
+            group,
+            policy: self.policy.clone(),
+            expect: Some(self.expect),
+        })
     }
 
     /// Checks the expected etag. A mismatch is ignored if the policy already has the requested
     /// content, so that retries succeed.
     fn check_etag(&self) -> Result<(), AdminError> {
         let current = self.before.etag();
-        if self.before != self.policy && self.expect.is_some_and(|expected| expected != current) {
+        if self.before != self.policy && self.expect != current {
             return Err(AdminError::Record(RecordRefusal::EtagMismatch { current }));
-        }
-        Ok(())
-    }
-
-    /// Checks the etag and the feature level in advance, without storing anything.
-    fn check(&self, view: &RegistryView) -> Result<(), Refusal> {
-        self.check_etag().map_err(|error| self.refusal(&error))?;
-        let cluster = view.feature_level();
-        let command = level_of(&command_to_proto(&self.command(), cluster));
-        if command > cluster {
-            return Err(self.refusal(&AdminError::AboveLevel { command, cluster }));
         }
         Ok(())
     }
