@@ -1,7 +1,7 @@
-//! Extracts and builds an earlier commit, for compatibility tests.
+//! Extracts and builds the previous release, for compatibility tests.
 //!
-//! The results are cached in `target/released/COMMIT`. All commits share the build directory
-//! `target/released/target`, which can be deleted without invalidating the cache.
+//! The results are cached in `target/released/COMMIT`. The build directory `target/released/target`
+//! can be deleted without invalidating the cache.
 
 use std::{
     fs::{self, File},
@@ -14,7 +14,10 @@ use fs4::fs_std::FileExt;
 
 use super::binaries::{Binaries, build_checkout, target_dir, workspace_root};
 
-/// The sources and debug binaries of an earlier commit.
+/// The commit of the previous release, 0.3.0.
+const COMMIT: &str = "90824f08";
+
+/// The sources and debug binaries of the previous release.
 #[derive(Debug)]
 pub struct Release {
     /// The root of the commit's source tree.
@@ -23,22 +26,21 @@ pub struct Release {
 }
 
 impl Release {
-    /// Builds `revision` unless it is cached. A build takes minutes.
-    pub fn build(revision: &str) -> anyhow::Result<Self> {
-        let commit = run(git()?.args(["rev-parse", "--verify", &format!("{revision}^{{commit}}")]))
-            .with_context(|| format!("this clone has no commit {revision}; fetch the full history"))?;
+    /// Builds the release unless it is cached. A build takes minutes.
+    pub fn build() -> anyhow::Result<Self> {
+        let commit = run(git()?.args(["rev-parse", "--verify", &format!("{COMMIT}^{{commit}}")]))
+            .with_context(|| format!("this clone has no commit {COMMIT}; fetch the full history"))?;
         let cache = target_dir()?.join("released");
         let directory = cache.join(&commit);
         let sources = directory.join("sources");
         let bin = directory.join("bin");
         fs::create_dir_all(&sources)?;
 
-        // Each build overwrites the binaries of the previous one in the shared build directory.
+        // Several test processes may need the release at the same time.
         let lock = File::create(cache.join("lock"))?;
         lock.lock_exclusive()?;
         if !bin.exists() {
             extract(&commit, &sources)?;
-            use_current_profiles(&sources.join("Cargo.toml"))?;
             let [rollcall, agent] = build_checkout(&sources, cache.join("target"))?;
             let partial = directory.join("bin.partial");
             fs::create_dir_all(&partial)?;
@@ -49,7 +51,7 @@ impl Release {
         let binaries = Binaries {
             rollcall: bin.join("rollcall"),
             agent: bin.join("rollcall-agent"),
-            origin: format!("commit {revision} (dev)"),
+            origin: format!("commit {COMMIT} (dev)"),
         };
         Ok(Self { sources, binaries })
     }
@@ -62,17 +64,6 @@ fn extract(commit: &str, sources: &Path) -> anyhow::Result<()> {
     run(git()?.args(["archive", commit, "--output"]).arg(&archive))?;
     run(Command::new("tar").arg("-xmf").arg(&archive).arg("-C").arg(sources))?;
     Ok(fs::remove_file(archive)?)
-}
-
-/// Replaces the profiles at the end of `manifest` with this workspace's, so that all commits share
-/// their compiled dependencies.
-fn use_current_profiles(manifest: &Path) -> anyhow::Result<()> {
-    const FIRST_PROFILE: &str = "\n[profile.dev]\n";
-    let released = fs::read_to_string(manifest)?;
-    let current = fs::read_to_string(workspace_root()?.join("Cargo.toml"))?;
-    let (head, _) = released.split_once(FIRST_PROFILE).context("the release has no dev profile")?;
-    let (_, profiles) = current.split_once(FIRST_PROFILE).context("the workspace has no dev profile")?;
-    Ok(fs::write(manifest, [head, FIRST_PROFILE, profiles].concat())?)
 }
 
 fn git() -> anyhow::Result<Command> {

@@ -14,7 +14,7 @@ use rollcall_proto::{
 };
 use rollcall_registry::model::feature_level::FeatureLevel;
 
-use super::{FIRST_LEVEL, FIRST_RELEASE, commit, release};
+use super::release;
 
 const GROUP: &str = "mixed";
 /// A device that is registered but never connects.
@@ -48,12 +48,6 @@ struct Records {
 }
 
 impl Records {
-    /// Ignores the policy's etag and the device's health, which the first release does not return.
-    fn new(device: Device, policy: GroupPolicy) -> Self {
-        let device = Device { health: Default::default(), ..device };
-        Self { device, policy: GroupPolicy { etag: String::new(), ..policy } }
-    }
-
     async fn store(node: &Node) -> anyhow::Result<Self> {
         let mut registry = node.api()?.registry;
         let device = CreateDeviceRequest {
@@ -80,7 +74,7 @@ impl Records {
             .into_inner()
             .policy
             .context("response should contain the policy")?;
-        Ok(Self::new(device, policy))
+        Ok(Self { device, policy })
     }
 
     async fn read(node: &Node) -> anyhow::Result<Self> {
@@ -93,7 +87,7 @@ impl Records {
             .into_inner()
             .policy
             .context("response should contain the policy")?;
-        Ok(Self::new(api.device(REGISTERED).await?, policy))
+        Ok(Self { device: api.device(REGISTERED).await?, policy })
     }
 
     async fn are_on_all_nodes(&self, cluster: &Cluster) -> anyhow::Result<()> {
@@ -161,10 +155,6 @@ async fn rolling_upgrade_stays_compatible_with_released_nodes_and_agents() -> an
         }
     }
     let level = founded.feature_level;
-    ensure!(
-        commit() != FIRST_RELEASE || level == FIRST_LEVEL,
-        "unexpected feature level {level} for the first release"
-    );
     for (step, (node, programs)) in [(0, new), (0, old), (0, new), (1, new), (2, new)].into_iter().enumerate()
     {
         let node = &cluster.nodes[node];

@@ -37,6 +37,11 @@ impl ReleasedCli {
         self.cli.run(&arguments).await
     }
 
+    /// Transfers leadership to `node`. The first request must succeed.
+    pub(super) async fn transfer_leadership(&self, node: &Node) -> anyhow::Result<()> {
+        self.run(&["cluster", "transfer-leadership", "--node", &node.name]).await.map(drop)
+    }
+
     /// Runs a command that must succeed, and returns its standard output.
     pub(super) async fn run(&self, arguments: &[&str]) -> anyhow::Result<String> {
         let output = self.output(arguments).await?;
@@ -56,13 +61,9 @@ async fn released_cli_operates_current_nodes() -> anyhow::Result<()> {
     await_device(&cluster, "board-1").await?;
 
     let script = std::fs::read_to_string(format!("{PROGRAMS}/cli.txt"))?;
-    let help = Cli::of(old).run(&["--help"]).await?.stdout;
     for line in script.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let (command, expected) = line.split_once(" => ").with_context(|| format!("invalid line: {line}"))?;
-        let arguments: Vec<_> = command.trim_start_matches('?').split_whitespace().collect();
-        if command.starts_with('?') && !help.contains(&format!("\n  {} ", arguments[0])) {
-            continue;
-        }
+        let arguments: Vec<_> = command.split_whitespace().collect();
         let output = cli.run(&arguments).await?;
         ensure!(output.contains(expected), "`rollcall {command}` should print {expected:?}: {output}");
         cluster.caught_up(SPREAD_TIMEOUT).await?;

@@ -128,15 +128,10 @@ impl Fleet {
         Ok(())
     }
 
-    /// Returns the results that have not been returned yet.
-    pub(super) fn results_so_far(&mut self) -> anyhow::Result<Vec<Entry>> {
-        self.journal.read(&mut self.position)
-    }
-
     /// Waits until every caller gets another reply from every device, which implies that the calls
     /// in flight have ended. Returns the results that have not been returned yet.
     pub(super) async fn results(&mut self) -> anyhow::Result<Vec<Entry>> {
-        let mut entries = self.results_so_far()?;
+        let mut entries = self.journal.read(&mut self.position)?;
         let earlier = entries.len();
         let replied = wait_until("every caller reaches every device", 2 * HEAL_TIMEOUT, async || {
             entries.extend(self.journal.read(&mut self.position)?);
@@ -174,19 +169,15 @@ impl Package {
     async fn released(cluster: &Cluster) -> anyhow::Result<Vec<Self>> {
         let ca = ca(cluster)?;
         let mut packages = Vec::new();
-        if let Some(directory) = library("python").await? {
-            if let Some(python) = python_for_package("asyncio").await {
-                let sources = format!("PYTHONPATH={}/src", directory.display());
-                let command = [sources, format!("SSL_CERT_FILE={ca}"), python.display().to_string()];
-                packages.push(Self { name: "python", extension: "py", command });
-            } else {
-                not_run("requires Python with websockets 15");
-            }
+        if let Some(python) = python_for_package("asyncio").await {
+            let sources = format!("PYTHONPATH={}/src", library("python").await?.display());
+            let command = [sources, format!("SSL_CERT_FILE={ca}"), python.display().to_string()];
+            packages.push(Self { name: "python", extension: "py", command });
+        } else {
+            not_run("requires Python with websockets 15");
         }
-        if let Some(directory) = library("js").await?
-            && let Some(node) = require_node_js()
-        {
-            let sources = format!("PACKAGE={}", directory.display());
+        if let Some(node) = require_node_js() {
+            let sources = format!("PACKAGE={}", library("js").await?.display());
             let command = [sources, format!("NODE_EXTRA_CA_CERTS={ca}"), node.display().to_string()];
             packages.push(Self { name: "javascript", extension: "mjs", command });
         }

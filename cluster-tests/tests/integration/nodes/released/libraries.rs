@@ -3,24 +3,22 @@
 
 use std::path::{Path, PathBuf};
 
-use rollcall_cluster_tests::{
-    Cluster, ClusterPlan, SPREAD_TIMEOUT, not_run, npm_packages, path_with, require,
-};
+use rollcall_cluster_tests::{Cluster, ClusterPlan, SPREAD_TIMEOUT, path_with, require};
 use tokio::{process::Command, sync::OnceCell};
 
 use super::{fleet::PROGRAMS, release};
 use crate::libraries::{java, javascript, python, rules};
 
-/// Returns the directory `agent/NAME` of the release, or `None` if the release predates that library.
-pub(super) async fn library(name: &str) -> anyhow::Result<Option<PathBuf>> {
-    Ok(Some(release().await?.sources.join("agent").join(name)).filter(|directory| directory.exists()))
+/// Returns the directory `agent/NAME` of the release.
+pub(super) async fn library(name: &str) -> anyhow::Result<PathBuf> {
+    Ok(release().await?.sources.join("agent").join(name))
 }
 
 /// Returns the class path of the released jar and the test programs, which are built once. Returns
-/// `None` if the release has no Java library, or the machine has no JDK.
+/// `None` if the machine has no JDK.
 pub(super) async fn java_classes() -> anyhow::Result<Option<&'static str>> {
     static CLASSES: OnceCell<String> = OnceCell::const_new();
-    let Some(library) = library("java").await? else { return Ok(None) };
+    let library = library("java").await?;
     let Some((javac, jar)) = require("javac").zip(require("jar")) else { return Ok(None) };
     Ok(Some(CLASSES.get_or_try_init(|| build_java(&library, javac, jar)).await?))
 }
@@ -40,15 +38,14 @@ async fn build_java(library: &Path, javac: PathBuf, jar: PathBuf) -> anyhow::Res
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "builds the binaries of a released commit"]
 async fn released_python_package_passes_its_cluster_tests() -> anyhow::Result<()> {
-    let Some(package) = library("python").await? else { return Ok(()) };
+    let package = library("python").await?;
     let cluster = Cluster::start(3).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     python::run_in(&package, &cluster, "test_cluster.py", "pytest", &[]).await?;
     cluster.finish().await?;
 
     let cli = release().await?.binaries.rollcall.display().to_string();
-    let enrolment = Some("test_own_keys.py").filter(|file| package.join("tests/cluster").join(file).exists());
-    for tests in ["test_credentials.py"].into_iter().chain(enrolment) {
+    for tests in ["test_credentials.py", "test_own_keys.py"] {
         let cluster = ClusterPlan::of(1).secured().access(&rules(), &[]).start().await?;
         let certificates = cluster.certificates()?.directory().display().to_string();
         let variables = [("ROLLCALL_CERTIFICATES", certificates.as_str()), ("ROLLCALL_CLI", &cli)];
@@ -61,30 +58,19 @@ async fn released_python_package_passes_its_cluster_tests() -> anyhow::Result<()
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "builds the binaries of a released commit"]
 async fn released_javascript_package_passes_its_cluster_tests() -> anyhow::Result<()> {
-    let Some(package) = library("js").await? else { return Ok(()) };
-    // The 1,000 concurrent calls of one test block the event loop that its devices share for seconds.
-    // The changelog of 0.2.0 prescribes this setting for such devices.
-    let cluster = ClusterPlan::of(3).flag("silent-after", "0s").start().await?;
+    let package = library("js").await?;
+    let cluster = Cluster::start(3).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     javascript::run_in(&package, &cluster, "cluster.test.js", &[]).await?;
     cluster.finish().await?;
 
     let cli = release().await?.binaries.rollcall.display().to_string();
-    let enrolment =
-        Some("cluster_enrolment.test.js").filter(|file| package.join("tests").join(file).exists());
-    // The enrolment tests of 0.2.0 load this package even without a browser.
-    let Some(modules) = npm_packages("@mdn/browser-compat-data") else {
-        not_run("requires the npm package @mdn/browser-compat-data");
-        return Ok(());
-    };
-    let modules = modules.display().to_string();
-    for tests in ["credentials.test.js"].into_iter().chain(enrolment) {
+    for tests in ["credentials.test.js", "cluster_enrolment.test.js"] {
         let cluster = ClusterPlan::of(1).secured().access(&rules(), &[]).start().await?;
         let certificates = cluster.certificates()?.directory().display().to_string();
         let ca = format!("{certificates}/ca.pem");
         let variables = [
             ("NODE_EXTRA_CA_CERTS", ca.as_str()),
-            ("NODE_PATH", &modules),
             ("ROLLCALL_CERTIFICATES", &certificates),
             ("ROLLCALL_CLI", &cli),
             ("ROLLCALL_RUNTIME", "node"),

@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::{
     cli::ReleasedCli,
     fleet::{Fleet, GROUP, check_executions, start_agent},
-    journal::{Entry, OK},
+    journal::OK,
     release,
     writes::{SentCommand, Writes, await_replies},
 };
@@ -29,7 +29,7 @@ enum Round {
     /// All nodes are upgraded, and `max_feature_level` on the first one keeps the level.
     PinnedUpgrade,
     Rollback,
-    /// The feature level rises after the last node.
+    /// If the current version has a new feature level, the level rises after the last node.
     Upgrade,
     /// The current version restarts itself, with the released devices and callers.
     Restart,
@@ -44,8 +44,6 @@ struct Run<'a> {
     level: FeatureLevel,
     /// Whether the current version has a higher feature level than the release.
     has_new_level: bool,
-    /// The names of the nodes that run the current version.
-    upgraded: BTreeSet<String>,
     /// The commands for [`SLEEPER`].
     queued: Vec<SentCommand>,
     /// The kinds of failure in [`Round::Baseline`], by caller.
@@ -61,33 +59,16 @@ impl Run<'_> {
         // Each version leads two followers of the other version, and the last node stops as leader.
         for (node, leader) in [(0, 1), (1, 0), (2, 2)] {
             let node = &nodes[node];
-            let leader = &nodes[leader].name;
-            let previous = &self.cluster.leader(HEAL_TIMEOUT).await?.name;
-            if previous != leader {
-                self.transfer_leadership(previous, leader).await?;
+            if self.cluster.leader(HEAL_TIMEOUT).await?.name != nodes[leader].name {
+                self.cli.transfer_leadership(&nodes[leader]).await?;
             }
             self.store_state(round, node).await?;
             self.restart(round, node).await.with_context(|| format!("failed to restart {}", node.name))?;
             self.collect_calls(round, node).await?;
         }
-        self.writes.progress(self.level).await?;
+        self.writes.progress().await?;
         let (records, commands) = self.writes.check(self.cluster).await?;
         println!("{round:?}: {commands} commands; so far {records} records and {} replies", self.replies);
-        Ok(())
-    }
-
-    /// A released leader can refuse a transfer shortly after a node has restarted, although its status
-    /// shows a settled cluster. An upgraded leader must accept the first request.
-    async fn transfer_leadership(&self, from: &str, to: &str) -> anyhow::Result<()> {
-        let transfer = async || {
-            let output = self.cli.output(&["cluster", "transfer-leadership", "--to", to]).await?;
-            let is_early =
-                ["CHANGE_IN_PROGRESS", "NOT_REACHABLE"].iter().any(|it| output.stderr.contains(it));
-            ensure!(!is_early || self.upgraded.contains(from), "{output:?}");
-            Ok(output)
-        };
-        let output = wait_until("the leader is ready for a transfer", HEAL_TIMEOUT, transfer).await?;
-        ensure!(output.code == Some(0), "failed to transfer leadership from {from} to {to}: {output:?}");
         Ok(())
     }
 
@@ -97,36 +78,20 @@ impl Run<'_> {
         let arguments = ["snapshot", "save", "--stale", &backup.display().to_string()];
         let saved = node.cli(&arguments).await?;
         ensure!(saved.code == Some(0), "{saved:?}");
-        self.writes.progress(self.level).await?;
-        if self.level >= FeatureLevel::DEVICE_COMMANDS {
-            self.queued.push(SentCommand::send(node, SLEEPER, self.queued.len()).await?);
-        }
+        self.writes.progress().await?;
+        self.queued.push(SentCommand::send(node, SLEEPER, self.queued.len()).await?);
         Ok(())
     }
 
     async fn restart(&mut self, round: Round, node: &Node) -> anyhow::Result<()> {
         let version = match round {
-            Round::Baseline | Round::Rollback => {
-                self.upgraded.remove(&node.name);
-                &release().await?.binaries
-            }
-            Round::PinnedUpgrade | Round::Upgrade | Round::Restart => {
-                self.upgraded.insert(node.name.clone());
-                binaries().await?
-            }
+            Round::Baseline | Round::Rollback => &release().await?.binaries,
+            Round::PinnedUpgrade | Round::Upgrade | Round::Restart => binaries().await?,
         };
         let pin = format!("--max-feature-level={}", self.level);
         let pin = (round == Round::PinnedUpgrade && node.name == "n1").then_some(pin.as_str());
         let status = node.stop_within(2 * HEAL_TIMEOUT).await?;
         ensure!(status.success(), "the node exited with {status}");
-        if matches!(round, Round::PinnedUpgrade | Round::Upgrade) {
-            // When a released node stops, it can reset a connection that the released JavaScript
-            // client is reusing. No current code is involved, but the baseline rarely shows it.
-            let reset = format!("{}: read ECONNRESET", node.api_url());
-            let mut entries = self.fleet.results_so_far()?;
-            entries.retain(|entry| !entry.detail.contains(&reset));
-            self.classify_calls(round, node, entries);
-        }
         if round == Round::Restart && node.name == "n1" && self.has_new_level {
             check_late_rollback(node).await?;
         }
@@ -142,13 +107,7 @@ impl Run<'_> {
     }
 
     async fn collect_calls(&mut self, round: Round, node: &Node) -> anyhow::Result<()> {
-        let entries = self.fleet.results().await?;
-        self.classify_calls(round, node, entries);
-        Ok(())
-    }
-
-    fn classify_calls(&mut self, round: Round, node: &Node, entries: Vec<Entry>) {
-        for entry in entries {
+        for entry in self.fleet.results().await? {
             if entry.result == OK {
                 self.replies += 1;
                 continue;
@@ -165,6 +124,7 @@ impl Run<'_> {
                 self.failures.push(failure);
             }
         }
+        Ok(())
     }
 }
 
@@ -232,7 +192,6 @@ async fn upgrade_and_rollback_under_load_lose_nothing() -> anyhow::Result<()> {
         fleet,
         level,
         has_new_level: level < FeatureLevel::NEWEST,
-        upgraded: BTreeSet::new(),
         queued: Vec::new(),
         baseline: BTreeSet::new(),
         failures: Vec::new(),

@@ -7,7 +7,6 @@ use anyhow::{Context, ensure};
 use parking_lot::Mutex;
 use rollcall_cluster_tests::{Cluster, CommandClient, HEAL_TIMEOUT, Node, command_to, wait_until};
 use rollcall_proto::api::{CreateDeviceRequest, Device, ListDevicesRequest, SendCommandRequest, command};
-use rollcall_registry::model::feature_level::FeatureLevel;
 use tokio::{task::JoinSet, time::sleep};
 
 use super::fleet::{ACTION, CONTENT_TYPE, GROUP};
@@ -54,16 +53,13 @@ impl Writes {
         Self { records, commands, _tasks: tasks }
     }
 
-    /// Waits until another record is acknowledged, and another command if `level` has commands.
-    pub(super) async fn progress(&self, level: FeatureLevel) -> anyhow::Result<()> {
+    /// Waits until another record and another command are acknowledged.
+    pub(super) async fn progress(&self) -> anyhow::Result<()> {
         let records = self.records.lock().len();
         let commands = self.commands.lock().len();
         wait_until("the cluster accepts writes", HEAL_TIMEOUT, async || {
             ensure!(self.records.lock().len() > records, "no new record");
-            ensure!(
-                level < FeatureLevel::DEVICE_COMMANDS || self.commands.lock().len() > commands,
-                "no new command"
-            );
+            ensure!(self.commands.lock().len() > commands, "no new command");
             Ok(())
         })
         .await
@@ -138,7 +134,7 @@ async fn create_record(node: &Node, number: usize) -> anyhow::Result<Device> {
         ..Default::default()
     };
     let created = node.api()?.registry.create_device(request).await?.into_inner();
-    created.device.map(without_health).context("response should contain the device")
+    created.device.context("response should contain the device")
 }
 
 async fn list_records(node: &Node) -> anyhow::Result<BTreeMap<String, Device>> {
@@ -147,17 +143,10 @@ async fn list_records(node: &Node) -> anyhow::Result<BTreeMap<String, Device>> {
     let mut records = BTreeMap::new();
     loop {
         let page = registry.list_devices(request.clone()).await?.into_inner();
-        records.extend(
-            page.devices.into_iter().map(|device| (device.device_id.clone(), without_health(device))),
-        );
+        records.extend(page.devices.into_iter().map(|device| (device.device_id.clone(), device)));
         if page.next_page_token.is_empty() {
             return Ok(records);
         }
         request.page_token = page.next_page_token;
     }
-}
-
-/// Clears the health, which is not stored, and which early releases do not report.
-fn without_health(device: Device) -> Device {
-    Device { health: Default::default(), ..device }
 }
