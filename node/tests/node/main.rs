@@ -24,6 +24,7 @@ mod policies;
 mod ports;
 mod records;
 mod reference;
+mod released;
 mod reply_compression;
 mod services;
 mod statuses;

@@ -1,23 +1,13 @@
 //! Tests untrusted names in CLI output: control characters are escaped, and devices stored under
 //! names that are now invalid can still be read and removed.
 
-use std::time::Duration;
-
 use rollcall_registry::{
-    LogBounds, Registry, RegistryConfig,
+    Registry,
     commands::{Command, Expect, PutDevice},
-    model::{
-        feature_level::FeatureLevel,
-        ids::{DeviceKey, Etag},
-        node::Addresses,
-    },
-    storage::DataDir,
+    model::ids::{DeviceKey, Etag},
 };
 use serde_json::Value;
-use tokio::{
-    net::TcpListener,
-    time::{Instant, sleep},
-};
+use tokio::net::TcpListener;
 use tonic::transport::{Server, server::TcpIncoming};
 
 use super::{
@@ -31,22 +21,7 @@ const HOSTILE: &str = "phone\u{1b}[2K\n\u{9b}1A\u{202e}";
 /// directly to the registry because the API rejects such names.
 async fn with_stored(id: &str, group: &str) -> Place {
     let place = Place::new();
-    let registry = Registry::start(RegistryConfig {
-        name: place.name.clone(),
-        data_dir: place.data_dir(),
-        join: Vec::new(),
-        bootstrap_expect: 1,
-        advertise: Addresses { peer: place.peer_addr(), ..Addresses::default() },
-        version: "0".to_owned(),
-        registration: Default::default(),
-        voters: 3,
-        never_votes: false,
-        ephemeral: false,
-        learner_ttl: Default::default(),
-        max_feature_level: FeatureLevel::NEWEST,
-        log_bounds: LogBounds::default(),
-        connector: Default::default(),
-    });
+    let registry = Registry::start(place.registry_config());
     let registry = registry.await.expect("failed to open the registry");
     let listener = TcpListener::bind(place.peer_addr()).await.expect("failed to bind the peer port");
     let server = Server::builder().add_routes(registry.peer_routes());
@@ -64,12 +39,7 @@ async fn with_stored(id: &str, group: &str) -> Place {
     registry.shutdown().await;
     drop(registry);
     server.abort();
-    // The registry's tasks hold the data directory lock briefly after shutdown.
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while DataDir::open(&place.data_dir(), &place.name).is_err() {
-        assert!(Instant::now() < deadline, "timed out waiting for the data directory lock");
-        sleep(Duration::from_millis(10)).await;
-    }
+    place.unlocked().await;
     place
 }
 

@@ -8,6 +8,11 @@ use std::{
     time::Duration,
 };
 
+use rollcall_registry::{
+    LogBounds, RegistryConfig,
+    model::{feature_level::FeatureLevel, node::Addresses},
+    storage::DataDir,
+};
 use rollcall_server::{
     config::{
         Environment, Layers, SettingFlags, Settings,
@@ -75,6 +80,36 @@ impl Place {
         format!("{}:7403", self.address)
     }
 
+    /// Returns the configuration of a bare registry that bootstraps a single-node cluster.
+    pub fn registry_config(&self) -> RegistryConfig {
+        RegistryConfig {
+            name: self.name.clone(),
+            data_dir: self.data_dir(),
+            join: Vec::new(),
+            bootstrap_expect: 1,
+            advertise: Addresses { peer: self.peer_addr(), ..Addresses::default() },
+            version: "0".to_owned(),
+            registration: Default::default(),
+            voters: 3,
+            never_votes: false,
+            ephemeral: false,
+            learner_ttl: Default::default(),
+            max_feature_level: FeatureLevel::NEWEST,
+            log_bounds: LogBounds::default(),
+            connector: Default::default(),
+        }
+    }
+
+    /// Waits until the data directory is unlocked. A registry's tasks hold the lock briefly after
+    /// its shutdown.
+    pub async fn unlocked(&self) {
+        let deadline = Instant::now() + TIMEOUT;
+        while DataDir::open(&self.data_dir(), &self.name).is_err() {
+            assert!(Instant::now() < deadline, "timed out waiting for the data directory lock");
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+
     /// Returns the settings for a node that bootstraps a single-node cluster, with `changed`
     /// applied.
     pub fn settings(&self, changed: &[(&'static Setting, &str)]) -> Settings {
@@ -104,14 +139,19 @@ impl TestNode {
 
     /// Like `ready`, but uses the addresses and directory of `place`.
     pub async fn ready_at(place: Place, changed: &[(&'static Setting, &str)]) -> Self {
+        let node = Self::start_at(place, changed);
+        node.wait_for_page("/readyz", "200 OK", "ready").await;
+        node
+    }
+
+    /// Like `ready_at`, but does not wait.
+    pub fn start_at(place: Place, changed: &[(&'static Setting, &str)]) -> Self {
         let (stop, metrics) = (
             CancellationToken::new(),
             telemetry::install_metrics().expect("failed to install the metrics recorder"),
         );
         let task = tokio::spawn(lifecycle::serve(place.settings(changed), metrics, stop.clone()));
-        let node = Self { place, stop, task };
-        node.wait_for_page("/readyz", "200 OK", "ready").await;
-        node
+        Self { place, stop, task }
     }
 
     /// Starts another node that joins this node's cluster.
