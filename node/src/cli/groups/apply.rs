@@ -7,11 +7,10 @@ use prost_types::FieldMask;
 use rollcall_proto::api::{
     ApplyGroupPoliciesRequest, GroupPolicy, GroupPolicyChange, registry_service_client::RegistryServiceClient,
 };
-use rollcall_registry::model::{feature_level::FeatureLevel, policy};
 use rollcall_server::policy_file;
 use rollcall_transport::AuthorizedChannel;
 use serde_json::{Value, json};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::{as_json, changes};
 use crate::cli::{
@@ -106,41 +105,11 @@ impl Upload<'_> {
     }
 
     async fn send(&mut self, batch: Range<usize>, dry_run: bool) -> Result<Vec<GroupPolicyChange>, CliError> {
-        loop {
-            let (policies, update_mask) = (self.policies[batch.clone()].to_vec(), Some(self.mask.clone()));
-            let request = ApplyGroupPoliciesRequest { policies, dry_run, update_mask };
-            match self.client.apply_group_policies(request).await {
-                Ok(response) => return Ok(response.into_inner().changes),
-                Err(status) if self.predates_quotas(&status) => {
-                    check_supported_before_quotas(self.policies)?;
-                    self.mask.paths.retain(|path| path != "quotas");
-                }
-                Err(status) => return Err(with_index_in_file(status, batch.start).into()),
-            }
-        }
+        let (policies, update_mask) = (self.policies[batch.clone()].to_vec(), Some(self.mask.clone()));
+        let request = ApplyGroupPoliciesRequest { policies, dry_run, update_mask };
+        let response = self.client.apply_group_policies(request).await;
+        Ok(response.map_err(|status| with_index_in_file(status, batch.start))?.into_inner().changes)
     }
-
-    /// Returns whether the node rejected the update mask because its version has no `quotas` field.
-    fn predates_quotas(&self, status: &Status) -> bool {
-        status.code() == Code::InvalidArgument
-            && status.message().starts_with("update_mask: `quotas`")
-            && self.mask.paths.iter().any(|path| path == "quotas")
-    }
-}
-
-/// Rejects policies with fields that would be silently dropped by a node whose version predates
-/// quotas.
-fn check_supported_before_quotas(policies: &[GroupPolicy]) -> Result<(), CliError> {
-    let needs_level = |message| {
-        policy::GroupPolicy::from_api(message).is_ok_and(|it| it.feature_level() >= FeatureLevel::QUOTAS)
-    };
-    let Some(at) = policies.iter().position(needs_level) else { return Ok(()) };
-    let message = format!(
-        "policies[{at}] uses `quotas`, `include_redirected` or `authorization_secret`, which need feature level {}: \
-         upgrade all nodes first",
-        FeatureLevel::QUOTAS
-    );
-    Err(CliError::Local(Exit::Refused, message))
 }
 
 /// Rejects a group that appears twice. A node detects duplicates only within one request.
