@@ -16,7 +16,7 @@ use rollcall_cluster_tests::{
     require, tool, wait_until,
 };
 use rollcall_transport::{Access, AccessFiles};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::process::Command;
 
 /// Returns `None` without curl, which [`request`] needs.

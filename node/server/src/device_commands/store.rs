@@ -10,7 +10,7 @@ use rollcall_registry::{
     limits::{COMMANDS_PER_ENTRY, DEVICE_COMMAND_HEAD_BYTES},
     model::{
         device_command::{DeviceCommand, DeviceCommandRequest},
-        ids::{DeviceCommandId, DeviceKey, LogIndex},
+        ids::{DeviceKey, LogIndex},
     },
 };
 use thiserror::Error;
