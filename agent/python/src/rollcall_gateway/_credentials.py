@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import codecs
+import json
 import os
 import ssl
 from collections.abc import Awaitable, Callable
@@ -80,10 +80,9 @@ class Token:
         return parsed[1]
 
     def _parse(self, file: Path, data: bytes) -> str:
-        # Windows PowerShell redirects output as UTF-16.
-        is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
         try:
-            return self._checked(data.decode("utf-16" if is_utf16 else "utf-8-sig"))
+            # Windows PowerShell redirects output as UTF-16.
+            return self._checked(data.decode(json.detect_encoding(data)))
         except ValueError:
             raise TokenError(f"{file} does not contain a valid token") from None
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import codecs
+import json
 import os
 from importlib import import_module
 from pathlib import Path
@@ -86,10 +86,9 @@ class EnrolmentToken(Token):
     def _read(self, file: Path) -> str:
         with file.open("rb") as opened:
             data = opened.read(limits.ENROL_BYTES)
-        # Windows PowerShell redirects output as UTF-16.
-        is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
         try:
-            return self._checked(data.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace"))
+            # Windows PowerShell redirects output as UTF-16.
+            return self._checked(data.decode(json.detect_encoding(data), errors="replace"))
         except TokenError as error:
             raise TokenError(f"{file}: {error}") from None
 
