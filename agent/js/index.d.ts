@@ -189,8 +189,8 @@ export class Device {
    * @param topic The topic, of 1 to 128 bytes. The prefix `rollcall.` is reserved.
    * @param value A JSON value, binary data or a `Blob`, at most 64 KiB when encoded. The media type
    *   of a `Blob` is limited to 512 bytes.
-   * @returns `false` if the event was dropped because the device is disconnected, the send buffer
-   *   is full, or the node does not forward events.
+   * @returns `false` if the event was dropped because the device is disconnected or the send buffer
+   *   is full.
    */
   emit(topic: string, value?: unknown): Promise<boolean>;
   /**
@@ -227,8 +227,6 @@ export interface ClientOptions {
 export interface CallOptions {
   /** The device to call. By default, any device of the group that offers the action. */
   device?: string;
-  /** An alias of `device`. */
-  deviceId?: string;
   /** Timeout for the whole call including retries, in milliseconds. Defaults to the client's. */
   timeout?: number;
   /** Cancels the call, including its handler on the device. */
@@ -375,8 +373,6 @@ export interface Commands {
 export interface CommandOptions {
   /** The target device. By default, every device of the group gets a command, connected or not. */
   device?: string;
-  /** An alias of `device`. */
-  deviceId?: string;
   /** Selects only devices that have all of these labels. */
   labels?: TextsInput;
   /**
@@ -398,8 +394,6 @@ export interface CommandOptions {
 export interface CommandFilter {
   group?: string;
   device?: string;
-  /** An alias of `device`. */
-  deviceId?: string;
   key?: string;
   signal?: AbortSignal;
 }

@@ -125,14 +125,13 @@ export function metadataOf(value) {
 }
 
 /**
- * The option `device`, or its alias `deviceId`.
+ * The option `device`. Replies and events name it `deviceId`, and ignoring that mistake like other
+ * unknown options would address the whole group.
  * @param {{ device?: unknown, deviceId?: unknown }} options
  */
 export function deviceOf({ device, deviceId }) {
-  const id = optional(name, 'device', device);
-  const alias = optional(name, 'deviceId', deviceId);
-  if (id && alias && id !== alias) throw new TypeError(`device ${JSON.stringify(id)} and deviceId ${JSON.stringify(alias)} differ; pass only one`);
-  return id ?? alias;
+  if (!isAbsent(deviceId)) throw new TypeError('unknown option "deviceId": use "device"');
+  return optional(name, 'device', device);
 }
 
 /**

@@ -50,7 +50,7 @@ test('an invalid option is named in the error', async () => {
     [{ timeout: '5s' }, /timeout must be a number/], [{ timeout: NaN }, /timeout must be a number, not NaN/],
     [{ signal: new AbortController() }, /signal must be an AbortSignal/], [{ labels: 'site=hz1' }, /labels must be an object or a Map/],
     [{ labels: { site: undefined } }, /labels\["site"\] must be a string, not undefined/], [{ metadata: { a: {} } }, /metadata\["a"\]/],
-    [{ metadata: { a: '\ud83d' } }, /lone surrogate/], [{ device: 'a', deviceId: 'b' }, /differ/], ['door-1', /must be an object/],
+    [{ metadata: { a: '\ud83d' } }, /lone surrogate/], [{ deviceId: 'b' }, /use "device"/], ['door-1', /must be an object/],
   ]) {
     await assert.rejects(client.call('g', 'a', 1, options), message);
     await assert.rejects(client.commands.send('g', 'a', 1, options), message);
@@ -66,9 +66,9 @@ test('an invalid option is named in the error', async () => {
   }
 });
 
-test('deviceId is an alias of device, and numbers and Maps are converted', async (t) => {
+test('numbers and Maps are converted', async (t) => {
   const { client, requests } = recording();
-  const options = { deviceId: 0, labels: new Map([['floor', 3], ['open', true]]) };
+  const options = { device: 0, labels: new Map([['floor', 3], ['open', true]]) };
   await client.call('g', 'a', 1, options);
   await client.commands.send('g', 'a', 1, { ...options, ttl: 1 / 3 });
   const [{ query }, { message }] = requests;

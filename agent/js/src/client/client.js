@@ -14,7 +14,7 @@ import { webPlatform } from './web_platform.js';
 
 const CLIENT_OPTIONS = ['token', 'timeout', 'namespace', 'multiplex', 'compression', 'fetch'];
 const CALL_OPTIONS = [
-  'device', 'deviceId', 'timeout', 'signal', 'idempotent', 'requestId', 'labels', 'affinityKey', 'connectWait', 'metadata', 'minIndex', 'namespace',
+  'device', 'timeout', 'signal', 'idempotent', 'requestId', 'labels', 'affinityKey', 'connectWait', 'metadata', 'minIndex', 'namespace',
 ];
 
 export class Client {

@@ -9,8 +9,8 @@ import { fromErrorBody } from './call_error.js';
 import { duration, methodRequest, valueOf } from './methods.js';
 import { Subscription } from './subscription.js';
 
-const SEND_OPTIONS = ['device', 'deviceId', 'labels', 'key', 'ttl', 'maxAttempts', 'timeout', 'metadata', 'signal'];
-const FILTER_OPTIONS = ['group', 'device', 'deviceId', 'key', 'signal'];
+const SEND_OPTIONS = ['device', 'labels', 'key', 'ttl', 'maxAttempts', 'timeout', 'metadata', 'signal'];
+const FILTER_OPTIONS = ['group', 'device', 'key', 'signal'];
 const COUNTS = ['queued', 'sent', 'running', 'succeeded', 'failed', 'expired', 'cancelled', 'active', 'unanswered'];
 
 export class Commands {

@@ -1,7 +1,7 @@
 // Subscriptions to device events.
 /** @import { DeviceEvent, EventOptions } from '../../index.js' */
 /** @import { Nodes } from './nodes.js' */
-import { deviceOf, labelsOf, name, number, optional, optionsOf, signalOf, text } from '../arguments.js';
+import { isAbsent, labelsOf, name, number, optional, optionsOf, signalOf, text } from '../arguments.js';
 import { valueOf } from './methods.js';
 import { Subscription } from './subscription.js';
 
@@ -16,7 +16,7 @@ export class Events {
    * @param {string | undefined} defaultNamespace
    */
   constructor(nodes, options, defaultNamespace) {
-    if (options && deviceOf(Object(options))) throw new TypeError('events() cannot filter by device; use group or labels, or compare event.deviceId');
+    if (!isAbsent(Object(options).device ?? Object(options).deviceId)) throw new TypeError('events() cannot filter by device; use group or labels, or compare event.deviceId');
     const { namespace, group, labels, topic, queue, timeout, signal } = optionsOf('events()', options, OPTIONS);
     const request = {
       namespace: optional(text, 'namespace', namespace) ?? defaultNamespace,
