@@ -67,8 +67,6 @@ fn up_frames() -> Vec<up::Frame> {
             content_type: "text/plain".into(),
             metadata: [("key".to_owned(), "value".to_owned())].into(),
             error: Some(HandlerError { message: "broken".into() }),
-            // This field was added after the frame was recorded, so it must keep its default.
-            details: Bytes::new(),
         })),
         Frame::Chunk(Chunk { tag: 5, data: token("part"), last: true }),
         Frame::Credit(Credit { tag: 5, bytes: 70_000, messages: 1 }),

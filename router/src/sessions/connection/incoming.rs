@@ -213,14 +213,13 @@ mod tests {
             5 => result.content_type = text,
             6 => result.metadata = [(text.clone(), text)].into(),
             7 => result.error = Some(device::HandlerError { message: text }),
-            8 => result.details = text.into(),
             _ => return vec![0x78, 1],
         }
         result.encode_to_vec()
     }
 
     fn result() -> impl Strategy<Value = Vec<u8>> {
-        let field = (0..10_u8, any::<u64>(), ".{0,40}").prop_map(field);
+        let field = (0..9_u8, any::<u64>(), ".{0,40}").prop_map(field);
         prop::collection::vec(field, 0..12).prop_map(|fields| fields.concat())
     }
 
