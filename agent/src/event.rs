@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicU8, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
@@ -48,9 +48,6 @@ pub enum EmitError {
     /// The device is not attached. Events are not buffered while it is offline.
     #[error("the device is not connected")]
     NotConnected,
-    /// The node that holds the device's session does not support events.
-    #[error("the device's node does not support events; upgrade the cluster")]
-    NodeTooOld,
     /// Events are being emitted faster than the connection can send them.
     #[error("the event queue is full")]
     QueueFull,
@@ -80,23 +77,12 @@ pub struct Emitter {
 #[derive(Debug)]
 struct Inner {
     device: usize,
-    /// The device's current [`Intake`], stored as a `u8`.
-    intake: AtomicU8,
+    is_connected: AtomicBool,
     /// The byte budget for queued events, one permit per KiB. Shared by all devices on the
     /// connection.
     budget: Arc<Semaphore>,
     /// The queue to the worker. The `budget` semaphore bounds its length.
     queue: mpsc::UnboundedSender<Emitted>,
-}
-
-/// Whether a device can currently emit events.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Intake {
-    /// The device is not attached.
-    NotConnected,
-    /// The node does not support events.
-    NodeTooOld,
-    Open,
 }
 
 /// An event queued for the worker.
@@ -147,8 +133,8 @@ impl Emitter {
     }
 
     fn new(device: usize, budget: Arc<Semaphore>, queue: mpsc::UnboundedSender<Emitted>) -> Self {
-        let intake = AtomicU8::new(Intake::NotConnected as u8);
-        Self { inner: Arc::new(Inner { device, intake, budget, queue }) }
+        let is_connected = AtomicBool::new(false);
+        Self { inner: Arc::new(Inner { device, is_connected, budget, queue }) }
     }
 
     /// Publishes an event to the subscribers of `topic`, without blocking.
@@ -161,10 +147,8 @@ impl Emitter {
     pub fn emit(&self, topic: impl Into<String>, event: impl Into<Event>) -> Result<(), EmitError> {
         let (name, Event { payload, content_type }) = (topic.into(), event.into());
         check_event(&name, payload.len(), &content_type)?;
-        match self.inner.intake.load(Ordering::Relaxed) {
-            intake if intake == Intake::Open as u8 => {}
-            intake if intake == Intake::NodeTooOld as u8 => return Err(EmitError::NodeTooOld),
-            _ => return Err(EmitError::NotConnected),
+        if !self.inner.is_connected.load(Ordering::Relaxed) {
+            return Err(EmitError::NotConnected);
         }
         // `check_event` has bounded the length, so the conversion cannot fail.
         let kib = u32::try_from(1 + payload.len() / 1024).unwrap_or(u32::MAX);
@@ -175,8 +159,8 @@ impl Emitter {
         self.inner.queue.send(emitted).map_err(|_stopped| EmitError::NotConnected)
     }
 
-    pub(crate) fn set_intake(&self, intake: Intake) {
-        self.inner.intake.store(intake as u8, Ordering::Relaxed);
+    pub(crate) fn set_connected(&self, is_connected: bool) {
+        self.inner.is_connected.store(is_connected, Ordering::Relaxed);
     }
 }
 
@@ -189,9 +173,7 @@ mod tests {
         let (emitters, mut emitted) = Emitter::for_devices(2);
         let emit = |payload: usize| emitters[1].emit("door", vec![0; payload]);
         assert_eq!(emit(1), Err(EmitError::NotConnected));
-        emitters[1].set_intake(Intake::NodeTooOld);
-        assert_eq!(emit(1), Err(EmitError::NodeTooOld));
-        emitters[1].set_intake(Intake::Open);
+        emitters[1].set_connected(true);
         assert_eq!(emitters[0].emit("door", "open".to_owned()), Err(EmitError::NotConnected));
         assert_eq!(emitters[1].emit("rollcall.door", "open".to_owned()), Err(EmitError::InvalidTopic));
         assert_eq!(emit(64 * 1024 + 1), Err(EmitError::TooLarge));

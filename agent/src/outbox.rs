@@ -53,8 +53,7 @@ struct State {
     queue: ResultQueue<Taken>,
     chunk_bytes: usize,
     chunk_limit: ChunkLimit<Instant>,
-    /// Set once the node has announced acknowledgements.
-    pacer: Option<Box<ResultPacer>>,
+    pacer: ResultPacer,
     /// Set while the transport is waiting for data.
     transport: Option<Waker>,
     has_ended: bool,
@@ -86,7 +85,7 @@ impl Outbox {
             queue: ResultQueue::default(),
             chunk_bytes: limits::CHUNK_BYTES,
             chunk_limit: ChunkLimit::new(Instant::now()),
-            pacer: None,
+            pacer: ResultPacer::new(Instant::now()),
             transport: None,
             has_ended: false,
             received_at: None,
@@ -154,14 +153,9 @@ impl Outbox {
 
     /// Passes a frame from the node to the pacer. Returns true if it needs no other handling.
     pub(crate) fn observe(&self, frame: &attach_response::Frame) -> bool {
-        use attach_response::Frame::{Ack, Chunk, Welcome};
-        let mut state = self.lock();
-        match (frame, &mut state.pacer) {
-            (Welcome(welcome), None) if welcome.acks => {
-                state.pacer = Some(Box::new(ResultPacer::new(Instant::now())));
-            }
-            (Chunk(_), Some(pacer)) => pacer.call_chunk_received(),
-            (Ack(ack), Some(pacer)) => return pacer.acknowledge(ack, Instant::now()),
+        match frame {
+            attach_response::Frame::Chunk(_) => self.lock().pacer.call_chunk_received(),
+            attach_response::Frame::Ack(ack) => return self.lock().pacer.acknowledge(ack, Instant::now()),
             _ => {}
         }
         false
@@ -191,11 +185,6 @@ impl Outbox {
         let mut state = self.lock();
         state.chunk_bytes = bytes;
         state.queue.set_chunk_bytes(bytes);
-    }
-
-    /// Enables flow control: every part of a chunked result after the first requires credit.
-    pub(crate) fn wait_for_credit(&self) {
-        self.lock().queue.wait_for_credit();
     }
 
     /// Sets how many bytes of results may be sent without credit.
@@ -261,9 +250,10 @@ impl Outbox {
 
 impl State {
     fn pop(&mut self, chunk_limit: usize, now: Instant) -> Option<(AttachRequest, Option<Taken>)> {
-        match &mut self.pacer {
-            Some(pacer) if !self.has_ended => pacer.pop(&mut self.queue, chunk_limit, now),
-            _ => self.queue.pop_limited(chunk_limit),
+        if self.has_ended {
+            self.queue.pop_limited(chunk_limit)
+        } else {
+            self.pacer.pop(&mut self.queue, chunk_limit, now)
         }
     }
 

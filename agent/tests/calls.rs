@@ -54,7 +54,7 @@ async fn device_attaches_with_profile_and_replies() {
     let result = connection.result().await;
     assert_eq!((result.tag, result.epoch, &result.payload[..]), (1, 7, &b"hello"[..]));
     assert_eq!((&result.token[..], result.content_type.as_str()), (&b"token 1"[..], "text/plain"));
-    agent.shutdown().await;
+    tokio::join!(agent.shutdown(), connection.expect_stop());
 }
 
 #[tokio::test]
@@ -71,7 +71,7 @@ async fn large_payload_round_trips_in_chunks() {
 async fn only_large_payloads_wait_for_credit_in_both_directions() {
     let mut node = Node::start("n1").await;
     let _agent = agent(&node).start();
-    let mut connection = node.welcome_with(wire::Welcome { credit: true, ..Default::default() }).await;
+    let mut connection = node.welcome().await;
     connection.attach(1, 1).await;
     let (payload, part) = (pattern(200_000), CHUNK_BYTES as usize);
     let mut rest = payload.clone();
@@ -120,8 +120,7 @@ async fn small_reply_overtakes_interleaved_large_replies() {
     let large = pattern(8 * 1024 * 1024);
     connection.call(1, "echo", large.clone()).await;
     connection.call(2, "echo", large.clone()).await;
-    let first = connection.next().await;
-    assert!(matches!(first.1, attach_request::Frame::Result(_)));
+    while !matches!(connection.next().await.1, attach_request::Frame::Result(_)) {}
     connection.call(3, "echo", Bytes::from_static(b"small")).await;
     let (mut chunks, mut turns, mut before) = ([0; 3], 0, 0);
     let mut small_after = None;
@@ -135,7 +134,7 @@ async fn small_reply_overtakes_interleaved_large_replies() {
             attach_request::Frame::Result(result) if result.tag == 3 => {
                 small_after = Some(chunks[1] + chunks[2])
             }
-            attach_request::Frame::Result(_) => {}
+            attach_request::Frame::Result(_) | attach_request::Frame::Credit(_) => {}
             other => panic!("{other:?}"),
         }
     }
@@ -305,5 +304,5 @@ async fn two_devices_share_a_connection() {
         .await
         .expect("state channel should stay open");
     assert!(site.state("default", "phone-3").is_none());
-    site.shutdown().await;
+    tokio::join!(site.shutdown(), connection.read_to_end());
 }

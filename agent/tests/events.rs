@@ -8,12 +8,6 @@ use tokio::io::AsyncWriteExt;
 
 use crate::node::{Connection, Node, within};
 
-async fn welcome_with_events(node: &mut Node) -> Connection {
-    let mut connection = node.welcome_with(wire::Welcome { events: true, ..Default::default() }).await;
-    connection.attach(1, 7).await;
-    connection
-}
-
 async fn event(connection: &mut Connection) -> (String, String, String) {
     match connection.next().await {
         (1, Frame::Event(wire::Event { name, payload, content_type })) => {
@@ -32,7 +26,7 @@ async fn device_and_handler_events_are_sent_before_shutdown() {
     };
     let agent = Agent::builder([node.url.clone()]).device("d").group("g").action("work", progress).start();
     assert_eq!(agent.emit("door", "open".to_owned()), Err(EmitError::NotConnected));
-    let mut connection = welcome_with_events(&mut node).await;
+    let (mut connection, _) = node.attach(7).await;
     within("attached", agent.attached()).await.expect("agent should attach");
 
     let open = Event::from("open".to_owned()).content_type("text/plain");
@@ -53,20 +47,17 @@ async fn device_and_handler_events_are_sent_before_shutdown() {
     agent.emit("door", "shut".to_owned()).expect("emit should succeed while connected");
     let emitter = agent.emitter();
     let stopping = tokio::spawn(agent.shutdown());
-    assert_eq!(event(&mut connection).await.1, "shut");
+    let mut last = [connection.next().await.1, connection.next().await.1];
+    // The event may follow `Stopping`, but not `Detach`.
+    last.sort_by_key(|frame| matches!(frame, Frame::Stopping(_)));
+    assert!(
+        matches!(&last, [Frame::Event(event), Frame::Stopping(_)] if event.payload == "shut"),
+        "{last:?}"
+    );
     assert!(matches!(connection.next().await, (1, Frame::Detach(_))));
     drop(connection);
     stopping.await.expect("shutdown should not panic");
     assert_eq!(emitter.emit("door", "open".to_owned()), Err(EmitError::NotConnected));
-}
-
-#[tokio::test]
-async fn emit_fails_if_node_lacks_event_support() {
-    let mut node = Node::start("n1").await;
-    let agent = Agent::builder([node.url.clone()]).device("d").group("g").start();
-    let (_connection, _) = node.attach(7).await;
-    within("attached", agent.attached()).await.expect("agent should attach");
-    assert_eq!(agent.emit("door", "open".to_owned()), Err(EmitError::NodeTooOld));
 }
 
 #[tokio::test]
@@ -79,7 +70,7 @@ async fn binary_emits_stdin_lines_as_events() {
     // Write the lines before the agent has connected.
     let mut input = child.stdin.take().expect("stdin should be piped");
     input.write_all(b"one\ntwo\n").await.expect("failed to write to the agent's stdin");
-    let mut connection = welcome_with_events(&mut node).await;
+    let (mut connection, _) = node.attach(7).await;
     for line in ["one", "two"] {
         assert_eq!(event(&mut connection).await, ("log".into(), line.into(), "text/plain".into()));
     }
@@ -95,13 +86,13 @@ async fn binary_emits_stdin_lines_as_events() {
 async fn events_emitted_during_move_are_sent_on_new_session() {
     let (mut first, mut second) = (Node::start("n1").await, Node::start("n2").await);
     let agent = Agent::builder([first.url.clone()]).device("d").group("g").start();
-    let mut old = welcome_with_events(&mut first).await;
+    let (mut old, _) = first.attach(7).await;
     within("attached", agent.attached()).await.expect("agent should attach");
     let prefer_addrs = vec![second.url.trim_start_matches("http://").to_owned()];
     let go_away =
         wire::GoAway { code: wire::CloseCode::GoingAway.into(), prefer_addrs, ..Default::default() };
     old.send(0, Down::GoAway(go_away)).await;
-    let mut new = second.welcome_with(wire::Welcome { events: true, ..Default::default() }).await;
+    let mut new = second.welcome().await;
     new.expect_attach(1).await;
     old.send(1, Down::Superseded(wire::Superseded { winner_epoch: 8, same_instance: true })).await;
     assert!(old.try_next().await.is_none(), "old connection should be closed");

@@ -248,8 +248,7 @@ async fn sigterm_detaches_and_exits_with_0() {
     connection.call(1, "do", Bytes::from_static(b"hello")).await;
     assert_eq!(&connection.result().await.payload[..], b"hello");
     terminate(&child);
-    assert!(matches!(connection.next().await, (1, attach_request::Frame::Detach(_))));
-    drop(connection);
+    connection.expect_stop().await;
     let status =
         within("waiting for the agent to exit", child.wait()).await.expect("failed to wait for the agent");
     assert_eq!(status.code(), Some(0));
@@ -316,8 +315,7 @@ async fn unwritable_log_does_not_block_calls_or_shutdown() {
             assert_eq!(&connection.result().await.payload[..], b"hello", "{what}");
         }
         terminate(&child);
-        assert!(matches!(connection.next().await, (1, attach_request::Frame::Detach(_))), "{what}");
-        drop(connection);
+        connection.expect_stop().await;
         // The agent must exit even though its stderr is never read.
         assert_eq!(
             within("waiting for the agent to exit", child.wait())

@@ -1,5 +1,6 @@
 //! Tests wire compatibility: replays a recorded exchange with a released node and checks that the
-//! agent still sends the same bytes.
+//! agent still sends the same bytes. `AckRequest` and `Stopping` are newer than the recording, and
+//! are left out.
 //!
 //! `proto/session/released/conversation.txt` has one line per frame: its sender, its slot and its
 //! bytes in hexadecimal. `router/tests/released_agent.rs` replays the agent's side against a node.
@@ -42,7 +43,7 @@ impl Record {
         for _ in 0..frames {
             let (slot, mut frame) = connection.next().await;
             match &mut frame {
-                // Released nodes ignore these fields, which are newer than the recording.
+                // These fields are newer than the recording.
                 attach_request::Frame::Hello(hello) => {
                     (hello.window_bytes, hello.streams, hello.resends, hello.acks) = (0, false, false, false);
                 }
@@ -155,6 +156,7 @@ async fn agent_frames_match_recorded_release() {
     record.send_node_frame(&second, 1, credit(0)).await;
     record.record_agent_frames(&mut second, 1).await;
     tokio::join!(agent.shutdown(), async {
+        assert!(matches!(second.next().await, (1, attach_request::Frame::Stopping(_))));
         record.record_agent_frames(&mut second, 1).await;
         drop(second);
     });

@@ -184,7 +184,7 @@ async fn idempotent_call_retried_via_another_node_runs_once() {
     second.send(1, call(7, 2, "x")).await;
     let result = second.result().await;
     assert_eq!((result.tag, &result.token[..], &result.payload[..]), (7, &b"token-7"[..], &b"done"[..]));
-    agent.shutdown().await;
+    tokio::join!(agent.shutdown(), second.expect_stop());
 }
 
 #[tokio::test]
@@ -311,19 +311,9 @@ async fn shutdown_finishes_running_calls_then_detaches() {
     connection.call(1, "wait", Bytes::new()).await;
     within("waiting for the handler to start", begun.notified()).await;
     let shutdown = tokio::spawn(agent.shutdown());
-    let mut tag = 1;
-    // Calls race with the shutdown request, so keep calling until one is refused.
-    loop {
-        tag += 1;
-        connection.call(tag, "echo", Bytes::new()).await;
-        match connection.next().await.1 {
-            attach_request::Frame::Refused(refused) => {
-                break assert_eq!(refused.reason(), RefusedReason::Stopping);
-            }
-            attach_request::Frame::Result(_) => {}
-            other => panic!("{other:?}"),
-        }
-    }
+    assert!(matches!(connection.next().await, (1, attach_request::Frame::Stopping(_))));
+    connection.call(2, "echo", Bytes::new()).await;
+    assert_eq!(connection.refused().await.reason(), RefusedReason::Stopping);
     go.notify_one();
     assert_eq!(&connection.result().await.payload[..], b"done");
     assert!(matches!(connection.next().await, (1, attach_request::Frame::Detach(_))));
@@ -336,10 +326,10 @@ async fn shutdown_finishes_running_calls_then_detaches() {
 async fn dropping_handle_closes_connection_and_drops_handlers() {
     let mut node = Node::start("n1").await;
     let (agent, begun, go) = waiting(&[&node]);
-    let (mut connection, _) = node.attach(1).await;
+    let (connection, _) = node.attach(1).await;
     connection.call(1, "wait", Bytes::new()).await;
     within("waiting for the handler to start", begun.notified()).await;
     drop(agent);
-    while connection.try_next().await.is_some() {}
+    connection.read_to_end().await;
     until("waiting for the handler to be dropped", || Arc::strong_count(&go) == 1).await;
 }

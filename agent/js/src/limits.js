@@ -73,7 +73,7 @@ export const ENDED_CALLS = 16_384;
 export const KEPT_RESULTS = 4_096;
 /** Maximum total size of the results buffered for replay. */
 export const KEPT_BYTES = 16 * 1024 * 1024;
-/** Minimum retention time of a buffered result. */
+/** Minimum retention time of a result that could not be sent. */
 export const KEPT_FOR = 60_000;
 /** A result of this size may be in transit for longer than the record of its call lasts. */
 export const LARGE_RESULT_BYTES = 64 * 1024;
@@ -174,8 +174,6 @@ export const WELCOME_TIMEOUT = 10_000;
 export const ATTACH_TIMEOUT = 15_000;
 /** Timeout for closing a connection. */
 export const CLOSE_TIMEOUT = 2_000;
-/** On a slow network, the kernel may need longer than `CLOSE_TIMEOUT` to send this many bytes. */
-export const SLOW_FLUSH_BYTES = 16 * 1024;
 /** How long an old connection may deliver results after the device has moved to a new one. */
 export const RETIRE_GRACE = 60_000;
 /** A connection without a session stays open if the next attach is due within this time. */

@@ -2,9 +2,8 @@
 import { asciiLowerCase } from './text.js';
 
 /**
- * Makes each item also readable by its lower-case name, under which older nodes and
- * `rollcall-meta-*` headers deliver it. The aliases are not enumerable, so iteration, JSON and deep
- * equality see only the exact names.
+ * Makes each item also readable by its lower-case name, under which `rollcall-meta-*` headers deliver
+ * it. The aliases are not enumerable, so iteration, JSON and deep equality see only the exact names.
  * @param {Record<string, string>} metadata
  */
 export function withLowerCaseAliases(metadata) {

@@ -27,7 +27,6 @@ test('FrameScheduler matches the golden script', () => {
     small: (name, times = 1) => void repeat(times, () => frames.pushSmall(name)),
     payload: (name, bytes) => frames.pushLarge(name, undefined, new Uint8Array(bytes)),
     large: (name, bytes) => frames.pushLarge(name, name, new Uint8Array(bytes)),
-    flow: (flow) => void (frames.onCredit = flow === 'credit'),
     window: (bytes) => void (frames.windowBytes = Number(bytes)),
     drop: (name) => `${frames.discard(name)} bytes`,
     credit: (name, bytes) => frames.addCredit(name, Number(bytes)),
@@ -42,7 +41,7 @@ test('FrameScheduler matches the golden script', () => {
 
 test('ResultQueue matches the golden script', () => {
   const queue = new ResultQueue();
-  queue.configure(10, false);
+  queue.setChunkBytes(10);
   const missing = runScript('result_queue.txt', {
     pong: (times = 1) => void repeat(times, () => queue.push({ pong: { number: 1n } })),
     // This package uses a single slot.
@@ -52,7 +51,6 @@ test('ResultQueue matches the golden script', () => {
     },
     cancel: (slot, tag) => queue.cancel(Number(tag)),
     'ack-request': () => queue.requestAck(),
-    'on-credit': () => queue.configure(10, true),
     window: (bytes) => queue.setWindow(Number(bytes)),
     credit: (slot, tag, bytes) => queue.addCredit(Number(tag), Number(bytes)),
     send: () => {

@@ -4,6 +4,7 @@ import test from 'node:test';
 
 import { Device } from 'rollcall-gateway';
 
+import { Acks } from '../src/device/acks.js';
 import { Calls } from '../src/device/calls.js';
 import { usualCauses } from '../src/device/causes.js';
 import { Servers } from '../src/device/servers.js';
@@ -114,6 +115,7 @@ withDevice('refuses inadmissible calls with the matching reason', {
   void device.close();
   assert.equal(await refusal({}), RefusedReason.STOPPING);
   waiting.open();
+  await connection.closed.next('the close frame');
 });
 
 withDevice('the wildcard handler receives unregistered actions', {
@@ -189,7 +191,8 @@ test('small frames overtake the chunks of a large result', async (t) => {
   const node = await MockNode.start(t);
   start(t, node.url, { actions: { large: () => bytes } });
   const connection = await node.accept();
-  await connection.attach({ welcome: { chunkBytes: 65_536, credit: false } });
+  await connection.attach({ welcome: { chunkBytes: 65_536 } });
+  connection.send({ window: { bytes: bytes.length } });
   connection.call(1, 'large');
   const parts = [(await connection.next('result')).payload];
   connection.send({ ping: { number: 7n } });
@@ -387,28 +390,6 @@ test('a hanging token function times out and is retried', async (t) => {
   assert.equal(asked, 2);
 });
 
-test('a closing device does not reconnect after GoAway', async (t) => {
-  const gate = createGate();
-  const node = await MockNode.start(t);
-  const { device, states } = start(t, node.url, { actions: { wait: async () => (await gate.opened, 'done') } });
-  const connection = await node.accept();
-  await connection.attach();
-  connection.call(1, 'wait');
-  connection.send({ ping: { number: 1n } });
-  await connection.next('pong');
-  const closed = device.close();
-  connection.send({ goAway: { code: 1, reconnectAfter: { seconds: 0n, nanos: 1_000_000 } } });
-  connection.send({ ping: { number: 2n } });
-  await connection.next('pong');
-  // Wait longer than the delay after which the device would reconnect.
-  await new Promise((resolve) => setTimeout(resolve, 50));
-  gate.open();
-  assert.equal(text((await connection.next('result')).payload), '"done"');
-  await closed;
-  assert.deepEqual(states.map(({ name }) => name), ['attached', 'stopped']);
-  assert.equal(node.connections, 1);
-});
-
 test('close() delivers pending results before detaching', async (t) => {
   const gate = createGate();
   const node = await MockNode.start(t);
@@ -440,7 +421,7 @@ test('the constructor rejects invalid addresses and options', () => {
 test('a call is listed once after each interrupted upload of its large reply', (t) => {
   let time = 0;
   t.mock.method(performance, 'now', () => time);
-  const connect = () => ({ calls: new Map(), streamRequests: new Map(), maxPayload: 2 ** 20, reply() {}, release() {}, signalLiveness() {}, flush() {} });
+  const connect = () => ({ acks: new Acks(() => {}), calls: new Map(), streamRequests: new Map(), maxPayload: 2 ** 20, reply() {}, release() {}, signalLiveness() {}, flush() {} });
   const calls = new Calls({ handler: () => () => new Uint8Array(100_000) }, 1, () => undefined, {});
   const listed = () => [calls.lists().finished, calls.lists().gone].map(tokens);
   const [first, second] = [connect(), connect()];
@@ -450,6 +431,8 @@ test('a call is listed once after each interrupted upload of its large reply', (
   assert.deepEqual(listed(), [['t1'], []]);
   calls.replay(second);
   time += 600_000;
+  // Later results evict this one.
+  second.acks.removeAll();
   calls.lost(second);
   assert.deepEqual(listed(), [[], ['t1']]);
 });

@@ -93,7 +93,7 @@ test('pieces are encoded by their type, and collected for a call that asks for n
   }
 });
 
-test('openings from older nodes, idempotent calls and commands are collected, and tunnels are refused', async (t) => {
+test('openings without an ID, idempotent calls and commands are collected, and tunnels are refused', async (t) => {
   let runs = 0;
   const { connection } = await attachDevice(t, { actions: { *run(_, { metadata }) { runs += 1; yield* [metadata, 2]; } } });
   assert.ok(connection.hello.streams);
@@ -257,17 +257,6 @@ test('a stream survives a reconnect, and its requests are neither listed nor rep
   assert.deepEqual([await ask(second, `read ${ID} 0 0 9`), await ask(second, `read ${ID} 1 1 9`)], ['data a', 'data bc']);
 });
 
-test('an older node is sent no Streams frame, and gets collected replies', async (t) => {
-  const { connection, node } = await attachDevice(t, { actions: { *run() { yield* 'ab'; } } });
-  await open(connection);
-  connection.cut();
-  const older = await node.accept();
-  await older.attach({ welcome: { streams: false } });
-  older.call(2, 'run', '', { metadata: { [KEY]: `open ${'b'.repeat(32)}` } });
-  const { payload, metadata } = await older.next('result');
-  assert.deepEqual([text(payload), metadata, await ask(older, `close ${ID}`)], ['ab', {}, 'done']);
-});
-
 test('a stopping device serves its streams until they end or the grace period does', async (t) => {
   for (const grace of [600_000, 0]) {
     const { run, push, ended } = scripted();
@@ -320,6 +309,7 @@ test('a generator can await close() and finish its stream', async (t) => {
   await open(connection);
   assert.match(await ask(connection, `read ${ID} 0 0 9`), /^(data|last) bye$/);
   send(connection, `close ${ID}`);
+  await connection.closed.next('the close frame');
 });
 
 test('the buffer returns its input whatever the sizes of pieces and parts', () => {

@@ -9,17 +9,16 @@ import { MockNode } from './mock_node.js';
 const text = (bytes) => new TextDecoder().decode(bytes);
 
 /**
- * Returns a device that is closed after the test, and its connection to a node that forwards
- * events.
+ * Returns a device that is closed after the test, and its connection.
  */
-async function attach(t, { actions = {}, events = true } = {}) {
+async function attach(t, { actions = {} } = {}) {
   const node = await MockNode.start(t);
   const device = new Device(node.url, { id: 'd1', group: 'g', actions, onState: () => {} });
   t.after(() => device.close({ grace: 0 }));
   const connection = await node.accept();
-  await connection.attach({ welcome: { events } });
+  await connection.attach();
   await device.ready();
-  return { device, node, connection };
+  return { device, connection };
 }
 
 test('emit() sends the value with its content type', async (t) => {
@@ -34,15 +33,11 @@ test('emit() sends the value with its content type', async (t) => {
   }
 });
 
-test('emit() returns false when disconnected or the node lacks event support', async (t) => {
-  const { device, node, connection } = await attach(t);
+test('emit() returns false when disconnected', async (t) => {
+  const { device, connection } = await attach(t);
   connection.cut();
   while (device.state.name === 'attached') await new Promise((resolve) => setTimeout(resolve, 1));
   assert.equal(await device.emit('door'), false, 'event should be dropped while disconnected');
-  const next = await node.accept();
-  await next.attach({ welcome: { events: false } });
-  await device.ready();
-  assert.equal(await device.emit('door'), false, 'event should be dropped if the node lacks event support');
 });
 
 test('emit() drops events while the send buffer is full', async (t) => {

@@ -44,10 +44,9 @@ function call(tag, epoch, payload, fields) {
 
 /** Builds a node's frame from the words after its connection and slot. */
 const FRAMES = {
-  welcome: (node, credit, events, maxPayload = 100) => ({
-    welcome: { node, clusterId: 'k', heartbeatInterval: wait(5), chunkBytes: 10, credit: credit === 'credit', events: events === 'events', maxPayloadBytes: Number(maxPayload) },
+  welcome: (node, maxPayload = 100) => ({
+    welcome: { node, clusterId: 'k', heartbeatInterval: wait(5), chunkBytes: 10, maxPayloadBytes: Number(maxPayload) },
   }),
-  'welcome-acks': (...words) => ({ welcome: { ...FRAMES.welcome(...words).welcome, acks: true } }),
   ack: () => ({ ack: {} }),
   resend: (token) => ({ resend: { tokens: [Buffer.from(token)], epoch: 100n } }),
   attached: (epoch, tail) => ({ attached: { clusterId: 'k', epoch: BigInt(epoch), resumed: tail === 'resumed', replay: tail === 'replay' } }),
@@ -78,7 +77,6 @@ function describe({ attach, refused, cancelled, credit, started, pong, ...other 
   if (credit) return `credit tag ${credit.tag} bytes ${credit.bytes}`;
   if (started) return `started tag ${started.tag}`;
   if (other.missing) return `missing ${list(other.missing.tokens)} epoch ${other.missing.epoch}`;
-  if (other.ackRequest) return 'ack request';
   if (pong) return `pong ${pong.number}`;
   return Object.keys(other).find((name) => name !== 'slot');
 }
@@ -241,20 +239,19 @@ class Player {
     const numberOf = (queue) => this.#connections.findIndex((connection) => connection.queue === queue) + 1;
     const sent = (queue, frame) => {
       if (frame.credentials) this.#print(`renew ${numberOf(queue)}`);
-      else if (!frame.hello) this.#print(`send ${numberOf(queue)}/${frame.slot ?? 0} ${describe(frame)}`);
+      else if (!frame.hello && !frame.ackRequest) this.#print(`send ${numberOf(queue)}/${frame.slot ?? 0} ${describe(frame)}`);
     };
     this.#observe(Connection, 'open', (connection) => void this.#connections.push(connection));
     this.#observe(Connection, 'endSession', ({ queue }) => this.#print(`discard ${numberOf(queue)}/1`));
     // The pacer works below the send queue, so the scripts do not respond to its probes.
     this.#replace(Pacer.prototype, 'pop', (queue) => queue.pop());
+    // The queue holds an `AckRequest` back while an earlier result waits for credit.
+    this.#observe(ResultQueue, 'requestAck', (queue) => this.#print(`send ${numberOf(queue)}/0 ack request`));
     this.#observe(ResultQueue, 'push', sent);
     this.#observe(ResultQueue, 'pushControl', sent);
     this.#observe(ResultQueue, 'cancel', (queue, tag) => this.#print(`cancel result ${numberOf(queue)}/1 tag ${tag}`));
     this.#observe(ResultQueue, 'addCredit', (queue, tag, bytes) => this.#print(`may send ${numberOf(queue)}/1 tag ${tag} bytes ${bytes}`));
-    this.#observe(ResultQueue, 'configure', (queue, bytes, onCredit) => {
-      this.#print(`chunks ${numberOf(queue)} of ${bytes}`);
-      if (onCredit) this.#print(`on credit ${numberOf(queue)}`);
-    });
+    this.#observe(ResultQueue, 'setChunkBytes', (queue, bytes) => this.#print(`chunks ${numberOf(queue)} of ${bytes}`));
     this.#observe(ResultQueue, 'pushResult', (queue, result, done) => {
       const { tag, token, epoch, payload, error } = result;
       const run = this.#runs.findLast((one) => one.number === numberOf(queue) && one.tag === tag);

@@ -1,10 +1,9 @@
 // Tests changes to a running device: new actions, and close() from within a handler.
 import assert from 'node:assert/strict';
 import test from 'node:test';
-import { setImmediate as settled, setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as settled } from 'node:timers/promises';
 
 import { Device as BrowserDevice } from '../index.js';
-import { CLOSE_TIMEOUT } from '../src/limits.js';
 import { NodeWebSocket } from '../src/node/websocket.js';
 import { attachDevice } from './mock_node.js';
 
@@ -92,17 +91,4 @@ test('an unawaited close() in a handler resolves after the device stops', async 
   connection.call(1, 'quit');
   await connection.next('result');
   assert.equal(await closed, 'stopped');
-});
-
-test('close() gives a large reply the rest of the grace period to reach the node', async (t) => {
-  const { device, connection } = await attachDevice(t, { actions: { photo: () => new Uint8Array(50_000) } });
-  connection.answersClose = false;
-  connection.call(1, 'photo');
-  await connection.next('result');
-  const closed = device.close({ grace });
-  assert.equal(await connection.closed.next('the close frame'), 1_000);
-  await sleep(CLOSE_TIMEOUT + 200);
-  assert.notEqual(device.state.name, 'stopped');
-  connection.cut();
-  await closed;
 });

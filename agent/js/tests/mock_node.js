@@ -39,7 +39,7 @@ export class Inbox {
   }
 }
 
-/** The node's end of one device connection. */
+/** The node's end of one device connection. It responds to `AckRequest` and ignores `Stopping`. */
 class MockConnection {
   #socket;
   #frames = new Inbox();
@@ -47,8 +47,6 @@ class MockConnection {
   closed = new Inbox();
   /** The number of unprompted `Pong` frames, which `next` and `any` skip. */
   unsolicitedPongs = 0;
-  /** False simulates a close frame that is still behind other data on a slow network. */
-  answersClose = true;
 
   constructor(socket, headers) {
     this.#socket = socket;
@@ -79,7 +77,7 @@ class MockConnection {
   async attach({ welcome = {}, ...attached } = {}) {
     this.hello = await this.next('hello');
     const interval = { seconds: 20n, nanos: 0 };
-    this.send({ welcome: { protocol: 1, node: 'n1', clusterId: 'k', heartbeatInterval: interval, chunkBytes: 10, credit: true, streams: true, ...welcome } });
+    this.send({ welcome: { protocol: 1, node: 'n1', clusterId: 'k', heartbeatInterval: interval, chunkBytes: 10, credit: true, events: true, streams: true, acks: true, ...welcome } });
     const attach = await this.next('attach');
     this.send({ slot: 1, attached: { clusterId: 'k', epoch: 1n, resumeToken: Buffer.from('resume'), ...attached } });
     return attach;
@@ -121,13 +119,13 @@ class MockConnection {
       this.#bytes = bytes.subarray(end);
       if ((bytes[0] & 15) === 8) {
         this.closed.push(length ? payload.readUInt16BE() : 1_005);
-        if (!this.answersClose) return;
         this.#write(8, payload);
         this.#socket.end();
       } else {
         const frame = decode(AttachRequest, new Uint8Array(payload));
         if (frame.pong?.number === 0n) this.unsolicitedPongs += 1;
-        else this.#frames.push(frame);
+        else if (frame.ackRequest) this.send({ ack: {} });
+        else if (!frame.stopping) this.#frames.push(frame);
       }
     }
   }
@@ -192,7 +190,7 @@ export async function attachDevice(t, { Device = NodeDevice, ...options }) {
   const device = new Device(node.url, { id: 'd1', group: 'g', actions: {}, onState: () => {}, ...options });
   t.after(() => device.close({ grace: 0 }));
   const connection = await node.accept();
-  const attach = await connection.attach({ welcome: { chunkBytes: 65_536, events: true } });
+  const attach = await connection.attach({ welcome: { chunkBytes: 65_536 } });
   await device.ready();
   return { node, device, connection, attach };
 }

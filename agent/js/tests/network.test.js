@@ -26,7 +26,9 @@ test('chunks within the flow-control window are sent without waiting for credit'
   connection.send({ slot: 1, chunk: { tag: 1, data: Buffer.from('0123456789abcd'), last: true } });
   await connection.next('credit');
   assert.equal((await connection.next('result')).payload.length, 1024);
-  assert.equal(text((await connection.next('chunk')).data), `${'x'.repeat(65_536 - 1024)}0123456789`);
+  let arrived = '';
+  while (arrived.length < 65_546 - 1024) arrived += text((await connection.next('chunk')).data);
+  assert.equal(arrived, `${'x'.repeat(65_536 - 1024)}0123456789`);
   connection.send({ slot: 1, credit: { tag: 1, bytes: 14 } });
   assert.equal(text((await connection.next('chunk')).data), 'abcd');
 });

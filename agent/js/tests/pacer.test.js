@@ -18,6 +18,7 @@ class Link {
 
   constructor(roundTrip) {
     this.roundTrip = roundTrip;
+    this.queue.setWindow(Infinity);
     this.pacer = new Pacer(() => this.now);
   }
 

@@ -135,10 +135,11 @@ class World {
     socket.onclose?.({ code: 1_006, reason: '' });
   }
 
-  #take(socket, { hello, attach, result, chunk, credit, cancelled, refused }) {
+  #take(socket, { hello, attach, ackRequest, result, chunk, credit, cancelled, refused }) {
     const here = (tag) => this.calls.find((call) => call.socket === socket && call.tag === tag);
     const named = (token) => this.calls[Number(Buffer.from(token).toString().slice(1))];
-    if (hello) this.send({ welcome: { protocol: 1, chunkBytes: CHUNK, credit: true } });
+    if (hello) this.send({ welcome: { protocol: 1, chunkBytes: CHUNK } });
+    if (ackRequest) queueMicrotask(() => socket === this.socket && this.send({ ack: {} }));
     if (attach) this.#attach(attach);
     if (credit) here(credit.tag).hasCredit = true;
     if (result) {

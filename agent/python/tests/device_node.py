@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import Any, TypeVar
 
 from websockets.asyncio.server import ServerConnection, serve
+from websockets.exceptions import ConnectionClosedOK
 
 from rollcall_gateway import Device
 from rollcall_gateway._session import messages as wire
@@ -23,6 +24,8 @@ class Peer:
         self.frames: list[Any] = []
         #: The number of unprompted `Pong` frames, which are not added to `frames`.
         self.signs_of_life = 0
+        #: If True, `expect` responds to `AckRequest` frames instead of adding them to `frames`.
+        self.acknowledges = True
 
     async def send(self, body: Any, slot: int = SLOT) -> None:
         await self.socket.send(wire.encode_frame(wire.FROM_NODE, slot, body))
@@ -42,14 +45,23 @@ class Peer:
             frame = wire.decode_frame(wire.FROM_DEVICE, message)[1]
             if frame == wire.Pong(0):
                 self.signs_of_life += 1
+            elif isinstance(frame, wire.AckRequest) and self.acknowledges:
+                await self.send(wire.Ack(), slot=0)
             else:
                 self.frames.append(frame)
+
+    async def read_to_end(self) -> None:
+        """Reads and acknowledges frames until the device closes the connection."""
+        with suppress(ConnectionClosedOK):
+            await self.expect(type(None))
 
     async def welcome(self, epoch: int = 1, *, resumed: bool = False, **settings: Any) -> wire.Attach:
         """Completes the handshake and the attach, and returns the device's `Attach`."""
         self.hello = await self.expect(wire.Hello, protocol_min=1, credit=True)
-        options = {"protocol": 1, "node": "n1", "cluster_id": "k", "heartbeat_interval": 10.0, "credit": True}
-        await self.send(wire.Welcome(**{**options, "streams": True, **settings}), slot=0)
+        options = {"protocol": 1, "node": "n1", "cluster_id": "k", "heartbeat_interval": 10.0}
+        await self.send(
+            wire.Welcome(**{**options, **settings}, credit=True, events=True, streams=True, acks=True), slot=0
+        )
         attach = await self.expect(wire.Attach)
         await self.send(wire.Attached("k", epoch, b"resume", resumed))
         return attach

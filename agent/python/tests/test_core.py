@@ -37,10 +37,8 @@ def call(tag: str, epoch: str, action: str, remaining: float | None, payload: by
 def frame(command: str, words: list[str]) -> wire.FromNode:
     """Builds the frame for a script command from the words after its connection and slot."""
     match command, words:
-        case "welcome", [node, *credit]:
-            return wire.Welcome(1, node, "k", 5.0, 100, 10, 3, credit=credit == ["credit"])
-        case "welcome-acks", [node, *rest]:
-            return wire.Welcome(1, node, "k", 5.0, int(rest[2]) if rest else 100, 10, 3, acks=True)
+        case "welcome", [node, *rest]:
+            return wire.Welcome(1, node, "k", 5.0, int(rest[0]) if rest else 100, 10, 3)
         case "resend", [token]:
             return wire.Resend([token.encode()], 100)
         case "ack", []:
@@ -166,10 +164,8 @@ def format_effect(effect: ev.Effect) -> Iterator[str]:
     match effect:
         case ev.Dial(connection, server):
             yield f"dial {connection} {server}"
-        case ev.Agree(connection, chunk_bytes, on_credit):
+        case ev.SetChunkBytes(connection, chunk_bytes):
             yield f"chunks {connection} of {chunk_bytes}"
-            if on_credit:
-                yield f"on credit {connection}"
         case ev.AddCredit(connection, tag, amount):
             yield f"may send {connection}/1 tag {tag} bytes {amount}"
         case ev.CancelResult(connection, tag):
@@ -258,7 +254,8 @@ def test_call_is_listed_after_slow_upload_of_reply_that_is_not_kept(written: lis
 
 
 def test_call_is_listed_after_interrupted_replay(monkeypatch) -> None:
-    monkeypatch.setattr(limits, "LARGE_RESULT_BYTES", 10)
+    for name in ("LARGE_RESULT_BYTES", "SENT_BYTES"):
+        monkeypatch.setattr(limits, name, 10)
     resume = ["0 done 1 50", "0 lost 1", "1 tick", "1 connected 2", "1 welcome 2 0 n1", "1 attached 2 1 100 resumed"]
     _, effects = run_script(*resume, "100 ping 2 0 1", "100 lost 2", "101 tick", "101 connected 3", "101 welcome 3 0 n")
     assert effects[-1].endswith("running [] finished [] gone [t1] all")

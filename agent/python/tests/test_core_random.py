@@ -96,7 +96,7 @@ class World:
                 self.give(ev.Connected(connection))
             case 1 if state == "connected":
                 self.open[connection] = "welcomed"
-                frame = wire.Welcome(1, "n", "k", 5.0, 100, 10, credit=draw.random() < 0.5)
+                frame = wire.Welcome(1, "n", "k", 5.0, 100, 10)
             case 2 | 3 if state == "attaching":
                 self.open[connection] = "attached"
                 self.epoch += 1

@@ -437,7 +437,7 @@ def test_old_connection_serves_calls_during_migration() -> None:
         await old.expect(wire.Result, tag=1)
         assert not (await new.welcome(epoch=2)).lists_all
         await old.send(wire.Superseded(2, same_instance=True))
-        await old.socket.wait_closed()
+        await old.read_to_end()
         await new.call(1, "echo", b"2", content_type=JSON, epoch=2)
         await new.expect(wire.Result, tag=1)
 

@@ -22,7 +22,7 @@ def test_emit_sends_event_from_any_thread() -> None:
     async def script(mock: Node) -> None:
         assert not device.emit("door"), "event should be dropped before the device connects"
         peer = await mock.peer()
-        await peer.welcome(events=True)
+        await peer.welcome()
         while not device.is_attached:
             await asyncio.sleep(0)
         assert device.emit("door", {"open": True})
@@ -41,7 +41,7 @@ def test_emit_returns_false_when_event_is_dropped(monkeypatch) -> None:
 
     async def script(mock: Node) -> None:
         peer = await mock.peer()
-        await peer.welcome(events=True)
+        await peer.welcome()
         while not device.is_attached:
             await asyncio.sleep(0)
         # Nothing is written until the event loop runs.
@@ -49,12 +49,6 @@ def test_emit_returns_false_when_event_is_dropped(monkeypatch) -> None:
         await peer.expect(wire.Event)
         while not device.emit("log", bytes(4_000)):
             await asyncio.sleep(0)
-        # An older node does not forward events.
-        peer.socket.transport.abort()
-        await (await mock.peer()).welcome(epoch=2)
-        while not device.is_attached:
-            await asyncio.sleep(0)
-        assert not device.emit("log")
 
     play(device, script)
 

@@ -80,7 +80,7 @@ def test_forked_child_cannot_use_parent_device() -> None:
 
     async def script(mock: Node) -> None:
         peer = await mock.peer()
-        await peer.welcome(events=True)
+        await peer.welcome()
         await peer.call(1, "forks")
         assert (await peer.expect(wire.Result, tag=1)).payload == b"7"
 
@@ -142,6 +142,7 @@ def test_handler_can_stop_device_and_device_can_restart() -> None:
         await peer.welcome()
         await peer.call(1, "quits")
         assert (await peer.expect(wire.Result, tag=1)).payload == b'"bye"'
+        await peer.read_to_end()
         await serving
 
     run(scenario)

@@ -143,7 +143,7 @@ def test_event_precedes_reply_of_its_handler() -> None:
 
     async def script(mock: Node) -> None:
         peer = await mock.peer()
-        await peer.welcome(events=True)
+        await peer.welcome()
         await peer.call(1, "emits")
         await peer.expect(wire.Result, tag=1)
         assert peer.frames == [wire.Event("door")]

@@ -378,17 +378,6 @@ def test_stopping_device_serves_streams_for_its_grace_period(grace) -> None:
         await peer.expect(wire.Detach)
 
 
-def test_older_node_gets_no_streams_frame() -> None:
-    @attached(device_with(lambda: (piece for piece in [b"a", b"b"]), capacity=2))
-    async def _(peer: Peer) -> None:
-        await open_stream(peer)
-        peer.socket.transport.abort()
-        peer = await peer.node.peer()
-        await peer.welcome(streams=False)
-        await peer.call(2, "work", metadata={KEY: f"open {ID[::-1]}"})
-        assert ((await result(peer, 2)).payload, peer.frames) == (b"ab", [])
-
-
 async def stop_during_stream(handler, how: str) -> None:
     """Opens a stream, stops its device, and returns as soon as `serve` has ended."""
     device = device_with(handler)

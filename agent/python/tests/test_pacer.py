@@ -20,6 +20,7 @@ class Link:
 
     def __init__(self, round_trip) -> None:
         self.pacer, self.queue, self.now = pacer.Pacer(), ResultQueue(), 0.0
+        self.queue.set_window(1 << 32)
         self.round_trip, self.ack_queue = round_trip, 0
 
     def reply(self, tag, size) -> None:
@@ -137,7 +138,9 @@ def test_device_sends_a_large_result_as_acknowledgements_arrive() -> None:
         def is_end(frame) -> bool:
             return isinstance(frame, wire.Chunk) and frame.last
 
-        await peer.welcome(acks=True, credit=False)
+        peer.acknowledges = False
+        await peer.welcome()
+        await peer.send(wire.Window(1 << 30), slot=0)
         await peer.call(1, "large")
         await peer.expect(wire.Result, tag=1)
         await peer.call(2, "small")

@@ -36,8 +36,6 @@ def test_frame_scheduler_matches_golden_script() -> None:
                 frames.push_large(name, None, bytes(int(size)))
             case ["large", name, size]:
                 frames.push_large(name, name, bytes(int(size)))
-            case ["flow", flow]:
-                frames.on_credit = flow == "credit"
             case ["window", size]:
                 frames.window = int(size)
             case ["credit", name, size]:
@@ -55,7 +53,7 @@ def test_frame_scheduler_matches_golden_script() -> None:
 
 def test_result_queue_matches_golden_script() -> None:
     queue = ResultQueue()
-    queue.agree(10, on_credit=False)
+    queue.set_chunk_bytes(10)
 
     def send_all() -> str:
         sent = []
@@ -84,8 +82,6 @@ def test_result_queue_matches_golden_script() -> None:
                 queue.push_result(int(slot), int(tag) or None, result)
             case ["ack-request"]:
                 queue.request_ack()
-            case ["on-credit"]:
-                queue.agree(10, on_credit=True)
             case ["window", size]:
                 queue.set_window(int(size))
             case ["credit", slot, tag, size]:
@@ -104,17 +100,18 @@ def test_result_queue_matches_golden_script() -> None:
     assert len(queue) == 0
 
 
-@pytest.mark.parametrize("credit", [None, 7])
-def test_large_result_is_chunked_without_loss(credit: int | None) -> None:
+@pytest.mark.parametrize(("window", "credit"), [(100, 0), (0, 7)])
+def test_large_result_is_chunked_without_loss(window: int, credit: int) -> None:
     queue, payload = ResultQueue(), bytes(range(95))
-    queue.agree(10, on_credit=credit is not None)
+    queue.set_chunk_bytes(10)
+    queue.set_window(window)
     queue.push_result(1, 5, wire.Result(tag=5, payload=payload, payload_bytes=95))
     got, done = b"", False
     while frame := queue.pop():
         assert not done
         part = frame.body.payload if isinstance(frame.body, wire.Result) else frame.body.data
         got, done = got + part, frame.call == 5
-        queue.add_credit(1, 5, credit or 0)
+        queue.add_credit(1, 5, credit)
     assert (got, done) == (payload, True)
 
 

@@ -31,8 +31,8 @@ impl Core {
         if connection.acks == Acks::Complete && self.calls.has_unacknowledged(id) {
             connection.acks = Acks::Idle;
         }
-        if matches!(connection.phase, Phase::Ending { .. })
-            || matches!(connection.acks, Acks::Unsupported | Acks::Complete)
+        if matches!(connection.phase, Phase::Dialling { .. } | Phase::Greeting { .. } | Phase::Ending { .. })
+            || connection.acks == Acks::Complete
         {
             return true;
         }
@@ -72,7 +72,7 @@ impl Core {
     pub(super) fn announce_stop(&self, id: ConnectionId, device: usize, out: &mut Vec<Effect>) {
         let Some(connection) = self.connections.get(&id) else { return };
         let is_open = !matches!(connection.phase, Phase::Ending { .. });
-        if is_open && connection.acks != Acks::Unsupported && connection.holds(device) {
+        if is_open && connection.holds(device) {
             out.push(Effect::send(id, slot_of(device), Frame::Stopping(wire::Stopping {})));
         }
     }

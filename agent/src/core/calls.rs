@@ -69,14 +69,11 @@ pub(crate) struct Admission<'a> {
     /// The highest epoch (session number) that the device has held.
     pub(crate) newest: u64,
     pub(crate) max_payload: u64,
-    pub(crate) flow: Flow,
     pub(crate) stopping: Option<&'static str>,
     /// The device's actions that are tunnels.
     pub(crate) tunnels: &'a [String],
     /// The number of tunnels in addition to the capacity, or 0 if tunnels use the capacity.
     pub(crate) tunnel_capacity: u32,
-    /// Whether the node supports streams.
-    pub(crate) takes_streams: bool,
 }
 
 #[derive(Debug)]
@@ -132,7 +129,6 @@ pub(crate) struct Calls {
     stream_requests: HashMap<usize, u32>,
     streams: Streams,
     pub(crate) replay_buffer: ReplayBuffer,
-    /// Has an entry for each connection whose node acknowledges results.
     unacknowledged: BTreeMap<ConnectionId, Unacknowledged>,
     ended_calls: EndedCalls,
     /// The device and token of each large result that was replayed since that device's last attach.
@@ -179,7 +175,7 @@ impl Calls {
         let whole = call.payload_bytes <= call.payload.len() as u64;
         call.max_payload = by.max_payload;
         if !call.metadata.is_empty() && call.action != stream::ACTION {
-            let may_stream = by.takes_streams && !call.idempotent && call.action != HEALTH_ACTION;
+            let may_stream = !call.idempotent && call.action != HEALTH_ACTION;
             let opening = call.metadata.remove(stream::KEY).filter(|_| may_stream);
             call.opening = opening.and_then(|text| text.parse().ok()).map(Box::new);
         }
@@ -211,11 +207,9 @@ impl Calls {
             self.table.insert(id, entry);
             return self.start(id, call, idempotent, deadline, now, out);
         }
-        if by.flow == Flow::OnCredit {
-            let missing = call.payload_bytes - call.payload.len() as u64;
-            // Cannot fail: only senders that ignore credit are refused.
-            let _ = self.receive_credit.begin(id, missing, by.flow);
-        }
+        let missing = call.payload_bytes - call.payload.len() as u64;
+        // Cannot fail: only senders that ignore credit are refused.
+        let _ = self.receive_credit.begin(id, missing, Flow::OnCredit);
         entry.stage = Stage::Receiving(Box::new(PartialCall::new(call, deadline)));
         self.table.insert(id, entry);
     }
@@ -365,7 +359,7 @@ impl Calls {
     /// Releases a call's permit once the transport has taken its result.
     pub(crate) fn written(&mut self, id: CallId, now: Duration) {
         if let Some((route, device, result)) = self.end_reply(id, now) {
-            self.keep_sent(route.connection, device, result, now);
+            self.keep_sent(route.connection, device, result);
         }
     }
 
@@ -471,9 +465,7 @@ fn check_tunnel(
             (RefusedReason::TooLarge, "is a tunnel, whose opening call takes no payload")
         }
         (true, true) | (false, false) => return Ok(()),
-        (true, false) => {
-            (RefusedReason::ActionUnknown, "is a tunnel: use `rollcall forward`, with nodes that support it")
-        }
+        (true, false) => (RefusedReason::ActionUnknown, "is a tunnel: use `rollcall forward`"),
         (false, true) => (RefusedReason::ActionUnknown, NOT_A_TUNNEL),
     };
     Err((reason, format!("action {:?} {problem}", call.action)))

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use rollcall_proto::device as wire;
-use rollcall_session::Flow;
 
 use super::calls::duration;
 use crate::limits;
@@ -39,8 +38,6 @@ pub(crate) enum Replays {
 /// The state of a connection's exchange of `AckRequest` and `Ack`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Acks {
-    /// The node is too old, or has not sent `Welcome` yet.
-    Unsupported,
     Idle,
     Requested,
     /// The pending request follows everything that the connection has to deliver.
@@ -78,11 +75,6 @@ pub(crate) struct Connection {
     pub(crate) heartbeat: Duration,
     pub(crate) last_received: Duration,
     pub(crate) max_payload: u64,
-    pub(crate) flow: Flow,
-    /// Whether the node supports events.
-    pub(crate) takes_events: bool,
-    /// Whether the node supports streams.
-    pub(crate) takes_streams: bool,
     pub(crate) acks: Acks,
     /// Indexed by device.
     pub(crate) slots: Vec<Slot>,
@@ -101,10 +93,7 @@ impl Connection {
             heartbeat: limits::HEARTBEAT_INTERVAL,
             last_received: now,
             max_payload: limits::PAYLOAD_BYTES,
-            flow: Flow::Free,
-            takes_events: false,
-            takes_streams: false,
-            acks: Acks::Unsupported,
+            acks: Acks::Idle,
             slots: vec![Slot::Free; devices],
             max_slots: devices,
         }
@@ -122,14 +111,6 @@ impl Connection {
         }
         if welcome.max_payload_bytes > 0 {
             self.max_payload = welcome.max_payload_bytes;
-        }
-        if welcome.credit {
-            self.flow = Flow::OnCredit;
-        }
-        self.takes_events = welcome.events;
-        self.takes_streams = welcome.streams;
-        if welcome.acks {
-            self.acks = Acks::Idle;
         }
         if welcome.max_slots > 0 {
             self.max_slots = welcome.max_slots as usize;
@@ -175,9 +156,7 @@ impl Connection {
             }
             Phase::Greeting { until } => Some((until, "timed out waiting for the node's Welcome frame")),
             // The node has confirmed the move, and will acknowledge the last result.
-            Phase::Retiring { .. } if self.acks != Acks::Unsupported && !self.in_use() => {
-                Some((silent, SILENT))
-            }
+            Phase::Retiring { .. } if !self.in_use() => Some((silent, SILENT)),
             Phase::Retiring { until } => {
                 [(until, "its devices have moved"), (silent, SILENT)].into_iter().min()
             }

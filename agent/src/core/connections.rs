@@ -119,10 +119,13 @@ impl Core {
     pub(super) fn leave(&mut self, id: ConnectionId, now: Duration, out: &mut Vec<Effect>) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let replaceable = self.primary == Some(id) || connection.phase != Phase::Open;
-        if !replaceable || !(connection.in_use() || self.calls.owed_on(id)) {
-            return self.end(id, now, out);
-        }
-        if connection.phase == Phase::Open {
+        if !replaceable {
+            self.end(id, now, out);
+        } else if !connection.in_use() && !self.calls.owed_on(id) {
+            // Results may still be in transit, so `end_idle` closes it after their acknowledgement.
+            connection.phase = Phase::Retiring { until: now + limits::RETIRE_GRACE };
+            self.forget_role(id);
+        } else if connection.phase == Phase::Open {
             connection.phase = Phase::Leaving;
         }
     }
@@ -174,7 +177,7 @@ impl Core {
             }
         }
         let had_role = self.forget_role(id);
-        (0..self.sessions.len()).for_each(|device| self.resend_unsent(device, at.now, out));
+        (0..self.sessions.len()).for_each(|device| self.resend_unsent(device, out));
         if !had_role || self.dial_due().is_none() {
             return;
         }
@@ -207,9 +210,9 @@ impl Core {
 
     /// Sends the results that a lost connection or slot has left, if `device` is already attached
     /// elsewhere.
-    pub(super) fn resend_unsent(&mut self, device: usize, now: Duration, out: &mut Vec<Effect>) {
+    pub(super) fn resend_unsent(&mut self, device: usize, out: &mut Vec<Effect>) {
         if let Some(id) = self.primary {
-            self.resend(id, device, Replay::Unsent, now, out);
+            self.resend(id, device, Replay::Unsent, out);
         }
     }
 
@@ -219,11 +222,10 @@ impl Core {
         id: ConnectionId,
         device: usize,
         which: Replay<'_>,
-        now: Duration,
         out: &mut Vec<Effect>,
     ) {
         if self.connections.get(&id).is_some_and(|connection| connection.takes_replays(device)) {
-            for result in self.calls.replay(device, id, which, now) {
+            for result in self.calls.replay(device, id, which) {
                 out.push(Effect::Reply(id, slot_of(device), None, result));
             }
         }

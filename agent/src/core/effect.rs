@@ -19,8 +19,6 @@ pub(crate) enum Effect {
     Dial(ConnectionId, String),
     /// Set the maximum chunk size for results on the connection.
     ChunkBytes(ConnectionId, usize),
-    /// Enable credit-based flow control for results on the connection.
-    WaitForCredit(ConnectionId),
     /// Set how many bytes of results the connection may send without credit.
     Window(ConnectionId, u32),
     /// Add send credit for a result: connection, slot, tag and bytes.

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use rollcall_proto::device::{self as wire, CloseCode, attach_request, attach_response::Frame};
-use rollcall_session::{Flow, Reconnect, advised};
+use rollcall_session::{Reconnect, advised};
 
 use super::{
     Core, StepContext, backoff,
     calls::{Admission, Route, duration},
-    connection::{Acks, Connection, Phase, Replays, Slot},
+    connection::{Connection, Phase, Replays, Slot},
     device_of,
     effect::{ConnectionEvent, Effect},
     incoming_call::IncomingCall,
@@ -80,7 +80,7 @@ impl Core {
             }
             (Frame::Ack(_), _) => self.acknowledged(id, at.now),
             (Frame::Resend(resend), Some(device)) => {
-                self.resend(id, device, Replay::Requested(&resend.tokens), at.now, out);
+                self.resend(id, device, Replay::Requested(&resend.tokens), out);
                 self.report_missing(id, device, &resend, out);
             }
             (Frame::Welcome(welcome), _) => self.welcome(id, &welcome, at.now, out),
@@ -167,18 +167,15 @@ impl Core {
         let Some(device) = self.device_on(slot) else { return };
         let session = &self.sessions[device];
         let Some(connection) = self.connections.get(&id) else { return };
-        let (max_payload, flow) = (connection.max_payload, connection.flow);
         let stopping = self.refusal_while_stopping();
         let by = Admission {
             device,
             profile: &session.profile,
             newest: session.newest,
-            max_payload,
-            flow,
+            max_payload: connection.max_payload,
             stopping,
             tunnels: &session.tunnels,
             tunnel_capacity: session.tunnel_capacity,
-            takes_streams: connection.takes_streams,
         };
         let route = Route { connection: id, slot, tag: call.tag };
         self.calls.call(route, call, &by, now, out);
@@ -190,11 +187,7 @@ impl Core {
             return;
         }
         connection.welcome(welcome);
-        if welcome.acks {
-            self.calls.expect_acks(id);
-        }
         self.refusals = 0;
-        self.node_has_acks = welcome.acks;
         let window = welcome.resume_window.map_or(limits::RESUME_WINDOW, duration);
         self.calls.remember_for(connection.heartbeat, window);
         let chunk_bytes = match welcome.chunk_bytes as usize {
@@ -202,10 +195,7 @@ impl Core {
             bytes => bytes.min(limits::FRAME_BYTES / 2),
         };
         out.push(Effect::ChunkBytes(id, chunk_bytes));
-        let (max_slots, flow) = (connection.max_slots, connection.flow);
-        if flow == Flow::OnCredit {
-            out.push(Effect::WaitForCredit(id));
-        }
+        let max_slots = connection.max_slots;
         self.servers.learn(&welcome.device_addrs);
         for device in max_slots..self.sessions.len() {
             let message = format!("the node accepts at most {max_slots} devices per connection");
@@ -240,8 +230,6 @@ impl Core {
         };
         connection.slots[device] = Slot::Attached { since: at.now, replays };
         let state = AgentState::Attached { node: connection.node.clone(), epoch: attached.epoch };
-        // A node that sends acknowledgements asks for the acknowledged results that it needs.
-        let which = if connection.acks == Acks::Unsupported { Replay::All } else { Replay::Unacknowledged };
         self.servers.good(&connection.server);
         self.sessions[device].attached(attached);
         out.push(Effect::State(device, state));
@@ -251,9 +239,10 @@ impl Core {
         if self.calls.stream_count(device) > 0 || self.sessions[device].tunnel_capacity > 0 {
             self.report_streams(device, out);
         }
-        // Replay results of previous sessions only if the node will forward them.
+        // Replay results of previous sessions only if the node will forward them. It asks for the
+        // acknowledged results that it needs.
         let results = match replays {
-            Replays::Wanted => self.calls.replay(device, id, which, at.now),
+            Replays::Wanted => self.calls.replay(device, id, Replay::Unsent),
             Replays::Unwanted => Vec::new(),
         };
         let away = self.sessions[device].lost_at.take().map(|lost| at.now.saturating_sub(lost));
@@ -283,10 +272,7 @@ impl Core {
             tunnel_capacity: self.sessions[device].tunnel_capacity,
         };
         for (id, connection) in &self.connections {
-            if connection.takes_streams
-                && connection.holds(device)
-                && !matches!(connection.phase, Phase::Ending { .. })
-            {
+            if connection.holds(device) && !matches!(connection.phase, Phase::Ending { .. }) {
                 out.push(Effect::send(*id, slot_of(device), attach_request::Frame::Streams(streams)));
             }
         }
@@ -325,7 +311,7 @@ impl Core {
             if let Some(connection) = self.connections.get_mut(&id) {
                 connection.slots[device] = Slot::Superseded;
             }
-            return self.resend_unsent(device, at.now, out);
+            return self.resend_unsent(device, out);
         }
         let reconnect = Reconnect::from(refusal.code);
         let session = &mut self.sessions[device];

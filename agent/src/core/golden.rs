@@ -7,7 +7,7 @@
 //! - `same` is an idempotent call. Its arguments are the connection, slot, tag, epoch, request id
 //!   and payload.
 //! - A trailing `reports` on `call` or `same` sets `report_start`.
-//! - `welcome-acks` is a `welcome` from a node that supports `AckRequest` and `Stopping`.
+//! - `welcome` takes the connection, slot and node name, and optionally the payload limit.
 //! - `event` prints the connection and slot on which a device's event would be sent.
 
 use std::{fmt::Write as _, time::Duration};
@@ -81,15 +81,12 @@ fn input(line: &str) -> Input {
             tokens: vec![word().expect("missing token").to_owned().into()],
             epoch: 100,
         }),
-        "welcome" | "welcome-acks" => Frame::Welcome(wire::Welcome {
-            acks: command == "welcome-acks",
+        "welcome" => Frame::Welcome(wire::Welcome {
             node: word().expect("missing node name").into(),
             cluster_id: "k".into(),
             heartbeat_interval: wait(Some("5")),
             chunk_bytes: 10,
             max_slots: 3,
-            credit: word() == Some("credit"),
-            events: word() == Some("events"),
             max_payload_bytes: word().map_or(100, |bytes| number(Some(bytes))),
             ..wire::Welcome::default()
         }),
@@ -232,7 +229,6 @@ fn effect(effect: Effect) -> String {
     match effect {
         Effect::Dial(connection, server) => format!("dial {} {server}", connection.0),
         Effect::ChunkBytes(connection, bytes) => format!("chunks {} of {bytes}", connection.0),
-        Effect::WaitForCredit(connection) => format!("on credit {}", connection.0),
         Effect::Window(connection, bytes) => format!("window {} {bytes}", connection.0),
         Effect::CancelResult(connection, slot, tag) => {
             format!("cancel result {}/{slot} tag {tag}", connection.0)
@@ -333,14 +329,17 @@ fn reconnect(at: u64, next: u64) -> String {
 
 /// Returns script lines that start to upload a result of the given size.
 fn upload(bytes: u64) -> String {
-    let attach = format!("0 tick\n0.1 connected 1\n0.2 welcome 1 0 n1 - - {bytes}\n0.3 attached 1 1 100\n");
+    let attach = format!("0 tick\n0.1 connected 1\n0.2 welcome 1 0 n1 {bytes}\n0.3 attached 1 1 100\n");
     format!("{attach}1 call 1 1 1 100 work 300\n1.5 done 1 {bytes}\n")
 }
 
 #[test]
 fn executed_call_is_listed_once_however_long_its_result_was_uploading() {
     let too_large_to_replay = upload(crate::limits::REPLAY_BYTES + 1);
-    let replayed = [upload(100_000), reconnect(2, 2), "2.5 attached 2 1 100 replay\n".to_owned()].concat();
+    // This result is replayed, but is too large to be kept until its acknowledgement.
+    let replayed =
+        [upload(crate::limits::SENT_BYTES + 1), reconnect(2, 2), "2.5 attached 2 1 100 replay\n".to_owned()]
+            .concat();
     for script in [
         [too_large_to_replay.clone(), reconnect(3, 2)].concat(),
         [too_large_to_replay, pings(1, 2..100), reconnect(100, 2)].concat(),

@@ -95,8 +95,6 @@ pub(crate) struct Core {
     failures: u32,
     /// Consecutive connections refused because of their credentials.
     refusals: u32,
-    /// Whether the latest `Welcome` came from a node that honours `Attach.stopping`.
-    node_has_acks: bool,
     calls: Calls,
     stopping: Option<Stopping>,
     /// The cached result of [`Self::next_step`], which scans every device. Cleared when sessions or
@@ -132,7 +130,6 @@ impl Core {
             dial_duration: Duration::ZERO,
             failures: 0,
             refusals: 0,
-            node_has_acks: false,
             calls: Calls::default(),
             stopping: None,
             planned: None,
@@ -233,7 +230,6 @@ impl Core {
                 None => true,
                 Some(Stopping::Handlers { .. }) => {
                     session.may_return
-                        && self.node_has_acks
                         && (self.calls.is_busy(device) || self.calls.replay_buffer.has_unsent(device))
                 }
                 Some(Stopping::Detaching | Stopping::Done) => false,
@@ -352,13 +348,12 @@ impl Core {
     }
 
     /// Returns the connection and slot for a device's events. This is the newest connection that
-    /// holds the device, provided that its node supports events.
+    /// holds the device.
     pub(crate) fn event_route(&self, device: usize) -> Option<(ConnectionId, u32)> {
         let holds = |(_, connection): &(&ConnectionId, &Connection)| {
             !matches!(connection.phase, Phase::Ending { .. }) && connection.holds(device)
         };
-        let (id, connection) = self.connections.iter().rev().find(holds)?;
-        connection.takes_events.then(|| (*id, slot_of(device)))
+        self.connections.iter().rev().find(holds).map(|(id, _)| (*id, slot_of(device)))
     }
 
     /// Returns whether `device` is attached on any connection.

@@ -94,11 +94,9 @@ impl World {
                 self.connections.retain(|connection| *connection != gone);
                 Some(Input::Lost(gone, Fault::transient("gone")))
             }
-            Step::Welcome(which) => frame(
-                which,
-                0,
-                Frame::Welcome(wire::Welcome { chunk_bytes: 10, acks: which % 4 < 2, ..Default::default() }),
-            ),
+            Step::Welcome(which) => {
+                frame(which, 0, Frame::Welcome(wire::Welcome { chunk_bytes: 10, ..Default::default() }))
+            }
             Step::Ack(which) => frame(which, 0, Frame::Ack(wire::Ack::default())),
             Step::Attached(which, slot, resumed) => {
                 self.epoch += 1;
@@ -206,7 +204,6 @@ impl World {
             Effect::ChunkBytes(..)
             | Effect::Renew(..)
             | Effect::RequestAck(_)
-            | Effect::WaitForCredit(_)
             | Effect::Window(..)
             | Effect::Credit(..)
             | Effect::CancelResult(..)

@@ -1,7 +1,7 @@
 //! Results retained for replay after a reconnect, bounded by count, size and age.
 //!
-//! The buffer also holds recently sent results, under tighter limits, because their connection may
-//! already have been dead when they were written, or their node may fail before it forwards them.
+//! The buffer also holds acknowledged results, under tighter limits, because their node may fail
+//! before it forwards them.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -22,14 +22,12 @@ struct Entry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Progress {
     Unsent,
-    /// Sent to a node that does not acknowledge results.
-    Sent,
     Acknowledged,
 }
 
 impl Entry {
     fn is_sent(&self) -> bool {
-        self.progress != Progress::Unsent
+        self.progress == Progress::Acknowledged
     }
 
     fn bytes(&self) -> u64 {
@@ -40,8 +38,6 @@ impl Entry {
 /// Which of a device's results to replay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Replay<'a> {
-    All,
-    Unacknowledged,
     /// Those with one of these tokens.
     Requested(&'a [Bytes]),
     /// Those that have not been sent, or whose connection was lost before their acknowledgement.
@@ -65,18 +61,9 @@ impl ReplayBuffer {
         self.push(Entry { device, until: now + limits::REPLAY_FOR, progress: Progress::Unsent, result });
     }
 
-    /// Stores a sent result until `until`, in case its connection was already dead.
-    pub(crate) fn sent(&mut self, device: usize, result: CallResult, until: Duration) {
-        self.push_sent(Entry { device, until, progress: Progress::Sent, result });
-    }
-
     /// Stores an acknowledged result until `until`, in case another node asks for it.
     pub(crate) fn acknowledged(&mut self, device: usize, result: CallResult, until: Duration) {
-        self.push_sent(Entry { device, until, progress: Progress::Acknowledged, result });
-    }
-
-    fn push_sent(&mut self, entry: Entry) {
-        self.push(entry);
+        self.push(Entry { device, until, progress: Progress::Acknowledged, result });
         while (self.sent > limits::SENT_RESULTS || self.sent_bytes > limits::SENT_BYTES)
             && let Some(oldest) = self.entries.iter().position(Entry::is_sent)
         {
@@ -111,8 +98,6 @@ impl ReplayBuffer {
         let is_chosen = |entry: &Entry| {
             entry.device == device
                 && match which {
-                    Replay::All => true,
-                    Replay::Unacknowledged => entry.progress != Progress::Acknowledged,
                     Replay::Requested(tokens) => {
                         tokens.iter().any(|token| token[..] == entry.result.token[..])
                     }
@@ -172,10 +157,10 @@ mod tests {
     fn result_is_replayed_to_its_device_until_expiry() {
         let mut kept = ReplayBuffer::default();
         kept.unsent(0, result(1, 3), Duration::ZERO);
-        kept.sent(1, result(2, 3), Duration::from_secs(15));
+        kept.acknowledged(1, result(2, 3), Duration::from_secs(15));
         assert_eq!(kept.tokens(0).count(), 1);
-        let replayed = kept.take(0, Replay::All);
-        kept.sent(0, replayed[0].clone(), Duration::from_secs(16));
+        let replayed = kept.take(0, Replay::Unsent);
+        kept.acknowledged(0, replayed[0].clone(), Duration::from_secs(16));
         assert_eq!(replayed.iter().map(|result| result.tag).collect::<Vec<_>>(), [0]);
         kept.expire(Duration::from_secs(15));
         assert_eq!((kept.tokens(0).count(), kept.tokens(1).count()), (1, 0));
@@ -197,7 +182,7 @@ mod tests {
             let mut kept = ReplayBuffer::default();
             for (token, (sent, bytes)) in steps.into_iter().enumerate() {
                 let (result, now) = (result(token as u64, bytes), Duration::from_millis(token as u64));
-                if sent { kept.sent(0, result, now) } else { kept.unsent(0, result, now) }
+                if sent { kept.acknowledged(0, result, now) } else { kept.unsent(0, result, now) }
                 prop_assert!(kept.sent <= limits::SENT_RESULTS && kept.entries.len() <= limits::REPLAY_RESULTS);
                 prop_assert!(kept.bytes <= limits::REPLAY_BYTES && kept.sent_bytes <= limits::SENT_BYTES);
                 let sent = kept.entries.iter().filter(|entry| entry.is_sent());

@@ -83,7 +83,9 @@ mod tests {
     impl Sender {
         fn new() -> Self {
             let now = Instant::now();
-            Self { pacer: ResultPacer::new(now), queue: ResultQueue::default(), now }
+            let mut queue = ResultQueue::default();
+            queue.set_window(u32::MAX);
+            Self { pacer: ResultPacer::new(now), queue, now }
         }
 
         /// Queues a result, and returns the payload bytes that can be sent now.

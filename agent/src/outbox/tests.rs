@@ -10,7 +10,8 @@ use tokio::sync::Semaphore;
 use super::*;
 use crate::core::{ResultEncoder, Token};
 
-/// Returns all frames that are available now, and whether the stream has ended.
+/// Returns all frames that are available now, and whether the stream has ended. The pacer's probes
+/// are acknowledged instead.
 fn take_all(outbox: &Arc<Outbox>) -> (Vec<AttachRequest>, bool) {
     let (mut body, mut reader) = (OutboxBody(Arc::clone(outbox)), MessageReader::new(usize::MAX));
     let mut frames = Vec::new();
@@ -24,14 +25,21 @@ fn take_all(outbox: &Arc<Outbox>) -> (Vec<AttachRequest>, bool) {
             Poll::Pending => return (frames, false),
         }
         while let Some(message) = reader.next_message().expect("gRPC framing should be valid") {
-            frames.push(AttachRequest::decode(message).expect("failed to decode the frame"));
+            match AttachRequest::decode(message).expect("failed to decode the frame") {
+                AttachRequest { frame: Some(Sent::AckRequest(_)), .. } => {
+                    assert!(outbox.observe(&attach_response::Frame::Ack(wire::Ack::default())));
+                }
+                frame => frames.push(frame),
+            }
         }
     }
 }
 
 fn outbox() -> (Arc<Outbox>, mpsc::UnboundedReceiver<CallId>) {
     let (written, reports) = mpsc::unbounded_channel();
-    (Arc::new(Outbox::new(written)), reports)
+    let outbox = Outbox::new(written);
+    outbox.set_window(u32::MAX);
+    (Arc::new(outbox), reports)
 }
 
 fn result(tag: u64, bytes: usize) -> CallResult {
@@ -53,8 +61,11 @@ fn name(frame: &AttachRequest) -> String {
     }
 }
 
+/// Names the available frames. Consecutive chunks are named once, because the pacer chooses their size.
 fn names(outbox: &Arc<Outbox>) -> String {
-    take_all(outbox).0.iter().map(name).collect::<Vec<_>>().join(" ")
+    let mut names: Vec<_> = take_all(outbox).0.iter().map(name).collect();
+    names.dedup_by(|name, previous| name == previous && name.starts_with('c'));
+    names.join(" ")
 }
 
 #[test]
@@ -70,7 +81,7 @@ fn small_results_count_as_written_and_large_ones_after_last_chunk() {
     // This result is queued, and sent after the large one or between its chunks.
     assert_eq!(push(4, 100), None);
     assert!(reports.try_recv().is_err());
-    assert_eq!(names(&outbox), "r1 p2 r4 r3 c3 c3 c3");
+    assert_eq!(names(&outbox), "r1 p2 r4 r3 c3");
     assert_eq!([reports.try_recv(), reports.try_recv()], [Ok(CallId(4)), Ok(CallId(3))]);
     assert_eq!(push(5, 100), Some(CallId(5)), "small result should count as written once the queue is empty");
 }

@@ -23,7 +23,7 @@ use crate::{
         Input, StepContext,
     },
     device::Device,
-    event::{Emitted, Emitter, HeldEvents, Intake},
+    event::{Emitted, Emitter, HeldEvents},
     handlers::Health,
     outbox::{Full, Outbox},
     report::{report, returned},
@@ -200,7 +200,6 @@ impl Worker {
             Effect::ChunkBytes(connection, bytes) => {
                 self.with_outbox(connection, |outbox| outbox.set_chunk_bytes(bytes));
             }
-            Effect::WaitForCredit(connection) => self.with_outbox(connection, Outbox::wait_for_credit),
             Effect::Window(connection, bytes) => {
                 self.with_outbox(connection, |outbox| outbox.set_window(bytes))
             }
@@ -332,11 +331,7 @@ impl Worker {
             }
         }
         if let Some(emitter) = self.emitters.get(device) {
-            emitter.set_intake(match self.core.event_route(device) {
-                _ if !state.is_attached() => Intake::NotConnected,
-                None => Intake::NodeTooOld,
-                Some(_) => Intake::Open,
-            });
+            emitter.set_connected(state.is_attached());
         }
         if let Some(owner) = self.devices.get(device) {
             report(&owner.namespace, &owner.id, &state);
@@ -361,7 +356,6 @@ fn wakes_a_task(effect: &Effect) -> bool {
         | Effect::State(..)
         | Effect::ConnectionEvent(..) => true,
         Effect::ChunkBytes(..)
-        | Effect::WaitForCredit(_)
         | Effect::Window(..)
         | Effect::Credit(..)
         | Effect::CancelResult(..)

@@ -109,7 +109,7 @@ impl Node {
     }
 
     /// Accepts the next connection and completes the handshake with `welcome`, overriding its
-    /// protocol version, node name, cluster ID and chunk size.
+    /// protocol version, node name, cluster ID, chunk size and flags.
     pub(crate) async fn welcome_with(&mut self, welcome: wire::Welcome) -> Connection {
         let mut connection = self.connection().await;
         let (_, frame) = connection.next().await;
@@ -120,6 +120,10 @@ impl Node {
             node: connection.name.clone(),
             cluster_id: "k".into(),
             chunk_bytes: CHUNK_BYTES,
+            credit: true,
+            events: true,
+            streams: true,
+            acks: true,
             ..welcome
         };
         connection.send(0, Frame::Welcome(welcome)).await;
@@ -127,9 +131,10 @@ impl Node {
     }
 
     /// Accepts the next connection, completes the handshake, and attaches the device on slot 1 with
-    /// `epoch`.
+    /// `epoch`. The window is so large that results need no credit.
     pub(crate) async fn attach(&mut self, epoch: u64) -> (Connection, wire::Attach) {
         let mut connection = self.welcome().await;
+        connection.send(0, Frame::Window(wire::Window { bytes: u32::MAX })).await;
         let attach = connection.attach(1, epoch).await;
         (connection, attach)
     }
@@ -148,10 +153,27 @@ impl Connection {
         self.try_next().await.expect("stream ended before the next frame")
     }
 
-    /// Returns the slot and body of the next frame, or `None` if the stream has ended.
+    /// Returns the slot and body of the next frame, or `None` if the stream has ended. An `AckRequest`
+    /// is acknowledged instead.
     pub(crate) async fn try_next(&mut self) -> Option<(u32, attach_request::Frame)> {
-        let frame = within("waiting for a frame", self.frames.message()).await.ok().flatten()?;
-        Some((frame.slot, frame.frame.expect("frame should have a body")))
+        loop {
+            let frame = within("waiting for a frame", self.frames.message()).await.ok().flatten()?;
+            match frame.frame.expect("frame should have a body") {
+                attach_request::Frame::AckRequest(_) => self.send(0, Frame::Ack(wire::Ack::default())).await,
+                body => return Some((frame.slot, body)),
+            }
+        }
+    }
+
+    /// Expects the frames with which the idle device on slot 1 stops, and closes the connection.
+    pub(crate) async fn expect_stop(mut self) {
+        assert!(matches!(self.next().await, (1, attach_request::Frame::Stopping(_))));
+        assert!(matches!(self.next().await, (1, attach_request::Frame::Detach(_))));
+    }
+
+    /// Reads until the agent has ended its stream, and closes the connection.
+    pub(crate) async fn read_to_end(mut self) {
+        while self.try_next().await.is_some() {}
     }
 
     /// Expects an `Attach` on `slot` and accepts it with `epoch`.
@@ -196,11 +218,14 @@ impl Connection {
         }
     }
 
-    /// Returns the next result, with its chunks reassembled.
+    /// Returns the next result, with its chunks reassembled. Skips the `Credit` for a large call.
     pub(crate) async fn result(&mut self) -> wire::Result {
-        let (slot, mut result) = match self.next().await {
-            (slot, attach_request::Frame::Result(result)) => (slot, *result),
-            other => panic!("expected Result, got {other:?}"),
+        let (slot, mut result) = loop {
+            match self.next().await {
+                (slot, attach_request::Frame::Result(result)) => break (slot, *result),
+                (_, attach_request::Frame::Credit(_)) => {}
+                other => panic!("expected Result, got {other:?}"),
+            }
         };
         let mut payload = result.payload.to_vec();
         assert!(payload.len() <= CHUNK_BYTES as usize);

@@ -32,8 +32,10 @@ pub struct ResultQueue<C> {
 
 impl<C> Default for ResultQueue<C> {
     fn default() -> Self {
+        let mut frames = FrameScheduler::new(CHUNK_BYTES);
+        frames.set_flow(Flow::OnCredit);
         Self {
-            frames: FrameScheduler::new(CHUNK_BYTES),
+            frames,
             calls: HashMap::new(),
             replays: VecDeque::new(),
             replaying: None,
@@ -46,11 +48,6 @@ impl<C> ResultQueue<C> {
     /// Sets the chunk size from the node's `Welcome`, before any result is sent.
     pub fn set_chunk_bytes(&mut self, bytes: usize) {
         self.frames.set_chunk_bytes(bytes);
-    }
-
-    /// Enables flow control, once both sides have agreed on it.
-    pub fn wait_for_credit(&mut self) {
-        self.frames.set_flow(Flow::OnCredit);
     }
 
     /// Applies a `Window` frame from the node.

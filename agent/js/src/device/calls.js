@@ -149,7 +149,7 @@ export class Calls {
     if (!this.#acquireCapacity(pending)) return;
     pending.arriving = { call, assembly: new Assembly(payload, payloadBytes) };
     this.#track(pending);
-    if (connection.onCredit) this.#credit.begin(pending, payloadBytes - payload.length);
+    this.#credit.begin(pending, payloadBytes - payload.length);
   }
 
   /**
@@ -203,7 +203,7 @@ export class Calls {
    * @param {Connection} connection
    */
   lost(connection) {
-    const results = connection.acks?.removeAll() ?? [];
+    const results = connection.acks.removeAll();
     for (const pending of [...connection.calls.values()]) {
       if (pending.result && pending.run) results.push(pending.result);
       if (pending.result || pending.arriving) this.#release(pending);
@@ -226,7 +226,7 @@ export class Calls {
    * @param {Connection} connection
    */
   acknowledged(connection) {
-    for (const result of connection.acks?.acknowledge() ?? []) {
+    for (const result of connection.acks.acknowledge()) {
       this.#ended.add(result.token ?? EMPTY, now(), this.awaitedFor, result);
       this.#acknowledged.add(result);
     }
@@ -239,7 +239,7 @@ export class Calls {
    */
   lists(older = []) {
     const running = [...this.#calls].filter((call) => !call.arriving && call.token.length).map((call) => call.token);
-    const inTransit = older.flatMap(({ acks }) => acks?.results ?? []).map(({ token = EMPTY }) => token);
+    const inTransit = older.flatMap(({ acks }) => acks.results).map(({ token = EMPTY }) => token);
     return { running, ...this.#ended.lists(now(), inTransit) };
   }
 
@@ -255,9 +255,8 @@ export class Calls {
 
   /** Replays the buffered results on a new connection. @param {Connection} connection */
   replay(connection) {
-    // A node that sends acknowledgements asks for the acknowledged results that it needs.
-    if (connection.acks) for (const result of this.#ended.takeResults((kept) => !this.#acknowledged.has(kept))) this.#resend(connection, result);
-    else for (const result of this.#ended.results(now() + this.awaitedFor)) this.#reply(connection, result);
+    // The node asks for the acknowledged results that it needs.
+    for (const result of this.#ended.takeResults((kept) => !this.#acknowledged.has(kept))) this.#resend(connection, result);
   }
 
   /**
@@ -281,18 +280,18 @@ export class Calls {
   }
 
   /**
-   * Keeps a result until its acknowledgement, or for a limited time if none is to be expected. Sent
+   * Keeps a result until its acknowledgement, or for a limited time if there is no connection. Sent
    * results are kept because a dead connection accepts frames without an error.
    * @param {Connection | undefined} connection
    * @param {import('./result_queue.js').WholeResult} result
    * @param {boolean} ownsPayload no queue or cache refers to the result's payload
    */
   #keep(connection, result, ownsPayload) {
-    const acks = connection?.acks;
-    acks?.add(result, ownsPayload);
+    connection?.acks.add(result, ownsPayload);
     // Keep the record while the caller may be waiting, because a node treats a call that `Attach`
     // does not list as never started.
-    this.#ended.add(result.token ?? EMPTY, now(), Math.max(this.awaitedFor, KEPT_FOR), acks ? undefined : result, ownsPayload);
+    if (connection) this.#ended.add(result.token ?? EMPTY, now(), this.awaitedFor);
+    else this.#ended.add(result.token ?? EMPTY, now(), Math.max(this.awaitedFor, KEPT_FOR), result, ownsPayload);
   }
 
   /**
@@ -433,7 +432,6 @@ export class Calls {
   #streamWriter(run, call, pending, maxPayload) {
     const id = parseOpen(call.metadata[STREAM_KEY]);
     delete call.metadata[STREAM_KEY];
-    if (!pending.connection?.takesStreams) return undefined;
     // The result of an idempotent call or a command is cached, so it must be complete.
     if (!id || call.idempotent || call.reportStart) return undefined;
     return (bytes, contentType) => {

@@ -9,7 +9,7 @@ import { describe } from '../errors.js';
 import {
   ALIVE_INTERVAL, ATTACH_TIMEOUT, CHUNK_BYTES, CLOSE_TIMEOUT, DURATION_MAX, EVENT_AHEAD_BYTES, HEARTBEAT_INTERVAL, HEARTBEAT_RECHECK,
   MESSAGE_BYTES, PAYLOAD_BYTES, FAST_HANDLER, QUEUED_FRAMES, RESUME_WINDOW, RETIRE_GRACE, SEND_AGAIN, SEND_AHEAD_BYTES, SILENT_INTERVALS,
-  SLOW_FLUSH_BYTES, WELCOME_TIMEOUT, WINDOW_BYTES,
+  WELCOME_TIMEOUT, WINDOW_BYTES,
 } from '../limits.js';
 import { subprotocols } from '../token.js';
 import { VERSION } from '../version.js';
@@ -50,12 +50,7 @@ export class Connection {
   queue = new ResultQueue();
   node = '';
   maxPayload = PAYLOAD_BYTES;
-  onCredit = false;
-  takesEvents = false;
-  /** True if the node accepts `Streams` frames. An older node ends the session on receiving one. */
-  takesStreams = false;
-  /** Unset if the node is too old to send acknowledgements. @type {Acks | undefined} */
-  acks;
+  acks = new Acks(() => this.#requestAck());
   heartbeat = HEARTBEAT_INTERVAL;
   resumeWindow = RESUME_WINDOW;
   /** How long the socket took to open. */
@@ -75,8 +70,8 @@ export class Connection {
   #owner;
   /** @type {Socket | undefined} */
   #socket;
-  /** Set together with `acks`. @type {Pacer | undefined} */
-  #pacer;
+  #pacer = new Pacer(() => performance.now());
+  #isWelcomed = false;
   #lastReceivedAt = 0;
   /** When the latest unsolicited `Pong` was sent. */
   #livenessSentAt = -Infinity;
@@ -87,10 +82,7 @@ export class Connection {
   #isAttaching = false;
   /** True once the node has closed the session, and would discard its results. */
   #hasSessionEnded = false;
-  /** The payload bytes of all results so far. */
-  #resultBytes = 0;
-  /** The time until which results may drain from the send buffer after `end()`. */
-  #flushUntil = Infinity;
+  #isEnding = false;
   /** The deadline of the current step. @type {ReturnType<typeof setTimeout> | undefined} */
   #timer;
   /** The heartbeat timer. @type {ReturnType<typeof setTimeout> | undefined} */
@@ -173,13 +165,12 @@ export class Connection {
   }
 
   /**
-   * Writes an event directly to the socket. Returns false if the send buffer is full or the node
-   * does not forward events.
+   * Writes an event directly to the socket. Returns false if the send buffer is full.
    * @param {import('../wire/frames.js').Event} event
    */
   emit(event) {
     const socket = this.#socket;
-    const hasRoom = this.takesEvents && socket?.readyState === 1 && socket.bufferedAmount < EVENT_AHEAD_BYTES;
+    const hasRoom = socket?.readyState === 1 && socket.bufferedAmount < EVENT_AHEAD_BYTES;
     if (!hasRoom || !this.#write(socket, { slot: SLOT, event })) return false;
     // The program may exit or block as soon as `emit()` resolves.
     this.flush();
@@ -223,7 +214,6 @@ export class Connection {
    * @param {() => void} [done] a callback that runs once the last chunk is passed to the socket
    */
   reply(result, done) {
-    this.#resultBytes += result.payload.length;
     this.queue.pushResult(result, done);
     this.#pump();
   }
@@ -249,18 +239,12 @@ export class Connection {
    * @param {NonNullable<DownFrame['welcome']>} welcome
    */
   welcome(welcome) {
+    this.#isWelcomed = true;
     this.node = welcome.node;
-    this.onCredit = welcome.credit;
-    this.takesEvents = welcome.events;
-    this.takesStreams = welcome.streams;
-    if (welcome.acks) {
-      this.acks = new Acks(() => this.#requestAck());
-      this.#pacer = new Pacer(() => performance.now());
-    }
     this.maxPayload = welcome.maxPayloadBytes || this.maxPayload;
     this.heartbeat = millis(welcome.heartbeatInterval) || this.heartbeat;
     this.resumeWindow = millis(welcome.resumeWindow) ?? this.resumeWindow;
-    this.queue.configure(Math.min(welcome.chunkBytes || CHUNK_BYTES, MESSAGE_BYTES / 2), welcome.credit);
+    this.queue.setChunkBytes(Math.min(welcome.chunkBytes || CHUNK_BYTES, MESSAGE_BYTES / 2));
     this.#watch();
   }
 
@@ -294,10 +278,10 @@ export class Connection {
 
   /**
    * Gives this connection `RETIRE_GRACE` to deliver its results after the device has attached on a
-   * newer connection. The limit is lifted if the node confirms the move and sends acknowledgements.
+   * newer connection. The limit is lifted if the node confirms the move.
    */
   retire() {
-    if (!(this.acks && this.isSuperseded)) this.expect(RETIRE_GRACE, 'the device has moved');
+    if (!this.isSuperseded) this.expect(RETIRE_GRACE, 'the device has moved');
     this.endIfIdle();
   }
 
@@ -306,7 +290,7 @@ export class Connection {
    * calls.
    */
   superseded() {
-    if (this.acks) clearTimeout(this.#timer);
+    clearTimeout(this.#timer);
     this.isSuperseded = true;
     this.endIfIdle();
   }
@@ -324,14 +308,14 @@ export class Connection {
 
   /** Returns true if closing the connection, which has no calls, would lose nothing. Otherwise requests the proof. */
   confirmClose() {
-    if (!this.acks || this.#isClosed || this.#hasSessionEnded || this.#flushUntil < Infinity) return true;
+    if (!this.#isWelcomed || this.#isClosed || this.#hasSessionEnded || this.#isEnding) return true;
     // Calls may follow `Attached`, so the last request has to come after that.
     return !this.#isAttaching && this.acks.confirmClose();
   }
 
   /** Asks the node to send the device no more calls. */
   announceStop() {
-    if (this.acks && this.attachedAt && !this.isSuperseded) this.send({ slot: SLOT, stopping: {} });
+    if (this.attachedAt && !this.isSuperseded) this.send({ slot: SLOT, stopping: {} });
   }
 
   #requestAck() {
@@ -339,26 +323,19 @@ export class Connection {
     this.#pump();
   }
 
-  /**
-   * Flushes the queued frames, detaches if attached, and closes the socket.
-   * @param {number} [flushUntil] the `performance.now()` until which results may take to reach the node
-   */
-  end(flushUntil = Infinity) {
+  /** Flushes the queued frames, detaches if attached, and closes the socket. */
+  end() {
     // A socket that is still connecting has nothing to flush.
     if (!this.#socket?.readyState) return this.drop({ message: 'the device is stopping' });
     if (this.#isClosed) return;
     if (this.attachedAt && !this.isSuperseded) this.queue.push({ slot: SLOT, detach: { reason: 'the device is stopping' } });
     this.#pump(Infinity);
-    // The kernel does not report how much it has yet to send. A node that sends no acknowledgements
-    // closes the connection once it has read everything, so wait for that if the results were large.
-    const now = performance.now();
-    this.#flushUntil = Math.min(this.#flushUntil, flushUntil, now + RETIRE_GRACE);
-    const timeout = Math.max(CLOSE_TIMEOUT, this.acks || this.#resultBytes < SLOW_FLUSH_BYTES ? 0 : this.#flushUntil - now);
+    this.#isEnding = true;
     clearTimeout(this.#watching);
-    this.expect(timeout, 'timed out closing the connection');
+    this.expect(CLOSE_TIMEOUT, 'timed out closing the connection');
     this.#useSocket(() => {
       this.#socket?.close(1_000);
-      this.#socket?.destroyAfter?.(timeout);
+      this.#socket?.destroyAfter?.(CLOSE_TIMEOUT);
     });
   }
 
@@ -425,7 +402,7 @@ export class Connection {
   /** @param {ArrayBuffer | Uint8Array | string} data */
   #receive(data) {
     // A closing connection cannot carry responses.
-    if (this.#flushUntil < Infinity) return;
+    if (this.#isEnding) return;
     this.#lastReceivedAt = performance.now();
     this.#isHeartbeatOverdue = false;
     if (this.queue.length > QUEUED_FRAMES) return this.drop({ message: `${this.url} keeps sending but does not read` });
@@ -433,8 +410,8 @@ export class Connection {
       if (typeof data === 'string') throw new Error('unexpected text message');
       if (data.byteLength > MESSAGE_BYTES) throw new Error(`a message of ${data.byteLength} bytes is too large`);
       const frame = decodeFrame(bytesOf(data));
-      if (frame.chunk) this.#pacer?.callChunkReceived();
-      if (!(frame.ack && this.#pacer?.acknowledge(frame.ack.clockMillis))) this.#owner.take(this, frame);
+      if (frame.chunk) this.#pacer.callChunkReceived();
+      if (!(frame.ack && this.#pacer.acknowledge(frame.ack.clockMillis))) this.#owner.take(this, frame);
       if (frame.ack && !this.#pumping) this.#pump();
     } catch (error) {
       this.drop({ message: `${this.url} violated the protocol: ${error instanceof Error ? error.message : error}` });
@@ -456,7 +433,7 @@ export class Connection {
         this.#pumping = setTimeout(() => this.#pump(), SEND_AGAIN);
         return;
       }
-      const next = this.#pacer ? this.#pacer.pop(this.queue, ahead === Infinity) : this.queue.pop();
+      const next = this.#pacer.pop(this.queue, ahead === Infinity);
       if (!next) return;
       if (!this.#write(socket, next.frame)) return;
       next.done?.();

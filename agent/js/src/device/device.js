@@ -80,8 +80,6 @@ export class Device {
   #closing;
   /** True if the closing device may reconnect to deliver its results. */
   #mayReturn = false;
-  /** True if the latest `Welcome` came from a node that honours `Attach.stopping`. */
-  #nodeHasAcks = false;
   /** Called after each frame and lost connection while `close()` waits for acknowledgements. @type {(() => unknown) | undefined} */
   #onProgress;
 
@@ -178,8 +176,8 @@ export class Device {
     await this.#calls.stop(grace);
     await this.#confirmClose(graceEnd - performance.now());
     this.#mayReturn = false;
-    for (const connection of this.#older) connection.end(graceEnd);
-    this.#current?.end(graceEnd);
+    for (const connection of this.#older) connection.end();
+    this.#current?.end();
     if (!this.#current && !this.#older.size) this.#stop();
     await this.#states.reaches('stopped');
     // Programs usually exit next, which would cut the handlers' `finally` blocks short.
@@ -192,7 +190,7 @@ export class Device {
 
   /** True if the device should be attached. A closing device has to owe results. */
   get #needsSession() {
-    return !this.#closing || (this.#mayReturn && this.#nodeHasAcks && this.state.name !== 'stopped' && this.#calls.owesResults);
+    return !this.#closing || (this.#mayReturn && this.state.name !== 'stopped' && this.#calls.owesResults);
   }
 
   #connections() {
@@ -282,7 +280,6 @@ export class Device {
     this.#servers.dialled(connection.dialDuration);
     this.#servers.learn(welcome.deviceAddrs);
     this.#calls.awaitedFor = NOTICED_INTERVALS * connection.heartbeat + connection.resumeWindow;
-    this.#nodeHasAcks = welcome.acks;
     if (this.#needsSession) this.#attach(connection);
   }
 
@@ -328,7 +325,7 @@ export class Device {
    */
   #heartbeat(connection, ping) {
     connection.sendFirst({ pong: ping });
-    connection.acks?.requestForResults();
+    connection.acks.requestForResults();
     this.#actions.rescan();
     this.#updateProfile();
   }

@@ -56,18 +56,6 @@ export class EndedCalls {
   }
 
   /**
-   * Returns the buffered results for replay, with tag 0, and retains them until `until`.
-   * @param {number} until
-   */
-  results(until) {
-    return this.#kept.items().map((call) => {
-      call.until = until;
-      call.ownsPayload = false;
-      return { .../** @type {WholeResult} */ (call.result), tag: 0 };
-    });
-  }
-
-  /**
    * Returns true if a buffered result matches.
    * @param {number} now
    * @param {(result: WholeResult) => boolean} matches
@@ -78,7 +66,7 @@ export class EndedCalls {
   }
 
   /**
-   * Removes buffered results and returns them with tag 0. The records of their calls remain.
+   * Removes buffered results and returns them with tag 0. The caller must record their calls again.
    * @param {(result: WholeResult) => boolean} isChosen
    */
   takeResults(isChosen) {
@@ -88,6 +76,8 @@ export class EndedCalls {
       if (isChosen(result)) {
         taken.push({ ...result, tag: 0 });
         call.ownsPayload = false;
+        // Otherwise the long retention of an unsent result would delay the expiry of all later records.
+        call.until = 0;
         this.#evictResult();
       } else {
         this.#kept.shift();

@@ -20,8 +20,6 @@ import { Queue } from '../queue.js';
  */
 export class FrameScheduler {
   chunkBytes = CHUNK_BYTES;
-  /** If true, everything after the first part of a large payload needs the receiver's credit. */
-  onCredit = false;
   /** How many bytes the unfinished payloads may send without credit, in total. */
   windowBytes = 0;
   #sharedBytes = 0;
@@ -71,8 +69,8 @@ export class FrameScheduler {
    *   window
    */
   pushLarge(key, first, rest, maxShare = rest.length) {
-    const share = this.onCredit ? Math.max(Math.min(maxShare, this.windowBytes - this.#sharedBytes), 0) : 0;
-    const large = { key, first, rest, credit: this.onCredit ? share : Infinity, share };
+    const share = Math.max(Math.min(maxShare, this.windowBytes - this.#sharedBytes), 0);
+    const large = { key, first, rest, credit: share, share };
     this.#sharedBytes += share;
     this.#unfinished.set(key, large);
     this.#queue(large);

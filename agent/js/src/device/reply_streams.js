@@ -122,7 +122,7 @@ export class ReplyStreams {
 
   /** @param {Connection[]} [connections] */
   #reportCount(connections = this.#connections()) {
-    for (const connection of connections) if (connection.takesStreams) connection.send({ slot: SLOT, streams: { open: this.#streams.size } });
+    for (const connection of connections) connection.send({ slot: SLOT, streams: { open: this.#streams.size } });
   }
 }
 

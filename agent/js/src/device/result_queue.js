@@ -47,14 +47,9 @@ export class ResultQueue {
     return this.#frames.hasPayloads;
   }
 
-  /**
-   * Applies the negotiated chunk size and flow control mode.
-   * @param {number} chunkBytes
-   * @param {boolean} onCredit
-   */
-  configure(chunkBytes, onCredit) {
-    this.#frames.chunkBytes = chunkBytes;
-    this.#frames.onCredit = onCredit;
+  /** @param {number} bytes */
+  setChunkBytes(bytes) {
+    this.#frames.chunkBytes = bytes;
   }
 
   /** Sets the window for subsequent results. @param {number} bytes */

@@ -63,7 +63,7 @@ export class EnrolRoute {
     const { cluster_id: clusterId, code, message } = parseObject(text);
     if (status === 200 && typeof clusterId === 'string') return;
     if ([200, 404, 415].includes(status)) {
-      throw new EnrolError(`${url} does not offer enrolment (HTTP ${status}); check that this is the device port, and upgrade the node`);
+      throw new EnrolError(`${url} does not offer enrolment (HTTP ${status}); check that this is the device port`);
     }
     if (typeof message !== 'string') throw new EnrolError(`${url} responded with HTTP ${status}`);
     // A response without a node's error code comes from a proxy, so it is no verdict on the request.

@@ -8,7 +8,7 @@ from typing import Any
 class Metadata(dict[str, str]):
     """A `dict` whose lookups fall back to a name that differs only in case.
 
-    Older nodes and `rollcall-meta-*` headers convert names to lower case. The fallback lets a program find an item
+    `rollcall-meta-*` headers convert names to lower case. The fallback lets a program find an item
     whether or not its case was preserved. It does not affect iteration or equality.
     """
 

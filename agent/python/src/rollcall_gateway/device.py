@@ -160,8 +160,8 @@ class Device:
                 `application/octet-stream`.
 
         Returns:
-            True if the event was queued. False if it was dropped because the device is disconnected, the
-            send queue is full, or the node does not forward events.
+            True if the event was queued. False if it was dropped because the device is disconnected or the
+            send queue is full.
 
         Raises:
             TypeError: An argument has a type that cannot be sent.

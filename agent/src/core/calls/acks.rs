@@ -6,11 +6,6 @@ use super::{Calls, ConnectionId};
 use crate::core::{call_result::CallResult, slot_of, unacknowledged::Unacknowledged};
 
 impl Calls {
-    /// Records that the node of `connection` acknowledges results.
-    pub(crate) fn expect_acks(&mut self, connection: ConnectionId) {
-        self.unacknowledged.insert(connection, Unacknowledged::default());
-    }
-
     pub(crate) fn has_unacknowledged(&self, connection: ConnectionId) -> bool {
         self.unacknowledged.get(&connection).is_some_and(|results| !results.is_empty())
     }
@@ -30,19 +25,9 @@ impl Calls {
         }
     }
 
-    /// Keeps a result that was sent on `connection`: until its acknowledgement, or for a limited time
-    /// if the node sends none.
-    pub(super) fn keep_sent(
-        &mut self,
-        connection: ConnectionId,
-        device: usize,
-        result: CallResult,
-        now: Duration,
-    ) {
-        match self.unacknowledged.get_mut(&connection) {
-            Some(results) => results.push(device, result),
-            None => self.replay_buffer.sent(device, result, now + self.awaited_for),
-        }
+    /// Keeps a result that was sent on `connection` until its acknowledgement.
+    pub(super) fn keep_sent(&mut self, connection: ConnectionId, device: usize, result: CallResult) {
+        self.unacknowledged.entry(connection).or_default().push(device, result);
     }
 
     /// Moves the unacknowledged results of a lost connection or slot to the replay buffer.

@@ -138,7 +138,7 @@ impl Calls {
         match asked.route.map(|route| (route.connection, route.slot)).or(home) {
             Some((connection, slot)) => {
                 out.push(Effect::Reply(connection, slot, None, result.clone()));
-                self.keep_sent(connection, device, result, now);
+                self.keep_sent(connection, device, result);
             }
             None => self.replay_buffer.unsent(device, result, now),
         }

@@ -83,10 +83,9 @@ impl Calls {
         device: usize,
         connection: ConnectionId,
         which: Replay<'_>,
-        now: Duration,
     ) -> Vec<CallResult> {
         let results = self.replay_buffer.take(device, which);
-        results.iter().for_each(|result| self.keep_sent(connection, device, result.clone(), now));
+        results.iter().for_each(|result| self.keep_sent(connection, device, result.clone()));
         let large = results.iter().filter(|result| result.body.len() > CHUNK_BYTES);
         self.large_replays.extend(large.map(|result| (device, result.token.clone())));
         results

@@ -33,6 +33,7 @@ fn turn_lasts_for_a_full_chunk_if_chunks_are_limited() {
 #[test]
 fn frame_order_matches_golden_script() {
     let mut frames = Frames::new(10);
+    frames.set_flow(Flow::OnCredit);
     let key = |name: &str| name.chars().next().expect("name should not be empty");
     let payload = |bytes: &str| Payload::from(Bytes::from(vec![0; script::number(bytes)]));
     script::check("frame_scheduler.txt", |input| {
@@ -44,8 +45,6 @@ fn frame_order_matches_golden_script() {
             }
             ["payload", name, bytes] => frames.push_payload(key(name), payload(bytes)),
             ["large", name, bytes] => frames.push_large(key(name), name.into(), payload(bytes)),
-            ["flow", "free"] => frames.set_flow(Flow::Free),
-            ["flow", "credit"] => frames.set_flow(Flow::OnCredit),
             ["window", bytes] => frames.set_window(script::number(bytes)),
             ["credit", name, bytes] => frames.add_credit(key(name), script::number(bytes)),
             ["drop", name] => return format!("{} bytes", frames.drop_payload(key(name))),
@@ -54,6 +53,15 @@ fn frame_order_matches_golden_script() {
         }
         String::new()
     });
+}
+
+#[test]
+fn payload_that_began_without_flow_control_continues_without_it() {
+    let mut frames = Frames::new(10);
+    frames.push_payload('a', Bytes::from_static(&[0; 15]).into());
+    frames.set_flow(Flow::OnCredit);
+    frames.push_payload('b', Bytes::from_static(&[0; 15]).into());
+    assert_eq!(pop_all(&mut frames), "a+10 a+5.");
 }
 
 #[test]

@@ -42,7 +42,6 @@ fn frame_order_matches_golden_script() {
                 queue.push_result(script::number(slot), call, result);
             }
             ["ack-request"] => queue.request_ack(),
-            ["on-credit"] => queue.wait_for_credit(),
             ["window", bytes] => queue.set_window(script::number(bytes)),
             ["credit", slot, tag, bytes] => {
                 queue.add_credit(script::number(slot), script::number(tag), script::number(bytes));
@@ -62,13 +61,10 @@ proptest! {
     fn every_payload_arrives_whole_and_in_order(
         sizes in prop::collection::vec(0usize..90, 1..12),
         chunk in 1usize..20,
-        credit in prop::option::of(1u64..30),
+        credit in 1u64..30,
     ) {
         let mut queue = ResultQueue::default();
         queue.set_chunk_bytes(chunk);
-        if credit.is_some() {
-            queue.wait_for_credit();
-        }
         for (tag, size) in (1..).zip(&sizes) {
             queue.push_result(1, Some(tag), result(tag, *size));
         }
@@ -80,7 +76,7 @@ proptest! {
                 Some(Frame::Chunk(chunk)) => (chunk.tag, chunk.data),
                 other => panic!("{other:?}"),
             };
-            credit.iter().for_each(|bytes| queue.add_credit(1, tag, *bytes));
+            queue.add_credit(1, tag, credit);
             prop_assert!(data.len() <= chunk);
             got[tag as usize - 1].extend_from_slice(&data);
             if let Some(call) = call {

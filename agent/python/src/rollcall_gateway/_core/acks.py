@@ -24,7 +24,7 @@ def request_for_results(connection_id: int, connection: Connection, calls: Calls
 
 def confirm_close(connection_id: int, connection: Connection, calls: Calls) -> Generator[Effect, None, bool]:
     """Returns True if closing a connection without calls would lose nothing, and otherwise requests the proof."""
-    if connection.phase is Phase.ENDING or connection.acks is Acks.UNSUPPORTED:
+    if connection.phase in (Phase.DIALLING, Phase.GREETING, Phase.ENDING):
         return True
     # The results of a lost connection may have followed the last request.
     if connection.acks is Acks.COMPLETE and calls.unacknowledged[connection_id].results:
@@ -45,7 +45,7 @@ def acknowledged(connection_id: int, connection: Connection, calls: Calls, now: 
 
 def announce_stop(connection_id: int, connection: Connection) -> Iterator[Effect]:
     """Asks a connection's node to send the device no more calls."""
-    if connection.has_device and connection.acks is not Acks.UNSUPPORTED:
+    if connection.has_device:
         yield Send(connection_id, SLOT, Stopping())
 
 

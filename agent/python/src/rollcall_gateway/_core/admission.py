@@ -32,9 +32,7 @@ class Admission(NamedTuple):
     #: The newest epoch that the device has held.
     newest: int
     max_payload: int
-    on_credit: bool
     stopping: bool
-    takes_streams: bool
 
 
 def refusal_of(call: Call, state: Admission) -> tuple[RefusedReason, str] | None:

@@ -12,7 +12,7 @@ can determine which calls never started.
 
 from __future__ import annotations
 
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator
 
 from .._session.idempotency import Answer, Bounds, Execution, IdempotencyTable, Refusal, call_digest
@@ -51,8 +51,7 @@ class Calls:
         self._table: dict[int, Entry] = {}
         self._routes: dict[Route, int] = {}
         self._replay_buffer = ReplayBuffer()
-        #: Has an entry for each connection whose node acknowledges results.
-        self.unacknowledged: dict[int, Unacknowledged] = {}
+        self.unacknowledged: defaultdict[int, Unacknowledged] = defaultdict(Unacknowledged)
         self._ended = EndedCalls()
         #: The tokens of each connection's latest large results, which may still be in transit.
         self._large_results: dict[int, deque[bytes]] = {}
@@ -104,18 +103,13 @@ class Calls:
         deadline = None if call.remaining is None else arrived + call.remaining
         self._add(call_id, Entry(call, Execution([Caller(route, call.token, call.epoch)]), deadline))
 
-    def record_ended(self, token: bytes, now: float) -> float:
-        """Records that a plain call has run, and returns the time until which its caller may wait."""
-        until = now + self._caller_wait
-        self._ended.add(token, until)
-        return until
+    def record_ended(self, token: bytes, now: float) -> None:
+        """Records that a plain call has run."""
+        self._ended.add(token, now + self._caller_wait)
 
-    def keep_sent(self, connection: int, result: Result, until: float) -> None:
-        """Keeps a sent result until its acknowledgement, or until `until` if the node sends none."""
-        if connection in self.unacknowledged:
-            self.unacknowledged[connection].add(result)
-        else:
-            self._replay_buffer.keep_sent(result, until)
+    def keep_sent(self, connection: int, result: Result) -> None:
+        """Keeps a sent result until its acknowledgement."""
+        self.unacknowledged[connection].add(result)
 
     def acknowledged(self, connection: int, now: float) -> None:
         """Keeps the results that an `Ack` covers for a limited time."""
@@ -153,15 +147,14 @@ class Calls:
         deadline = None if call.remaining is None else now + call.remaining
         entry = Entry(call, Execution([Caller(route, call.token, call.epoch)]), deadline)
         # The result of an idempotent call is shared with its duplicates, so it must be complete.
-        if opening and opening.verb == "open" and admission.takes_streams and not call.idempotent:
+        if opening and opening.verb == "open" and not call.idempotent:
             entry.stream_id = opening.stream_id
         self._add(self._last, entry)
         if is_whole:
             yield from self._start(route, self._last, entry)
             return
         entry.stage, entry.assembly = Stage.RECEIVING, Assembly(call.payload, call.payload_bytes)
-        if admission.on_credit:
-            self._receive_credit.begin(self._last, call.payload_bytes - len(call.payload))
+        self._receive_credit.begin(self._last, call.payload_bytes - len(call.payload))
 
     def chunk(self, route: Route, chunk: Chunk, now: float) -> Iterator[Effect]:
         """Handles a `Chunk` frame, and starts the call once its payload is complete.
@@ -269,7 +262,7 @@ class Calls:
         if entry and entry.result and (route := entry.execution.waiters[0].route):
             # Until now the call was listed as running, however long its upload took.
             self._ended.add(entry.result.token, now + self._caller_wait)
-            self.keep_sent(route.connection, entry.result, now + self._caller_wait)
+            self.keep_sent(route.connection, entry.result)
             self._remove(call_id)
 
     def connection_lost(self, connection: int, now: float) -> None:
@@ -278,10 +271,9 @@ class Calls:
         # The records of these calls may have expired while their results were in transit.
         for token in self._large_results.pop(connection, ()):
             self._ended.add(token, now + self._caller_wait)
-        if connection in self.unacknowledged:
-            for result in self.unacknowledged[connection].take_all():
-                self._ended.add(result.token, now + self._caller_wait)
-                self._replay_buffer.keep_unsent(result, now + self._unsent_retention)
+        for result in self.unacknowledged[connection].take_all():
+            self._ended.add(result.token, now + self._caller_wait)
+            self._replay_buffer.keep_unsent(result, now + self._unsent_retention)
         for route, call_id in list(self._routes.items()):
             if route.connection != connection:
                 continue
@@ -322,25 +314,17 @@ class Calls:
         known = {*lists.running, *lists.finished, *lists.gone}
         return [token for token in tokens if token not in known]
 
-    def replay(self, connection: int, now: float) -> Iterator[Effect]:
-        """Sends the buffered results after an attach."""
-        yield from self._resend(connection, self._replay_buffer.take_sent(), now)
-        # A node that sends acknowledgements asks for the acknowledged results that it needs.
-        if connection not in self.unacknowledged:
-            yield from self._resend(connection, self._replay_buffer.acknowledged.take_all(), now)
-        yield from self.replay_unsent(connection, now)
-
-    def replay_requested(self, connection: int, tokens: list[bytes], now: float) -> Iterator[Effect]:
+    def replay_requested(self, connection: int, tokens: list[bytes]) -> Iterator[Effect]:
         """Handles a `Resend` frame."""
-        return self._resend(connection, self._replay_buffer.acknowledged.take(set(tokens)), now)
+        return self._resend(connection, self._replay_buffer.acknowledged.take(set(tokens)))
 
-    def replay_unsent(self, connection: int, now: float) -> Iterator[Effect]:
-        """Sends the results that a lost connection has left."""
-        return self._resend(connection, self._replay_buffer.take_unsent(), now)
+    def replay_unsent(self, connection: int) -> Iterator[Effect]:
+        """Sends the results that a lost connection has left. The node asks for the acknowledged ones that it needs."""
+        return self._resend(connection, self._replay_buffer.take_unsent())
 
-    def _resend(self, connection: int, results: list[Result], now: float) -> Iterator[Effect]:
+    def _resend(self, connection: int, results: list[Result]) -> Iterator[Effect]:
         for result in results:
-            self.keep_sent(connection, result, now + self._caller_wait)
+            self.keep_sent(connection, result)
             yield self._send(connection, None, result)
 
     def give_credit(self) -> Iterator[Effect]:
@@ -406,7 +390,7 @@ class Calls:
             self._replay_buffer.keep_unsent(answer, now + self._unsent_retention)
             return
         yield self._send(connection, None, answer)
-        self.keep_sent(connection, answer, now + self._caller_wait)
+        self.keep_sent(connection, answer)
 
     def _send(self, connection: int, call_id: int | None, result: Result) -> Effect:
         if len(result.payload) >= limits.LARGE_RESULT_BYTES:

@@ -45,8 +45,6 @@ class Slot(Enum):
 class Acks(Enum):
     """The state of a connection's exchange of `AckRequest` and `Ack`."""
 
-    #: The node is too old, or has not sent `Welcome` yet.
-    UNSUPPORTED = auto()
     IDLE = auto()
     REQUESTED = auto()
     #: The pending request follows everything that the connection has to deliver.
@@ -80,12 +78,7 @@ class Connection:
     heartbeat: float = HEARTBEAT_INTERVAL
     max_payload: int = PAYLOAD_BYTES
     chunk_bytes: int = CHUNK_BYTES
-    on_credit: bool = False
-    #: True if the node forwards events.
-    takes_events: bool = False
-    #: True if the node accepts `Streams` frames, which an older node treats as a protocol error.
-    takes_streams: bool = False
-    acks: Acks = Acks.UNSUPPORTED
+    acks: Acks = Acks.IDLE
     slot: Slot = Slot.FREE
     #: When `slot` last changed.
     since: float = 0.0
@@ -103,10 +96,6 @@ class Connection:
         self.heartbeat = welcome.heartbeat_interval or self.heartbeat
         self.max_payload = welcome.max_payload_bytes or self.max_payload
         self.chunk_bytes = welcome.chunk_bytes or self.chunk_bytes
-        self.on_credit = welcome.credit
-        self.takes_events = welcome.events
-        self.takes_streams = welcome.streams
-        self.acks = Acks.IDLE if welcome.acks else Acks.UNSUPPORTED
 
     @property
     def is_attached(self) -> bool:
@@ -131,7 +120,7 @@ class Connection:
         """Returns the earliest deadline at which the connection is dropped, and the reason to report."""
         timeouts = []
         # Once the node has confirmed the move, its acknowledgement of the last result ends the wait.
-        awaits_ack = self.phase is Phase.RETIRING and self.acks is not Acks.UNSUPPORTED and not self.in_use
+        awaits_ack = self.phase is Phase.RETIRING and not self.in_use
         if self.until is not None and not awaits_ack:
             timeouts.append((self.until, _TIMEOUT_REASONS[self.phase]))
         if self.phase in (Phase.OPEN, Phase.LEAVING, Phase.RETIRING):

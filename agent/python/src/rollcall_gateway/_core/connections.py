@@ -116,28 +116,24 @@ class Connections:
         self._is_stopping = False
         #: True if the stopping device may reconnect to deliver its results.
         self._may_return = False
-        #: True if the latest `Welcome` came from a node that honours `Attach.stopping`.
-        self._node_has_acks = False
 
     def _needs_session(self) -> bool:
         """True if the device should be attached. A stopping device has to owe results."""
         if self.session.is_over:
             return False
-        return not self._is_stopping or (self._may_return and self._node_has_acks and self.calls.owes_results())
+        return not self._is_stopping or (self._may_return and self.calls.owes_results())
 
     def is_attached(self) -> bool:
         """True if the device is attached on any connection."""
         return any(connection.has_device for connection in self._open.values())
 
     def event_connection(self) -> int | None:
-        """Returns the newest attached connection, or None if there is none or its node does not forward events."""
-        attached = (one for one, connection in self._open.items() if connection.has_device)
-        newest = max(attached, default=0)
-        return newest if newest and self._open[newest].takes_events else None
+        """Returns the newest attached connection, or None if there is none."""
+        return max((one for one, connection in self._open.items() if connection.has_device), default=None)
 
     def _report_streams(self, count: int) -> Iterator[Effect]:
         for connection_id, connection in self._open.items():
-            if connection.has_device and connection.takes_streams:
+            if connection.has_device:
                 yield Send(connection_id, SLOT, Streams(count))
 
     def _other_connections(self, connection_id: int) -> list[Connection]:
@@ -201,9 +197,12 @@ class Connections:
     def _leave(self, connection_id: int, now: float) -> Iterator[Effect]:
         """Arranges to replace a connection. If it is in use, it stays open until the replacement is ready."""
         connection = self._open[connection_id]
-        is_replaceable = self._primary == connection_id or connection.phase is not Phase.OPEN
-        if not is_replaceable or not (connection.in_use or self.calls.owed_on(connection_id)):
+        if self._primary != connection_id and connection.phase is Phase.OPEN:
             yield self._end(connection_id, now)
+        elif not connection.in_use and not self.calls.owed_on(connection_id):
+            # Results may still be in transit, so `_end_idle` closes it after their acknowledgement.
+            connection.phase, connection.until = Phase.RETIRING, now + RETIRE_GRACE
+            self._forget_role(connection_id)
         elif connection.phase is Phase.OPEN:
             connection.phase = Phase.LEAVING
 
@@ -232,7 +231,7 @@ class Connections:
         self.calls.connection_lost(lost.connection, now)
         self.calls.unacknowledged.pop(lost.connection, None)
         had_role = self._forget_role(lost.connection)
-        yield from self._resend_unsent(now)
+        yield from self._resend_unsent()
         if not had_role or not self._needs_session():
             return
         failures = self._failures
@@ -260,10 +259,10 @@ class Connections:
         primary = self._open.get(self._primary or 0)
         return self._primary if primary and primary.is_attached and primary.takes_replays else None
 
-    def _resend_unsent(self, now: float) -> Iterator[Effect]:
+    def _resend_unsent(self) -> Iterator[Effect]:
         """Sends the results that a lost connection or session has left, if the device is attached elsewhere."""
         if home := self._replay_connection():
-            yield from self.calls.replay_unsent(home, now)
+            yield from self.calls.replay_unsent(home)
 
     def _report_wait(self, code: CloseCode, message: str, now: float) -> Iterator[Effect]:
         """Reports that the device is waiting to reconnect, unless it is still attached."""

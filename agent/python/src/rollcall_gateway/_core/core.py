@@ -45,7 +45,6 @@ from .connection import Connection, Phase, Slot
 from .connections import REFUSED, Connections, Session, dial_pause, minute
 from .events import (
     AddCredit,
-    Agree,
     AttachedTo,
     CancelResult,
     Connected,
@@ -63,6 +62,7 @@ from .events import (
     Report,
     Send,
     SetActions,
+    SetChunkBytes,
     SetWindow,
     Stop,
     Stopped,
@@ -70,7 +70,6 @@ from .events import (
     Written,
 )
 from .plain_calls import PlainCalls
-from .results import Unacknowledged
 
 
 class _Stopping(Enum):
@@ -269,14 +268,7 @@ class Core(Connections):
             return
         elif isinstance(body, Call):
             session = self.session
-            admission = Admission(
-                session.profile,
-                session.newest,
-                connection.max_payload,
-                connection.on_credit,
-                self._is_stopping,
-                connection.takes_streams,
-            )
+            admission = Admission(session.profile, session.newest, connection.max_payload, self._is_stopping)
             yield from self.calls.call(Route(connection_id, body.tag), body, admission, now)
         elif isinstance(body, Chunk):
             try:
@@ -290,7 +282,7 @@ class Core(Connections):
             if body.tag:
                 yield CancelResult(connection_id, body.tag)
         elif isinstance(body, Resend):
-            yield from self.calls.replay_requested(connection_id, body.tokens, now)
+            yield from self.calls.replay_requested(connection_id, body.tokens)
             if self._is_only_session(connection_id) and (tokens := self.calls.unknown(body.tokens, now)):
                 yield Send(connection_id, SLOT, Missing(tokens, body.epoch))
         elif isinstance(body, Credit):
@@ -313,15 +305,12 @@ class Core(Connections):
         if connection.phase not in (Phase.DIALLING, Phase.GREETING):
             return
         connection.welcome(welcome)
-        if welcome.acks:
-            self.calls.unacknowledged[connection_id] = Unacknowledged()
         self.max_payload = connection.max_payload
         self._refusals = 0
-        self._node_has_acks = welcome.acks
         window = RESUME_WINDOW if welcome.resume_window is None else welcome.resume_window
         self.calls.remember_for(connection.heartbeat, window)
         self._servers.learn(welcome.device_addrs)
-        yield Agree(connection_id, connection.chunk_bytes, welcome.credit)
+        yield SetChunkBytes(connection_id, connection.chunk_bytes)
 
     def _attached(self, connection_id: int, connection: Connection, attached: Attached, now: float) -> Iterator[Effect]:
         if not connection.in_use:
@@ -345,7 +334,7 @@ class Core(Connections):
         self._servers.good(connection.server)
         connection.takes_replays = attached.resumed or attached.replay
         if connection.takes_replays:
-            yield from self.calls.replay(connection_id, now)
+            yield from self.calls.replay_unsent(connection_id)
 
     def _refused(
         self, connection_id: int, connection: Connection, refusal: _Refusal, now: float, random: float
@@ -368,7 +357,7 @@ class Core(Connections):
         if was_open and any(other.in_use for other in self._other_connections(connection_id)):
             # The device has moved to another connection, so this close was expected.
             connection.slot = Slot.OVER
-            yield from self._resend_unsent(now)
+            yield from self._resend_unsent()
             return
         reconnect = RECONNECT[refusal.code]
         if reconnect is Reconnect.NEVER:

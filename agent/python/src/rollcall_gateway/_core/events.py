@@ -148,12 +148,11 @@ class Dial(NamedTuple):
     server: str
 
 
-class Agree(NamedTuple):
-    """Apply the negotiated chunk size and flow control mode."""
+class SetChunkBytes(NamedTuple):
+    """Set the maximum chunk size for results."""
 
     connection: int
     chunk_bytes: int
-    on_credit: bool
 
 
 class CancelResult(NamedTuple):
@@ -252,7 +251,7 @@ class Done(NamedTuple):
 
 
 #: The effects on a connection's send queue.
-Write = Agree | AddCredit | CancelResult | SetWindow | Discard | Send | SendResult | End
+Write = SetChunkBytes | AddCredit | CancelResult | SetWindow | Discard | Send | SendResult | End
 Effect = Write | Dial | Renew | Drop | Start | SetCapacity | Abort | Report | Done
 
 

@@ -31,8 +31,8 @@ class PlainCalls:
         self._calls = calls
         #: The id, frame and arrival time of each call, by tag.
         self._running: dict[int, tuple[int, Call, float]] = {}
-        #: The token, epoch, payload, media type and expiry time of the newest sent replies.
-        self._sent: deque[tuple[bytes, int, bytes, str, float]] = deque(maxlen=limits.SENT_RESULTS)
+        #: The token, epoch, payload and media type of the newest sent replies.
+        self._sent: deque[tuple[bytes, int, bytes, str]] = deque(maxlen=limits.SENT_RESULTS)
         #: The connection on which plain calls are admitted, or 0 if there is none.
         self.connection_id = 0
         self._connection = Connection("", last_received=0.0)
@@ -58,9 +58,9 @@ class PlainCalls:
         for call_id, call, arrived in self._running.values():
             self._calls.adopt(call_id, Route(self.connection_id, call.tag), call, arrived)
         self._running.clear()
-        for token, epoch, payload, content_type, until in self._sent:
+        for token, epoch, payload, content_type in self._sent:
             result = Result(0, token, epoch, payload, len(payload), content_type)
-            self._calls.keep_sent(self.connection_id, result, until)
+            self._calls.keep_sent(self.connection_id, result)
         self._sent.clear()
         self.connection_id = 0
 
@@ -96,6 +96,6 @@ class PlainCalls:
         if running is None or running[1] is not call or size > self._reply_bytes or len(content_type) > _TYPE_LENGTH:
             return False
         del self._running[call.tag]
-        until = self._calls.record_ended(call.token, now)
-        self._sent.append((call.token, call.epoch, payload, content_type, until))
+        self._calls.record_ended(call.token, now)
+        self._sent.append((call.token, call.epoch, payload, content_type))
         return True

@@ -58,36 +58,24 @@ class ReplayBuffer:
     def __init__(self) -> None:
         #: Kept in case their node fails before it has forwarded them.
         self.acknowledged = _ExpiringQueue(limits.SENT_RESULTS, limits.SENT_BYTES)
-        self._sent = _ExpiringQueue(limits.SENT_RESULTS, limits.SENT_BYTES)
         self._unsent = _ExpiringQueue(limits.REPLAY_RESULTS, limits.REPLAY_BYTES)
 
     def keep_unsent(self, result: Result, until: float) -> None:
         """Keeps a result that could not be sent."""
         self._unsent.push(result, until)
 
-    def keep_sent(self, result: Result, until: float) -> None:
-        """Keeps a result that was sent on a connection which may have been dead already."""
-        self._sent.push(result, until)
-
     def expire(self, now: float) -> None:
         """Removes expired results."""
         self.acknowledged.expire(now)
-        self._sent.expire(now)
         self._unsent.expire(now)
 
     def tokens(self) -> list[bytes]:
         """Returns the call tokens of the buffered results."""
-        return [
-            result.token for result, _, _ in (*self.acknowledged.results, *self._sent.results, *self._unsent.results)
-        ]
+        return [result.token for result, _, _ in (*self.acknowledged.results, *self._unsent.results)]
 
     def has_unsent(self) -> bool:
         """Returns True if a result is waiting for a connection."""
         return bool(self._unsent.results)
-
-    def take_sent(self) -> list[Result]:
-        """Removes and returns the results that were sent."""
-        return self._sent.take_all()
 
     def take_unsent(self) -> list[Result]:
         """Removes and returns the results that were not sent, or were lost before their acknowledgement."""

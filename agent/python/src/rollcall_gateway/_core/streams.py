@@ -61,8 +61,7 @@ class StreamTable:
         return any(_is_on(read, connection) for read in reads)
 
     def open(self, stream_id: str, call_id: int, action: str, opener: Caller, now: float) -> Iterator[Effect]:
-        """Opens a stream for a running call."""
-        # Nodes generate unique ids, but an older node passes on whichever id the caller has sent.
+        """Opens a stream for a running call. It replaces an open stream with the same id."""
         if stream_id in self._open:
             yield from self.close(stream_id)
         stream = _Stream(stream_id, call_id, action, opener, now + STREAM_IDLE)

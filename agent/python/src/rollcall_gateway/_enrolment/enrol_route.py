@@ -91,8 +91,7 @@ class EnrolRoute:
             return
         if status in (200, 404, 415):
             raise NoCredentials(
-                f"{server} does not offer enrolment (HTTP {status}); "
-                "check that this is the device port, and upgrade the node"
+                f"{server} does not offer enrolment (HTTP {status}); check that this is the device port"
             )
         message = fields.get("message")
         if not isinstance(message, str):

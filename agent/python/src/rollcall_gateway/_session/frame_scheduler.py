@@ -36,8 +36,8 @@ class _Large(Generic[F, K]):
     #: The frame that carries the first part, or None once it has been sent.
     first: F | None
     payload: memoryview
-    #: Bytes that may still be sent, or None without flow control.
-    credit: int | None
+    #: Bytes that may still be sent.
+    credit: int
     #: The bytes of the window that this payload holds.
     share: int
 
@@ -47,9 +47,6 @@ class FrameScheduler(Generic[F, K]):
 
     def __init__(self, chunk_bytes: int) -> None:
         self.chunk_bytes = chunk_bytes
-        #: If True, payloads that are added need the receiver's credit for everything after their
-        #: first part.
-        self.on_credit = False
         #: Bytes that payloads may send without credit, in total.
         self.window = 0
         self._shared = 0
@@ -83,9 +80,9 @@ class FrameScheduler(Generic[F, K]):
 
     def push_large(self, key: K, first: F | None, rest: bytes | memoryview, *, use_window: bool = True) -> None:
         """Queues a large payload. `first` is its opening frame, or None if that has already been written."""
-        share = min(len(rest), max(self.window - self._shared, 0)) if self.on_credit and use_window else 0
+        share = min(len(rest), max(self.window - self._shared, 0)) if use_window else 0
         self._shared += share
-        large = _Large(key, first, memoryview(rest), share if self.on_credit else None, share)
+        large = _Large(key, first, memoryview(rest), share, share)
         if first is None:
             self._wait_for_turn(large)
         else:
@@ -95,7 +92,7 @@ class FrameScheduler(Generic[F, K]):
     def add_credit(self, key: K, amount: int) -> None:
         """Adds credit for a payload. Late credit for an unknown payload is ignored."""
         large = self._blocked.get(key) or next((large for large in self._large if large.key == key), None)
-        if large is None or large.credit is None or amount == 0:
+        if large is None or amount == 0:
             return
         large.credit += amount
         self._return_share(large)
@@ -131,10 +128,9 @@ class FrameScheduler(Generic[F, K]):
             first, large.first = large.first, None
             self._wait_for_turn(large)
             return first
-        max_bytes = chunk_bytes if large.credit is None else min(chunk_bytes, large.credit)
+        max_bytes = min(chunk_bytes, large.credit)
         data, large.payload = bytes(large.payload[:max_bytes]), large.payload[max_bytes:]
-        if large.credit is not None:
-            large.credit -= len(data)
+        large.credit -= len(data)
         if large.payload:
             self._wait_for_turn(large)
         else:

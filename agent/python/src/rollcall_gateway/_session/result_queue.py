@@ -42,10 +42,9 @@ class ResultQueue:
         """True if a part of a large result is ready to send."""
         return self._frames.has_parts
 
-    def agree(self, chunk_bytes: int, *, on_credit: bool) -> None:
-        """Applies the negotiated chunk size and flow control mode."""
-        self._frames.chunk_bytes = chunk_bytes
-        self._frames.on_credit = on_credit
+    def set_chunk_bytes(self, size: int) -> None:
+        """Sets the maximum chunk size."""
+        self._frames.chunk_bytes = size
 
     def set_window(self, size: int) -> None:
         """Sets the total initial credit, in bytes, for results that are queued after this call."""

@@ -10,7 +10,7 @@ from .._core import limits
 from .._core.admission import SLOT
 from .._core.events import Connected, Input, Lost, Written
 from .._exceptions import log_exception, reason
-from .._session.messages import FROM_DEVICE, Ack, Chunk, Event, FromNode, Hello, Pong, Welcome, encode_frame
+from .._session.messages import FROM_DEVICE, Ack, Chunk, Event, FromNode, Hello, Pong, encode_frame
 from .._session.pacer import Pacer
 from .._session.result_queue import Outgoing, ResultQueue
 from .._websocket.protocol import WebSocket
@@ -52,8 +52,7 @@ class Link(WebSocket):
         self._report = report
         self._deliver = receive
         self._loop = asyncio.get_running_loop()
-        #: Set once the node has announced acknowledgements.
-        self._pacer: Pacer | None = None
+        self._pacer = Pacer()
         self._is_ending = False
         self._is_flush_scheduled = False
         #: True if an unprompted `Pong` was sent since the last read.
@@ -106,9 +105,7 @@ class Link(WebSocket):
 
     def observe(self, body: FromNode, now: float) -> bool:
         """Passes a frame from the node to the pacer. Returns True if it needs no other handling."""
-        if isinstance(body, Welcome) and body.acks and self._pacer is None:
-            self._pacer = Pacer()
-        if self._pacer is None or not isinstance(body, (Ack, Chunk)):
+        if not isinstance(body, (Ack, Chunk)):
             return False
         if self.queue.has_parts:
             self.wake()
@@ -152,7 +149,7 @@ class Link(WebSocket):
         self._report(Lost(self.id, f"the connection to {self.server} {why}"))
 
     def _pop(self) -> Outgoing | None:
-        if self._pacer is None or self._is_ending or not (len(self.queue) or self._pacer.has_unprobed_parts):
+        if self._is_ending or not (len(self.queue) or self._pacer.has_unprobed_parts):
             return self.queue.pop()
         return self._pacer.pop(self.queue, self._loop.time())
 

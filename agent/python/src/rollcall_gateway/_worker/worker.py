@@ -16,7 +16,6 @@ from .._core.core import Core
 from .._core.events import (
     Abort,
     AddCredit,
-    Agree,
     AttachedTo,
     CancelResult,
     Connecting,
@@ -38,6 +37,7 @@ from .._core.events import (
     SendResult,
     SetActions,
     SetCapacity,
+    SetChunkBytes,
     SetWindow,
     Start,
     State,
@@ -309,8 +309,8 @@ class Worker:
                 task.add_done_callback(lambda _: self._renewals.pop(connection))
 
     def _write(self, link: Link, effect: Write) -> None:
-        if isinstance(effect, Agree):
-            link.queue.agree(effect.chunk_bytes, on_credit=effect.on_credit)
+        if isinstance(effect, SetChunkBytes):
+            link.queue.set_chunk_bytes(effect.chunk_bytes)
         elif isinstance(effect, AddCredit):
             link.queue.add_credit(SLOT, effect.tag, effect.amount)
         elif isinstance(effect, CancelResult):

@@ -18,32 +18,32 @@ struct Device {
 }
 
 impl Device {
-    fn attached(node_has_streams: bool) -> Self {
+    fn attached() -> Self {
         let profile =
             wire::Profile { actions: vec!["log".into(), "ssh".into()], capacity: 1, ..Default::default() };
         let session =
             Session { tunnels: vec!["ssh".into()], ..Session::new("default".into(), "d".into(), profile) };
         let core = Core::new(7, vec!["http://a:1".into()], vec![session]);
         let mut device = Self { core, now: Duration::ZERO, connection: 0, tag: 0 };
-        device.connect(node_has_streams);
+        device.connect();
         device
     }
 
     /// Returns a device whose first call has opened a stream.
     fn streaming(action: &str, kind: &str) -> Self {
-        let mut device = Self::attached(true);
+        let mut device = Self::attached();
         device.call(action, &format!("{kind} {ID}"), "");
         device.output("");
         device
     }
 
-    fn connect(&mut self, streams: bool) -> Vec<String> {
+    fn connect(&mut self) -> Vec<String> {
         self.connection += 1;
         self.pass(1);
         self.input(Input::Connected(ConnectionId(self.connection)));
         let heartbeat_interval = Duration::from_secs(600).try_into().ok();
         let mut effects =
-            self.frame(Frame::Welcome(wire::Welcome { streams, heartbeat_interval, ..Default::default() }));
+            self.frame(Frame::Welcome(wire::Welcome { heartbeat_interval, ..Default::default() }));
         effects.extend(self.frame(Frame::Attached(wire::Attached {
             epoch: 1,
             replay: true,
@@ -141,7 +141,7 @@ const NOTHING: [&str; 0] = [];
 
 #[test]
 fn stream_holds_capacity_until_it_is_closed() {
-    let mut device = Device::attached(true);
+    let mut device = Device::attached();
     assert_eq!(device.call("log", "open ID", ""), ["start Some(Reply)"]);
     assert_eq!(device.output("a"), ["resume", "streams 1", "1: more ID [a]"]);
     assert_eq!(device.send("log", &[], ""), ["Busy"]);
@@ -182,7 +182,7 @@ fn stream_expires_without_requests_and_is_counted_until_handler_stops() {
 
 #[test]
 fn silent_handler_is_aborted_at_its_deadline() {
-    let mut device = Device::attached(true);
+    let mut device = Device::attached();
     device.call("log", "open ID", "");
     assert_eq!(device.pass(31), ["abort"]);
     assert_eq!(device.output("late"), NOTHING);
@@ -213,35 +213,29 @@ fn next_session_on_the_same_connection_may_reuse_the_opening_tag() {
 
 #[test]
 fn health_check_cannot_stream() {
-    assert_eq!(Device::attached(true).call("rollcall.health", "open ID", ""), ["start None"]);
+    assert_eq!(Device::attached().call("rollcall.health", "open ID", ""), ["start None"]);
 }
 
 #[test]
 fn stream_survives_reconnect_but_its_requests_do_not() {
-    for (node_has_streams, report) in [(true, &["streams 1"][..]), (false, &[])] {
-        let mut device = Device::streaming("log", "open");
-        device.output("a");
-        assert_eq!(device.request("log", "read ID 0 0 9", ""), ["2: data [a]"]);
-        device.request("log", "read ID 1 0 9", "");
-        device.input(Input::Lost(ConnectionId(1), Fault::transient("lost")));
-        // Only the opening call is listed and replayed.
-        assert_eq!(
-            device.connect(node_has_streams),
-            [&["attach with 1 calls"], report, &["0: more ID []"]].concat()
-        );
-        assert_eq!(device.request("log", "read ID 0 0 9", ""), ["4: data [a]"]);
-    }
+    let mut device = Device::streaming("log", "open");
+    device.output("a");
+    assert_eq!(device.request("log", "read ID 0 0 9", ""), ["2: data [a]"]);
+    device.request("log", "read ID 1 0 9", "");
+    device.input(Input::Lost(ConnectionId(1), Fault::transient("lost")));
+    // Only the opening call is listed and replayed.
+    assert_eq!(device.connect(), ["attach with 1 calls", "streams 1", "0: more ID []"]);
+    assert_eq!(device.request("log", "read ID 0 0 9", ""), ["4: data [a]"]);
 }
 
 #[test]
-fn no_stream_opens_through_older_nodes() {
-    assert_eq!(Device::attached(false).call("log", "open ID", ""), ["start None"]);
-    assert_eq!(Device::attached(true).call("log", "open", ""), ["start None"]);
+fn no_stream_opens_without_an_id() {
+    assert_eq!(Device::attached().call("log", "open", ""), ["start None"]);
 }
 
 #[test]
 fn tunnels_and_other_actions_are_not_mixed_up() {
-    let mut device = Device::attached(true);
+    let mut device = Device::attached();
     assert_eq!(device.call("log", "tunnel ID", ""), ["ActionUnknown"]);
     assert_eq!(device.call("ssh", "open ID", ""), ["ActionUnknown"]);
     assert_eq!(device.send("ssh", &[], ""), ["ActionUnknown"]);
@@ -250,7 +244,7 @@ fn tunnels_and_other_actions_are_not_mixed_up() {
 
 #[test]
 fn tunnel_holds_its_own_capacity_until_its_handler_has_stopped() {
-    let mut device = Device::attached(true);
+    let mut device = Device::attached();
     device.core.sessions[0].tunnel_capacity = 1;
     assert_eq!(device.call("ssh", "tunnel ID", ""), ["start Some(Tunnel)"]);
     assert_eq!(device.call("ssh", "tunnel ID", ""), ["Busy"]);

@@ -213,8 +213,8 @@ final class Enrolment {
             return;
         }
         if (status == 200 || status == 404 || status == 415) {
-            throw new DialException(CloseCode.UNSPECIFIED, "the node does not support enrolment over HTTP;"
-                    + " upgrade it, or check that this is its device port");
+            throw new DialException(CloseCode.UNSPECIFIED,
+                    "the server does not support enrolment; check that this is a node's device port");
         }
         // A response without a node's error code comes from a proxy, so it is no verdict on the request.
         if (status == 400 && "invalid_argument".equals(body.get("code"))) {

@@ -532,8 +532,8 @@ final class Worker {
         }
 
         @Override
-        public void configure(int connection, int chunkBytes, boolean usesCredit) {
-            queueOf(connection).configure(chunkBytes, usesCredit);
+        public void setChunkBytes(int connection, int bytes) {
+            queueOf(connection).setChunkBytes(bytes);
         }
 
         @Override

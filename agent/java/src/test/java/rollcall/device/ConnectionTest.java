@@ -109,6 +109,7 @@ public class ConnectionTest extends DeviceFixture {
         old.goAway(CloseCode.GOING_AWAY);
         MockNode.Peer next = node.accept().welcome();
         old.send(10, out -> out.flag(2, true));
+        old.acknowledge();
         old.readFrame(WebSocket.CLOSE);
         assertTrue(device.emitText("door", "open"));
         next.send(3, out -> out.number(2, 2));

@@ -41,6 +41,8 @@ final class MockNode implements Closeable {
     static final int EVENT = 12;
     static final int CREDENTIALS = 13;
     static final int STREAMS = 15;
+    static final int ACK_REQUEST = 16;
+    static final int STOPPING = 17;
 
     static final int MAX_PAYLOAD = 60_000;
     private static final int TIMEOUT_MILLIS = 30_000;
@@ -169,9 +171,8 @@ final class MockNode implements Closeable {
                 out.string(2, "n1");
                 out.duration(4, TimeUnit.MINUTES.toNanos(1));
                 out.number(5, MAX_PAYLOAD);
-                out.flag(11, true);
-                out.flag(12, true);
             });
+            send(15, out -> out.number(1, Integer.MAX_VALUE)); // Window
             attach = expect(ATTACH);
             return this;
         }
@@ -224,8 +225,19 @@ final class MockNode implements Closeable {
             socket.getOutputStream().write(frame.putShort((short) out.size()).put(out.buffer(), 0, out.size()).array());
         }
 
+        /** Expects an {@code AckRequest}, and responds to it. */
+        void acknowledge() throws IOException {
+            expect(ACK_REQUEST);
+            send(16, out -> out.number(1, 0));
+        }
+
+        /** Returns the next frame, after responding to any unexpected {@code AckRequest}. */
         Fields expect(int field) throws IOException {
             Fields frame = new Fields(readFrame(WebSocket.BINARY));
+            if (field != ACK_REQUEST && frame.find(ACK_REQUEST) != null) {
+                send(16, out -> out.number(1, 0));
+                return expect(field);
+            }
             assertNotNull("expected frame " + field + ", got " + Arrays.toString(frame.encoded), frame.find(field));
             return frame.message(field);
         }

@@ -273,10 +273,8 @@ public class StreamTest extends DeviceFixture {
             task.run();
         });
         MockNode.Peer peer = attach();
-        for (String control : new String[] {"tunnel " + ID, "tunnel"}) {
-            call(peer, "1", control);
-            assertEquals(RefusedReason.ACTION_UNKNOWN.ordinal(), peer.expect(MockNode.REFUSED).number(2));
-        }
+        call(peer, "1", "tunnel " + ID);
+        assertEquals(RefusedReason.ACTION_UNKNOWN.ordinal(), peer.expect(MockNode.REFUSED).number(2));
         open(peer, "1");
         assertEquals("last", status(read(peer, 0)));
         assertEquals(1, submitted.get());

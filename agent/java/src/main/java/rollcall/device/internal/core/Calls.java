@@ -93,9 +93,7 @@ final class Calls {
         }
         execution.stage = Execution.Stage.RECEIVING;
         execution.assembly = new Assembly(call.payload, call.payloadBytes);
-        if (connection.usesCredit) {
-            credit.begin(execution, call.payloadBytes - call.payload.length);
-        }
+        credit.begin(execution, call.payloadBytes - call.payload.length);
     }
 
     /** Appends a chunk, and starts the call once its payload is complete. */
@@ -225,18 +223,16 @@ final class Calls {
         } else if (execution.stage == Execution.Stage.REPLYING) {
             // Until now the call was listed as running, however long its upload took.
             finishedCalls.recordEnded(execution.result.token, now);
-            finishedCalls.keepSent(execution.callers.get(0).connection, execution.result, now);
+            execution.callers.get(0).connection.acks.add(execution.result);
             remove(execution);
         }
     }
 
     /** Handles the loss of a connection or its session. Handlers keep running, and unsent results are kept. */
     void connectionLost(Connection connection, long now) {
-        if (connection.acks != null) {
-            for (ToNode.Result result : connection.acks.removeAll()) {
-                finishedCalls.recordEnded(result.token, now);
-                finishedCalls.keepUnsent(result, now);
-            }
+        for (ToNode.Result result : connection.acks.removeAll()) {
+            finishedCalls.recordEnded(result.token, now);
+            finishedCalls.keepUnsent(result, now);
         }
         for (Execution execution : new LinkedHashSet<>(connection.calls.values())) {
             if (execution.stage == Execution.Stage.REPLYING) {
@@ -375,7 +371,7 @@ final class Calls {
             finishedCalls.keepUnsent(result, now);
         } else {
             connection.sendResult(effects, SendQueue.NO_CALL, result);
-            finishedCalls.keepSent(connection, result, now);
+            connection.acks.add(result);
         }
     }
 

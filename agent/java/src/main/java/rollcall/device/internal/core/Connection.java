@@ -40,6 +40,7 @@ final class Connection {
 
     final int id;
     final String server;
+    final Acks acks;
     /** The calls whose results are due on this connection, by tag. */
     final Map<Long, Execution> calls = new LinkedHashMap<>();
     /** The stream requests whose results are due on this connection, by tag. */
@@ -49,19 +50,10 @@ final class Connection {
     Phase phase = Phase.DIALLING;
     long phaseDeadline = Limits.NEVER;
     long lastReceived;
-    /** While {@code ENDING}, the time until which results may still drain from the socket's send buffer. */
-    long flushDeadline = Long.MIN_VALUE;
-    private long resultBytes;
 
     String node = "";
     long heartbeat = Limits.HEARTBEAT_INTERVAL;
     int maxPayload = Limits.PAYLOAD_BYTES;
-    boolean usesCredit;
-    boolean acceptsEvents;
-    /** Older nodes treat a {@code Streams} frame as a protocol error. */
-    boolean acceptsStreams;
-    /** Null if the node is too old to send acknowledgements, or has not sent {@code Welcome} yet. */
-    Acks acks;
 
     Slot slot = Slot.FREE;
     /** When the slot became {@code ATTACHING} or {@code ATTACHED}. */
@@ -73,9 +65,10 @@ final class Connection {
     /** The number of the {@code Update} that the node has not confirmed yet, or 0. */
     long pendingUpdate;
 
-    Connection(int id, String server) {
+    Connection(Effects effects, int id, String server) {
         this.id = id;
         this.server = server;
+        this.acks = new Acks(effects, id);
     }
 
     void enter(Phase next, long deadline) {
@@ -88,13 +81,9 @@ final class Connection {
         node = welcome.node;
         heartbeat = welcome.heartbeatInterval > 0 ? welcome.heartbeatInterval : heartbeat;
         maxPayload = welcome.maxPayloadBytes > 0 ? welcome.maxPayloadBytes : maxPayload;
-        usesCredit = welcome.credit;
-        acceptsEvents = welcome.events;
-        acceptsStreams = welcome.streams;
     }
 
     void sendResult(Effects effects, long call, ToNode.Result result) {
-        resultBytes += result.outcome.size();
         if (result.outcome.payload.length >= Limits.LARGE_RESULT_BYTES) {
             largeResults.add(result.token);
             if (largeResults.size() > Limits.LARGE_RESULTS) {
@@ -104,23 +93,20 @@ final class Connection {
         effects.sendResult(id, call, result);
     }
 
-    /** Sends the result of a stream request, which is never listed in an {@code Attach}. */
-    void sendStreamResult(Effects effects, long request, ToNode.Result result) {
-        resultBytes += result.outcome.size();
-        effects.sendResult(id, request, result);
-    }
-
     /** Asks the node to send the device no more calls. */
     void announceStop(Effects effects) {
-        if (acks != null && isAttached() && phase != Phase.ENDING) {
+        if (isAttached() && phase != Phase.ENDING) {
             effects.send(id, Core.SLOT, new ToNode.Stopping());
         }
     }
 
     /** Returns true if closing the connection, which has no calls, would lose nothing. Otherwise requests the proof. */
     boolean confirmClose() {
+        if (phase == Phase.DIALLING || phase == Phase.GREETING || phase == Phase.ENDING) {
+            return true;
+        }
         // Calls may follow Attached, so the last request has to come after that.
-        return acks == null || phase == Phase.ENDING || slot != Slot.ATTACHING && acks.confirmClose();
+        return slot != Slot.ATTACHING && acks.confirmClose();
     }
 
     boolean hasResultsDue() {
@@ -146,12 +132,7 @@ final class Connection {
 
     /** Returns the time at which the connection is dropped unless something arrives. */
     long deadline() {
-        if (phase == Phase.ENDING && acks == null && resultBytes >= Limits.SLOW_FLUSH_BYTES) {
-            // Java cannot tell how much the kernel has yet to send. An older node closes the connection
-            // once it has read everything, so wait for that as long as it keeps sending pings.
-            return Math.max(phaseDeadline, Math.min(flushDeadline, lastReceived + heartbeat * Limits.SILENT_INTERVALS));
-        }
-        if (phase == Phase.RETIRING && acks != null && !isInUse()) {
+        if (phase == Phase.RETIRING && !isInUse()) {
             // The node has confirmed the move, and will acknowledge the last result.
             return heartbeatDeadline();
         }

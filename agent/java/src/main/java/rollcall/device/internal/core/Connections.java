@@ -28,8 +28,6 @@ final class Connections {
     boolean isStopping;
     /** True if the stopping device may reconnect to deliver its results. */
     boolean mayReturn;
-    /** True if the latest {@code Welcome} came from a node that honours {@code Attach.stopping}. */
-    boolean nodeHasAcks;
 
     private final Effects effects;
     private final Session session;
@@ -102,7 +100,7 @@ final class Connections {
     /** Returns true if the device should be attached. A stopping device has to owe results. */
     boolean needsSession() {
         return !session.isOver
-                && (!isStopping || mayReturn && nodeHasAcks && (calls.size() > 0 || calls.finishedCalls.hasUnsent()));
+                && (!isStopping || mayReturn && (calls.size() > 0 || calls.finishedCalls.hasUnsent()));
     }
 
     /** Returns the time of the next dial, or {@link Limits#NEVER} if none is needed. */
@@ -118,7 +116,7 @@ final class Connections {
         if (nextDial() > now) {
             return;
         }
-        Connection connection = new Connection(++lastId, servers.next(random));
+        Connection connection = new Connection(effects, ++lastId, servers.next(random));
         connection.lastReceived = now;
         if (attached() == null) {
             effects.reportConnecting(connection.server);
@@ -165,9 +163,12 @@ final class Connections {
 
     /** Arranges to replace a connection. If it is needed, it stays open until the replacement is ready. */
     void leave(Connection connection, long now) {
-        boolean isReplaceable = connection == primary || connection.phase != Connection.Phase.OPEN;
-        if (!isReplaceable || !connection.isInUse() && !connection.hasResultsDue()) {
+        if (connection != primary && connection.phase == Connection.Phase.OPEN) {
             end(connection, now);
+        } else if (!connection.isInUse() && !connection.hasResultsDue()) {
+            // Results may still be in transit, so endIdle closes it after their acknowledgement.
+            connection.enter(Connection.Phase.RETIRING, now + Limits.RETIRE_TIMEOUT);
+            clearRole(connection);
         } else if (connection.phase == Connection.Phase.OPEN) {
             connection.phase = Connection.Phase.LEAVING;
         }
@@ -175,8 +176,6 @@ final class Connections {
 
     /** Closes a connection after flushing its queued frames. */
     void end(Connection connection, long now) {
-        connection.flushDeadline =
-                connection.phase == Connection.Phase.RETIRING ? connection.phaseDeadline : now + Limits.RETIRE_TIMEOUT;
         connection.enter(Connection.Phase.ENDING, now + Limits.CLOSE_TIMEOUT);
         clearRole(connection);
         effects.end(connection.id);
@@ -215,7 +214,7 @@ final class Connections {
         all.remove(connection);
         calls.connectionLost(connection, now);
         boolean hadRole = clearRole(connection);
-        resendUnsent(now);
+        resendUnsent();
         if (!hadRole || !needsSession()) {
             return;
         }
@@ -250,19 +249,17 @@ final class Connections {
     }
 
     /** Sends the results that a lost connection or session has left, if the device is attached elsewhere. */
-    void resendUnsent(long now) {
+    void resendUnsent() {
         if (forReplays() != null) {
-            calls.finishedCalls.replayUnsent(effects, primary, now);
+            calls.finishedCalls.replayUnsent(effects, primary);
         }
     }
 
     /** Adds the results that wait for an acknowledgement to {@code attach}. */
     void listUnacknowledged(ToNode.Attach attach) {
         for (Connection connection : all) {
-            if (connection.acks != null) {
-                for (ToNode.Result result : connection.acks.results) {
-                    attach.finished.add(result.token);
-                }
+            for (ToNode.Result result : connection.acks.results) {
+                attach.finished.add(result.token);
             }
         }
     }
@@ -303,8 +300,8 @@ final class Connections {
         }
     }
 
-    /** Ends the session and closes all connections. Results have until {@code graceEnd} to reach the node. */
-    void detach(long now, long graceEnd) {
+    /** Ends the session and closes all connections. */
+    void detach(long now) {
         mayReturn = false;
         for (Connection connection : all) {
             if (connection.phase == Connection.Phase.DIALLING) {
@@ -317,7 +314,6 @@ final class Connections {
                 }
                 end(connection, now);
             }
-            connection.flushDeadline = graceEnd;
         }
     }
 

@@ -144,12 +144,10 @@ public final class Core {
         }
         if (frame instanceof FromNode.Ping) {
             effects.send(id, 0, new ToNode.Pong(((FromNode.Ping) frame).number));
-            if (connection.acks != null) {
-                connection.acks.requestForResults();
-            }
+            connection.acks.requestForResults();
         } else if (frame instanceof FromNode.AckRequest) {
             effects.send(id, 0, new ToNode.Ack(TimeUnit.NANOSECONDS.toMillis(now)));
-        } else if (frame instanceof FromNode.Ack && connection.acks != null) {
+        } else if (frame instanceof FromNode.Ack) {
             calls.finishedCalls.acknowledged(connection.acks, now);
         } else if (frame instanceof FromNode.Welcome) {
             welcome(connection, (FromNode.Welcome) frame);
@@ -181,7 +179,7 @@ public final class Core {
         if (stage == Stage.AWAITING_HANDLERS && (now >= stopAt || calls.size() == 0 && connections.confirmClose())) {
             stage = Stage.DETACHING;
             calls.abortAll();
-            connections.detach(now, stopAt);
+            connections.detach(now);
         }
         if (stage == Stage.DETACHING && connections.all.isEmpty()) {
             stage = Stage.DONE;
@@ -218,10 +216,10 @@ public final class Core {
         return connections.attached() != null;
     }
 
-    /** Returns the connection for events, or 0 if there is none or its node does not accept events. */
+    /** Returns the connection for events, or 0 if there is none. */
     public int eventConnection() {
         Connection connection = connections.attached();
-        return connection != null && connection.acceptsEvents ? connection.id : 0;
+        return connection != null ? connection.id : 0;
     }
 
     private void receivedInSlot(Connection connection, FromNode frame) {
@@ -258,7 +256,7 @@ public final class Core {
 
     /** Sends the requested results, and names the calls that never arrived, unless they still can. */
     private void resend(Connection connection, FromNode.Resend resend) {
-        calls.finishedCalls.replayRequested(effects, connection, resend.tokens, now);
+        calls.finishedCalls.replayRequested(effects, connection, resend.tokens);
         ToNode.Attach lists = new ToNode.Attach();
         connections.listUnacknowledged(lists);
         calls.listIn(lists, now);
@@ -306,15 +304,13 @@ public final class Core {
             return;
         }
         connection.welcome(welcome);
-        connection.acks = welcome.acks ? new Acks(effects, connection.id) : null;
         maxPayload = connection.maxPayload;
         connections.refusals = 0;
-        connections.nodeHasAcks = welcome.acks;
         connections.servers.learn(welcome.deviceAddrs);
         long resumeWindow = welcome.resumeWindow == FromNode.UNSET ? Limits.RESUME_WINDOW : welcome.resumeWindow;
         calls.finishedCalls.configure(connection.heartbeat, resumeWindow);
         int chunkBytes = welcome.chunkBytes > 0 ? welcome.chunkBytes : Limits.CHUNK_BYTES;
-        effects.configure(connection.id, chunkBytes, welcome.credit);
+        effects.setChunkBytes(connection.id, chunkBytes);
     }
 
     private void attached(Connection connection, FromNode.Attached attached) {
@@ -342,7 +338,7 @@ public final class Core {
         }
         calls.streams.attached(connection);
         if (connection.acceptsReplays) {
-            calls.finishedCalls.replay(effects, connection, now);
+            calls.finishedCalls.replayUnsent(effects, connection);
         }
     }
 
@@ -366,7 +362,7 @@ public final class Core {
         if (hadSession && connections.isOtherInUse(connection)) {
             // The device has moved to another connection, so this was expected.
             connection.slot = Connection.Slot.SUPERSEDED;
-            connections.resendUnsent(now);
+            connections.resendUnsent();
             return;
         }
         if (closed.code.reconnect == CloseCode.Reconnect.NEVER) {

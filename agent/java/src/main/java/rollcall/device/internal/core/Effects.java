@@ -10,8 +10,7 @@ public interface Effects {
     /** Opens a connection and sends {@code Hello}. */
     void dial(int connection, String server);
 
-    /** Applies the negotiated chunk size and flow control mode. */
-    void configure(int connection, int chunkBytes, boolean usesCredit);
+    void setChunkBytes(int connection, int bytes);
 
     void addCredit(int connection, long tag, int bytes);
 

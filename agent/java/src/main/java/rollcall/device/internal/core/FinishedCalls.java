@@ -19,7 +19,6 @@ import rollcall.device.internal.wire.ToNode;
  */
 final class FinishedCalls {
     private final Expiring acknowledged = new Expiring(Limits.SENT_RESULTS, Limits.SENT_BYTES);
-    private final Expiring sent = new Expiring(Limits.SENT_RESULTS, Limits.SENT_BYTES);
     private final Expiring unsent = new Expiring(Limits.UNSENT_RESULTS, Limits.UNSENT_BYTES);
     private final Expiring ended = new Expiring(Limits.ENDED_CALLS, 0);
     /** How long a caller may wait for a result that was sent into a dead connection. */
@@ -35,15 +34,6 @@ final class FinishedCalls {
 
     void recordEnded(byte[] token, long now) {
         ended.add(new Item(token, null, now + callerWait));
-    }
-
-    /** Keeps a sent result until its acknowledgement, or for a limited time if the node sends none. */
-    void keepSent(Connection connection, ToNode.Result result, long now) {
-        if (connection.acks != null) {
-            connection.acks.add(result);
-        } else {
-            sent.add(new Item(result.token, result, now + callerWait));
-        }
     }
 
     /** Keeps the results that an {@code Ack} covers, in case the node fails before it has forwarded them. */
@@ -64,7 +54,6 @@ final class FinishedCalls {
 
     void expire(long now) {
         acknowledged.expire(now);
-        sent.expire(now);
         unsent.expire(now);
         ended.expire(now);
     }
@@ -90,18 +79,8 @@ final class FinishedCalls {
         attach.listsAll = ended.incompleteUntil <= now;
     }
 
-    /** Sends the kept results on a connection on which the device has just attached. */
-    void replay(Effects effects, Connection connection, long now) {
-        resend(sent, effects, connection, now);
-        // A node that sends acknowledgements asks for the acknowledged results that it needs.
-        if (connection.acks == null) {
-            resend(acknowledged, effects, connection, now);
-        }
-        replayUnsent(effects, connection, now);
-    }
-
     /** Handles a {@code Resend} frame. */
-    void replayRequested(Effects effects, Connection connection, List<byte[]> tokens, long now) {
+    void replayRequested(Effects effects, Connection connection, List<byte[]> tokens) {
         Set<ByteBuffer> requested = new HashSet<>();
         for (byte[] token : tokens) {
             requested.add(ByteBuffer.wrap(token));
@@ -109,33 +88,28 @@ final class FinishedCalls {
         for (int left = acknowledged.items.size(); left > 0; left--) {
             Item item = acknowledged.removeOldest();
             if (requested.contains(ByteBuffer.wrap(item.token))) {
-                resend(item.result, effects, connection, now);
+                resend(item.result, effects, connection);
             } else {
                 acknowledged.add(item);
             }
         }
     }
 
-    /** Sends the results that a lost connection has left. */
-    void replayUnsent(Effects effects, Connection connection, long now) {
-        resend(unsent, effects, connection, now);
-    }
-
-    private void resend(Expiring from, Effects effects, Connection connection, long now) {
-        for (int left = from.items.size(); left > 0 && !from.items.isEmpty(); left--) {
-            resend(from.removeOldest().result, effects, connection, now);
+    /** Sends the results that a lost connection has left. The node asks for the acknowledged ones that it needs. */
+    void replayUnsent(Effects effects, Connection connection) {
+        while (hasUnsent()) {
+            resend(unsent.removeOldest().result, effects, connection);
         }
     }
 
-    private void resend(ToNode.Result original, Effects effects, Connection connection, long now) {
+    private void resend(ToNode.Result original, Effects effects, Connection connection) {
         ToNode.Result result = new ToNode.Result(0, original.token, original.epoch, original.outcome);
         connection.sendResult(effects, SendQueue.NO_CALL, result);
-        keepSent(connection, result, now);
+        connection.acks.add(result);
     }
 
     private List<Item> results() {
         List<Item> all = new ArrayList<>(acknowledged.items);
-        all.addAll(sent.items);
         all.addAll(unsent.items);
         return all;
     }

@@ -29,8 +29,6 @@ public final class Limits {
     /** The node itself waits up to 10 s for the commit. */
     static final long ATTACH_TIMEOUT = 15 * SECOND;
     static final long CLOSE_TIMEOUT = 2 * SECOND;
-    /** On a slow network, the kernel may need longer than {@link #CLOSE_TIMEOUT} to send this much. */
-    static final int SLOW_FLUSH_BYTES = 16 * 1024;
     /** How long an old connection may deliver results after the device has moved to a new one. */
     static final long RETIRE_TIMEOUT = 60 * SECOND;
     /** A session that lasts this long resets the backoff. */

@@ -55,8 +55,7 @@ final class Streams {
     Stream prepare(Execution execution) {
         FromNode.Call call = execution.request;
         StreamControl control = StreamControl.parse(call.metadata.remove(StreamControl.KEY));
-        Connection connection = execution.callers.get(0).connection;
-        if (control == null || control.verb != StreamControl.Verb.OPEN || !connection.acceptsStreams
+        if (control == null || control.verb != StreamControl.Verb.OPEN
                 || call.idempotent || call.reportStart || byId.containsKey(control.id)) {
             return null;
         }
@@ -243,7 +242,7 @@ final class Streams {
         request.buffer = null;
         replying.put(request.id, request);
         // A repeated read can arrive through a node with a lower limit than the part was cut for.
-        connection.sendStreamResult(effects, request.id,
+        effects.sendResult(connection.id, request.id,
                 request.caller.result(outcome.limitedTo(connection.maxPayload)));
     }
 
@@ -275,7 +274,7 @@ final class Streams {
     }
 
     private void reportCount(Connection connection) {
-        if (connection.acceptsStreams && connection.isAttached() && connection.phase != Connection.Phase.ENDING) {
+        if (connection.isAttached() && connection.phase != Connection.Phase.ENDING) {
             effects.send(connection.id, Core.SLOT, new ToNode.Streams(count()));
         }
     }

@@ -29,7 +29,6 @@ final class FrameScheduler<K, F> {
     /** The transfers that can send, in the order of their turns. */
     private final Queue<Transfer<K, F>> ready = new ArrayDeque<>();
     private int chunkBytes;
-    private boolean usesCredit;
     private long window;
     private long windowInUse;
     private int smallSinceChunk;
@@ -38,10 +37,8 @@ final class FrameScheduler<K, F> {
         this.chunkBytes = chunkBytes;
     }
 
-    /** Sets the chunk size, and whether payloads that are added later need credit. */
-    void configure(int newChunkBytes, boolean newUsesCredit) {
-        chunkBytes = newChunkBytes;
-        usesCredit = newUsesCredit;
+    void setChunkBytes(int bytes) {
+        chunkBytes = bytes;
     }
 
     int chunkBytes() {
@@ -67,11 +64,9 @@ final class FrameScheduler<K, F> {
 
     /** Queues a large payload. Its opening frame is as large as a chunk, and is scheduled like one. */
     void pushLarge(Transfer<K, F> transfer, boolean useWindow) {
-        if (usesCredit) {
-            transfer.share = useWindow ? Math.min(transfer.remaining, Math.max(window - windowInUse, 0)) : 0;
-            transfer.credit = transfer.share;
-            windowInUse += transfer.share;
-        }
+        transfer.share = useWindow ? Math.min(transfer.remaining, Math.max(window - windowInUse, 0)) : 0;
+        transfer.credit = transfer.share;
+        windowInUse += transfer.share;
         transfers.put(transfer.key, transfer);
         if (transfer.canSend()) {
             ready.add(transfer);
@@ -156,7 +151,7 @@ final class FrameScheduler<K, F> {
         private F opening;
         /** The unsent bytes, not counting those in {@link #opening}. */
         private int remaining;
-        private long credit = Integer.MAX_VALUE;
+        private long credit;
         private long share;
 
         Transfer(K key, F opening, int remaining) {

@@ -45,8 +45,6 @@ public final class Pacer {
 
     /** Oldest first. */
     private final Queue<Request> pending = new ArrayDeque<>();
-    /** False if the node is too old to send acknowledgements, or has not sent {@code Welcome} yet. */
-    private boolean isEnabled;
     private boolean isDraining;
     /** 0 until the first {@code Ack}. */
     private long roundTrip;
@@ -68,9 +66,6 @@ public final class Pacer {
 
     /** Returns a probe or the next frame of {@code queue}, or null if nothing can be sent. */
     public SendQueue.Outgoing pop(SendQueue queue, long now) {
-        if (!isEnabled) {
-            return queue.pop();
-        }
         if (sent == delivered && queue.hasLargeResults()) {
             burstAt = now;
             isInBurst = true;
@@ -97,7 +92,6 @@ public final class Pacer {
     /** Observes a frame from the node. Returns true if it responds to a probe, and needs no other handling. */
     public boolean receive(FromNode frame, long now) {
         if (frame instanceof FromNode.Welcome) {
-            isEnabled = ((FromNode.Welcome) frame).acks;
             measuredAt = now - MEASUREMENT_INTERVAL;
         }
         received += frame instanceof FromNode.Chunk ? 1 : 0;

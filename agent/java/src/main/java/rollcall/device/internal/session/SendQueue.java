@@ -38,8 +38,8 @@ public final class SendQueue {
         return frames.hasLarge();
     }
 
-    public void configure(int chunkBytes, boolean usesCredit) {
-        frames.configure(chunkBytes, usesCredit);
+    public void setChunkBytes(int bytes) {
+        frames.setChunkBytes(bytes);
     }
 
     public void setWindow(int bytes) {

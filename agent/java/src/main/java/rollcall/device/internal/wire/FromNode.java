@@ -72,10 +72,6 @@ public abstract class FromNode {
         public int chunkBytes;
         public final List<String> deviceAddrs = new ArrayList<>();
         public long resumeWindow = UNSET;
-        public boolean credit;
-        public boolean events;
-        public boolean streams;
-        public boolean acks;
 
         @Override
         void read(ProtoReader in) throws ProtocolException {
@@ -86,10 +82,6 @@ public abstract class FromNode {
                 case 6: chunkBytes = in.size(); break;
                 case 8: deviceAddrs.add(in.string()); break;
                 case 9: resumeWindow = in.duration(); break;
-                case 10: credit = in.flag(); break;
-                case 11: events = in.flag(); break;
-                case 12: streams = in.flag(); break;
-                case 13: acks = in.flag(); break;
                 default: break;
             }
         }

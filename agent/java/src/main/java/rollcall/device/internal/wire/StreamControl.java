@@ -63,9 +63,9 @@ public final class StreamControl {
         return null;
     }
 
-    /** Returns true if {@code text} asks for a tunnel. An older node passes the word on without an ID. */
+    /** Returns true if {@code text} asks for a tunnel. */
     public static boolean isTunnel(String text) {
-        return text != null && (text.equals("tunnel") || text.startsWith("tunnel "));
+        return text != null && text.startsWith("tunnel ");
     }
 
     /** Returns a reply with the control value {@code status}. */

@@ -86,19 +86,12 @@ final class ScriptRunner implements Effects {
                 resend.tokens.add(bytes(words.remove()));
                 resend.epoch = 100;
                 return resend;
-            case "welcome-acks":
-                FromNode.Welcome acknowledging = (FromNode.Welcome) sessionFrame("welcome");
-                acknowledging.acks = true;
-                acknowledging.maxPayloadBytes = 5_000;
-                return acknowledging;
             case "welcome":
                 FromNode.Welcome welcome = new FromNode.Welcome();
                 welcome.node = words.remove();
                 welcome.heartbeatInterval = 5 * Limits.SECOND;
-                welcome.maxPayloadBytes = is("large") ? 64 * Limits.MIB : 100;
+                welcome.maxPayloadBytes = words.isEmpty() ? 100 : number();
                 welcome.chunkBytes = 10;
-                welcome.credit = is("credit");
-                welcome.streams = !welcome.node.equals("old");
                 return welcome;
             case "attached":
                 FromNode.Attached attached = new FromNode.Attached();
@@ -218,11 +211,8 @@ final class ScriptRunner implements Effects {
     }
 
     @Override
-    public void configure(int connection, int chunkBytes, boolean usesCredit) {
+    public void setChunkBytes(int connection, int chunkBytes) {
         print("chunks " + connection + " of " + chunkBytes);
-        if (usesCredit) {
-            print("on credit " + connection);
-        }
     }
 
     @Override

@@ -10,11 +10,14 @@ public class SlowLinkTest {
     /** Exceeds the bounds of the replay buffer. */
     private static final int HUGE = 33 * Limits.MIB;
 
+    private static final int LIMIT = 64 * Limits.MIB;
+
     private final ScriptRunner runner = new ScriptRunner();
 
     @Before
     public void startCall() {
-        runner.run("0 tick", "0 connected 1", "0 welcome 1 0 n1 large", "0 attached 1 1 100", "0 call 1 1 1 100 work");
+        runner.run("0 tick", "0 connected 1", "0 welcome 1 0 n1 " + LIMIT, "0 attached 1 1 100",
+                "0 call 1 1 1 100 work");
     }
 
     @Test
@@ -39,31 +42,15 @@ public class SlowLinkTest {
     @Test
     public void callIsListedOnceAfterEachInterruptedReplay() {
         runner.run("0 done 1 " + 17 * Limits.MIB, "0 lost 1");
-        assertContains("finished [t1] gone [] all", runner.run("1 tick", "1 connected 2", "1 welcome 2 0 n1 large"));
+        assertContains("finished [t1] gone [] all", runner.run("1 tick", "1 connected 2", "1 welcome 2 0 n1"));
         runner.run("1 attached 2 1 100 resumed", "100 ping 2 0 1", "100 lost 2");
         assertContains("finished [] gone [t1] all", runner.run("101 tick", "101 connected 3", "101 welcome 3 0 n1"));
     }
 
     @Test
     public void payloadLimitOutlivesTheConnection() {
-        runner.run("1 lost 1", "2 done 1 " + 17 * Limits.MIB, "2 connected 2", "2 welcome 2 0 n1 large");
+        runner.run("1 lost 1", "2 done 1 " + 17 * Limits.MIB, "2 connected 2", "2 welcome 2 0 n1 " + LIMIT);
         assertContains("bytes " + 17 * Limits.MIB + " again", runner.run("2 attached 2 1 100 resumed"));
-    }
-
-    @Test
-    public void stopWaitsForBufferedReplyWhileNodeIsAliveAndGraceLasts() {
-        runner.run("0 stop 15", "0 done 1 " + Limits.MIB);
-        assertContains("end 1\n  wake Some(10s)", runner.run("1 written 1"));
-        assertContains("wake Some(15s)", runner.run("9 ping 1 0 1"));
-        assertContains("drop 1", runner.run("15 tick"));
-    }
-
-    @Test
-    public void moveWaitsForBufferedReplyUntilStopped() {
-        runner.run("0 done 1 " + Limits.MIB, "0 written 1", "0 away 1 0 GOING_AWAY", "1 tick");
-        runner.run("1 connected 2", "1 welcome 2 0 n2", "1 attached 2 1 200");
-        assertContains("end 1\n  wake Some(11s)", runner.run("1 superseded 1 1 200 same"));
-        assertContains("wake Some(5s)", runner.run("2 stop 3", "2 lost 2"));
     }
 
     private static void assertContains(String expected, String output) {

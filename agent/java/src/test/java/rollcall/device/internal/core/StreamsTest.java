@@ -119,7 +119,8 @@ public class StreamsTest {
     @Test
     public void stoppingDeviceWaitsUntilFinishedStreamIsRead() {
         assertFalse(runner.run("1 produced 1", "1 done 1", "1 stop 3").contains("detach"));
-        expect("2 stream 1 1 2 100 work close", "streams 0", "[done]", "detach");
+        expect("2 stream 1 1 2 100 work close", "streams 0", "[done]", "ack request");
+        expect("2 ack 1 0", "detach");
     }
 
     @Test
@@ -127,15 +128,6 @@ public class StreamsTest {
         runner.run("devices 1 2", "0 tick", "0 connected 1", "0 welcome 1 0 n1", "0 attached 1 1 100",
                 "0 stream 1 1 1 100 work open");
         expect("0 stream 1 1 2 100 work open", "start 2");
-        assertNull(runner.queue);
-    }
-
-    @Test
-    public void olderNodeGetsNoStreamsFrame() {
-        runner.run("1 produced 1", "1 network up", "1 connected 2", "1 welcome 2 0 old");
-        assertFalse(runner.run("1 attached 2 1 101").contains("streams"));
-        runner.run("devices 1 1", "0 tick", "0 connected 1", "0 welcome 1 0 old", "0 attached 1 1 100");
-        expect("0 stream 1 1 1 100 work open", "start 1");
         assertNull(runner.queue);
     }
 

@@ -34,7 +34,7 @@ public class PacerTest {
 
     @Test
     public void keepsSlowLinkBusyAndItsBufferShort() {
-        connect(400, true);
+        connect(400);
         assertTrue(upload(2_000_000, 8 * SLOW) < 2_000_000 * 8 * SLOW / 30);
         assertTrue(longestDelay < 9_000 * MILLISECOND);
         assertTrue(upload(2_000_000, SLOW) < 2_000_000 * SLOW / 30);
@@ -43,7 +43,7 @@ public class PacerTest {
 
     @Test
     public void stopsLimitingFastDistantLink() {
-        connect(2_000, true);
+        connect(2_000);
         // Doubling the limit in each round trip, like TCP, would take seven of them.
         assertTrue(upload(16_000_000, FAST) < 7 * roundTrip);
         upload(70_000, FAST);
@@ -52,7 +52,7 @@ public class PacerTest {
 
     @Test
     public void followsLinkThatBecomesSlow() {
-        connect(100, true);
+        connect(100);
         upload(16_000_000, FAST);
         upload(400_000, SLOW);
         upload(2_000_000, SLOW);
@@ -61,7 +61,7 @@ public class PacerTest {
 
     @Test
     public void startsAgainAfterPause() {
-        connect(100, true);
+        connect(100);
         upload(16_000_000, FAST);
         now += 1_000 * MILLISECOND;
         upload(2_000_000, SLOW);
@@ -70,7 +70,7 @@ public class PacerTest {
 
     @Test
     public void hasFewRoundTripsInTransitIfLinkSlowsDownWithoutPause() {
-        connect(100, true);
+        connect(100);
         upload(16_000_000, 5 * FAST);
         reply(1, 2_000_000);
         assertTrue(send(SLOW) < 6 * roundTrip / (5 * FAST));
@@ -78,13 +78,13 @@ public class PacerTest {
 
     @Test
     public void waitsOneRoundTripBeforeItFillsDistantLink() {
-        connect(600, true);
+        connect(600);
         assertTrue(upload(1_000_000, FAST) <= roundTrip);
     }
 
     @Test
     public void acksBehindLargeCallNeitherFloodSlowLinkNorSlowFastOne() {
-        connect(100, true);
+        connect(100);
         upload(70_000, 2 * SLOW);
         ackQueue = 4_000 * MILLISECOND;
         assertTrue(upload(1_000_000, 2 * SLOW) < 5 * ackQueue);
@@ -94,7 +94,7 @@ public class PacerTest {
 
     @Test
     public void keepsItsThroughputWhenRoundTripGrowsDuringTransfer() {
-        connect(20, true);
+        connect(20);
         reply(2, 70_000);
         send(5 * FAST);
         roundTrip = 1_500 * MILLISECOND;
@@ -103,7 +103,7 @@ public class PacerTest {
 
     @Test
     public void smallResultsDoNotWait() {
-        connect(100, true);
+        connect(100);
         reply(1, 1_000_000);
         assertTrue(send(SLOW) < 48 * KIB);
         reply(2, 10);
@@ -111,16 +111,8 @@ public class PacerTest {
     }
 
     @Test
-    public void olderNodeGetsNoProbes() {
-        connect(100, false);
-        reply(1, 1_000_000);
-        assertEquals(1_000_000, send(SLOW));
-        assertTrue(arrivals.isEmpty());
-    }
-
-    @Test
     public void distinguishesProbesFromOtherRequests() {
-        connect(100, true);
+        connect(100);
         queue.requestAck();
         send(SLOW);
         reply(1, 70_000);
@@ -129,11 +121,10 @@ public class PacerTest {
         assertTrue(pacer.receive(new FromNode.Ack(), now));
     }
 
-    private void connect(int roundTripMillis, boolean hasAcks) {
+    private void connect(int roundTripMillis) {
         roundTrip = roundTripMillis * MILLISECOND;
-        FromNode.Welcome welcome = new FromNode.Welcome();
-        welcome.acks = hasAcks;
-        assertFalse(pacer.receive(welcome, now));
+        queue.setWindow(Integer.MAX_VALUE);
+        assertFalse(pacer.receive(new FromNode.Welcome(), now));
     }
 
     private void reply(long tag, int bytes) {

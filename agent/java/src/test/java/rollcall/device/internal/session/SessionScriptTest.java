@@ -38,7 +38,6 @@ public class SessionScriptTest {
                 case "small": Collections.nCopies(times(words, 2), words[1]).forEach(frames::pushSmall); break;
                 case "payload": frames.pushLarge(transfer(words[1], null, number(words[2])), true); break;
                 case "large": frames.pushLarge(transfer(words[1], words[1], number(words[2])), true); break;
-                case "flow": frames.configure(10, words[1].equals("credit")); break;
                 case "window": frames.setWindow(number(words[1])); break;
                 case "credit": frames.addCredit(words[1], number(words[2])); break;
                 case "drop": return frames.drop(words[1]) + " bytes";
@@ -69,7 +68,6 @@ public class SessionScriptTest {
                     queue.pushResult(number(words[1]), tag, new ToNode.Result(tag, new byte[0], 1, reply));
                     break;
                 case "ack-request": queue.requestAck(); break;
-                case "on-credit": queue.configure(10, true); break;
                 case "window": queue.setWindow(number(words[1])); break;
                 case "credit": queue.addCredit(number(words[1]), number(words[2]), number(words[3])); break;
                 case "cancel": queue.cancel(number(words[1]), number(words[2])); break;

@@ -69,9 +69,9 @@ public class WireTest {
                         call.metadata, call.idempotent, call.group, call.remaining));
         assertArrayEquals(bytes("first part"), call.payload);
         FromNode.Welcome welcome = (FromNode.Welcome) decode(released("node Welcome"));
-        assertEquals(join("n1", DURATION, Integer.MAX_VALUE, 65_536, "[n1:7401, n2:7401]", DURATION, true),
+        assertEquals(join("n1", DURATION, Integer.MAX_VALUE, 65_536, "[n1:7401, n2:7401]", DURATION),
                 join(welcome.node, welcome.heartbeatInterval, welcome.maxPayloadBytes, welcome.chunkBytes,
-                        welcome.deviceAddrs, welcome.resumeWindow, welcome.credit));
+                        welcome.deviceAddrs, welcome.resumeWindow));
         FromNode.Closed refused = (FromNode.Closed) decode(released("node AttachRefused"));
         assertEquals(join("OVERLOADED full", DURATION, "[n2:7401]"),
                 join(refused.code, refused.message, refused.retryAfter, refused.tryAddrs));
