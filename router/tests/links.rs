@@ -296,7 +296,7 @@ async fn overflows_to_others() {
 }
 
 #[tokio::test]
-async fn link_with_wrong_cluster_or_target_is_refused() {
+async fn link_with_wrong_cluster_target_or_lane_is_refused() {
     let cluster = Cluster::start(2).await;
     let address = cluster.address(2);
     let channel =
@@ -304,18 +304,32 @@ async fn link_with_wrong_cluster_or_target_is_refused() {
     let channel = channel.connect().await.expect("failed to connect to the node");
     let ours = format!("{:032x}", 7);
     let theirs = format!("{:032x}", 8);
-    for (cluster_id, target, accepted) in [(&ours, "2", true), (&theirs, "2", false), (&ours, "1", false)] {
+    for (cluster_id, target, lane, accepted) in [
+        (&ours, "2", "7", true),
+        (&theirs, "2", "7", false),
+        (&ours, "1", "7", false),
+        (&ours, "2", "", false),
+    ] {
         let mut request = tonic::Request::new(futures::stream::pending::<LinkRequest>());
         for (name, value) in [
             ("rollcall-cluster-id", cluster_id.as_str()),
             ("rollcall-source-id", "1"),
             ("rollcall-target-id", target),
+            ("rollcall-main-lane", lane),
         ] {
             request.metadata_mut().insert(name, value.parse().expect("metadata value should be valid"));
         }
         let opened = LinkServiceClient::new(channel.clone()).link(request).await;
         match opened {
-            Ok(_) => assert!(accepted),
+            Ok(response) => {
+                assert!(accepted);
+                // Without these headers, an origin of version 0.3.0 uses one lane and no pacing.
+                let header = |name| response.metadata().get(name).and_then(|value| value.to_str().ok());
+                assert_eq!(
+                    ["rollcall-main-lane", "rollcall-link-probes"].map(header),
+                    [Some(lane), Some("1")]
+                );
+            }
             Err(status) => {
                 assert!(!accepted);
                 assert_eq!(status.code(), tonic::Code::FailedPrecondition);
@@ -341,9 +355,12 @@ async fn link_is_relayed_only_to_a_peer_that_the_relay_reaches() {
         let metadata = request.metadata_mut();
         metadata
             .insert("rollcall-cluster-id", format!("{cluster_id:032x}").parse().expect("ID should be ASCII"));
-        for (name, id) in
-            [("rollcall-source-id", 1), ("rollcall-relay-id", relay), ("rollcall-target-id", target)]
-        {
+        for (name, id) in [
+            ("rollcall-source-id", 1),
+            ("rollcall-relay-id", relay),
+            ("rollcall-target-id", target),
+            ("rollcall-main-lane", 7),
+        ] {
             metadata.insert(name, id.into());
         }
         let opened = LinkServiceClient::new(channel.clone()).link(request).await;

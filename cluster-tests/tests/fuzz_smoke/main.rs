@@ -235,6 +235,7 @@ async fn node_survives_mutated_input_on_its_ports() -> anyhow::Result<()> {
         ("rollcall-cluster-id", known.cluster_id),
         ("rollcall-target-id", id.to_string()),
         ("rollcall-source-id", "2".to_owned()),
+        ("rollcall-main-lane", "1".to_owned()),
     ];
     let contracts = Contracts::read()?;
     let mut rng = StdRng::seed_from_u64(SEED);

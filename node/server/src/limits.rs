@@ -124,9 +124,6 @@ pub const RELAY_DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 pub const RELAY_BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// The maximum backoff of an event stream. A node that registers again is dialled immediately.
 pub const RELAY_BACKOFF_MAX: Duration = Duration::from_secs(2);
-/// The retry delay for a node whose version does not support events. It can be long, because an
-/// upgraded node registers again and is then dialled immediately.
-pub const RELAY_OLD_NODE_DELAY: Duration = Duration::from_secs(60);
 /// How often event streams are reconciled with the list of nodes, in addition to every change.
 pub const RELAY_REVIEW: Duration = Duration::from_secs(1);
 /// The number of disconnect events published per batch for the sessions of a lost node.

@@ -182,7 +182,7 @@ impl Health {
     }
 
     /// Ends a stall of appends if the commit index has advanced. [`Self::record_lag`] is not called while
-    /// this node or one of version 0.2.0 leads.
+    /// this node leads.
     pub(crate) fn record_committed(&self, committed: u64) {
         self.state.lock().appends.end_unless_at(committed);
     }

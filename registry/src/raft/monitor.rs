@@ -78,7 +78,7 @@ async fn probe_members(client: &LeaderClient) {
 }
 
 /// Returns the report of `node` and the round-trip time, or `None` if it did not respond.
-async fn probe(client: &LeaderClient, node: NodeId) -> Option<(Option<Report>, ProbeTime)> {
+async fn probe(client: &LeaderClient, node: NodeId) -> Option<(Report, ProbeTime)> {
     let sent = Instant::now();
     let mut busy = Duration::ZERO;
     let mut response = pin!(timeout(PROBE_TIMEOUT, client.probe_at(node)));

@@ -76,7 +76,9 @@ pub fn predict_group_call(checked: &[(NodeId, Result<Start, Failure>)]) -> Resul
     loop {
         let mut result = &Ok(Start::Immediately);
         let best = |skip: Skip<'_>| {
-            let mut left = checked.iter().filter(|(node, _)| !skip.node(*node));
+            // A check has only one result per node, so a device's refusal rules out its node.
+            let mut left =
+                checked.iter().filter(|(node, _)| !skip.node(*node) && skip.avoided(*node).is_empty());
             let (node, first) = left.next().ok_or_else(no_device)?;
             result = first;
             Ok(Best { node: *node, session: None, is_only: left.next().is_none() })
@@ -95,5 +97,16 @@ pub fn predict_group_call(checked: &[(NodeId, Result<Start, Failure>)]) -> Resul
         if search.refused(target, Selection::Holder, &mut failure) == Verdict::Final {
             return Err(failure);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prediction_continues_at_the_next_node_after_a_device_refuses() {
+        let refused = (NodeId(1), Err(failures::ejected().on_device("d")));
+        assert!(predict_group_call(&[refused, (NodeId(2), Ok(Start::Immediately))]).is_ok());
     }
 }

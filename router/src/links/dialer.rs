@@ -133,17 +133,9 @@ impl<R: Registrar> Dialer<R> {
         let id = rng::random::<u64>();
         let (main, bulk) =
             try_join(self.dial_lane(Lane::Main, id, relay), self.dial_lane(Lane::Bulk, id, relay)).await?;
-        if main.headers().contains_key(wire::PROBES) {
-            self.link.enable_pacing(Instant::now());
-        }
-        // An older node takes the bulk lane for another link, which ends with its request body.
-        let bulk = main.headers().contains_key(wire::MAIN_LANE).then(|| {
-            self.link.add_bulk_lane(Instant::now());
-            IncomingPackets::new(bulk.into_body())
-        });
         self.link.opened();
         tracing::debug!(peer = %self.target.name, "connected to peer");
-        Ok(IncomingLanes::new(IncomingPackets::new(main.into_body()), bulk))
+        Ok(IncomingLanes::new(IncomingPackets::new(main.into_body()), IncomingPackets::new(bulk.into_body())))
     }
 
     async fn dial_lane(

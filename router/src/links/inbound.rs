@@ -101,11 +101,6 @@ impl InboundLink {
         }
     }
 
-    /// Paces the link, whose origin acknowledges probes.
-    pub(super) fn enable_pacing(&self, now: Instant) {
-        self.state.lock().outboxes.enable_pacing(now);
-    }
-
     /// See [`Outboxes::is_delivering`].
     pub(super) fn is_delivering(&self) -> bool {
         self.state.lock().outboxes.is_delivering()
@@ -119,11 +114,6 @@ impl InboundLink {
             state.transferred_at = Some(now);
         }
         bytes
-    }
-
-    /// Gives the link a bulk lane. The origin sends no calls until both lanes have opened.
-    pub(super) fn add_bulk_lane(&self, now: Instant) {
-        self.state.lock().outboxes.add_bulk_lane(now);
     }
 
     /// Returns `true` if a part of a large payload has been delivered within [`limits::LINK_DEAD`].

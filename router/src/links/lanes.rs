@@ -23,10 +23,17 @@ use crate::limits;
 /// One of the connections of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lane {
-    /// Carries heartbeats, credit and small payloads, or everything if the peer is older than 0.3.0.
+    /// Carries heartbeats, credit and small payloads.
     Main,
     /// Carries the payloads that exceed [`limits::CHUNK_BYTES`].
     Bulk,
+}
+
+impl Lane {
+    /// Returns the lane for a payload of `bytes`.
+    pub(super) fn for_payload(bytes: u64) -> Self {
+        if bytes > limits::CHUNK_BYTES as u64 { Self::Bulk } else { Self::Main }
+    }
 }
 
 /// The outboxes of one end of a link session.
@@ -35,14 +42,10 @@ pub(crate) enum Lane {
 /// writer is woken here.
 pub(super) struct Outboxes {
     pub(super) main: Outbox,
-    bulk: Option<Box<BulkLane>>,
+    bulk: Outbox,
+    /// When the bulk lane's latest packet was sent.
+    bulk_sent_at: Instant,
     bulk_writer: Writer,
-}
-
-struct BulkLane {
-    outbox: Outbox,
-    /// When the latest packet was sent.
-    sent_at: Instant,
 }
 
 /// The task that waits for the next packet. It is also woken when the link session ends.
@@ -62,63 +65,43 @@ impl Drop for Writer {
 }
 
 impl Outboxes {
-    /// Creates the outboxes of a link that has only a main lane.
     pub(super) fn new() -> Self {
-        Self { main: Outbox::new(), bulk: None, bulk_writer: Writer::default() }
+        let now = Instant::now();
+        Self {
+            main: Outbox::new(&PacerProfile::NODE, now),
+            bulk: Outbox::new(&PacerProfile::NODE_BULK, now),
+            bulk_sent_at: now,
+            bulk_writer: Writer::default(),
+        }
     }
 
-    /// Starts to pace the main lane.
-    pub(super) fn enable_pacing(&mut self, now: Instant) {
-        self.main.pacing.enable(&PacerProfile::NODE, now);
-    }
-
-    pub(super) fn add_bulk_lane(&mut self, now: Instant) {
-        let mut outbox = Outbox::new();
-        outbox.pacing.enable(&PacerProfile::NODE_BULK, now);
-        self.bulk = Some(Box::new(BulkLane { outbox, sent_at: now }));
-    }
-
-    /// Makes the bulk lane's writer poll again, so that it notices if the link has no such lane.
-    pub(super) fn wake_bulk_writer(&mut self) {
-        self.bulk_writer.wake();
-    }
-
-    /// Returns the lane for a payload of `bytes`.
-    pub(super) fn lane_for(&self, bytes: u64) -> Lane {
-        if bytes > limits::CHUNK_BYTES as u64 && self.bulk.is_some() { Lane::Bulk } else { Lane::Main }
-    }
-
-    /// Runs `change` on the outbox of `lane`, unless the link has no such lane.
+    /// Runs `change` on the outbox of `lane`.
     fn change(&mut self, lane: Lane, change: impl FnOnce(&mut Outbox)) {
-        let Some(outbox) = self.get(lane) else { return };
+        let outbox = match lane {
+            Lane::Main => &mut self.main,
+            Lane::Bulk => &mut self.bulk,
+        };
         change(outbox);
         if lane == Lane::Bulk && !outbox.is_idle() {
             self.bulk_writer.wake();
         }
     }
 
-    fn get(&mut self, lane: Lane) -> Option<&mut Outbox> {
-        match lane {
-            Lane::Main => Some(&mut self.main),
-            Lane::Bulk => self.bulk.as_mut().map(|bulk| &mut bulk.outbox),
-        }
-    }
-
     /// Returns the number of queued frames and long payloads.
     pub(super) fn queued(&self) -> usize {
-        self.main.queued() + self.bulk.as_ref().map_or(0, |bulk| bulk.outbox.queued())
+        self.main.queued() + self.bulk.queued()
     }
 
     /// Returns `true` if a call or a result is queued, or a part of a large one is still in transit.
     pub(super) fn is_delivering(&self) -> bool {
-        let mut outboxes = [&self.main].into_iter().chain(self.bulk.as_ref().map(|bulk| &bulk.outbox));
-        outboxes.any(|outbox| outbox.queued_bytes() > 0 || outbox.pacing.has_data_in_transit())
+        [&self.main, &self.bulk]
+            .iter()
+            .any(|outbox| outbox.queued_bytes() > 0 || outbox.pacing.has_data_in_transit())
     }
 
     /// Returns `true` if a call with a payload of `payload_bytes` would exceed the queue limits.
     pub(super) fn is_full(&self, payload_bytes: u64) -> bool {
-        let queued_bytes =
-            self.main.queued_bytes() + self.bulk.as_ref().map_or(0, |bulk| bulk.outbox.queued_bytes());
+        let queued_bytes = self.main.queued_bytes() + self.bulk.queued_bytes();
         self.queued() >= limits::LINK_QUEUE_FRAMES || queued_bytes + payload_bytes > limits::LINK_QUEUE_BYTES
     }
 
@@ -131,7 +114,7 @@ impl Outboxes {
         payload: Payload,
         write: impl FnOnce(FirstPart<'_>, &mut Vec<u8>),
     ) {
-        let lane = self.lane_for(payload.len());
+        let lane = Lane::for_payload(payload.len());
         self.change(lane, |outbox| outbox.push(call_id, deadline, flow, payload, write));
     }
 
@@ -159,13 +142,12 @@ impl Outboxes {
 
     /// Returns the sum of [`Pacing::take_transferred`] for both lanes.
     pub(super) fn take_transferred(&mut self) -> u64 {
-        self.main.pacing.take_transferred()
-            + self.bulk.as_mut().map_or(0, |bulk| bulk.outbox.pacing.take_transferred())
+        self.main.pacing.take_transferred() + self.bulk.pacing.take_transferred()
     }
 
     /// Makes the bulk lane send a packet, even an empty one, if it has sent none for `interval`.
     pub(super) fn keep_bulk_lane_alive(&mut self, interval: Duration, now: Instant) {
-        if self.bulk.as_ref().is_some_and(|bulk| now >= bulk.sent_at + interval) {
+        if now >= self.bulk_sent_at + interval {
             self.change(Lane::Bulk, Outbox::require_packet);
         }
     }
@@ -178,10 +160,8 @@ impl Outboxes {
         now: Instant,
         cx: &Context<'_>,
     ) -> Poll<Payload> {
-        if let Some(bulk) = &mut self.bulk
-            && let Some(packet) = bulk.outbox.take_packet(made_at_ms, end, now)
-        {
-            bulk.sent_at = now;
+        if let Some(packet) = self.bulk.take_packet(made_at_ms, end, now) {
+            self.bulk_sent_at = now;
             return Poll::Ready(packet);
         }
         self.bulk_writer.0 = Some(cx.waker().clone());

@@ -145,7 +145,7 @@ impl OutboundLink {
                     "the send queue of the link to the device's node is full",
                 ));
             }
-            let lane = state.outboxes.lane_for(payload.len() as u64);
+            let lane = Lane::for_payload(payload.len() as u64);
             let call_id = state.pending.insert(routed.token.call, lane, waiter, sent);
             let (deadline, payload) = (Some(routed.call.deadline), payload.clone().into());
             state.outboxes.push(call_id, deadline, Flow::OnCredit, payload, |first, into| {
@@ -208,17 +208,10 @@ impl OutboundLink {
         state.sessions += 1;
         state.session = state.sessions;
         state.last_received = Instant::now();
+        state.lanes_received = [state.last_received; 2];
         state.heartbeats = Heartbeats::default();
-        if state.lanes_received.is_none() {
-            state.outboxes.wake_bulk_writer();
-        }
         self.up.store(true, Ordering::Release);
         state.session
-    }
-
-    /// Paces the link session that is about to open, whose holder acknowledges probes.
-    pub(super) fn enable_pacing(&self, now: Instant) {
-        self.state.lock().outboxes.enable_pacing(now);
     }
 
     /// See [`Outboxes::is_delivering`].
@@ -239,13 +232,6 @@ impl OutboundLink {
     /// keeps accepting calls although its heartbeats are late.
     pub(super) fn note_transfer(&self, now: Instant) {
         self.state.lock().transferred_at = Some(now);
-    }
-
-    /// Gives the link session that is about to open a bulk lane.
-    pub(super) fn add_bulk_lane(&self, now: Instant) {
-        let mut state = self.state.lock();
-        state.outboxes.add_bulk_lane(now);
-        state.lanes_received = Some([now; 2]);
     }
 
     /// Ends the request bodies of a failed dial, of which one lane may have opened.
@@ -303,7 +289,6 @@ impl OutboundLink {
         self.up.store(false, Ordering::Release);
         state.session = 0;
         state.outboxes = Outboxes::new();
-        state.lanes_received = None;
         self.has_silent_lane.store(false, Ordering::Relaxed);
         self.load.store(0, Ordering::Relaxed);
         self.cancel_lead_ms.store(0, Ordering::Relaxed);
@@ -321,11 +306,10 @@ impl OutboundLink {
         let now = Instant::now();
         let mut state = self.state.lock();
         state.last_received = (state.last_received + late).min(now);
-        state.lanes_received = state.lanes_received.map(|lanes| lanes.map(|at| (at + late).min(now)));
+        state.lanes_received = state.lanes_received.map(|at| (at + late).min(now));
         let silence = now.saturating_duration_since(state.last_received);
-        let lane_silence = state
-            .lanes_received
-            .map_or(silence, |[main, bulk]| now.saturating_duration_since(main.min(bulk)));
+        let [main, bulk] = state.lanes_received;
+        let lane_silence = now.saturating_duration_since(main.min(bulk));
         let is_transferring = state.transferred_at.is_some_and(|at| now < at + limits::LANE_SILENT);
         let is_silent = silence >= limits::LINK_SILENT;
         self.up.store(!is_silent || is_transferring, Ordering::Release);
@@ -347,16 +331,13 @@ impl OutboundLink {
     }
 
     /// Polls for the next packet to send on `lane` in link session `session`. Returns `None` once that
-    /// session has closed or been replaced by a newer one, or has opened without that lane.
+    /// session has closed or been replaced by a newer one.
     pub(crate) fn poll_packet(&self, session: u64, lane: Lane, cx: &Context<'_>) -> Poll<Option<Payload>> {
         let mut state = self.state.lock();
         if state.session != session && state.sessions >= session {
             return Poll::Ready(None);
         }
         if lane == Lane::Bulk {
-            if state.session == session && state.lanes_received.is_none() {
-                return Poll::Ready(None);
-            }
             let packet = state.poll_bulk_packet(Instant::now(), cx);
             self.load.store(state.load(), Ordering::Relaxed);
             return packet.map(Some);

@@ -32,8 +32,8 @@ pub(super) struct State {
     /// When data last arrived, apart from keepalives on the bulk lane. They also pass a path that loses only
     /// large packets.
     pub(super) last_received: Instant,
-    /// When anything last arrived on the main and the bulk lane, if the link has both.
-    pub(super) lanes_received: Option<[Instant; 2]>,
+    /// When anything last arrived on the main and the bulk lane.
+    pub(super) lanes_received: [Instant; 2],
     /// When a part of a large payload was last delivered to or from the peer.
     pub(super) transferred_at: Option<Instant>,
     pub(super) heartbeats: Heartbeats,
@@ -53,7 +53,7 @@ impl State {
             replays: 0,
             credit: ReceiveCredit::new(limits::LINK_CREDIT_BYTES),
             last_received: Instant::now(),
-            lanes_received: None,
+            lanes_received: [Instant::now(); 2],
             transferred_at: None,
             heartbeats: Heartbeats::default(),
             waker: None,
@@ -72,23 +72,16 @@ impl State {
     pub(super) fn remove(&mut self, call_id: u64) -> Option<PendingCall> {
         let pending = self.pending.remove(call_id)?;
         self.outboxes.drop_payload(pending.lane, call_id);
-        if let Some(partial) = &pending.partial {
-            self.credit.end(call_id);
-            self.drop_reply(call_id, partial.payload_bytes);
+        if pending.partial.is_some() {
+            self.end_reply(call_id);
         }
         Some(pending)
     }
 
-    /// Tells the holder that a chunked reply has arrived or is no longer wanted.
-    fn release_reply(&mut self, call_id: u64) {
+    /// Tells the holder that a chunked reply has arrived or is no longer wanted, and releases its credit.
+    fn end_reply(&mut self, call_id: u64) {
+        self.credit.end(call_id);
         self.send_cancel(call_id, Lane::Main, CancelForward { deadline: false, answered: true });
-    }
-
-    /// Abandons a reply. An older holder sends it anyway, and without credit would keep it queued
-    /// indefinitely.
-    fn drop_reply(&mut self, call_id: u64, bytes: u64) {
-        self.release_reply(call_id);
-        self.credit.grant_for_discard(call_id, bytes);
         self.send_credit();
     }
 
@@ -107,7 +100,7 @@ impl State {
         payload_bytes: u64,
     ) -> Result<FrameStatus, &'static str> {
         let Some(pending) = self.pending.get_mut(call_id) else {
-            self.drop_reply(call_id, payload_bytes);
+            self.end_reply(call_id);
             return Ok(FrameStatus::Late);
         };
         if pending.partial.is_some() {
@@ -116,7 +109,7 @@ impl State {
         let first = std::mem::take(&mut reply.payload).into_bytes();
         let missing = payload_bytes - first.len() as u64;
         let assembly = Assembly::new(first, payload_bytes);
-        pending.partial = Some(Box::new(PartialReply { reply, assembly, payload_bytes }));
+        pending.partial = Some(Box::new(PartialReply { reply, assembly }));
         // `begin` never fails with `Flow::OnCredit`.
         let _ = self.credit.begin(call_id, missing, Flow::OnCredit);
         self.send_credit();
@@ -139,13 +132,11 @@ impl State {
             Assembled::Mismatch => Err("a reply's chunks do not add up to its payload_bytes"),
             Assembled::Whole => {
                 let whole = pending.partial.take();
-                self.credit.end(call_id);
-                self.release_reply(call_id);
-                self.send_credit();
+                self.end_reply(call_id);
                 if let Some(pending) = self.remove(call_id)
                     && let Some(whole) = whole
                 {
-                    let PartialReply { reply, assembly, .. } = *whole;
+                    let PartialReply { reply, assembly } = *whole;
                     let payload = assembly.into_payload();
                     answers.push(pending.waiter, Ok(DeviceReply { payload, ..reply }));
                 }

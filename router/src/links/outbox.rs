@@ -11,7 +11,7 @@ use rollcall_proto::{
     grpc_messages::{PREFIX_BYTES, prefix},
     peer::{CallFrame, call_frame},
 };
-use rollcall_session::{Flow, FrameScheduler, Next, Payload};
+use rollcall_session::{Flow, FrameScheduler, Next, PacerProfile, Payload};
 use tokio::time::Instant;
 
 use super::{
@@ -69,13 +69,13 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(profile: &'static PacerProfile, now: Instant) -> Self {
         let mut order = FrameScheduler::new(limits::CHUNK_BYTES);
         order.set_window(limits::LINK_CHUNK_WINDOW_BYTES);
         Self {
             order,
             small: ByteQueue::default(),
-            pacing: Pacing::new(Instant::now()),
+            pacing: Pacing::new(profile, now),
             queued_bytes: 0,
             packet: BytesMut::new(),
             has_waited: false,

@@ -14,8 +14,7 @@ use crate::limits;
 
 /// The pacing state of one end of a link session.
 pub(super) struct Pacing {
-    /// `None` if the peer does not acknowledge probes, as before 0.3.0.
-    pacer: Option<Pacer<Instant>>,
+    pacer: Pacer<Instant>,
     /// A recent value of [`Pacer::batch_limit`]. Heartbeats refresh it on an idle link.
     batch_bytes: usize,
     probes: u32,
@@ -28,14 +27,17 @@ pub(super) struct Pacing {
 }
 
 impl Pacing {
-    /// Creates the state for a link that is not paced.
-    pub(super) fn new(now: Instant) -> Self {
-        Self { pacer: None, batch_bytes: usize::MAX, probes: 0, transferred: 0, ack: None, created: now }
-    }
-
-    /// Starts to pace a link of unknown speed.
-    pub(super) fn enable(&mut self, profile: &'static PacerProfile, now: Instant) {
-        self.batch_bytes = self.pacer.insert(Pacer::with_profile(profile, now)).batch_limit(now);
+    /// Creates the state for a link of unknown speed.
+    pub(super) fn new(profile: &'static PacerProfile, now: Instant) -> Self {
+        let pacer = Pacer::with_profile(profile, now);
+        Self {
+            batch_bytes: pacer.batch_limit(now),
+            pacer,
+            probes: 0,
+            transferred: 0,
+            ack: None,
+            created: now,
+        }
     }
 
     /// Returns how much of a payload of `bytes` its first frame may carry.
@@ -46,41 +48,34 @@ impl Pacing {
 
     /// Starts a packet, and returns the size at which it is full.
     pub(super) fn begin_packet(&mut self, now: Instant) -> usize {
-        if let Some(pacer) = &self.pacer {
-            self.batch_bytes = pacer.batch_limit(now);
-        }
+        self.batch_bytes = self.pacer.batch_limit(now);
         self.batch_bytes.min(limits::PACKET_BYTES)
     }
 
     /// Returns the maximum size of the next chunk, or 0 if a probe or its response must come first.
     pub(super) fn chunk_limit(&self, now: Instant) -> usize {
-        match &self.pacer {
-            Some(pacer) if pacer.is_probe_due(true, now) => 0,
-            Some(pacer) => pacer.chunk_limit(now),
-            None => usize::MAX,
-        }
+        if self.pacer.is_probe_due(true, now) { 0 } else { self.pacer.chunk_limit(now) }
     }
 
     pub(super) fn chunk_sent(&mut self, bytes: usize, now: Instant) {
-        self.pacer.iter_mut().for_each(|pacer| pacer.part_sent(bytes, now));
+        self.pacer.part_sent(bytes, now);
     }
 
     /// Ends a packet that has `other_bytes` beside its chunks. Returns the probe to append, if one is due.
     pub(super) fn end_packet(&mut self, other_bytes: usize, has_parts: bool, now: Instant) -> Option<Kind> {
-        let pacer = self.pacer.as_mut()?;
         if other_bytes >= limits::LINK_MEASURED_BYTES {
-            pacer.batch_sent(other_bytes, now);
+            self.pacer.batch_sent(other_bytes, now);
         }
-        pacer.is_probe_due(has_parts, now).then(|| {
+        self.pacer.is_probe_due(has_parts, now).then(|| {
             self.probes = self.probes.wrapping_add(1);
-            pacer.probe_sent(self.probes, now);
+            self.pacer.probe_sent(self.probes, now);
             Kind::Probe(self.probes)
         })
     }
 
     /// Returns `true` if the peer has yet to acknowledge a chunk or a large batch.
     pub(super) fn has_data_in_transit(&self) -> bool {
-        self.pacer.as_ref().is_some_and(|pacer| pacer.in_transit() > 0)
+        self.pacer.in_transit() > 0
     }
 
     pub(super) fn has_ack(&self) -> bool {
@@ -93,7 +88,7 @@ impl Pacing {
 
     pub(super) fn chunk_received(&mut self, bytes: usize) {
         self.transferred += bytes as u64;
-        self.pacer.iter_mut().for_each(Pacer::part_received);
+        self.pacer.part_received();
     }
 
     pub(super) fn probe_received(&mut self, number: u32, now: Instant) {
@@ -102,12 +97,10 @@ impl Pacing {
     }
 
     pub(super) fn ack_received(&mut self, ack: LinkAck, now: Instant) {
-        if let Some(pacer) = &mut self.pacer {
-            let delivered = pacer.delivered();
-            pacer.acknowledge(ack.number, Some(Duration::from_micros(ack.clock_us)), now);
-            self.transferred += pacer.delivered() - delivered;
-            self.batch_bytes = pacer.batch_limit(now);
-        }
+        let delivered = self.pacer.delivered();
+        self.pacer.acknowledge(ack.number, Some(Duration::from_micros(ack.clock_us)), now);
+        self.transferred += self.pacer.delivered() - delivered;
+        self.batch_bytes = self.pacer.batch_limit(now);
     }
 
     /// Returns the bytes that have been acknowledged or have arrived in chunks since the previous call.

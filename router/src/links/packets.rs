@@ -146,9 +146,8 @@ pub(super) struct IncomingLanes {
 }
 
 impl IncomingLanes {
-    pub(super) fn new(main: IncomingPackets, bulk: Option<IncomingPackets>) -> Self {
-        let bulk = bulk.map(|bulk| (Lane::Bulk, bulk));
-        Self { open: [(Lane::Main, main)].into_iter().chain(bulk).collect() }
+    pub(super) fn new(main: IncomingPackets, bulk: IncomingPackets) -> Self {
+        Self { open: vec![(Lane::Main, main), (Lane::Bulk, bulk)] }
     }
 
     /// Returns `true` if a lane has not ended yet.

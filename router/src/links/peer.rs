@@ -53,9 +53,9 @@ impl Peer {
     /// Returns a link that is up. The same link is used until it gets busy, so that calls and their
     /// replies are batched into fewer packets.
     ///
-    /// Large payloads prefer the last link, because an older peer's links have no bulk lane. Small ones
-    /// prefer the first link that is not congested. Both avoid a link with a silent lane, which the reply
-    /// may need.
+    /// Large payloads prefer the last link, so that they do not fill the send queue of small ones.
+    /// Those prefer the first link that is not congested. Both avoid a link with a silent lane, which
+    /// the reply may need.
     pub(crate) fn link_for(&self, payload_bytes: usize) -> Option<&Arc<OutboundLink>> {
         let (detour, direct) = self.links.split_last()?;
         if self.prefers_detour.load(Ordering::Relaxed) && detour.is_up() {

@@ -66,8 +66,6 @@ pub(crate) struct PartialReply {
     /// The reply without its payload.
     pub(crate) reply: DeviceReply,
     pub(crate) assembly: Assembly,
-    /// Total length of the payload.
-    pub(crate) payload_bytes: u64,
 }
 
 impl PendingCall {

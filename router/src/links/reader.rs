@@ -34,8 +34,7 @@ pub(super) struct LinkReader<R> {
     /// The node that dialled this one: the origin or its relay.
     pub(super) source: NodeId,
     pub(super) lane: Lane,
-    /// Set if the link has two lanes.
-    pub(super) key: Option<LinkKey>,
+    pub(super) key: LinkKey,
 }
 
 impl<R: Registrar> LinkReader<R> {
@@ -76,7 +75,7 @@ impl<R: Registrar> LinkReader<R> {
         };
         tracing::debug!(reason = broken, lane = ?self.lane, "inbound link closed");
         let Self { server, link, key, .. } = self;
-        key.into_iter().for_each(|key| server.pairing.forget(key));
+        server.pairing.forget(key);
         link.close();
         let window = server.sessions.table.context.config.resume_window;
         drop(server);

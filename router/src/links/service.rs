@@ -18,7 +18,6 @@ use rollcall_registry::{
     faults::{self, Failpoint},
     model::ids::NodeId,
 };
-use tokio::time::Instant;
 use tonic::{
     Status,
     body::Body,
@@ -101,31 +100,27 @@ impl<R: Registrar> LinkServer<R> {
         let (head, packets) = request.into_parts();
         let source = node_id(&head.headers, wire::SOURCE_ID);
         let lane = if head.headers.contains_key(wire::BULK_LANE) { Lane::Bulk } else { Lane::Main };
-        let key = number(&head.headers, wire::lane_header(lane)).map(|id| (source, id));
-        let create = || self.new_link(head.headers.contains_key(wire::PROBES), key.is_some());
+        let Some(id) = number(&head.headers, wire::lane_header(lane)) else {
+            let refusal =
+                format!("link refused: the {} header is missing or invalid", wire::lane_header(lane));
+            return Status::failed_precondition(refusal).into_http();
+        };
         let origin = number(&head.headers, wire::ORIGIN_ID).map_or(source, NodeId);
-        let link = key.map_or_else(create, |key| self.pairing.join(key, lane, create));
+        let key = (source, id);
+        let link = self.pairing.join(key, lane, || self.new_link());
         let reader = LinkReader { server: self.clone(), link: Arc::clone(&link), origin, source, lane, key };
         tokio::spawn(reader.run(IncomingPackets::new(packets)));
         let mut response = Response::new(Body::new(ReplyPackets::new(link, lane)));
         response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
         response.headers_mut().insert(wire::PROBES, 1.into());
-        if let Some((_, id)) = key {
-            response.headers_mut().insert(wire::lane_header(lane), id.into());
-        }
+        response.headers_mut().insert(wire::lane_header(lane), id.into());
         response
     }
 
-    fn new_link(&self, is_paced: bool, has_bulk_lane: bool) -> Arc<InboundLink> {
+    fn new_link(&self) -> Arc<InboundLink> {
         let config = &self.sessions.table.context.config;
         let late = Arc::clone(&self.late_results) as Arc<dyn OtherNodes>;
         let link = Arc::new(InboundLink::new(config.node_name.clone(), config.max_payload_bytes, late));
-        if is_paced {
-            link.enable_pacing(Instant::now());
-        }
-        if has_bulk_lane {
-            link.add_bulk_lane(Instant::now());
-        }
         self.peers.add_inbound(&link);
         link
     }

@@ -31,7 +31,7 @@ pub(crate) const TARGET_ID: &str = "rollcall-target-id";
 pub(crate) const RELAY_ID: &str = "rollcall-relay-id";
 /// Request header with the ID of the link's origin, if the dialling node is a relay.
 pub(crate) const ORIGIN_ID: &str = "rollcall-origin-id";
-/// Request and response header whose presence shows that the sender acknowledges probes.
+/// Request and response header without which a node of version 0.3.0 does not pace a link.
 pub(crate) const PROBES: &str = "rollcall-link-probes";
 /// Request and response header of a link's main lane, with an ID that the origin chose for the link session.
 pub(crate) const MAIN_LANE: &str = "rollcall-main-lane";

@@ -35,7 +35,7 @@ const MAX_READS: usize = 256;
 /// A device that receives calls but never replies.
 const MUTE: &str = "b";
 /// The headers that identify the lanes of a link.
-pub(super) const MAIN_LANE: &str = "rollcall-main-lane";
+const MAIN_LANE: &str = "rollcall-main-lane";
 pub(super) const BULK_LANE: &str = "rollcall-bulk-lane";
 
 /// Runs the fuzz input `bytes` as an origin against a complete router. Returns the number of calls
@@ -45,7 +45,7 @@ pub(crate) fn inbound_link(bytes: &[u8]) -> usize {
         let mut script = Script::new(bytes);
         let tokens = Arc::new(Mutex::new(Vec::new()));
         let mute = tokio::spawn(listen(Agent::attached(stage.router(), MUTE, 3).await, Arc::clone(&tokens)));
-        let mut origin = Origin::open(stage, None).await;
+        let mut origin = Origin::open(stage, 0, true).await;
         for number in 0..STEPS {
             if script.is_over() {
                 break;
@@ -56,7 +56,7 @@ pub(crate) fn inbound_link(bytes: &[u8]) -> usize {
                 3..=5 => stage.call(&mut script),
                 6 | 7 => sleep(script.pause()).await,
                 // IDs repeat, so that a lane also joins a link that has one already.
-                8 => origin = Origin::open(stage, is_bulk.then_some(number as u64 / 4)).await,
+                8 => origin = Origin::open(stage, number as u64 / 4, is_bulk).await,
                 9 => {
                     if let Ok(packet) = LinkRequest::decode(script.raw()) {
                         origin.send_packet(is_bulk, packet, stage).await;
@@ -95,16 +95,16 @@ pub(super) fn named(token: &[u8]) -> CallToken {
 
 /// The origin's end of one link.
 struct Origin {
-    /// Set if the link has two lanes.
-    id: Option<u64>,
+    id: u64,
     main: Lane,
+    /// `None` if the origin never opens it.
     bulk: Option<Lane>,
 }
 
 impl Origin {
-    async fn open(stage: &FuzzEnvironment, id: Option<u64>) -> Self {
-        let main = Lane::open(stage, id.map(|id| (MAIN_LANE, id))).await;
-        let bulk = OptionFuture::from(id.map(|id| Lane::open(stage, Some((BULK_LANE, id))))).await;
+    async fn open(stage: &FuzzEnvironment, id: u64, opens_bulk_lane: bool) -> Self {
+        let main = Lane::open(stage, MAIN_LANE, id).await;
+        let bulk = OptionFuture::from(opens_bulk_lane.then(|| Lane::open(stage, BULK_LANE, id))).await;
         Self { id, main, bulk }
     }
 
@@ -115,7 +115,7 @@ impl Origin {
     /// Sends a packet, or opens a new link if the router has closed this one.
     async fn send_packet(&mut self, is_bulk: bool, packet: LinkRequest, stage: &FuzzEnvironment) {
         if self.lane(is_bulk).packets.send(packet).await.is_err() {
-            *self = Self::open(stage, self.id).await;
+            *self = Self::open(stage, self.id, self.bulk.is_some()).await;
         }
     }
 }
@@ -126,7 +126,7 @@ struct Lane {
 }
 
 impl Lane {
-    async fn open(stage: &FuzzEnvironment, header: Option<(&'static str, u64)>) -> Self {
+    async fn open(stage: &FuzzEnvironment, header: &'static str, id: u64) -> Self {
         let cluster =
             stage.cluster.registrar(1).view().cluster_id().expect("cluster ID should be set").to_string();
         let (packets, sent) = mpsc::channel(64);
@@ -135,13 +135,10 @@ impl Lane {
             ("rollcall-cluster-id", cluster.as_str()),
             ("rollcall-source-id", "2"),
             ("rollcall-target-id", "1"),
-            ("rollcall-link-probes", "1"),
         ] {
             request.metadata_mut().insert(name, value.parse().expect("metadata value should be valid"));
         }
-        if let Some((name, id)) = header {
-            request.metadata_mut().insert(name, id.into());
-        }
+        request.metadata_mut().insert(header, id.into());
         // There is no network connection, but frames are still encoded and decoded.
         let opened = LinkServiceClient::new(stage.router().link_service()).link(request).await;
         Self { packets, answers: opened.expect("failed to open the link").into_inner() }

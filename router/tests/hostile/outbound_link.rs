@@ -32,7 +32,7 @@ use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Request, Response, Status, Streaming, transport::Server};
 
 use super::{
-    inbound_link::{BULK_LANE, MAIN_LANE, reply},
+    inbound_link::{BULK_LANE, reply},
     script::Script,
     stage::{FuzzEnvironment, STEPS, play},
 };
@@ -55,8 +55,7 @@ pub(crate) fn outbound_link(bytes: &[u8]) -> usize {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("failed to bind a loopback port");
         join(stage, listener.local_addr().expect("failed to get the local address"));
         let (opened, mut lanes) = mpsc::channel(8);
-        let (_, has_bulk_lane) = Script::new(bytes).step();
-        let server = tokio::spawn(serve(listener, Holder { opened, has_bulk_lane }));
+        let server = tokio::spawn(serve(listener, Holder { opened }));
         // With a paused clock, the dial would time out before the handshake completes.
         resume();
         let is_up = || stage.router().link(HOLDER).is_some_and(|link| link.up);
@@ -133,8 +132,6 @@ async fn serve(listener: TcpListener, holder: Holder) {
 
 struct Holder {
     opened: mpsc::Sender<Lane>,
-    /// If not set, the router sends everything on the main lane, as it does for an older node.
-    has_bulk_lane: bool,
 }
 
 #[tonic::async_trait]
@@ -146,18 +143,10 @@ impl LinkService for Holder {
         request: Request<Streaming<LinkRequest>>,
     ) -> Result<Response<Self::LinkStream>, Status> {
         let (answers, sent) = mpsc::channel(64);
-        let mut response = Response::new(ReceiverStream::new(sent));
         let is_bulk = request.metadata().contains_key(BULK_LANE);
-        if is_bulk && !self.has_bulk_lane {
-            return Ok(response);
-        }
-        if let Some(id) = request.metadata().get(MAIN_LANE).filter(|_| self.has_bulk_lane) {
-            response.metadata_mut().insert(MAIN_LANE, id.clone());
-        }
-        response.metadata_mut().insert("rollcall-link-probes", 1.into());
         let lane = Lane { is_bulk, calls: request.into_inner(), answers };
         self.opened.send(lane).await.map_err(|_| Status::unavailable("the fuzz run has ended"))?;
-        Ok(response)
+        Ok(Response::new(ReceiverStream::new(sent)))
     }
 }
 

@@ -83,7 +83,7 @@ pub fn health(device: &Device) -> Option<&'static str> {
         DeviceHealth::Unsubscribed => "unsubscribed",
         DeviceHealth::Offline => "offline",
         DeviceHealth::Disabled => "disabled",
-        // Older nodes report no health, but these two states follow from the record.
+        // Watch events carry no health, but these two states follow from the record.
         DeviceHealth::Unspecified if !device.enabled => "disabled",
         DeviceHealth::Unspecified if device.session.is_none() => "offline",
         DeviceHealth::Unspecified => return None,

@@ -10,7 +10,6 @@ use rollcall_registry::model::ids::NodeId;
 pub(crate) enum Acknowledged {
     /// The node has acknowledged this version. Versions start at 1, so 0 means none.
     Knows(u64),
-    /// The node is unreachable, or runs a release that does not support events.
     Unreachable,
 }
 

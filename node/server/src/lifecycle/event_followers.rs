@@ -27,7 +27,7 @@ use tokio::{
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{
-    Code, Status,
+    Status,
     transport::{Channel, Endpoint},
 };
 
@@ -39,7 +39,7 @@ use crate::{
     health::peers::with_distance,
     limits::{
         KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, RELAY_BACKOFF_MAX, RELAY_BACKOFF_MIN, RELAY_DIAL_TIMEOUT,
-        RELAY_OLD_NODE_DELAY, RELAY_REVIEW,
+        RELAY_REVIEW,
     },
     security::request_to_peer,
 };
@@ -186,7 +186,7 @@ impl Follower {
             };
             self.reached(Acknowledged::Unreachable);
             tracing::debug!(node = %self.node.name, %status, "event stream from a peer failed");
-            sleep(delay_after(&status, failures, rand::random())).await;
+            sleep(BACKOFF.pause(failures, rand::random())).await;
             failures = failures.saturating_add(1);
         }
     }
@@ -226,13 +226,6 @@ impl Follower {
     }
 }
 
-/// Returns the delay before reopening a stream that failed with `status`, after `failures` earlier
-/// failures.
-fn delay_after(status: &Status, failures: u32, random: f64) -> Duration {
-    // `Unimplemented` means that the node's version does not support events.
-    if status.code() == Code::Unimplemented { RELAY_OLD_NODE_DELAY } else { BACKOFF.pause(failures, random) }
-}
-
 /// Yields the latest list of subscriptions after each change, and ends when the list is empty.
 fn lists(mut wanted: watch::Receiver<Arc<WantedEvents>>) -> impl Stream<Item = RelayRequest> + Send {
     wanted.mark_changed();
@@ -263,10 +256,8 @@ mod tests {
 
     #[test]
     fn relay_reconnect_uses_backoff_with_jitter() {
-        let broken = Status::unavailable("the node has stopped");
-        let [soonest, latest] = [0.0, 1.0].map(|random| delay_after(&broken, 3, random));
+        let [soonest, latest] = [0.0, 1.0].map(|random| BACKOFF.pause(3, random));
         assert!(soonest < latest && latest <= RELAY_BACKOFF_MAX, "{soonest:?}, {latest:?}");
-        assert!(delay_after(&broken, 0, 1.0) < soonest, "backoff should grow with the number of failures");
-        assert_eq!(delay_after(&Status::unimplemented(""), 0, 1.0), RELAY_OLD_NODE_DELAY);
+        assert!(BACKOFF.pause(0, 1.0) < soonest, "backoff should grow with the number of failures");
     }
 }

@@ -50,7 +50,7 @@ struct Peer {
     idle_path: Path,
     /// When this node last received a request from the peer.
     requested: Option<BootInstant>,
-    /// The last response. `None` if the peer's version has no probes.
+    /// The last response, if there has been one.
     report: Option<Report>,
     /// When the peer last reported that it was serving.
     served: Option<BootInstant>,
@@ -99,24 +99,18 @@ impl Peers {
     }
 
     /// Records the response to a probe.
-    pub(crate) fn responded(
-        &mut self,
-        node: NodeId,
-        report: Option<Report>,
-        time: ProbeTime,
-        now: BootInstant,
-    ) {
+    pub(crate) fn responded(&mut self, node: NodeId, report: Report, time: ProbeTime, now: BootInstant) {
         let Some(peer) = self.peers.get_mut(&node) else { return };
         // The silence of a restart says nothing about the network.
-        if peer.report.as_ref().map(|it| it.started) != report.as_ref().map(|it| it.started) {
+        if peer.report.as_ref().map(|it| it.started) != Some(report.started) {
             (peer.path, peer.idle_path) = Default::default();
         }
         peer.path.record_response(time, now);
         peer.idle_path.record_response_beside(self.transfers.since(now), time, now);
-        if report.as_ref().is_some_and(|report| report.is_serving) {
+        if report.is_serving {
             peer.served = Some(now);
         }
-        peer.report = report;
+        peer.report = Some(report);
         if peer.round_trips.len() == PROBE_ROUND_TRIPS_KEPT {
             peer.round_trips.pop_front();
         }
@@ -180,11 +174,6 @@ impl Peers {
 
     fn is_any_voter_receiving(&self, now: BootInstant) -> bool {
         self.voters.iter().any(|voter| self.is_receiving(*voter, now))
-    }
-
-    /// Returns whether `node` is reachable, but its version has no probes.
-    pub(crate) fn sends_no_reports(&self, node: NodeId, now: BootInstant) -> bool {
-        self.peers.get(&node).is_some_and(|peer| peer.is_reachable(now) && peer.report.is_none())
     }
 
     /// Returns the latest report of `node`, if it is reachable.
@@ -287,11 +276,8 @@ impl Peers {
 
     /// Returns whether the other voters with healthy disks form a majority.
     pub(crate) fn has_healthy_majority(&self, now: BootInstant) -> bool {
-        // A voter whose version sends no report is assumed to be healthy.
-        let healthy = self.other_voters().filter(|(_, peer)| {
-            peer.is_reachable(now) && peer.report.as_ref().is_none_or(Report::has_healthy_disk)
-        });
-        self.is_majority(healthy.count())
+        let reports = self.other_voters().filter_map(|(_, peer)| peer.recent_report(now));
+        self.is_majority(reports.filter(|report| report.has_healthy_disk()).count())
     }
 
     /// Returns whether another voter reports a slow disk.
@@ -338,7 +324,7 @@ mod tests {
         Report { in_contact: connected.clone(), clear: connected.clone(), connected, ..Report::default() }
     }
 
-    pub(super) fn respond(peers: &mut Peers, node: u64, report: Option<Report>) {
+    pub(super) fn respond(peers: &mut Peers, node: u64, report: Report) {
         peers.responded(NodeId(node), report, ProbeTime::default(), NOW);
     }
 
@@ -346,8 +332,9 @@ mod tests {
     fn transfer_explains_stalled_commits_only_if_the_quorum_needs_its_receiver() {
         let mut peers = of_three();
         let receiving = Report { is_receiving: true, ..Report::default() };
-        respond(&mut peers, 2, Some(receiving.clone()));
-        for (report, expected) in [(Some(Report::default()), false), (Some(receiving), true), (None, true)] {
+        respond(&mut peers, 2, receiving.clone());
+        assert!(peers.commits_await_transfer(NOW), "node 3 is unreachable");
+        for (report, expected) in [(Report::default(), false), (receiving, true)] {
             respond(&mut peers, 3, report);
             assert_eq!(peers.commits_await_transfer(NOW), expected);
         }
@@ -361,7 +348,7 @@ mod tests {
                 for (node, connected) in [2, 3].into_iter().zip(reports) {
                     peers.responded(
                         NodeId(node),
-                        Some(connected_to(connected)),
+                        connected_to(connected),
                         ProbeTime::default(),
                         NOW + PEER_SILENT * silence,
                     );
@@ -387,7 +374,7 @@ mod tests {
             let round_trip = Duration::from_millis(if event == 's' { 400 } else { 1 });
             for (node, other) in [(2, 3), (3, 2)].into_iter().filter(|_| event != '_') {
                 let time = ProbeTime { round_trip, ..ProbeTime::default() };
-                peers.responded(NodeId(node), Some(connected_to(&[other])), time, now);
+                peers.responded(NodeId(node), connected_to(&[other]), time, now);
                 peers.record_padded_probe(NodeId(node), event == 'P', now);
             }
         }
@@ -429,7 +416,7 @@ mod tests {
             for (gap, reports) in [flapping; 3].into_iter().chain(later) {
                 now = now + gap;
                 for (node, connected) in [2, 3].into_iter().zip(reports) {
-                    peers.responded(NodeId(node), Some(connected_to(connected)), ProbeTime::default(), now);
+                    peers.responded(NodeId(node), connected_to(connected), ProbeTime::default(), now);
                 }
             }
             peers.network_fault(now).is_some()
@@ -448,12 +435,12 @@ mod tests {
                 now = now + 2 * PEER_SILENT;
                 peers.responded(
                     NodeId(2),
-                    Some(Report { started, ..connected_to(&[1, 3]) }),
+                    Report { started, ..connected_to(&[1, 3]) },
                     ProbeTime::default(),
                     now,
                 );
             }
-            peers.responded(NodeId(3), Some(connected_to(&[1, 2])), ProbeTime::default(), now);
+            peers.responded(NodeId(3), connected_to(&[1, 2]), ProbeTime::default(), now);
             peers.requested(NodeId(3), now);
             peers.relays_to(NodeId(2), now)
         };
@@ -469,8 +456,13 @@ mod tests {
             for probe in 0..probes {
                 now = now + Duration::from_millis(500);
                 let round_trip = Duration::from_millis(if late.contains(&probe) { 200 } else { 1 });
-                peers.responded(NodeId(2), None, ProbeTime { round_trip, ..ProbeTime::default() }, now);
-                peers.responded(NodeId(3), Some(connected_to(clear_from_relay)), ProbeTime::default(), now);
+                peers.responded(
+                    NodeId(2),
+                    Report::default(),
+                    ProbeTime { round_trip, ..ProbeTime::default() },
+                    now,
+                );
+                peers.responded(NodeId(3), connected_to(clear_from_relay), ProbeTime::default(), now);
                 peers.requested(NodeId(3), now);
             }
             peers.relays_to(NodeId(2), now)
@@ -486,9 +478,9 @@ mod tests {
     fn standing_distinguishes_quorum_loss_from_isolation() {
         let mut peers = of_three();
         assert_eq!(peers.standing_without_lease(NOW), Standing::Isolated);
-        respond(&mut peers, 2, Some(Report::default()));
+        respond(&mut peers, 2, Report::default());
         assert_eq!(peers.standing_without_lease(NOW), Standing::NoQuorum);
-        respond(&mut peers, 2, Some(Report { is_serving: true, ..Report::default() }));
+        respond(&mut peers, 2, Report { is_serving: true, ..Report::default() });
         assert_eq!(peers.standing_without_lease(NOW), Standing::LeftBehind(vec![NodeId(2)]));
         assert_eq!(peers.standing_without_lease(NOW + PEER_REPORT_FRESH), Standing::NoQuorum);
         assert_eq!(peers.standing_without_lease(NOW + PEER_SILENT), Standing::Isolated);

@@ -62,21 +62,15 @@ impl Peers {
     /// Returns the number of voters that could use `node` instead of this unusable leader, or `None` if
     /// it is not a candidate.
     fn rating(&self, node: NodeId, cause: StepDownCause, now: BootInstant) -> Option<usize> {
-        let peer = self.peers.get(&node).filter(|peer| peer.is_reachable(now))?;
-        match &peer.report {
-            Some(report) => {
-                let is_eligible = if cause == StepDownCause::Unreachable {
-                    // A slow leader is better than one that nobody can use. One with more broken paths
-                    // would transfer leadership back.
-                    !report.is_data_lost && self.reaches_as_many(node, &report.in_contact, now)
-                } else {
-                    report.has_healthy_disk()
-                };
-                is_eligible.then(|| 1 + report.connected.intersection(&self.voters).count())
-            }
-            // Without a report, assume that the voters that this node reaches can reach each other.
-            None => Some(self.count_voters(|peer| peer.is_reachable(now))),
-        }
+        let report = self.report(node, now)?;
+        let is_eligible = if cause == StepDownCause::Unreachable {
+            // A slow leader is better than one that nobody can use. One with more broken paths
+            // would transfer leadership back.
+            !report.is_data_lost && self.reaches_as_many(node, &report.in_contact, now)
+        } else {
+            report.has_healthy_disk()
+        };
+        is_eligible.then(|| 1 + report.connected.intersection(&self.voters).count())
     }
 
     /// If `node` would be better than this leader, returns its numbers of connected and of clear
@@ -144,7 +138,7 @@ mod tests {
         for probe in 0..31 {
             let time =
                 ProbeTime { round_trip: Duration::from_millis(probe % 2 * 200), ..ProbeTime::default() };
-            peers.responded(NodeId(node), Some(report.clone()), time, at);
+            peers.responded(NodeId(node), report.clone(), time, at);
         }
         peers.requested(NodeId(node), at);
     }
@@ -153,9 +147,9 @@ mod tests {
     fn respond_after(interruptions: u64, peers: &mut Peers, node: u64, report: Report) {
         for interruption in 1..=interruptions {
             let at = BootInstant::from_millis(interruption * 3_000);
-            peers.responded(NodeId(node), Some(report.clone()), ProbeTime::default(), at);
+            peers.responded(NodeId(node), report.clone(), ProbeTime::default(), at);
         }
-        respond(peers, node, Some(report));
+        respond(peers, node, report);
         peers.requested(NodeId(node), NOW);
     }
 
@@ -170,22 +164,19 @@ mod tests {
 
     #[test]
     fn leader_that_receives_no_requests_steps_down() {
-        for reports in [[Some(connected_to(&[3])), Some(connected_to(&[2]))], [None, None]] {
-            let mut peers = of_three();
-            for (node, report) in [2, 3].into_iter().zip(reports) {
-                respond(&mut peers, node, report);
-            }
-            assert_eq!(cause(&peers, false), Some(StepDownCause::Unreachable));
-            peers.requested(NodeId(2), NOW);
-            assert_eq!(cause(&peers, false), None);
-        }
+        let mut peers = of_three();
+        respond(&mut peers, 2, connected_to(&[3]));
+        respond(&mut peers, 3, connected_to(&[2]));
+        assert_eq!(cause(&peers, false), Some(StepDownCause::Unreachable));
+        peers.requested(NodeId(2), NOW);
+        assert_eq!(cause(&peers, false), None);
     }
 
     #[test]
     fn draining_voter_is_the_last_resort_of_a_failed_leader() {
         let mut peers = of_three();
-        respond(&mut peers, 2, Some(serving_with(&[3])));
-        respond(&mut peers, 3, Some(serving_with(&[1, 2])));
+        respond(&mut peers, 2, serving_with(&[3]));
+        respond(&mut peers, 3, serving_with(&[1, 2]));
         let chosen = |draining| peers.successor(true, draining, NOW).map(|successor| successor.node.0);
         assert_eq!(chosen(&[]), Some(3));
         assert_eq!(chosen(&[NodeId(3)]), Some(2));
@@ -196,15 +187,15 @@ mod tests {
     fn leader_yields_to_voter_with_more_connections_but_not_to_an_equal() {
         let mut peers = of_three();
         peers.requested(NodeId(2), NOW);
-        respond(&mut peers, 2, Some(serving_with(&[1])));
+        respond(&mut peers, 2, serving_with(&[1]));
         assert_eq!(cause(&peers, false), None, "node 3 is down for everyone");
         respond_with_loss(&mut peers, 3, &Report::default(), BootInstant::from_millis(8_000));
-        respond(&mut peers, 2, Some(Report { clear: [NodeId(1)].into(), ..serving_with(&[1, 3]) }));
+        respond(&mut peers, 2, Report { clear: [NodeId(1)].into(), ..serving_with(&[1, 3]) });
         assert_eq!(cause(&peers, false), None, "node 3 loses packets");
-        respond(&mut peers, 2, Some(serving_with(&[1, 3])));
+        respond(&mut peers, 2, serving_with(&[1, 3]));
         let successor = Successor { node: NodeId(2), cause: StepDownCause::FewerConnections };
         assert_eq!(peers.successor(false, &[], NOW), Some(successor));
-        respond(&mut peers, 3, Some(Report { is_receiving: true, ..connected_to(&[2]) }));
+        respond(&mut peers, 3, Report { is_receiving: true, ..connected_to(&[2]) });
         assert_eq!(cause(&peers, false), None, "a transfer explains the late probes");
     }
 
@@ -280,10 +271,10 @@ mod tests {
     fn path_of_a_successor_is_clear_only_if_both_ends_agree() {
         let mut peers = of_three();
         peers.requested(NodeId(2), NOW);
-        respond(&mut peers, 2, Some(serving_with(&[1, 3])));
+        respond(&mut peers, 2, serving_with(&[1, 3]));
         respond_with_loss(&mut peers, 3, &Report::default(), NOW);
         assert_eq!(cause(&peers, false), None);
-        respond(&mut peers, 3, Some(connected_to(&[2])));
+        respond(&mut peers, 3, connected_to(&[2]));
         assert_eq!(cause(&peers, false), Some(StepDownCause::FewerConnections));
     }
 
@@ -292,8 +283,8 @@ mod tests {
         let cause_with = |served_at| {
             let mut peers = of_three();
             let served_at = BootInstant::from_millis(served_at);
-            peers.responded(NodeId(2), Some(serving_with(&[1, 3])), ProbeTime::default(), served_at);
-            respond(&mut peers, 2, Some(connected_to(&[1, 3])));
+            peers.responded(NodeId(2), serving_with(&[1, 3]), ProbeTime::default(), served_at);
+            respond(&mut peers, 2, connected_to(&[1, 3]));
             peers.requested(NodeId(2), NOW);
             cause(&peers, false)
         };
@@ -304,7 +295,7 @@ mod tests {
     #[test]
     fn only_a_failed_leader_yields_to_a_voter_that_is_not_serving() {
         let mut peers = of_three();
-        respond(&mut peers, 2, Some(Report { is_serving: false, ..connected_to(&[1, 3]) }));
+        respond(&mut peers, 2, Report { is_serving: false, ..connected_to(&[1, 3]) });
         assert_eq!(cause(&peers, false), Some(StepDownCause::Unreachable));
         peers.requested(NodeId(2), NOW);
         assert_eq!(cause(&peers, false), None);
@@ -315,12 +306,12 @@ mod tests {
     fn slow_disks_elsewhere_are_no_alternative() {
         let mut peers = of_three();
         let slow = Report { disk_latency: DISK_HEALTHY, ..connected_to(&[1, 2, 3]) };
-        respond(&mut peers, 2, Some(slow.clone()));
-        respond(&mut peers, 3, Some(slow));
+        respond(&mut peers, 2, slow.clone());
+        respond(&mut peers, 3, slow);
         assert_eq!(cause(&peers, true), None);
-        respond(&mut peers, 2, Some(connected_to(&[1, 3])));
+        respond(&mut peers, 2, connected_to(&[1, 3]));
         assert!(!peers.has_healthy_majority(NOW));
-        respond(&mut peers, 3, Some(connected_to(&[1, 2])));
+        respond(&mut peers, 3, connected_to(&[1, 2]));
         assert!(peers.has_healthy_majority(NOW));
         assert_eq!(cause(&peers, true), Some(StepDownCause::Impaired));
     }

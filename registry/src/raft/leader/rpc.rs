@@ -4,7 +4,7 @@ use rollcall_proto::peer::{
     self, beat_response, compare_response, membership_service_client::MembershipServiceClient,
     propose_response, read_index_response,
 };
-use tonic::{Code, Request, Status};
+use tonic::{Request, Status};
 
 use super::client::{LeaderClient, ProposalResult};
 use crate::{
@@ -118,13 +118,11 @@ impl LeaderClient {
         response.into_inner().result.ok_or_else(empty_response)
     }
 
-    /// Probes a member. Returns `None` if it responds, but its version has no probes.
-    pub(crate) async fn probe_at(&self, node: NodeId) -> Result<Option<Report>, LeaderError> {
-        match self.urgent_client(node)?.probe(self.request(node, peer::ProbeRequest::default())).await {
-            Ok(response) => Ok(Some(wire::report_from_proto(response.into_inner()))),
-            Err(status) if status.code() == Code::Unimplemented => Ok(None),
-            Err(status) => Err(LeaderError::Unknown(status.message().to_owned())),
-        }
+    pub(crate) async fn probe_at(&self, node: NodeId) -> Result<Report, LeaderError> {
+        let response =
+            self.urgent_client(node)?.probe(self.request(node, peer::ProbeRequest::default())).await;
+        let response = response.map_err(|status| LeaderError::Unknown(status.message().to_owned()))?;
+        Ok(wire::report_from_proto(response.into_inner()))
     }
 
     /// Sends a probe that needs packets of the maximum size in both directions. It is no larger, because

@@ -20,7 +20,7 @@ use crate::{
     health::{Health, peers::Peers},
     limits::{
         APPEND_PROGRESS, APPEND_PROGRESS_SLOW_DISK, APPEND_SLOW, DISK_HEALTHY, PROBE_INTERVAL,
-        SNAPSHOT_DEADLINE, SNAPSHOT_PROGRESS, TRANSFER_FRAME_BYTES,
+        SNAPSHOT_PROGRESS, TRANSFER_FRAME_BYTES,
     },
     model::ids::NodeId,
 };
@@ -105,16 +105,13 @@ impl Follower {
 /// The leader's wait for the response to a snapshot.
 #[derive(Default)]
 struct SnapshotWait {
-    total: Duration,
     idle: Duration,
 }
 
 impl SnapshotWait {
     /// Advances by [`PROBE_INTERVAL`], and returns whether to keep waiting for `follower`.
     fn tick(&mut self, peers: &Peers, follower: NodeId, now: BootInstant) -> bool {
-        self.total += PROBE_INTERVAL;
-        let is_active = peers.is_receiving(follower, now)
-            || (peers.sends_no_reports(follower, now) && self.total + SNAPSHOT_PROGRESS <= SNAPSHOT_DEADLINE);
+        let is_active = peers.is_receiving(follower, now);
         self.idle = if is_active { Duration::ZERO } else { self.idle + PROBE_INTERVAL };
         self.idle < SNAPSHOT_PROGRESS
     }
@@ -127,29 +124,25 @@ mod tests {
 
     /// Returns after how many seconds a snapshot is abandoned, if its receiver responds to probes with
     /// `report` for `seconds` and then vanishes.
-    fn abandoned_after(report: Option<Report>, seconds: u64) -> u64 {
+    fn abandoned_after(report: Report, seconds: u64) -> u64 {
         let (mut peers, mut wait) = (Peers::default(), SnapshotWait::default());
         peers.set_members(NodeId(1), &[NodeId(2)], [NodeId(1)].into());
+        let mut total = Duration::ZERO;
         loop {
-            let now = BootInstant::default() + wait.total;
-            if wait.total.as_secs() < seconds {
+            let now = BootInstant::default() + total;
+            if total.as_secs() < seconds {
                 peers.responded(NodeId(2), report.clone(), ProbeTime::default(), now);
             }
+            total += PROBE_INTERVAL;
             if !wait.tick(&peers, NodeId(2), now) {
-                return wait.total.as_secs();
+                return total.as_secs();
             }
         }
     }
 
     #[test]
     fn snapshot_is_abandoned_once_the_follower_reports_no_progress() {
-        assert_eq!(abandoned_after(Some(Report::default()), 400), 10);
-        assert_eq!(abandoned_after(Some(Report { is_receiving: true, ..Report::default() }), 400), 411);
-    }
-
-    #[test]
-    fn follower_without_reports_has_until_the_deadline_unless_it_vanishes() {
-        assert_eq!(abandoned_after(None, 400), 300);
-        assert_eq!(abandoned_after(None, 20), 31);
+        assert_eq!(abandoned_after(Report::default(), 400), 10);
+        assert_eq!(abandoned_after(Report { is_receiving: true, ..Report::default() }, 400), 411);
     }
 }

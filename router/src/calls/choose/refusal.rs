@@ -1,5 +1,5 @@
 //! Derives from an attempt's failure which candidates it rules out, and why. The failure is all that a
-//! holder sends, so this works for holders of every version.
+//! holder sends.
 
 use std::ops::RangeInclusive;
 

@@ -197,15 +197,14 @@ impl Search {
         selection: Selection<'_>,
         failure: &mut Failure,
     ) -> Verdict {
-        let Some((kind, mut scope)) = classify(failure, selection) else { return Verdict::Final };
+        let Some((kind, scope)) = classify(failure, selection) else { return Verdict::Final };
         let node = target.node;
         let is_named = matches!(selection, Selection::Name);
-        let earlier = self.marks.iter().filter(|it| is_named || (it.node == node && it.scope == scope));
-        let earlier = earlier.map(|mark| mark.standing).max();
+        let is_repeated = self.marks.iter().any(|it| is_named || (it.node == node && it.scope == scope));
         // Queueing does not help at a device that its holder found to have room.
         let may_queue = target.queueing == Queueing::Forbidden && !matches!(scope, Scope::Device(_));
         let standing = match kind {
-            Kind::Moved if earlier.is_none() => Standing::Untried,
+            Kind::Moved if !is_repeated => Standing::Untried,
             _ if is_named => return Verdict::Final,
             Kind::Full if may_queue => Standing::Full,
             _ => Standing::Out,
@@ -230,10 +229,6 @@ impl Search {
             && failure.device_id.is_none()
             && target.queueing == Queueing::Allowed
             && !is_exhausted;
-        // An older holder ignores the devices to avoid.
-        if earlier == Some(Standing::Out) {
-            scope = Scope::Node;
-        }
         self.may_subscribe |= kind == Kind::MaySubscribe;
         self.marks.push(Mark { node, scope, standing });
         if standing == Standing::Untried || is_vacated { Verdict::AwaitMove } else { Verdict::Continue }

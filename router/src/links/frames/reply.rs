@@ -146,7 +146,6 @@ mod tests {
             ForwardReply {
                 payload_bytes: payload.len() as u64,
                 payload, content_type, metadata, device_id, epoch, queue, write, device,
-                ..ForwardReply::default()
             }
         }
     }

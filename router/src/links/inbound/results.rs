@@ -47,7 +47,7 @@ impl InboundLink {
             return self.as_late(&call, answer).into_iter().for_each(|late| self.late.pass_on(late));
         }
         if let Ok(reply) = &answer
-            && state.outboxes.lane_for(reply.payload.len()) == Lane::Bulk
+            && Lane::for_payload(reply.payload.len()) == Lane::Bulk
         {
             self.retain_reply(&mut state, call_id, &call, answer.clone());
         }

@@ -39,9 +39,7 @@ impl OutboundLink {
         if !is_keepalive {
             state.last_received = now;
         }
-        if let Some(lanes) = &mut state.lanes_received {
-            lanes[lane as usize] = now;
-        }
+        state.lanes_received[lane as usize] = now;
     }
 
     /// Processes a packet received at `now`. The lock is taken per frame, so other tasks can send

@@ -154,9 +154,7 @@ fn cancels(link: &OutboundLink, lane: Lane) -> usize {
 #[tokio::test]
 async fn cancel_follows_a_large_call_until_its_delivery_is_confirmed() {
     for (delivered, expected) in [(false, [0, 1]), (true, [1, 0])] {
-        let link = Arc::new(OutboundLink::new(NodeId(1)));
-        link.add_bulk_lane(Instant::now());
-        link.opened();
+        let link = open_link();
         let (call_id, _answer) = send_payload(&link, limits::CHUNK_BYTES + 1);
         assert_eq!(cancels(&link, Lane::Bulk), 0);
         let kind = Some(reply_frame::Kind::Beat(LinkBeat::default()));
@@ -172,7 +170,7 @@ async fn cancel_follows_a_large_call_until_its_delivery_is_confirmed() {
 }
 
 #[tokio::test]
-async fn lanes_of_a_failed_dial_and_an_unconfirmed_bulk_lane_end() {
+async fn lanes_of_a_failed_dial_end() {
     let link = Arc::new(OutboundLink::new(NodeId(1)));
     let has_ended = |session| {
         [Lane::Main, Lane::Bulk].map(|lane| matches!(poll(&link, session, lane), Poll::Ready(None)))
@@ -183,7 +181,7 @@ async fn lanes_of_a_failed_dial_and_an_unconfirmed_bulk_lane_end() {
     let next = link.next_session();
     assert_eq!((has_ended(failed), has_ended(next)), ([true, true], [false, false]));
     link.opened();
-    assert_eq!(has_ended(next), [false, true]);
+    assert_eq!(has_ended(next), [false, false]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -193,9 +191,7 @@ async fn transfer_keeps_a_link_up_for_a_while_but_keepalives_do_not() {
         (vec![probe], limits::LANE_SILENT, limits::LANE_DEAD, limits::LANE_DEAD),
         (vec![], limits::LINK_SILENT, limits::LINK_SILENT, limits::LINK_DEAD),
     ] {
-        let (link, start) = (OutboundLink::new(NodeId(1)), Instant::now());
-        link.add_bulk_lane(start);
-        link.opened();
+        let (link, start) = (open_link(), Instant::now());
         let packet = LinkResponse { frames }.encode_to_vec().into();
         while link.tick(LinkBeat::default(), Duration::ZERO) {
             assert_eq!(link.is_up(), start.elapsed() < up);

@@ -8,6 +8,7 @@ use super::*;
 use crate::{
     links::{
         frames::call::RoutedCall,
+        packets::message_of,
         pending::{CallTarget, SentCall},
     },
     model::{
@@ -55,14 +56,18 @@ fn call(payload_bytes: usize) -> Call {
     Call { payload: vec![7; payload_bytes].into(), ..Call::new("g", "a", "r") }
 }
 
-/// Builds the next packet and returns its decoded frames.
+/// Builds the next packet of each lane and returns their decoded frames.
 fn sent(state: &mut State, now: Instant) -> Vec<CallFrame> {
-    let packet = state.take_packet(now).map(crate::links::packets::message_of).unwrap_or_default();
-    LinkRequest::decode(packet).expect("failed to decode the packet").frames
+    let mut packets = Vec::from_iter(state.take_packet(now));
+    if let Poll::Ready(packet) = state.poll_bulk_packet(now, &Context::from_waker(Waker::noop())) {
+        packets.push(packet);
+    }
+    let decode = |packet| LinkRequest::decode(message_of(packet)).expect("failed to decode the packet");
+    packets.into_iter().flat_map(|packet| decode(packet).frames).collect()
 }
 
 #[test]
-fn abandoned_long_reply_still_receives_credit() {
+fn abandoned_long_reply_is_released_and_its_credit_goes_to_the_next() {
     let mut state = State::new();
     let begin = |state: &mut State, call_id, payload_bytes| {
         let reply = DeviceReply {
@@ -75,22 +80,24 @@ fn abandoned_long_reply_still_receives_credit() {
         };
         assert!(state.begin_reply(call_id, reply, payload_bytes).is_ok());
     };
-    let credited = |state: &mut State| -> Vec<u64> {
-        let call_id = |frame: CallFrame| match frame.kind {
-            Some(call_frame::Kind::CreditBytes(_)) => Some(frame.call_id),
-            Some(call_frame::Kind::Cancel(_)) => None,
-            _ => panic!("expected a credit frame"),
+    let frames = |state: &mut State| -> Vec<(&str, u64)> {
+        let describe = |frame: CallFrame| match frame.kind {
+            Some(call_frame::Kind::CreditBytes(_)) => ("credit", frame.call_id),
+            Some(call_frame::Kind::Cancel(CancelForward { answered: true, .. })) => {
+                ("release", frame.call_id)
+            }
+            other => panic!("unexpected frame: {other:?}"),
         };
-        sent(state, Instant::now()).into_iter().filter_map(call_id).collect()
+        sent(state, Instant::now()).into_iter().map(describe).collect()
     };
     let (first, second) = (pending(&mut state), pending(&mut state));
     begin(&mut state, first, limits::LINK_CREDIT_BYTES);
     begin(&mut state, second, 1);
-    assert_eq!(credited(&mut state), [first], "second reply should wait for credit");
-    drop(state.remove(second));
-    assert_eq!(credited(&mut state), [second]);
-    begin(&mut state, second, 1);
-    assert_eq!(credited(&mut state), [second], "reply to an already removed call should receive credit");
+    assert_eq!(frames(&mut state), [("credit", first)], "second reply should wait for credit");
+    drop(state.remove(first));
+    assert_eq!(frames(&mut state), [("release", first), ("credit", second)]);
+    begin(&mut state, first, 1);
+    assert_eq!(frames(&mut state), [("release", first)], "reply to a removed call should be released");
 }
 
 #[test]
@@ -102,7 +109,7 @@ fn partially_sent_call_fails_as_not_executed_instead_of_being_orphaned() {
         push(&mut state, call_id, &call(payload_bytes));
         let now = Instant::now();
         assert!(!sent(&mut state, now).is_empty(), "the first frame should be sent without credit");
-        while state.take_packet(now).is_some() {}
+        while !sent(&mut state, now).is_empty() {}
         let orphans = state.pending.orphan_all(now, &mut ended);
         let ended: Vec<_> = ended.into_iter().map(|(_, answer)| answer.err().map(|it| it.outcome)).collect();
         assert_eq!((orphans.len(), &ended), (1 - outcomes.len(), &outcomes));

@@ -1,7 +1,7 @@
 use std::collections::VecDeque;
 
 use proptest::prelude::*;
-use rollcall_proto::peer::{LinkBeat, LinkResponse, ReplyFrame, reply_frame::Kind};
+use rollcall_proto::peer::{LinkAck, LinkBeat, LinkResponse, ReplyFrame, reply_frame::Kind};
 use rollcall_registry::model::ids::Epoch;
 
 use super::*;
@@ -37,7 +37,25 @@ fn push_reply(outbox: &mut Outbox, call_id: u64, payload: Bytes) {
     });
 }
 
-/// Returns the call ID and payload length of each frame in `packet`.
+fn new_outbox(now: Instant) -> Outbox {
+    Outbox::new(&PacerProfile::NODE, now)
+}
+
+/// Returns an empty outbox whose pacer has measured a fast path.
+fn fast_outbox(now: Instant) -> Outbox {
+    let mut outbox = new_outbox(now);
+    push_reply(&mut outbox, 1, vec![7; 1 << 20].into());
+    for _ in 0..2 {
+        for frame in drain(&mut outbox, now).concat() {
+            let Kind::Probe(number) = frame else { continue };
+            outbox.pacing.ack_received(LinkAck { number, clock_us: 0 }, now);
+        }
+    }
+    assert_eq!(outbox.queued_bytes, 0);
+    outbox
+}
+
+/// Returns the call ID and payload length of each frame in `packet`, except for probes.
 fn frames(packet: Payload) -> Vec<(u64, usize)> {
     let packet = LinkResponse::decode(message_of(packet)).expect("failed to decode the packet");
     let frame = |frame: ReplyFrame| match frame.kind {
@@ -46,26 +64,25 @@ fn frames(packet: Payload) -> Vec<(u64, usize)> {
         Some(Kind::Beat(_)) => (0, 0),
         other => panic!("{other:?}"),
     };
-    packet.frames.into_iter().map(frame).collect()
+    packet.frames.into_iter().filter(|it| !matches!(it.kind, Some(Kind::Probe(_)))).map(frame).collect()
 }
 
 #[test]
 fn long_payload_is_chunked_and_small_frames_overtake() {
-    let (mut outbox, chunk) = (Outbox::new(), limits::CHUNK_BYTES);
+    let now = Instant::now();
+    let (mut outbox, chunk) = (fast_outbox(now), limits::CHUNK_BYTES);
     let payload = Bytes::from(vec![7; 2 * chunk + 1]);
     push_reply(&mut outbox, 1, payload.clone());
     push_reply(&mut outbox, 2, Bytes::from_static(b"small"));
     let beat = Some(Kind::Beat(LinkBeat::default()));
     outbox.push_control(&ReplyFrame { call_id: 0, kind: beat, ..Default::default() });
-    let packet =
-        outbox.take_packet(0, &mut Everything, Instant::now()).expect("outbox should yield a packet");
+    let packet = outbox.take_packet(0, &mut Everything, now).expect("outbox should yield a packet");
     assert!(packet.parts().any(|part| part.as_ptr() == payload.as_ptr()), "first chunk should not be copied");
     assert_eq!(frames(packet), [(0, 0), (1, chunk), (2, 5), (1, chunk)]);
     push_reply(&mut outbox, 3, Bytes::new());
-    let packet =
-        outbox.take_packet(0, &mut Everything, Instant::now()).expect("outbox should yield a packet");
+    let packet = outbox.take_packet(0, &mut Everything, now).expect("outbox should yield a packet");
     assert_eq!(frames(packet), [(3, 0), (1, 1)]);
-    assert!(outbox.take_packet(0, &mut Everything, Instant::now()).is_none());
+    assert!(outbox.take_packet(0, &mut Everything, now).is_none());
     assert_eq!(outbox.queued_bytes, 0);
 }
 
@@ -73,22 +90,19 @@ fn long_payload_is_chunked_and_small_frames_overtake() {
 fn payload_beyond_window_waits_for_credit_or_is_dropped() {
     let (without_credit, rest) = (limits::CHUNK_BYTES + limits::LINK_CHUNK_WINDOW_BYTES as usize, 20);
     for is_wanted in [true, false] {
-        let mut outbox = Outbox::new();
+        let now = Instant::now();
+        let mut outbox = fast_outbox(now);
         push_reply(&mut outbox, 1, vec![7; without_credit + rest].into());
-        let sent =
-            std::iter::from_fn(|| outbox.take_packet(0, &mut Everything, Instant::now())).flat_map(frames);
+        let sent = std::iter::from_fn(|| outbox.take_packet(0, &mut Everything, now)).flat_map(frames);
         assert_eq!(sent.map(|(_, bytes)| bytes).sum::<usize>(), without_credit);
         assert_eq!(outbox.queued_bytes, rest as u64);
         if is_wanted {
             outbox.add_credit(1, 9);
-            assert_eq!(
-                outbox.take_packet(0, &mut Everything, Instant::now()).map(frames),
-                Some(vec![(1, 9)])
-            );
+            assert_eq!(outbox.take_packet(0, &mut Everything, now).map(frames), Some(vec![(1, 9)]));
         } else {
             outbox.drop_payload(1);
             outbox.add_credit(1, 9);
-            assert!(outbox.take_packet(0, &mut Everything, Instant::now()).is_none());
+            assert!(outbox.take_packet(0, &mut Everything, now).is_none());
             assert_eq!(outbox.queued_bytes, 0);
         }
     }
@@ -112,8 +126,8 @@ fn payload_bytes(packet: &[Kind]) -> usize {
 
 #[test]
 fn paced_link_sends_little_until_it_is_known_to_be_fast() {
-    let (mut outbox, mut peer, mut now) = (Outbox::new(), Outbox::new(), Instant::now());
-    outbox.pacing.enable(&rollcall_session::PacerProfile::NODE, now);
+    let mut now = Instant::now();
+    let (mut outbox, mut peer) = (new_outbox(now), new_outbox(now));
     push_reply(&mut outbox, 1, vec![7; 1 << 20].into());
     let first = drain(&mut outbox, now);
     let sizes: Vec<usize> = first.iter().map(|packet| payload_bytes(packet)).collect();
@@ -135,7 +149,7 @@ fn paced_link_sends_little_until_it_is_known_to_be_fast() {
 
 #[test]
 fn only_short_packet_on_busy_link_waits_and_only_once() {
-    let mut outbox = Outbox::new();
+    let mut outbox = new_outbox(Instant::now());
     assert!(!outbox.awaits_more(9), "empty outbox should not wait");
     push_reply(&mut outbox, 1, Bytes::new());
     assert!(!outbox.awaits_more(1), "packet should not wait without other calls");

@@ -73,8 +73,6 @@ struct Group {
     key: Option<KeyHash>,
     unreachable: Option<NodeId>,
     is_saturated: bool,
-    /// Whether the holders ignore the devices to avoid, and refuse for one device at a time.
-    has_old_holders: bool,
 }
 
 #[derive(Debug)]
@@ -117,7 +115,6 @@ impl Group {
         let Err(failure) = selected.offer(queueing) else { return Ok(selected.clone()) };
         let covered = match selected.state {
             State::RefusesAsBusy | State::RefusesSize | State::RefusesEpoch => return Err(failure),
-            _ if self.has_old_holders => return Err(failure),
             State::QueueFull if queueing == Queueing::Forbidden => State::Busy,
             state => state,
         };
@@ -128,7 +125,7 @@ impl Group {
     }
 
     fn to_node(&self, target: Target, avoided: &[&str]) -> Result<Device, Failure> {
-        let is_avoided = |it: &Device| !self.has_old_holders && avoided.contains(&it.id.as_str());
+        let is_avoided = |it: &Device| avoided.contains(&it.id.as_str());
         let local = self.devices.iter().filter(|it| it.node == target.node && !is_avoided(it));
         let Some(picked) = local.rev().max_by_key(|it| it.fitness()) else {
             return Err(Failure::not_executed(Reason::StaleRoute, ""));
@@ -196,7 +193,6 @@ fn script() {
         let group = Group {
             unreachable: options.contains(&"node 2 is unreachable").then_some(NodeId(2)),
             is_saturated: options.contains(&"saturated"),
-            has_old_holders: options.contains(&"old holders"),
             ..Group::new(&devices.iter().map(device).collect::<Vec<_>>(), options.contains(&"key"))
         };
         let Run { result, mut log } = group.run();
@@ -253,15 +249,15 @@ proptest! {
 
     #[test]
     fn every_search_is_bounded_and_reports_a_permanent_error_only_if_no_device_fits(
-        group in group(&STATES, 30, 60), is_saturated: bool, has_old_holders: bool,
+        group in group(&STATES, 30, 60), is_saturated: bool,
     ) {
-        let group = Group { is_saturated, has_old_holders, ..group };
+        let group = Group { is_saturated, ..group };
         let run = group.run();
         prop_assert!(run.log.len() <= SEARCH_ATTEMPTS, "{:#?}", run);
         if let Err(failure) = &run.result {
             prop_assert_eq!(failure.outcome, Outcome::NotExecuted);
             let fits = |it: &Device| ![State::Unsubscribed, State::RefusesSize].contains(&it.state);
-            let is_complete = run.log.len() < SEARCH_ATTEMPTS && !has_old_holders;
+            let is_complete = run.log.len() < SEARCH_ATTEMPTS;
             prop_assert!(failure.retryable() || !is_complete || !group.devices.iter().any(fits), "{:#?}", run);
         }
     }

@@ -68,9 +68,6 @@ fn effects(problem: &Problem) -> Vec<String> {
 }
 
 fn describe_cause(problem: &Problem) -> (String, String) {
-    // Older nodes report no cause for problems of devices.
-    let cause_or =
-        |unknown: &'static str| if problem.detail.is_empty() { unknown } else { problem.detail.as_str() };
     let group = group(problem);
     let devices = || {
         format!("{} of {group} ({})", count(problem.count, "device"), list(&problem.devices, problem.count))
@@ -113,7 +110,7 @@ fn describe_cause(problem: &Problem) -> (String, String) {
             format!("Check the site's power and network. See {}.", device_status()),
         ),
         ProblemKind::DevicesEjected => (
-            format!("{} {is} ejected because {}.", devices(), cause_or("handlers hang or the site was lost")),
+            format!("{} {is} ejected because {}.", devices(), problem.detail),
             format!("Check the device's handlers, or restart its agent. See {}.", device_status()),
         ),
         ProblemKind::DevicesSilent => (
@@ -121,7 +118,7 @@ fn describe_cause(problem: &Problem) -> (String, String) {
             format!("Check the device's power and network. See {}.", device_status()),
         ),
         ProblemKind::DevicesLockedOut => (
-            format!("{} {is} locked out: {}.", devices(), cause_or("credentials or permissions ended")),
+            format!("{} {is} locked out: {}.", devices(), problem.detail),
             format!("Issue new credentials, or correct the access rules. See {}.", device_status()),
         ),
         ProblemKind::DevicesLost if !problem.detail.is_empty() => (

@@ -11,7 +11,7 @@ use rollcall_registry::{Registrar, Registry, model::ids::NodeId, view::NodeView}
 use rollcall_transport::Connector;
 use tokio::time::timeout;
 use tonic::{
-    Code, Request, Response, Status,
+    Request, Response, Status,
     transport::{Channel, Endpoint, Error},
 };
 
@@ -34,21 +34,6 @@ pub struct OtherNodes {
 pub(crate) struct NodeResponse<T> {
     pub(crate) node: CompactString,
     pub(crate) answer: Result<T, String>,
-}
-
-/// Why a node gave no response, with a description for operators.
-pub(crate) enum NoResponse {
-    /// The node is down or did not respond in time.
-    Unavailable(String),
-    /// The node's version does not have the method.
-    Unsupported(String),
-}
-
-impl From<NoResponse> for String {
-    fn from(missing: NoResponse) -> Self {
-        let (NoResponse::Unavailable(problem) | NoResponse::Unsupported(problem)) = missing;
-        problem
-    }
 }
 
 /// The results of [`OtherNodes::scan`].
@@ -78,8 +63,7 @@ impl OtherNodes {
         let (nodes, ask) = (self.cluster.view().nodes(), &ask);
         let others = nodes.iter().filter(|node| node.id != self.cluster.node());
         let asked = others.map(|node| async move {
-            let answer =
-                self.query_one(node, question.clone(), PEER_QUESTION, ask).await.map_err(String::from);
+            let answer = self.query_one(node, question.clone(), PEER_QUESTION, ask).await;
             NodeResponse { node: node.name.clone(), answer }
         });
         join_all(asked).await
@@ -105,10 +89,8 @@ impl OtherNodes {
         for (node, result) in nodes.iter().zip(results) {
             match result {
                 Ok(answer) => responses.answers.push((node.id, answer)),
-                Err(missing) => {
-                    responses
-                        .unanswered
-                        .push(UnansweredNode { node: node.name.to_string(), problem: missing.into() });
+                Err(problem) => {
+                    responses.unanswered.push(UnansweredNode { node: node.name.to_string(), problem });
                 }
             }
         }
@@ -121,12 +103,11 @@ impl OtherNodes {
         node: NodeId,
         request: Q,
         ask: impl Fn(StatusClient, Request<Q>) -> F,
-    ) -> Result<A, NoResponse>
+    ) -> Result<A, String>
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        let removed = || NoResponse::Unavailable("the node is no longer a member".to_owned());
-        let node = self.cluster.view().node(node).ok_or_else(removed)?;
+        let node = self.cluster.view().node(node).ok_or("the node is no longer a member")?;
         self.query_one(&node, request, PEER_SCAN_TIMEOUT, ask).await
     }
 
@@ -136,14 +117,14 @@ impl OtherNodes {
         question: Q,
         within: Duration,
         ask: impl Fn(StatusClient, Request<Q>) -> F,
-    ) -> Result<A, NoResponse>
+    ) -> Result<A, String>
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
         if !node.up {
-            return Err(NoResponse::Unavailable(format!("{} is down", node.name)));
+            return Err(format!("{} is down", node.name));
         }
-        let silent = NoResponse::Unavailable(format!("{} did not respond", node.name));
+        let silent = format!("{} did not respond", node.name);
         let Ok(channel) = self.channel(node) else { return Err(silent) };
         let question = request_to_peer(&self.cluster, question);
         match timeout(
@@ -153,10 +134,6 @@ impl OtherNodes {
         .await
         {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
-            Ok(Err(status)) if status.code() == Code::Unimplemented => Err(NoResponse::Unsupported(format!(
-                "{} runs version {}, which does not support this request",
-                node.name, node.version
-            ))),
             Ok(Err(status)) => {
                 tracing::debug!(node = %node.name, %status, "status request to a node failed");
                 Err(silent)

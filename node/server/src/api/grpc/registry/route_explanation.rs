@@ -30,11 +30,8 @@ use crate::{
     api::{
         error::{Refusal, status, status::kind},
         grpc::{
-            OtherNodes,
-            authorization::refuse,
-            consistency::cluster_id,
-            convert,
-            peer::other_nodes::{NoResponse, StatusClient},
+            OtherNodes, authorization::refuse, consistency::cluster_id, convert,
+            peer::other_nodes::StatusClient,
         },
     },
     calls::{AfterFailure, Arrival, CallContext, CallRequest, CallService, DryRun, InvalidField, validate},
@@ -341,15 +338,7 @@ impl RouteExplainer {
                 retry_after: failure.retry_after.and_then(|delay| delay.try_into().ok()),
                 ..Failure::not_executed(Reason::from_proto(failure.reason()), failure.message)
             },
-            Err(NoResponse::Unsupported(problem)) => {
-                return (
-                    Some(step("device", true, format!("not checked: {problem}"))),
-                    Ok(Start::Immediately),
-                );
-            }
-            Err(NoResponse::Unavailable(problem)) => {
-                Failure::not_executed(Reason::HolderUnreachable, problem)
-            }
+            Err(problem) => Failure::not_executed(Reason::HolderUnreachable, problem),
         };
         let failure = failure.on_node(convert::node_name(candidate.node, self.cluster.view()));
         (Some(failed("device", &failure)), Err(failure))
