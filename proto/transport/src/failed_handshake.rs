@@ -4,12 +4,8 @@
 use std::{io, net::SocketAddr};
 
 use rustls::{AlertDescription as Alert, Error, InvalidMessage, PeerIncompatible as Incompatible};
-use tokio::time::Instant;
 
-use crate::{log_throttle::LogThrottle, next_refusal};
-
-/// The rate limits by listener and cause, so that a port scan does not hide a fleet's problem.
-static THROTTLE: LogThrottle = LogThrottle::new();
+use crate::log_rate::{self, AUDITED_REFUSALS};
 
 /// A TLS handshake that a client began but did not complete.
 #[derive(Debug, Clone, Copy)]
@@ -30,17 +26,12 @@ impl FailedHandshake {
         let Self { listener, cause, from } = self;
         let from = from.map(tracing::field::display);
         if matches!(tls_error(error), Some(Error::InvalidCertificate(_) | Error::NoCertificatesPresented)) {
-            if let Some(left_out) = next_refusal() {
+            if let Some(left_out) = AUDITED_REFUSALS.next() {
                 tracing::warn!(target: "audit", from, what = listener, why = %error, left_out, "refused");
             }
-        } else if let Some(left_out) = self.next_line(Instant::now()) {
+        } else if let Some(left_out) = log_rate::next_of_listener(listener, cause) {
             tracing::warn!(listener, from, cause, %error, left_out, "TLS handshake failed");
         }
-    }
-
-    /// Returns the number of lines suppressed since the last one, or `None` to suppress this one too.
-    fn next_line(self, now: Instant) -> Option<u64> {
-        THROTTLE.next(self.listener, self.cause, now)
     }
 }
 
@@ -81,21 +72,5 @@ fn cause(error: &io::Error) -> &'static str {
         Some(Error::NoApplicationProtocol) => "no ALPN protocol in common",
         Some(Error::InvalidMessage(InvalidMessage::InvalidContentType)) => "the client does not use TLS",
         Some(_) => "the client sent an invalid TLS message",
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::limits::LIMIT_LOG_INTERVAL;
-
-    #[test]
-    fn each_cause_has_its_own_rate_limit_and_reports_what_it_left_out() {
-        let failure = |kind: io::ErrorKind| FailedHandshake::new("rate test", None, &kind.into());
-        let late = failure(io::ErrorKind::TimedOut);
-        let now = Instant::now();
-        assert_eq!([now; 3].map(|now| late.next_line(now)), [Some(0), None, None]);
-        assert_eq!(failure(io::ErrorKind::UnexpectedEof).next_line(now), Some(0));
-        assert_eq!(late.next_line(now + LIMIT_LOG_INTERVAL), Some(2));
     }
 }

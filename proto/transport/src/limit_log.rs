@@ -3,11 +3,7 @@
 
 use std::net::SocketAddr;
 
-use tokio::time::Instant;
-
-use crate::{ListenerOptions, address_limiter::AddressRefusal, log_throttle::LogThrottle, metrics};
-
-static THROTTLE: LogThrottle = LogThrottle::new();
+use crate::{ListenerOptions, address_limiter::AddressRefusal, log_rate, metrics};
 
 /// Reports a connection that exceeds a limit of its client's address.
 pub(crate) fn address_limit(
@@ -32,7 +28,7 @@ pub(crate) fn full_queue(listener: &'static str, from: Option<SocketAddr>) {
 }
 
 fn log(listener: &'static str, setting: &'static str, from: Option<SocketAddr>) {
-    if THROTTLE.next(listener, setting, Instant::now()).is_none() {
+    if log_rate::next_of_listener(listener, setting).is_none() {
         return;
     }
     let from = from.map(tracing::field::display);

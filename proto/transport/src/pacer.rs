@@ -16,6 +16,8 @@ pub struct Pacer {
 }
 
 impl Pacer {
+    pub(crate) const IDLE: Self = Self { drained_at: None };
+
     /// Returns the part of the charged costs that has not drained by `now`.
     #[inline]
     pub fn backlog(&self, now: Instant) -> Duration {

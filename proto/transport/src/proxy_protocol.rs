@@ -7,16 +7,14 @@ use std::{
     io,
     net::{IpAddr, SocketAddr},
     sync::Arc,
-    time::Instant,
 };
 
 use ipnet::IpNet;
-use parking_lot::Mutex;
 use ppp::v2::{Addresses, Command, Header, PROTOCOL_PREFIX, ParseError, Protocol};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use crate::limits;
+use crate::{LogRate, limits};
 
 /// The size of the fixed part: signature, version and command, family and protocol, and length.
 const FIXED_BYTES: usize = 16;
@@ -30,14 +28,14 @@ const VERSION_1: &[u8] = b"PROXY ";
 #[derive(Debug, Clone)]
 pub struct TrustedProxies {
     networks: Arc<[IpNet]>,
-    /// When an invalid header was last logged.
-    logged: Arc<Mutex<Option<Instant>>>,
+    errors: Arc<LogRate>,
 }
 
 impl TrustedProxies {
     /// Returns `None` if `networks` is empty.
     pub fn of(networks: &[IpNet]) -> Option<Self> {
-        (!networks.is_empty()).then(|| Self { networks: networks.into(), logged: Arc::default() })
+        let errors = Arc::new(LogRate::every(limits::PROXY_ERRORS_LOG_INTERVAL));
+        (!networks.is_empty()).then(|| Self { networks: networks.into(), errors })
     }
 
     pub(crate) fn contains(&self, address: IpAddr) -> bool {
@@ -47,10 +45,7 @@ impl TrustedProxies {
     /// Logs an invalid header. Rate-limited, because a misconfigured proxy fails on every
     /// connection.
     pub(crate) fn log(&self, listener: &'static str, proxy: Option<SocketAddr>, error: &BadHeader) {
-        let now = Instant::now();
-        let mut logged = self.logged.lock();
-        if logged.is_none_or(|last| now.duration_since(last) >= limits::PROXY_ERRORS_LOG_INTERVAL) {
-            *logged = Some(now);
+        if self.errors.next().is_some() {
             tracing::warn!(
                 listener,
                 ?proxy,

@@ -11,7 +11,7 @@ use std::{
 use http::Extensions;
 use metrics::counter;
 use rollcall_router::CallMetadata;
-use rollcall_transport::next_refusal;
+use rollcall_transport::AUDITED_REFUSALS;
 use tracing::field::display;
 
 use super::{identity::Identity, recent_refusals, rule_set::CredentialError};
@@ -47,7 +47,7 @@ pub(super) fn refused_with_name(refused: &Refused<'_>, display_name: Option<&str
     if refused.why != CredentialError::Nothing.why() || is_call_or_device {
         recent_refusals::count(refused);
     }
-    let Some(left_out) = next_refusal() else { return };
+    let Some(left_out) = AUDITED_REFUSALS.next() else { return };
     let Refused { who, from, what, why } = refused;
     let from = from.map(display);
     tracing::warn!(target: "audit", who, display_name, from, what, why, left_out, "refused");

@@ -14,12 +14,12 @@ use hashbrown::HashMap;
 use metrics::{Counter, Histogram, counter, histogram};
 use parking_lot::Mutex;
 use rollcall_router::Fault;
+use rollcall_transport::LogRate;
 use tokio::time::Instant;
 
 use super::{
     AccessLogFile, EndedCall,
     call_table::CallTable,
-    log_rate::LogRate,
     metric_names::{GROUP_CALL_SECONDS, GROUP_CALLS, GROUP_PAYLOAD_BYTES},
     recent_failures::{RecentFailure, RecentFailures},
 };

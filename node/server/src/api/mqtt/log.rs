@@ -3,11 +3,12 @@
 //! Firmware rarely reports why it was refused, so the log is often the only evidence. Each kind of
 //! line has its own rate limit, so that one misbehaving fleet does not hide the other kinds.
 
-use std::{net::SocketAddr, sync::LazyLock};
+use std::net::SocketAddr;
 
 use compact_str::CompactString;
 use metrics::counter;
 use rollcall_session::limits::NAME_BYTES;
+use rollcall_transport::LogRate;
 
 use super::{
     end::{DisconnectCause, End},
@@ -15,18 +16,15 @@ use super::{
 };
 use crate::{
     limits::MQTT_LOG_LINES_PER_SECOND,
-    telemetry::{
-        LogRate,
-        metric_names::{MQTT_DISCONNECTS, MQTT_IGNORED, MQTT_REFUSED},
-    },
+    telemetry::metric_names::{MQTT_DISCONNECTS, MQTT_IGNORED, MQTT_REFUSED},
 };
 
 /// Reasons are truncated to this length, because they may quote a client's input.
 const REASON_CHARS: usize = 400;
 
-static REFUSALS: LazyLock<LogRate> = LazyLock::new(|| LogRate::new(MQTT_LOG_LINES_PER_SECOND));
-static DISCONNECTS: LazyLock<LogRate> = LazyLock::new(|| LogRate::new(MQTT_LOG_LINES_PER_SECOND));
-static IGNORED: LazyLock<LogRate> = LazyLock::new(|| LogRate::new(MQTT_LOG_LINES_PER_SECOND));
+static REFUSALS: LogRate = LogRate::new(MQTT_LOG_LINES_PER_SECOND);
+static DISCONNECTS: LogRate = LogRate::new(MQTT_LOG_LINES_PER_SECOND);
+static IGNORED: LogRate = LogRate::new(MQTT_LOG_LINES_PER_SECOND);
 
 /// The log context of a client.
 #[derive(Debug)]

@@ -3,11 +3,10 @@
 //! Sekiro's clients report no errors, so this log is often the only evidence of a problem. It is
 //! rate-limited because the clients reconnect every few seconds.
 
-use std::{fmt::Display, net::SocketAddr, sync::LazyLock, time::Duration};
+use std::{fmt::Display, net::SocketAddr, time::Duration};
 
+use rollcall_transport::LogRate;
 use tracing::field::display;
-
-use crate::telemetry::LogRate;
 
 /// The maximum number of log lines per second, for the whole process.
 const RATE: u32 = 2;
@@ -16,7 +15,7 @@ const BURST: Duration = Duration::from_secs(15);
 /// Device IDs are truncated to this length, because they are logged before validation.
 const LOGGED_ID_CHARS: usize = 160;
 
-static LINES: LazyLock<LogRate> = LazyLock::new(|| LogRate::with_burst(RATE, BURST));
+static LINES: LogRate = LogRate::with_burst(RATE, BURST);
 
 /// The log context of a client.
 #[derive(Debug, Clone)]

@@ -9,13 +9,9 @@ use opentelemetry_sdk::{
     Resource,
     trace::{SpanData, SpanExporter as _},
 };
-use rollcall_transport::Connector;
+use rollcall_transport::{Connector, LogRate};
 use thiserror::Error;
-use tokio::{
-    sync::mpsc,
-    task::JoinHandle,
-    time::{Instant, timeout},
-};
+use tokio::{sync::mpsc, task::JoinHandle, time::timeout};
 use tonic::transport::Endpoint;
 
 use super::{Recording, TraceSettings, Traces};
@@ -75,7 +71,8 @@ pub fn start(settings: &TraceSettings, node: &str) -> Result<(Traces, Exporting)
 }
 
 async fn export(exporter: SpanExporter, mut spans: mpsc::Receiver<SpanData>) {
-    let mut quiet_until = Instant::now();
+    // An unavailable collector fails every batch.
+    let warnings = LogRate::every(Duration::from_secs(60));
     loop {
         let mut batch = Vec::with_capacity(TRACE_BATCH);
         if spans.recv_many(&mut batch, TRACE_BATCH).await == 0 {
@@ -90,10 +87,8 @@ async fn export(exporter: SpanExporter, mut spans: mpsc::Receiver<SpanData>) {
         };
         if let Some(error) = error {
             metrics::counter!(TRACES_DROPPED).increment(recorded);
-            // Log at most once a minute, because an unavailable collector fails every batch.
-            if Instant::now() >= quiet_until {
+            if warnings.next().is_some() {
                 tracing::warn!(error, spans = recorded, "failed to export traces; dropping spans");
-                quiet_until = Instant::now() + Duration::from_secs(60);
             }
         }
         // Waiting yields larger batches, and fewer requests to an unavailable collector.
