@@ -50,6 +50,9 @@ pub(super) fn decode(
 /// Returns whether the non-ASCII bytes look like Western European text, in which they occur singly,
 /// or in pairs next to an ASCII letter. Other scripts produce longer runs, and a file that contains
 /// valid UTF-8 sequences is damaged UTF-8.
+///
+/// A statistical detector such as `chardetng` fails on files with few non-ASCII values. It takes `Liège`
+/// for windows-1250 and, with a hint for Western Europe, `Лима` and `巴黎` for windows-1252.
 fn is_western(bytes: &[u8]) -> bool {
     let mut at = 0_usize;
     bytes.chunk_by(|a, b| a.is_ascii() == b.is_ascii()).all(|run| {

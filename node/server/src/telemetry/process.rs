@@ -1,5 +1,7 @@
 //! Process metrics, named as in the Prometheus client libraries. Most are read from `/proc`, and so
 //! are only available on Linux.
+//!
+//! The `metrics-process` crate would replace only the two small parsers, and add `procfs` to the build.
 
 use std::{fs, path::Path, time::SystemTime};
 

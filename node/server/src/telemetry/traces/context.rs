@@ -1,6 +1,7 @@
 //! Parses and formats the W3C Trace Context `traceparent` header.
 //!
-//! See <https://www.w3.org/TR/trace-context-1/#traceparent-header>.
+//! See <https://www.w3.org/TR/trace-context-1/#traceparent-header>. The propagator of `opentelemetry_sdk`
+//! accepts IDs of the wrong length, and allocates for each header, which is checked even without tracing.
 
 use std::fmt;
 

@@ -1,5 +1,8 @@
 //! Exports spans in batches from a bounded queue. If the collector is unavailable, they are
 //! dropped.
+//!
+//! The batch processor of `opentelemetry_sdk` does not expose how many spans its full queue has dropped,
+//! which `rollcall_traces_dropped_total` counts.
 
 use std::time::Duration;
 
