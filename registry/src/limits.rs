@@ -273,7 +273,8 @@ pub const APPEND_PROGRESS: Duration = Duration::from_secs(2);
 pub const APPEND_PROGRESS_SLOW_DISK: Duration = Duration::from_secs(30);
 /// A follower reports the progress of an append once it has been arriving for this long.
 pub const APPEND_SLOW: Duration = Duration::from_millis(250);
-/// Timeout for transferring a whole snapshot to a node of version 0.2.0 or older, which reports no progress.
+/// The snapshot timeout in openraft's configuration. openraft leaves its enforcement to the transport, which
+/// applies [`SNAPSHOT_PROGRESS`] instead.
 pub const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(300);
 /// A snapshot transfer fails after this long without progress. Allows for a slow disk on the sender.
 pub const SNAPSHOT_PROGRESS: Duration = Duration::from_secs(10);
