@@ -8,10 +8,8 @@ import argparse
 import asyncio
 import os
 import sys
-from pathlib import Path
 
 from benchmarks import (
-    dark,
     go,
     idle,
     idle_cpu,
@@ -25,7 +23,6 @@ from benchmarks import (
     round_trips,
     slowdown,
     tunnel,
-    versions,
 )
 from harness import isolation, tools
 from harness.errors import BenchmarkError, first_cause
@@ -41,13 +38,11 @@ BENCHMARKS = {
     "idle": idle,
     "idle-cpu": idle_cpu,
     "idle-tunnel": idle_tunnel,
-    "dark": dark,
     "network": network,
     "large-replies": large_replies,
     "slowdown": slowdown,
     "mqtt": mqtt,
     "tunnel": tunnel,
-    "versions": versions,
 }
 
 
@@ -61,13 +56,6 @@ def parse_arguments() -> argparse.Namespace:
         command.add_argument(
             "--rounds", type=positive_int, default=module.ROUNDS, help="number of rounds (default: %(default)s)"
         )
-        if module.USES_PACKAGES:
-            command.add_argument(
-                "--checkout",
-                type=Path,
-                default=tools.REPOSITORY,
-                help="checkout whose Python and JavaScript packages are measured (default: this one)",
-            )
         module.add_options(command)
     return parser.parse_args()
 
@@ -76,11 +64,10 @@ def main() -> int:
     """Checks the requirements, and then runs this program again inside new namespaces."""
     options = parse_arguments()
     module = BENCHMARKS[options.benchmark]
-    binaries = tools.binaries(os.environ.get("ROLLCALL_BINARIES"), "ROLLCALL_BINARIES")
-    checkout = tools.checkout(options.checkout) if module.USES_PACKAGES else tools.REPOSITORY
+    binaries = tools.binaries()
     if scratch := isolation.scratch_directory():
         isolation.configure()
-        asyncio.run(module.run(Lab(scratch, checkout, binaries), options))
+        asyncio.run(module.run(Lab(scratch, binaries), options))
         return 0
 
     if os.geteuid() != 0:
@@ -91,7 +78,7 @@ def main() -> int:
     if module is go:
         go.build()
     if module.USES_PACKAGES:
-        tools.install_dependencies(checkout)
+        tools.install_dependencies()
     return isolation.run_again()
 
 

@@ -44,7 +44,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
         return Box::pin(rollout::run(&options.report, devices)).await;
     }
     let figures = vec![Figure::new(STORED, "commands/s").beside(PUTS), Figure::new(PUTS, "puts/s")];
-    let mut report = options.report.begin("Device commands", figures).await?;
+    let mut report = options.report.begin("Device commands", figures)?;
     report.note(format!(
         "each command is a separate request with a payload of {PAYLOAD_BYTES} bytes, and is acknowledged once a majority of nodes has written it to disk"
     ));
@@ -65,7 +65,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
             report.add(PUTS, load::rate(etcd.puts(OUTSTANDING), SAMPLE).await?);
         }
     }
-    let code = report.finish()?;
+    let code = report.finish();
     etcd.map_or(Ok(()), Etcd::finish)?;
     cluster.finish().await?;
     Ok(code)

@@ -77,30 +77,6 @@ pub(crate) const STORM_OPENING: usize = 256;
 pub(crate) const STORM_CALM: Duration = Duration::from_secs(10);
 /// Duration of the latency measurement afterwards. It is repeated until all devices have reconnected.
 pub(crate) const STORM_CALLS: Duration = Duration::from_secs(15);
-/// Number of rounds of all attacks. Each round takes almost a minute.
-pub(crate) const ATTACK_ROUNDS: usize = 5;
-/// Delay between attacks, during which the node closes thousands of connections.
-pub(crate) const ATTACK_SETTLED: Duration = Duration::from_millis(500);
-/// Number of connections used by a slow attack.
-pub(crate) const SLOW_CONNECTIONS: usize = 500;
-/// Number of connections that never complete their handshake.
-pub(crate) const HALF_OPEN: usize = 10_000;
-/// Duration of the `bench hermes` load before the outage. It exceeds the longest call.
-pub(crate) const HERMES_CALM: Duration = Duration::from_secs(30);
-/// Duration of the simulated access point outage in `bench hermes`.
-pub(crate) const HERMES_DEAD: Duration = Duration::from_secs(60);
-/// Duration of the load after the outage.
-pub(crate) const HERMES_AFTER: Duration = Duration::from_secs(30);
-/// Short calls per second in `bench hermes`.
-pub(crate) const SIGNATURE_RATE: f64 = 2_000.0;
-/// Long calls per second in `bench hermes`.
-pub(crate) const BUSINESS_RATE: f64 = 250.0;
-/// Capacity of a simulated phone in `bench hermes`: twice its concurrent long calls, plus headroom
-/// for short calls.
-pub(crate) const PHONE_CAPACITY: u32 = 256;
-/// Interval between restarts of a phone app at each `bench hermes` site. Each app restarts about
-/// twice in three minutes.
-pub(crate) const APP_RESTART: Duration = Duration::from_secs(3);
 /// Number of workers in the baseline that dispatches calls under a Redis lock, as in Rollcall's
 /// predecessor.
 pub(crate) const DISPATCHERS: usize = 20;
@@ -136,10 +112,8 @@ pub(crate) const CHANGE_RATE: usize = 1_000;
 pub(crate) const CHANGE_WINDOW: Duration = Duration::from_secs(3);
 /// Devices per shared connection: the maximum that a node accepts.
 pub(crate) const SLOTS: u32 = 1_024;
-/// Number of sessions in the measured tables.
+/// Number of sessions in the measured registry.
 pub(crate) const SESSIONS: u64 = 1_000_000;
-/// Interval between progress lines in `bench churn`.
-pub(crate) const CHURN_LINE: Duration = Duration::from_secs(10);
 
 /// Number of groups in `bench growth` while another dimension varies.
 pub(crate) const GROWTH_GROUPS: u64 = 100;

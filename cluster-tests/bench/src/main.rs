@@ -5,12 +5,10 @@
 //! tests: missing a goal does not fail the run. A run fails only on incorrect behaviour or if
 //! something could not be measured.
 
-mod attacks;
 mod children;
 mod commands;
 mod events;
 mod growth;
-mod hermes;
 mod http;
 mod instructions;
 mod limits;
@@ -46,14 +44,9 @@ enum What {
     Http(http::Options),
     /// Count instructions per call, which detects a 5% change even on a busy machine.
     Instructions(instructions::Options),
-    /// Measure outcomes, CPU time and memory under the workload that overwhelmed Rollcall's
-    /// predecessor.
-    Hermes(hermes::Options),
     /// Kill a node and measure the reconnect storm of its devices.
     Storm(storm::Options),
-    /// Measure the latency of legitimate calls under each kind of abusive traffic.
-    Attacks(attacks::Options),
-    /// Measure durable session changes against etcd and Redis, as well as lookups and snapshots.
+    /// Measure durable session changes against etcd and Redis, as well as snapshots.
     Registry(registry::Options),
     /// Measure event throughput from devices to subscribers against NATS.
     Events(events::Options),
@@ -63,8 +56,6 @@ enum What {
     Sizes(sizes::Options),
     /// Measure clusters of increasing size to find costs that grow faster than the workload.
     Growth(growth::Options),
-    /// Track memory and disk usage while sessions open and close for several minutes.
-    Churn(registry::churn::Options),
     /// Child process: a plain tonic echo server.
     #[command(hide = true)]
     EchoServer,
@@ -80,15 +71,9 @@ enum What {
     /// Child process: nodes, devices and callers on one thread.
     #[command(hide = true)]
     OneThread(instructions::one_thread::Options),
-    /// Child process: the phones of one site.
-    #[command(hide = true)]
-    Phones(hermes::devices::Options),
     /// Child process: devices that lose their node simultaneously.
     #[command(hide = true)]
     StormDevices(storm::devices::Options),
-    /// Child process: an attacker of one of the benchmark's nodes.
-    #[command(hide = true)]
-    Attacker(Box<attacks::attacker::Options>),
     /// Child process: a responder for NATS requests.
     #[command(hide = true)]
     NatsResponder(router::nats::Options),
@@ -113,12 +98,6 @@ enum What {
     /// Child process: a registry with callers that open and close sessions.
     #[command(hide = true)]
     RegistryNode(registry::node::Options),
-    /// Child process: the registry's tables in isolation.
-    #[command(hide = true)]
-    Tables {
-        /// Number of sessions.
-        sessions: u64,
-    },
 }
 
 /// The same allocator as the node's.
@@ -134,11 +113,6 @@ fn main() -> ExitCode {
 }
 
 fn run(cli: Cli) -> anyhow::Result<ExitCode> {
-    if matches!(cli.what, What::Attacker(_)) {
-        // A real attacker does not share the nodes' CPUs, so run at the lowest priority. Set it
-        // before spawning threads, which inherit it.
-        rustix::process::nice(19)?;
-    }
     let mut runtime = match cli.what {
         What::OneThread(_) => tokio::runtime::Builder::new_current_thread(),
         // Use the node's runtime configuration, so that all compared servers have the same threads.
@@ -154,12 +128,8 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
             What::OneThread(options) => {
                 instructions::one_thread::serve(options).await.map(|()| ExitCode::SUCCESS)
             }
-            What::Hermes(options) => hermes::run(options).await,
-            What::Phones(options) => hermes::devices::serve(options).await.map(|()| ExitCode::SUCCESS),
             What::Storm(options) => storm::run(options).await,
             What::StormDevices(options) => storm::devices::serve(options).await.map(|()| ExitCode::SUCCESS),
-            What::Attacks(options) => attacks::run(options).await,
-            What::Attacker(options) => attacks::attacker::serve(*options).await.map(|()| ExitCode::SUCCESS),
             What::Registry(options) => registry::run(options).await,
             What::Events(options) => events::run(options).await,
             What::Commands(options) => commands::run(options).await,
@@ -173,9 +143,7 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
             What::SizedDevices(options) => sizes::devices::serve(options).await.map(|()| ExitCode::SUCCESS),
             What::Growth(options) => growth::run(options).await,
             What::GrownDevices(options) => growth::devices::serve(options).await.map(|()| ExitCode::SUCCESS),
-            What::Churn(options) => registry::churn::run(options).await,
             What::RegistryNode(options) => registry::node::serve(options).await.map(|()| ExitCode::SUCCESS),
-            What::Tables { sessions } => registry::tables::measure(sessions).map(|()| ExitCode::SUCCESS),
             What::EchoServer => router::raw_echo::serve().await.map(|()| ExitCode::SUCCESS),
             What::HttpEchoServer => http::raw_echo::serve().await.map(|()| ExitCode::SUCCESS),
             What::NatsResponder(options) => router::nats::respond(options).await.map(|()| ExitCode::SUCCESS),

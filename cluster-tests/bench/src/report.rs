@@ -1,14 +1,9 @@
-//! Collects samples, compares them with their goals, and outputs the results as a table, as JSON,
-//! or as a section of `results.md`.
+//! Collects samples, compares them with their goals, and outputs the results as a table or as JSON.
 
-use std::{borrow::Cow, fmt::Write, path::PathBuf, process::ExitCode, time::Instant};
+use std::{borrow::Cow, process::ExitCode, time::Instant};
 
-use anyhow::ensure;
 use clap::{Args, ValueEnum};
-use rollcall_cluster_tests::{
-    binaries, build_under_test,
-    results::{Provenance, check_origin, write_section},
-};
+use rollcall_cluster_tests::build_under_test;
 use serde_json::{Value, json};
 
 use crate::{size_table::SizeTable, stats::Spread};
@@ -28,14 +23,11 @@ pub(crate) struct ReportOptions {
     /// Output format.
     #[arg(long, value_enum, default_value = "table")]
     output: Output,
-    /// Also write the results as a section of this file, normally cluster-tests/bench/results.md.
-    #[arg(long, value_name = "FILE")]
-    results: Option<PathBuf>,
 }
 
 impl ReportOptions {
     /// Starts a report, noting the build under test and the machine's load.
-    pub(crate) async fn begin(&self, title: &'static str, figures: Vec<Figure>) -> anyhow::Result<Report> {
+    pub(crate) fn begin(&self, title: &'static str, figures: Vec<Figure>) -> anyhow::Result<Report> {
         let mut report = Report::new(title, figures);
         report.output = self.output;
         report.note(build_under_test()?);
@@ -44,11 +36,6 @@ impl ReportOptions {
             "all processes share {cores} cores; load average at the start: {}",
             load_average()
         ));
-        if let Some(page) = &self.results {
-            // Record the provenance at build time, because the working tree may change during the
-            // run.
-            report.page = Some((page.clone(), Provenance::collect(binaries().await?, None, 0)?));
-        }
         Ok(report)
     }
 }
@@ -127,14 +114,13 @@ pub(crate) struct Report {
     tables: Vec<SizeTable>,
     missing: Vec<String>,
     output: Output,
-    page: Option<(PathBuf, Provenance)>,
 }
 
 impl Report {
     fn new(title: &'static str, figures: Vec<Figure>) -> Self {
         let (started, output) = (Instant::now(), Output::Table);
         let (notes, tables, missing) = Default::default();
-        Self { title, started, notes, figures, tables, missing, output, page: None }
+        Self { title, started, notes, figures, tables, missing, output }
     }
 
     /// Adds a note about the whole run, and prints it as progress.
@@ -179,47 +165,14 @@ impl Report {
         Spread::of(&self.samples(name)).map(|spread| spread.median)
     }
 
-    /// Prints the report and writes the results file, if one was requested. Returns a failure exit
-    /// code if anything could not be measured.
-    pub(crate) fn finish(&mut self) -> anyhow::Result<ExitCode> {
+    /// Prints the report. Returns a failure exit code if anything could not be measured.
+    pub(crate) fn finish(&mut self) -> ExitCode {
         self.note(format!("load average of the machine at the end: {}", load_average()));
         match self.output {
             Output::Table => self.print_table(),
             Output::Json => println!("{:#}", self.json()),
         }
-        if let Some((page, from)) = &self.page {
-            let is_whole = self.figures.iter().all(|figure| !figure.samples.is_empty());
-            ensure!(is_whole, "results were not written because some figures were not measured");
-            let section = self.section(from);
-            check_origin(&section)?;
-            write_section(page, self.title, &section)?;
-        }
-        Ok(if self.missing.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-    }
-
-    fn section(&self, from: &Provenance) -> String {
-        let mut text = from.lines();
-        text.extend(self.notes.iter().chain(&self.missing).map(|note| format!("- {note}\n")));
-        text.extend(self.tables.iter().map(|table| format!("\n{}", table.markdown())));
-        if self.figures.is_empty() {
-            return text;
-        }
-        text.push_str("\n| figure | median | least .. most | unit | goal |\n|---|---|---|---|---|\n");
-        for figure in &self.figures {
-            if let Some(spread) = Spread::of(&figure.samples) {
-                let (median, range) = (number(spread.median), range(spread));
-                let _ = writeln!(text, "| {} | {median} | {range} | {} | |", figure.name.trim(), figure.unit);
-            }
-            for goal in &figure.goals {
-                let Some((spread, verdict)) = self.check(figure, goal) else { continue };
-                let (median, range) = (number(spread.median), range(spread));
-                let against = goal.against.map(|other| format!("divided by: {other}")).unwrap_or_default();
-                let bound =
-                    goal.bound.map(|bound| format!("{}: {verdict}", bound.text())).unwrap_or_default();
-                let _ = writeln!(text, "| {against} | {median} | {range} | | {bound} |");
-            }
-        }
-        text
+        if self.missing.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
 
     fn progress(&self, line: &str) {
@@ -358,32 +311,6 @@ mod tests {
     fn numbers_are_rounded_to_significant_digits() {
         let shown: Vec<_> = [0.6789, 12.34, 456.7, 1234.5, 1_234_567.0].map(number).to_vec();
         assert_eq!(shown, ["0.68", "12.3", "457", "1,235", "1,234,567"]);
-    }
-
-    #[test]
-    fn section_lists_each_figure_with_its_goals() {
-        let figures = vec![Figure::new("a", "/s").against("b", Bound::AtLeast(2.0)), Figure::new("b", "/s")];
-        let mut report = Report::new("test", figures);
-        report.add("a", 6.0);
-        report.add("b", 2.0);
-        let from = Provenance {
-            commit: "0123".into(),
-            clean: true,
-            profile: "release".into(),
-            binary: "ab".repeat(32),
-            binary_with_faults: None,
-            machine: "2 processors".into(),
-            command: "bench test".into(),
-            seed: 0,
-        };
-        let section = report.section(&from);
-        for line in [
-            "- commit: 0123",
-            "| a | 6.00 | 6.00 .. 6.00 | /s | |",
-            "| divided by: b | 3.00 | 3.00 .. 3.00 | | >= 2.00: reached |",
-        ] {
-            assert!(section.lines().any(|actual| actual == line), "missing line {line:?} in:\n{section}");
-        }
     }
 
     #[test]

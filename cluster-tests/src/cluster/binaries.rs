@@ -99,11 +99,6 @@ pub fn contains(program: &Path, text: &str) -> anyhow::Result<bool> {
     Ok(found.success())
 }
 
-/// Returns the profile of this binary and of those it builds: `dev`, `release` or `dist`.
-pub(crate) fn profile() -> anyhow::Result<String> {
-    Ok(TargetDir::of_this_test()?.profile)
-}
-
 /// Describes this binary's commit, profile and allocator, for in-process benchmarks.
 pub fn build_under_test() -> anyhow::Result<String> {
     let (profile, commit) = (TargetDir::of_this_test()?.profile, commit(workspace_root()?));

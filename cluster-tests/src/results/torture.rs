@@ -1,24 +1,15 @@
-//! The section of `bench/results.md` that `torture` writes. It also lists failed and inconclusive
-//! runs.
+//! The report that `torture` prints.
 
 use std::{fmt::Write, time::Duration};
 
-use anyhow::{Context, ensure};
+use super::{RunStats, ScenarioStats};
+use crate::scenarios::Scenario;
 
-use super::{
-    Provenance, RunStats, ScenarioStats,
-    provenance::{check_facts, check_origin},
-};
-use crate::scenarios::{SCENARIOS, Scenario};
-
-/// The section's heading.
-pub const HEADING: &str = "Torture";
-/// Prefixes of the summary lines that follow the provenance.
-const FACTS: [&str; 4] = ["- seeds: ", "- length: ", "- runs: ", "- verdict: "];
 /// The table's header row.
 const COLUMNS: &str = "| row | event | runs | valid | wanted | inconclusive | failed | harness | measured (n, p50, p99, max) | target |";
 
-/// Renders the table of each scenario's runs, violations, timings and targets.
+/// Renders the table of each scenario's runs, violations, timings and targets, followed by its first
+/// failed and inconclusive runs.
 pub fn table(run_stats: &RunStats, scenarios: &[&Scenario]) -> String {
     let mut text = format!("{COLUMNS}\n|---|---|---|---|---|---|---|---|---|---|\n");
     for scenario in scenarios {
@@ -40,6 +31,12 @@ pub fn table(run_stats: &RunStats, scenarios: &[&Scenario]) -> String {
             scenario_stats.failed,
             scenario_stats.broken
         );
+    }
+    for scenario in scenarios {
+        let scenario_stats = run_stats.scenario_stats(scenario.number);
+        for message in scenario_stats.wrongs.iter().chain(&scenario_stats.doubts) {
+            let _ = writeln!(text, "- scenario {}: {message}", scenario.number);
+        }
     }
     text
 }
@@ -69,39 +66,6 @@ fn spread((name, n, p50, p99, most): (&str, usize, Duration, Option<Duration>, D
     format!("{name}: {n}, {p50:.1?}, {p99}, {most:.1?}")
 }
 
-/// Renders the whole section.
-pub fn section(run_stats: &RunStats, scenarios: &[&Scenario], from: &Provenance, took: Duration) -> String {
-    let runs: u32 = scenarios.iter().map(|scenario| run_stats.scenario_stats(scenario.number).runs).sum();
-    let most = scenarios
-        .iter()
-        .map(|scenario| run_stats.scenario_stats(scenario.number).runs)
-        .max()
-        .unwrap_or_default();
-    let last = from.seed + u64::from(most.saturating_sub(1));
-    let facts = [
-        format!("{} to {last}; each scenario starts at the first seed", from.seed),
-        format!("{:.1} minutes", took.as_secs_f64() / 60.0),
-        runs.to_string(),
-        verdict(run_stats, scenarios),
-    ];
-    let mut text = format!(
-        "The effect of each fault scenario on a three-node cluster, its callers and its devices \
-         ([what the columns mean](../README.md#a-run-of-a-scenario)).\n\n{}",
-        from.lines()
-    );
-    for (fact, value) in FACTS.iter().zip(facts) {
-        let _ = writeln!(text, "{fact}{value}");
-    }
-    let _ = writeln!(text, "\n{}", table(run_stats, scenarios));
-    for scenario in scenarios {
-        let scenario_stats = run_stats.scenario_stats(scenario.number);
-        for message in scenario_stats.wrongs.iter().chain(&scenario_stats.doubts) {
-            let _ = writeln!(text, "- scenario {}: {message}", scenario.number);
-        }
-    }
-    text
-}
-
 /// Summarizes all runs in one line, listing any failures and missing runs.
 pub fn verdict(run_stats: &RunStats, scenarios: &[&Scenario]) -> String {
     let wrong = scenarios.iter().filter_map(|scenario| {
@@ -127,43 +91,13 @@ pub fn verdict(run_stats: &RunStats, scenarios: &[&Scenario]) -> String {
     }
 }
 
-/// Checks that a section is complete, and comes from a release build of a clean tree.
-pub fn check_section(text: &str) -> anyhow::Result<()> {
-    check_origin(text)?;
-    check_facts(text, &FACTS)?;
-    ensure!(text.lines().any(|line| line == COLUMNS), "the table is missing");
-    let has = |scenario: &Scenario| {
-        let begin = format!("| {} | {} |", scenario.number, scenario.event);
-        text.lines().any(|line| line.starts_with(&begin))
-    };
-    // Scenarios added after the measurement may be missing.
-    let measured = SCENARIOS.iter().rposition(&has).context("the table has no rows")?;
-    for scenario in &SCENARIOS[..measured] {
-        ensure!(has(scenario), "scenario {} is missing", scenario.number);
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::{
         invariants::Violation,
-        results::{
-            current_section,
-            provenance::{ORIGIN, testing::provenance},
-        },
-        scenarios::{RunReport, Validity, scenario},
+        scenarios::{RunReport, SCENARIOS, Validity, scenario},
     };
-
-    fn written(from: &Provenance) -> String {
-        section(&RunStats::default(), &SCENARIOS.iter().collect::<Vec<_>>(), from, Duration::from_secs(60))
-    }
-
-    #[test]
-    fn generated_section_is_accepted() -> anyhow::Result<()> {
-        check_section(&written(&provenance()))
-    }
 
     #[test]
     fn each_scenario_requires_minimum_number_of_valid_runs() {
@@ -175,33 +109,6 @@ mod tests {
         let fewer = SCENARIOS.iter().filter(|scenario| scenario.valid_runs_wanted < wanted(scenario));
         let fewer: Vec<_> = fewer.map(|scenario| scenario.number).collect();
         assert!(fewer.is_empty(), "{fewer:?}");
-    }
-
-    #[test]
-    fn section_with_missing_or_invalid_fact_is_rejected() {
-        let whole = written(&provenance());
-        for fact in ORIGIN.iter().chain(&FACTS) {
-            let without: Vec<_> = whole.lines().filter(|line| !line.starts_with(*fact)).collect();
-            assert!(check_section(&without.join("\n")).is_err(), "{fact}");
-        }
-        assert!(check_section(&whole.replace(&"ab".repeat(32), "ab")).is_err());
-        assert!(check_section(&whole.replace(&"cd".repeat(32), "cd")).is_err());
-        assert!(check_section(&whole.replace("- profile: release", "- profile: debug")).is_err());
-        assert!(check_section("# Results\n\nAll well.\n").is_err());
-    }
-
-    #[test]
-    fn section_with_missing_scenario_is_rejected() {
-        let whole = written(&provenance());
-        for scenario in &SCENARIOS[..SCENARIOS.len() - 1] {
-            let begin = format!("| {} |", scenario.number);
-            let without: Vec<_> = whole.lines().filter(|line| !line.starts_with(&begin)).collect();
-            assert!(
-                check_section(&without.join("\n")).is_err(),
-                "a section without scenario {} should be rejected",
-                scenario.number
-            );
-        }
     }
 
     #[test]
@@ -243,15 +150,5 @@ mod tests {
         assert_eq!(target_column(without, &[valid()]), "no violation");
         assert_eq!(target_column(without, &[valid(), broken]), "BROKEN");
         Ok(())
-    }
-
-    #[test]
-    fn section_from_dirty_tree_is_rejected() {
-        assert!(check_section(&written(&Provenance { clean: false, ..provenance() })).is_err());
-    }
-
-    #[test]
-    fn committed_torture_results_are_valid() -> anyhow::Result<()> {
-        current_section(HEADING)?.map_or(Ok(()), |text| check_section(&text))
     }
 }

@@ -5,8 +5,8 @@ const GROWTH_PERCENT: f64 = 10.0;
 /// Absolute growth that still counts as flat, because small sizes have large relative changes.
 const GROWTH_BYTES: u64 = 8 << 20;
 
-/// The peaks or medians of a size in the second and last thirds of a run. By the second third, several snapshots
-/// and log purges have occurred.
+/// The medians of a size in the second and last thirds of a run. By the second third, several
+/// snapshots and log purges have occurred.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Trend {
     /// The value for the second third.
@@ -16,23 +16,15 @@ pub struct Trend {
 }
 
 impl Trend {
-    /// Compares the peaks of evenly spaced samples, or returns `None` if there are too few.
-    pub fn of(samples: &[u64]) -> Option<Self> {
-        Self::by(samples, |third| third.iter().copied().max())
-    }
-
-    /// Like [`Self::of`], but compares medians.
+    /// Compares the medians of evenly spaced samples, or returns `None` if there are too few.
     pub fn of_medians(samples: &[u64]) -> Option<Self> {
-        Self::by(samples, |third| {
+        let median = |third: &[u64]| {
             let mut sorted = third.to_vec();
             sorted.sort_unstable();
             sorted.get(sorted.len() / 2).copied()
-        })
-    }
-
-    fn by(samples: &[u64], summary: fn(&[u64]) -> Option<u64>) -> Option<Self> {
+        };
         let third = samples.len() / 3;
-        Some(Self { before: summary(&samples[third..2 * third])?, last: summary(&samples[2 * third..])? })
+        Some(Self { before: median(&samples[third..2 * third])?, last: median(&samples[2 * third..])? })
     }
 
     /// Returns the growth from the second third to the last.
@@ -59,7 +51,7 @@ mod tests {
     fn growth_in_last_third_is_not_flat() {
         let is_flat = |mebibytes: &[u64]| {
             let bytes: Vec<u64> = mebibytes.iter().map(|size| size << 20).collect();
-            Trend::of(&bytes).map(|trend| trend.is_flat())
+            Trend::of_medians(&bytes).map(|trend| trend.is_flat())
         };
         assert_eq!(is_flat(&[90, 100, 300, 310, 290, 305]), Some(true));
         assert_eq!(is_flat(&[90, 100, 300, 310, 330, 360]), Some(false));

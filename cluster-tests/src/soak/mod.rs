@@ -21,7 +21,7 @@ use std::time::Duration;
 pub use churn::ChurnEvent;
 pub use comparison::{Comparison, compare};
 pub use levelling::Levelling;
-pub use report::{HEADING, check_section, report, section};
+pub use report::report;
 pub use run::{Soak, SoakReport, cluster_plan};
 pub use usage::{NodeUsage, Resource};
 

@@ -1,19 +1,9 @@
-//! Formats soak results for the terminal and for `bench/results.md`.
+//! Formats soak results for the terminal.
 
 use std::fmt::Write;
 
-use anyhow::ensure;
+use super::SoakReport;
 
-use super::{ChurnEvent, SoakReport};
-use crate::results::{
-    Provenance,
-    provenance::{check_facts, check_origin},
-};
-
-/// The section's heading.
-pub const HEADING: &str = "Soak";
-/// Prefixes of the summary lines that follow the provenance.
-const FACTS: [&str; 3] = ["- seed: ", "- length: ", "- verdict: "];
 /// The table's header row.
 const COLUMNS: &str = "| node | resource | before | after | at most |";
 
@@ -36,49 +26,12 @@ pub fn report(soaked: &SoakReport) -> String {
     text
 }
 
-/// Renders the whole section.
-pub fn section(soaked: &SoakReport, from: &Provenance) -> String {
-    let minutes = soaked.churn.as_secs_f64() / 60.0;
-    let facts = [from.seed.to_string(), format!("{minutes:.1} minutes"), soaked.verdict()];
-    let mut text = format!(
-        "Resource usage of three nodes before and after sustained device churn, calls, \
-         device commands, events, streams, administrative changes and node restarts \
-         ([method](../README.md#the-soak)).\n\n{}",
-        from.lines()
-    );
-    for (fact, value) in FACTS.iter().zip(facts) {
-        let _ = writeln!(text, "{fact}{value}");
-    }
-    let _ = write!(
-        text,
-        "\nBoth measurements are taken with no devices attached, no calls in flight and the same leader.\n\n{}",
-        report(soaked)
-    );
-    text
-}
-
-/// Checks that a section is complete, and comes from a release build of a clean tree.
-pub fn check_section(text: &str) -> anyhow::Result<()> {
-    check_origin(text)?;
-    check_facts(text, &FACTS)?;
-    ensure!(text.lines().any(|line| line == COLUMNS), "the table is missing");
-    for what in ChurnEvent::ALL {
-        ensure!(text.contains(&what.to_string()), "the number of {what} is missing");
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::{
-        results::{
-            Trend, current_section,
-            provenance::{ORIGIN, testing::provenance},
-        },
-        soak::{Comparison, Levelling, Resource},
+        results::Trend,
+        soak::{ChurnEvent, Comparison, Levelling, Resource},
     };
 
     fn memory_trend(last: u64) -> Levelling {
@@ -92,25 +45,12 @@ mod tests {
     fn soaked(after: u64) -> SoakReport {
         let resource = Resource::Tasks;
         SoakReport {
-            churn: Duration::from_secs(3_600),
             compared: vec![Comparison { node: "n1".into(), resource, before: 100, after, most: 120 }],
             pending: Vec::new(),
             trends: vec![memory_trend(10 << 20)],
             stalled: Vec::new(),
             happened: ChurnEvent::ALL.into_iter().map(|what| (what, 7)).collect(),
         }
-    }
-
-    #[test]
-    fn section_is_accepted_only_if_complete_and_clean() -> anyhow::Result<()> {
-        let whole = section(&soaked(101), &provenance());
-        check_section(&whole)?;
-        for fact in ORIGIN.iter().chain(&FACTS) {
-            let without: Vec<_> = whole.lines().filter(|line| !line.starts_with(*fact)).collect();
-            assert!(check_section(&without.join("\n")).is_err(), "{fact}");
-        }
-        assert!(check_section(&section(&soaked(101), &Provenance { clean: false, ..provenance() })).is_err());
-        Ok(())
     }
 
     #[test]
@@ -125,10 +65,5 @@ mod tests {
         assert!(idle.verdict().contains("asked to move"), "{}", idle.verdict());
         idle.trends = vec![memory_trend(30 << 20)];
         assert!(idle.verdict().contains("resident memory grew"), "{}", idle.verdict());
-    }
-
-    #[test]
-    fn committed_soak_results_are_valid() -> anyhow::Result<()> {
-        current_section(HEADING)?.map_or(Ok(()), |text| check_section(&text))
     }
 }

@@ -103,8 +103,6 @@ impl Soak {
 /// The results of a soak test.
 #[derive(Debug, Clone)]
 pub struct SoakReport {
-    /// The actual duration of the churn.
-    pub churn: Duration,
     /// Every node's resources before and after.
     pub compared: Vec<Comparison>,
     /// The gauges of pending work that were not zero at the end, each prefixed with its node's
@@ -182,7 +180,6 @@ impl Soak {
         let stalled = targets.tally.stalled(churn.max(STEADY_CHURN) / 3);
         let after = idle_usage(&cluster, targets.survivor(), self.quiet).await?;
         let soaked = SoakReport {
-            churn,
             compared: before.iter().zip(&after).flat_map(|(one, two)| compare(one, two, churn)).collect(),
             pending: after.iter().flat_map(NodeUsage::left_behind).collect(),
             trends: self.trends(&cluster, progress.samples()),

@@ -5,7 +5,6 @@
 | `echo` | anything | the payload |
 | `zeros` | a number, and any number of line feeds | that many zero bytes |
 | `sleep` | seconds to wait | empty |
-| `block` | milliseconds to block the handlers' thread | unspecified |
 | `content` (not in JavaScript) | see `programs.content` | the requested content |
 """
 
@@ -77,7 +76,7 @@ async def start_device(
         command += ["--device-id", name, "--group", name, "--capacity", capacity]
         command += ["--action", "echo=echo"]
         if has_blocking_actions:
-            command += ["--action", "sleep=exec:xargs sleep", "--action", "block=block"]
+            command += ["--action", "sleep=exec:xargs sleep"]
             command += ["--action", "zeros=exec:xargs -I N head -c N /dev/zero"]
         command += ["--action", f"content=http://{LOOPBACK}:{HTTP_SERVER_PORT}/content"]
         command += ["--heartbeat", f"{heartbeat_seconds}s"] if heartbeat_seconds else []
@@ -99,7 +98,7 @@ async def start_java_device(
     classes = lab.scratch / "java"
     class_path = f"{classes}:{classes / '*'}"
     if not classes.exists():
-        tools.run(lab.checkout / "agent/java/build", classes)
+        tools.run(tools.REPOSITORY / "agent/java/build", classes)
         tools.run(tools.find("javac"), "-cp", class_path, "-d", classes, tools.FIELD / "programs/EchoDevice.java")
     name = f"java-{label}"
     url = f"ws://{NEAR_ADDRESS if link else LOOPBACK}:{port or node.device_port}"

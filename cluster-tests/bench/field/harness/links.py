@@ -10,7 +10,6 @@ import fcntl
 import ipaddress
 import itertools
 import os
-import signal
 import struct
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -65,10 +64,6 @@ class Link:
     def set_rate(self, bits_per_second: int) -> None:
         """Changes the rate of both directions, for the packets that are not yet queued."""
         self.emulator.write_line(str(bits_per_second))
-
-    def go_dark(self) -> None:
-        """Drops all further packets in both directions."""
-        self.emulator.popen.send_signal(signal.SIGUSR1)
 
     def ip_bytes(self) -> int:
         """Returns the bytes carried in both directions so far, including IP and TCP headers."""

@@ -75,11 +75,10 @@ class Process:
 
 
 class Lab:
-    """The processes and files of one run, with the packages in `checkout` and the binaries in `binaries`."""
+    """The processes and files of one run, with the binaries in `binaries`."""
 
-    def __init__(self, scratch: Path, checkout: Path, binaries: Path) -> None:
+    def __init__(self, scratch: Path, binaries: Path) -> None:
         self.scratch = scratch
-        self.checkout = checkout
         self.binaries = binaries
         self._running: list[Process] = []
         self._numbers = itertools.count(1)
@@ -96,7 +95,7 @@ class Lab:
     ) -> Process:
         """Starts a process that must keep running until `stop` or the end of the benchmark."""
         log = self.scratch / f"{next(self._numbers):03}-{name}.log"
-        python_path = f"{tools.FIELD}:{self.checkout / 'agent/python/src'}"
+        python_path = f"{tools.FIELD}:{tools.REPOSITORY / 'agent/python/src'}"
         with log.open("wb") as output:
             popen = subprocess.Popen(
                 [str(word) for word in command],
@@ -159,7 +158,7 @@ class Lab:
         if not modules.exists():
             modules.mkdir()
             (modules / "nats").symlink_to(tools.CACHE / "node_modules/nats")
-            (modules / "rollcall-gateway").symlink_to(self.checkout / "agent/js")
+            (modules / "rollcall-gateway").symlink_to(tools.REPOSITORY / "agent/js")
             for script in tools.FIELD.glob("programs/*.mjs"):
                 shutil.copy(script, self.scratch)
         return [tools.find("node"), self.scratch / f"{program}.mjs"]

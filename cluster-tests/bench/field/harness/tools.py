@@ -17,7 +17,6 @@ VENV_PYTHON = CACHE / "venv/bin/python"
 NATS_PYTHON = "nats-py==2.17.0"
 NATS_JAVASCRIPT = "nats@2.29.3"
 
-_PYTHON_MANIFEST = "agent/python/pyproject.toml"
 _DEBIAN_PACKAGES = {
     "go": "golang-go",
     "ip": "iproute2",
@@ -42,21 +41,15 @@ def find(name: str) -> str:
     return path
 
 
-def binaries(directory: str | None, source: str) -> Path:
-    """Returns `directory`, which must have the binaries under test. `source` is the setting that names it."""
+def binaries() -> Path:
+    """Returns the directory with the binaries under test."""
+    directory = os.environ.get("ROLLCALL_BINARIES")
     if not directory:
-        raise BenchmarkError(f"set {source} to the directory with `rollcall` and `rollcall-agent`")
+        raise BenchmarkError("set ROLLCALL_BINARIES to the directory with `rollcall` and `rollcall-agent`")
     for name in ("rollcall", "rollcall-agent"):
         if not Path(directory, name).is_file():
-            raise BenchmarkError(f"{Path(directory, name)} does not exist: build it, or correct {source}")
+            raise BenchmarkError(f"{Path(directory, name)} does not exist: build it, or correct ROLLCALL_BINARIES")
     return Path(directory).resolve()
-
-
-def checkout(directory: Path) -> Path:
-    """Returns `directory`, which must have the packages under test."""
-    if not (directory / _PYTHON_MANIFEST).is_file():
-        raise BenchmarkError(f"{directory} is not a checkout of Rollcall: it lacks {_PYTHON_MANIFEST}")
-    return directory.resolve()
 
 
 def environment() -> dict[str, str]:
@@ -73,9 +66,9 @@ def run(*command: object, env: dict[str, str] | None = None) -> str:
     return result.stdout
 
 
-def install_dependencies(packages: Path) -> None:
-    """Fills `CACHE`, unless it is up to date. The packages themselves are loaded from the checkout `packages`."""
-    manifest = packages / _PYTHON_MANIFEST
+def install_dependencies() -> None:
+    """Fills `CACHE`, unless it is up to date. The packages themselves are loaded from the checkout."""
+    manifest = REPOSITORY / "agent/python/pyproject.toml"
     requirements = [NATS_PYTHON, *tomllib.loads(manifest.read_text())["project"]["dependencies"]]
     wanted = "\n".join([sys.version, NATS_JAVASCRIPT, *requirements])
     stamp = CACHE / "installed"

@@ -13,15 +13,10 @@ new Device(url, {
   id: name,
   group: name,
   capacity: Number(capacity),
-  // Older versions of the package have no `heartbeat` option.
   ...(Number(heartbeat) > 0 && { heartbeat: heartbeat * 1000 }),
   actions: {
     echo: (payload) => payload,
     zeros: (size) => new Uint8Array(number(size)),
     sleep: (seconds) => new Promise((resolve) => setTimeout(resolve, number(seconds) * 1000, empty)),
-    block: (milliseconds) => {
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, number(milliseconds));
-      return empty;
-    },
   },
 });

@@ -5,8 +5,6 @@ usage: device URL NAME CAPACITY HEARTBEAT_SECONDS    (a heartbeat of 0 selects t
 
 import asyncio
 import sys
-import time
-from typing import Any
 
 from rollcall_gateway import Device, Reply
 
@@ -15,8 +13,6 @@ from programs import content
 
 def main(url: str, name: str, capacity: str, heartbeat: str) -> None:
     """Serves until the process is killed."""
-    # Older versions of the package have no `heartbeat` argument.
-    options: dict[str, Any] = {"heartbeat": int(heartbeat)} if int(heartbeat) else {}
     device = Device(name, group=name, capacity=int(capacity))
 
     @device.action
@@ -32,16 +28,11 @@ def main(url: str, name: str, capacity: str, heartbeat: str) -> None:
         await asyncio.sleep(float(seconds))
         return b""
 
-    @device.action
-    async def block(milliseconds: bytes) -> bytes:
-        time.sleep(int(milliseconds) / 1000)
-        return b""
-
     @device.action("content")
     async def generate(request: bytes) -> Reply:
         return Reply(*content.generate(request))
 
-    asyncio.run(device.serve(url, **options))
+    asyncio.run(device.serve(url, heartbeat=int(heartbeat) or None))
 
 
 if __name__ == "__main__":

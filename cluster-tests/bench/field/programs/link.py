@@ -3,14 +3,13 @@
 usage: link NEAR_FD FAR_FD DELAY_SECONDS BITS_PER_SECOND QUEUE_BYTES LOSS SEED
 
 It prints a line when it is ready. Each line on its standard input sets new BITS_PER_SECOND for both
-directions. After SIGUSR1, it drops every packet.
+directions.
 """
 
 import contextlib
 import os
 import random
 import select
-import signal
 import sys
 import time
 from collections import deque
@@ -59,12 +58,6 @@ def main() -> None:
         )
         for source, name in ((near, "down"), (far, "up"))
     }
-
-    def go_dark(*_: object) -> None:
-        for direction in directions.values():
-            direction.loss = 1
-
-    signal.signal(signal.SIGUSR1, go_dark)
     control = sys.stdin.fileno()
     print("ready", flush=True)
     while True:

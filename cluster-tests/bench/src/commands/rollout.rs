@@ -39,7 +39,7 @@ pub(crate) async fn run(report: &ReportOptions, devices: u64) -> anyhow::Result<
         Figure::new(RATE, "commands/s"),
         Figure::new(CANCELLED, "s"),
     ];
-    let mut report = report.begin("A rollout of device commands", figures).await?;
+    let mut report = report.begin("A rollout of device commands", figures)?;
     report.note(format!(
         "{devices} simulated devices in one group on 3 nodes; each node delivers at most 1,000 commands per second to a group"
     ));
@@ -82,7 +82,7 @@ pub(crate) async fn run(report: &ReportOptions, devices: u64) -> anyhow::Result<
     ensure!(done.get_ref().cancelled == devices, "{done:?}");
     report.add(CANCELLED, began.elapsed().as_secs_f64());
 
-    let code = report.finish()?;
+    let code = report.finish();
     cluster.finish().await?;
     Ok(code)
 }

@@ -38,7 +38,7 @@ pub(crate) struct Options {
 
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let figures = vec![Figure::new(OURS, "events/s").beside(NATS), Figure::new(NATS, "events/s")];
-    let mut report = options.report.begin("Events", figures).await?;
+    let mut report = options.report.begin("Events", figures)?;
     report.note(format!(
         "{} devices over {EVENT_CONNECTIONS} connections, a subscriber on each of three nodes; payloads of {PAYLOAD_BYTES} bytes; no events are lost",
         options.devices
@@ -60,7 +60,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
             report.add(NATS, flow.rate().await?);
         }
     }
-    let code = report.finish()?;
+    let code = report.finish();
     drop(ours);
     if let Some((servers, flow)) = nats {
         drop(flow);

@@ -54,7 +54,7 @@ struct Size {
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let counts = options.records.iter().chain(&options.groups).chain([&options.at]);
     ensure!(counts.min() > Some(&0), "--records, --groups and --at must be at least 1");
-    let mut report = options.report.begin("Growth", Vec::new()).await?;
+    let mut report = options.report.begin("Growth", Vec::new())?;
     report.note(
         "each size uses a new cluster; devices run in a separate process, with many devices per connection",
     );
@@ -81,7 +81,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
             measured.row(&mut report, count, size).await;
         }
     }
-    report.finish()
+    Ok(report.finish())
 }
 
 /// Cached measurements, because some sizes appear in several tables.

@@ -42,7 +42,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
         Figure::new(LOCAL, "calls/s").beside(RAW),
         Figure::new(REMOTE, "calls/s").beside(RAW),
     ];
-    let mut report = options.report.begin("Calls by HTTP", figures).await?;
+    let mut report = options.report.begin("Calls by HTTP", figures)?;
     report.note(format!(
         "{CALLERS} callers, each with a dedicated HTTP/1.1 connection; payloads of {} bytes",
         limits::PAYLOAD_BYTES
@@ -63,7 +63,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
             report.add(name, load::rate(callers, SAMPLE).await?);
         }
     }
-    let code = report.finish()?;
+    let code = report.finish();
     cluster.finish().await?;
     Ok(code)
 }

@@ -93,7 +93,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
             ]);
         }
     }
-    let mut report = options.report.begin(plan.title, figures).await?;
+    let mut report = options.report.begin(plan.title, figures)?;
     report.note("counted by callgrind, excluding the kernel; the number in each name is the number of calls in flight");
     report.note("under callgrind, every clock read is a system call");
     report.note(plan.method);
@@ -108,7 +108,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
         }
         setup.finish().await?;
     }
-    let code = report.finish()?;
+    let code = report.finish();
     if let Some(budgets) = budgets {
         let names = scenarios.iter().map(Scenario::to_string);
         let violations: Vec<_> =

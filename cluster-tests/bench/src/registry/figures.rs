@@ -1,26 +1,8 @@
 //! The figures of `bench registry`, their goals, and the functions that measure them.
 //!
-//! Findings from past optimization work on the goals that are hard to reach. A *change* is the
-//! opening or closing of a session.
-//!
-//! - Changes per second: using one encoding for the proposal, log and followers, columnar batches,
-//!   and 2,000 changes per entry saved a fifth of the CPU time per change. Reaching 200,000/s
-//!   requires 24,000 outstanding changes.
-//! - Ratio to etcd with 3,072 outstanding: after a large batch, the registry waits a millisecond
-//!   (`BATCH_REGROUP`) for its callers to submit their next changes. This raised the ratio by 50%,
-//!   because the fastest callers used to end up in a separate batch. The remaining cost is per Raft
-//!   commit: the disk flush, wakeups of the seven threads of sled (the log store), and one network
-//!   round trip. With 24,000 outstanding, the two CPUs are the limit, at about 20 times etcd's
-//!   rate. Applying entries takes a quarter of the CPU time, and writing the log a fifth.
-//! - p99 of one change: each sled batch needs an extra write, wait and wakeup for its manifest, so
-//!   the log does not use sled batches.
-//! - Lookups: each single lookup stalls on a cache miss for the device's row, whereas the hash
-//!   table's tags are prefetched. Huge pages make lookups 1.3 to 1.7 times as fast, but increase
-//!   the memory per idle connection.
+//! A *change* is the opening or closing of a session.
 
-use anyhow::Context;
 use rollcall_cluster_tests::ClusterPlan;
-use serde_json::Value;
 
 use super::{
     attach,
@@ -29,7 +11,6 @@ use super::{
     redis::{Durability, Redis},
 };
 use crate::{
-    children::Helper,
     limits::{
         CHANGE_RATE, CHANGE_WINDOW, FOUNDERS, OUTSTANDING, OUTSTANDING_DEEP, SAMPLE, SESSIONS, SLOTS,
         TXN_KEYS,
@@ -47,18 +28,6 @@ const CHANGES_DEEP: &str = "durable session changes, 24,000 outstanding";
 const P50: &str = "one change at 1,000/s, p50";
 const P99: &str = "one change at 1,000/s, p99";
 const ATTACHES: &str = "attaches over 6 device connections";
-const READS: &str = "single reads in no order, of as much memory";
-const LOOKUPS: &str = "route look-ups, one core, 1,000,000 sessions";
-const BATCHED_LOOKUPS: &str = "the same, sixteen at a time";
-const LOOKUPS_WHILE_APPLYING: &str = "route look-ups while batches are applied";
-const OPENS: &str = "opens applied to the tables";
-const ROW: &str = "memory per session row, with its indexes";
-const PAUSE: &str = "snapshot of 1,000,000 sessions: apply pause";
-const SLOWEST: &str = "slowest full batch while it is written";
-const SLOWEST_BEFORE: &str = "slowest full batch without one";
-const WRITE: &str = "snapshot written in";
-const BYTES: &str = "snapshot size";
-const RESTORE: &str = "snapshot restored in";
 const FILL: &str = "1,000,000 sessions opened, 30,000 outstanding";
 const LIVE_SNAPSHOT: &str = "snapshot of them by three nodes at once";
 const NEWCOMER: &str = "newcomer caught up with them";
@@ -80,18 +49,6 @@ pub(crate) fn declared() -> Vec<Figure> {
         Figure::new(P50, "µs"),
         Figure::new(P99, "µs").goal(AtMost(15_000.0)),
         Figure::new(ATTACHES, "attaches/s"),
-        Figure::new(READS, "/s"),
-        Figure::new(LOOKUPS, "/s").beside(READS),
-        Figure::new(BATCHED_LOOKUPS, "/s"),
-        Figure::new(LOOKUPS_WHILE_APPLYING, "/s"),
-        Figure::new(OPENS, "/s"),
-        Figure::new(ROW, "bytes").goal(AtMost(120.0)),
-        Figure::new(PAUSE, "ms").goal(AtMost(50.0)),
-        Figure::new(SLOWEST, "ms").goal(AtMost(50.0)),
-        Figure::new(SLOWEST_BEFORE, "ms"),
-        Figure::new(WRITE, "s"),
-        Figure::new(BYTES, "bytes"),
-        Figure::new(RESTORE, "s"),
         Figure::new(FILL, "sessions/s"),
         Figure::new(LIVE_SNAPSHOT, "s"),
         Figure::new(NEWCOMER, "s"),
@@ -182,37 +139,4 @@ pub(crate) async fn attaches(report: &mut Report, rounds: usize) -> anyhow::Resu
         report.add(ATTACHES, attach::rate(&urls, SLOTS, SAMPLE).await?);
     }
     cluster.finish().await
-}
-
-/// Measures the tables in a child process.
-pub(crate) async fn tables(report: &mut Report) -> anyhow::Result<()> {
-    let mut helper = Helper::start(&["tables".to_owned(), SESSIONS.to_string()])?;
-    let output: Value = serde_json::from_str(&helper.recv().await?)?;
-    let number =
-        |value: &Value| value.as_f64().context("expected a number in the output of the tables process");
-    for (name, key) in
-        [(READS, "reads_per_s"), (LOOKUPS, "look_ups_per_s"), (BATCHED_LOOKUPS, "look_ups_together_per_s")]
-    {
-        for look_ups in
-            output[key].as_array().context("the output of the tables process has no lookup rates")?
-        {
-            report.add(name, number(look_ups)?);
-        }
-    }
-    let snapshot = &output["snapshot"];
-    let figures = [
-        (LOOKUPS_WHILE_APPLYING, &output["look_ups_beside_per_s"]),
-        (OPENS, &output["opens_per_s"]),
-        (ROW, &output["row_bytes"]),
-        (PAUSE, &snapshot["pause_ms"]),
-        (SLOWEST, &snapshot["slowest_batch_ms"]),
-        (SLOWEST_BEFORE, &snapshot["slowest_batch_before_ms"]),
-        (WRITE, &snapshot["seconds"]),
-        (BYTES, &snapshot["bytes"]),
-        (RESTORE, &snapshot["restore_seconds"]),
-    ];
-    figures.into_iter().try_for_each(|(name, value)| {
-        report.add(name, number(value)?);
-        anyhow::Ok(())
-    })
 }

@@ -1,5 +1,5 @@
-//! `bench registry`: measures durable session changes against etcd and Redis on the same disk, the
-//! attach rate of real nodes, and the lookups and snapshots of the in-memory tables.
+//! `bench registry`: measures durable session changes against etcd and Redis on the same disk, and
+//! the attach rate of real nodes.
 //!
 //! The `figures` module defines the goals.
 
@@ -11,9 +11,6 @@ pub(crate) mod node;
 pub(crate) mod peer_process;
 pub(crate) mod redis;
 pub(crate) mod subject;
-pub(crate) mod tables;
-
-pub(crate) mod churn;
 
 use std::process::ExitCode;
 
@@ -29,13 +26,13 @@ pub(crate) struct Options {
     /// Number of interleaved measurement rounds per figure.
     #[arg(long, default_value_t = limits::ROUNDS)]
     rounds: usize,
-    /// Measure only the parts whose names contain this string: changes, attaches or tables.
+    /// Measure only the parts whose names contain this string: changes or attaches.
     #[arg(long, default_value = "")]
     only: String,
 }
 
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
-    let mut report = options.report.begin("Registry", figures::declared()).await?;
+    let mut report = options.report.begin("Registry", figures::declared())?;
     report.note("the nodes and the baseline servers share one disk");
     let wanted = |part: &str| part.contains(&options.only);
     if wanted("changes") {
@@ -44,8 +41,5 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     if wanted("attaches") {
         figures::attaches(&mut report, options.rounds).await?;
     }
-    if wanted("tables") {
-        figures::tables(&mut report).await?;
-    }
-    report.finish()
+    Ok(report.finish())
 }

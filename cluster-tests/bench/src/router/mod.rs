@@ -48,7 +48,7 @@ pub(crate) struct Options {
 }
 
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
-    let mut report = options.report.begin("Calls", figures::declared()).await?;
+    let mut report = options.report.begin("Calls", figures::declared())?;
     report.note(format!(
         "payloads of {} bytes; all processes use the same allocator and number of threads",
         limits::PAYLOAD_BYTES
@@ -61,7 +61,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
             }
         }
     }
-    let code = report.finish()?;
+    let code = report.finish();
     setup.finish().await?;
     Ok(code)
 }

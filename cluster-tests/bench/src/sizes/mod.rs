@@ -43,12 +43,12 @@ pub(crate) struct Options {
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let names = [EMPTY, CONNECTION, SHARED, REPLICA, DISK];
     let figures = names.map(|name| Figure::new(name, "bytes")).into();
-    let mut report = options.report.begin("Sizes", figures).await?;
+    let mut report = options.report.begin("Sizes", figures)?;
     connections(&mut report).await?;
     replicas(&mut report).await?;
     let needed = needed(&report, options.devices.into()).context("some figures were not measured")?;
     report.note(needed);
-    report.finish()
+    Ok(report.finish())
 }
 
 /// Measures the memory per connected device. Each measurement uses a different node, because reuse

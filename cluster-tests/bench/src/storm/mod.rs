@@ -70,14 +70,14 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
         Figure::new(HALF, "s"),
         Figure::new(BACK, "s").goal(Bound::AtMost(10.0)),
     ];
-    let mut report = options.report.begin("Reconnect storm", figures).await?;
+    let mut report = options.report.begin("Reconnect storm", figures)?;
     let priority = if options.compete { "the nodes'" } else { "idle" };
     let security = if options.tls { "mutual TLS" } else { "plaintext" };
     report.note(format!("{} devices at {priority} priority, {security}", options.devices));
     for _ in 0..options.rounds {
         storm(&options, &mut report).await?;
     }
-    report.finish()
+    Ok(report.finish())
 }
 
 async fn storm(options: &Options, report: &mut Report) -> anyhow::Result<()> {

@@ -7,8 +7,7 @@ use anyhow::Context;
 use clap::Parser;
 use rollcall_cluster_tests::{
     binaries,
-    results::{Provenance, write_section},
-    soak::{HEADING, Soak, check_section, cluster_plan, report, section},
+    soak::{Soak, cluster_plan, report},
 };
 
 /// Churns devices, callers, administrators and nodes. Checks that memory, open files, tasks and the
@@ -37,9 +36,6 @@ struct Cli {
     /// File that receives each node's resource usage every 10 seconds.
     #[arg(long, value_name = "FILE", default_value = "soak.tsv")]
     progress: PathBuf,
-    /// Also write the results as a section of this file, normally cluster-tests/bench/results.md.
-    #[arg(long, value_name = "FILE")]
-    results: Option<PathBuf>,
 }
 
 fn main() -> ExitCode {
@@ -53,13 +49,7 @@ fn main() -> ExitCode {
 
 async fn soak(cli: Cli) -> anyhow::Result<ExitCode> {
     let seed = cli.seed.unwrap_or_else(|| rand::random::<u32>().into());
-    let built = binaries().await?;
-    // Record the provenance right after the build, because the working tree may change during the
-    // run.
-    let from = match cli.results {
-        Some(_) => Some(Provenance::collect(built, None, seed)?),
-        None => None,
-    };
+    binaries().await?;
     let churn = Duration::try_from_secs_f64(cli.minutes * 60.0).context("invalid value for --minutes")?;
     eprintln!("seed {seed}; progress goes to {}", cli.progress.display());
     let mut soak = Soak::lasting(churn, seed, cli.progress);
@@ -69,11 +59,6 @@ async fn soak(cli: Cli) -> anyhow::Result<ExitCode> {
     // Do not acquire a cluster slot, so that concurrent tests can still use all slots.
     let soaked = soak.run(cluster_plan().beside_another()).await?;
     println!("{}", report(&soaked));
-    if let (Some(file), Some(from)) = (&cli.results, &from) {
-        let section = section(&soaked, from);
-        check_section(&section).context("refusing to write the results")?;
-        write_section(file, HEADING, &section)?;
-    }
     println!("{}", soaked.verdict());
     Ok(if soaked.is_green() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

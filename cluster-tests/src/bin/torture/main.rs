@@ -1,7 +1,6 @@
 //! The `torture` binary: runs the fault scenarios repeatedly and reports violations.
 
 use std::{
-    path::PathBuf,
     process::ExitCode,
     time::{Duration, Instant},
 };
@@ -11,9 +10,7 @@ use clap::Parser;
 use rollcall_cluster_tests::{
     binaries, binaries_with_faults,
     invariants::Violation,
-    results::{
-        HEADING, Provenance, RunStats, TortureResult, check_section, section, table, verdict, write_section,
-    },
+    results::{RunStats, TortureResult, table, verdict},
     scenarios::{
         NextRun, RunReport, SCENARIOS, Scenario, Schedule, TestBeds, Validity, replay_command, run_once,
         scenario,
@@ -52,9 +49,6 @@ struct Cli {
     /// Maximum number of runs.
     #[arg(long)]
     runs: Option<u64>,
-    /// Also write the results as a section of this file, normally cluster-tests/bench/results.md.
-    #[arg(long, value_name = "FILE")]
-    results: Option<PathBuf>,
 }
 
 fn environment(name: &str) -> Result<Environment, String> {
@@ -79,17 +73,14 @@ async fn torture(cli: Cli) -> anyhow::Result<ExitCode> {
         chosen => chosen.iter().map(|number| scenario(*number)).collect::<Result<_, _>>()?,
     };
     let first = cli.seed.unwrap_or_else(|| rand::random::<u32>().into());
-    let built = binaries().await?.clone();
+    // Build before the time limit starts.
+    binaries().await?;
     let needs_faults = scenarios
         .iter()
         .any(|scenario| scenario.environments.iter().any(|environment| environment.has_faults()));
-    let with_faults = if needs_faults { Some(binaries_with_faults().await?) } else { None };
-    // Record the provenance right after the build, because the working tree may change during the
-    // run.
-    let from = match cli.results {
-        Some(_) => Some(Provenance::collect(&built, with_faults, first)?),
-        None => None,
-    };
+    if needs_faults {
+        binaries_with_faults().await?;
+    }
     let begun = Instant::now();
     let end =
         begun + Duration::try_from_secs_f64(cli.minutes * 60.0).context("invalid value for --minutes")?;
@@ -139,11 +130,6 @@ async fn torture(cli: Cli) -> anyhow::Result<ExitCode> {
     // Print the results even if the teardown fails.
     let ended = testbeds.finish().await;
     println!("{}\n{}", table(&run_stats, &scenarios), verdict(&run_stats, &scenarios));
-    if let (Some(file), Some(from)) = (&cli.results, &from) {
-        let section = section(&run_stats, &scenarios, from, begun.elapsed());
-        check_section(&section).context("refusing to write the results")?;
-        write_section(file, HEADING, &section)?;
-    }
     ended?;
     Ok(match run_stats.result(&scenarios) {
         TortureResult::Passed => ExitCode::SUCCESS,
