@@ -34,6 +34,6 @@ test-cluster *filter:
 ci:
     .ci/run
 
-# Run the stages required for a release. Also accepts `status`, `list` or names of stages.
-ci-long *stages='outstanding':
-    .ci/long {{ stages }}
+# Run the further checks required for a release, or only the named steps.
+release-check *steps:
+    .ci/release-check {{ steps }}

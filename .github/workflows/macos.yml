@@ -24,6 +24,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - run: rustup default "$(.ci/rust-version)"
       - run: cargo build --locked --profile "$PROFILE" --package rollcall-node --package rollcall-agent --bins
       - run: |
           "$BINARIES/rollcall" dev --check

@@ -13,8 +13,21 @@ env:
   IMAGE: ${{ vars.IMAGE }}
 
 jobs:
-  stages:
-    uses: ./.github/workflows/stages.yml
+  ci:
+    uses: ./.github/workflows/check.yml
+    with:
+      name: ci
+      command: ROLLCALL_TESTS_STRICT=1 .ci/run
+      node-version: 24
+
+  release-check:
+    uses: ./.github/workflows/check.yml
+    with:
+      name: release-check
+      command: .ci/release-check
+
+  kind:
+    uses: ./.github/workflows/kind.yml
 
   macos:
     uses: ./.github/workflows/macos.yml
@@ -37,9 +50,10 @@ jobs:
         with:
           name: macos
           path: target/macos
+      - run: rustup default "$(.ci/rust-version)"
       - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends gcc-mingw-w64-x86-64-win32
       - run: RELEASE_MACOS=target/macos RELEASE_IMAGE="$IMAGE:${GITHUB_REF_NAME#v}" .ci/release
-      - run: sudo env "PATH=$PATH" .ci/release-check
+      - run: sudo env "PATH=$PATH" .ci/check-downloads
       - uses: actions/upload-artifact@v4
         with:
           name: release
@@ -48,7 +62,7 @@ jobs:
 
   # A separate job, so that build scripts of dependencies never run with permission to publish.
   publish:
-    needs: [build, stages]
+    needs: [build, ci, release-check, kind]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:

@@ -187,7 +187,7 @@ async fn every_device_is_callable_after_random_reconnects() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-#[ignore = "takes minutes; .ci/long runs it"]
+#[ignore = "takes minutes; .ci/release-check runs it"]
 async fn every_device_is_callable_after_a_million_resumes() {
     stress(1_000_000).await;
 }

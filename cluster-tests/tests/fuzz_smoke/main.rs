@@ -40,7 +40,7 @@ const STREAMS: usize = 60;
 const REQUESTS: usize = 64;
 const CONCURRENCY: usize = 16;
 
-/// Returns `tries`, multiplied by five if `ROLLCALL_LONG` is set, as it is by `.ci/long`.
+/// Returns `tries`, multiplied by five if `ROLLCALL_LONG` is set, as it is by `.ci/release-check`.
 fn times(tries: usize) -> usize {
     if std::env::var_os("ROLLCALL_LONG").is_some() { 5 * tries } else { tries }
 }

@@ -17,7 +17,6 @@ NAMESPACES = pytest.StashKey[list[Namespace]]()
 
 def pytest_addoption(parser):
     parser.addoption("--helm", action="append", type=int, choices=[3, 4], help="major version of Helm (default: 4)")
-    parser.addoption("--part", default="1/1", metavar="I/N", help="run every Nth scenario, starting with number I")
     parser.addoption("--keep", action="store_true", help="do not delete the scenarios' namespaces")
 
 
@@ -39,10 +38,7 @@ def pytest_generate_tests(metafunc):
 
 def pytest_collection_modifyitems(config, items):
     ipv6 = config.stash[CLUSTER].ipv6
-    part, parts = map(int, config.getoption("part").split("/"))
-    if not 1 <= part <= parts:
-        raise pytest.UsageError(f"--part: there is no part {part} of {parts}")
-    selected = [item for item in items if bool(item.get_closest_marker("ipv6")) == ipv6][part - 1 :: parts]
+    selected = [item for item in items if bool(item.get_closest_marker("ipv6")) == ipv6]
     config.hook.pytest_deselected(items=[item for item in items if item not in selected])
     items[:] = selected
 
