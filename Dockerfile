@@ -4,8 +4,11 @@
 #
 # You can override both base images. BUILD_IMAGE needs a Rust toolchain, a C compiler and make.
 # BASE_IMAGE needs libgcc, and a glibc at least as new as the one in BUILD_IMAGE.
-ARG BUILD_IMAGE=docker.io/library/rust:1-bookworm
-ARG BASE_IMAGE=gcr.io/distroless/cc-debian12:nonroot
+#
+# The release check and the workflows also use RUST_VERSION. The instruction budgets depend on it.
+ARG RUST_VERSION=1.95.0
+ARG BUILD_IMAGE=docker.io/library/rust:${RUST_VERSION}-bookworm
+ARG BASE_IMAGE=gcr.io/distroless/cc-debian13:nonroot
 
 FROM ${BUILD_IMAGE} AS build
 WORKDIR /src
