@@ -19,8 +19,8 @@ breaking:
   # - Go users already had to set the import path with `M` flags, which override `go_package`.
   # Remove these exceptions when released.binpb is next updated.
   ignore_only:
-    # The unused `Result.details` and `ReplyDetails` were deleted.
-    FIELD_NO_DELETE: [rollcall/device/v1/device.proto]
+    # The unused `Result.details`, `ForwardReply.details` and `ReplyDetails` were deleted.
+    FIELD_NO_DELETE: [rollcall/device/v1/device.proto, rollcall/peer/v1/link.proto]
     MESSAGE_NO_DELETE: [rollcall/device/v1/device.proto]
     FILE_SAME_CSHARP_NAMESPACE: [rollcall/v1, rollcall/device/v1]
     FILE_SAME_GO_PACKAGE: [rollcall/v1, rollcall/device/v1]
