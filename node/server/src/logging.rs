@@ -118,25 +118,15 @@ fn parse(filter: &str) -> Result<EnvFilter, ParseError> {
 /// so that nobody can hide an action by changing the filter first.
 fn directives(filter: &str) -> String {
     let filter = if filter == "info" { "info,openraft=error" } else { filter };
-    let aliases = filter.split(',').filter_map(aliased);
+    let aliases = filter.split(',').filter_map(for_library);
     let directives: Vec<_> = aliases.chain([filter.to_owned()]).collect();
     format!("{},audit=info", directives.join(","))
 }
 
-/// Aliases for log targets: this package's name, and module paths from earlier releases.
-const TARGET_ALIASES: [(&str, &str); 6] = [
-    ("rollcall_server", "rollcall_node"),
-    ("rollcall_node::devices", "rollcall_node::api::websocket"),
-    ("rollcall_node::grpc", "rollcall_node::api::grpc"),
-    ("rollcall_node::http", "rollcall_node::api::http"),
-    ("rollcall_node::lifecycle", "rollcall_node::health"),
-    ("rollcall_node::sekiro", "rollcall_node::api::sekiro"),
-];
-
-/// If `directive` names an aliased target, returns the same directive for the actual target.
-fn aliased(directive: &str) -> Option<String> {
-    let mut aliases = TARGET_ALIASES.iter();
-    aliases.find_map(|(alias, target)| Some(format!("{target}{}", directive.strip_prefix(alias)?)))
+/// If `directive` names this package, returns the same directive for its library, whose name begins
+/// the log targets.
+fn for_library(directive: &str) -> Option<String> {
+    Some(format!("rollcall_node{}", directive.strip_prefix("rollcall_server")?))
 }
 
 #[cfg(test)]
@@ -152,12 +142,10 @@ mod tests {
     }
 
     #[test]
-    fn filters_accept_module_names_of_released_versions() {
+    fn filters_accept_package_name_and_library_name() {
         assert!(enables!("warn,rollcall_node=debug", module_path!()));
         assert!(enables!("warn,rollcall_server=debug", module_path!()));
-        assert!(enables!("warn,rollcall_node::grpc=debug", "rollcall_node::api::grpc::invoke"));
-        assert!(enables!("warn,rollcall_node::lifecycle::readiness", "rollcall_node::health::readiness"));
-        assert!(!enables!("warn,rollcall_node::grpc=debug", module_path!()));
+        assert!(!enables!("warn,rollcall_server::api=debug", module_path!()));
     }
 
     #[test]

@@ -40,7 +40,7 @@ pub struct TraceSettings {
 /// Describes the API method that carried a call, for its span.
 #[derive(Debug)]
 pub struct Method {
-    /// The value of the `rpc.system` attribute.
+    /// The value of the `rpc.system.name` attribute.
     pub system: &'static str,
     /// The method's full name.
     pub name: &'static str,

@@ -83,12 +83,11 @@ fn hop_of((began, took): SpanTiming, result: &Result<Reply, Failure>) -> SpanTim
     (began + (took - hop), hop)
 }
 
-/// Returns the RPC attributes. `rpc.system` is the deprecated name of `rpc.system.name`.
+/// Returns the RPC attributes.
 pub(super) fn of_rpc(method: &Method, failure: Option<&Failure>) -> Vec<KeyValue> {
     let status = (method.status)(failure);
     let mut rpc = vec![
         KeyValue::new("rpc.system.name", method.system),
-        KeyValue::new("rpc.system", method.system),
         KeyValue::new("rpc.method", method.name),
         KeyValue::new("rpc.response.status_code", status),
     ];
