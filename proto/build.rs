@@ -1,7 +1,5 @@
 //! Compiles the protos with `protox`, so that building does not require `protoc`.
 
-#[path = "build/default_methods.rs"]
-mod default_methods;
 #[path = "build/field_numbers.rs"]
 mod field_numbers;
 
@@ -44,16 +42,6 @@ const BOXED: &[&str] = &[
     ".rollcall.peer.v1.ReplyFrame.kind.failure",
 ];
 
-/// Messages that had `Eq` and `Hash` in a release. prost stops deriving them when a message, or one that
-/// it contains, gains a map or a list of messages.
-const HASHABLE: &[&str] = &[
-    ".rollcall.v1.Event",
-    ".rollcall.v1.GetGroupPolicyResponse",
-    ".rollcall.v1.SetGroupPolicyRequest",
-    ".rollcall.v1.SetGroupPolicyResponse",
-    ".rollcall.v1.SubscribeEventsResponse",
-];
-
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?);
     println!("cargo:rerun-if-changed={}", root.join("rollcall").display());
@@ -69,11 +57,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // tonic uses one codec for all services that it compiles together, so compile the device
     // package again with its own codec, overwriting the first output.
     builder().codec_path("crate::device_codec::DeviceCodec").compile_fds(devices)?;
-
-    for package in ["rollcall.v1", "rollcall.peer.v1", DEVICES] {
-        let path = out.join(format!("{package}.rs"));
-        fs::write(&path, default_methods::add(&fs::read_to_string(&path)?))?;
-    }
     Ok(())
 }
 
@@ -88,7 +71,5 @@ fn builder() -> tonic_prost_build::Builder {
         ".rollcall.v1.SteerRule",
     ];
     let builder = sorted.iter().fold(boxed.bytes("."), |builder, message| builder.btree_map(message));
-    let builder =
-        HASHABLE.iter().fold(builder, |builder, name| builder.message_attribute(name, "#[derive(Eq, Hash)]"));
     builder.extern_path(".rollcall.device.v1", "::rollcall_session::messages")
 }

@@ -1,8 +1,6 @@
 //! The agent's limits and timeouts. Those shared with nodes are re-exported from
 //! `rollcall-session`.
 
-mod deprecated;
-
 use std::time::Duration;
 
 pub use rollcall_session::limits::{
@@ -11,8 +9,6 @@ pub use rollcall_session::limits::{
     RECEIVE_CREDIT_BYTES, RESUME_WINDOW, RETIRE_GRACE, SILENT_INTERVALS, SMALL_FRAMES_PER_CHUNK,
     UNSENT_BYTES,
 };
-
-pub use self::deprecated::*;
 
 /// The oldest supported protocol version.
 pub const PROTOCOL_MIN: u32 = 1;

@@ -9,7 +9,6 @@ mod handlers;
 mod node;
 mod process;
 mod proxies;
-mod released_api;
 mod released_node;
 mod sessions;
 mod slow_links;

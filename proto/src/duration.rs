@@ -1,10 +1,6 @@
 //! Conversion of protobuf durations.
 
-mod deprecated;
-
 use std::time::Duration;
-
-pub use self::deprecated::*;
 
 /// Converts a protobuf duration, or returns `None` if it is negative.
 pub fn from_proto(duration: prost_types::Duration) -> Option<Duration> {

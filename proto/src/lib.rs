@@ -22,7 +22,6 @@ pub mod fields;
 pub mod grpc_messages;
 pub mod largest_message;
 pub mod packed_frames;
-mod released_traits;
 pub mod text;
 
 /// Generated from `rollcall.v1`, `rollcall.device.v1`, `rollcall.peer.v1` and `rollcall.storage.v1`.

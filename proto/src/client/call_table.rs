@@ -71,8 +71,6 @@ pub(super) struct CallTable {
     /// Wakes the connection when there is something to send.
     connection: Option<Waker>,
     last_number: u64,
-    /// True if the node accepts packed frames.
-    is_packed: bool,
     /// True if no further calls will be added.
     is_closed: bool,
     /// The error with which the stream ended, if it has ended.
@@ -171,11 +169,6 @@ impl CallTable {
         self.is_closed = true;
     }
 
-    /// Enables packed frames.
-    pub(super) fn pack(&mut self) {
-        self.is_packed = true;
-    }
-
     /// Returns true if the request stream should end once the queue is empty.
     pub(super) fn is_over(&self) -> bool {
         self.is_closed || self.ended.is_some()
@@ -195,7 +188,7 @@ impl CallTable {
     /// none.
     pub(super) fn next_message(&mut self) -> Option<Payload> {
         let (first, mut message) = (self.next_tag()?, Vec::new());
-        if !self.is_packed || self.is_large(first) {
+        if self.is_large(first) {
             let payload = self.write_next(&mut message);
             let mut message = Payload::from(Bytes::from(message));
             message.push(payload);
@@ -299,8 +292,8 @@ mod tests {
     type Waiter = oneshot::Receiver<End>;
 
     impl Calls {
-        fn new(is_packed: bool) -> Self {
-            let table = CallTable { is_packed, ..CallTable::default() };
+        fn new() -> Self {
+            let table = CallTable::default();
             Self { table, credits: Arc::new(Semaphore::new(1_000)), now: Instant::now() }
         }
 
@@ -351,15 +344,10 @@ mod tests {
 
     #[test]
     fn queued_frames_are_packed_within_size_limits() {
-        for (is_packed, expected) in [
-            (false, vec![vec!["+0"], vec!["+1"], vec!["+2"]]),
-            (true, vec![vec!["+0"], vec!["+1"], vec!["+2"]]),
-        ] {
-            let mut calls = Calls::new(is_packed);
-            let _waiters = [1, 100_000, 1].map(|bytes| calls.enter(bytes, 9));
-            assert_eq!(calls.sent(), expected, "large payload should be sent in its own message");
-        }
-        let mut calls = Calls::new(true);
+        let mut calls = Calls::new();
+        let _waiters = [1, 100_000, 1].map(|bytes| calls.enter(bytes, 9));
+        assert_eq!(calls.sent(), [["+0"], ["+1"], ["+2"]], "large payload should be sent in its own message");
+        let mut calls = Calls::new();
         let _waiters =
             vec![0; PACKET_FRAMES + 3].into_iter().map(|bytes| calls.enter(bytes, 9)).collect::<Vec<_>>();
         assert_eq!(calls.sent().iter().map(Vec::len).collect::<Vec<_>>(), [PACKET_FRAMES, 3]);
@@ -378,7 +366,7 @@ mod tests {
 
     #[test]
     fn abandoned_call_is_dropped_if_unsent_or_cancelled_once() {
-        let mut calls = Calls::new(true);
+        let mut calls = Calls::new();
         let [unsent, kept] = [calls.enter(1, 9), calls.enter(1, 9)];
         calls.table.give_up(unsent.0);
         assert_eq!((calls.in_flight(), calls.sent()), (1, vec![vec!["+1".to_owned()]]));
@@ -391,7 +379,7 @@ mod tests {
 
     #[test]
     fn stale_cancel_does_not_affect_call_reusing_tag() {
-        let mut calls = Calls::new(true);
+        let mut calls = Calls::new();
         let previous = calls.enter(1, 9);
         assert_eq!(calls.sent(), [["+0"]]);
         calls.table.give_up(previous.0);
@@ -408,7 +396,7 @@ mod tests {
 
     #[test]
     fn expired_call_outcome_depends_on_whether_it_was_sent() {
-        let mut calls = Calls::new(true);
+        let mut calls = Calls::new();
         let (_, mut sent) = calls.enter(1, 1);
         assert_eq!(calls.sent(), [["+0"]]);
         let [(_, mut unsent), (_, mut in_time)] = [calls.enter(1, 1), calls.enter(1, 3)];
@@ -423,7 +411,7 @@ mod tests {
 
     #[test]
     fn stream_end_returns_unsent_calls_for_retry() {
-        let mut calls = Calls::new(true);
+        let mut calls = Calls::new();
         let (_, mut sent) = calls.enter(1, 1);
         assert_eq!(calls.sent(), [["+0"]]);
         let (_, mut unsent) = calls.enter(1, 1);

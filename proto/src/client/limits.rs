@@ -1,10 +1,6 @@
 //! The client's limits, timeouts and defaults.
 
-mod deprecated;
-
 use std::time::Duration;
-
-pub use self::deprecated::*;
 
 /// The default timeout of a call, which matches the node's default.
 pub const TIMEOUT: Duration = Duration::from_secs(30);

@@ -19,7 +19,6 @@ mod call_table;
 mod calls;
 mod catch_up;
 mod compression;
-mod deprecated;
 mod error;
 pub mod limits;
 mod node_stream;
@@ -33,7 +32,6 @@ mod unary;
 pub use broadcast::{BroadcastItem, BroadcastStream};
 pub use builder::{BuildError, ClientBuilder};
 pub use calls::Client;
-pub use deprecated::*;
 pub use error::CallError;
 pub use reply_stream::{ReplyStream, TunnelWriter};
 #[doc(hidden)]

@@ -73,9 +73,6 @@ impl NodeStream {
         let answered = node.streaming(request, INVOKE_STREAM, EncodedMessages).await;
         opening.begin();
         let response = answered?;
-        if response.metadata().get(PACKED_FRAMES).is_some_and(|value| value == "true") {
-            stream.table.change(CallTable::pack);
-        }
         stream.message_bytes = largest_message::agreed(response.metadata(), message_bytes);
         tokio::spawn(read(Reader::of(&stream.table), response.into_inner()));
         Ok(stream)

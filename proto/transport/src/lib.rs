@@ -86,8 +86,6 @@ pub use incoming::{Incoming, ListenerOptions, incoming};
 pub use log_rate::{AUDITED_REFUSALS, LogRate};
 pub use network::Network;
 pub use never_sent::was_never_sent;
-/// The previous name of [`was_never_sent`], kept because the guide for callers used it.
-pub use never_sent::was_never_sent as is_unsent;
 pub use pacer::Pacer;
 pub use proxy_protocol::TrustedProxies;
 pub use reloading::{ReloadSource, Reloaded, Reloading};
