@@ -302,7 +302,7 @@ interface Command {
 }
 
 type CommandState = 'queued' | 'sent' | 'running' | 'succeeded' | 'failed' | 'expired' | 'cancelled';
-type CommandCounts = Partial<Record<CommandState, string>> & { percent_supported?: boolean };
+type CommandCounts = Partial<Record<CommandState, string>>;
 
 interface DeviceEvent extends Payload {
   device_id: string;

@@ -8,7 +8,7 @@ const TIMEOUT_MS = 15_000;
 export const ROOT = new URL('..', document.baseURI).href;
 
 /** The services of the methods that are not in `RegistryService`. @type {Record<string, Method[]>} */
-export const SERVICES = {
+const SERVICES = {
   Cluster: ['ExamineNode', 'GetActivity', 'GetCluster', 'ListNodes', 'WhoAmI'],
   Command: ['CancelCommand', 'CancelCommands', 'CountCommands', 'GetCommand', 'ListCommands', 'SendCommand'],
   Diagnosis: ['GetCallStatistics', 'ListNamespaces', 'ListProblems'],
@@ -31,12 +31,6 @@ export class ApiError extends Error {
     super(failure.message ?? `the node returned HTTP ${status}`);
     this.failure = failure;
     this.status = status;
-  }
-
-  /** Whether the node is too old for the method or for a field of the request. */
-  get isUnsupported() {
-    const lacksField = this.status === 400 && /unrecognized (field name|enum value)/.test(this.message);
-    return lacksField || this.failure.code === 'unimplemented' || (this.status === 404 && !this.failure.reason);
   }
 }
 

@@ -12,13 +12,10 @@ await openSession();
 /** Why the user could not be identified. @type {import('./api.js').ApiError | undefined} */
 export let identityError;
 
-/**
- * Older nodes lack `WhoAmI`. The console then offers all actions, and the node may refuse some.
- * @type {Identity}
- */
+/** @type {Identity} */
 export const me = await rpc('WhoAmI').catch((error) => {
-  if (!error.isUnsupported) identityError = error;
-  return { name: 'unknown', open: error.isUnsupported };
+  identityError = error;
+  return { name: 'unknown' };
 });
 
 /** The value of the issuer's `name_claim`, or else the name that access rules match. */

@@ -1,5 +1,5 @@
 // Keeps the result of a request current while the tab is visible.
-import { ApiError, SERVICES, rpc } from './api.js';
+import { ApiError, rpc } from './api.js';
 import { can } from './identity.js';
 import { redraw } from './view.js';
 
@@ -80,8 +80,6 @@ export function pollWith(signal, request, load, interval = INTERVAL_MS) {
 export function poll(signal, method, request = () => ({}), interval = INTERVAL_MS) {
   return pollWith(signal, request, async (message, signal) => {
     if (can(method)) return rpc(method, message, { signal });
-    // A user who may read anything may use `DiagnosisService`, unless the node lacks it.
-    if (SERVICES.Diagnosis.includes(method) && can('GetCluster')) throw new ApiError({ code: 'unimplemented' }, 501);
     throw new ApiError({ message: `your roles do not allow ${method}` }, 403);
   }, interval);
 }

@@ -8,7 +8,7 @@ import { html } from '../core/view.js';
 import { activityCharts } from '../ui/activity.js';
 import { UNHEALTHY, healthBadge, healthCounts, healthDistribution, healthOf, healthValue } from '../ui/health.js';
 import { icon } from '../ui/icons.js';
-import { callout, card, empty, groupChooser, loaded, missingNodes, moment, moreLink } from '../ui/layout.js';
+import { callout, card, groupChooser, loaded, missingNodes, moment, moreLink } from '../ui/layout.js';
 import { deviceHref, groupHref } from '../ui/links.js';
 import { isBad, problemList } from '../ui/problems.js';
 import { breakdown } from '../ui/statistics.js';
@@ -76,11 +76,7 @@ function statement() {
     const total = found.length + (problems.value?.omitted ?? 0);
     return [tone, `${plural(total, 'problem')} ${total === 1 ? 'needs' : 'need'} attention`];
   }
-  if (problems.error) {
-    return [
-      'warn', `Problems are unknown: ${problems.error.isUnsupported ? 'this node is too old' : problems.error.message}`,
-    ];
-  }
+  if (problems.error) return ['warn', `Problems are unknown: ${problems.error.message}`];
   if (!problems.value || !cluster.value) return ['neutral', 'Checking the cluster…'];
   if (problems.value.unanswered || !cluster.value.ready) {
     return ['warn', 'No problems found, but not every node is working'];
@@ -109,9 +105,7 @@ function verdict() {
 
 /** @param {DeviceList} list */
 function deviceHealth(list) {
-  if (!list.health_counts) return list.devices
-    ? empty('info', 'This node is too old to report device health')
-    : attachHint();
+  if (!list.health_counts) return attachHint();
   const total = Number(list.total_size ?? 0);
   const rows = () => table(list.devices ?? [], (device) => device.device_id, [
     {

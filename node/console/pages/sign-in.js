@@ -64,8 +64,7 @@ export function signInForm(signal, action) {
       await rpc('WhoAmI', {}, { bearer: text });
       switchToken(text);
     } catch (error) {
-      const { status, message, isUnsupported } = /** @type {ApiError} */ (error);
-      if (isUnsupported) return switchToken(text);
+      const { status, message } = /** @type {ApiError} */ (error);
       failure = status === 401
         ? callout('bad', 'The token was rejected', explainRejection(text))
         : callout('bad', capitalize(message));

@@ -20,7 +20,7 @@ export const UNHEALTHY = ['failing', 'silent', 'ejected', 'detached'];
 
 export const healthValue = (state = '') => `DEVICE_HEALTH_${state.toUpperCase()}`;
 
-/** A device's state, or `unknown` if its node is too old or did not respond. @param {Device} device */
+/** A device's state, or `unknown` if its node did not respond. @param {Device} device */
 export const healthOf = ({ health, enabled, session }) =>
   enumName(health, 'DEVICE_HEALTH_') || (!enabled ? 'disabled' : session ? 'unknown' : 'offline');
 

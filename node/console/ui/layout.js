@@ -83,9 +83,6 @@ export function loadError(polled) {
   // The shell reports an unreachable node once for the whole page.
   if (!error || (value && polled !== cluster && error.status === cluster.error?.status)) return null;
   if (error.status === 403) return empty('lock', 'You do not have permission to see this', capitalize(error.message));
-  if (error.isUnsupported) {
-    return empty('info', 'This node is too old to report this', 'Upgrade it, or open the console on a newer node.');
-  }
   const age = value ? `The data shown is ${span((Date.now() - receivedAt) / 1_000)} old.` : '';
   return callout('bad', capitalize(error.message), age);
 }

@@ -68,8 +68,6 @@ export function routeCard(signal, target) {
       defaultAction = actions[0];
       route.refresh();
     }
-    // An older node ignores `caller`, and would explain the user's own call.
-    const ignoresCaller = (/** @type {Route} */ value) => param('as') && !value.caller && !route.isOutdated;
     return card({ title: 'Route', note: 'checked without sending a call' },
       html`
         <div class="toolbar">
@@ -82,8 +80,7 @@ export function routeCard(signal, target) {
           })}
         </div>`,
       isComplete()
-        ? loaded(route, (value) =>
-          (ignoresCaller(value) ? empty('info', 'This node is too old to explain calls of others') : routeSteps(value)))
+        ? loaded(route, routeSteps)
         : empty('info', 'Enter an action to check its route'));
   };
 }

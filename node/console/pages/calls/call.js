@@ -54,9 +54,7 @@ async function submit(pageSignal) {
     result = {
       call,
       ms: performance.now() - startedAt,
-      failure: call.isStreamed && error instanceof ApiError && error.isUnsupported
-        ? { message: 'This node is too old to stream replies.', outcome: 'NOT_EXECUTED' }
-        : { message, ...(error instanceof ApiError && error.failure) },
+      failure: { message, ...(error instanceof ApiError && error.failure) },
     };
   }
   if (previous?.reply) URL.revokeObjectURL(previous.reply.url);

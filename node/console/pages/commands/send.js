@@ -69,18 +69,15 @@ export function openSendDialog(suggestions, onSent) {
 async function send() {
   const ttl = readDuration(form.ttl);
   const percent = form.device ? 100 : Number(form.percent);
-  const scope = { namespace: namespace(), group: form.group, key: form.key };
   if (!ttl) throw new Error(`the expiry must be a duration such as 1h or 7days, not ${form.ttl}`);
   if (!(percent > 0 && percent <= 100)) {
     throw new Error(`the percentage must be above 0 and at most 100, not ${form.percent}`);
   }
   if (form.type === 'JSON') JSON.parse(form.payload);
-  // An older node would ignore `percent` and send the command to every device.
-  if (percent < 100 && !(await rpc('CountCommands', scope)).percent_supported) {
-    throw new Error('every node must be upgraded before you can send to a percentage');
-  }
   const { key, commands, refused } = await rpc('SendCommand', {
-    ...scope,
+    namespace: namespace(),
+    group: form.group,
+    key: form.key,
     ...(form.device
       ? { device_id: form.device }
       : { labels: parseLabels(form.labels), percent: percent < 100 ? percent : undefined }),

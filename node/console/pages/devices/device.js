@@ -23,10 +23,6 @@ const FORBIDDEN_ADVICE = 'Check the access rules and the device’s credentials.
 
 const reasonOf = (value = '') => enumName(value, 'DISCONNECT_REASON_') || 'reason unknown';
 
-/** Older nodes report only the state of the session. @param {DeviceStatus} status */
-const health = ({ device, session }) =>
-  (!device.health && enumName(session?.state, 'SESSION_STATE_')) || healthOf(device);
-
 /** @type {Page} */
 export function devicePage(signal, id) {
   const key = { namespace: namespace(), device_id: id };
@@ -37,7 +33,7 @@ export function devicePage(signal, id) {
 
   return () => {
     if (!status.value) {
-      const isUnknown = status.error?.status === 404 && !status.error.isUnsupported;
+      const isUnknown = status.error?.status === 404;
       const unknown = empty('search', `The namespace ${namespace() || 'default'} has no device with this ID`,
         'It has never attached, or its record has expired or was deleted.',
         html`<a href=${link(['devices'])}>Search the devices</a>`);
@@ -56,7 +52,7 @@ export function devicePage(signal, id) {
       ${pageHeader({
         title: id,
         parent: 'devices',
-        status: healthBadge(health(status.value)),
+        status: healthBadge(healthOf(device)),
         actions: buttons(device, status.refresh),
       })}
       ${loadError(status)}
@@ -114,7 +110,7 @@ function buttons(device, refresh) {
 function diagnosis(status) {
   const { device, session, last_end: end, connections } = status;
   const node = session?.node ?? device.session?.node;
-  switch (health(status)) {
+  switch (healthOf(device)) {
     case 'ready':
       return callout('good', `Connected to ${node} and ready for calls`);
     case 'busy':
@@ -203,12 +199,9 @@ function details({ device, session }, statistics, callsHref) {
 }
 
 /** @param {DeviceStatus} status */
-function connectionTable({ connections, last_end: lastEnd }) {
-  // Older nodes report only the end of the last session.
-  /** @type {NonNullable<DeviceStatus['connections']>} */
-  const rows = connections ?? (lastEnd ? [{ end: lastEnd }] : []);
-  if (!rows.length) return html`<p class="note">No previous connections are recorded.</p>`;
-  return table(rows, ({ end }) => `${end.time} ${end.node}`, [
+function connectionTable({ connections = [] }) {
+  if (!connections.length) return html`<p class="note">No previous connections are recorded.</p>`;
+  return table(connections, ({ end }) => `${end.time} ${end.node}`, [
     { title: 'Ended', class: 'soft', cell: ({ end }) => moment(end.time) },
     {
       title: 'Reason',

@@ -1,15 +1,14 @@
 // The device list. The node filters, sorts and counts, so the page holds only the visible rows.
-import { ApiError, rpc } from '../../core/api.js';
 import { deviceUrl } from '../../core/cluster.js';
 import { capitalize, count, enumName, plural, shellWord } from '../../core/format.js';
 import { can, may, me } from '../../core/identity.js';
-import { pollWith } from '../../core/poll.js';
+import { poll } from '../../core/poll.js';
 import { link, namespace, param, withParams } from '../../core/router.js';
 import { parseSearch } from '../../core/search.js';
 import { html } from '../../core/view.js';
 import { copyable, filterField } from '../../ui/forms.js';
 import { HEALTH, healthBadge, healthCounts, healthOf, healthValue } from '../../ui/health.js';
-import { callout, card, empty, groupChooser, loaded, missingNodes, moment, pageHeader, tag } from '../../ui/layout.js';
+import { card, empty, groupChooser, loaded, missingNodes, moment, pageHeader, tag } from '../../ui/layout.js';
 import { deviceHref, groupDevicesHref, groupHref, labelHref } from '../../ui/links.js';
 import { pager, sortOrder, table } from '../../ui/table.js';
 import { exportDevices, importDevices } from './files.js';
@@ -50,36 +49,18 @@ const filters = () => ({
   health: chosenStates().map(healthValue),
 });
 
-/**
- * Lists devices. An older node lists them by ID and without their health.
- * @param {ReturnType<typeof filters> & { order?: string }} request
- * @param {AbortSignal} signal
- * @returns {Promise<DeviceList>}
- */
-async function listDevices(request, signal) {
-  try {
-    return await rpc('ListDevices', request, { signal });
-  } catch (error) {
-    if (!(error instanceof ApiError && error.isUnsupported)) throw error;
-    if (request.order === ORDERS.id) return listDevices({ ...request, order: undefined }, signal);
-    if (request.health.length) throw error;
-    const newerFields = { health: undefined, order: undefined, descending: undefined, with_counts: undefined };
-    return rpc('ListDevices', { ...request, ...newerFields }, { signal });
-  }
-}
-
 /** @type {Page} */
 export function devicesPage(signal) {
   const isAllowed = () => may('read', [filters().group ?? '']);
   const unknownState = () => chosenStates().find((state) => !Object.hasOwn(HEALTH, state));
-  const list = pollWith(signal, () => !searchError() && isAllowed() && !unknownState() && {
+  const list = poll(signal, 'ListDevices', () => !searchError() && isAllowed() && !unknownState() && {
     ...filters(),
     order: ORDERS[sortOrder('id').by],
     descending: sortOrder().isDescending,
     with_counts: true,
     page_size: PAGE_SIZE,
     page_token: param('page'),
-  }, listDevices, INTERVAL_MS);
+  }, INTERVAL_MS);
   const selection = new Selection(filters, list.refresh);
   const view = () => JSON.stringify(['q', 'state', 'health'].map((name) => param(name)));
   let shownView = view();
@@ -155,10 +136,7 @@ function rows({ devices = [], total_size: total, next_page_token: next }, select
     }
     return isFiltered() ? empty('search', 'No matching devices', showAll()) : attachHint();
   }
-  // A node that does not count also ignores the health filter and the order.
-  if (!total && chosenStates().length) return empty('info', 'This node is too old to filter by health', showAll());
   return html`
-    ${!total && callout('info', 'This node is too old to report health, sort or count')}
     ${table(devices, (device) => device.device_id, [
       can('UpdateDevice') && selection.column(devices),
       {

@@ -95,9 +95,7 @@ export class Selection {
             `at most ${count(MAX_SELECTED)} devices can be selected: narrow the search, or use the CLI with a selector`,
           );
         }
-        const page = await rpc('ListDevices', { ...filters, with_counts: true, page_size: 1_000, page_token: token });
-        // Behind a load balancer, any page may come from an older node, which ignores `health`.
-        if (page.devices && !page.total_size) throw new Error('a node that is too old to apply the filters responded');
+        const page = await rpc('ListDevices', { ...filters, page_size: 1_000, page_token: token });
         matching.push(...(page.devices ?? []));
         token = page.next_page_token ?? '';
       } while (token);
