@@ -35,7 +35,7 @@ struct Arguments {
     #[arg(long, value_enum, default_value = "random")]
     faults: FaultMode,
     /// Enable a mutation: a deliberate bug that the simulation must detect.
-    #[arg(long, alias = "planted", value_enum, default_value = "nothing")]
+    #[arg(long, value_enum, default_value = "nothing")]
     mutation: Mutation,
 }
 
@@ -99,18 +99,4 @@ fn report(seed: u64, outcome: &Outcome) -> bool {
         println!("  VIOLATED {violation}");
     }
     outcome.violations.is_empty()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn planted_is_an_alias_of_mutation() -> Result<()> {
-        for flag in ["--mutation", "--planted"] {
-            let arguments = Arguments::try_parse_from(["simulate", flag, "serves-all"])?;
-            assert_eq!(arguments.mutation, Mutation::ServesAll);
-        }
-        Ok(())
-    }
 }

@@ -101,7 +101,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         Step::HandOver => {
             let next = others.iter().filter(|node| node.name != leader.name);
             for node in next.chain([&leader]) {
-                run_cli(by, &["cluster", "transfer-leadership", "--to", &node.name]).await?;
+                run_cli(by, &["cluster", "transfer-leadership", "--node", &node.name]).await?;
             }
         }
         Step::DrainWhileOneIsCutOff => drain_while_cut_off(testbed, &leader, &follower, by).await?,

@@ -65,7 +65,7 @@ containers:
     lifecycle:
       preStop:
         exec:
-          command: {{ list "rollcall" "prestop" "--config" "/etc/rollcall/rollcall.toml" "--give-up-after" (printf "%ds" (int $values.preStopTurnSeconds)) "--linger" (printf "%ds" (int $values.preStopSleepSeconds)) | toJson }}
+          command: {{ list "rollcall" "prestop" "--config" "/etc/rollcall/rollcall.toml" "--timeout" (printf "%ds" (int $values.preStopTurnSeconds)) "--linger" (printf "%ds" (int $values.preStopSleepSeconds)) | toJson }}
     {{- else if $values.preStopSleepSeconds }}
     lifecycle:
       preStop:

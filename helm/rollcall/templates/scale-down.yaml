@@ -16,7 +16,7 @@ spec:
       containers:
         - name: check
           command: [rollcall]
-          args: {{ list "cluster" "shrink" "--check" "--to" (toString .Values.replicas) "--pods" (include "rollcall.name" .) "--addr" (include "rollcall.apiUrl" .) | toJson }}
+          args: {{ list "cluster" "shrink" "--dry-run" "--to" (toString .Values.replicas) "--pods" (include "rollcall.name" .) "--addr" (include "rollcall.apiUrl" .) | toJson }}
           {{- include "rollcall.taskContainer" . | nindent 10 }}
           {{- with include "rollcall.comingIn" . }}
           {{- . | nindent 10 }}

@@ -68,7 +68,7 @@ mod tests {
             (&["devices", "list", "--group", ""], "--group"),
             (&["devices", "delete", "phone-1", "--etag", ""], "--etag"),
             (&["devices", "list", "--namespace", ""], "--namespace"),
-            (&["cluster", "transfer-leadership", "--to", ""], "--node"),
+            (&["cluster", "transfer-leadership", "--node", ""], "--node"),
             (&["nodes", "list", "--addr", ""], "--addr"),
         ] {
             let message = problem(line).unwrap_or_else(|| panic!("{line:?} should be rejected"));

@@ -35,13 +35,7 @@ pub enum ClusterCommand {
     /// Transfer leadership to another voter.
     TransferLeadership {
         /// Name of the new leader [default: the most up-to-date voter]
-        #[arg(
-            long = "node",
-            alias = "to",
-            value_name = "NAME",
-            default_value = "",
-            hide_default_value = true
-        )]
+        #[arg(long = "node", value_name = "NAME", default_value = "", hide_default_value = true)]
         to: String,
         #[command(flatten)]
         nodes: client::Nodes,

@@ -135,11 +135,6 @@ pub(super) struct Rollout {
 impl Rollout {
     pub(super) async fn run(mut self, waves: Waves) -> Result<(), CliError> {
         let before = self.count(0).await?;
-        if !before.percent_supported {
-            let text = "--waves requires feature level 7, because older nodes would send to all devices: \
-                        upgrade all nodes";
-            return Err(CliError::Local(Exit::Refused, text.to_owned()));
-        }
         let mut counts = before.clone();
         for percent in waves.0 {
             let request = SendCommandRequest { percent: Some(percent), ..self.request.clone() };

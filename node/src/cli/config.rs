@@ -1,7 +1,7 @@
 //! `rollcall config`: prints the effective settings with their sources, and checks whether a node
 //! would start with them.
 
-use std::{iter, path::PathBuf, time::SystemTime};
+use std::{path::PathBuf, time::SystemTime};
 
 use clap::{Args, Subcommand};
 use rollcall_proto::api::{GetAccessRulesRequest, cluster_service_client::ClusterServiceClient};
@@ -89,8 +89,6 @@ impl Print {
 impl Check {
     async fn run(self) -> Result<(), CliError> {
         let NextStart { mut problems, mut warnings } = self.inspect().await;
-        // The variable has no `ROLLCALL_` prefix because the Helm chart also sets it for older
-        // images, which reject unknown variables with that prefix.
         let from_variable = std::env::var_os("POLICIES_FILE").filter(|path| !path.is_empty());
         if let Some(path) = self.policies.clone().or(from_variable.map(PathBuf::from)) {
             match policy_check::check_file(&path) {
@@ -151,12 +149,7 @@ impl Check {
 pub(super) fn printed(layers: &Layers, form: Format) -> String {
     match form {
         Format::Json => {
-            let rows = table::ALL.iter().flat_map(|setting| {
-                let value = layers.get(setting);
-                // Repeat the setting under its previous names, which scripts may still look up.
-                let names = iter::once(&setting.key).chain(setting.deprecated_keys);
-                names.map(move |name| as_json(name, &value))
-            });
+            let rows = table::ALL.iter().map(|setting| as_json(setting.key, &layers.get(setting)));
             format!("{:#}", Value::from(rows.collect::<Vec<_>>()))
         }
         Format::Text => {
@@ -216,14 +209,15 @@ mod tests {
     }
 
     #[test]
-    fn json_output_includes_sources_and_legacy_names() {
+    fn json_output_includes_sources() {
         let printed: Vec<Value> = serde_json::from_str(&printed(&layers(), Format::Json)).expect("JSON");
         let find = |name: &str| printed.iter().find(|row| row["setting"] == name).expect(name).clone();
         let row = |name, value, source, origin: Option<&str>| json!({"setting": name, "value": value, "source": source, "origin": origin});
         assert_eq!(find("drain_grace"), row("drain_grace", "10s", "env", Some("ROLLCALL_DRAIN_GRACE")));
         assert_eq!(find("data_dir"), row("data_dir", "/var/lib/rollcall", "default", None));
-        for name in ["handshake_timeout", "handshake_patience"] {
-            assert_eq!(find(name), row(name, "7s", "flag", Some("--handshake-timeout")));
-        }
+        assert_eq!(
+            find("handshake_timeout"),
+            row("handshake_timeout", "7s", "flag", Some("--handshake-timeout"))
+        );
     }
 }

@@ -123,22 +123,21 @@ pub(super) fn failed_call_json(call: &FailedCall) -> Value {
     })
 }
 
-/// Names the device's health. A node of version 0.1 reports only the state of the session.
-fn health(status: &GetDeviceStatusResponse, device: &Device) -> String {
-    match (device.health(), &status.session) {
-        (DeviceHealth::Unspecified, Some(session)) => state(session).to_owned(),
-        (DeviceHealth::Unspecified, None) if device.session.is_some() => {
+/// Names the device's health.
+fn health(device: &Device) -> String {
+    match device.health() {
+        DeviceHealth::Unspecified if device.session.is_some() => {
             "unknown (no details from its node)".to_owned()
         }
-        (DeviceHealth::Unspecified, None) => if device.enabled { "offline" } else { "disabled" }.to_owned(),
-        (health, _) => health.as_str_name().trim_start_matches("DEVICE_HEALTH_").to_lowercase(),
+        DeviceHealth::Unspecified => if device.enabled { "offline" } else { "disabled" }.to_owned(),
+        health => health.as_str_name().trim_start_matches("DEVICE_HEALTH_").to_lowercase(),
     }
 }
 
 fn in_words(status: &GetDeviceStatusResponse) -> String {
     let ago = |at: Option<Timestamp>| ago(at, status.clock);
     let device = status.device.clone().unwrap_or_default();
-    let mut facts = vec![("device", device.device_id.clone()), ("health", health(status, &device))];
+    let mut facts = vec![("device", device.device_id.clone()), ("health", health(&device))];
     facts.extend(device.missing.then(|| ("missing", "until it connects or is dismissed".to_owned())));
     if let Some(session) = &status.session {
         facts.extend(

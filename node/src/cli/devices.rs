@@ -231,11 +231,7 @@ impl List {
     async fn fetch(&self, request: ListDevicesRequest) -> Result<Vec<Device>, CliError> {
         let mut client = self.common.client().await?;
         if self.sort != Sort::Id || self.limit.is_some() {
-            match filter::list(&mut client, request.clone(), self.limit).await {
-                // Older nodes lack the natural order. Any other error occurs again below.
-                Err(_) if self.sort == Sort::Id => {}
-                listed => return listed,
-            }
+            return filter::list(&mut client, request, self.limit).await;
         }
         let request = ListDevicesRequest { order: DeviceOrder::Unspecified.into(), ..request };
         let mut devices = filter::list(&mut client, request, self.limit).await?;
@@ -320,7 +316,7 @@ impl Get {
         let device = client.get_device(request).await?.into_inner().device.unwrap_or_default();
         if let (None, Some(session)) = (format::health(&device), &device.session) {
             output::print_stderr(&format!(
-                "rollcall: the health is unknown: {} did not respond, or a node's version does not report it",
+                "rollcall: the health is unknown: {} did not respond",
                 escape(&session.node)
             ));
         }

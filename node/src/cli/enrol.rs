@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::{
-    CliError, Exit,
+    CliError,
     devices::Common,
     output::{self, Format},
     pages,
@@ -85,7 +85,7 @@ pub struct Revoke {
     /// Id of the device whose key to revoke
     device: Option<String>,
     /// Name of the token to revoke, as shown by `rollcall enrol list`, or the token itself
-    #[arg(long = "token-name", alias = "token", value_name = "NAME", value_parser = token_name)]
+    #[arg(long = "token-name", value_name = "NAME", value_parser = token_name)]
     token: Option<String>,
     #[command(flatten)]
     common: Common,
@@ -123,17 +123,6 @@ impl Token {
         let mut client = self.common.client().await?;
         let made = client.invite_device(request).await?.into_inner();
         let enrolment = made.enrolment.unwrap_or_default();
-        if self.uses > enrolment.max_uses.max(1) {
-            // An older node ignored `max_uses` and issued a single-use token.
-            let Enrolment { namespace, token_id, .. } = enrolment;
-            client
-                .revoke_enrolment(RevokeEnrolmentRequest { namespace, token_id, ..Default::default() })
-                .await?;
-            return Err(CliError::Local(
-                Exit::Refused,
-                "--uses needs feature level 8: upgrade every node first".to_owned(),
-            ));
-        }
         // The token cannot be retrieved again, so print it if the file cannot be written.
         let shown = match &self.out {
             None => made.token.clone(),
@@ -238,9 +227,9 @@ fn token_name(text: &str) -> Result<String, Infallible> {
     Ok(Sha256::digest(text.trim())[..8].iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
-/// Returns `None` for an enrolled device. Older nodes report no count for their single-use tokens.
+/// Returns `None` for an enrolled device.
 fn max_uses(enrolment: &Enrolment) -> Option<u32> {
-    enrolment.enrol_time.is_none().then_some(enrolment.max_uses.max(1))
+    enrolment.enrol_time.is_none().then_some(enrolment.max_uses)
 }
 
 fn as_json(enrolment: &Enrolment) -> Value {

@@ -22,7 +22,7 @@ pub struct Health {
     #[arg(long)]
     ready: bool,
     /// How long to wait for a response
-    #[arg(long, alias = "patience", value_name = "DURATION", default_value = "2s", value_parser = format::duration)]
+    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = format::duration)]
     timeout: Duration,
     #[command(flatten)]
     local: LocalNode,

@@ -37,6 +37,8 @@ pub(super) const EXAMPLES: &[&str] =
 #[derive(Debug, Args)]
 pub struct Prestop {
     /// Exit with code 1 after this long; stopping the node then may cost the cluster its quorum
+    // The systemd unit and the Helm chart of 0.3.0 pass `--give-up-after`, and may run this binary. Keep
+    // the alias while upgrades from 0.3.0 are supported.
     #[arg(long = "timeout", alias = "give-up-after", value_name = "DURATION", default_value = "10m", value_parser = format::duration)]
     give_up_after: Duration,
     /// Wait this much longer before returning, so that load balancers notice that the node is not

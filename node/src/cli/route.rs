@@ -77,11 +77,6 @@ impl Route {
             caller: explain.caller.unwrap_or_default(),
         };
         let route = RegistryServiceClient::new(channel).explain_route(request).await?.into_inner();
-        if route.caller.is_empty() {
-            output::print_stderr(
-                "rollcall: warning: this node runs version 0.1, which checks neither rules nor the device's health",
-            );
-        }
         match form {
             Format::Json => output::print_json(&as_json(&route))?,
             Format::Text => output::print(&in_words(&route))?,

@@ -36,6 +36,8 @@ pub struct Shrink {
     #[arg(long, value_name = "STATEFULSET")]
     pods: Option<String>,
     /// Change nothing; exit with code 1 if any voter needs to be demoted
+    // The Helm chart of 0.3.0 passes `--check`, and may run this binary. Keep the alias while upgrades from
+    // 0.3.0 are supported.
     #[arg(long = "dry-run", alias = "check")]
     check: bool,
     /// With --dry-run, exit with code 0 if no node is reachable or accepts the credentials, so that a
@@ -84,7 +86,7 @@ impl Shrink {
         };
         // Handle learners first. Otherwise the leader would promote one of them when a voter is
         // demoted.
-        let candidates = self.pods.as_deref().map(|set| candidates(&nodes, to, set, self.check));
+        let candidates = self.pods.as_deref().map(|set| candidates(&nodes, to, set));
         let voters = surplus(&nodes, to, self.pods.as_deref());
         let surplus: Vec<String> = candidates.into_iter().flatten().chain(voters).collect();
         if self.check && !surplus.is_empty() {
@@ -127,11 +129,10 @@ fn surplus(nodes: &[Node], to: usize, pods: Option<&str>) -> Vec<String> {
 }
 
 /// Returns the learners whose pods the scale-down will remove, and which the leader could otherwise
-/// promote to replace a demoted voter. Older nodes do not report whether a learner can be promoted.
-/// Such learners are omitted if `is_check` is set, and included otherwise.
-fn candidates(nodes: &[Node], to: usize, set: &str, is_check: bool) -> Vec<String> {
+/// promote to replace a demoted voter.
+fn candidates(nodes: &[Node], to: usize, set: &str) -> Vec<String> {
     let is_removed = |node: &&Node| pod_number(&node.name, set).is_some_and(|number| number >= to);
-    let may_vote = |node: &&Node| node.role() == NodeRole::Learner && !node.vote_withheld.unwrap_or(is_check);
+    let may_vote = |node: &&Node| node.role() == NodeRole::Learner && !node.vote_withheld();
     nodes.iter().filter(is_removed).filter(may_vote).map(|node| node.name.clone()).collect()
 }
 
@@ -205,10 +206,9 @@ mod tests {
     fn promotion_is_withheld_from_scaled_down_pods() {
         let learner = |name: &str, vote_withheld| Node { vote_withheld, ..node(name, NodeRole::Learner) };
         let mut nodes = voters(&["r-0", "r-1", "r-2", "r-3"]);
-        nodes.extend([learner("r-4", Some(false)), learner("r-5", Some(true)), learner("r-6", None)]);
+        nodes.extend([learner("r-4", Some(false)), learner("r-5", Some(true))]);
         nodes.push(learner("r-learner-7", Some(false)));
-        assert_eq!(candidates(&nodes, 3, "r", true), ["r-4"]);
-        assert_eq!(candidates(&nodes, 3, "r", false), ["r-4", "r-6"]);
-        assert_eq!(candidates(&nodes, 5, "r", true), Vec::<String>::new());
+        assert_eq!(candidates(&nodes, 3, "r"), ["r-4"]);
+        assert_eq!(candidates(&nodes, 5, "r"), Vec::<String>::new());
     }
 }

@@ -8,10 +8,9 @@ use rollcall_proto::api::{
     diagnosis_service_client::DiagnosisServiceClient,
 };
 use serde_json::{Value, json};
-use tonic::Code;
 
 use super::{
-    CliError, Exit,
+    CliError,
     device_status::{ago, failed_call_json},
     devices::Common,
     format,
@@ -98,13 +97,7 @@ impl Top {
             failures_first: self.failures,
         };
         let mut client = DiagnosisServiceClient::new(self.common.nodes.connect().await?);
-        let mut statistics = match client.get_call_statistics(request).await {
-            Err(status) if status.code() == Code::Unimplemented => {
-                let text = "this node keeps no call statistics: `rollcall top` requires version 0.2.0";
-                return Err(CliError::Local(Exit::Refused, text.to_owned()));
-            }
-            response => response?.into_inner(),
-        };
+        let mut statistics = client.get_call_statistics(request).await?.into_inner();
         statistics.recent_failures.truncate(self.limit as usize);
         for node in &statistics.unanswered {
             output::print_stderr(&format!("rollcall: warning: some calls are missing: {}", node.problem));

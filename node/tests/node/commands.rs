@@ -58,15 +58,17 @@ fn cli_definition_is_valid() {
     Cli::command().debug_assert();
 }
 
+/// An upgrade may replace only the binary or the image, which the previous unit or chart then runs.
 #[test]
-fn legacy_flag_names_are_accepted() {
+fn command_lines_of_release_0_3_0_are_accepted() {
     for line in [
-        "rollcall health --patience 1s",
-        "rollcall serve --attach-patience 1s",
-        "rollcall cluster transfer-leadership --to n2",
-        "rollcall cluster shrink --to 3 --check --if-reachable",
-        "rollcall prestop --give-up-after 1m",
-        "rollcall enrol revoke --token 5f1c000000000000",
+        // The systemd unit.
+        "rollcall prestop --config /etc/rollcall/rollcall.toml --give-up-after 2m",
+        // The Helm chart.
+        "rollcall prestop --config /etc/rollcall/rollcall.toml --give-up-after 600s --linger 5s",
+        "rollcall cluster shrink --check --to 3 --pods rollcall --addr https://rollcall:7400",
+        // The manual.
+        "rollcall cluster shrink --to 3 --dry-run --if-reachable",
         "rollcall events sign",
         "rollcall calls tail sign",
     ] {

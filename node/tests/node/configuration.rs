@@ -114,34 +114,6 @@ fn every_setting_has_the_same_name_as_flag_variable_and_key() {
 }
 
 #[test]
-fn legacy_name_works_as_key_variable_and_flag() {
-    let previous = [
-        ("handshake_patience", &table::HANDSHAKE_TIMEOUT),
-        ("request_patience", &table::REQUEST_TIMEOUT),
-        ("attach_patience", &table::ATTACH_TIMEOUT),
-    ];
-    for (key, setting) in previous {
-        let value = |case: &Case| case.layers().expect("configuration sources should load").get(setting).text;
-        let (variable, flag) = (key.to_uppercase(), key.replace('_', "-"));
-        let case = Case::new().file(&format!("{key} = \"1s\""));
-        assert_eq!(value(&case), "1s");
-        let case = case.variable(&format!("ROLLCALL_{variable}"), "2s");
-        assert_eq!(value(&case), "2s");
-        assert_eq!(
-            value(&case.variable(&setting.variable(), "3s")),
-            "3s",
-            "current name should take precedence over the legacy name"
-        );
-        assert_eq!(value(&Case::new().flag(&format!("--{flag}=4s"))), "4s");
-    }
-    let both = Case::new().file("request_timeout = \"1s\"\nrequest_patience = \"2s\"");
-    assert_eq!(
-        both.settings().expect("settings should be valid").connections.request_timeout,
-        Duration::from_secs(1)
-    );
-}
-
-#[test]
 fn config_variable_selects_the_configuration_file() {
     let case = Case::new();
     let path = case.directory.path().join("other.toml");
@@ -220,6 +192,10 @@ fn errors_name_setting_source_problem_and_allowed_values() {
         (
             Case::new().file("drain_grase = \"1s\""),
             "unknown setting `drain_grase` in FOLDER/rollcall.toml; did you mean `drain_grace`?",
+        ),
+        (
+            Case::new().file("attach_patience = \"1s\""),
+            "unknown setting `attach_patience` in FOLDER/rollcall.toml",
         ),
         (Case::new().file("[api]\naddr = 1"), "unknown setting `api` in FOLDER/rollcall.toml"),
         (

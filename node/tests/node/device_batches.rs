@@ -196,13 +196,8 @@ async fn health_that_the_node_does_not_report_is_not_guessed() {
         session: Some(Session::default()),
         ..Device::default()
     };
-    let mut page = ListDevicesResponse { devices: vec![device], ..ListDevicesResponse::default() };
-    // An older node ignores the filter and returns every device.
-    for line in ["delete --health ejected --dry-run", "list --sort health"] {
-        let output = against_mock(&page, line).await;
-        assert!(code(&output) == 1 && err(&output).contains("does not support"), "{line}: {}", err(&output));
-    }
-    page.unanswered = vec![UnansweredNode { node: "n2".into(), problem: "timed out".into() }];
+    let unanswered = vec![UnansweredNode { node: "n2".into(), problem: "timed out".into() }];
+    let page = ListDevicesResponse { devices: vec![device], unanswered, ..ListDevicesResponse::default() };
     let output = against_mock(&page, "list").await;
     assert!(out(&output).contains("unknown"), "{}", out(&output));
     assert_eq!(err(&output), "rollcall: the devices connected to n2 have no health state: timed out\n");

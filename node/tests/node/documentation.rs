@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     env,
     fmt::Write,
-    fs, iter,
+    fs,
     path::Path,
 };
 
@@ -90,7 +90,7 @@ fn chart_schema_matches_node_settings() {
         })
         .collect();
     let settings = table::ALL.iter().filter(|setting| !set_by_chart.contains(setting.key));
-    let names = settings.flat_map(|setting| iter::once(&setting.key).chain(setting.deprecated_keys));
+    let names = settings.map(|setting| setting.key);
     let lines: Vec<_> =
         names.map(|name| format!("        \"{name}\": {{\"$ref\": \"#/definitions/setting\"}}")).collect();
     assert_generated(

@@ -37,11 +37,11 @@ struct Cli {
     #[arg(long)]
     seed: Option<u64>,
     /// Run only this scenario; may be repeated.
-    #[arg(long, alias = "row")]
+    #[arg(long)]
     scenario: Vec<u8>,
     /// Use this environment instead of rotating through the scenario's environments. A failed run
     /// prints the name.
-    #[arg(long, alias = "ground", value_parser = environment)]
+    #[arg(long, value_parser = environment)]
     environment: Option<Environment>,
     /// Use long fault durations: scenario 8 pauses a node for a minute.
     #[arg(long)]
@@ -196,26 +196,4 @@ fn record_aborted_run(
         Ok(Some(RunReport::new(validity, violations.into_iter().collect()))),
         run_stats,
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ground_is_an_alias_of_environment() -> anyhow::Result<()> {
-        for flag in ["--environment", "--ground"] {
-            let cli = Cli::try_parse_from(["torture", "--scenario", "5", flag, "OwnNetworkFenced"])?;
-            assert_eq!(cli.environment, Some(Environment::OwnNetworkFenced));
-        }
-        Ok(())
-    }
-
-    #[test]
-    fn row_is_an_alias_of_scenario() -> anyhow::Result<()> {
-        for flag in ["--scenario", "--row"] {
-            assert_eq!(Cli::try_parse_from(["torture", flag, "5"])?.scenario, [5]);
-        }
-        Ok(())
-    }
 }

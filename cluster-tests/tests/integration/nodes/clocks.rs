@@ -72,7 +72,7 @@ async fn with_a_clock_that_jumps() -> anyhow::Result<()> {
 
     jumping.switch(&[Failpoint::ClockAhead]).await?;
     // A new leader immediately checks for expired records, using its own clock.
-    run_cli(&other, &["cluster", "transfer-leadership", "--to", &jumping.name]).await?;
+    run_cli(&other, &["cluster", "transfer-leadership", "--node", &jumping.name]).await?;
     check_cluster_stays_healthy(&cluster, &devices, "ahead").await?;
     other.stop().await?;
     other.start()?;

@@ -17,7 +17,7 @@ fn local(node: &Node) -> String {
 
 async fn prestop(cluster: &Cluster, node: &Node, give_up: &str) -> anyhow::Result<Process> {
     let name = format!("prestop-{}", node.name);
-    let arguments = ["prestop", "--give-up-after", give_up, "--http-addr", &local(node)];
+    let arguments = ["prestop", "--timeout", give_up, "--http-addr", &local(node)];
     Cli::new().await?.start(&name, &arguments, cluster.scratch())
 }
 

@@ -193,7 +193,7 @@ async fn demote_and_promote() -> anyhow::Result<()> {
         other.api()?.echo("members", "kept").await.context("device on a learner should be callable")?;
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    refused(&other, &["cluster", "transfer-leadership", "--to", &demoted.name], "NOT_A_VOTER").await?;
+    refused(&other, &["cluster", "transfer-leadership", "--node", &demoted.name], "NOT_A_VOTER").await?;
     succeeds(&other, &["nodes", "promote", &demoted.name]).await?;
     becomes_voter(&other, &demoted.name).await?;
     device.shutdown().await;
@@ -204,8 +204,10 @@ async fn demote_and_promote() -> anyhow::Result<()> {
 async fn leadership_transfers_to_requested_node() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, one, two) = cluster.leader_and_two_others().await?;
-    let moved =
-        two.cli(&["cluster", "transfer-leadership", "--to", &one.name, "--output", "json"]).await?.json()?;
+    let moved = two
+        .cli(&["cluster", "transfer-leadership", "--node", &one.name, "--output", "json"])
+        .await?
+        .json()?;
     ensure!(moved["from"] == leader.name.as_str() && moved["to"] == one.name.as_str(), "{moved}");
     ensure!(
         cluster.leader(SPREAD_TIMEOUT).await?.name == one.name,
@@ -214,7 +216,7 @@ async fn leadership_transfers_to_requested_node() -> anyhow::Result<()> {
     let again = one.cli(&["cluster", "transfer-leadership", "--output", "json"]).await?.json()?;
     let to = again["to"].as_str().context("transfer output has no `to` field")?;
     ensure!(to != one.name && cluster.leader(SPREAD_TIMEOUT).await?.name == to, "{again}");
-    refused(&two, &["cluster", "transfer-leadership", "--to", "n9"], "UNKNOWN_NODE").await?;
+    refused(&two, &["cluster", "transfer-leadership", "--node", "n9"], "UNKNOWN_NODE").await?;
     cluster.finish().await
 }
 
@@ -376,7 +378,7 @@ async fn restore_old_disks() -> anyhow::Result<()> {
 
     // Repeat after a leader change: the check must rely on the log, not on the leader's memory.
     down(&leader, &rolled_back.name).await?;
-    succeeds(&other, &["cluster", "transfer-leadership", "--to", &other.name]).await?;
+    succeeds(&other, &["cluster", "transfer-leadership", "--node", &other.name]).await?;
     is_refused(&rolled_back, &copies.join("within")).await?;
 
     // Restore a copy taken before the last start, so that its start count is too low.
@@ -426,7 +428,7 @@ async fn change_addresses() -> anyhow::Result<()> {
         device.shutdown().await;
     }
     // The node can become leader, which shows that Raft also uses the new address.
-    succeeds(&two, &["cluster", "transfer-leadership", "--to", &one.name]).await?;
+    succeeds(&two, &["cluster", "transfer-leadership", "--node", &one.name]).await?;
     cluster.finish().await
 }
 

@@ -187,7 +187,7 @@ async fn enrolment_token_expires_and_can_be_revoked() -> anyhow::Result<()> {
     refused(secured.enrol("phone-1", "late", &short).await).context("expired token should be rejected")?;
     let (taken, made) = secured.token("phone-1", "taken.token", "1h").await?;
     let name = made["token_id"].as_str().context("output should contain the token ID")?;
-    let revoked = node.cli(&["enrol", "revoke", "--token", name]).await?;
+    let revoked = node.cli(&["enrol", "revoke", "--token-name", name]).await?;
     ensure!(revoked.code == Some(0), "{revoked:?}");
     refused(secured.enrol("phone-1", "late", &taken).await).context("revoked token should be rejected")?;
 

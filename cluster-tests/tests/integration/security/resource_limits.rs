@@ -28,7 +28,7 @@ static NARROW: SharedCluster = SharedCluster::new(|| {
     ClusterPlan::of(1)
         .flag("connection-devices", "20")
         .flag("connection-streams", "200")
-        .flag("attach-patience", "1s")
+        .flag("attach-timeout", "1s")
         .flag("max-payload", "1MiB")
         .flag("connection-bytes", "4MiB")
 });

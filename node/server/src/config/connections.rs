@@ -38,17 +38,17 @@ settings! {
         "Call metadata takes up to 8 KiB, or three times that when percent-encoded, and a token about 4 \
          KiB";
 
-    Advanced HANDSHAKE_TIMEOUT (formerly "handshake_patience") = "handshake_timeout", "DURATION", Text("10s"),
+    Advanced HANDSHAKE_TIMEOUT = "handshake_timeout", "DURATION", Text("10s"),
         "Timeout for the TLS handshake on any listener, and separately for the first bytes after it. The \
          connection is closed when it expires. Raise it for very slow networks",
         "Allows three round trips, with packet loss, on a poor mobile network";
 
-    Advanced REQUEST_TIMEOUT (formerly "request_patience") = "request_timeout", "DURATION", Text("10s"),
+    Advanced REQUEST_TIMEOUT = "request_timeout", "DURATION", Text("10s"),
         "Timeout for receiving a request on the API or peer listener, or one message of an `InvokeStream`, \
          plus one second per 2 KiB of its size. On the HTTP listener, it applies to the request headers",
         "Allows for a caller on a poor mobile network of 32 kbit/s";
 
-    Advanced ATTACH_TIMEOUT (formerly "attach_patience") = "attach_timeout", "DURATION", Text("10s"),
+    Advanced ATTACH_TIMEOUT = "attach_timeout", "DURATION", Text("10s"),
         "Time that a device connection has from its first bytes until it opens its `Attach` stream. The \
          connection is closed when it expires",
         "Agents open the stream immediately, which takes a few round trips on a poor mobile network";

@@ -74,7 +74,6 @@ fn flag(setting: &'static Setting) -> Arg {
         format!("{} [default: {}] [env: {}]", setting.help, setting.default_shown(), setting.variable());
     let [usual, advanced] = HEADINGS;
     arg.long(setting.flag())
-        .aliases(setting.deprecated_flags())
         .value_name(setting.metavar)
         .action(ArgAction::Set)
         .help_heading(if setting.audience == Audience::Usual { usual } else { advanced })

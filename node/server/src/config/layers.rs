@@ -205,10 +205,7 @@ impl Layers {
             }
         };
         let source = Source::File(path.to_owned());
-        let mut values: Vec<_> = table.into_iter().collect();
-        // Apply current names last, so that they override deprecated aliases.
-        values.sort_by_key(|(name, _)| table::find(name).is_some_and(|setting| setting.key == name));
-        for (name, value) in values {
+        for (name, value) in table {
             let Some(setting) = table::find(&name) else {
                 problems.push(unknown(name, path.display().to_string(), |setting| setting.key.to_owned()));
                 continue;
@@ -226,12 +223,7 @@ impl Layers {
     }
 
     fn add_variables(&mut self, environment: &Environment, problems: &mut Vec<ConfigError>) {
-        let mut variables: Vec<_> = environment.variables.iter().collect();
-        // Apply current names last, so that they override deprecated aliases.
-        variables.sort_by_key(|(name, _)| {
-            table::find_variable(name).is_some_and(|setting| setting.variable() == *name)
-        });
-        for (name, text) in variables {
+        for (name, text) in &environment.variables {
             if !name.starts_with(VARIABLE_PREFIX) || is_unrelated_variable(name, text) {
                 continue;
             }
@@ -319,10 +311,7 @@ fn unknown(name: String, place: String, spelling: impl Fn(&Setting) -> String) -
     let key = name.strip_prefix(VARIABLE_PREFIX).unwrap_or(&name).to_lowercase();
     let nearest = table::ALL
         .iter()
-        .flat_map(|setting| {
-            std::iter::once(&setting.key).chain(setting.deprecated_keys).map(move |known| (known, setting))
-        })
-        .map(|(known, setting)| (strsim::damerau_levenshtein(known, &key), setting))
+        .map(|setting| (strsim::damerau_levenshtein(setting.key, &key), setting))
         .filter(|(edits, setting)| *edits <= MAX_EDITS.min(setting.key.len() / 3))
         .min_by_key(|(edits, _)| *edits)
         .map(|(_, setting)| spelling(setting));

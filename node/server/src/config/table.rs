@@ -14,8 +14,6 @@ pub struct Setting {
     /// The key in the configuration file. For `key_name`, the flag is `--key-name` and the
     /// environment variable is `ROLLCALL_KEY_NAME`.
     pub key: &'static str,
-    /// Deprecated aliases, which still work as file keys, variables and flags.
-    pub deprecated_keys: &'static [&'static str],
     pub audience: Audience,
     /// The value placeholder in `--help`.
     pub metavar: &'static str,
@@ -49,8 +47,7 @@ pub enum DefaultValue {
     Count(u32),
     /// The machine's host name.
     Hostname,
-    /// The value of an environment variable, or empty if it is unset. The variable has no
-    /// `ROLLCALL_` prefix, so older versions that lack the setting still start when it is set.
+    /// The value of an environment variable, or empty if it is unset.
     Variable(&'static str),
     /// The listener's address if it is bound to a specific IP, otherwise the host name and the
     /// listener's port.
@@ -60,22 +57,12 @@ pub enum DefaultValue {
 impl Setting {
     /// Returns the flag's name without the leading dashes.
     pub fn flag(&self) -> String {
-        flag(self.key)
-    }
-
-    /// Returns the flag names of the deprecated aliases.
-    pub fn deprecated_flags(&self) -> impl Iterator<Item = String> {
-        self.deprecated_keys.iter().map(|key| flag(key))
+        self.key.replace('_', "-")
     }
 
     /// Returns the name of the environment variable.
     pub fn variable(&self) -> String {
-        variable(self.key)
-    }
-
-    /// Returns whether `key` is a deprecated alias of this setting.
-    fn was_called(&self, key: &str) -> bool {
-        self.deprecated_keys.contains(&key)
+        format!("{VARIABLE_PREFIX}{}", self.key.to_uppercase())
     }
 
     /// Formats the default for `--help` and the settings reference.
@@ -139,14 +126,12 @@ pub const METADATA_VARIABLE_PREFIX: &str = "ROLLCALL_METADATA";
 /// Declares settings next to the code that reads them. Each entry has the form:
 ///
 /// ```text
-/// Audience RUST_NAME (formerly "alias") = "key", "METAVAR", default, "help", "reason";
+/// Audience RUST_NAME = "key", "METAVAR", default, "help", "reason";
 /// ```
-///
-/// The `formerly` part is optional and lists deprecated keys that keep working.
 macro_rules! settings {
     ($(
         $(#[$doc:meta])*
-        $audience:ident $name:ident $((formerly $($previous:literal),+))? =
+        $audience:ident $name:ident =
             $key:literal, $metavar:literal, $default:expr, $help:literal, $reason:literal;
     )*) => {
         /// This module's settings. [`table`](crate::config::table) re-exports those of all modules.
@@ -156,7 +141,6 @@ macro_rules! settings {
 
             $($(#[$doc])* pub static $name: Setting = Setting {
                 key: $key,
-                deprecated_keys: &[$($($previous),+)?],
                 audience: Audience::$audience,
                 metavar: $metavar,
                 default: $default,
@@ -215,29 +199,18 @@ const fn joined() -> [&'static Setting; COUNT] {
     all
 }
 
-/// Looks up a setting by its key or a deprecated alias.
+/// Looks up a setting by its key.
 pub fn find(key: &str) -> Option<&'static Setting> {
-    ALL.iter().copied().find(|setting| setting.key == key || setting.was_called(key))
+    ALL.iter().copied().find(|setting| setting.key == key)
 }
 
-/// Looks up a setting by its environment variable or that of a deprecated alias.
+/// Looks up a setting by its environment variable.
 pub(super) fn find_variable(name: &str) -> Option<&'static Setting> {
-    let is_named = |setting: &&Setting| {
-        variable(setting.key) == name || setting.deprecated_keys.iter().any(|key| variable(key) == name)
-    };
-    ALL.iter().copied().find(is_named)
+    ALL.iter().copied().find(|setting| setting.variable() == name)
 }
 
 /// Formats a size, in `MiB` if that is exact and otherwise in bytes.
 fn size(bytes: usize) -> String {
     const MIB: usize = 1024 * 1024;
     if bytes.is_multiple_of(MIB) { format!("{}MiB", bytes / MIB) } else { format!("{bytes}B") }
-}
-
-fn flag(key: &str) -> String {
-    key.replace('_', "-")
-}
-
-fn variable(key: &str) -> String {
-    format!("{VARIABLE_PREFIX}{}", key.to_uppercase())
 }

@@ -10,7 +10,7 @@ use rollcall_proto::{
 
 use super::Client;
 use crate::cli::{
-    CliError, Exit,
+    CliError,
     advice::names::{self, Names},
     client::Nodes,
     format, output, pages,
@@ -126,27 +126,17 @@ impl Filter {
 /// on stderr.
 ///
 /// # Errors
-/// Fails if a request fails, or if the node ignored the health filter or the order.
+/// Fails if a request fails.
 pub(super) async fn list(
     client: &mut Client,
     request: ListDevicesRequest,
     limit: Option<usize>,
 ) -> Result<Vec<Device>, CliError> {
-    // Older nodes ignore these fields. They are recognised by also ignoring `with_counts`.
-    let needs_support = !request.health.is_empty() || request.order != 0 || request.descending;
-    let request = ListDevicesRequest { page_size: pages::size(limit), with_counts: needs_support, ..request };
+    let request = ListDevicesRequest { page_size: pages::size(limit), ..request };
     let mut unanswered = BTreeMap::new();
     let devices = pages::read(limit, async |page_token| {
         let page =
             client.list_devices(ListDevicesRequest { page_token, ..request.clone() }).await?.into_inner();
-        if needs_support && page.total_size == 0 && !page.devices.is_empty() {
-            let message = "the node's version does not support --health, --sort or --reverse: upgrade it";
-            return Err(CliError::Local(Exit::Refused, message.to_owned()));
-        }
-        if request.missing_only && page.devices.iter().any(|device| !device.missing) {
-            let message = "the node's version does not support --missing: upgrade it";
-            return Err(CliError::Local(Exit::Refused, message.to_owned()));
-        }
         unanswered.extend(page.unanswered.into_iter().map(|holder| (holder.node, holder.problem)));
         Ok((page.devices, page.next_page_token))
     })

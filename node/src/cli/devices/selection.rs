@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use clap::Args;
 use rollcall_proto::api::{Consistency, Device, GetDeviceRequest, ListDevicesRequest};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::{
     Client, Common,
@@ -70,11 +70,7 @@ impl Selection {
 
     /// Returns the reason for each of `devices` that the caller may not change.
     async fn forbidden(&self, devices: &[Device]) -> Result<HashMap<String, String>, CliError> {
-        let caller = match permissions::who_am_i(self.common.nodes.connect().await?).await {
-            // The node is too old to report permissions.
-            Err(status) if status.code() == Code::Unimplemented => return Ok(HashMap::new()),
-            caller => caller?,
-        };
+        let caller = permissions::who_am_i(self.common.nodes.connect().await?).await?;
         let reason = |device: &Device| {
             let reason = permissions::check_device(&caller, &self.common.namespace, &device.groups).err()?;
             Some((device.device_id.clone(), reason))

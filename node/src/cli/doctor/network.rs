@@ -38,7 +38,7 @@ pub(super) fn is_reached(target: &NodeReport<'_>, reports: &[NodeReport<'_>]) ->
     connections_to(target, reports).any(|(_, connection)| connection.reachable)
 }
 
-/// Returns the state of the connections from `source` to `target`. An older version reports none.
+/// Returns the state of the connections from `source` to `target`.
 fn connection<'a>(source: &NodeReport<'a>, target: &NodeReport<'_>) -> Option<&'a PeerConnection> {
     source.examined.ok()?.answer.peers.iter().find(|peer| peer.node == target.node.name)
 }

@@ -18,7 +18,7 @@ pub(super) async fn find(channel: AuthorizedChannel, reports: &[NodeReport<'_>])
         severity: Severity::Warning,
         about: "devices".to_owned(),
         what: format!("devices, calls and webhooks were not fully checked: {why}"),
-        todo: "run `rollcall doctor` again when all nodes respond and run version 0.2.0 or later".into(),
+        todo: "run `rollcall doctor` again when all nodes respond".into(),
     };
     match DiagnosisServiceClient::new(channel).list_problems(request).await {
         Ok(response) => {

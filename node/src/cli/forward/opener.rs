@@ -100,12 +100,6 @@ impl Opener {
         probe.metadata.insert(stream::KEY.to_owned(), stream::PROBE.to_string());
         let Err(error) = self.client.invoke(probe).await else { return Ok(()) };
         let is_mistake = match error.reason {
-            // Nodes of version 0.2 can only probe a named device.
-            Reason::InvalidArgument
-                if self.template.device_id.is_empty() && error.message.contains("device_id") =>
-            {
-                return Ok(());
-            }
             Reason::InvalidArgument | Reason::PermissionDenied | Reason::Unauthenticated => true,
             _ if self.template.connect_wait.is_some() => false,
             Reason::ActionUnknown => true,

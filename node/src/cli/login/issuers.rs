@@ -46,8 +46,7 @@ pub(super) async fn fetch<'a>(
                 Ok(Listing { issuers }) => return Ok((address, issuers)),
                 Err(_) => {
                     unsupported = Some(refused(format!(
-                        "{url} returned no list of issuers (HTTP {}): the node is too old for sign-in, or this is \
-                         not its API address",
+                        "{url} returned no list of issuers (HTTP {}): check that this is the API address of a node",
                         response.status()
                     )));
                 }

@@ -1,7 +1,7 @@
 //! The files of a sign-in, in `$XDG_CONFIG_HOME/rollcall/logins`.
 //!
 //! `ID.token` holds the ID token, `ID.json` the [`Session`], and writers lock `ID.lock`. The context
-//! only names the token file, because older versions refuse unknown fields in `contexts.toml`.
+//! only names the token file.
 
 use std::{
     fs::{self, DirBuilder, File},

@@ -93,7 +93,7 @@ impl Import {
             .map_err(|problem| CliError::Usage(format!("{}: {}", self.file.display(), escape(&problem))))
     }
 
-    /// Plans the import here, which works with files of any size and nodes of any version. If the caller
+    /// Plans the import here, which works with files of any size. If the caller
     /// is limited to some groups, only a node can check the rows against the devices of the others.
     async fn plan(
         &self,
@@ -107,14 +107,13 @@ impl Import {
         let has_for_all = |verb| permissions::may(caller, verb, namespace, None);
         if has("read") && has("administer") && !(has_for_all("read") && has_for_all("administer")) {
             let fits = request.file.len() <= DEVICE_FILE_BYTES && file.device_ids().len() <= DEVICE_FILE_ROWS;
-            if fits && permissions::may_call(caller, "PlanDeviceImport") {
+            if fits {
                 return Ok(with_retries(async || client.plan_device_import(request.clone()).await)
                     .await?
                     .into_inner());
             }
             output::print_stderr(
-                "rollcall: the file is too large or the node too old to check in advance whether an id belongs \
-                 to another group",
+                "rollcall: the file is too large to check in advance whether an id belongs to another group",
             );
         }
         let existing = existing::read(client, caller, namespace, &file).await?;
