@@ -127,17 +127,6 @@ def fits(name, objects):
             known.add(variable["name"])
 
 
-# The `ROLLCALL_*` environment variables that the first release uses. A chart upgrade may keep that
-# release's image, which rejects unknown variables.
-RELEASED_VARIABLES = {
-    "ROLLCALL_" + name
-    for name in (
-        "NAME", "BOOTSTRAP_EXPECT", "NEVER_VOTES", "LEAVE_ON_STOP", "ADVERTISE_API_ADDR", "ADVERTISE_PEER_ADDR", "ADVERTISE_HTTP_ADDR",
-        "ADVERTISE_DEVICE_ADDR", "ADDR", "CA", "TOKEN_FILE",
-    )
-}
-
-
 def from_the_first_release():
     """Checks `helm upgrade --reuse-values` from the first release.
 
@@ -167,9 +156,6 @@ def from_the_first_release():
         }
         found = {key: one["spec"].get(key) for key in fixed}
         report.demand((one["metadata"]["name"], found) == (name, fixed), f"the upgrade changes an immutable StatefulSet field: {found}")
-        variables = {variable["name"] for variable in containers(one["spec"]["template"]["spec"])[0]["env"]}
-        unknown = {variable for variable in variables if variable.startswith("ROLLCALL_")} - RELEASED_VARIABLES
-        report.demand(not unknown, f"{name}: the first release's image rejects the variables {unknown}")
 
 
 def in_parent(values, *wanted):

@@ -49,7 +49,7 @@ def test_scale_down_check_before_its_network_policy_exists(namespace, release):
     namespace.deny_all_traffic()
     release.configure({"replicas": 1} | EGRESS)
     release.install({}, "--wait")
-    # Simulate an upgrade from an older chart, which did not have this NetworkPolicy.
+    # Simulate the upgrade that first enables this NetworkPolicy.
     namespace.kubectl("delete", "networkpolicy", "rollcall-jobs")
     release.upgrade({"scaleDown": "askAlways"})
     assert not namespace.get("networkpolicies", "rollcall-scale-down")

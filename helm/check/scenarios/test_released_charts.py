@@ -1,4 +1,4 @@
-"""Tests upgrades from, and rollbacks to, the charts of earlier releases, all with the current binaries."""
+"""Tests upgrades from, and rollbacks to, the chart of the previous release, with the current binaries."""
 
 import shlex
 
@@ -6,10 +6,7 @@ import pytest
 
 from harness import ROOT, Writer, wait_until
 
-# The first release's pods read their settings from a ConfigMap. Later releases use a pod
-# annotation.
-FIRST_RELEASE = "e50a214"
-RELEASES = [FIRST_RELEASE, "1e6f5c6b", "aa6242da"]
+PREVIOUS_RELEASE = "90824f08"  # 0.3.0
 
 
 def released_chart(namespace, commit):
@@ -21,10 +18,9 @@ def released_chart(namespace, commit):
 
 
 @pytest.mark.parametrize("flags", [[], ["--reuse-values"]], ids=["new-values", "reuse-values"])
-@pytest.mark.parametrize("commit", RELEASES)
-def test_upgrade_and_rollback(namespace, release, commit, flags):
+def test_upgrade_and_rollback(namespace, release, flags):
     release.configure({"learners": {"replicas": 1}})
-    release.install(chart=released_chart(namespace, commit))
+    release.install(chart=released_chart(namespace, PREVIOUS_RELEASE))
     release.wait_settled()
     release.wait_voters(3)
 
@@ -41,17 +37,16 @@ def test_upgrade_and_rollback(namespace, release, commit, flags):
 
 
 @pytest.mark.helm(3)
-def test_first_releases_pods_survive_a_bad_upgrade_by_helm_4(namespace, release):
+def test_previous_releases_pods_survive_a_bad_upgrade_by_helm_4(namespace, release):
     release.secure()
     release.configure({"networkPolicy": {"enabled": True}})
-    release.install(chart=released_chart(namespace, FIRST_RELEASE))
+    release.install(chart=released_chart(namespace, PREVIOUS_RELEASE))
     release.wait_settled()
     release.wait_voters(3)
-    device, settings = release.write(), namespace.require("configmaps", "rollcall")["data"]
+    device = release.write()
 
     namespace.helm_version = 4
     release.upgrade({"configCheck": False, "config": {"max_timeout": "soon"}})
-    assert namespace.require("configmaps", "rollcall")["data"] == settings
     wait_until(lambda: any(entry.code for entry in namespace.journal("exited", pod="rollcall-2")), "rollcall-2 fails")
     namespace.crash("rollcall-1")
     wait_until(lambda: len(namespace.journal("ready", pod="rollcall-1")) > 1, "rollcall-1 is back")

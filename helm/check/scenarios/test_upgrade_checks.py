@@ -3,8 +3,6 @@
 import pytest
 import yaml
 
-from harness import wait_until
-
 # Values that make the pods unschedulable, for scenarios that need only the release's objects.
 NO_NODES = {"nodeSelector": {"machine": "none"}, "configCheck": False}
 
@@ -98,36 +96,3 @@ def test_global_storage_class_applies_only_to_new_statefulsets(namespace, releas
 
     sets = [namespace.require("statefulsets", name) for name in ("rollcall", "rollcall-learner")]
     assert [one["spec"]["volumeClaimTemplates"][0]["spec"].get("storageClassName") for one in sets] == expected
-
-
-def test_configmap_is_frozen_while_old_pods_may_mount_it(namespace, release):
-    def is_frozen():
-        _, objects = dry_run(release, {"config": {"max_payload": 777777}})
-        return "777777" not in objects["ConfigMap", "rollcall"]["data"]["rollcall.toml"]
-
-    def wait_for_updated_pods(count):
-        def reported():
-            found = namespace.require("statefulsets", "rollcall")
-            counts = found["status"].get("replicas"), found["status"].get("updatedReplicas", 0)
-            return found["status"].get("observedGeneration") == found["metadata"]["generation"] and counts == (3, count)
-
-        wait_until(reported, f"{count} of 3 pods are up to date")
-
-    # With OnDelete, `currentRevision` is not updated even after all pods are replaced, so the chart
-    # cannot rely on it.
-    release.configure(NO_NODES | {"updateStrategy": "OnDelete"})
-    release.install()
-    wait_for_updated_pods(3)
-    assert not is_frozen()
-
-    namespace.kubectl(
-        "patch", "statefulset", "rollcall", '--patch={"spec":{"template":{"metadata":{"labels":{"a":"b"}}}}}'
-    )
-    wait_for_updated_pods(0)
-    assert is_frozen()
-    namespace.kubectl("delete", "pod", "rollcall-2", "rollcall-1")
-    wait_for_updated_pods(2)
-    assert is_frozen()
-    namespace.kubectl("delete", "pod", "rollcall-0")
-    wait_for_updated_pods(3)
-    assert not is_frozen()

@@ -122,8 +122,6 @@ name, for the Job that only validates the settings). */}}
 {{- $extra = append $extra .name }}
 {{- end }}
 {{- if not (or .pod (has "POD_ZONE" $extra)) }}
-{{- /* This is not named ROLLCALL_ZONE, because a chart upgrade may keep an older image, which
-refuses to start if that variable is set. */}}
 - name: POD_ZONE
   {{- with $values.zone }}
   value: {{ . | quote }}
@@ -146,7 +144,7 @@ refuses to start if that variable is set. */}}
 {{- end }}
 {{- if eq $values.persistence.whenScaled "Delete" }}
 {{- /* A pod that was removed by a scale-down may return with an empty volume while it is still a
-voter. Older images ignore this variable. */}}
+voter. */}}
 - name: POD_REPLACE_LOST_DISK
   value: "true"
 {{- end }}

@@ -25,7 +25,6 @@ spec:
           env:
             {{- include "rollcall.env" (dict "root" . "component" "node" "pod" (printf "%s-0" $name)) | nindent 12 }}
             {{- if $policies }}
-            # Older images ignore an unknown variable, but would reject an unknown flag.
             - {name: POLICIES_FILE, value: /etc/rollcall-policies/policies}
             {{- end }}
           {{- with .Values.extraEnvFrom }}
