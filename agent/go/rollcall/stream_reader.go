@@ -110,7 +110,7 @@ func (r *partReader) readAvailable() (complete bool, err *Error) {
 }
 
 // awaitOutput waits with one request every few minutes, until an idle tunnel has output or a failure.
-// It returns false if the device or the node is too old for that.
+// It returns false if the device does not support that.
 func (s *Stream) awaitOutput() bool {
 	s.watching.Store(true)
 	defer s.watching.Store(false)

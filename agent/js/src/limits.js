@@ -215,8 +215,6 @@ export const ATTEMPTS = 4;
  * seconds for a cached token to be replaced.
  */
 export const REAUTHENTICATIONS = 7;
-/** Above this total size, the fallback metadata headers for older nodes are omitted. */
-export const METADATA_HEADER_BYTES = 16 * 1024;
 /** Interval between probes of an unresponsive node. Other requests prefer other nodes. */
 export const REDIAL_INTERVAL = 1_000;
 /** Timeout for the first message of a stream, after which another node is tried. */

@@ -110,12 +110,11 @@ test('calls that share a signal use one listener and remove it afterwards', asyn
   assert.deepEqual([listeners, new Set(reasons), getEventListeners(abort.signal, 'abort')], [1, new Set(['CANCELLED']), []]);
 });
 
-test('sends metadata in both the exact and the legacy header format', () => {
+test('sends each metadata item once, in a form that preserves its name', () => {
   assert.deepEqual(metadataHeaders({}), [['rollcall-metadata', '']]);
   assert.deepEqual(Object.fromEntries(new Headers(metadataHeaders({ plain: '1', user_Id: 'a b+', key: '2', KEY: '3' }))), {
-    'rollcall-meta-plain': '1', 'rollcall-meta-user_id': 'a%20b%2B', 'rollcall-meta-key': '2', 'rollcall-metadata': 'user_Id=a%20b%2B,key=2,KEY=3',
+    'rollcall-meta-plain': '1', 'rollcall-metadata': 'user_Id=a%20b%2B,key=2,KEY=3',
   });
-  assert.deepEqual(metadataHeaders({ Long: 'é'.repeat(1_500) }).map(([name]) => name), ['rollcall-metadata']);
 });
 
 test('rollcall-metadata preserves any name and value', () => {

@@ -41,7 +41,7 @@ test('maps call options to the request and response headers to the reply', async
   assert.deepEqual(rest, {
     device_id: 'café', namespace: 'blue', idempotent: 'true', request_id: 'r', 'labels.site': 'hz 1', affinity_key: 'k', connect_wait: '200ms', min_index: '6',
   });
-  assert.deepEqual([headers.authorization, headers['content-type'], headers['rollcall-meta-x%281%29'], bytes.toString()], ['Bearer secret', 'application/json', '%C3%BC', '{"a":1}']);
+  assert.deepEqual([headers.authorization, headers['content-type'], headers['rollcall-metadata'], bytes.toString()], ['Bearer secret', 'application/json', 'x%281%29=%C3%BC', '{"a":1}']);
 });
 
 test('round-trips binary, empty, null and text payloads', async (t) => {

@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 
 /**
- * Serves each request with `answer` until the test ends. Like a node of version 0.1, it responds to
- * the handshake of a call stream with 404.
+ * Serves each request with `answer` until the test ends. Like a proxy without WebSocket support,
+ * it responds to the handshake of a call stream with 404.
  */
 export async function serve(t, answer) {
   const requests = [];

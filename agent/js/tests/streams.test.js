@@ -444,16 +444,13 @@ test('with compression: false, calls on a stream do not request gzip', async (t)
 });
 
 test('replies over HTTP are compressed unless compression is false', async (t) => {
-  const { url, requests } = await serve(t, (response, { bytes, query }) => {
-    const marker = query.device_id === 'cached' ? { 'rollcall-metadata': `${ENCODING_KEY}=gzip` } : { 'content-encoding': 'gzip' };
-    response.writeHead(200, { 'rollcall-request-id': 'r', 'content-type': 'text/plain', ...marker }).end(bytes);
+  const { url, requests } = await serve(t, (response, { bytes }) => {
+    response.writeHead(200, { 'rollcall-request-id': 'r', 'content-type': 'text/plain', 'content-encoding': 'gzip' }).end(bytes);
   });
   const client = new Client(url, { multiplex: false });
-  for (const device of ['fresh', 'cached']) {
-    const { value, metadata } = await client.call('g', 'a', gzipSync('text'), { device });
-    assert.deepEqual([value, metadata], ['text', {}]);
-    await assert.rejects(client.call('g', 'a', Buffer.from('not gzip'), { device }), { outcome: 'EXECUTED' });
-  }
+  const { value, metadata } = await client.call('g', 'a', gzipSync('text'));
+  assert.deepEqual([value, metadata], ['text', {}]);
+  await assert.rejects(client.call('g', 'a', Buffer.from('not gzip')), { outcome: 'EXECUTED' });
   await new Client(url, { multiplex: false, compression: false }).call('g', 'a', gzipSync(''));
   assert.match(requests[0].headers['accept-encoding'], /gzip/);
   assert.equal(requests.at(-1).headers['accept-encoding'], 'identity');

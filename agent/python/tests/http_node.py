@@ -64,7 +64,7 @@ def http_node(answer: Callable[[Request], Answer | None]) -> Iterator[HttpNode]:
             super().finish()
 
         def do_GET(self) -> None:
-            """Rejects a handshake, as a node of version 0.1 does."""
+            """Rejects a handshake, as a proxy without WebSocket support does."""
             node.handshakes += 1
             self.send_error(404)
 

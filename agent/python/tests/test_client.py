@@ -89,8 +89,7 @@ def test_call_maps_options_and_reply_headers(call, tmp_path) -> None:
     assert json.loads(request.body) == {"room": 7}
     assert request.headers["content-type"] == "application/json"
     assert request.headers["authorization"] == "Bearer secret"
-    metadata = {unquote(name): unquote(text) for name, text in request.headers.items() if "-meta-" in name}
-    assert metadata == {"rollcall-meta-über": "a%b\nc"}
+    assert request.headers["rollcall-metadata"] == "%C3%9Cber=a%25b%0Ac"
     assert (got.value, got.device_id, got.node, got.index) == ({"celsius": 21.5}, "bär", "n2", 12)
     assert (got.request_id, got.metadata) == ("r 1", {"temp": "7°"})
 

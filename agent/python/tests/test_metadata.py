@@ -18,17 +18,17 @@ EXACT = "rollcall-metadata"
     [
         ({}, [(EXACT, "")]),
         ({"user-id": "a b"}, [("rollcall-meta-user-id", "a%20b"), (EXACT, "")]),
-        ({"userId": "a+,="}, [(EXACT, "userId=a%2B%2C%3D"), ("rollcall-meta-userid", "a+,=")]),
-        ({"größe": ""}, [(EXACT, "gr%C3%B6%C3%9Fe="), ("rollcall-meta-gr%C3%B6%C3%9Fe", "")]),
-        ({"Id": "1", "id": "2"}, [("rollcall-meta-id", "2"), (EXACT, "Id=1,id=2")]),
+        ({"userId": "a+,="}, [(EXACT, "userId=a%2B%2C%3D")]),
+        ({"größe": ""}, [(EXACT, "gr%C3%B6%C3%9Fe=")]),
+        ({"Id": "1", "id": "2"}, [(EXACT, "Id=1,id=2")]),
         ({"Id": "1", "ID": "2"}, [(EXACT, "Id=1,ID=2")]),
     ],
 )
-def test_metadata_is_sent_in_exact_and_legacy_headers(metadata, headers) -> None:
+def test_each_item_is_sent_once_in_a_form_that_preserves_its_name(metadata, headers) -> None:
     assert metadata_headers(metadata) == headers
 
 
-def test_long_metadata_is_split_without_legacy_headers() -> None:
+def test_long_metadata_is_split() -> None:
     metadata = {f"item_{number}": "é" * 100 for number in range(30)}
     headers = metadata_headers(metadata)
     assert {name for name, _ in headers} == {EXACT}

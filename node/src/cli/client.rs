@@ -3,10 +3,7 @@
 use std::time::SystemTime;
 
 use clap::Args;
-use rollcall_proto::client::{
-    CallError, Client,
-    limits::{ATTEMPTS, HEADERS_BYTES},
-};
+use rollcall_proto::client::{CallError, Client, limits::ATTEMPTS};
 use rollcall_server::{
     causes::innermost,
     config::{Environment, table::ADDR_VARIABLE},
@@ -162,8 +159,7 @@ pub(super) async fn connect(address: &str, access: &Access) -> Result<Authorized
     let endpoint = Endpoint::from_shared(url)
         .map_err(|error| CliError::Usage(format!("--addr: `{address}` is not a URL: {error}")))?
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
-        .keep_alive_timeout(KEEPALIVE_TIMEOUT)
-        .http2_max_header_list_size(HEADERS_BYTES);
+        .keep_alive_timeout(KEEPALIVE_TIMEOUT);
     endpoint
         .connect_with_connector(connector)
         .await

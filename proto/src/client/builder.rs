@@ -109,8 +109,7 @@ impl ClientBuilder {
                 .keep_alive_timeout(limits::KEEPALIVE_TIMEOUT)
                 .initial_connection_window_size(limits::WINDOW_BYTES)
                 .initial_stream_window_size(limits::WINDOW_BYTES)
-                .max_frame_size(limits::HTTP2_FRAME_BYTES)
-                .http2_max_header_list_size(limits::HEADERS_BYTES);
+                .max_frame_size(limits::HTTP2_FRAME_BYTES);
             let channel = self.access.authorize(endpoint.connect_with_connector_lazy(connector.clone()));
             let client = InvokeServiceClient::new(channel.clone())
                 .max_decoding_message_size(self.message_bytes)

@@ -37,9 +37,6 @@ pub const WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 /// The maximum size of an incoming HTTP/2 frame. Each frame of a large reply costs the node a write.
 pub const HTTP2_FRAME_BYTES: u32 = 64 * 1024;
 
-/// The maximum size of response headers and trailers. Older nodes send long error messages in them.
-pub const HEADERS_BYTES: u32 = 64 * 1024;
-
 /// The default maximum number of attempts per call, including the first. gRFC A6 allows up to five.
 pub const ATTEMPTS: u32 = 4;
 /// The maximum number of transparent retries for a call whose connection closed before the node

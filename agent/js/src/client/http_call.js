@@ -5,13 +5,10 @@
 /** @import { Request } from './nodes.js' */
 import { readAll } from '../bytes.js';
 import { describe } from '../errors.js';
-import { CONTENT_ENCODING } from '../gzip.js';
 import { REPLY_BYTES } from '../limits.js';
 import { answerOf, wholeMillis } from './call.js';
 import { CallError, fromCallResponse } from './call_error.js';
 import { decodeHeader, metadataHeaders, readMetadata } from './metadata_headers.js';
-
-const GZIP_MAGIC = [0x1f, 0x8b];
 
 /**
  * @param {CallFields} call
@@ -68,10 +65,7 @@ async function readReply(response, url) {
     const message = `the reply was truncated${isDecompressed ? ' or cannot be decompressed' : ''}: ${describe(cause)}`;
     throw new CallError({ message, reason: 'REPLY_LOST', outcome: 'EXECUTED', deviceId, cause });
   });
-  // An older node that delivers a cached, compressed reply reports the encoding in the metadata.
-  // Keep that entry only if the payload still needs to be decompressed.
   const metadata = readMetadata(headers);
-  if (isDecompressed && !GZIP_MAGIC.every((byte, at) => payload[at] === byte)) delete metadata[CONTENT_ENCODING];
   return { payload, contentType: headers.get('content-type') ?? '', metadata, deviceId, node: header('node'), requestId: header('request-id'), index: header('index') };
 }
 

@@ -1,7 +1,5 @@
 // Metadata in HTTP headers. `rollcall-meta-NAME` loses the case of a name, and proxies drop it if
-// the name contains `_` or `.`. `rollcall-metadata: NAME=VALUE,…` preserves any name, but older
-// nodes ignore it. Requests therefore carry such names in both forms.
-import { METADATA_HEADER_BYTES } from '../limits.js';
+// the name contains `_` or `.`. `rollcall-metadata: NAME=VALUE,…` preserves any name.
 import { withLowerCaseAliases } from '../metadata.js';
 import { asciiLowerCase } from '../text.js';
 
@@ -15,9 +13,6 @@ const percent = (character) => `%${character.charCodeAt(0).toString(16).toUpperC
 /** Percent-encodes everything except unreserved characters. @param {string} text */
 const encodeStrictly = (text) => encodeURIComponent(text).replace(/[!'()*]/g, percent);
 
-/** @param {[string, string]} item @returns {[string, string]} */
-const ownHeader = ([name, value]) => [PREFIX + encodeURIComponent(name).replace(/[()]/g, percent), encodeURIComponent(value)];
-
 /**
  * Encodes metadata as request headers. Always includes `rollcall-metadata`, because its presence
  * makes the node preserve the exact names in the reply.
@@ -29,16 +24,13 @@ export function metadataHeaders(metadata) {
   /** @type {Map<string, number>} */
   const spellings = new Map();
   for (const [name] of items) spellings.set(asciiLowerCase(name), (spellings.get(asciiLowerCase(name)) ?? 0) + 1);
-  const collides = (/** @type {string} */ name) => spellings.get(asciiLowerCase(name)) !== 1;
   // On the node, a `rollcall-metadata` entry `userId` overrides the header `rollcall-meta-userid`.
-  // A plain name that differs from another only in case is therefore listed in `rollcall-metadata`
-  // too.
-  const exact = items.filter(([name]) => !PLAIN.test(name) || collides(name)).map((item) => item.map(encodeStrictly).join('='));
-  const required = items.filter(([name]) => PLAIN.test(name)).map(ownHeader);
-  required.push([EXACT, exact.join(',')]);
-  const all = [...required, ...items.filter(([name]) => !PLAIN.test(name) && !collides(name)).map(ownHeader)];
-  const bytes = all.reduce((sum, [name, value]) => sum + `${name}: ${value}\r\n`.length, 0);
-  return bytes <= METADATA_HEADER_BYTES ? all : required;
+  // Names that differ only in case are therefore all listed in `rollcall-metadata`.
+  const hasOwnHeader = (/** @type {string} */ name) => PLAIN.test(name) && spellings.get(name) === 1;
+  /** @type {[string, string][]} */
+  const own = items.filter(([name]) => hasOwnHeader(name)).map(([name, value]) => [PREFIX + name, encodeURIComponent(value)]);
+  const exact = items.filter(([name]) => !hasOwnHeader(name)).map((item) => item.map(encodeStrictly).join('='));
+  return [...own, [EXACT, exact.join(',')]];
 }
 
 /** The metadata of a response, in either form. @param {Headers} headers */

@@ -195,7 +195,7 @@ pub(super) enum Watched {
     StillIdle,
     /// There is output or a failure, which a read will report.
     Ended,
-    /// The device or the node is too old for the request.
+    /// The device does not support the request.
     Unsupported,
 }
 

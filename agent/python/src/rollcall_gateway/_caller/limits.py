@@ -46,8 +46,6 @@ HEADER_BYTES = 64 * 1024
 #: Maximum size of a response body or of one line of a stream. It fits the largest payload that a
 #: node allows, encoded in Base64.
 BODY_BYTES = 384 * 1024 * 1024
-#: If the metadata headers would exceed this size, the fallback headers for older nodes are omitted.
-METADATA_HEADER_BYTES = 16 * 1024
 #: A longer `rollcall-metadata` header is split. By default, nginx rejects a header line of 8 KiB.
 METADATA_LINE_BYTES = 4 * 1024
 #: The fraction of an attempt's timeout that a token function may use, so that a timeout is

@@ -1,8 +1,8 @@
 """Metadata in the HTTP headers of a call and its reply.
 
-There are two forms. `rollcall-meta-NAME: VALUE` is understood by every node, but it loses the case of the name, and
-nginx drops it unless the name has only letters, digits and hyphens. `rollcall-metadata: NAME=VALUE,…` carries any name
-exactly. A node that supports this form prefers it, and also uses it for the reply if the request had the header.
+There are two forms. `rollcall-meta-NAME: VALUE` loses the case of the name, and nginx drops it unless the name has only
+letters, digits and hyphens. `rollcall-metadata: NAME=VALUE,…` carries any name exactly. A node also uses that form for
+the reply if the request had the header.
 """
 
 from __future__ import annotations
@@ -19,29 +19,21 @@ from . import limits
 EXACT = "rollcall-metadata"
 _PREFIX = "rollcall-meta-"
 _SIMPLE = re.compile(r"[a-z0-9-]+")
-_TOKEN = string.ascii_letters + string.digits + "!#$&'*+-.^_`|~"
 _PRINTABLE = string.ascii_letters + string.digits + string.punctuation.replace("%", "")
 
 
 def metadata_headers(metadata: Mapping[str, str]) -> list[tuple[str, str]]:
     """Encodes `metadata` as request headers."""
     spellings = Counter(name.lower() for name in metadata)
-    headers, fallbacks, items = [], [], []
+    headers, items = [], []
     for name, value in metadata.items():
-        header = (_PREFIX + quote(name.lower(), _TOKEN), quote(value, _PRINTABLE))
-        is_unique = spellings[name.lower()] == 1
-        is_simple = _SIMPLE.fullmatch(name)
         # On the node, a `rollcall-metadata` item `userId` overrides `rollcall-meta-userid`. Names
         # that differ only in case are therefore all sent as items.
-        if not (is_simple and is_unique):
+        if _SIMPLE.fullmatch(name) and spellings[name] == 1:
+            headers.append((_PREFIX + name, quote(value, _PRINTABLE)))
+        else:
             items.append(f"{quote(name, '')}={quote(value, '')}")
-        if is_simple:
-            headers.append(header)
-        elif is_unique or name == name.lower():
-            fallbacks.append(header)
-    headers += ((EXACT, line) for line in _lines(items))
-    size = sum(len(f"{name}: {value}\r\n") for name, value in (*headers, *fallbacks))
-    return headers + fallbacks if size <= limits.METADATA_HEADER_BYTES else headers
+    return headers + [(EXACT, line) for line in _lines(items)]
 
 
 def read_metadata(headers: Mapping[str, str]) -> Metadata:
