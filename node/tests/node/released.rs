@@ -29,7 +29,7 @@ fn releases() -> Vec<String> {
     let names = entries.map(|entry| entry.expect("failed to list the archives").file_name());
     let releases: Vec<_> =
         names.filter_map(|name| Some(name.to_str()?.strip_suffix(".tar.gz")?.to_owned())).collect();
-    assert!(releases.len() >= 2, "archives are missing: {releases:?}");
+    assert!(releases.len() >= 4, "archives are missing: {releases:?}");
     releases
 }
 
