@@ -4,10 +4,7 @@
 use std::{
     future::Future,
     pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
     task::{Context, Poll},
     time::{Duration, Instant},
 };
@@ -20,20 +17,15 @@ use rollcall_transport::ConnectionBudget;
 pub(super) struct HeaderTimer {
     timeout: Duration,
     budget: ConnectionBudget,
-    /// Set when hyper first calls `sleep_until`, which it does only for HTTP/1.1. Any later call is
-    /// for a subsequent request on the connection.
-    is_http1: Arc<AtomicBool>,
+    /// Set when hyper first calls `sleep_until`, which it does before it detects the HTTP version.
+    /// Any later call is for a subsequent HTTP/1.1 request.
+    has_started: AtomicBool,
 }
 
 impl HeaderTimer {
     /// Creates a timer that allows `timeout` for headers, counted from their first byte.
     pub(super) fn new(timeout: Duration, budget: ConnectionBudget) -> Self {
-        Self { timeout, budget, is_http1: Arc::default() }
-    }
-
-    /// Returns a flag that is set once the connection is known to use HTTP/1.1.
-    pub(super) fn is_http1(&self) -> Arc<AtomicBool> {
-        Arc::clone(&self.is_http1)
+        Self { timeout, budget, has_started: AtomicBool::new(false) }
     }
 }
 
@@ -47,7 +39,7 @@ impl Timer for HeaderTimer {
         // Calling `has_received` clears its flag, so that the previous request's bytes do not start
         // the header timeout.
         self.budget.has_received();
-        let is_idle = self.is_http1.swap(true, Relaxed);
+        let is_idle = self.has_started.swap(true, Relaxed);
         let sleep = match is_idle {
             true => tokio::time::sleep_until(deadline.into()),
             false => tokio::time::sleep(self.timeout),

@@ -5,7 +5,10 @@
 use std::{
     convert::Infallible,
     pin::pin,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -212,7 +215,7 @@ where
     ) -> impl Future<Output = ()> + Send + use<S, B, F> {
         let (peer, ending) = (connection.peer().clone(), self.ending_of(&connection));
         let timer = HeaderTimer::new(self.options.limits.request_timeout, peer.budget.clone());
-        let is_http1 = timer.is_http1();
+        let is_http1 = Arc::new(AtomicBool::new(false));
         let (budget, executor) = (peer.budget.clone(), StreamExecutor::default());
         let service = PeerService {
             service: Arc::clone(&self.service),
@@ -220,6 +223,7 @@ where
             ending: ending.clone(),
             executor: executor.clone(),
             inline: self.options.inline,
+            is_http1: Arc::clone(&is_http1),
         };
         let io = BatchedWrites::new(connection, Arc::clone(&is_http1));
         let builder = builder(&self.options, executor.clone(), timer);
@@ -287,6 +291,8 @@ struct PeerService<S> {
     ending: CloseSignal,
     executor: StreamExecutor,
     inline: &'static [&'static str],
+    /// Set once the connection has delivered an HTTP/1.1 request.
+    is_http1: Arc<AtomicBool>,
 }
 
 impl<S, B> hyper::service::Service<Request<HyperBody>> for PeerService<S>
@@ -300,6 +306,7 @@ where
     fn call(&self, mut request: Request<HyperBody>) -> Self::Future {
         request.extensions_mut().insert(self.peer.clone());
         let is_http1 = request.version() < Version::HTTP_2;
+        self.is_http1.store(is_http1, Relaxed);
         self.executor.set_next_inline(self.inline.contains(&request.uri().path()));
         let request = request.map(if is_http1 { TrackedBody::http1 } else { TrackedBody::http2 });
         let unread = request.body().unread();
@@ -307,3 +314,6 @@ where
         LastResponse::new(response, is_http1.then(|| self.ending.clone()), unread)
     }
 }
+
+#[cfg(test)]
+mod tests;
