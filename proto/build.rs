@@ -28,10 +28,6 @@ const PROTOS: &[&str] = &[
     "rollcall/storage/v1/backup.proto",
 ];
 
-/// The package whose services use `DeviceCodec`. Its messages are generated in `rollcall-session`,
-/// which does not depend on gRPC.
-const DEVICES: &str = "rollcall.device.v1";
-
 /// The large variants of frames, which are boxed.
 const BOXED: &[&str] = &[
     ".rollcall.v1.InvokeStreamRequest.kind.call",
@@ -51,12 +47,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     fs::write(out.join("rollcall.descriptors.bin"), descriptors.encode_to_vec())?;
     fs::write(out.join("field_numbers.rs"), field_numbers::generate(&descriptors)?)?;
 
-    let mut devices = descriptors.clone();
-    devices.file.retain(|file| file.package() == DEVICES || file.package().starts_with("google."));
     builder().compile_fds(descriptors)?;
-    // tonic uses one codec for all services that it compiles together, so compile the device
-    // package again with its own codec, overwriting the first output.
-    builder().codec_path("crate::device_codec::DeviceCodec").compile_fds(devices)?;
     Ok(())
 }
 
@@ -71,5 +62,6 @@ fn builder() -> tonic_prost_build::Builder {
         ".rollcall.v1.SteerRule",
     ];
     let builder = sorted.iter().fold(boxed.bytes("."), |builder, message| builder.btree_map(message));
+    // These messages are generated in `rollcall-session`, which does not depend on gRPC.
     builder.extern_path(".rollcall.device.v1", "::rollcall_session::messages")
 }

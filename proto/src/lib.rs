@@ -15,7 +15,6 @@
 #[cfg(feature = "client")]
 pub mod client;
 pub mod control;
-pub mod device_codec;
 pub mod duration;
 pub mod encoded_messages;
 pub mod fields;

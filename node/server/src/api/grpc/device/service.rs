@@ -9,10 +9,7 @@ use std::{
 
 use futures::future::Either;
 use http::{HeaderMap, Request, Response, header::CONTENT_TYPE};
-use rollcall_proto::{
-    device::{EnrolRequest, EnrolResponse, device_service_server::SERVICE_NAME},
-    device_codec::DeviceCodec,
-};
+use rollcall_proto::device::{EnrolRequest, EnrolResponse, device_service_server::SERVICE_NAME};
 use rollcall_registry::Registry;
 use rollcall_transport::Peer;
 use tonic::{
@@ -21,6 +18,7 @@ use tonic::{
     metadata::GRPC_CONTENT_TYPE,
     server::{Grpc, NamedService, UnaryService},
 };
+use tonic_prost::ProstCodec;
 use tower::Service;
 
 use super::stream::{FramesFromDevice, FramesToDevice};
@@ -89,7 +87,7 @@ impl Service<Request<Body>> for DeviceApi {
                 let enrolment = Enrolment(self.cluster.clone());
                 Either::Right(Box::pin(async move {
                     // An enrolling device has no credentials yet, so limit it to a small message.
-                    let server = Grpc::new(DeviceCodec::default());
+                    let server = Grpc::new(ProstCodec::default());
                     let mut server = server.max_decoding_message_size(UNAUTHENTICATED_MESSAGE_BYTES);
                     Ok(server.unary(enrolment, request).await)
                 }))
