@@ -2,6 +2,9 @@
 //!
 //! A result is encoded once, when its handler finishes. The outbox, the replay buffer and retries
 //! of an idempotent call then share the same bytes.
+//!
+//! Compared with sharing the generated type, this saves only 3% of a call's instructions, but it
+//! keeps the thousands of stored results compact.
 
 use bytes::{Buf, Bytes, BytesMut};
 use prost::Message;

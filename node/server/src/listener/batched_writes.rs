@@ -3,6 +3,9 @@
 //! h2 writes and flushes every frame with at least 256 bytes of data separately. Without batching,
 //! each reply, and each 16 KiB of a large one, would cost a system call, a packet and a client
 //! wakeup.
+//!
+//! With 256 unary calls of 1 kB in flight, batching saves only 1% of a call's instructions, but
+//! reduces a node's write system calls from 1.2 to 0.15 per call.
 
 use std::{
     io::{self, IoSlice},

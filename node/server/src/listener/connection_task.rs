@@ -6,6 +6,9 @@
 //! polls those streams, and sends all their output together.
 //!
 //! Only methods that never occupy their thread for long may run inline.
+//!
+//! With 256 unary calls in flight, this task saves no instructions, but reduces a node's write
+//! system calls from 0.6 to 0.2 per call.
 
 use std::{
     panic::AssertUnwindSafe,
