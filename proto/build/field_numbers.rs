@@ -10,6 +10,7 @@ const PACKAGES: [(&str, &str); 3] =
     [("rollcall.v1", "api"), ("rollcall.device.v1", "device"), ("rollcall.peer.v1", "peer")];
 
 /// Returns Rust source with a module per package and message: `api::invoke_request::PAYLOAD`.
+/// `UNKNOWN_FIELDS` is the range of numbers that a newer version of the message may use.
 pub(crate) fn generate(descriptors: &FileDescriptorSet) -> Result<String, fmt::Error> {
     let mut source = String::new();
     for (package, module) in PACKAGES {
@@ -21,6 +22,12 @@ pub(crate) fn generate(descriptors: &FileDescriptorSet) -> Result<String, fmt::E
                 let name = field.name().to_shouty_snake_case();
                 writeln!(source, "        pub const {name}: u32 = {};", field.number())?;
             }
+            let last = message.field.iter().map(|field| field.number()).max().unwrap_or_default();
+            writeln!(
+                source,
+                "        pub const UNKNOWN_FIELDS: std::ops::Range<u32> = {}..1 << 29;",
+                last + 1
+            )?;
             writeln!(source, "    }}")?;
         }
         writeln!(source, "}}")?;

@@ -3,8 +3,8 @@
 //! A result is encoded once, when its handler finishes. The outbox, the replay buffer and retries
 //! of an idempotent call then share the same bytes.
 //!
-//! Compared with sharing the generated type, this saves only 3% of a call's instructions, but it
-//! keeps the thousands of stored results compact.
+//! Compared with the generated types, this encoder and the decoder in `incoming_call` together save
+//! 6% of a call's instructions with 256 calls in flight on an `InvokeStream`.
 
 use bytes::{Buf, Bytes, BytesMut};
 use prost::Message;

@@ -30,7 +30,7 @@ pub(crate) enum Input {
     Lost(ConnectionId, Fault),
     /// A call arrived on a slot.
     Call(ConnectionId, u32, Box<IncomingCall>),
-    /// A frame arrived on a slot.
+    /// A frame arrived on a slot. Calls take this path only if the fast-path decoder rejected them.
     Frame(ConnectionId, u32, Box<Frame>),
     /// A handler finished or was aborted.
     Finished(CallId, HandlerOutcome),

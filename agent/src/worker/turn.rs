@@ -172,14 +172,13 @@ impl Worker {
 
     fn frame(&mut self, connection: ConnectionId, message: Bytes) {
         self.frames_left = self.frames_left.saturating_sub(1);
+        if let Ok((slot, call)) = IncomingCall::read(&message) {
+            return self.input(Input::Call(connection, slot, call));
+        }
+        // Use fresh jitter for each frame, so that devices refused together do not retry together.
+        self.at.random = rand::random();
         match AttachResponse::decode(message) {
-            Ok(AttachResponse { slot, frame: Some(Frame::Call(call)) }) => {
-                self.input(Input::Call(connection, slot, Box::new(IncomingCall::from(*call))));
-            }
             Ok(AttachResponse { slot, frame: Some(frame) }) => {
-                // Use fresh jitter for each frame, so that devices refused together do not retry
-                // together.
-                self.at.random = rand::random();
                 if let Frame::Attached(it) = &frame {
                     self.access.attached(&it.cluster_id, it.epoch, &it.resume_token);
                 }

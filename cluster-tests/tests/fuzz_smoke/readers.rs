@@ -164,7 +164,7 @@ pub(crate) fn sekiro_page(bytes: &[u8]) -> bool {
     sekiro_fuzz::page(bytes)
 }
 
-/// Decodes the body of an `InvokeStream` as a node does.
+/// Decodes the body of an `InvokeStream` with the node's hand-written decoders.
 pub(crate) fn invoke_stream(bytes: &[u8]) -> bool {
     grpc::fuzz::stream(bytes)
 }

@@ -1,13 +1,16 @@
 //! Frames sent to agents, and their encoding.
+//!
+//! Calls make up about half of all frames, so they are encoded directly from the router's types,
+//! without building a generated message.
 
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use prost::Message;
 use rollcall_proto::{
-    device::{self, AttachResponse, attach_response::Frame},
+    device::AttachResponse,
     field_numbers::device::{attach_response as field, call, chunk},
-    fields::{put_length, put_message, put_number},
+    fields::{put_bytes, put_duration, put_entry, put_length, put_message, put_number},
 };
 use rollcall_registry::model::ids::Epoch;
 
@@ -74,45 +77,36 @@ impl OutgoingFrame {
 
     /// Converts the frame to the generated message type.
     pub fn into_message(self) -> AttachResponse {
-        let (slot, frame) = match self {
-            Self::Other(frame) => return *frame,
-            Self::Call(call) => (call.slot, Frame::Call(Box::new(call.into_message()))),
-            Self::Chunk(OutgoingChunk { slot, tag, data, last }) => {
-                (slot, Frame::Chunk(device::Chunk { tag: tag.0, data, last }))
+        match self {
+            Self::Other(frame) => *frame,
+            Self::Call(_) | Self::Chunk(_) => {
+                let mut head = Vec::new();
+                let payload = self.write(&mut head);
+                // Cannot fail, because `write` produced these bytes.
+                AttachResponse::decode(head.as_slice().chain(payload)).unwrap_or_default()
             }
-        };
-        AttachResponse { slot, frame: Some(frame) }
+        }
     }
 }
 
 impl OutgoingCall {
-    fn into_message(self) -> device::Call {
-        let delivery = *self.delivery;
-        let (content_type, metadata) = delivery.headers.into_parts();
-        device::Call {
-            tag: self.tag.0,
-            token: delivery.token.to_bytes(),
-            epoch: self.epoch.0,
-            action: delivery.action.into(),
-            request_id: delivery.request_id.into(),
-            remaining: self.remaining.try_into().ok(),
-            payload: self.payload,
-            payload_bytes: self.payload_bytes,
-            content_type,
-            metadata,
-            idempotent: delivery.idempotent,
-            group: delivery.group.into(),
-            report_start: delivery.report_start,
-            accept_gzip: delivery.accept_gzip,
-        }
-    }
-
     fn write(self, into: &mut Vec<u8>) -> Bytes {
-        put_number(field::SLOT, self.slot.into(), into);
-        let mut message = self.into_message();
-        let payload = std::mem::take(&mut message.payload);
+        let Self { slot, tag, epoch, remaining, delivery, payload, payload_bytes } = self;
+        put_number(field::SLOT, slot.into(), into);
         put_message(field::CALL, payload.len(), into, |into| {
-            message.encode_raw(into);
+            put_number(call::TAG, tag.0, into);
+            put_bytes(call::TOKEN, &delivery.token.to_array(), into);
+            put_number(call::EPOCH, epoch.0, into);
+            put_bytes(call::ACTION, delivery.action.as_bytes(), into);
+            put_bytes(call::REQUEST_ID, delivery.request_id.as_bytes(), into);
+            put_duration(call::REMAINING, remaining, into);
+            put_number(call::PAYLOAD_BYTES, payload_bytes, into);
+            put_bytes(call::CONTENT_TYPE, delivery.headers.content_type().as_bytes(), into);
+            delivery.headers.metadata().for_each(|entry| put_entry(call::METADATA, entry, into));
+            put_number(call::IDEMPOTENT, delivery.idempotent.into(), into);
+            put_bytes(call::GROUP, delivery.group.as_bytes(), into);
+            put_number(call::REPORT_START, delivery.report_start.into(), into);
+            put_number(call::ACCEPT_GZIP, delivery.accept_gzip.into(), into);
             put_length(call::PAYLOAD, payload.len(), into);
         });
         payload
@@ -136,6 +130,7 @@ mod tests {
     use std::collections::HashMap;
 
     use proptest::prelude::*;
+    use rollcall_proto::device::{self, attach_response::Frame};
     use rollcall_registry::model::ids::{Incarnation, NodeId};
 
     use super::*;

@@ -1,5 +1,6 @@
 //! `InvokeService` and `StreamService`: unary calls, streams of calls, broadcasts and streamed replies.
 
+mod call_message;
 mod caller_frames;
 pub mod fuzz;
 mod reply_message;

@@ -83,14 +83,14 @@ impl ResultQueue {
         self.part.clear();
         let (field, payload) = match result {
             Ok(answer) => {
-                let payload = reply_message::write(answer, &mut self.part);
-                let bytes = self.part.len() + payload.len();
+                reply_message::write(&answer, &mut self.part);
+                let bytes = self.part.len() + answer.reply.payload.len();
                 if bytes + FRAMING_BYTES > self.message_bytes {
                     // Fail only this call. An oversized message would end the stream and all its
                     // calls.
                     return self.push(tag, Err(too_large(bytes, self.message_bytes)));
                 }
-                (field::RESPONSE, payload)
+                (field::RESPONSE, answer.reply.payload)
             }
             Err(failure) => {
                 // Encoding into a `Vec` cannot fail.

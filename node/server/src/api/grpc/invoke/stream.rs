@@ -12,7 +12,6 @@ use std::{
 
 use bytes::Bytes;
 use futures::StreamExt;
-use rollcall_proto::api::{InvokeStreamRequest, invoke_stream_request::Kind};
 use rollcall_router::{Failure, Outcome, Reason};
 use rollcall_session::Payload;
 use tokio::{sync::mpsc, time::Instant};
@@ -20,9 +19,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 use super::{
-    caller_frames,
+    call_message,
+    caller_frames::{self, CallerFrame, FrameKind},
     result_queue::ResultQueue,
-    service::{Sender, call_request, method},
+    service::{Sender, method},
 };
 use crate::{
     access::{RuleChanges, StreamCaller},
@@ -183,26 +183,26 @@ impl InvokeStream {
         // All frames share one arrival time, so a call's latency includes the few microseconds
         // spent on earlier frames.
         let arrival = Arrival { at: Instant::now(), ..self.sender.arrival };
-        let frames = caller_frames::frames(message)?;
-        let count = frames.len();
-        frames.into_iter().for_each(|frame| self.handle(frame, arrival));
-        Ok(count)
+        caller_frames::each(message, |frame, buffer| self.handle(frame, buffer, arrival))
     }
 
-    fn handle(&mut self, frame: InvokeStreamRequest, arrival: Arrival) {
+    fn handle(&mut self, frame: CallerFrame<'_>, buffer: &Bytes, arrival: Arrival) -> Result<(), Status> {
         let tag = frame.tag;
         let started = match frame.kind {
-            Some(Kind::Call(call)) => self.start(tag, call_request(*call), arrival),
-            Some(Kind::Cancel(_)) => {
+            Some(FrameKind::Call(call)) => self.start(tag, call_message::read(call, buffer)?, arrival),
+            Some(FrameKind::Cancel) => {
                 self.calls.cancel(tag);
                 Ok(())
             }
-            Some(Kind::Packet(_)) => Err(InvalidField::new("kind", "packets must not be nested").into()),
+            Some(FrameKind::Packet(..)) => {
+                Err(InvalidField::new("kind", "packets must not be nested").into())
+            }
             None => Err(InvalidField::new("kind", "is required: call or cancel").into()),
         };
         if let Err(error) = started {
             self.answers.push(tag, Err(error.into()));
         }
+        Ok(())
     }
 
     fn start(

@@ -27,12 +27,7 @@ use tokio::time::timeout_at;
 use tonic::{Code, Status};
 use tower::{BoxError, Layer, Service};
 
-use super::{
-    caller_frames,
-    reply_message::framed_reply,
-    request_message,
-    service::{call_request, method},
-};
+use super::{call_message, reply_message::framed_reply, request_message, service::method};
 use crate::{
     access::{AccessDenied, Admission, Admitted, Decision},
     api::{
@@ -43,6 +38,7 @@ use crate::{
         },
     },
     calls::{Arrival, CallContext, CallRequest, CallService, Headers, memory::unread_response},
+    field_limit,
     telemetry::{Meter, MethodMetrics, traces},
 };
 
@@ -218,9 +214,11 @@ impl UnaryCalls {
         head: &CallHead,
         context: CallContext<'_>,
     ) -> Result<CallRequest, Status> {
-        let request = caller_frames::call(&message).map_err(|status| Refusal::of_transport(&status))?;
-        let mut request =
-            call_request(request).map_err(|call| self.calls.refuse(context, &call.names, call.invalid))?;
+        field_limit::check("rollcall.v1.InvokeRequest", &message)
+            .map_err(|error| Refusal::not_executed(Reason::InvalidArgument, error.to_string()))?;
+        let request =
+            call_message::read(&message, &message).map_err(|status| Refusal::of_transport(&status))?;
+        let mut request = request.map_err(|call| self.calls.refuse(context, &call.names, call.invalid))?;
         traces::adopt(|key| head.trace.get(key), &mut request.headers);
         Ok(request)
     }
