@@ -6,25 +6,19 @@ use std::{
     path::Path,
 };
 
+use encoding_rs::Encoding;
+
 use crate::limits;
 
 /// Strips a UTF-8 byte-order mark, and converts UTF-16 with a byte-order mark (as PowerShell writes
 /// it) to UTF-8. Anything else is returned unchanged.
 #[must_use]
 pub fn as_utf8(contents: Vec<u8>) -> Vec<u8> {
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = rest.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-        // Tolerate a trailing one-byte newline, which shells append regardless of the encoding.
-        let is_complete = matches!(rest.chunks_exact(2).remainder(), [] | [b'\n']);
-        String::from_utf16(&units).ok().filter(|_| is_complete).map(String::into_bytes)
-    };
-    let converted = match contents.as_slice() {
-        [0xef, 0xbb, 0xbf, rest @ ..] => Some(rest.to_vec()),
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => None,
-    };
-    converted.unwrap_or(contents)
+    let Some((encoding, mark)) = Encoding::for_bom(&contents) else { return contents };
+    let decode = |bytes| encoding.decode_without_bom_handling_and_without_replacement(bytes);
+    // Tolerate a trailing one-byte newline, which shells append regardless of the encoding.
+    let text = decode(&contents[mark..]).or_else(|| decode(contents[mark..].strip_suffix(b"\n")?));
+    text.map(|text| text.into_owned().into_bytes()).unwrap_or(contents)
 }
 
 /// Reads a file of at most `max_bytes` and converts it with [`as_utf8`].
