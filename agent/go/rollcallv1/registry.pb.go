@@ -3608,7 +3608,7 @@ type PlanDeviceImportRequest struct {
 	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// The contents of the file: at most 3 MB and 25,000 rows.
 	File []byte `protobuf:"bytes,2,opt,name=file,proto3" json:"file,omitempty"`
-	// The encoding of a file without a byte-order mark, such as `gbk`. Detected by default.
+	// The encoding of a file without a byte-order mark, such as `gbk`. Defaults to UTF-8.
 	Encoding string `protobuf:"bytes,3,opt,name=encoding,proto3" json:"encoding,omitempty"`
 	// The columns or JSON fields to skip.
 	IgnoredColumns []string `protobuf:"bytes,4,rep,name=ignored_columns,json=ignoredColumns,proto3" json:"ignored_columns,omitempty"`

@@ -44,7 +44,7 @@ export function importDevices(onChange) {
         'Columns: device_id, and optionally groups, enabled and label:KEY.',
       )}
       ${field('Columns to ignore', { name: 'ignored', placeholder: 'optional, separated by commas' })}
-      ${field('Encoding', { name: 'encoding', placeholder: 'detected', suggestions: ['windows-1250', 'windows-1251', 'gbk'] })}`,
+      ${field('Encoding', { name: 'encoding', placeholder: 'UTF-8', suggestions: ['windows-1250', 'windows-1251', 'windows-1252', 'gbk'] })}`,
     action: 'Preview',
     submit: async ({ file, ignored, encoding }, signal) => preview({
       namespace: namespace(),

@@ -40,7 +40,7 @@ impl DeviceFile {
         let mut notes = Vec::new();
         let given =
             Some(request.encoding.as_str()).filter(|name| !name.is_empty()).map(encoding).transpose()?;
-        let text = text::decode(&request.file, given, &mut notes)?;
+        let text = text::decode(&request.file, given)?;
         let ignored = &request.ignored_columns;
         let limit = max_rows.saturating_add(1);
         let (rows, reformatted) = if text.trim_start().starts_with(['{', '[']) {

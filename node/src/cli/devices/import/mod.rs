@@ -47,8 +47,7 @@ pub struct Import {
     /// Skip this column or JSON field (repeatable)
     #[arg(long = "ignore-column", value_name = "NAME")]
     ignored: Vec<String>,
-    /// Encoding of a file without a byte-order mark, such as windows-1251 or gbk [default: UTF-8, or
-    /// windows-1252 for Western European text]
+    /// Encoding of a file without a byte-order mark, such as windows-1252 or gbk [default: UTF-8]
     #[arg(long, value_name = "NAME", value_parser = |name: &str| device_files::encoding(name).map(|_| name.to_owned()))]
     encoding: Option<String>,
     /// Treat cells that a spreadsheet has reformatted, such as 1.10 to 1.1, as unedited instead of
