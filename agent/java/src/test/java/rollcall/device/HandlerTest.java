@@ -172,7 +172,6 @@ public class HandlerTest extends DeviceFixture {
         MockNode.Peer peer = attach();
         peer.call(1, "quit");
         assertEquals("bye", peer.expect(MockNode.EVENT).text(1));
-        peer.expect(MockNode.STOPPING);
         assertEquals("done", peer.expect(MockNode.RESULT).text(4));
         peer.expect(MockNode.DETACH);
         assertArrayEquals(new byte[] {3, (byte) 0xe8}, peer.readFrame(WebSocket.CLOSE));

@@ -231,11 +231,17 @@ final class MockNode implements Closeable {
             send(16, out -> out.number(1, 0));
         }
 
-        /** Returns the next frame, after responding to any unexpected {@code AckRequest}. */
+        /**
+         * Returns the next frame, after responding to any unexpected {@code AckRequest}. Skips {@code Stopping},
+         * which another thread sends, so that it can precede or follow a handler's frames.
+         */
         Fields expect(int field) throws IOException {
             Fields frame = new Fields(readFrame(WebSocket.BINARY));
             if (field != ACK_REQUEST && frame.find(ACK_REQUEST) != null) {
                 send(16, out -> out.number(1, 0));
+                return expect(field);
+            }
+            if (frame.find(STOPPING) != null) {
                 return expect(field);
             }
             assertNotNull("expected frame " + field + ", got " + Arrays.toString(frame.encoded), frame.find(field));
