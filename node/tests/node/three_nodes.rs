@@ -23,11 +23,12 @@ struct Device {
     hanging: Arc<Semaphore>,
 }
 
-/// Attaches a device to `holder`, and waits until every node can call it.
+/// Attaches a device that prefers `holder`, and waits until every node can call it.
 async fn attach(cluster: &Cluster, holder: usize, id: &str) -> Device {
     let hanging = Arc::new(Semaphore::new(0));
     let started = Arc::clone(&hanging);
-    let agent = Agent::builder([cluster.device_url(holder)])
+    let agent = Agent::builder(NODES.map(|node| cluster.device_url((holder + node) % NODES.len())))
+        .in_order()
         .device(id)
         .group("shop")
         .capacity(4)
