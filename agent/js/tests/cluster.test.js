@@ -270,7 +270,7 @@ test('calls and commands preserve metadata names', { skip }, async (t) => {
   const client = new Client(apis[0]);
   const metadata = { plain: '', userId: '1', userid: '2', user_id: 'a=b, c+d', 'Größe': '😀' };
   assert.deepEqual((await client.call('js-names', 'names', undefined, { metadata, connectWait })).value, metadata);
-  const { key } = await client.commands.send('js-names', 'names', undefined, { metadata, deviceId: 'js-names' });
+  const { key } = await client.commands.send('js-names', 'names', undefined, { metadata, device: 'js-names' });
   for await (const { answer, endTime } of client.commands.watch({ key })) {
     if (endTime) return assert.deepEqual(answer.value, metadata);
   }
