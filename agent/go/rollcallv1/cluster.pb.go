@@ -225,8 +225,7 @@ type Node struct {
 	// The highest feature level that the node supports, as registered at its start. 0 if it
 	// registered none.
 	FeatureLevel uint32 `protobuf:"varint,12,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
-	// True if the node remains a learner until an operator promotes it. Older nodes do not set this
-	// field.
+	// True if the node remains a learner until an operator promotes it.
 	VoteWithheld *bool `protobuf:"varint,13,opt,name=vote_withheld,json=voteWithheld,proto3,oneof" json:"vote_withheld,omitempty"`
 	// The node's `zone` setting. Empty if it has none.
 	Zone          string `protobuf:"bytes,14,opt,name=zone,proto3" json:"zone,omitempty"`

@@ -358,9 +358,6 @@ type SendCommandRequest struct {
 	// Selects approximately this percentage of the devices (above 0, up to 100) by a hash of `key`
 	// and the device id. A larger percentage includes the devices of a smaller one, so the next wave
 	// of a rollout is the same request with a larger number.
-	//
-	// Older nodes ignore this field and send to all devices. Check
-	// `CountCommandsResponse.percent_supported` first.
 	Percent       *float64 `protobuf:"fixed64,13,opt,name=percent,proto3,oneof" json:"percent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -2514,8 +2514,7 @@ type SessionStatus struct {
 	// The interval between heartbeats on the connection. Nodes of version 0.1 do not set it.
 	// For an MQTT client, it is the keep-alive interval, and is unset if the client has none.
 	HeartbeatInterval *durationpb.Duration `protobuf:"bytes,10,opt,name=heartbeat_interval,json=heartbeatInterval,proto3" json:"heartbeat_interval,omitempty"`
-	// The device's protocol: `grpc`, `websocket`, `sekiro`, `mqtt3` or `mqtt5`. Older nodes do not
-	// set it.
+	// The device's protocol: `grpc`, `websocket`, `sekiro`, `mqtt3` or `mqtt5`.
 	Transport string `protobuf:"bytes,11,opt,name=transport,proto3" json:"transport,omitempty"`
 	// An action whose recent calls have all timed out or failed on the device, if there is one.
 	FailingAction string `protobuf:"bytes,12,opt,name=failing_action,json=failingAction,proto3" json:"failing_action,omitempty"`

@@ -6,7 +6,7 @@ use crate::Series;
 const NAME: &str = "no_session_repaired";
 const REPAIRS: &str = "rollcall_device_session_repairs_total";
 
-/// Checks that the node's audit has had nothing to repair. Released nodes have no audit, and pass.
+/// Checks that the node's audit has had nothing to repair.
 pub fn no_session_repaired(node: &str, metrics: &str) -> Option<Violation> {
     let repairs = Series::sum(metrics, REPAIRS);
     (repairs > 0.0).then(|| Violation::of(NAME, format!("{node} has {REPAIRS} = {repairs}")))

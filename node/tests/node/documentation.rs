@@ -76,8 +76,8 @@ fn settings_table_matches_the_code() {
     );
 }
 
-/// Checks that the Helm chart's `config` value accepts every node setting, under its current and
-/// legacy names, except for the settings that the chart sets itself.
+/// Checks that the Helm chart's `config` value accepts every node setting, except for those that the
+/// chart sets itself.
 #[test]
 fn chart_schema_matches_node_settings() {
     let template = include_str!("../../../helm/rollcall/templates/_config.tpl");

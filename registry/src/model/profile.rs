@@ -22,10 +22,6 @@ pub fn canonical_labels<S: Into<CompactString>>(
 }
 
 /// The wildcard action, offered by a device that accepts any action.
-///
-/// It needs no feature level, because actions are replicated as strings that no command interprets.
-/// Older nodes compare them literally, and until upgraded they reject calls to such devices with
-/// `ACTION_UNKNOWN` without executing them.
 pub const ANY_ACTION: &str = "*";
 
 /// The groups, labels, actions and capacity that a device announces when it attaches. The lists are

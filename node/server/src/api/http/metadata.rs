@@ -66,7 +66,7 @@ impl Display for List<'_> {
 }
 
 /// Reads the metadata of a request. A list entry replaces the `rollcall-meta-` header of the same
-/// name, compared case-insensitively. Clients send both forms, because older nodes ignore the list.
+/// name, compared case-insensitively. The clients of 0.3.0 send both forms.
 ///
 /// # Errors
 ///
