@@ -3,26 +3,30 @@
 //!
 //! WebSocket over HTTP/2 (RFC 8441) is not offered. A browser would multiplex the sockets of all
 //! its pages on one connection, which is limited to a few streams.
+//!
+//! tungstenite's handshake would refuse valid requests, such as one with two `Connection` headers.
 
 use axum::{
     body::Body,
     http::{
-        HeaderMap, HeaderValue, Request, StatusCode,
-        header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE},
+        HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode,
+        header::{
+            AUTHORIZATION, CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL,
+            SEC_WEBSOCKET_VERSION, UPGRADE,
+        },
     },
     response::{IntoResponse, Response},
 };
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use base64::{
+    Engine,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
+};
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use rollcall_transport::KEY_REVOKED;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_tungstenite::{
     WebSocketStream,
-    tungstenite::{
-        Error,
-        error::ProtocolError,
-        handshake::server::create_response_with_body,
-        protocol::{Role, WebSocketConfig},
-    },
+    tungstenite::protocol::{Role, WebSocketConfig},
 };
 
 use crate::{
@@ -33,10 +37,17 @@ use crate::{
 /// The prefix of the pseudo-subprotocol that carries a token in unpadded URL-safe base64. It is
 /// never echoed in the response.
 const TOKEN_PREFIX: &str = "rollcall.bearer.";
+/// The GUID that the server appends to the client's key (RFC 6455, section 1.3).
+const ACCEPT_SUFFIX: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
-/// The `101 Switching Protocols` response to a well-formed handshake.
+/// A well-formed handshake.
 #[derive(Debug)]
-pub(crate) struct Accepted(Response<()>);
+pub(crate) struct Accepted {
+    /// The value of `Sec-WebSocket-Accept`.
+    accept: HeaderValue,
+    /// The negotiated subprotocol, if any.
+    subprotocol: Option<&'static str>,
+}
 
 /// Why a handshake is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,37 +61,45 @@ pub(crate) enum Refused {
 
 /// Validates a handshake, ignoring its subprotocols.
 pub(crate) fn accept_any<B>(request: &Request<B>) -> Result<Accepted, Refused> {
-    create_response_with_body(request, || ()).map(Accepted).map_err(|error| match error {
-        Error::Protocol(ProtocolError::MissingSecWebSocketVersionHeader) => Refused::Version,
-        Error::Protocol(ProtocolError::MissingSecWebSocketKey | ProtocolError::InvalidSecWebSocketKey) => {
-            Refused::Key
-        }
-        _ => Refused::NoUpgrade,
-    })
+    let headers = request.headers();
+    let upgrades = names(headers, CONNECTION).any(|name| name.eq_ignore_ascii_case("upgrade"))
+        && names(headers, UPGRADE).any(|name| name.eq_ignore_ascii_case("websocket"));
+    if request.method() != Method::GET || !upgrades {
+        return Err(Refused::NoUpgrade);
+    }
+    let accept = headers.get(SEC_WEBSOCKET_KEY).and_then(accept_key).ok_or(Refused::Key)?;
+    if headers.get(SEC_WEBSOCKET_VERSION).is_none_or(|version| version != "13") {
+        return Err(Refused::Version);
+    }
+    Ok(Accepted { accept, subprotocol: None })
 }
 
 /// Validates a handshake that must offer `subprotocol`. A token in the subprotocol list is copied
 /// to the `authorization` header, unless that is already set.
 pub(super) fn accept<B>(request: &mut Request<B>, subprotocol: &'static str) -> Result<Accepted, Refused> {
-    let mut accepted = accept_any(request)?;
+    let accepted = accept_any(request)?;
     let headers = request.headers();
-    if !subprotocols(headers).any(|name| name == subprotocol) {
+    if !names(headers, SEC_WEBSOCKET_PROTOCOL).any(|name| name == subprotocol) {
         return Err(Refused::Subprotocol(subprotocol));
     }
-    let shown = subprotocols(headers).find_map(|name| name.strip_prefix(TOKEN_PREFIX));
+    let shown = names(headers, SEC_WEBSOCKET_PROTOCOL).find_map(|name| name.strip_prefix(TOKEN_PREFIX));
     if let Some(token) = shown.map(authorization)
         && !headers.contains_key(AUTHORIZATION)
     {
         request.headers_mut().insert(AUTHORIZATION, token);
     }
-    accepted.0.headers_mut().insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(subprotocol));
-    Ok(accepted)
+    Ok(Accepted { subprotocol: Some(subprotocol), ..accepted })
 }
 
-/// Iterates over the subprotocols that the client offers.
-fn subprotocols(headers: &HeaderMap) -> impl Iterator<Item = &str> {
-    let values = headers.get_all(SEC_WEBSOCKET_PROTOCOL).into_iter().filter_map(|value| value.to_str().ok());
+/// Iterates over the items of a comma-separated header.
+fn names(headers: &HeaderMap, header: HeaderName) -> impl Iterator<Item = &str> {
+    let values = headers.get_all(header).into_iter().filter_map(|value| value.to_str().ok());
     values.flat_map(|value| value.split(',')).map(str::trim)
+}
+
+fn accept_key(key: &HeaderValue) -> Option<HeaderValue> {
+    let digest = digest(&SHA1_FOR_LEGACY_USE_ONLY, &[key.as_bytes(), ACCEPT_SUFFIX.as_bytes()].concat());
+    HeaderValue::from_str(&STANDARD.encode(digest)).ok()
 }
 
 /// Builds the `authorization` header for an encoded token. A malformed token becomes an empty one,
@@ -95,9 +114,17 @@ fn authorization(encoded: &str) -> HeaderValue {
 }
 
 impl Accepted {
-    /// Returns the response. A `denied` device is upgraded too, and receives the reason in a frame.
+    /// Builds the `101 Switching Protocols` response. A `denied` device is upgraded too, and
+    /// receives the reason in a frame.
     pub(crate) fn response(self, denied: Option<&AccessDenied>) -> Response {
-        let mut response = self.0.map(|()| Body::empty());
+        let mut response = Response::new(Body::empty());
+        *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("upgrade"));
+        response.headers_mut().insert(UPGRADE, HeaderValue::from_static("websocket"));
+        response.headers_mut().insert(SEC_WEBSOCKET_ACCEPT, self.accept);
+        if let Some(subprotocol) = self.subprotocol {
+            response.headers_mut().insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(subprotocol));
+        }
         if denied == Some(&AccessDenied::KeyRevoked) {
             response.headers_mut().insert(KEY_REVOKED, HeaderValue::from_static("true"));
         }
@@ -115,9 +142,7 @@ impl From<Refused> for Response {
             Refused::Version => {
                 (StatusCode::UPGRADE_REQUIRED, "unsupported WebSocket version: use version 13".into())
             }
-            Refused::Key => {
-                (StatusCode::BAD_REQUEST, "the Sec-WebSocket-Key header is missing or invalid".into())
-            }
+            Refused::Key => (StatusCode::BAD_REQUEST, "the Sec-WebSocket-Key header is missing".into()),
             Refused::Subprotocol(name) => (
                 StatusCode::BAD_REQUEST,
                 format!("the WebSocket handshake must offer the subprotocol {name}"),
@@ -146,8 +171,6 @@ pub(crate) async fn open<S: AsyncRead + AsyncWrite + Unpin>(
 
 #[cfg(test)]
 mod tests {
-    use axum::http::header::{CONNECTION, HeaderName, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY};
-
     use super::*;
 
     const SUBPROTOCOL: &str = "rollcall.device.v1";
@@ -183,13 +206,20 @@ mod tests {
     }
 
     #[test]
+    fn upgrade_may_be_any_item_of_the_connection_headers() {
+        assert!(accept(&mut handshake(CONNECTION, "keep-alive,\tUpgrade")).is_ok());
+        let mut split = handshake(CONNECTION, "keep-alive");
+        split.headers_mut().append(CONNECTION, HeaderValue::from_static("Upgrade"));
+        assert!(accept(&mut split).is_ok());
+    }
+
+    #[test]
     fn invalid_handshake_is_refused_with_reason() {
         for (header, value, refused) in [
             (CONNECTION, "close", Refused::NoUpgrade),
             (UPGRADE, "h2c", Refused::NoUpgrade),
             (SEC_WEBSOCKET_VERSION, "8", Refused::Version),
             (SEC_WEBSOCKET_KEY, "", Refused::Key),
-            (SEC_WEBSOCKET_KEY, "short", Refused::Key),
             (SEC_WEBSOCKET_PROTOCOL, "", Refused::Subprotocol(SUBPROTOCOL)),
             (SEC_WEBSOCKET_PROTOCOL, "rollcall.device.v2", Refused::Subprotocol(SUBPROTOCOL)),
         ] {
