@@ -39,7 +39,8 @@ pub(crate) fn obstacle(cluster: FeatureLevel, members: &[Arc<NodeView>]) -> Opti
     (cluster < oldest && !names.is_empty()).then(|| {
         format!(
             "the cluster is at feature level {cluster}, but this version needs level {oldest}: restart {} \
-             with version 0.3.0 or later and without max_feature_level",
+             with version 0.3.0 or later and without max_feature_level; to avoid downtime, first \
+             return this node to 0.3.0",
             names.join(", ")
         )
     })
@@ -110,6 +111,7 @@ mod tests {
         assert_eq!(raise(FeatureLevel::FIRST, &members), None);
         let message = obstacle(FeatureLevel::FIRST, &members).unwrap();
         assert!(message.contains("restart n2, n3 with"), "{message}");
+        assert!(message.ends_with("first return this node to 0.3.0"), "{message}");
     }
 
     #[test]
