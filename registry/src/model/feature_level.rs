@@ -19,8 +19,10 @@ impl FeatureLevel {
     /// The lowest level at which this version serves. It still reads and applies everything that
     /// was written at lower levels.
     pub const OLDEST: Self = Self(10);
+    /// The formats and commands that version 0.4 adds.
+    pub const V0_4: Self = Self(11);
     /// The newest level that this version supports.
-    pub const NEWEST: Self = Self(10);
+    pub const NEWEST: Self = Self::V0_4;
 }
 
 impl fmt::Display for FeatureLevel {
