@@ -20,6 +20,7 @@ pub mod encoded_messages;
 pub mod fields;
 pub mod grpc_messages;
 pub mod largest_message;
+pub mod names;
 pub mod packed_frames;
 pub mod text;
 
