@@ -8,6 +8,7 @@ pub(crate) mod log;
 pub(crate) mod variables;
 
 use std::{
+    collections::HashSet,
     env,
     ffi::OsString,
     future::{self, Future},
@@ -22,7 +23,10 @@ use std::{
 use anyhow::Context;
 use clap::{ArgAction, Args, Command, CommandFactory, Parser, ValueEnum};
 use rollcall_logging::LogStyle;
-use rollcall_proto::device::CloseCode;
+use rollcall_proto::{
+    device::CloseCode,
+    names::{self, Mistake},
+};
 use rollcall_session::limits::TUNNEL_CAPACITY;
 use rollcall_transport::{Access, AccessFiles, HttpProxies, IdentityFiles, InvalidProxy, TlsError};
 use tokio::runtime::{self, Handle, Runtime};
@@ -87,14 +91,14 @@ pub struct Options {
     server: Vec<String>,
     /// Device id, unique in its namespace (1 to 128 bytes). May contain the placeholders {serial}
     /// (of the board), {machine_id} and {hostname}.
-    #[arg(long, env = "ROLLCALL_AGENT_DEVICE_ID", value_name = "ID", value_parser = device_id::expand)]
+    #[arg(long, env = "ROLLCALL_AGENT_DEVICE_ID", value_name = "ID", value_parser = device_id::parse)]
     device_id: String,
     /// Group to join (repeatable, 1 to 16). In the environment variable, separate groups with
     /// commas or newlines.
-    #[arg(long, env = "ROLLCALL_AGENT_GROUP", value_name = "GROUP", required = true)]
+    #[arg(long, env = "ROLLCALL_AGENT_GROUP", value_name = "GROUP", value_parser = name, required = true)]
     group: Vec<String>,
     /// Namespace of the device.
-    #[arg(long, env = "ROLLCALL_AGENT_NAMESPACE", value_name = "NAMESPACE", default_value = "default")]
+    #[arg(long, env = "ROLLCALL_AGENT_NAMESPACE", value_name = "NAMESPACE", value_parser = name, default_value = "default")]
     namespace: String,
     /// Device label (repeatable, up to 32). In the environment variable, separate labels with
     /// commas or newlines.
@@ -113,7 +117,7 @@ pub struct Options {
     action: Vec<(String, Chosen)>,
     /// Publish each line of standard input as an event on this topic: `tail -F app.log |
     /// rollcall-agent ... --emit-lines log`.
-    #[arg(long, env = "ROLLCALL_AGENT_EMIT_LINES", value_name = "TOPIC")]
+    #[arg(long, env = "ROLLCALL_AGENT_EMIT_LINES", value_name = "TOPIC", value_parser = name)]
     emit_lines: Option<String>,
     /// Seconds that running calls are given to finish after SIGTERM or SIGINT.
     #[arg(long, env = "ROLLCALL_AGENT_GRACE_S", value_name = "SECONDS", default_value_t = 10)]
@@ -226,6 +230,14 @@ impl Options {
             }
         }
         Ok(proxies)
+    }
+
+    /// Returns a label or an action that is given twice, so that one of its values would be lost.
+    fn repeated_name(&self) -> Option<(&'static str, &String)> {
+        let labels = self.label.iter().map(|(key, _)| ("label", key));
+        let actions = self.action.iter().map(|(name, _)| ("action", name));
+        let mut seen = HashSet::new();
+        labels.chain(actions).find(|name| !seen.insert(*name))
     }
 
     /// Logs the actions whose programs cannot be run. Returns false if that leaves the agent with
@@ -342,6 +354,10 @@ pub async fn run(options: Options, signal: impl Future<Output = &'static str>) -
 
 async fn run_until(options: Options, signal: impl Future<Output = &'static str>) -> anyhow::Result<ExitCode> {
     let grace = Duration::from_secs(options.grace_s);
+    if let Some((option, name)) = options.repeated_name() {
+        tracing::error!("the {option} {} is given twice", names::quoted(name));
+        return Ok(ExitCode::from(2));
+    }
     if !options.check_programs() {
         tracing::error!("exiting because no action has a program that can be run");
         return Ok(ExitCode::from(2));
@@ -441,13 +457,24 @@ fn heartbeat(text: &str) -> Result<Duration, String> {
     interval.ok_or_else(|| "expected a duration from 1s to 30m, such as 90s or 5m".to_owned())
 }
 
+fn name(written: &str) -> Result<String, String> {
+    names::exact(written).map(str::to_owned).map_err(|mistake| mistake.explain(written))
+}
+
 fn pair(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').ok_or("must be KEY=VALUE")?;
-    Ok((key.to_owned(), value.to_owned()))
+    // A value is free text, such as `iPhone14,2`, unless it continues with another label.
+    let value = match names::exact(value) {
+        Err(Mistake::List) if !value.contains('=') => value,
+        Err(Mistake::Empty | Mistake::Wildcard | Mistake::Negation) => value,
+        read => read.map_err(|mistake| mistake.explain(value))?,
+    };
+    Ok((name(key)?, value.to_owned()))
 }
 
 fn action(text: &str) -> Result<(String, Chosen), String> {
-    let (name, handler) = text.split_once('=').ok_or("must be NAME=HANDLER")?;
+    let (written, handler) = text.split_once('=').ok_or("must be NAME=HANDLER")?;
     let handler = handlers::parse_allowing_unavailable(handler).map_err(|error| error.to_string())?;
-    Ok((name.to_owned(), handler))
+    // `*` handles every action.
+    Ok((if written == "*" { written.to_owned() } else { name(written)? }, handler))
 }

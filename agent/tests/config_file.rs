@@ -24,7 +24,7 @@ fn example(node: &Node) -> String {
     format!(
         r#"server = ["{}"]
 device-id = "pi-{{hostname}}"
-group = ["doors", "a,b"]
+group = ["doors", '\a,b']
 capacity = 4
 compression = false
 
@@ -114,6 +114,10 @@ async fn invalid_file_is_explained_and_exits_with_2() {
         ("key_dir = '~/key'", "is not expanded"),
         ("ca = ''", "`ca`: the value is empty"),
         ("device_id = 'pi-{serail}'", "has a placeholder other than"),
+        (
+            "group = 'doors, gates'",
+            "`group`: invalid value \"doors, gates\": `doors, gates` has several names",
+        ),
         ("[action]\nrun = 'exec:'", "the command is empty"),
         ("[label]\nsite = 'a'\nheartbeat = '5m'", "`heartbeat` is an option"),
         ("[label]\nexample.com = 'a'", "contains dots"),
@@ -127,6 +131,26 @@ async fn invalid_file_is_explained_and_exits_with_2() {
     }
     let message = configuration_error(agent().args(["--config", "/no/such.toml"])).await;
     assert!(message.contains("/no/such.toml: No such file"), "{message}");
+}
+
+#[tokio::test]
+async fn mistyped_name_in_a_flag_exits_with_2() {
+    let node = Node::start("n1").await;
+    for (flags, problem) in [
+        (&["--group=doors,gates"][..], "several names"),
+        (&["--group=doors*"], "is a pattern"),
+        (&["--namespace="], "is empty"),
+        (&["--device-id=pi-{serail}"], "has a placeholder other than"),
+        (&["--device-id=pi-1 "], "white space"),
+        (&["--label=site=a,floor=3"], "several names"),
+        (&["--label=site =a"], "white space"),
+        (&["--action=echo\u{200b}=echo"], "invisible character"),
+        (&["--action=a=echo", "--action=a=block"], "the action `a` is given twice"),
+    ] {
+        let (mut command, _directory) = configured(example(&node));
+        let message = configuration_error(command.args(flags)).await;
+        assert!(message.contains(problem), "{flags:?}: {message}");
+    }
 }
 
 #[tokio::test]

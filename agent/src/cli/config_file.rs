@@ -14,8 +14,6 @@ use clap::{Arg, ArgAction, Command};
 use rollcall_transport::read_text;
 use toml::{Table, Value};
 
-use super::device_id;
-
 /// The id of the `--config` argument.
 pub(super) const CONFIG: &str = "config";
 
@@ -151,9 +149,6 @@ fn scalar(value: &Value) -> Result<String, String> {
 fn check(arg: &Arg, value: &str) -> Result<(), String> {
     if value.is_empty() {
         return Err("the value is empty; remove the key to leave it unset".to_owned());
-    }
-    if arg.get_id() == "device_id" {
-        device_id::check_placeholders(value)?;
     }
     let parser = Arg::new("value").value_parser(arg.get_value_parser().clone());
     let Err(error) = Command::new("").arg(parser).try_get_matches_from(["", "--", value]) else {

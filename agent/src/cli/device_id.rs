@@ -2,6 +2,7 @@
 
 use std::{fs, path::Path};
 
+use rollcall_proto::names::{self, Mistake};
 use sha2::{Digest, Sha256};
 
 use crate::platform;
@@ -12,12 +13,25 @@ type Source = fn(&Path) -> Result<String, String>;
 const PLACEHOLDERS: [(&str, Source); 3] =
     [("{serial}", serial), ("{machine_id}", machine_id), ("{hostname}", hostname)];
 
-/// Replaces each placeholder in `template`. Other braces are part of the id.
+/// Checks `template`, and replaces each placeholder in it.
 ///
 /// # Errors
-/// Fails if this machine has no value for a placeholder.
-pub(super) fn expand(template: &str) -> Result<String, String> {
-    expand_below(Path::new("/"), template)
+/// Fails if the id is probably mistyped, or if this machine has no value for a placeholder.
+pub(super) fn parse(template: &str) -> Result<String, String> {
+    // An id is never a list, so it may contain commas.
+    let sample =
+        PLACEHOLDERS.iter().fold(template.replace([',', ';'], "x"), |id, (name, _)| id.replace(name, "x"));
+    let id = names::unescape(template);
+    match names::check(&sample) {
+        // A misspelled placeholder would give all devices the same id.
+        Err(Mistake::Placeholder) if id == template => Err(format!(
+            "{} has a placeholder other than {{serial}}, {{machine_id}} and {{hostname}}{}",
+            names::quoted(template),
+            Mistake::Placeholder.advice()
+        )),
+        Err(mistake) if id == template => Err(mistake.explain(template)),
+        _ => expand_below(Path::new("/"), id),
+    }
 }
 
 fn expand_below(root: &Path, template: &str) -> Result<String, String> {
@@ -28,18 +42,6 @@ fn expand_below(root: &Path, template: &str) -> Result<String, String> {
         }
     }
     Ok(id)
-}
-
-/// Rejects a misspelled placeholder, which would give all devices the same id. Flags and variables
-/// are not checked, because ids with braces have always been valid there.
-pub(super) fn check_placeholders(template: &str) -> Result<(), String> {
-    let rest = PLACEHOLDERS.iter().fold(template.to_owned(), |rest, (name, _)| rest.replace(name, ""));
-    if rest.contains(['{', '}']) {
-        return Err(format!(
-            "{template:?} has a placeholder other than {{serial}}, {{machine_id}} and {{hostname}}"
-        ));
-    }
-    Ok(())
 }
 
 /// The board's serial number. Unlike the host name and the machine id, it differs between boards
@@ -111,6 +113,8 @@ mod tests {
 
     #[test]
     fn other_braces_are_part_of_the_id() {
-        assert_eq!(expand_with(&[], "{6ba7b810}").unwrap(), "{6ba7b810}");
+        assert_eq!(parse("{6ba7b810}").unwrap(), "{6ba7b810}");
+        assert_eq!(parse(r"\{a}-{b}!").unwrap(), "{a}-{b}!");
+        assert_eq!(parse("iPhone14,2").unwrap(), "iPhone14,2");
     }
 }

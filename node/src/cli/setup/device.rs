@@ -29,10 +29,11 @@ pub struct Device {
     directory: Directory,
 }
 
-fn exact(text: &str) -> Result<String, &'static str> {
+fn exact(text: &str) -> Result<String, String> {
     if text.contains(['*', '{']) {
-        return Err("expected an exact name; for a fleet, use `rollcall enrol token`");
+        return Err("expected an exact name; for a fleet, use `rollcall enrol token`".to_owned());
     }
+    rollcall_proto::names::check(text).map_err(|mistake| format!("the name {mistake}"))?;
     Ok(text.to_owned())
 }
 
