@@ -120,7 +120,7 @@ pub fn rules(token: &str) -> String {
 
         [[roles]]
         name = "callers"
-        members = ["token:shop", "certificate:shop", "jwt:corp/alice"]
+        members = ["token:shop*", "certificate:shop", "jwt:corp/alice"]
         allow = [
             {{ may = ["invoke"], groups = ["sign*"], actions = ["echo"] }},
             {{ may = ["read", "watch"], groups = ["sign"] }},

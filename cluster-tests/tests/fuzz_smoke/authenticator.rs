@@ -50,7 +50,7 @@ sha256 = "45155257a0601ba2c53dc9166179c20b1834b824f89b2f02cdc287259e858c85"
 [[roles]]
 name = "devices"
 members = ["token:static", "jwt:issuer/phone-*"]
-allow = [{ may = ["attach"], devices = ["*"] }]
+allow = [{ may = ["attach"], groups = ["*"], devices = ["*"] }]
 "#;
 
 /// A static token that the rules accept.

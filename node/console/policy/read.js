@@ -67,9 +67,16 @@ function readMessage(fields, value, location) {
     if (!Object.hasOwn(fields, name)) throw new Error(`${inner} is unknown; expected ${names}`);
     return [name, readValue(fields[name], item, inner)];
   }));
-  if (fields === RULE && (message.allow || message.deny)) {
-    // Protobuf cannot distinguish an empty list from an absent one, which matches every call.
-    const [name] = Object.entries(message.when ?? {}).find(([, list]) => Array.isArray(list) && !list.length) ?? [];
+  // Protobuf cannot distinguish an empty name or list from an absent one, which selects everything.
+  if (fields === POLICY && message.group === '') {
+    throw new Error(`${location}.group is empty: name a group, or write "*" for all groups`);
+  }
+  if (fields === POLICY && message.namespace === '') {
+    throw new Error(`${location}.namespace is empty: name a namespace, or omit it`);
+  }
+  if (fields === RULE) {
+    const [name] = Object.entries(message.when ?? {})
+      .find(([, list]) => typeof list === 'object' && !Object.keys(list).length) ?? [];
     if (name) {
       throw new Error(`${location}.when.${name}: an empty list would match all calls: omit it if that is intended`);
     }

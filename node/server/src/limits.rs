@@ -302,6 +302,14 @@ pub const ACCESS_FILE_BYTES: u64 = 1024 * 1024;
 pub const CLOCK_SKEW: Duration = Duration::from_secs(30);
 /// The length at which a display name or a quoted claim is cut. Any email address fits.
 pub const DISPLAY_NAME_CHARS: usize = 256;
+
+/// The length from which a run of base64 characters in the access rules may be a secret, and is
+/// left out of messages. It holds 144 bits, and is longer than most names.
+pub const SECRET_RUN_CHARS: usize = 24;
+
+/// The number of mistakes in rules that one error or one `doctor` report lists. An error must fit
+/// in a gRPC trailer.
+pub const RULE_PROBLEMS_SHOWN: usize = 10;
 /// The capacity of the identity cache, at about 2 KiB per entry. A miss costs a signature check.
 pub const IDENTITY_CACHE_ENTRIES: usize = 20_000;
 /// How often a stream compares its credential's expiry with the wall clock. This bounds how long it

@@ -155,14 +155,18 @@ pub fn message_to_json(name: &str, message: &impl Message) -> Result<Value, Stri
     json.serialize_with_options(serde_json::value::Serializer, &options).map_err(|error| error.to_string())
 }
 
-/// Rejects an empty list in the conditions of an `allow` or `deny` rule. Protobuf cannot
-/// distinguish it from an absent one, so a generated list that happens to be empty would match
-/// every call.
-fn check_empty_lists(policy: &Value, location: &str) -> Result<(), String> {
-    let rules = policy["rules"].as_array().into_iter().flatten().enumerate();
-    for (at, rule) in rules.filter(|(_, rule)| !rule["allow"].is_null() || !rule["deny"].is_null()) {
-        let is_empty = |name: &&str| rule["when"][*name].as_array().is_some_and(Vec::is_empty);
-        if let Some(name) = ["callers", "actions", "addresses"].into_iter().find(is_empty) {
+/// Rejects an empty name, and an empty list in the conditions of a rule. Protobuf cannot distinguish
+/// them from absent ones, so a generated value that happens to be empty would select everything.
+fn check_empty_values(policy: &Value, location: &str) -> Result<(), String> {
+    if policy["group"] == "" {
+        return Err(format!("{location}.group is empty: name a group, or write \"*\" for all groups"));
+    }
+    if policy["namespace"] == "" {
+        return Err(format!("{location}.namespace is empty: name a namespace, or omit it"));
+    }
+    for (at, rule) in policy["rules"].as_array().into_iter().flatten().enumerate() {
+        let is_empty = |name: &&str| rule["when"][*name] == json!([]) || rule["when"][*name] == json!({});
+        if let Some(name) = ["callers", "actions", "addresses", "metadata"].into_iter().find(is_empty) {
             return Err(format!(
                 "{location}.rules[{at}].when.{name}: an empty list would match all calls: \
                  omit it if that is intended"
@@ -173,7 +177,7 @@ fn check_empty_lists(policy: &Value, location: &str) -> Result<(), String> {
 }
 
 fn read_policy(policy: Value, location: &str) -> Result<GroupPolicy, String> {
-    check_empty_lists(&policy, location)?;
+    check_empty_values(&policy, location)?;
     let policy: GroupPolicy = read_message(descriptor("GroupPolicy")?, policy, location)?;
     Ok(GroupPolicy { group: read_group(&policy.group).to_owned(), ..policy })
 }
@@ -377,9 +381,16 @@ mod tests {
     }
 
     #[test]
-    fn allow_rule_with_empty_caller_list_is_refused() {
-        let error = super::read("policies = [{ rules = [{ name = 'a', allow = {}, when.callers = [] }] }]")
-            .unwrap_err();
-        assert!(error.starts_with("policies[0].rules[0].when.callers: an empty list"), "{error}");
+    fn empty_value_that_would_select_everything_is_refused() {
+        for (policy, expected) in [
+            ("group = ''", "group is empty"),
+            ("namespace = ''", "namespace is empty"),
+            ("rules = [{ allow = {}, when.callers = [] }]", "rules[0].when.callers: an empty list"),
+            ("rules = [{ allow = {}, when.metadata = {} }]", "rules[0].when.metadata: an empty list"),
+            ("rules = [{ limit.per_second = 1, when.actions = [] }]", "rules[0].when.actions: an empty list"),
+        ] {
+            let error = super::read(&format!("policies = [{{ {policy} }}]")).expect_err(policy);
+            assert!(error.starts_with(&format!("policies[0].{expected}")), "{error}");
+        }
     }
 }

@@ -32,7 +32,7 @@ pub enum AccessCommand {
     Get(Common),
     /// Store access rules in the cluster, immediately overriding every node's local file.
     ///
-    /// Warns about rules that can never match.
+    /// Refuses rules that do not mean what they say.
     Set {
         /// Access rules file, in the same format as for the `access` setting
         #[arg(value_name = "FILE")]
@@ -66,13 +66,7 @@ impl AccessCommand {
     pub(super) async fn run(self) -> Result<(), CliError> {
         match self {
             Self::Get(common) => common.get().await,
-            Self::Set { file, etag, common } => {
-                let text = read(&file)?;
-                for warning in rollcall_server::access::lint(&text) {
-                    output::print_stderr(&format!("rollcall: warning: {warning}"));
-                }
-                common.set(text, etag).await
-            }
+            Self::Set { file, etag, common } => common.set(read(&file)?, etag).await,
             Self::Clear { etag, common } => common.set(String::new(), etag).await,
         }
     }

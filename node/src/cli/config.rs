@@ -31,11 +31,10 @@ pub enum Config {
     /// Validate the settings, certificates and access rules without starting a node.
     ///
     /// Accepts the same flags, environment variables and configuration file as `rollcall serve`,
-    /// reads the files they refer to, and prints every problem. Warns about access rules that can
-    /// never match, and about certificates that lack an advertised address or expire within two
-    /// weeks. If a cluster is named with --addr, --context or their variables, also warns if rules
-    /// stored there override the local access file. Exits with code 2 if the node would not start
-    /// or is misconfigured.
+    /// reads the files they refer to, and prints every problem. Warns about certificates that lack
+    /// an advertised address or expire within two weeks. If a cluster is named with --addr,
+    /// --context or their variables, also warns if rules stored there override the local access
+    /// file. Exits with code 2 if the node would not start or is misconfigured.
     Check(Check),
 }
 

@@ -247,6 +247,11 @@ impl Policy {
         if let Some(PolicyCommand::Apply(apply)) = self.apply {
             return apply.run().await;
         }
+        if self.group.as_deref() == Some("") {
+            return Err(CliError::Usage(
+                "the group is empty: name a group, or use `*` for all groups".to_owned(),
+            ));
+        }
         let group = policy_file::read_group(self.group.as_deref().unwrap_or_default()).to_owned();
         if !self.quotas.is_empty() && !group.is_empty() {
             return Err(CliError::Usage(

@@ -5,7 +5,11 @@ use std::{collections::HashSet, path::Path};
 use rollcall_proto::api::GroupPolicy;
 use rollcall_server::{
     api::grpc::parse_policy,
-    calls::{InvalidField, policy::check_new_rules, validate},
+    calls::{
+        InvalidField,
+        policy::{check_new_rules, check_subject},
+        validate,
+    },
     policy_file,
 };
 
@@ -20,10 +24,9 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<GroupPolicy>, String> {
     policy_file::read(&text).map_err(|problem| format!("{file}: {problem}"))
 }
 
-/// Returns the file's warnings, or the first error that would make every cluster reject the file.
+/// Returns the file's warnings, or its first error.
 ///
-/// A rule that has no effect is only a warning: a cluster rejects such a rule if it is new, but
-/// accepts it if it is already stored.
+/// An unusual namespace or group is only a warning, because a cluster accepts it if a device has it.
 pub(super) fn check_file(path: &Path) -> Result<Vec<String>, String> {
     let mut groups = HashSet::new();
     let mut warnings = Vec::new();
@@ -36,7 +39,10 @@ pub(super) fn check_file(path: &Path) -> Result<Vec<String>, String> {
             let group = policy_file::write_group(&policy.group);
             return Err(describe(InvalidField::new("group", format!("`{group}` appears more than once"))));
         }
-        warnings.extend(check_new_rules(&policy.rules, &[], |_| false).err().map(describe));
+        check_new_rules(&policy.rules, &[], |_| false).map_err(describe)?;
+        for (field, name) in [("namespace", &policy.namespace), ("group", &policy.group)] {
+            warnings.extend(check_subject(field, name, || false).err().map(describe));
+        }
     }
     Ok(warnings)
 }

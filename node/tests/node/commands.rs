@@ -229,7 +229,9 @@ async fn config_check_validates_policy_file_without_cluster() {
         (rule(r#"{"name": "fair", "limit": {"per_second": 5}}"#), 0, "Nothing is wrong"),
         (rule(r#"{"name": "typo", "limit": {"per_secnd": 5}}"#), 2, "per_secnd"),
         (rule(r#"{"name": "empty"}"#), 2, "policies[0].rules[0]"),
-        (rule(r#"{"name": "c", "copy": {"group": "a*"}}"#), 0, "warning: "),
+        (rule(r#"{"name": "c", "copy": {"group": "a*"}}"#), 2, "is a pattern"),
+        (r#"{"policies": [{"group": ""}]}"#.to_owned(), 2, "group is empty"),
+        (r#"{"policies": [{"group": "a,b"}]}"#.to_owned(), 0, "warning: "),
         (
             r#"{"policies": [{"group": "a"}, {"group": "a", "namespace": "default"}]}"#.to_owned(),
             2,

@@ -81,16 +81,16 @@ async fn server_certificate_without_an_advertised_host_is_a_warning() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rule_that_cannot_match_is_a_warning() {
+async fn rule_that_cannot_match_is_refused() {
     let secured = SecuredNode::ready().await;
     let directory = tempfile::tempdir().expect("failed to create a temporary directory");
     let path = directory.path().join("access.toml");
     let rule = "{ may = ['invoke', 'administer'], namespaces = ['*'], groups = ['*'] }";
     fs::write(&path, format!("roles = [{{ name = 'all', members = ['anyone'], allow = [{rule}] }}]"))
         .expect("failed to write the rules");
-    let warning = "warning: access role `all`: rule 1 never allows `invoke`, because it has no `actions`";
+    let problem = "role `all`, allow[0]: the rule matches nothing without `actions`";
     let found = check(directory.path(), "--access access.toml").await;
-    assert!(found.0 == 0 && found.1.contains(warning), "{found:?}");
+    assert!(found.0 == 2 && found.1.contains(problem), "{found:?}");
     let stored = ask_as(&secured, "admin", &format!("access set {}", path.display())).await;
-    assert!(err(&stored).contains(warning), "{}", err(&stored));
+    assert!(code(&stored) != 0 && err(&stored).contains(problem), "{}", err(&stored));
 }

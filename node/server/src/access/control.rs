@@ -114,11 +114,6 @@ impl AccessControl {
         &self.origins
     }
 
-    /// Returns a warning for each entry of the rules that cannot match any credential.
-    pub(crate) fn problems(&self) -> Vec<String> {
-        self.inner.rules.as_ref().map(|rules| rules.current().problems.clone()).unwrap_or_default()
-    }
-
     /// Returns whether access control is disabled.
     pub fn is_open(&self) -> bool {
         self.inner.rules.is_none()

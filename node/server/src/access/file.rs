@@ -1,21 +1,31 @@
-//! Parses and validates the TOML file of access rules.
+//! Parses the TOML file of access rules.
+//!
+//! Rules with the problems that `lint` finds are still converted, because the cluster may already
+//! store them. They get their safe meaning: a revocation also covers the identities that it
+//! probably stands for, and a grant covers no more than it says.
 
 use std::{io, path::PathBuf};
 
+use rollcall_proto::names;
 use rollcall_registry::model::ids::DEFAULT_NAMESPACE;
 use rollcall_transport::as_utf8;
 use serde::Deserialize;
 use thiserror::Error;
 
 use super::{
+    declared::Declared,
     discovery::IssuerKeys,
     identity::{Rule, Verb},
     issuer_entry::IssuerEntry,
     jwt::Issuer,
-    member_names,
+    lint, member_names,
     pattern::Pattern,
     rule_set::{Role, RuleSet, StaticToken},
 };
+use crate::limits::RULE_PROBLEMS_SHOWN;
+
+/// The pattern that matches the name in the client's credential.
+pub(super) const OWN_NAME: &str = "{name}";
 
 /// An error in loading the access rules.
 #[derive(Debug, Error)]
@@ -36,65 +46,70 @@ pub enum AccessError {
 #[serde(deny_unknown_fields)]
 pub(super) struct RulesFile {
     #[serde(default)]
-    revoked: Vec<String>,
+    pub(super) revoked: Vec<String>,
     #[serde(default)]
     pub(super) issuers: Vec<IssuerEntry>,
     #[serde(default)]
-    tokens: Vec<TokenEntry>,
+    pub(super) tokens: Vec<TokenEntry>,
     #[serde(default)]
-    roles: Vec<RoleEntry>,
+    pub(super) roles: Vec<RoleEntry>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct TokenEntry {
-    name: String,
-    sha256: String,
+pub(super) struct TokenEntry {
+    pub(super) name: String,
+    pub(super) sha256: String,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct RoleEntry {
-    name: String,
-    members: Vec<String>,
-    allow: Vec<RuleEntry>,
+pub(super) struct RoleEntry {
+    pub(super) name: String,
+    #[serde(default)]
+    pub(super) members: Vec<String>,
+    pub(super) allow: Vec<RuleEntry>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct RuleEntry {
-    may: Vec<Verb>,
+pub(super) struct RuleEntry {
+    pub(super) may: Vec<Verb>,
     #[serde(default = "default_namespace")]
-    namespaces: Vec<String>,
+    pub(super) namespaces: Vec<String>,
     #[serde(default)]
-    groups: Vec<String>,
+    pub(super) groups: Vec<String>,
     #[serde(default)]
-    actions: Vec<String>,
+    pub(super) actions: Vec<String>,
+    /// The devices as which a client may attach.
     #[serde(default)]
-    devices: Vec<String>,
-    /// Separate from `devices`, which released versions accept for `invoke` but ignore.
-    invoke_devices: Option<Vec<String>>,
+    pub(super) devices: Vec<String>,
+    pub(super) invoke_devices: Option<Vec<String>>,
 }
 
 fn default_namespace() -> Vec<String> {
     vec![DEFAULT_NAMESPACE.to_owned()]
 }
 
-/// Parses the file. Errors give the line number but omit the parser's source excerpt, which could
-/// contain a secret.
+/// Parses the file. Errors give the line number but omit the parser's source excerpt and quoted
+/// values, which could contain a secret.
 pub(super) fn read(text: &[u8]) -> Result<RulesFile, AccessError> {
     let text = String::from_utf8(as_utf8(text.to_vec()))
         .map_err(|error| AccessError::Malformed(error.utf8_error().to_string()))?;
     let parsed: RulesFile = toml::from_str(&text).map_err(|error| {
         let before = error.span().and_then(|span| text.get(..span.start));
         let line = before.map(|before| format!("line {}: ", before.matches('\n').count() + 1));
-        AccessError::Malformed(format!("{}{}", line.unwrap_or_default(), error.message()))
+        let message = match error.message().split_once(" string \"") {
+            Some((start, rest)) => format!("{start} string{}", rest.rsplit('"').next().unwrap_or_default()),
+            None => member_names::redact(error.message()),
+        };
+        AccessError::Malformed(format!("{}{message}", line.unwrap_or_default()))
     })?;
     parsed.issuers.iter().try_for_each(IssuerEntry::validate)?;
     Ok(parsed)
 }
 
-/// Validates the rules in `text`, using `keys` as the key set of every issuer. Empty `keys` stand
+/// Loads `text` like stored rules, using `keys` as the key set of every issuer. Empty `keys` stand
 /// for a set that has not been fetched yet.
 ///
 /// # Errors
@@ -106,82 +121,131 @@ pub fn check(text: &[u8], keys: &[u8]) -> Result<(), AccessError> {
     policy(parsed, &keys).map(drop)
 }
 
-/// Builds a rule set from the parsed file. `keys` holds one key set per issuer, in order, where an
-/// empty one has not been fetched yet.
+/// Builds a rule set from the parsed file, with its safe meaning and its problems. `keys` holds one
+/// key set per issuer, in order, where an empty one has not been fetched yet.
 pub(super) fn policy(parsed: RulesFile, keys: &[IssuerKeys]) -> Result<RuleSet, AccessError> {
-    let of_roles = parsed.roles.iter().flat_map(|role| &role.members).map(|entry| ("members", entry));
-    let entries = parsed.revoked.iter().map(|entry| ("revoked", entry)).chain(of_roles);
-    let problems = entries.filter_map(|(field, entry)| member_names::problem(field, entry)).collect();
-    let (revoked_names, revoked): (Vec<_>, Vec<_>) =
-        parsed.revoked.iter().partition(|entry| member_names::problem("revoked", entry).is_some());
+    let declared = Declared::of(&parsed);
+    let problems = lint::problems(&parsed, &declared);
+    let (revoked, revoked_names) = revocations(&parsed.revoked, &declared);
+    let token = |entry: TokenEntry| Some(StaticToken { sha256: entry.hash()?, name: entry.name });
     let issuers = parsed.issuers.into_iter().zip(keys);
     Ok(RuleSet {
         problems,
-        revoked: patterns(revoked)?,
-        revoked_names: patterns(
-            revoked_names.into_iter().filter_map(|entry| member_names::without_kind(entry)),
-        )?,
+        revoked,
+        revoked_names,
         issuers: issuers.map(|(issuer, keys)| Issuer::read(issuer, keys)).collect::<Result<_, _>>()?,
-        tokens: parsed.tokens.into_iter().map(StaticToken::read).collect::<Result<_, _>>()?,
-        roles: parsed.roles.into_iter().map(Role::read).collect::<Result<_, _>>()?,
+        tokens: parsed.tokens.into_iter().filter_map(token).collect(),
+        roles: parsed.roles.into_iter().map(Role::read).collect(),
     })
 }
 
-impl StaticToken {
-    fn read(parsed: TokenEntry) -> Result<Self, AccessError> {
-        let problem =
-            || AccessError::Entry(format!("token `{}`: `sha256` must be 64 hex digits", parsed.name));
-        let text = parsed.sha256.as_bytes();
-        if text.len() != 64 || !text.iter().all(u8::is_ascii_hexdigit) {
-            return Err(problem());
+impl RuleSet {
+    /// Refuses rules that have problems. Only rules that the cluster already stores are exempt.
+    pub(super) fn checked(self) -> Result<Self, AccessError> {
+        if self.problems.is_empty() {
+            return Ok(self);
         }
-        let mut sha256 = [0; 32];
-        for (byte, digits) in sha256.iter_mut().zip(text.chunks(2)) {
-            let digits = std::str::from_utf8(digits).map_err(|_| problem())?;
-            *byte = u8::from_str_radix(digits, 16).map_err(|_| problem())?;
+        let (shown, omitted) = self.problems.split_at(self.problems.len().min(RULE_PROBLEMS_SHOWN));
+        let more = if omitted.is_empty() { String::new() } else { format!("; and {} more", omitted.len()) };
+        Err(AccessError::Entry(shown.join("; ") + &more))
+    }
+}
+
+/// Returns the patterns for [`RuleSet::revoked`] and [`RuleSet::revoked_names`].
+fn revocations(entries: &[String], declared: &Declared<'_>) -> (Vec<Pattern>, Vec<Pattern>) {
+    let is_valid =
+        |entry: &str| declared.has_token(entry) || member_names::problem("revoked", entry).is_none();
+    let mut revoked = patterns(entries);
+    let mut bare = Vec::new();
+    for entry in entries.iter().filter(|entry| !declared.has_token(entry)) {
+        revoked.extend(patterns([declared.pasted_into(entry), declared.near_misses(entry)].concat()));
+        if !is_valid(entry) {
+            let (valid, others): (Vec<_>, Vec<_>) =
+                member_names::meant(entry).into_iter().partition(|it| is_valid(it));
+            revoked.extend(patterns(valid));
+            bare.extend(patterns(others.iter().filter_map(|it| member_names::without_kind(it))));
         }
-        Ok(Self { name: parsed.name, sha256 })
+    }
+    // A secret with several names authenticates as only one of them.
+    for names in declared.by_hash.values().filter(|names| names.len() > 1) {
+        let identities: Vec<_> = names.iter().map(|name| format!("{}{name}", member_names::TOKEN)).collect();
+        if identities.iter().any(|identity| revoked.iter().any(|pattern| pattern.matches(identity, ""))) {
+            revoked.extend(identities.into_iter().map(Pattern::Exactly));
+        }
+    }
+    (revoked, bare)
+}
+
+impl TokenEntry {
+    /// Returns `None` unless `sha256` is 64 hex digits.
+    pub(super) fn hash(&self) -> Option<[u8; 32]> {
+        let digits: Vec<u32> = self.sha256.chars().map(|digit| digit.to_digit(16)).collect::<Option<_>>()?;
+        let byte = |pair: &[u32]| u8::try_from(pair[0] << 4 | pair.get(1)?).ok();
+        digits.chunks(2).map(byte).collect::<Option<Vec<u8>>>()?.try_into().ok()
     }
 }
 
 impl Role {
-    fn read(parsed: RoleEntry) -> Result<Self, AccessError> {
-        let rules: Vec<_> = parsed.allow.into_iter().map(Rule::read).collect::<Result<_, _>>()?;
+    fn read(parsed: RoleEntry) -> Self {
         let (claims, members): (Vec<_>, Vec<_>) =
             parsed.members.iter().partition(|it| member_names::is_claim(it));
-        Ok(Self {
+        Self {
             name: parsed.name,
-            members: patterns(members)?,
-            claims: patterns(claims)?,
-            rules: rules.into(),
-        })
+            members: patterns(members),
+            claims: patterns(claims),
+            rules: parsed.allow.into_iter().map(Rule::read).collect(),
+        }
     }
 }
 
 impl Rule {
-    fn read(parsed: RuleEntry) -> Result<Self, AccessError> {
-        let invalid = |problem: &str| Err(AccessError::Entry(format!("`invoke_devices` {problem}")));
-        let invoke_devices = match &parsed.invoke_devices {
-            None => vec![Pattern::Any],
-            Some(_) if !parsed.may.contains(&Verb::Invoke) => {
-                return invalid("limits only `invoke`, which its rule does not list in `may`");
-            }
-            Some(listed) if listed.is_empty() => {
-                return invalid("is empty: list devices, or remove its rule");
-            }
-            Some(listed) => patterns(listed)?,
-        };
-        Ok(Self {
-            invoke_devices,
+    fn read(parsed: RuleEntry) -> Self {
+        let mut rule = Self {
             may: parsed.may,
-            namespaces: patterns(&parsed.namespaces)?,
-            groups: patterns(&parsed.groups)?,
-            actions: patterns(&parsed.actions)?,
-            devices: patterns(&parsed.devices)?,
-        })
+            namespaces: granted(&parsed.namespaces),
+            groups: granted(&parsed.groups),
+            actions: granted(&parsed.actions),
+            devices: granted(&parsed.devices),
+            invoke_devices: parsed.invoke_devices.as_deref().map_or_else(|| vec![Pattern::Any], granted),
+        };
+        if is_limit(&parsed.devices) && !rule.may.contains(&Verb::Attach) {
+            rule.limit_to_devices();
+        }
+        rule
+    }
+
+    /// Applies `devices` to calls, and removes the verbs that always cover whole groups.
+    fn limit_to_devices(&mut self) {
+        let within = |narrow: &[Pattern], wide: &[Pattern]| -> Vec<Pattern> {
+            narrow.iter().filter(|it| wide.iter().any(|wide| wide.covers(it, ""))).cloned().collect()
+        };
+        self.invoke_devices =
+            [within(&self.devices, &self.invoke_devices), within(&self.invoke_devices, &self.devices)]
+                .concat();
+        // Somebody must remain able to correct the rules.
+        let is_everywhere = self.namespaces.contains(&Pattern::Any) && self.groups.contains(&Pattern::Any);
+        self.may.retain(|verb| *verb == Verb::Invoke || (*verb == Verb::Administer && is_everywhere));
     }
 }
 
-fn patterns(texts: impl IntoIterator<Item: AsRef<str>>) -> Result<Vec<Pattern>, AccessError> {
-    texts.into_iter().map(|text| Pattern::read(text.as_ref())).collect()
+/// Returns whether a list of patterns is given, and selects only some names.
+pub(super) fn is_limit(written: &[String]) -> bool {
+    !written.is_empty() && written.iter().all(|pattern| pattern != "*")
+}
+
+/// Reads the patterns of a grant, except those that match a name which a `!NAME` tries to exclude.
+fn granted(written: &[String]) -> Vec<Pattern> {
+    let excluded = patterns(written.iter().filter_map(|it| it.strip_prefix('!')));
+    let mut granted = patterns(written);
+    granted.retain(|pattern| !excluded.iter().any(|it| pattern.covers(it, "")));
+    granted
+}
+
+/// Reads patterns, and skips the invalid ones.
+fn patterns(written: impl IntoIterator<Item: AsRef<str>>) -> Vec<Pattern> {
+    let read = |written: &str| match names::unescape_pattern(written) {
+        OWN_NAME if written != OWN_NAME => Some(Pattern::Exactly(OWN_NAME.to_owned())),
+        text => Pattern::read(text).ok(),
+    };
+    written.into_iter().filter_map(|written| read(written.as_ref())).collect()
 }

@@ -1,59 +1,137 @@
-//! Finds the parts of valid access rules that can never match, or that have no effect.
+//! Finds the parts of access rules that do not mean what they say.
 //!
-//! Findings are only warnings, because nodes accept such rules.
+//! New rules with such a problem are refused. Rules that are already stored in the cluster still
+//! load, with the safe meaning that `file` gives them.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 
-use rollcall_proto::control::escape;
+use rollcall_proto::names::{self, Mistake};
 
 use super::{
     claims::ClaimPath,
-    discovery::IssuerKeys,
-    file,
-    identity::{Rule, Verb},
+    declared::Declared,
+    file::{self, OWN_NAME, RuleEntry, RulesFile, TokenEntry},
+    identity::Verb,
     issuer_entry::IssuerEntry,
-    pattern::Pattern,
-    rule_set::RuleSet,
+    member_names::{self, CLAIM, JWT, TOKEN, shown},
 };
 
-/// Returns a warning for each mistake in the rules in `text`. Returns none for invalid rules, whose
-/// error is reported when they are loaded.
-pub fn lint(text: &str) -> Vec<String> {
-    let Ok(parsed) = file::read(text.as_bytes()) else { return Vec::new() };
-    let can_claim_roles = parsed.issuers.iter().any(|issuer| issuer.roles_claim.is_some());
-    let no_keys = vec![IssuerKeys::default(); parsed.issuers.len()];
-    let Ok(rules) = file::policy(parsed, &no_keys) else { return Vec::new() };
-    let declared = Declared::of(&rules);
-    let mut warnings = Vec::new();
-    for issuer in rules.issuers.iter().map(|issuer| &issuer.entry) {
-        let findings = check_issuer(issuer);
-        warnings.extend(
-            findings.iter().map(|it| escape(&format!("access issuer `{}`: {it}", issuer.name)).into()),
-        );
+/// Returns the problems of the rules in `text`.
+pub(crate) fn lint(text: &str) -> Vec<String> {
+    match file::read(text.as_bytes()) {
+        Ok(rules) => problems(&rules, &Declared::of(&rules)),
+        Err(error) => vec![error.to_string()],
     }
+}
+
+/// Returns a message for each problem, which starts with its location.
+pub(super) fn problems(rules: &RulesFile, declared: &Declared<'_>) -> Vec<String> {
+    let mut problems = Vec::new();
+    let mut add = |place: String, found: Vec<String>| {
+        problems.extend(found.iter().map(|problem| format!("{place}: {problem}")));
+    };
+    for (at, entry) in rules.revoked.iter().enumerate() {
+        add(format!("revoked[{at}]"), Vec::from_iter(check_revoked(entry, declared)));
+    }
+    for issuer in &rules.issuers {
+        add(format!("issuer {}", names::quoted(&issuer.name)), check_issuer(issuer));
+    }
+    for (at, token) in rules.tokens.iter().enumerate() {
+        add(format!("tokens[{at}]"), Vec::from_iter(check_token(token, declared)));
+    }
+    let revoked: HashSet<&str> = rules.revoked.iter().map(String::as_str).collect();
     for role in &rules.roles {
-        let mut findings: Vec<String> = role.members.iter().filter_map(|it| declared.check(it)).collect();
-        findings.extend(role.claims.iter().filter_map(|member| check_claim_member(&rules, member)));
-        if role.members.is_empty() && role.claims.is_empty() && !can_claim_roles {
-            findings
-                .push("`members` is empty and no issuer has a `roles_claim`, so nobody has it".to_owned());
+        let place = format!("role {}", names::quoted(&role.name));
+        add(place.clone(), Vec::from_iter(check_text("name", &role.name)));
+        for (at, entry) in role.members.iter().enumerate() {
+            add(format!("{place}, members[{at}]"), Vec::from_iter(check_member(entry, declared, &revoked)));
         }
-        if role.rules.is_empty() {
-            findings.push("`allow` is empty, so it allows nothing".to_owned());
+        for (at, rule) in role.allow.iter().enumerate() {
+            add(format!("{place}, allow[{at}]"), check_rule(rule));
         }
-        for (number, rule) in (1..).zip(role.rules.iter()) {
-            findings.extend(check_rule(rule).iter().map(|finding| format!("rule {number} {finding}")));
-        }
-        warnings
-            .extend(findings.iter().map(|it| escape(&format!("access role `{}`: {it}", role.name)).into()));
     }
-    warnings
+    problems
+}
+
+/// Checks a value that a provider may dictate, so that any punctuation is valid.
+fn check_text(field: &str, text: &str) -> Option<String> {
+    let mistake = names::check(text).err()?;
+    matches!(mistake, Mistake::Empty | Mistake::Space | Mistake::Invisible)
+        .then(|| format!("`{field}` {mistake}"))
+}
+
+fn check_token(token: &TokenEntry, declared: &Declared<'_>) -> Option<String> {
+    let name = shown(&token.name);
+    let sharing = declared.by_hash.get(&token.sha256.to_lowercase()).map_or(0, Vec::len);
+    Some(match names::check(&token.name) {
+        _ if member_names::has_secret(&token.name) => "`name` is a secret, not a name".to_owned(),
+        Err(mistake) => format!("the name {name} {mistake}"),
+        _ if token.hash().is_none() => format!("`sha256` of {name} must be 64 hex digits"),
+        _ if declared.tokens_like(&token.name).nth(1).is_some() => {
+            format!("another token is also named {name}: rename or remove one")
+        }
+        _ if sharing > 1 => format!("another token has the `sha256` of {name}: remove one"),
+        Ok(()) => return None,
+    })
+}
+
+/// Checks the properties that entries of `revoked` and `members` share.
+fn check_identity(field: &str, entry: &str, declared: &Declared<'_>) -> Option<String> {
+    if declared.has_token(entry) && names::pattern(entry).is_ok() {
+        return None;
+    }
+    if let Some(token) = declared.pasted_into(entry).first() {
+        return Some(format!("the entry is a token's secret or hash, not its name: write {}", shown(token)));
+    }
+    member_names::problem(field, entry).or_else(|| {
+        let meant = declared.near_misses(entry).into_iter().next()?;
+        Some(format!("{} matches nobody: did you mean {}?", shown(entry), shown(&meant)))
+    })
+}
+
+/// A revocation may outlive its entry in `[[tokens]]`, or name a token that the cluster stores.
+fn check_revoked(entry: &str, declared: &Declared<'_>) -> Option<String> {
+    check_identity("revoked", entry, declared).or_else(|| {
+        let name = names::unescape_pattern(entry).strip_prefix(JWT)?;
+        (declared.has_issuers() && declared.issuers_of(name).next().is_none())
+            .then(|| format!("{} matches no entry in [[issuers]]", shown(entry)))
+    })
+}
+
+fn check_member(entry: &str, declared: &Declared<'_>, revoked: &HashSet<&str>) -> Option<String> {
+    check_identity("members", entry, declared).or_else(|| {
+        let member = names::unescape_pattern(entry);
+        let cause = if member.starts_with(TOKEN) {
+            let may_be_absent = member.ends_with('*') || revoked.contains(entry);
+            (!may_be_absent && !declared.has_token(entry))
+                .then_some("matches no entry in [[tokens]]: correct or remove it")?
+        } else {
+            let name = member.strip_prefix(JWT).or_else(|| member.strip_prefix(CLAIM.0))?;
+            let issuers: Vec<_> = declared.issuers_of(name).collect();
+            if issuers.is_empty() {
+                "matches no entry in [[issuers]]"
+            } else {
+                (member_names::is_claim(entry) && !issuers.iter().any(|issuer| issuer.has_claim_members()))
+                    .then_some(
+                        "matches nobody: its issuer needs `groups_claim`, or `roles_claim` as an array",
+                    )?
+            }
+        };
+        Some(format!("{} {cause}", shown(entry)))
+    })
 }
 
 fn check_issuer(issuer: &IssuerEntry) -> Vec<String> {
-    let mut findings = Vec::new();
+    let texts = [
+        ("name", Some(&issuer.name)),
+        ("issuer", issuer.issuer.as_ref()),
+        ("audience", Some(&issuer.audience)),
+    ];
+    let mut findings: Vec<_> =
+        texts.into_iter().filter_map(|(field, text)| check_text(field, text?)).collect();
     for (field, path) in issuer.claims() {
         let ClaimPath::Plain(name) = path else { continue };
+        findings.extend(check_text(field, name));
         if name.contains('.') && !name.contains([':', '/']) {
             findings.push(format!(
                 "`{field} = {path}` selects a top-level claim with a dot in its name: write {} for a \
@@ -64,166 +142,49 @@ fn check_issuer(issuer: &IssuerEntry) -> Vec<String> {
             findings.push(format!("the claim `scope` is usually a string, which needs `{field} = [{path}]`"));
         }
     }
-    if let Some(login) = issuer.login.as_ref().filter(|login| login.client_id != issuer.audience) {
-        findings.push(format!(
-            "ID tokens have the audience `{}` (`login.client_id`), so they are refused unless the provider \
-             adds `{}` (`audience`)",
-            login.client_id, issuer.audience
-        ));
-    }
     findings
 }
 
-/// Returns a finding if no issuer's token can match the `claim:` pattern `member`.
-fn check_claim_member(rules: &RuleSet, member: &Pattern) -> Option<String> {
-    let shown = member.shown("");
-    let is_named = |issuer: &&IssuerEntry| {
-        let prefix = format!("claim:{}/", issuer.name);
-        shown.starts_with(&prefix) || member.matches(&prefix, "")
-    };
-    let mut named = rules.issuers.iter().map(|issuer| &issuer.entry).filter(is_named).peekable();
-    if named.peek().is_none() {
-        return Some(format!("the member `{shown}` matches no entry in [[issuers]]"));
-    }
-    (!named.any(IssuerEntry::has_claim_members)).then(|| {
-        format!("the member `{shown}` matches nobody: its issuer needs `groups_claim`, or `roles_claim` as an array")
-    })
-}
-
-fn check_rule(rule: &Rule) -> Vec<String> {
+fn check_rule(rule: &RuleEntry) -> Vec<String> {
+    let may = |verb: Verb| rule.may.contains(&verb);
     let mut findings = Vec::new();
     if rule.may.is_empty() {
-        findings.push("allows nothing, because `may` is empty".to_owned());
+        findings.push("`may` is empty".to_owned());
     }
-    for (field, patterns) in [("namespaces", &rule.namespaces), ("groups", &rule.groups)] {
-        if patterns.is_empty() {
-            findings
-                .push(format!("matches no device, because it has no `{field}`: list them, or use [\"*\"]"));
+    let has_invoke_devices = rule.invoke_devices.is_some();
+    for (field, patterns, verb, is_needed) in [
+        ("namespaces", &rule.namespaces[..], None, true),
+        ("groups", &rule.groups[..], None, true),
+        ("actions", &rule.actions[..], Some(Verb::Invoke), may(Verb::Invoke)),
+        ("devices", &rule.devices[..], Some(Verb::Attach), may(Verb::Attach)),
+        (
+            "invoke_devices",
+            rule.invoke_devices.as_deref().unwrap_or_default(),
+            Some(Verb::Invoke),
+            has_invoke_devices,
+        ),
+    ] {
+        if is_needed && patterns.is_empty() {
+            findings.push(format!("the rule matches nothing without `{field}`: list them, or use [\"*\"]"));
+        }
+        if let Some(verb) = verb.filter(|verb| !may(*verb) && file::is_limit(patterns)) {
+            let hint = if may(Verb::Invoke) { ": use `invoke_devices`" } else { "" };
+            findings.push(format!("`{field}` limits only `{}`, which is not in `may`{hint}", verb.as_str()));
+        }
+        for written in patterns.iter().filter(|written| *written != OWN_NAME) {
+            findings.extend(
+                names::pattern(written).err().map(|it| format!("`{field}`: {}", it.explain(written))),
+            );
         }
     }
-    for (verb, field, patterns) in
-        [(Verb::Invoke, "actions", &rule.actions), (Verb::Attach, "devices", &rule.devices)]
-    {
-        let name = verb.as_str();
-        if rule.may.contains(&verb) && patterns.is_empty() {
-            findings.push(format!(
-                "never allows `{name}`, because it has no `{field}`: list them, or use [\"*\"]"
-            ));
-        } else if !rule.may.contains(&verb) && !patterns.is_empty() && !patterns.contains(&Pattern::Any) {
-            let hint = if rule.may.contains(&Verb::Invoke) { ": use `invoke_devices`" } else { "" };
-            findings.push(format!("is not limited by its `{field}`, which apply only to `{name}`{hint}"));
-        }
-    }
-    if !rule.invoke_devices.contains(&Pattern::Any) {
-        let others = rule.may.iter().filter(|verb| !matches!(verb, Verb::Invoke | Verb::Attach));
-        findings.extend(others.map(|verb| {
-            format!(
-                "allows `{}` for all devices of its groups: `invoke_devices` limits only `invoke`",
-                verb.as_str()
-            )
-        }));
-    }
-    for pattern in [&rule.namespaces, &rule.groups, &rule.actions, &rule.devices, &rule.invoke_devices]
-        .into_iter()
-        .flatten()
-    {
-        if let Pattern::Exactly(text) | Pattern::Beginning(text) = pattern
-            && text.contains("{name}")
-        {
-            let pattern = pattern.shown("");
-            findings.push(format!("matches `{pattern}` literally: `{{name}}` must be a whole pattern"));
-        }
+    if may(Verb::Invoke) && may(Verb::Attach) && file::is_limit(&rule.devices) && !has_invoke_devices {
+        findings.push(
+            "`devices` limits only `attach`: add `invoke_devices`, with [\"*\"] to allow calls to all devices"
+                .to_owned(),
+        );
     }
     findings
-}
-
-/// The names in `[[tokens]]` and `[[issuers]]`.
-struct Declared<'a> {
-    tokens: BTreeSet<&'a str>,
-    issuers: BTreeSet<&'a str>,
-}
-
-impl<'a> Declared<'a> {
-    fn of(rules: &'a RuleSet) -> Self {
-        Self {
-            tokens: rules.tokens.iter().map(|token| token.name.as_str()).collect(),
-            issuers: rules.issuers.iter().map(|issuer| issuer.entry.name.as_str()).collect(),
-        }
-    }
-
-    /// Returns a finding if `member` refers to a token or an issuer that is not declared.
-    fn check(&self, member: &Pattern) -> Option<String> {
-        let (Pattern::Exactly(text) | Pattern::Beginning(text)) = member else { return None };
-        let has_match = |names: &BTreeSet<&str>, name: &str| match member {
-            Pattern::Beginning(_) => names.range(name..).next().is_some_and(|next| next.starts_with(name)),
-            _ => names.contains(name),
-        };
-        let (is_declared, table) = match text.split_once(':')? {
-            ("token", name) => (has_match(&self.tokens, name), "tokens"),
-            // An issuer's name may itself contain `/`.
-            ("jwt", name) if name.match_indices('/').any(|(at, _)| self.issuers.contains(&name[..at])) => {
-                return None;
-            }
-            ("jwt", name) => (has_match(&self.issuers, name), "issuers"),
-            _ => return None,
-        };
-        (!is_declared).then(|| format!("the member `{}` matches no entry in [[{table}]]", member.shown("")))
-    }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn warnings(members: &str, rule: &str) -> Vec<String> {
-        lint(&format!(
-            "tokens = [{{ name = 'shop', sha256 = '{}' }}]\n\
-             issuers = [{{ name = 'corp', issuer = 'i', audience = 'a', keys = 'keys.json' }}]\n\
-             roles = [{{ name = 'r', members = [{members}], allow = [{rule}] }}]",
-            "0".repeat(64)
-        ))
-    }
-
-    const READ: &str = "{ may = ['read'], groups = ['*'] }";
-
-    #[test]
-    fn rules_that_cannot_match_are_reported() {
-        for (members, rule, expected) in [
-            ("'*'", "{ may = ['invoke'], groups = ['a'] }", "rule 1 never allows `invoke`"),
-            ("'*'", "{ may = ['attach'], groups = ['a'] }", "has no `devices`"),
-            ("'*'", "{ may = ['watch'] }", "has no `groups`"),
-            ("'*'", "{ may = ['read'], groups = ['a'], namespaces = [] }", "has no `namespaces`"),
-            ("'*'", "{ may = [], groups = ['a'] }", "`may` is empty"),
-            ("'*'", "{ may = ['read'], groups = ['a'], devices = ['d'] }", "not limited by its `devices`"),
-            ("'*'", "{ may = ['read'], groups = ['{name}-*'] }", "matches `{name}-*` literally"),
-            ("'*'", "", "`allow` is empty"),
-            ("", READ, "nobody has it"),
-            ("'token:sho'", READ, "`token:sho` matches no entry in [[tokens]]"),
-            ("'token:t*'", READ, "[[tokens]]"),
-            ("'claim:crop/ops'", READ, "[[issuers]]"),
-            ("'claim:corp/ops'", READ, "its issuer needs `groups_claim`"),
-            (
-                "'*'",
-                "{ may = ['invoke'], groups = ['a'], actions = ['a'], devices = ['d'] }",
-                "use `invoke_devices`",
-            ),
-            (
-                "'*'",
-                "{ may = ['invoke', 'read'], groups = ['a'], actions = ['a'], invoke_devices = ['d'] }",
-                "allows `read` for all devices",
-            ),
-            ("'jwt:crop/*'", READ, "[[issuers]]"),
-        ] {
-            let found = warnings(members, rule);
-            assert!(matches!(&found[..], [one] if one.contains(expected)), "{members} {rule}: {found:?}");
-        }
-    }
-
-    #[test]
-    fn effective_rules_are_not_reported() {
-        let members =
-            "'token:shop', 'token:s*', 'jwt:corp/bob', 'jwt:co*', 'certificate:a', 'anyone', 'tok*'";
-        let rule = "{ may = ['invoke', 'attach'], groups = ['a*'], actions = ['*'], devices = ['{name}'] }";
-        assert_eq!(warnings(members, &format!("{READ}, {rule}")), [""; 0]);
-    }
-}
+mod tests;

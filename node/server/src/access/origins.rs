@@ -49,8 +49,10 @@ impl OriginPattern {
             Some(port) => Some(port.parse().map_err(|_| "the port is neither a number nor `*`")?),
         };
         let (host, is_below) = host.strip_prefix("*.").map_or((host, false), |below| (below, true));
-        if host.is_empty() || host.contains(|letter: char| "*/?#@ ".contains(letter)) {
-            return Err("the host must be a name, an IP address or `*.NAME`, without a path");
+        if host.is_empty()
+            || host.contains(|letter: char| "*/?#@;{}".contains(letter) || !letter.is_ascii_graphic())
+        {
+            return Err("the host must be an ASCII name, an IP address or `*.NAME`, without a path");
         }
         Ok(Self { scheme: scheme.to_owned(), host: host.to_ascii_lowercase(), is_below, port })
     }

@@ -60,8 +60,7 @@ impl RuleFiles {
     pub(super) fn load(path: PathBuf) -> Result<Self, AccessError> {
         let fetched = Mutex::default();
         let sources = read_sources(&path, &read(&path)?, &fetched, &[])?;
-        let policy = file::policy(sources.parsed, &sources.keys)?;
-        log_problems(&policy);
+        let policy = file::policy(sources.parsed, &sources.keys)?.checked()?;
         Ok(Self {
             path,
             stored: Mutex::default(),
@@ -81,15 +80,10 @@ impl RuleFiles {
     /// node's rules file.
     ///
     /// # Errors
-    /// Fails if the rules are invalid or contain entries that cannot match any credential.
+    /// Fails if the rules are invalid or do not mean what they say.
     pub(super) fn check(&self, text: &str) -> Result<RuleSet, AccessError> {
         let sources = read_sources(&self.path, text.as_bytes(), &self.fetched, &self.current().issuers)?;
-        let policy = file::policy(sources.parsed, &sources.keys)?;
-        if policy.problems.is_empty() {
-            Ok(policy)
-        } else {
-            Err(AccessError::Entry(policy.problems.join("; ")))
-        }
+        file::policy(sources.parsed, &sources.keys)?.checked()
     }
 
     pub(super) fn current(&self) -> Arc<RuleSet> {
@@ -128,6 +122,7 @@ impl RuleFiles {
     pub(super) fn refresh(&self) -> Result<Reloaded, AccessError> {
         let mut seen = self.seen.lock();
         let stored = self.stored.lock().clone();
+        let is_stored = stored.is_some();
         let text = stored.map_or_else(|| read(&self.path), |text| Ok(text.as_bytes().to_vec()))?;
         let sources = match read_sources(&self.path, &text, &self.fetched, &self.current().issuers) {
             Ok(sources) => sources,
@@ -139,11 +134,13 @@ impl RuleFiles {
                 return if is_new { Err(error) } else { Ok(Reloaded::Unchanged) };
             }
         };
-        if *seen == sources.digest {
+        // A text that was refused as a file must still load once it is the stored one.
+        let digest = if is_stored { Sha256::digest(sources.digest).into() } else { sources.digest };
+        if std::mem::replace(&mut *seen, digest) == digest {
             return Ok(Reloaded::Unchanged);
         }
-        *seen = sources.digest;
         let policy = file::policy(sources.parsed, &sources.keys)?;
+        let policy = if is_stored { policy } else { policy.checked()? };
         log_problems(&policy);
         self.urls.store(Arc::new(sources.urls));
         self.fetched
@@ -154,11 +151,10 @@ impl RuleFiles {
     }
 }
 
-/// Logs the entries that cannot match any credential. They are tolerated on load because earlier
-/// versions accepted them.
+/// Logs the problems of stored rules.
 fn log_problems(policy: &RuleSet) {
     for problem in &policy.problems {
-        tracing::warn!(problem, "an entry of the access rules matches no credential");
+        tracing::warn!(problem, "the stored access rules have a mistake, and apply with their safe meaning");
     }
 }
 
@@ -245,46 +241,35 @@ mod tests {
         let name = || rules.current().tokens[0].name.clone();
         rules.store(Some(token("stored").into()));
         assert_eq!((rules.refresh().unwrap(), name()), (Reloaded::Changed, "stored".to_owned()));
-        fs::write(&path, token("file, changed")).unwrap();
+        fs::write(&path, token("changed")).unwrap();
         assert_eq!((rules.refresh().unwrap(), name()), (Reloaded::Unchanged, "stored".to_owned()));
         rules.store(Some("nonsense".into()));
         assert!(rules.refresh().is_err());
         assert_eq!(name(), "stored");
         rules.store(None);
-        assert_eq!((rules.refresh().unwrap(), name()), (Reloaded::Changed, "file, changed".to_owned()));
+        assert_eq!((rules.refresh().unwrap(), name()), (Reloaded::Changed, "changed".to_owned()));
     }
 
     #[test]
-    fn revocation_without_kind_applies_on_load_but_fails_check() {
+    fn mistake_is_refused_in_new_rules_but_loads_from_the_cluster() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("access.toml");
-        let secret = format!("{:x}", Sha256::digest(b"secret"));
-        let role = "[[roles]]\nname = \"all\"\nmembers = [\"*\"]\nallow = [{ may = [\"read\"] }]";
-        let rules = |revoked: &str| {
-            let token = format!("[[tokens]]\nname = \"shop\"\nsha256 = \"{secret}\"");
-            format!("revoked = [{revoked}]\n{token}\n{role}")
-        };
-        let authenticate = |text: String| {
+        let valid = format!("[[tokens]]\nname = 'shop'\nsha256 = '{:x}'", Sha256::digest(b"secret"));
+        for (revoked, is_revoked) in
+            [("token:Shop", true), ("shop", true), ("sh*", true), ("tokens:shop", true), ("tokens:*", false)]
+        {
+            fs::write(&path, &valid).unwrap();
+            let rules = RuleFiles::load(path.clone()).unwrap();
+            let text = format!("revoked = ['{revoked}']\n{valid}");
             fs::write(&path, &text).unwrap();
-            let loaded = RuleFiles::load(path.clone()).unwrap();
-            let identity = loaded.current().evaluate(CredentialRef::Token("secret"), &DeviceKeys::default());
-            (identity.map(|it| it.name).ok(), loaded.check(&text).err().map(|error| error.to_string()))
-        };
-        assert_eq!(authenticate(rules("\"token:other\"")), (Some("token:shop".to_owned()), None));
-        assert_eq!(authenticate(rules("\"token:shop\"")), (None, None));
-        for revoked in ["\"shop\"", "\"sh*\"", "\"tokens:shop\""] {
-            let (who, refused) = authenticate(rules(revoked));
-            assert_eq!(who, None, "{revoked}");
-            assert!(
-                refused.unwrap().contains("in `revoked` matches no identity: use one of certificate:NAME"),
-                "{revoked}"
-            );
+            assert!(rules.refresh().is_err() && rules.check(&text).is_err(), "{revoked}");
+            assert!(RuleFiles::load(path.clone()).is_err(), "{revoked}");
+
+            rules.store(Some(text.into()));
+            assert_eq!(rules.refresh().unwrap(), Reloaded::Changed);
+            let identity = rules.current().evaluate(CredentialRef::Token("secret"), &DeviceKeys::default());
+            assert_eq!(identity.is_err(), is_revoked, "{revoked}");
         }
-        assert_eq!(
-            authenticate(rules("\"tokens:*\"")).0.as_deref(),
-            Some("token:shop"),
-            "wildcard with an unknown kind should not revoke every identity"
-        );
     }
 
     #[test]

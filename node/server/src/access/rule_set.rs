@@ -18,7 +18,7 @@ use super::{
 /// Parsed and validated access rules.
 #[derive(Debug, Default)]
 pub(super) struct RuleSet {
-    /// Warnings about entries that cannot match any credential.
+    /// The reasons for which these rules are refused, unless the cluster already stores them.
     pub(super) problems: Vec<String>,
     /// Identity names that are rejected regardless of their roles.
     pub(super) revoked: Vec<Pattern>,

@@ -257,7 +257,8 @@ mod tests {
     /// Returns rules in which each of `secrets` is a token of the same identity.
     fn rules(secrets: &[&str]) -> String {
         let token = |secret| format!("[[tokens]]\nname = \"a\"\nsha256 = \"{:x}\"\n", Sha256::digest(secret));
-        let role = "[[roles]]\nname = \"all\"\nmembers = [\"*\"]\nallow = [{ may = [\"read\"] }]";
+        let role =
+            "[[roles]]\nname = \"all\"\nmembers = [\"*\"]\nallow = [{ may = [\"read\"], groups = [\"*\"] }]";
         secrets.iter().map(token).collect::<String>() + role
     }
 
@@ -265,14 +266,16 @@ mod tests {
     async fn token_that_is_revoked_during_renewal_ends_the_stream() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("access.toml");
-        fs::write(&path, rules(&["old", "new"])).unwrap();
-        let control = AccessControl::load(path.clone(), None).unwrap();
+        fs::write(&path, rules(&["old"])).unwrap();
+        let control = AccessControl::load(path, None).unwrap();
+        control.store(Some(rules(&["old", "new"]).into()));
+        control.refresh().unwrap();
         let identity = control.identify(CredentialRef::Token("old")).unwrap();
         let credential = SessionCredential::new(control.clone(), Credential::Token("old".into()), identity);
         let ended = tokio::spawn(credential.clone().ended());
 
         let renewed = credential.identity_of("new").unwrap();
-        fs::write(&path, rules(&["old"])).unwrap();
+        control.store(None);
         control.refresh().unwrap();
         sleep(2 * REVIEW_SPREAD).await;
         assert!(!ended.is_finished(), "the old token should still be valid");

@@ -136,7 +136,7 @@ fn only_its_own_tokens_wait_for_the_keys_of_an_issuer() {
 }
 
 #[test]
-fn mistakes_in_an_issuer_are_refused_or_reported() {
+fn mistakes_in_an_issuer_are_refused() {
     let corp = |fields: &str| format!("{CORP}\n{fields}");
     for (issuer, expected) in [
         (String::new(), "`issuer` is required"),
@@ -154,10 +154,10 @@ fn mistakes_in_an_issuer_are_refused_or_reported() {
     for (fields, expected) in [
         ("roles_claim = 'a.b'", r#"write ["a", "b"]"#),
         ("roles_claim = 'scope'", "usually a string"),
-        ("login = { client_id = 'other' }", "have the audience `other`"),
+        ("roles_claim = 'roles '", "white space"),
     ] {
-        let warnings = lint(&text(&corp(fields), "'*'"));
-        assert!(matches!(&warnings[..], [one] if one.contains(expected)), "{fields}: {warnings:?}");
+        let problems = lint(&text(&corp(fields), "'*'"));
+        assert!(matches!(&problems[..], [one] if one.contains(expected)), "{fields}: {problems:?}");
     }
     assert_eq!(lint(&text(&corp("groups_claim = 'https://corp.test/g'"), "'claim:corp/a'")), [""; 0]);
 }

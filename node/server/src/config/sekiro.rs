@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use ipnet::IpNet;
+use rollcall_proto::names;
 use rollcall_router::limits::CAPACITY;
 
 use super::{BadValue, ConfigError, Layers, security, table, table::settings, value};
@@ -69,8 +70,11 @@ impl GroupCapacity {
             let (group, number) = item
                 .rsplit_once('=')
                 .ok_or_else(|| BadValue::new(format!("`{item}` is not of the form GROUP=COUNT"), ALLOWED))?;
-            if capacity.groups.insert(group.trim().to_owned(), count(number)?).is_some() {
-                return Err(BadValue::new(format!("`{}` is listed twice", group.trim()), ALLOWED));
+            let group = group.trim();
+            let name =
+                names::exact(group).map_err(|mistake| BadValue::new(mistake.explain(group), ALLOWED))?;
+            if capacity.groups.insert(name.to_owned(), count(number)?).is_some() {
+                return Err(BadValue::new(format!("`{group}` is listed twice"), ALLOWED));
             }
         }
         Ok(capacity)
@@ -85,7 +89,7 @@ mod tests {
     fn group_capacity_overrides_default() {
         let capacity = GroupCapacity::parse("15, frida=1,a=b=2").unwrap();
         assert_eq!(["phones", "frida", "a=b"].map(|group| capacity.of(group)), [15, 1, 2]);
-        for wrong in ["", "0", "frida=1", "15,frida", "15,frida=0", "65537", "1,a=1,a=2"] {
+        for wrong in ["", "0", "frida=1", "15,frida", "15,frida=0", "65537", "1,a=1,a=2", "1,a*=2", "1,=2"] {
             assert!(GroupCapacity::parse(wrong).is_err(), "{wrong}");
         }
     }

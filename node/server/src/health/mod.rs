@@ -9,9 +9,11 @@ mod quorum_check;
 pub(crate) mod readiness;
 mod scale_down;
 pub mod stateful_set;
+mod stored_mistakes;
 pub mod tolerance;
 
 pub use drain_control::DrainControl;
 pub use next_start::{Expiry, NextStart, ends_soon, without_effect};
 pub use quorum_check::{OtherVoter, VoterStatus, waits_for};
 pub use readiness::{Observation, Readiness, next_readiness};
+pub(crate) use stored_mistakes::stored_mistakes;

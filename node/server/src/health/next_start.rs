@@ -10,8 +10,7 @@ use std::{
 use rollcall_registry::storage::identity;
 
 use crate::{
-    access::lint,
-    config::{AccessSource, Settings},
+    config::Settings,
     limits::EXPIRES_SOON,
     security::{self, Certificates},
     webhook::WebhookTargets,
@@ -33,12 +32,6 @@ impl NextStart {
         let listeners = certificates.as_ref().ok().and_then(|loaded| loaded.services.clone());
         let access = security::access(settings, listeners);
         let mut found = Self::default();
-        if let Ok(access) = &access {
-            found.problems.extend(access.problems());
-        }
-        if let AccessSource::File(path) = &settings.security.access {
-            found.warnings.extend(lint(&rollcall_transport::read_text(path).unwrap_or_default()));
-        }
         match &certificates {
             Ok(certificates) => {
                 found

@@ -205,7 +205,8 @@ fn interest(policy: &GroupKey, webhook: &Webhook, stored: &StoredWebhooks) -> In
     let groups = stored.range(policy..).skip(1).map(|(other, _)| other);
     let own = groups.take_while(|other| group.is_empty() && other.namespace == namespace);
     let except_groups = own.map(|other| other.group.clone()).collect();
-    Interest { namespace, group, topic: webhook.topic.as_str().into(), except_groups, ..Interest::default() }
+    let topic = rollcall_proto::names::unescape_pattern(&webhook.topic).into();
+    Interest { namespace, group, topic, except_groups, ..Interest::default() }
 }
 
 fn warn_of_unused(GroupKey { namespace, group }: &GroupKey, problem: &str) {

@@ -5,6 +5,7 @@
 use std::{collections::BTreeMap, io, path::PathBuf, sync::Arc};
 
 use http::HeaderValue;
+use rollcall_proto::names;
 use rollcall_transport::ReloadSource;
 use serde::Deserialize;
 
@@ -62,7 +63,7 @@ impl NamespacesFile {
         for (name, table) in tables {
             let namespace = self.namespace(&name, table, &namespaces);
             let namespace = namespace.map_err(|problem| format!("namespace `{name}`: {problem}"))?;
-            namespaces.insert(name, namespace);
+            namespaces.insert(names::unescape(&name).to_owned(), namespace);
         }
         Ok(namespaces)
     }
@@ -71,6 +72,7 @@ impl NamespacesFile {
         if name.is_empty() || name == "*" {
             return Err("name one namespace, such as `default`".to_owned());
         }
+        names::exact(name).map_err(|mistake| mistake.explain(name))?;
         let allowed = table.allow.map(|prefixes| self.addresses(&prefixes, others)).transpose()?;
         let secrets = table.signing_secrets.map(|secrets| Secrets::read(secrets.join("\n").as_bytes()));
         let secrets = secrets.transpose().map_err(|problem| format!("`signing_secrets`: {problem}"))?;
@@ -165,6 +167,7 @@ mod tests {
             ),
             (format!("[red]\n{signed}\nauthorization.crm = \"hunter2\\n\""), "`authorization.crm`"),
             (format!("['*']\n{signed}"), "name one namespace"),
+            (format!("['red, blue']\n{signed}"), "several names"),
         ] {
             let problem = file.read(text.as_bytes()).expect_err(&text);
             assert!(problem.contains(expected) && !problem.contains("hunter2"), "{text}: {problem}");

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use http::HeaderValue;
 use rollcall_proto::api::{GroupPolicy, Webhook};
+use rollcall_proto::names;
 use rollcall_transport::Reloading;
 use tokio::{
     sync::{Mutex, MutexGuard},
@@ -92,6 +93,9 @@ impl WebhookTargets {
             return Ok(());
         }
         check_topic("webhook.topic", &webhook.topic)?;
+        if let Some(mistake) = names::pattern(&webhook.topic).err().filter(|_| !webhook.topic.is_empty()) {
+            return Err(InvalidField::new("webhook.topic", mistake.explain(&webhook.topic)));
+        }
         validate::name("webhook.authorization_secret", &webhook.authorization_secret)?;
         if webhook.url.is_empty() {
             let problem = "is missing: set a URL, or use `webhook = {}` to disable the webhook";

@@ -216,6 +216,10 @@ fn about_node(report: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> Vec<Findin
     for warning in &answer.start_warnings {
         let todo = if warning.starts_with("access_log_file:") {
             "check the free space and the speed of the file's disk; the node's log names write errors"
+        } else if warning.starts_with("stored access rules:") {
+            "save the output of `rollcall access get`, correct it, and run `rollcall access set`"
+        } else if warning.starts_with("stored policy ") {
+            "save the output of `rollcall groups policies --as-file`, correct it, and apply it"
         } else {
             "docs/operating/access.md explains how to renew certificates and change access rules"
         };

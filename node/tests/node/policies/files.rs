@@ -1,6 +1,6 @@
 //! Tests policy files and group name patterns.
 
-use super::{TestNode, apply, ask, assert_refused, succeeded};
+use super::{TestNode, apply, ask, assert_refused, out, succeeded};
 use crate::support::device::attach;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -43,6 +43,31 @@ async fn pattern_is_rejected_unless_it_is_a_group_name() {
     assert_eq!(succeeded(&apply(&node, &file, &[]).await).trim(), "no changes: all policies match the file");
     succeeded(&ask(&node, &["groups", "policy", "*", "--none"]).await);
     assert_eq!(succeeded(&ask(&node, &["groups", "policies", "--as-file"]).await).trim(), "policies = []");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mistyped_group_is_refused_unless_a_device_has_it() {
+    let node = TestNode::ready(&[]).await;
+    let _device = attach(node.devices().await, "phone-1", &["a,b"], &[]).await;
+    for (group, expected) in [("", "is empty"), ("a,c", "several names"), ("a ", "white space")] {
+        assert_refused(&ask(&node, &["groups", "policy", group, "--max-timeout", "1s"]).await, expected);
+        let file = format!("policies = [{{ group = '{group}', max_timeout = '1s' }}]");
+        assert_refused(&apply(&node, &file, &[]).await, expected);
+    }
+    assert_eq!(succeeded(&ask(&node, &["groups", "policies", "--as-file"]).await).trim(), "policies = []");
+    succeeded(&ask(&node, &["groups", "policy", "a,b", "--max-timeout", "1s"]).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_names_a_stored_policy_that_would_be_refused() {
+    let node = TestNode::ready(&[]).await;
+    succeeded(&ask(&node, &["devices", "create", "phone-1", "--group", "a,b"]).await);
+    succeeded(&ask(&node, &["groups", "policy", "a,b", "--max-timeout", "1s"]).await);
+    let finding = "stored policy `default/a,b`: group: `a,b` has several names";
+    assert!(!out(&ask(&node, &["doctor"]).await).contains(finding));
+    succeeded(&ask(&node, &["devices", "delete", "phone-1"]).await);
+    let report = out(&ask(&node, &["doctor"]).await);
+    assert!(report.contains(finding), "{report}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -24,6 +24,9 @@ const FILES: &[&str] = &[
     "[[policies]]\nrules = [{ limit.per_second = -1 }]",
     "[[policies]]\nrules = [{ steer.labels.version = 2 }]",
     "[[policies]]\nrules = [{ allow = {}, when.callers = [] }]",
+    "[[policies]]\nrules = [{ sample = {}, when.metadata = {} }]",
+    "[[policies]]\ngroup = ''",
+    "[[policies]]\nnamespace = ''",
     "[[policies]]\nquotas.webhooks = '1KiB'",
 ];
 
@@ -49,7 +52,10 @@ async fn editor_reads_and_writes_the_files_of_the_cli() -> anyhow::Result<()> {
     for file in examples.iter().chain(FILES) {
         let expected = policy_file::read(file);
         let read = run(tab, "read", "readPolicies", json!(file)).await?;
-        let read = read.and_then(|policies| policy_file::read(&json!({"policies": policies}).to_string()));
+        // The console returns the API's form, in which the empty name stands for all groups.
+        let as_file =
+            |policies| json!({"policies": policies}).to_string().replace(r#""group":"""#, r#""group":"*""#);
+        let read = read.and_then(|policies: Value| policy_file::read(&as_file(policies)));
         ensure!(read == expected, "{file}\nconsole: {read:?}\nCLI: {expected:?}");
         for policy in expected.unwrap_or_default() {
             let stored = policy_file::to_json(&policy).map_err(|error| anyhow!(error))?;

@@ -89,7 +89,12 @@ impl Chain {
     }
 
     fn add(&mut self, rule: &PolicyRule, acted: Counter) -> Result<(), InvalidField> {
-        let when = rule.when.as_ref().map(|when| CallMatcher::read(when, &rule.name)).transpose();
+        let read = if matches!(rule.kind, Some(Kind::Deny(_))) {
+            CallMatcher::read_denied
+        } else {
+            CallMatcher::read
+        };
+        let when = rule.when.as_ref().map(|when| read(when, &rule.name)).transpose();
         let head =
             Head { name: rule.name.as_str().into(), when: when.map_err(|it| it.within("when"))?, acted };
         let at = |invalid: InvalidField| invalid.within(kind_name(rule));

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use compact_str::CompactString;
 use parking_lot::Mutex;
-use rollcall_proto::api;
+use rollcall_proto::{api, names};
 use rollcall_router::Call;
 
 use super::shares::Shares;
@@ -21,7 +21,7 @@ pub(super) struct CopyTo(pub(super) CompactString);
 impl CopyTo {
     pub(super) fn read(rule: &api::CopyRule) -> Result<Self, InvalidField> {
         validate::required("group", &rule.group)?;
-        Ok(Self(rule.group.as_str().into()))
+        Ok(Self(names::unescape(&rule.group).into()))
     }
 
     /// Builds the copy of `call`. Returns `None` if the call is not idempotent or its payload

@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 use compact_str::CompactString;
-use rollcall_proto::api::{self, fallback_rule};
+use rollcall_proto::{
+    api::{self, fallback_rule},
+    names,
+};
 use rollcall_registry::model::ids::{Epoch, LogIndex};
 use rollcall_router::{Failure, Fault, Outcome, Reason, Reply, Timings};
 use tokio::time::Instant;
@@ -47,7 +50,7 @@ impl Fallback {
             None => return Err(InvalidField::new("answer", "is required unless `group` is set")),
             Some(fallback_rule::Source::Group(group)) => {
                 validate::required("group", group)?;
-                Source::Group(group.into())
+                Source::Group(names::unescape(group).into())
             }
             Some(fallback_rule::Source::Answer(answer)) => {
                 if !answer.text.is_empty() && !answer.payload.is_empty() {

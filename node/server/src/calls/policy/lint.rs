@@ -1,17 +1,51 @@
 //! Refuses new rules that are well-formed but cannot have the effect that their author intends.
 //!
 //! These checks apply only to new rules, and are not part of parsing. Rules that are already stored
-//! must keep their meaning, and must stay valid when other parts of their policy are edited.
+//! must still load, and must stay valid when other parts of their policy are edited.
 
+use ipnet::IpNet;
 use rollcall_proto::{
     api::{CallMatch, PolicyRule, SteerRule, fallback_rule::Source, policy_rule::Kind},
     control::escape,
+    names::{self, Mistake},
 };
 
 use crate::{
-    access::caller_name_problem,
+    access::{caller_name_problem, meant_callers},
     calls::{InvalidField, validate},
 };
+
+/// Checks the namespace or group that a policy is for. The API takes these names verbatim, so an
+/// unusual one is confirmed by a device that has it, for which `exists` returns true.
+///
+/// # Errors
+///
+/// Fails if the name is probably a mistake.
+pub fn check_subject(
+    field: &'static str,
+    name: &str,
+    exists: impl FnOnce() -> bool,
+) -> Result<(), InvalidField> {
+    match names::check(name) {
+        Err(mistake) if mistake != Mistake::Empty && !exists() => Err(InvalidField::new(
+            field,
+            format!("{} {mistake}; it is valid only if a device has it", names::quoted(name)),
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the conditions of a stored `deny` rule, extended by the names that its mistyped ones
+/// probably stand for.
+pub(super) fn as_meant(when: &CallMatch) -> CallMatch {
+    let is_valid = |pattern: &String| names::pattern(pattern).is_ok();
+    let callers = when.callers.iter().filter(|it| caller_name_problem("callers", it).is_some());
+    let actions = when.actions.iter().filter(|it| !is_valid(it));
+    let mut meant = when.clone();
+    meant.callers.extend(callers.flat_map(|it| meant_callers(it)).filter(is_valid));
+    meant.actions.extend(actions.flat_map(|it| names::meant(it)).filter(is_valid));
+    meant
+}
 
 /// Checks the entries of `rules` that are not already in `stored`.
 ///
@@ -42,13 +76,24 @@ fn check_rule(rule: &PolicyRule, group_exists: impl Fn(&str) -> bool) -> Result<
         },
         _ => return Ok(()),
     };
-    validate::literal(field, group, || group_exists(group))
+    if group_exists(group) { Ok(()) } else { exact(field, group) }
+}
+
+/// Checks a name or value that may be empty.
+fn exact(field: &'static str, written: &str) -> Result<(), InvalidField> {
+    validate::name(field, written)?;
+    refuse(field, written, names::exact(written).err())
+}
+
+fn refuse(field: &str, written: &str, mistake: Option<Mistake>) -> Result<(), InvalidField> {
+    let mistake = mistake.filter(|mistake| *mistake != Mistake::Empty);
+    mistake.map_or(Ok(()), |mistake| Err(InvalidField::new(field.to_owned(), mistake.explain(written))))
 }
 
 fn check_steering(steer: &SteerRule) -> Result<(), InvalidField> {
     for (key, value) in &steer.labels {
-        validate::literal("steer.labels", key, || false)?;
-        validate::literal("steer.labels", value, || false)?;
+        exact("steer.labels", key.strip_prefix('!').unwrap_or(key))?;
+        exact("steer.labels", value)?;
         if steer.labels.get(&format!("!{key}")) == Some(value) {
             let problem = format!("no device can both have and lack `{}={}`", escape(key), escape(value));
             return Err(InvalidField::new("steer.labels", problem));
@@ -59,26 +104,34 @@ fn check_steering(steer: &SteerRule) -> Result<(), InvalidField> {
 
 fn check_conditions(when: &CallMatch) -> Result<(), InvalidField> {
     for (at, caller) in when.callers.iter().enumerate() {
-        let has_no_name = caller.split_once(':').is_some_and(|(_, name)| name.is_empty());
-        let no_name = || {
-            has_no_name
-                .then(|| format!("`{}` matches no identity: add a name, or `*` for all", escape(caller)))
-        };
-        if let Some(problem) = caller_name_problem("callers", &escape(caller)).or_else(no_name) {
+        if let Some(problem) = caller_name_problem("callers", caller) {
             return Err(InvalidField::new(format!("callers[{at}]"), problem));
         }
+    }
+    for (at, action) in when.actions.iter().enumerate() {
+        refuse(&format!("actions[{at}]"), action, names::pattern(action).err())?;
+    }
+    for (at, address) in when.addresses.iter().enumerate() {
+        if let Some(network) = address.parse::<IpNet>().ok().filter(|network| *network != network.trunc()) {
+            let problem =
+                format!("`{address}` has host bits set: write {} or {}", network.addr(), network.trunc());
+            return Err(InvalidField::new(format!("addresses[{at}]"), problem));
+        }
+    }
+    for value in when.metadata.values() {
+        refuse("metadata", value, names::pattern(value).err())?;
     }
     let mut names: Vec<&String> = when.metadata.keys().collect();
     names.sort_by_key(|name| (name.to_ascii_lowercase(), *name));
     for name in &names {
-        validate::literal("metadata", name, || false)?;
+        exact("metadata", name)?;
     }
     if let Some([one, other]) = names.windows(2).find(|pair| pair[0].eq_ignore_ascii_case(pair[1])) {
         let (one, other) = (escape(one), escape(other));
         let problem = format!("`{one}` and `{other}` are the same name, because case is ignored");
         return Err(InvalidField::new("metadata", problem));
     }
-    validate::literal("percent_by", &when.percent_by, || false)
+    exact("percent_by", &when.percent_by)
 }
 
 #[cfg(test)]
@@ -99,7 +152,19 @@ mod tests {
             ("steer.labels = { v = '1', '!v' = '1' }", "rules[0].steer.labels: no device can"),
             (
                 "deny = {}, when.callers = ['token:']",
-                "rules[0].when.callers[0]: `token:` matches no identity",
+                "rules[0].when.callers[0]: `token:` in `callers` matches no identity",
+            ),
+            ("copy.group = 'a, b'", "rules[0].copy.group: `a, b` has several names"),
+            ("steer.labels.v = '1,2'", "rules[0].steer.labels: `1,2` has several names"),
+            (
+                "deny = {}, when.callers = ['token: a']",
+                "rules[0].when.callers[0]: `token: a` in `callers` has white",
+            ),
+            ("deny = {}, when.actions = ['a', 'b ']", "rules[0].when.actions[1]: `b ` has white space"),
+            ("deny = {}, when.metadata.user = 'a,b'", "rules[0].when.metadata: `a,b` has several names"),
+            (
+                "allow = {}, when.addresses = ['10.1.2.3/8']",
+                "rules[0].when.addresses[0]: `10.1.2.3/8` has host",
             ),
             ("fallback.group = '*'", "rules[0].fallback.group: `*` is a pattern"),
             (
@@ -121,5 +186,7 @@ mod tests {
     fn working_patterns_and_existing_groups_are_accepted() {
         let rule = "copy.group = 'a*', when = { callers = ['*', 'token:*', 'anyone'], metadata.app = '1.*' }";
         assert_eq!(check_new_rules(&rules(rule), &[], |group| group == "a*"), Ok(()));
+        let confirmed = r"steer.labels = { '!model' = '\iPhone14,2' }, when.actions = ['\a,b']";
+        assert_eq!(check_new_rules(&rules(confirmed), &[], |_| false), Ok(()));
     }
 }

@@ -3,9 +3,10 @@
 use std::net::IpAddr;
 
 use ipnet::{IpNet, Ipv4Net};
-use rollcall_proto::api;
+use rollcall_proto::{api, names};
 use sha2::{Digest, Sha256};
 
+use super::lint;
 use crate::calls::{Headers, InvalidField};
 
 /// The attributes of a call that conditions can test.
@@ -45,7 +46,8 @@ impl CallMatcher {
             })
         });
         let metadata = when.metadata.iter().map(|(key, value)| {
-            NamePattern::read(value, || format!("metadata.{key}")).map(|pattern| (key.clone(), pattern))
+            NamePattern::read(value, || format!("metadata.{key}"))
+                .map(|pattern| (names::unescape(key).to_owned(), pattern))
         });
         if when.percent.is_none() && !when.percent_by.is_empty() {
             return Err(InvalidField::new("percent_by", "requires `percent`"));
@@ -57,6 +59,16 @@ impl CallMatcher {
             metadata: metadata.collect::<Result<_, _>>()?,
             share: when.percent.map(|percent| Share::read(percent, &when.percent_by, rule)).transpose()?,
         })
+    }
+
+    /// Like [`Self::read`], for a `deny` rule, which must not fail open because of a typo. A policy
+    /// cannot be checked against the tokens, so the case of their names is ignored.
+    pub(super) fn read_denied(when: &api::CallMatch, rule: &str) -> Result<Self, InvalidField> {
+        let mut matcher = Self::read(&lint::as_meant(when), rule)?;
+        for caller in &mut matcher.callers {
+            caller.ignores_case = caller.text.starts_with("token:");
+        }
+        Ok(matcher)
     }
 
     /// Returns whether `call` matches. If the call has several metadata names that differ only in
@@ -124,6 +136,7 @@ impl Spellings {
 struct NamePattern {
     text: String,
     is_prefix: bool,
+    ignores_case: bool,
 }
 
 impl NamePattern {
@@ -133,11 +146,14 @@ impl NamePattern {
             let problem = format!("`{text}` has a `*` that is not at its end");
             return Err(InvalidField::new(field(), problem));
         }
-        Ok(Self { text: prefix.to_owned(), is_prefix })
+        Ok(Self { text: names::unescape(prefix).to_owned(), is_prefix, ignores_case: false })
     }
 
     fn matches(&self, name: &str) -> bool {
-        if self.is_prefix { name.starts_with(&self.text) } else { name == self.text }
+        let name = if self.is_prefix { name.get(..self.text.len()) } else { Some(name) };
+        name.is_some_and(|name| {
+            if self.ignores_case { name.eq_ignore_ascii_case(&self.text) } else { name == self.text }
+        })
     }
 }
 
@@ -169,7 +185,7 @@ impl Share {
         if !(0.0..=100.0).contains(&percent) {
             return Err(InvalidField::new("percent", "must be between 0 and 100"));
         }
-        Ok(Self { part: percent / 100.0, by: by.to_owned(), rule: rule.to_owned() })
+        Ok(Self { part: percent / 100.0, by: names::unescape(by).to_owned(), rule: rule.to_owned() })
     }
 
     fn has(&self, call: &CallView<'_>, spellings: Spellings) -> bool {
@@ -254,6 +270,30 @@ mod tests {
             assert!(by_user.matches(&call(&headers, "")));
             assert!(!by_user.matches_strictly(&call(&headers, "")));
         }
+    }
+
+    #[test]
+    fn only_a_deny_rule_matches_what_a_mistyped_name_meant() {
+        let headers = Headers::default();
+        for (caller, action) in [
+            ("token:Shop", "reboot"),
+            ("token:SH*", "reboot"),
+            ("token:old, token: shop", "reboot"),
+            ("token:shop", "wipe, reboot "),
+        ] {
+            let when = api::CallMatch {
+                callers: vec![caller.into()],
+                actions: vec![action.into()],
+                ..Default::default()
+            };
+            let (deny, call) = (CallMatcher::read_denied(&when, "closed").unwrap(), call(&headers, ""));
+            assert!(deny.matches(&call) && !matcher(when).matches(&call), "{caller} {action}");
+            assert!(!deny.matches(&CallView { caller: "token:other", ..call }));
+        }
+        let confirmed = api::CallMatch { actions: vec![r"\wipe,reboot".into()], ..Default::default() };
+        let deny = CallMatcher::read_denied(&confirmed, "closed").unwrap();
+        let matches = |action| deny.matches(&CallView { action, ..call(&headers, "") });
+        assert!(matches("wipe,reboot") && !matches("reboot"));
     }
 
     #[test]

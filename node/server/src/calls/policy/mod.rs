@@ -77,7 +77,7 @@ pub(super) use access::CallPath;
 pub use chain::check_rules;
 pub(crate) use command::{AdmittedCommand, CommandRules, command_call, command_request_id, sender_address};
 pub use fallback::MARK as FALLBACK_MARK;
-pub use lint::check_new_rules;
+pub use lint::{check_new_rules, check_subject};
 pub(super) use ruled_call::{CopiedCall, Next, RuledCall};
 pub use sample::Sample;
 pub use secrets::MASK;

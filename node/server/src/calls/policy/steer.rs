@@ -1,7 +1,7 @@
 //! The `steer` rule, which restricts calls to devices with certain labels.
 
 use compact_str::CompactString;
-use rollcall_proto::api;
+use rollcall_proto::{api, names::unescape};
 use rollcall_router::Call;
 
 use crate::calls::{InvalidField, validate};
@@ -20,7 +20,11 @@ impl Steering {
         }
         let labels = rule.labels.clone().into_iter().collect();
         validate::labels(&labels)?;
-        Ok(Self(rule.labels.iter().map(|(key, value)| (key.into(), value.into())).collect()))
+        let read = |(key, value): (&String, &String)| {
+            let negation = if key.starts_with('!') { "!" } else { "" };
+            (format!("{negation}{}", unescape(bare(key))).into(), unescape(value).into())
+        };
+        Ok(Self(rule.labels.iter().map(read).collect()))
     }
 
     /// Adds the labels to the call's selector. The caller's own condition on a key takes

@@ -15,7 +15,7 @@ use tracing::subscriber::{NoSubscriber, with_default};
 use crate::{
     api::error::{Refusal, status::kind},
     config::{self, AccessSource, Settings},
-    health::{NextStart, Readiness, examine, without_effect},
+    health::{NextStart, Readiness, examine, stored_mistakes, without_effect},
     limits::{EXAMINE_DISK_TIMEOUT, EXAMINE_PEERS_WAIT},
     telemetry::CallStats,
 };
@@ -56,6 +56,11 @@ pub(super) async fn examine(
     }
     next_start.warnings.extend(calls.access_log_warning());
     let status = cluster.status();
+    // Every node has the same stored rules, so only one reports their mistakes.
+    if status.leader == Some(cluster.node()) {
+        let view = cluster.view().clone();
+        next_start.warnings.extend(spawn_blocking(move || stored_mistakes(&view)).await.unwrap_or_default());
+    }
     Ok(ExamineNodeResponse {
         node: status.name,
         version: env!("CARGO_PKG_VERSION").to_owned(),

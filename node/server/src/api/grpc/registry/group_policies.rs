@@ -40,7 +40,7 @@ use crate::{
     },
     calls::{
         InvalidField,
-        policy::{check_new_rules, check_rules},
+        policy::{check_new_rules, check_rules, check_subject},
         validate,
     },
     descriptors::API,
@@ -308,11 +308,12 @@ impl Change {
             return Ok(());
         }
         let GroupKey { namespace, group } = &self.group;
-        validate::literal("namespace", namespace, || view.namespaces().contains(namespace))?;
+        check_subject("namespace", namespace, || view.namespaces().contains(namespace))?;
         validate::group(view, namespace, group).map_err(|invalid| {
             let hint = "omit `group` for all groups of the namespace";
             InvalidField::new("group", format!("{}; {hint}", invalid.problem))
         })?;
+        check_subject("group", group, || view.has_group(namespace, group))?;
         let [before, after] = [&self.before, &self.policy].map(|policy| policy.to_api("", ""));
         if after.quotas.is_some() && !group.is_empty() {
             let problem = "are only allowed in the policy of a whole namespace, which has no `group`";
