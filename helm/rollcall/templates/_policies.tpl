@@ -21,6 +21,10 @@ group}]}. A malformed file yields no groups, and `rollcall` reports the error la
 {{- $groups := list -}}
 {{- range kindIs "slice" $file.policies | ternary $file.policies list -}}
 {{- if kindIs "map" . -}}
+{{- /* Otherwise a rollback would clear the policy of the whole namespace. */ -}}
+{{- if and (hasKey . "group") (not .group) -}}
+{{- fail "policies: a group is empty. Name a group, or write \"*\" for all groups of the namespace" -}}
+{{- end -}}
 {{- $groups = append $groups (dict "namespace" (.namespace | default "default" | toString) "group" (.group | default "*" | toString)) -}}
 {{- end -}}
 {{- end -}}
