@@ -32,6 +32,7 @@ const (
 	ReasonShuttingDown      Reason = "SHUTTING_DOWN"
 	ReasonInternal          Reason = "INTERNAL"
 	ReasonSiteLost          Reason = "SITE_LOST"
+	ReasonIssuerUnavailable Reason = "ISSUER_UNAVAILABLE"
 	ReasonUnknownCommand    Reason = "UNKNOWN_COMMAND"
 	ReasonTooManyCommands   Reason = "TOO_MANY_COMMANDS"
 )

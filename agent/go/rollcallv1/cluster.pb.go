@@ -2146,6 +2146,8 @@ type ExamineNodeResponse struct {
 	// The number of inconsistent sessions that the node's audit has repaired since it started. Each one
 	// is a bug.
 	SessionRepairs uint64 `protobuf:"varint,24,opt,name=session_repairs,json=sessionRepairs,proto3" json:"session_repairs,omitempty"`
+	// The JWT issuers whose keys the node failed to fetch at its latest attempt.
+	FailingIssuers []*FailingIssuer `protobuf:"bytes,25,rep,name=failing_issuers,json=failingIssuers,proto3" json:"failing_issuers,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2348,6 +2350,77 @@ func (x *ExamineNodeResponse) GetSessionRepairs() uint64 {
 	return 0
 }
 
+func (x *ExamineNodeResponse) GetFailingIssuers() []*FailingIssuer {
+	if x != nil {
+		return x.FailingIssuers
+	}
+	return nil
+}
+
+// A JWT issuer whose keys a node cannot fetch.
+type FailingIssuer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the issuer in the access rules.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Why the latest fetch failed.
+	Error string `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	// True if the node still verifies tokens with keys that it fetched earlier.
+	HasKeys       bool `protobuf:"varint,3,opt,name=has_keys,json=hasKeys,proto3" json:"has_keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailingIssuer) Reset() {
+	*x = FailingIssuer{}
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailingIssuer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailingIssuer) ProtoMessage() {}
+
+func (x *FailingIssuer) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailingIssuer.ProtoReflect.Descriptor instead.
+func (*FailingIssuer) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *FailingIssuer) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *FailingIssuer) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *FailingIssuer) GetHasKeys() bool {
+	if x != nil {
+		return x.HasKeys
+	}
+	return false
+}
+
 // The state of a node's connections to another member.
 type PeerConnection struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2365,7 +2438,7 @@ type PeerConnection struct {
 
 func (x *PeerConnection) Reset() {
 	*x = PeerConnection{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[26]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2377,7 +2450,7 @@ func (x *PeerConnection) String() string {
 func (*PeerConnection) ProtoMessage() {}
 
 func (x *PeerConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[26]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2390,7 +2463,7 @@ func (x *PeerConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerConnection.ProtoReflect.Descriptor instead.
 func (*PeerConnection) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PeerConnection) GetNode() string {
@@ -2436,7 +2509,7 @@ type NameFound struct {
 
 func (x *NameFound) Reset() {
 	*x = NameFound{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[27]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2448,7 +2521,7 @@ func (x *NameFound) String() string {
 func (*NameFound) ProtoMessage() {}
 
 func (x *NameFound) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[27]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2461,7 +2534,7 @@ func (x *NameFound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameFound.ProtoReflect.Descriptor instead.
 func (*NameFound) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *NameFound) GetName() string {
@@ -2499,7 +2572,7 @@ type SetLogFilterRequest struct {
 
 func (x *SetLogFilterRequest) Reset() {
 	*x = SetLogFilterRequest{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[28]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2511,7 +2584,7 @@ func (x *SetLogFilterRequest) String() string {
 func (*SetLogFilterRequest) ProtoMessage() {}
 
 func (x *SetLogFilterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[28]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2524,7 +2597,7 @@ func (x *SetLogFilterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogFilterRequest.ProtoReflect.Descriptor instead.
 func (*SetLogFilterRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SetLogFilterRequest) GetName() string {
@@ -2556,7 +2629,7 @@ type SetLogFilterResponse struct {
 
 func (x *SetLogFilterResponse) Reset() {
 	*x = SetLogFilterResponse{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[29]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2568,7 +2641,7 @@ func (x *SetLogFilterResponse) String() string {
 func (*SetLogFilterResponse) ProtoMessage() {}
 
 func (x *SetLogFilterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[29]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2581,7 +2654,7 @@ func (x *SetLogFilterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogFilterResponse.ProtoReflect.Descriptor instead.
 func (*SetLogFilterResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SetLogFilterResponse) GetNode() string {
@@ -2621,7 +2694,7 @@ type RebalanceNodeRequest struct {
 
 func (x *RebalanceNodeRequest) Reset() {
 	*x = RebalanceNodeRequest{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[30]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2633,7 +2706,7 @@ func (x *RebalanceNodeRequest) String() string {
 func (*RebalanceNodeRequest) ProtoMessage() {}
 
 func (x *RebalanceNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[30]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2646,7 +2719,7 @@ func (x *RebalanceNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceNodeRequest.ProtoReflect.Descriptor instead.
 func (*RebalanceNodeRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RebalanceNodeRequest) GetName() string {
@@ -2692,7 +2765,7 @@ type RebalanceNodeResponse struct {
 
 func (x *RebalanceNodeResponse) Reset() {
 	*x = RebalanceNodeResponse{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[31]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2704,7 +2777,7 @@ func (x *RebalanceNodeResponse) String() string {
 func (*RebalanceNodeResponse) ProtoMessage() {}
 
 func (x *RebalanceNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[31]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2717,7 +2790,7 @@ func (x *RebalanceNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceNodeResponse.ProtoReflect.Descriptor instead.
 func (*RebalanceNodeResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RebalanceNodeResponse) GetNode() string {
@@ -2771,7 +2844,7 @@ type GetAccessRulesRequest struct {
 
 func (x *GetAccessRulesRequest) Reset() {
 	*x = GetAccessRulesRequest{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[32]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2783,7 +2856,7 @@ func (x *GetAccessRulesRequest) String() string {
 func (*GetAccessRulesRequest) ProtoMessage() {}
 
 func (x *GetAccessRulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[32]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2796,7 +2869,7 @@ func (x *GetAccessRulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAccessRulesRequest.ProtoReflect.Descriptor instead.
 func (*GetAccessRulesRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 // The response to `GetAccessRules`.
@@ -2817,7 +2890,7 @@ type GetAccessRulesResponse struct {
 
 func (x *GetAccessRulesResponse) Reset() {
 	*x = GetAccessRulesResponse{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[33]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2829,7 +2902,7 @@ func (x *GetAccessRulesResponse) String() string {
 func (*GetAccessRulesResponse) ProtoMessage() {}
 
 func (x *GetAccessRulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[33]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2842,7 +2915,7 @@ func (x *GetAccessRulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAccessRulesResponse.ProtoReflect.Descriptor instead.
 func (*GetAccessRulesResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *GetAccessRulesResponse) GetText() string {
@@ -2887,7 +2960,7 @@ type SetAccessRulesRequest struct {
 
 func (x *SetAccessRulesRequest) Reset() {
 	*x = SetAccessRulesRequest{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[34]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2899,7 +2972,7 @@ func (x *SetAccessRulesRequest) String() string {
 func (*SetAccessRulesRequest) ProtoMessage() {}
 
 func (x *SetAccessRulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[34]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2912,7 +2985,7 @@ func (x *SetAccessRulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessRulesRequest.ProtoReflect.Descriptor instead.
 func (*SetAccessRulesRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SetAccessRulesRequest) GetText() string {
@@ -2944,7 +3017,7 @@ type SetAccessRulesResponse struct {
 
 func (x *SetAccessRulesResponse) Reset() {
 	*x = SetAccessRulesResponse{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[35]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2956,7 +3029,7 @@ func (x *SetAccessRulesResponse) String() string {
 func (*SetAccessRulesResponse) ProtoMessage() {}
 
 func (x *SetAccessRulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[35]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2969,7 +3042,7 @@ func (x *SetAccessRulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessRulesResponse.ProtoReflect.Descriptor instead.
 func (*SetAccessRulesResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SetAccessRulesResponse) GetEtag() string {
@@ -3152,7 +3225,7 @@ const file_rollcall_v1_cluster_proto_rawDesc = "" +
 	"\x0fcalls_in_flight\x18\x04 \x01(\x04R\rcallsInFlight\x12\x14\n" +
 	"\x05leads\x18\x05 \x01(\bR\x05leads\"(\n" +
 	"\x12ExamineNodeRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xba\a\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xff\a\n" +
 	"\x13ExamineNodeResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x120\n" +
@@ -3181,7 +3254,12 @@ const file_rollcall_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"disk_error\x18\x16 \x01(\tR\tdiskError\x12\x1b\n" +
 	"\tdata_lost\x18\x17 \x01(\bR\bdataLost\x12'\n" +
-	"\x0fsession_repairs\x18\x18 \x01(\x04R\x0esessionRepairs\"\x95\x01\n" +
+	"\x0fsession_repairs\x18\x18 \x01(\x04R\x0esessionRepairs\x12C\n" +
+	"\x0ffailing_issuers\x18\x19 \x03(\v2\x1a.rollcall.v1.FailingIssuerR\x0efailingIssuers\"T\n" +
+	"\rFailingIssuer\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\x12\x19\n" +
+	"\bhas_keys\x18\x03 \x01(\bR\ahasKeys\"\x95\x01\n" +
 	"\x0ePeerConnection\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1c\n" +
 	"\treachable\x18\x02 \x01(\bR\treachable\x128\n" +
@@ -3276,7 +3354,7 @@ func file_rollcall_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_rollcall_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_rollcall_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_rollcall_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_rollcall_v1_cluster_proto_goTypes = []any{
 	(NodeRole)(0),                      // 0: rollcall.v1.NodeRole
 	(NodeState)(0),                     // 1: rollcall.v1.NodeState
@@ -3307,76 +3385,78 @@ var file_rollcall_v1_cluster_proto_goTypes = []any{
 	(*DrainNodeResponse)(nil),          // 26: rollcall.v1.DrainNodeResponse
 	(*ExamineNodeRequest)(nil),         // 27: rollcall.v1.ExamineNodeRequest
 	(*ExamineNodeResponse)(nil),        // 28: rollcall.v1.ExamineNodeResponse
-	(*PeerConnection)(nil),             // 29: rollcall.v1.PeerConnection
-	(*NameFound)(nil),                  // 30: rollcall.v1.NameFound
-	(*SetLogFilterRequest)(nil),        // 31: rollcall.v1.SetLogFilterRequest
-	(*SetLogFilterResponse)(nil),       // 32: rollcall.v1.SetLogFilterResponse
-	(*RebalanceNodeRequest)(nil),       // 33: rollcall.v1.RebalanceNodeRequest
-	(*RebalanceNodeResponse)(nil),      // 34: rollcall.v1.RebalanceNodeResponse
-	(*GetAccessRulesRequest)(nil),      // 35: rollcall.v1.GetAccessRulesRequest
-	(*GetAccessRulesResponse)(nil),     // 36: rollcall.v1.GetAccessRulesResponse
-	(*SetAccessRulesRequest)(nil),      // 37: rollcall.v1.SetAccessRulesRequest
-	(*SetAccessRulesResponse)(nil),     // 38: rollcall.v1.SetAccessRulesResponse
-	(*timestamppb.Timestamp)(nil),      // 39: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 40: google.protobuf.Duration
+	(*FailingIssuer)(nil),              // 29: rollcall.v1.FailingIssuer
+	(*PeerConnection)(nil),             // 30: rollcall.v1.PeerConnection
+	(*NameFound)(nil),                  // 31: rollcall.v1.NameFound
+	(*SetLogFilterRequest)(nil),        // 32: rollcall.v1.SetLogFilterRequest
+	(*SetLogFilterResponse)(nil),       // 33: rollcall.v1.SetLogFilterResponse
+	(*RebalanceNodeRequest)(nil),       // 34: rollcall.v1.RebalanceNodeRequest
+	(*RebalanceNodeResponse)(nil),      // 35: rollcall.v1.RebalanceNodeResponse
+	(*GetAccessRulesRequest)(nil),      // 36: rollcall.v1.GetAccessRulesRequest
+	(*GetAccessRulesResponse)(nil),     // 37: rollcall.v1.GetAccessRulesResponse
+	(*SetAccessRulesRequest)(nil),      // 38: rollcall.v1.SetAccessRulesRequest
+	(*SetAccessRulesResponse)(nil),     // 39: rollcall.v1.SetAccessRulesResponse
+	(*timestamppb.Timestamp)(nil),      // 40: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 41: google.protobuf.Duration
 }
 var file_rollcall_v1_cluster_proto_depIdxs = []int32{
 	0,  // 0: rollcall.v1.Node.role:type_name -> rollcall.v1.NodeRole
 	1,  // 1: rollcall.v1.Node.state:type_name -> rollcall.v1.NodeState
-	39, // 2: rollcall.v1.GetClusterResponse.clock:type_name -> google.protobuf.Timestamp
+	40, // 2: rollcall.v1.GetClusterResponse.clock:type_name -> google.protobuf.Timestamp
 	3,  // 3: rollcall.v1.ListNodesResponse.nodes:type_name -> rollcall.v1.Node
-	40, // 4: rollcall.v1.GetActivityResponse.interval:type_name -> google.protobuf.Duration
-	39, // 5: rollcall.v1.GetActivityResponse.clock:type_name -> google.protobuf.Timestamp
+	41, // 4: rollcall.v1.GetActivityResponse.interval:type_name -> google.protobuf.Duration
+	40, // 5: rollcall.v1.GetActivityResponse.clock:type_name -> google.protobuf.Timestamp
 	10, // 6: rollcall.v1.GetActivityResponse.nodes:type_name -> rollcall.v1.NodeActivity
-	39, // 7: rollcall.v1.WhoAmIResponse.expire_time:type_name -> google.protobuf.Timestamp
+	40, // 7: rollcall.v1.WhoAmIResponse.expire_time:type_name -> google.protobuf.Timestamp
 	13, // 8: rollcall.v1.WhoAmIResponse.rules:type_name -> rollcall.v1.Permission
 	24, // 9: rollcall.v1.SaveSnapshotResponse.manifest:type_name -> rollcall.v1.SnapshotManifest
-	39, // 10: rollcall.v1.SnapshotManifest.created_at:type_name -> google.protobuf.Timestamp
+	40, // 10: rollcall.v1.SnapshotManifest.created_at:type_name -> google.protobuf.Timestamp
 	2,  // 11: rollcall.v1.DrainNodeResponse.phase:type_name -> rollcall.v1.DrainPhase
-	39, // 12: rollcall.v1.ExamineNodeResponse.clock:type_name -> google.protobuf.Timestamp
-	40, // 13: rollcall.v1.ExamineNodeResponse.lease_remaining:type_name -> google.protobuf.Duration
-	40, // 14: rollcall.v1.ExamineNodeResponse.fsync:type_name -> google.protobuf.Duration
-	30, // 15: rollcall.v1.ExamineNodeResponse.names:type_name -> rollcall.v1.NameFound
-	29, // 16: rollcall.v1.ExamineNodeResponse.peers:type_name -> rollcall.v1.PeerConnection
-	40, // 17: rollcall.v1.ExamineNodeResponse.write_pending:type_name -> google.protobuf.Duration
-	40, // 18: rollcall.v1.PeerConnection.round_trip:type_name -> google.protobuf.Duration
-	40, // 19: rollcall.v1.NameFound.took:type_name -> google.protobuf.Duration
-	40, // 20: rollcall.v1.RebalanceNodeResponse.over:type_name -> google.protobuf.Duration
-	4,  // 21: rollcall.v1.ClusterService.GetCluster:input_type -> rollcall.v1.GetClusterRequest
-	6,  // 22: rollcall.v1.ClusterService.ListNodes:input_type -> rollcall.v1.ListNodesRequest
-	8,  // 23: rollcall.v1.ClusterService.GetActivity:input_type -> rollcall.v1.GetActivityRequest
-	11, // 24: rollcall.v1.ClusterService.WhoAmI:input_type -> rollcall.v1.WhoAmIRequest
-	14, // 25: rollcall.v1.ClusterService.RemoveNode:input_type -> rollcall.v1.RemoveNodeRequest
-	16, // 26: rollcall.v1.ClusterService.PromoteNode:input_type -> rollcall.v1.PromoteNodeRequest
-	18, // 27: rollcall.v1.ClusterService.DemoteNode:input_type -> rollcall.v1.DemoteNodeRequest
-	20, // 28: rollcall.v1.ClusterService.TransferLeadership:input_type -> rollcall.v1.TransferLeadershipRequest
-	22, // 29: rollcall.v1.ClusterService.SaveSnapshot:input_type -> rollcall.v1.SaveSnapshotRequest
-	25, // 30: rollcall.v1.ClusterService.DrainNode:input_type -> rollcall.v1.DrainNodeRequest
-	33, // 31: rollcall.v1.ClusterService.RebalanceNode:input_type -> rollcall.v1.RebalanceNodeRequest
-	27, // 32: rollcall.v1.ClusterService.ExamineNode:input_type -> rollcall.v1.ExamineNodeRequest
-	31, // 33: rollcall.v1.ClusterService.SetLogFilter:input_type -> rollcall.v1.SetLogFilterRequest
-	35, // 34: rollcall.v1.ClusterService.GetAccessRules:input_type -> rollcall.v1.GetAccessRulesRequest
-	37, // 35: rollcall.v1.ClusterService.SetAccessRules:input_type -> rollcall.v1.SetAccessRulesRequest
-	5,  // 36: rollcall.v1.ClusterService.GetCluster:output_type -> rollcall.v1.GetClusterResponse
-	7,  // 37: rollcall.v1.ClusterService.ListNodes:output_type -> rollcall.v1.ListNodesResponse
-	9,  // 38: rollcall.v1.ClusterService.GetActivity:output_type -> rollcall.v1.GetActivityResponse
-	12, // 39: rollcall.v1.ClusterService.WhoAmI:output_type -> rollcall.v1.WhoAmIResponse
-	15, // 40: rollcall.v1.ClusterService.RemoveNode:output_type -> rollcall.v1.RemoveNodeResponse
-	17, // 41: rollcall.v1.ClusterService.PromoteNode:output_type -> rollcall.v1.PromoteNodeResponse
-	19, // 42: rollcall.v1.ClusterService.DemoteNode:output_type -> rollcall.v1.DemoteNodeResponse
-	21, // 43: rollcall.v1.ClusterService.TransferLeadership:output_type -> rollcall.v1.TransferLeadershipResponse
-	23, // 44: rollcall.v1.ClusterService.SaveSnapshot:output_type -> rollcall.v1.SaveSnapshotResponse
-	26, // 45: rollcall.v1.ClusterService.DrainNode:output_type -> rollcall.v1.DrainNodeResponse
-	34, // 46: rollcall.v1.ClusterService.RebalanceNode:output_type -> rollcall.v1.RebalanceNodeResponse
-	28, // 47: rollcall.v1.ClusterService.ExamineNode:output_type -> rollcall.v1.ExamineNodeResponse
-	32, // 48: rollcall.v1.ClusterService.SetLogFilter:output_type -> rollcall.v1.SetLogFilterResponse
-	36, // 49: rollcall.v1.ClusterService.GetAccessRules:output_type -> rollcall.v1.GetAccessRulesResponse
-	38, // 50: rollcall.v1.ClusterService.SetAccessRules:output_type -> rollcall.v1.SetAccessRulesResponse
-	36, // [36:51] is the sub-list for method output_type
-	21, // [21:36] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	40, // 12: rollcall.v1.ExamineNodeResponse.clock:type_name -> google.protobuf.Timestamp
+	41, // 13: rollcall.v1.ExamineNodeResponse.lease_remaining:type_name -> google.protobuf.Duration
+	41, // 14: rollcall.v1.ExamineNodeResponse.fsync:type_name -> google.protobuf.Duration
+	31, // 15: rollcall.v1.ExamineNodeResponse.names:type_name -> rollcall.v1.NameFound
+	30, // 16: rollcall.v1.ExamineNodeResponse.peers:type_name -> rollcall.v1.PeerConnection
+	41, // 17: rollcall.v1.ExamineNodeResponse.write_pending:type_name -> google.protobuf.Duration
+	29, // 18: rollcall.v1.ExamineNodeResponse.failing_issuers:type_name -> rollcall.v1.FailingIssuer
+	41, // 19: rollcall.v1.PeerConnection.round_trip:type_name -> google.protobuf.Duration
+	41, // 20: rollcall.v1.NameFound.took:type_name -> google.protobuf.Duration
+	41, // 21: rollcall.v1.RebalanceNodeResponse.over:type_name -> google.protobuf.Duration
+	4,  // 22: rollcall.v1.ClusterService.GetCluster:input_type -> rollcall.v1.GetClusterRequest
+	6,  // 23: rollcall.v1.ClusterService.ListNodes:input_type -> rollcall.v1.ListNodesRequest
+	8,  // 24: rollcall.v1.ClusterService.GetActivity:input_type -> rollcall.v1.GetActivityRequest
+	11, // 25: rollcall.v1.ClusterService.WhoAmI:input_type -> rollcall.v1.WhoAmIRequest
+	14, // 26: rollcall.v1.ClusterService.RemoveNode:input_type -> rollcall.v1.RemoveNodeRequest
+	16, // 27: rollcall.v1.ClusterService.PromoteNode:input_type -> rollcall.v1.PromoteNodeRequest
+	18, // 28: rollcall.v1.ClusterService.DemoteNode:input_type -> rollcall.v1.DemoteNodeRequest
+	20, // 29: rollcall.v1.ClusterService.TransferLeadership:input_type -> rollcall.v1.TransferLeadershipRequest
+	22, // 30: rollcall.v1.ClusterService.SaveSnapshot:input_type -> rollcall.v1.SaveSnapshotRequest
+	25, // 31: rollcall.v1.ClusterService.DrainNode:input_type -> rollcall.v1.DrainNodeRequest
+	34, // 32: rollcall.v1.ClusterService.RebalanceNode:input_type -> rollcall.v1.RebalanceNodeRequest
+	27, // 33: rollcall.v1.ClusterService.ExamineNode:input_type -> rollcall.v1.ExamineNodeRequest
+	32, // 34: rollcall.v1.ClusterService.SetLogFilter:input_type -> rollcall.v1.SetLogFilterRequest
+	36, // 35: rollcall.v1.ClusterService.GetAccessRules:input_type -> rollcall.v1.GetAccessRulesRequest
+	38, // 36: rollcall.v1.ClusterService.SetAccessRules:input_type -> rollcall.v1.SetAccessRulesRequest
+	5,  // 37: rollcall.v1.ClusterService.GetCluster:output_type -> rollcall.v1.GetClusterResponse
+	7,  // 38: rollcall.v1.ClusterService.ListNodes:output_type -> rollcall.v1.ListNodesResponse
+	9,  // 39: rollcall.v1.ClusterService.GetActivity:output_type -> rollcall.v1.GetActivityResponse
+	12, // 40: rollcall.v1.ClusterService.WhoAmI:output_type -> rollcall.v1.WhoAmIResponse
+	15, // 41: rollcall.v1.ClusterService.RemoveNode:output_type -> rollcall.v1.RemoveNodeResponse
+	17, // 42: rollcall.v1.ClusterService.PromoteNode:output_type -> rollcall.v1.PromoteNodeResponse
+	19, // 43: rollcall.v1.ClusterService.DemoteNode:output_type -> rollcall.v1.DemoteNodeResponse
+	21, // 44: rollcall.v1.ClusterService.TransferLeadership:output_type -> rollcall.v1.TransferLeadershipResponse
+	23, // 45: rollcall.v1.ClusterService.SaveSnapshot:output_type -> rollcall.v1.SaveSnapshotResponse
+	26, // 46: rollcall.v1.ClusterService.DrainNode:output_type -> rollcall.v1.DrainNodeResponse
+	35, // 47: rollcall.v1.ClusterService.RebalanceNode:output_type -> rollcall.v1.RebalanceNodeResponse
+	28, // 48: rollcall.v1.ClusterService.ExamineNode:output_type -> rollcall.v1.ExamineNodeResponse
+	33, // 49: rollcall.v1.ClusterService.SetLogFilter:output_type -> rollcall.v1.SetLogFilterResponse
+	37, // 50: rollcall.v1.ClusterService.GetAccessRules:output_type -> rollcall.v1.GetAccessRulesResponse
+	39, // 51: rollcall.v1.ClusterService.SetAccessRules:output_type -> rollcall.v1.SetAccessRulesResponse
+	37, // [37:52] is the sub-list for method output_type
+	22, // [22:37] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_rollcall_v1_cluster_proto_init() }
@@ -3391,7 +3471,7 @@ func file_rollcall_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rollcall_v1_cluster_proto_rawDesc), len(file_rollcall_v1_cluster_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   36,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

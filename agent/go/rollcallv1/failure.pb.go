@@ -148,6 +148,8 @@ const (
 	// Most devices of the site (the `site` label) disconnected simultaneously. Since then, nothing
 	// has been received from this device, or from any device of the site.
 	Reason_REASON_SITE_LOST Reason = 27
+	// The node cannot verify the caller's JWT, because it cannot fetch the keys of the token's issuer.
+	Reason_REASON_ISSUER_UNAVAILABLE Reason = 28
 )
 
 // Enum value maps for Reason.
@@ -181,6 +183,7 @@ var (
 		25: "REASON_SHUTTING_DOWN",
 		26: "REASON_INTERNAL",
 		27: "REASON_SITE_LOST",
+		28: "REASON_ISSUER_UNAVAILABLE",
 	}
 	Reason_value = map[string]int32{
 		"REASON_UNSPECIFIED":         0,
@@ -211,6 +214,7 @@ var (
 		"REASON_SHUTTING_DOWN":       25,
 		"REASON_INTERNAL":            26,
 		"REASON_SITE_LOST":           27,
+		"REASON_ISSUER_UNAVAILABLE":  28,
 	}
 )
 
@@ -380,7 +384,7 @@ const file_rollcall_v1_failure_proto_rawDesc = "" +
 	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14OUTCOME_NOT_EXECUTED\x10\x01\x12\x13\n" +
 	"\x0fOUTCOME_UNKNOWN\x10\x02\x12\x14\n" +
-	"\x10OUTCOME_EXECUTED\x10\x03*\xd1\x05\n" +
+	"\x10OUTCOME_EXECUTED\x10\x03*\xf0\x05\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10REASON_NO_DEVICE\x10\x01\x12\x18\n" +
@@ -410,7 +414,8 @@ const file_rollcall_v1_failure_proto_rawDesc = "" +
 	"\x17REASON_INVALID_ARGUMENT\x10\x18\x12\x18\n" +
 	"\x14REASON_SHUTTING_DOWN\x10\x19\x12\x13\n" +
 	"\x0fREASON_INTERNAL\x10\x1a\x12\x14\n" +
-	"\x10REASON_SITE_LOST\x10\x1bB3\n" +
+	"\x10REASON_SITE_LOST\x10\x1b\x12\x1d\n" +
+	"\x19REASON_ISSUER_UNAVAILABLE\x10\x1cB3\n" +
 	"\vrollcall.v1Z\x16rollcall/v1;rollcallv1\xaa\x02\vRollcall.V1b\x06proto3"
 
 var (

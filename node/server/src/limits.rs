@@ -354,13 +354,16 @@ pub const MIN_KEYS_RETRY: Duration = Duration::from_secs(1);
 /// The minimum interval between a successful key fetch and the next fetch, regardless of how many
 /// tokens are signed with unknown keys.
 pub const MIN_KEYS_INTERVAL: Duration = Duration::from_secs(10);
+/// How long after its last fetch a key set on disk is used. This outlasts an issuer's outage, but a
+/// node that was stopped for months does not trust keys that have been withdrawn since.
+pub const SAVED_KEYS_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The timeout of a key fetch.
 pub const KEYS_FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request with an unknown signing key waits for the next fetch to start. It must stay
 /// below the agents' attach timeout of five seconds, so that they receive the refusal.
 pub const KEYS_WAIT: Duration = Duration::from_secs(3);
-/// The maximum number of requests waiting for a key fetch, at a few KiB each. Further requests are
-/// checked against the current keys.
+/// The maximum number of requests waiting for a key fetch, at a few KiB each. Further requests
+/// with an unknown key get a retryable error.
 pub const KEYS_WAITERS: usize = 1_000;
 
 /// The maximum number of trusted proxy ranges per listener. Each new connection is checked against

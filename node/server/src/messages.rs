@@ -17,6 +17,7 @@ pub fn code(reason: Reason, outcome: Outcome) -> Code {
         | Reason::HolderDraining
         | Reason::StaleRoute
         | Reason::NoLeader
+        | Reason::IssuerUnavailable
         | Reason::DeviceEjected
         | Reason::DeviceLost
         | Reason::ShuttingDown => match outcome {

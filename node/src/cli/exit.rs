@@ -303,6 +303,7 @@ fn hint(reason: &str, outcome: Option<&str>) -> Option<&'static str> {
             "`rollcall route explain DEVICE` shows where the route breaks"
         }
         "NO_LEADER" => "`rollcall cluster status` shows whether a quorum of voters is up",
+        "ISSUER_UNAVAILABLE" => "the node's log and `rollcall doctor` show why it cannot fetch the keys",
         "CURSOR_TOO_OLD" => "list the devices again, then watch from the new cursor",
         "DEADLINE" => "use --timeout to allow more time",
         "UNKNOWN_NODE" => "`rollcall nodes list` shows the names of the nodes",

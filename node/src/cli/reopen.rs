@@ -52,7 +52,7 @@ where
             _ => end.into(),
         });
     }
-    if !is_planned_end(&end) {
+    if !is_planned_end(&end) && CallError::from(end.clone()).reason != Reason::IssuerUnavailable {
         return Err(end.into());
     }
     match with_retries(open).await {

@@ -16,6 +16,7 @@ mod error_advice;
 mod examples;
 mod http_callers;
 mod invoke_stream;
+mod issuer_outage;
 mod logs;
 mod names;
 mod outcomes;

@@ -33,6 +33,7 @@ fn expected(reason: Reason) -> Again {
         | Reason::DeviceEjected
         | Reason::DeviceLost
         | Reason::NoLeader
+        | Reason::IssuerUnavailable
         | Reason::ShuttingDown => Again::Safely,
         Reason::DeviceBusy
         | Reason::QueueFull

@@ -22,6 +22,7 @@ fn expected(reason: Reason) -> (Code, Code) {
         | Reason::HolderDraining
         | Reason::StaleRoute
         | Reason::NoLeader
+        | Reason::IssuerUnavailable
         | Reason::DeviceEjected
         | Reason::ShuttingDown
         | Reason::DeviceLost => (Code::Unavailable, Code::Aborted),

@@ -28,6 +28,7 @@ const OTHER_USERS: u32 = 0o007;
 /// | `log/` | the Raft log and vote, in sled |
 /// | `log.mark` | the log's last acknowledged write, see `sled_log/watermark.rs` |
 /// | `snapshots/` | see [`super::snapshot_store`] |
+/// | `issuer-keys/` | the server's copy of the last fetched JWT key sets |
 /// | `removed-*/` | the archived data of a removed node, see [`super::archive_removed_data`] |
 /// | `incoming-*/`, `before-*/` | staged and replaced data of a restore, see `incoming.rs` |
 #[derive(Debug, Clone)]

@@ -112,6 +112,7 @@ mod tests {
             | Reason::RequestIdConflict
             | Reason::ReplyLost
             | Reason::NoLeader
+            | Reason::IssuerUnavailable
             | Reason::RateLimited
             | Reason::Unauthenticated
             | Reason::PermissionDenied

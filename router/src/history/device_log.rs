@@ -79,11 +79,14 @@ pub enum CredentialEnd {
     Revoked,
     /// The credential is still accepted, but has different permissions.
     PermissionsChanged,
+    /// The credential is a JWT whose issuer's keys the node cannot fetch.
+    Unverifiable,
 }
 
 impl CredentialEnd {
     /// All values, in the order of their discriminants.
-    pub(crate) const ALL: [Self; 3] = [Self::Expired, Self::Revoked, Self::PermissionsChanged];
+    pub(crate) const ALL: [Self; 4] =
+        [Self::Expired, Self::Revoked, Self::PermissionsChanged, Self::Unverifiable];
 }
 
 impl EndReason {

@@ -92,6 +92,8 @@ reasons! {
     /// Most devices of a site disconnected at the same time, and the target device has not
     /// responded since. For a group call, this applies to every matching device.
     SiteLost = "SITE_LOST",
+    /// The node cannot fetch the keys that would verify the caller's JWT.
+    IssuerUnavailable = "ISSUER_UNAVAILABLE",
 }
 
 /// The party responsible for a failure, which tells an operator where to investigate.
@@ -146,6 +148,7 @@ impl Reason {
             | Self::HolderDraining
             | Self::ReplyLost
             | Self::NoLeader
+            | Self::IssuerUnavailable
             | Self::Overloaded
             | Self::ShuttingDown
             | Self::Internal => Fault::Cluster,
@@ -177,6 +180,7 @@ impl Reason {
             | Self::RequestIdConflict
             | Self::ReplyLost
             | Self::NoLeader
+            | Self::IssuerUnavailable
             | Self::RateLimited
             | Self::Unauthenticated
             | Self::PermissionDenied
@@ -210,6 +214,7 @@ impl Reason {
             Self::Cancelled
             | Self::RequestIdConflict
             | Self::NoLeader
+            | Self::IssuerUnavailable
             | Self::Overloaded
             | Self::RateLimited
             | Self::Unauthenticated

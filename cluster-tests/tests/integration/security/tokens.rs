@@ -9,8 +9,10 @@ use rollcall_agent::CloseCode;
 use rollcall_cluster_tests::{
     AgentProcess, Cli, ClusterPlan, DeviceBuilder, HEAL_TIMEOUT, Proxy, ProxyMode, RawDevice, RawProfile,
     SPREAD_TIMEOUT, Scratch, call,
-    cluster::secured_cluster::{SHOP, SecuredCluster, claims, claims_with, is_refused, refused, rules},
-    refusal, sleep_for,
+    cluster::secured_cluster::{
+        SHOP, SecuredCluster, claims, claims_with, is_refused, noted, refused, rules,
+    },
+    counted, refusal, sleep_for,
     tokens::{Algorithm, KeyServer, TokenIssuer, by_hmac, seconds_from_now, unsigned},
     wait_until,
 };
@@ -331,7 +333,10 @@ async fn unknown_key_id_triggers_key_set_refetch() -> anyhow::Result<()> {
     let answer = secured.answer(&new, call("sign", "echo")).await?;
     refused(&answer, Code::Unauthenticated).context("unpublished key should be rejected")?;
     keys.change("no key set at all");
-    refused(&secured.answer(&new, call("sign", "echo")).await?, Code::Unauthenticated)?;
+    wait_until("the failed fetch leaves the new key in doubt", HEAL_TIMEOUT, async || {
+        refused(&secured.answer(&new, call("sign", "echo")).await?, Code::Unavailable).map(drop)
+    })
+    .await?;
     wait_until_accepted(&old).await.context("invalid key set should leave the previous keys in effect")?;
     keys.change(&second.key_set());
     wait_until_accepted(&new).await.context("newly published key should be accepted")?;
@@ -340,6 +345,32 @@ async fn unknown_key_id_triggers_key_set_refetch() -> anyhow::Result<()> {
     })
     .await?;
     device.shutdown().await;
+    secured.cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn saved_keys_verify_tokens_after_a_restart_during_an_outage() -> anyhow::Result<()> {
+    let issuer = TokenIssuer::new()?;
+    let keys = KeyServer::start(&issuer.key_set()).await?;
+    let (token, elsewhere) = (issuer.sign(&claims()), issuer.sign(&claims_with(json!({"aud": "account"}))));
+    let secured = SecuredCluster::with(ClusterPlan::of(1), &keys.url(), issuer).await?;
+    let node = &secured.cluster.nodes[0];
+    // The call passes access control, and finds no device.
+    let is_accepted = async || {
+        refused(&secured.answer(&token, call("sign", "echo")).await?, Code::FailedPrecondition).map(drop)
+    };
+    wait_until("the token is accepted", HEAL_TIMEOUT, is_accepted).await?;
+
+    keys.change("no key set at all");
+    node.stop().await?;
+    node.start()?;
+    wait_until("the token is accepted after the restart", HEAL_TIMEOUT, is_accepted).await?;
+    counted(node, r#"rollcall_access_issuers_failing{keys="previous"}"#, HEAL_TIMEOUT).await?;
+
+    refused(&secured.answer(&elsewhere, call("sign", "echo")).await?, Code::Unauthenticated)?;
+    noted(node, &[r#"why="wrong audience""#, r#""aud":"account""#]).await?;
+    let signature = elsewhere.rsplit('.').next().context("token should have a signature")?;
+    ensure!(!node.output()?.contains(signature), "the token leaked into the log");
     secured.cluster.finish().await
 }
 

@@ -75,6 +75,9 @@ pub enum AccessDenied {
     /// protocol, because browsers cannot read the response header.
     #[error("authentication failed: the device's key was revoked")]
     KeyRevoked,
+    /// The JWT may be valid, but the node lacks its issuer's current keys. The client should retry.
+    #[error("{}", describe_end(CredentialEnd::Unverifiable))]
+    IssuerUnavailable,
     /// The access rules deny the request. Does not reveal whether the target exists.
     #[error("this request is not permitted by the access rules")]
     NotPermitted,
@@ -112,6 +115,9 @@ fn describe_end(end: CredentialEnd) -> &'static str {
         CredentialEnd::Expired => "the credentials have expired: reconnect with new ones",
         CredentialEnd::Revoked => "the credentials were revoked or are no longer accepted",
         CredentialEnd::PermissionsChanged => "the credentials have lost a permission: check the access rules",
+        CredentialEnd::Unverifiable => {
+            "cannot verify the token, because the node has not been able to fetch its issuer's keys: try again"
+        }
     }
 }
 
@@ -131,8 +137,8 @@ struct Head<'a> {
 /// The reason that a request cannot be admitted immediately.
 enum NotAdmitted {
     Denied(AccessDenied),
-    /// The token is signed by a key that is not in any known key set.
-    UnknownKey,
+    /// The token is signed by a key that the next fetch may supply. Holds the error if it does not.
+    UnknownKey(CredentialError),
 }
 
 impl From<AccessDenied> for NotAdmitted {
@@ -191,9 +197,13 @@ impl Admission {
         match self.admit(head) {
             Ok(admitted) => Decision::Admitted(admitted),
             Err(NotAdmitted::Denied(denied)) => Decision::Denied(denied),
-            Err(NotAdmitted::UnknownKey) => match self.control.next_keys() {
+            Err(NotAdmitted::UnknownKey(error)) => match self.control.next_keys() {
                 Some(keys) => Decision::Pending(self.admit_after(keys, head)),
-                None => Decision::Denied(self.unauthenticated(head, "", CredentialError::Key)),
+                // Too many requests are waiting already.
+                None if self.control.fetches_keys() => {
+                    Decision::Denied(self.unauthenticated(head, "", CredentialError::KeysPending))
+                }
+                None => Decision::Denied(self.unauthenticated(head, "", error)),
             },
         }
     }
@@ -251,7 +261,7 @@ impl Admission {
             let head = Head { authorization, peer, distrust, method: &method, uri: &uri, requirement };
             admission.admit(head).map_err(|error| match error {
                 NotAdmitted::Denied(denied) => denied,
-                NotAdmitted::UnknownKey => admission.unauthenticated(head, "", CredentialError::Key),
+                NotAdmitted::UnknownKey(error) => admission.unauthenticated(head, "", error),
             })
         }
         .boxed()
@@ -270,7 +280,7 @@ impl Admission {
             .map_err(|_malformed| self.deny(head, "", "malformed", AccessDenied::Unauthenticated))?;
         let identity =
             self.control.identify_on(head.connection(), presented).map_err(|error| match error {
-                CredentialError::Key => NotAdmitted::UnknownKey,
+                CredentialError::Key | CredentialError::KeysPending => NotAdmitted::UnknownKey(error),
                 error => {
                     self.unauthenticated(head, &self.control.name_of_refused(presented, error), error).into()
                 }
@@ -326,8 +336,12 @@ impl Admission {
         tracing::debug!(from, what, %unknown, "authentication failed");
         let denied = match unknown {
             CredentialError::KeyRevoked => AccessDenied::KeyRevoked,
+            _ if unknown.is_temporary() => AccessDenied::IssuerUnavailable,
             _ => AccessDenied::Unauthenticated,
         };
+        if unknown == CredentialError::Key {
+            head.connection().tried_credentials(false);
+        }
         self.deny(head, who, unknown.why(), denied)
     }
 
@@ -346,7 +360,15 @@ impl Admission {
         denied: AccessDenied,
     ) -> AccessDenied {
         let refused = Refused { who, from: head.address(), what: head.method, why };
-        audit::refused_with_name(&refused, display_name);
+        let token = match CredentialRef::of(head.authorization, None) {
+            Ok(CredentialRef::Token(token))
+                if matches!(denied, AccessDenied::Unauthenticated | AccessDenied::IssuerUnavailable) =>
+            {
+                Some(token)
+            }
+            _ => None,
+        };
+        audit::refused_with(&refused, display_name, token);
         if head.requirement == Requirement::InAnyGroup(Verb::Invoke)
             && let Some(calls) = &self.denied_calls
         {

@@ -14,7 +14,7 @@ use rollcall_router::CallMetadata;
 use rollcall_transport::AUDITED_REFUSALS;
 use tracing::field::display;
 
-use super::{identity::Identity, recent_refusals, rule_set::CredentialError};
+use super::{identity::Identity, jwt, recent_refusals, rule_set::CredentialError};
 use crate::telemetry::metric_names::ACCESS_REFUSED;
 
 /// A denied request.
@@ -30,15 +30,16 @@ pub(crate) struct Refused<'a> {
 
 /// Counts a denial and logs it, subject to the rate limit.
 pub(crate) fn refused(refused: &Refused<'_>) {
-    refused_with_name(refused, None);
+    refused_with(refused, None, None);
 }
 
 /// Like [`refused`], for a client that has authenticated.
 pub(crate) fn refused_to(who: &Identity, from: Option<SocketAddr>, what: &str, why: &'static str) {
-    refused_with_name(&Refused { who: &who.name, from, what, why }, who.display_name.as_deref());
+    refused_with(&Refused { who: &who.name, from, what, why }, who.display_name.as_deref(), None);
 }
 
-pub(super) fn refused_with_name(refused: &Refused<'_>, display_name: Option<&str>) {
+/// Like [`refused`]. If `token` is a JWT, the entry includes its [summary](jwt::summary).
+pub(super) fn refused_with(refused: &Refused<'_>, display_name: Option<&str>, token: Option<&str>) {
     counter!(ACCESS_REFUSED, "why" => refused.why).increment(1);
     // Browsers and scanners routinely send requests without credentials, but devices and callers
     // do so only by mistake.
@@ -50,7 +51,8 @@ pub(super) fn refused_with_name(refused: &Refused<'_>, display_name: Option<&str
     let Some(left_out) = AUDITED_REFUSALS.next() else { return };
     let Refused { who, from, what, why } = refused;
     let from = from.map(display);
-    tracing::warn!(target: "audit", who, display_name, from, what, why, left_out, "refused");
+    let jwt = token.and_then(jwt::summary).map(display);
+    tracing::warn!(target: "audit", who, display_name, from, what, why, jwt, left_out, "refused");
 }
 
 /// Logs that `call` has opened a tunnel to `device`.

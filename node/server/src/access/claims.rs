@@ -152,7 +152,7 @@ fn names(claims: &ClaimSet) -> String {
     shortened(&claims.keys().map(String::as_str).collect::<Vec<_>>().join(", "))
 }
 
-fn shortened(text: &str) -> String {
+pub(super) fn shortened(text: &str) -> String {
     match text.char_indices().nth(DISPLAY_NAME_CHARS) {
         Some((end, _)) => format!("{}...", &text[..end]),
         None => text.to_owned(),

@@ -244,7 +244,10 @@ impl AccessControl {
             return self.identify(presented);
         }
         let identity = self.identify_if(presented, || budget.may_try_credentials());
-        budget.tried_credentials(identity.is_ok());
+        // A token with an unknown key may be valid, so it counts only once admission has refused it.
+        if !identity.as_ref().is_err_and(|error| *error == CredentialError::Key || error.is_temporary()) {
+            budget.tried_credentials(identity.is_ok());
+        }
         identity
     }
 
@@ -304,10 +307,12 @@ impl AccessControl {
         {
             return Err(CredentialError::Authority);
         }
-        policy.evaluate(presented, &self.inner.enrolled).inspect_err(|unknown| {
-            if *unknown == CredentialError::Key {
+        policy.evaluate(presented, &self.inner.enrolled).map_err(|error| match (error, presented) {
+            (CredentialError::Key, CredentialRef::Token(token)) => {
                 self.inner.key_missed.notify_one();
+                self.explain_unknown_key(policy, token)
             }
+            _ => error,
         })
     }
 }

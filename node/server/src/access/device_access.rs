@@ -189,6 +189,7 @@ fn groups(profile: Option<&Profile>) -> Box<[Box<str>]> {
 fn refusal(slot: u32, denied: AccessDenied) -> AttachResponse {
     let (code, message) = match denied {
         AccessDenied::Unauthenticated => (CloseCode::Unauthenticated, "the credentials are no longer valid"),
+        AccessDenied::IssuerUnavailable => (CloseCode::Unavailable, "the node cannot verify the token"),
         _ => {
             (CloseCode::Forbidden, "the credentials do not permit this device ID, namespace or set of groups")
         }

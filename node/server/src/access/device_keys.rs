@@ -111,7 +111,7 @@ impl DeviceKeys {
         let (namespace, device) = signer.strip_prefix(KIND)?.split_once('/')?;
         // Unknown critical extensions must be rejected (RFC 7515, section 4.1.11).
         if header.crit.is_some() {
-            return Some(Err(CredentialError::Token));
+            return Some(Err(CredentialError::Critical));
         }
         Some(self.verify(token, DeviceKey::new(namespace, device)))
     }
@@ -142,14 +142,14 @@ impl DeviceKeys {
         validation.set_required_spec_claims(&["exp", "aud"]);
         validation.leeway = CLOCK_SKEW.as_secs();
         let claims = decode::<Claims>(token, &key, &validation).map_err(|error| match error.kind() {
-            ErrorKind::InvalidSignature | ErrorKind::InvalidAlgorithm => unknown(CredentialError::Token),
-            _ => CredentialError::Token,
+            ErrorKind::InvalidSignature | ErrorKind::InvalidAlgorithm => unknown(CredentialError::Signature),
+            other => other.into(),
         });
         let claims = claims?.claims;
         // Limit the lifetime, because a long-lived token would be as valuable to steal as the key.
         let end = numeric_date(claims.exp)
             .filter(|end| *end <= SystemTime::now() + PROOF_LONGEST)
-            .ok_or(CredentialError::Token)?;
+            .ok_or(CredentialError::Lifetime)?;
         let until = Some(end + CLOCK_SKEW);
         Ok(KeyProof { device, enrolment, until })
     }

@@ -59,20 +59,22 @@ pub(super) struct IssuerKeys {
 pub(super) struct Fetched {
     pub(super) keys: IssuerKeys,
     pub(super) endpoints: Endpoints,
+    /// Why a later fetch failed, which leaves this result in use although it may be outdated.
+    pub(super) failure: Option<String>,
 }
 
-/// The sign-in endpoints in a discovery document.
+/// The sign-in endpoints in a discovery document. The aliases let the key cache read its own output.
 #[derive(Debug, Clone, Default, Deserialize, Serialize)]
 #[serde(rename_all(serialize = "camelCase"))]
 #[allow(clippy::struct_field_names)]
 pub(super) struct Endpoints {
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(alias = "authorizationEndpoint", skip_serializing_if = "Option::is_none")]
     pub(super) authorization_endpoint: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(alias = "tokenEndpoint", skip_serializing_if = "Option::is_none")]
     pub(super) token_endpoint: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(alias = "deviceAuthorizationEndpoint", skip_serializing_if = "Option::is_none")]
     pub(super) device_authorization_endpoint: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(alias = "revocationEndpoint", skip_serializing_if = "Option::is_none")]
     pub(super) revocation_endpoint: Option<String>,
 }
 
@@ -112,7 +114,7 @@ impl Remote {
         let result = self.fetch_through(Some(&proxies)).await;
         let is_proxied = |url| check_url(url).is_ok_and(|uri| !matches!(proxies.select(&uri), Ok(None)));
         match (result, &self.source) {
-            // Released versions fetch this URL directly, so `no_proxy` may not list its host.
+            // A `keys` URL often names an internal host, which `no_proxy` may not list.
             (Err(problem), Source::KeySet(url)) if is_proxied(url) => self
                 .fetch_through(None)
                 .await

@@ -15,6 +15,8 @@ use super::{admission::AccessDenied, device_keys::KeyProof, pattern::Pattern, ru
 
 /// The name of [`Identity::nobody`]. Every authenticated name has a prefix such as `token:`.
 const NOBODY: &str = "nobody";
+/// The name of [`Identity::unverified`].
+const UNVERIFIED: &str = "unverified";
 
 /// A class of operations that an access rule can allow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -143,6 +145,13 @@ impl Identity {
         Arc::clone(&IDENTITY)
     }
 
+    /// Like [`Self::nobody`], for a client whose JWT the node cannot verify at present.
+    pub(super) fn unverified() -> Arc<Self> {
+        let mut identity = Self::clone(&Self::nobody());
+        UNVERIFIED.clone_into(&mut identity.name);
+        Arc::new(identity)
+    }
+
     /// Returns the identity that [`Admission`](super::Admission) established for a request, or one
     /// without permissions if the request bypassed admission.
     pub fn of(extensions: &Extensions) -> Arc<Self> {
@@ -201,7 +210,11 @@ impl Identity {
     /// Returns why this identity is refused what it has no permission for.
     #[cold]
     pub(super) fn denial(&self) -> AccessDenied {
-        if self.name == NOBODY { AccessDenied::Unauthenticated } else { AccessDenied::NotPermitted }
+        match self.name.as_str() {
+            NOBODY => AccessDenied::Unauthenticated,
+            UNVERIFIED => AccessDenied::IssuerUnavailable,
+            _ => AccessDenied::NotPermitted,
+        }
     }
 
     #[cold]

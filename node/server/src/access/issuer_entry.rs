@@ -103,7 +103,7 @@ impl IssuerEntry {
     }
 
     fn check_claims(&self) -> Result<(), String> {
-        // Released versions accept any string as `roles_claim`.
+        // Stored rules can have any string as `roles_claim`, and must still load.
         let is_checked = |(field, path): &(&str, &ClaimPath)| {
             *field != "roles_claim" || matches!(path, ClaimPath::Nested(_))
         };

@@ -8,14 +8,21 @@ use std::time::{Duration, SystemTime};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jsonwebtoken::{
     Algorithm, DecodingKey, Validation, decode, decode_header,
+    errors::ErrorKind,
     jwk::{AlgorithmParameters, EllipticCurve, Jwk, KeyAlgorithm, PublicKeyUse},
 };
+use rollcall_proto::control::escape;
 use rollcall_transport::as_utf8;
-use serde::Deserialize;
+use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use super::{
-    claims::ClaimSet, discovery::IssuerKeys, file::AccessError, issuer_entry::IssuerEntry, jwt_verifier,
+    claims::{ClaimSet, shortened},
+    discovery::IssuerKeys,
+    file::AccessError,
+    issuer_entry::IssuerEntry,
+    jwt_verifier,
+    rule_set::CredentialError,
 };
 use crate::limits::CLOCK_SKEW;
 
@@ -37,17 +44,6 @@ pub(super) struct Key {
     key: DecodingKey,
 }
 
-/// The result of verifying a token.
-#[derive(Debug)]
-pub(super) enum TokenCheck {
-    Good(Claims),
-    /// The issuer's key set has no key for the token. The token may become valid once the key set
-    /// is fetched again.
-    UnknownKey,
-    /// The token is invalid or belongs to another issuer.
-    Bad,
-}
-
 /// The claims of a valid token.
 #[derive(Debug)]
 pub(super) struct Claims {
@@ -57,6 +53,74 @@ pub(super) struct Claims {
 }
 
 const ALGORITHMS: [Algorithm; 3] = [Algorithm::EdDSA, Algorithm::ES256, Algorithm::RS256];
+
+/// Google's issuer, and the form without a scheme that some of its tokens carry instead.
+const GOOGLE: [&str; 2] = ["https://accounts.google.com", "accounts.google.com"];
+
+/// Verifies `token`, and returns its claims and the first of `issuers` that accepts it.
+pub(super) fn verify<'a>(
+    issuers: &'a [Issuer],
+    token: &str,
+) -> Result<(&'a Issuer, Claims), CredentialError> {
+    let mut errors = Vec::new();
+    for issuer in issuers_of(issuers, token)? {
+        match issuer.evaluate(token) {
+            Ok(claims) => return Ok((issuer, claims)),
+            Err(error) => errors.push(error),
+        }
+    }
+    // Entries can share an `iss`. Report the one that the token is most likely meant for.
+    let likeliest = errors.into_iter().min_by_key(|error| match error {
+        CredentialError::Key => 1,
+        CredentialError::Audience | CredentialError::Signature => 2,
+        _ => 0,
+    });
+    Err(likeliest.unwrap_or(CredentialError::Issuer))
+}
+
+/// Returns the issuers that the unverified `iss` of `token` can refer to.
+pub(super) fn issuers_of<'a>(issuers: &'a [Issuer], token: &str) -> Result<Vec<&'a Issuer>, CredentialError> {
+    #[derive(Deserialize)]
+    struct Payload {
+        #[serde(default)]
+        iss: Value,
+    }
+    let payload: Payload = unverified_part(token, 1).ok_or(CredentialError::Token)?;
+    let iss = payload.iss.as_str().ok_or(CredentialError::Claim)?;
+    let alias = (iss == GOOGLE[1]).then_some(GOOGLE[0]);
+    // Until Kubernetes has reported its `iss`, every token of no other issuer may be one of its own.
+    let names = [Some(iss), alias, Some("")].into_iter().flatten();
+    let mut matches = names.map(|name| issuers.iter().filter(|it| it.iss == name).collect::<Vec<_>>());
+    Ok(matches.find(|found| !found.is_empty()).unwrap_or_default())
+}
+
+/// Returns the unverified fields that explain why a JWT was refused, for the audit log. They are
+/// not enough to reconstruct the token.
+pub(super) fn summary(token: &str) -> Option<String> {
+    let (header, claims): (ClaimSet, ClaimSet) = (unverified_part(token, 0)?, unverified_part(token, 1)?);
+    let of_header = ["alg", "kid"].map(|name| (name, header.get(name)));
+    let of_claims = ["iss", "aud", "sub", "nbf", "exp"].map(|name| (name, claims.get(name)));
+    let fields = of_header.into_iter().chain(of_claims);
+    let fields =
+        fields.filter_map(|(name, value)| Some(format!("{name:?}:{}", shortened(&value?.to_string()))));
+    Some(escape(&format!("{{{}}}", fields.collect::<Vec<_>>().join(","))).into())
+}
+
+impl From<&ErrorKind> for CredentialError {
+    fn from(kind: &ErrorKind) -> Self {
+        match kind {
+            ErrorKind::ExpiredSignature => Self::Expired,
+            ErrorKind::ImmatureSignature => Self::Early,
+            ErrorKind::InvalidAudience => Self::Audience,
+            ErrorKind::InvalidIssuer => Self::Issuer,
+            ErrorKind::InvalidSignature => Self::Signature,
+            ErrorKind::MissingRequiredClaim(_) | ErrorKind::InvalidClaimFormat(_) | ErrorKind::Json(_) => {
+                Self::Claim
+            }
+            _ => Self::Token,
+        }
+    }
+}
 
 impl std::fmt::Debug for Issuer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -75,7 +139,11 @@ impl Issuer {
         let keys = if keys.set.is_empty() { Vec::new() } else { usable_keys(&keys.set).map_err(problem)? };
         let validation = ALGORITHMS.map(|algorithm| {
             let mut validation = Validation::new(algorithm);
-            validation.set_issuer(&[&iss]);
+            if iss == GOOGLE[0] {
+                validation.set_issuer(&GOOGLE);
+            } else {
+                validation.set_issuer(&[&iss]);
+            }
             validation.set_audience(&[&entry.audience]);
             validation.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
             validation.leeway = CLOCK_SKEW.as_secs();
@@ -86,28 +154,33 @@ impl Issuer {
     }
 
     /// Verifies `token` against this issuer's keys.
-    pub(super) fn evaluate(&self, token: &str) -> TokenCheck {
-        let Ok(header) = decode_header(token) else { return TokenCheck::Bad };
+    fn evaluate(&self, token: &str) -> Result<Claims, CredentialError> {
+        let header = decode_header(token).map_err(|_| {
+            // The library does not parse a header with an algorithm such as `none`.
+            let name = unverified_part::<ClaimSet>(token, 0).and_then(|mut header| header.remove("alg"));
+            let is_unknown = name.is_some_and(|name| serde_json::from_value::<Algorithm>(name).is_err());
+            if is_unknown { CredentialError::Algorithm } else { CredentialError::Token }
+        })?;
         // Unknown critical extensions must be rejected (RFC 7515, section 4.1.11), and none is
         // supported here.
         if header.crit.is_some() {
-            return TokenCheck::Bad;
+            return Err(CredentialError::Critical);
         }
-        let Some(validation) = self.validation.iter().find(|one| one.algorithms.contains(&header.alg)) else {
-            return TokenCheck::Bad;
-        };
+        let validation = self.validation.iter().find(|one| one.algorithms.contains(&header.alg));
+        let validation = validation.ok_or(CredentialError::Algorithm)?;
         let id_matches = |key: &Key| header.kid.is_none() || key.id.is_none() || key.id == header.kid;
-        let mut candidates =
-            self.keys.iter().filter(|key| key.algorithm == header.alg && id_matches(key)).peekable();
-        if candidates.peek().is_none() {
-            // Another issuer's token must not wait for this issuer's keys.
-            let is_foreign =
-                !self.iss.is_empty() && unverified_issuer(token).is_some_and(|iss| iss != self.iss);
-            return if is_foreign { TokenCheck::Bad } else { TokenCheck::UnknownKey };
+        let mut error = CredentialError::Key;
+        for key in self.keys.iter().filter(|key| key.algorithm == header.alg && id_matches(key)) {
+            match decode::<ClaimSet>(token, &key.key, validation) {
+                Ok(found) => return Claims::read(found.claims).ok_or(CredentialError::Claim),
+                Err(refused) => error = refused.kind().into(),
+            }
+            // Claims are checked only after the signature, so no other key would change the result.
+            if !matches!(error, CredentialError::Signature | CredentialError::Token) {
+                break;
+            }
         }
-        let verify = |key: &Key| decode::<ClaimSet>(token, &key.key, validation).ok();
-        let found = candidates.find_map(verify).and_then(|found| Claims::read(found.claims));
-        found.map_or(TokenCheck::Bad, TokenCheck::Good)
+        Err(error)
     }
 }
 
@@ -119,13 +192,9 @@ impl Claims {
     }
 }
 
-fn unverified_issuer(token: &str) -> Option<String> {
-    #[derive(Deserialize)]
-    struct Payload {
-        iss: String,
-    }
-    let payload = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
-    serde_json::from_slice::<Payload>(&payload).ok().map(|payload| payload.iss)
+/// Parses the header (`index` 0) or the claims (1) of a JWT.
+fn unverified_part<T: DeserializeOwned>(token: &str, index: usize) -> Option<T> {
+    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').nth(index)?).ok()?).ok()
 }
 
 /// Converts a JWT `NumericDate` (seconds since the Unix epoch). Returns `None` if out of range.

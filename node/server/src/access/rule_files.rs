@@ -98,8 +98,11 @@ impl RuleFiles {
     /// Stores the result of a fetch. Returns whether the keys may have changed, which needs a refresh.
     pub(super) fn fetched(&self, source: &Source, result: Result<Fetched, String>) -> bool {
         let mut fetches = self.fetched.lock();
-        let has_new_keys = match (fetches.get(source), &result) {
-            (Some(Ok(_)), Err(_)) => return false,
+        let has_new_keys = match (fetches.get_mut(source), &result) {
+            (Some(Ok(before)), Err(problem)) => {
+                before.failure = Some(problem.clone());
+                return false;
+            }
             (Some(Ok(before)), Ok(now)) => before.keys != now.keys,
             (Some(Err(_)), result) => result.is_ok(),
             (None, _) => true,
@@ -108,10 +111,14 @@ impl RuleFiles {
         has_new_keys
     }
 
+    /// Returns the state of the fetches from `source`, or `None` until the first one has ended.
+    pub(super) fn last_fetch(&self, source: &Source) -> Option<Result<Fetched, String>> {
+        self.fetched.lock().get(source).cloned()
+    }
+
     /// Returns the sign-in endpoints from `source`, or why none are known.
     pub(super) fn endpoints(&self, source: &Source) -> Result<Endpoints, String> {
-        let fetched = self.fetched.lock().get(source).cloned();
-        Ok(fetched.ok_or("OIDC discovery has not completed yet")??.endpoints)
+        Ok(self.last_fetch(source).ok_or("OIDC discovery has not completed yet")??.endpoints)
     }
 
     /// Reloads the rules if any source has changed. Performs blocking file I/O.

@@ -11,7 +11,7 @@ use super::{
     credential::CredentialRef,
     device_keys::{DeviceKeys, KeyProof, claimed_name},
     identity::{Identity, Rule},
-    jwt::{Issuer, TokenCheck},
+    jwt::{self, Issuer},
     pattern::Pattern,
 };
 
@@ -65,6 +65,26 @@ pub(super) enum CredentialError {
     Token,
     #[error("the token's signing key is not in any issuer's key set")]
     Key,
+    #[error("the issuer's keys have not been fetched yet")]
+    KeysPending,
+    #[error("the token's signing key is unknown, and the issuer's keys cannot be fetched")]
+    KeysUnavailable,
+    #[error("no issuer matches the token's `iss`")]
+    Issuer,
+    #[error("the token's `aud` does not contain the expected audience")]
+    Audience,
+    #[error("the token is not valid yet")]
+    Early,
+    #[error("the token's `exp` is too far in the future")]
+    Lifetime,
+    #[error("the token's signature is invalid")]
+    Signature,
+    #[error("the token's algorithm is not supported")]
+    Algorithm,
+    #[error("the token has a `crit` header")]
+    Critical,
+    #[error("a required claim is missing or has the wrong type")]
+    Claim,
     #[error("the certificate has no common name")]
     Nameless,
     #[error("the identity is revoked")]
@@ -80,6 +100,11 @@ pub(super) enum CredentialError {
 }
 
 impl CredentialError {
+    /// Returns whether the credential could not be verified, and may be valid.
+    pub(super) fn is_temporary(self) -> bool {
+        matches!(self, Self::KeysPending | Self::KeysUnavailable)
+    }
+
     /// Returns the value of the `why` metric label and audit field.
     pub(super) fn why(self) -> &'static str {
         match self {
@@ -87,6 +112,15 @@ impl CredentialError {
             Self::Expired => "expired",
             Self::Token => "bad token",
             Self::Key => "unknown key",
+            Self::KeysPending | Self::KeysUnavailable => "issuer unavailable",
+            Self::Issuer => "unknown issuer",
+            Self::Audience => "wrong audience",
+            Self::Early => "not valid yet",
+            Self::Lifetime => "lifetime too long",
+            Self::Signature => "bad signature",
+            Self::Algorithm => "unsupported algorithm",
+            Self::Critical => "unsupported header",
+            Self::Claim => "missing or malformed claim",
             Self::Nameless => "nameless certificate",
             Self::Revoked => "revoked",
             Self::Authority => "unknown authority",
@@ -160,10 +194,8 @@ impl RuleSet {
     /// Explains the configured claims that have no effect for `token`, if it is a valid JWT.
     pub(super) fn explain_claims(&self, token: &str) -> Vec<String> {
         let grants = |claimed: &Claimed| self.roles.iter().any(|role| role.is_claimed(claimed));
-        let notes = self.issuers.iter().find_map(|issuer| match issuer.evaluate(token) {
-            TokenCheck::Good(claims) => Some(issuer.entry.explain(&claims.all, grants)),
-            TokenCheck::UnknownKey | TokenCheck::Bad => None,
-        });
+        let notes = jwt::verify(&self.issuers, token)
+            .map(|(issuer, claims)| issuer.entry.explain(&claims.all, grants));
         notes.unwrap_or_default()
     }
 
@@ -219,24 +251,15 @@ impl RuleSet {
             let (name, own) = (format!("token:{}", known.name), known.name.clone());
             return Ok(Principal { name, own, ..Principal::default() });
         }
-        let mut unknown = CredentialError::Token;
-        for issuer in &self.issuers {
-            match issuer.evaluate(token) {
-                TokenCheck::Good(claims) => {
-                    return Ok(Principal {
-                        name: format!("jwt:{}/{}", issuer.entry.name, claims.subject),
-                        own: claims.subject,
-                        display_name: issuer.entry.display_name(&claims.all),
-                        claimed: issuer.entry.claimed(&claims.all),
-                        expires: Some(claims.expires),
-                        proof: None,
-                    });
-                }
-                TokenCheck::UnknownKey => unknown = CredentialError::Key,
-                TokenCheck::Bad => {}
-            }
-        }
-        Err(unknown)
+        let (issuer, claims) = jwt::verify(&self.issuers, token)?;
+        Ok(Principal {
+            name: format!("jwt:{}/{}", issuer.entry.name, claims.subject),
+            own: claims.subject,
+            display_name: issuer.entry.display_name(&claims.all),
+            claimed: issuer.entry.claimed(&claims.all),
+            expires: Some(claims.expires),
+            proof: None,
+        })
     }
 }
 

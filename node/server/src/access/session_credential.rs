@@ -90,7 +90,9 @@ impl SessionCredential {
     /// without permissions.
     pub(super) fn current_identity(&self) -> Arc<Identity> {
         let current = self.current.borrow().clone();
-        self.control.identify(current.credential.shown()).unwrap_or_else(|_| Identity::nobody())
+        self.control.identify(current.credential.shown()).unwrap_or_else(|error| {
+            if error.is_temporary() { Identity::unverified() } else { Identity::nobody() }
+        })
     }
 
     /// Returns the token's remaining lifetime, or `None` if the credential is not an expiring
@@ -231,8 +233,8 @@ impl SessionCredential {
             }
             Ok(_) => Err(CredentialEnd::PermissionsChanged),
             Err(CredentialError::Expired) => Err(CredentialEnd::Expired),
-            // An expired JWT is merely invalid to the verifier.
             Err(_) if current.identity.left() == Some(Duration::ZERO) => Err(CredentialEnd::Expired),
+            Err(error) if error.is_temporary() => Err(CredentialEnd::Unverifiable),
             Err(_) => Err(CredentialEnd::Revoked),
         }
     }

@@ -132,7 +132,7 @@ fn only_its_own_tokens_wait_for_the_keys_of_an_issuer() {
     let rules = rules("", "", String::new());
     let error = |claims| rules.evaluate(CredentialRef::Token(&token(&claims)), &DeviceKeys::default()).err();
     assert_eq!(error(json!({})), Some(CredentialError::Key));
-    assert_eq!(error(json!({"iss": "https://other.test"})), Some(CredentialError::Token));
+    assert_eq!(error(json!({"iss": "https://other.test"})), Some(CredentialError::Issuer));
 }
 
 #[test]

@@ -168,8 +168,11 @@ fn cut(
         let (reason, message) = tokio::select! {
             end = revoked => {
                 // Match the reason with which the stream's next request would be refused.
-                let is_valid = end == CredentialEnd::PermissionsChanged;
-                let reason = if is_valid { Reason::PermissionDenied } else { Reason::Unauthenticated };
+                let reason = match end {
+                    CredentialEnd::Expired | CredentialEnd::Revoked => Reason::Unauthenticated,
+                    CredentialEnd::PermissionsChanged => Reason::PermissionDenied,
+                    CredentialEnd::Unverifiable => Reason::IssuerUnavailable,
+                };
                 (reason, AccessDenied::CredentialEnded(end).to_string())
             }
             () = stream.until_cut() => (Reason::ShuttingDown, "the node that reads the stream is shutting down".to_owned()),

@@ -568,6 +568,7 @@ fn authorize(context: CallContext<'_>, scope: &CallScope<'_>) -> Result<Option<A
 pub(super) fn access_failure(denied: AccessDenied) -> Failure {
     let reason = match denied {
         AccessDenied::Unauthenticated => Reason::Unauthenticated,
+        AccessDenied::IssuerUnavailable => Reason::IssuerUnavailable,
         _ => Reason::PermissionDenied,
     };
     Failure::not_executed(reason, denied.to_string())

@@ -263,13 +263,14 @@ impl Node {
         });
         let pages = ProbeState { readiness: readiness.clone(), metrics };
         let (closing, close_api) = (close_rest.clone(), DrainSignals::default());
-        certificates.clone().keep_fresh(access.clone(), closing.clone())?;
+        certificates.clone().keep_fresh(access.clone(), settings.data_dir.clone(), closing.clone())?;
         access.know_devices(cluster.view().clone());
         let http = incoming(http.listen()?, "pages", listener_options::for_http(&settings, &certificates))?;
         let http = serve_pages(http, pages, settings.connections);
         let others = OtherNodes::new(cluster.clone(), certificates.connector.clone());
         // Peers query each other's status through the same service that callers use.
         let cluster_api = ClusterApi {
+            access: access.clone(),
             calls: diagnosis.calls.clone(),
             cluster: cluster.clone(),
             router: router.clone(),

@@ -105,6 +105,7 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
     let calls = CallService::new(api.router.clone(), api.cluster.view().clone(), options);
     let invoke = InvokeApi::new(calls.clone(), api.closing.clone());
     let cluster = ClusterApi {
+        access: api.access.admission().control().clone(),
         cluster: api.cluster.clone(),
         router: api.router.clone(),
         calls: api.diagnosis.calls.clone(),

@@ -1,7 +1,7 @@
 //! Reloads certificates and access rules periodically and on SIGHUP, and exports certificate expiry
 //! times as metrics.
 
-use std::{io, sync::Arc, time::UNIX_EPOCH};
+use std::{io, path::PathBuf, sync::Arc, time::UNIX_EPOCH};
 
 use metrics::{counter, gauge};
 use rollcall_transport::{Reloaded, ServerTls, critical_task};
@@ -20,10 +20,15 @@ impl Certificates {
     ///
     /// # Errors
     /// Fails if the SIGHUP handler cannot be installed.
-    pub(crate) fn keep_fresh(self, access: AccessControl, stop: CancellationToken) -> io::Result<()> {
+    pub(crate) fn keep_fresh(
+        self,
+        access: AccessControl,
+        data_dir: PathBuf,
+        stop: CancellationToken,
+    ) -> io::Result<()> {
         let mut hangups = signal(SignalKind::hangup())?;
         self.update_metrics();
-        tokio::spawn(critical_task(access.clone().keep_fetching(stop.clone())));
+        tokio::spawn(critical_task(access.clone().keep_fetching(data_dir, stop.clone())));
         tokio::spawn(critical_task(async move {
             let mut ticks = time::interval(CERTIFICATES_INTERVAL);
             ticks.set_missed_tick_behavior(time::MissedTickBehavior::Delay);

@@ -64,6 +64,8 @@ declare_metrics! {
     Counter ACCESS_RELOADS = "rollcall_access_reloads_total", result in RESULTS;
     /// Fetches of JSON Web Key Sets from their URLs
     Counter KEY_FETCHES = "rollcall_access_key_fetches_total", result in RESULTS;
+    /// JWT issuers whose latest key fetch failed, by the keys that the node still has
+    Gauge ISSUERS_FAILING = "rollcall_access_issuers_failing", keys in ["previous", "none"];
     /// Unix time at which the listener's certificate or the last CA that it trusts expires
     Gauge CERTIFICATE_EXPIRY = "rollcall_certificate_expiry_timestamp_seconds", listener;
     /// Reloads of changed certificates
@@ -194,13 +196,22 @@ const MQTT_ENDS: [&str; 9] = [
     "sent away",
     "unavailable",
 ];
-const REFUSALS: [&str; 16] = [
+const REFUSALS: [&str; 25] = [
     "malformed",
     "no credentials",
     "expired",
     "bad token",
     "bad one-time token",
     "unknown key",
+    "issuer unavailable",
+    "unknown issuer",
+    "wrong audience",
+    "not valid yet",
+    "lifetime too long",
+    "bad signature",
+    "unsupported algorithm",
+    "unsupported header",
+    "missing or malformed claim",
     "nameless certificate",
     "revoked",
     "unknown authority",

@@ -3,7 +3,7 @@
 
 use std::{borrow::Cow, collections::BTreeMap, time::SystemTime};
 
-use rollcall_proto::api::{ExamineNodeResponse, GetClusterResponse, Node, NodeRole};
+use rollcall_proto::api::{ExamineNodeResponse, FailingIssuer, GetClusterResponse, Node, NodeRole};
 use rollcall_server::{
     access::AccessDenied,
     health::{Expiry, Readiness, ends_soon},
@@ -17,6 +17,7 @@ pub(super) const NO_QUORUM: &str = "no leader with a quorum";
 pub(super) const QUORUM_AT_RISK: &str = "losing one more voter would lose the quorum";
 pub(super) const CHECK_READINESS: &str =
     "check the node's log, and see RollcallNodeNotReady in docs/operating/alerts.md";
+const CHECK_ISSUER: &str = "see RollcallIssuerUnavailable in docs/operating/alerts.md";
 const RAISE_OPEN_FILES: &str = "raise the limit (ulimit -n, LimitNOFILE=): each connection uses one file";
 
 /// A node and the result of examining it.
@@ -131,6 +132,8 @@ fn about_node(report: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> Vec<Findin
             let what = format!("cannot be queried: {}", problem.replace('\n', " "));
             let todo = if is_denied(problem) {
                 "examining a node requires the `administer` permission for the whole cluster"
+            } else if problem.contains(&AccessDenied::IssuerUnavailable.to_string()) {
+                CHECK_ISSUER
             } else if network::is_reached(report, reports) {
                 "other nodes still reach it: check `advertise_api_addr`, and the path from here to its API port"
             } else if learner && report.node.version.is_empty() {
@@ -204,6 +207,18 @@ fn about_node(report: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> Vec<Findin
                 answer.session_repairs
             ),
             "this is a bug; report it with the node's log lines that contain `repaired a session`",
+        );
+    }
+    for FailingIssuer { name, error, has_keys } in &answer.failing_issuers {
+        let (severity, effect) = if *has_keys {
+            (Severity::Warning, "uses its previous keys")
+        } else {
+            (Severity::Bad, "cannot verify its tokens")
+        };
+        add(
+            severity,
+            format!("cannot fetch the keys of the issuer `{name}`, and {effect}: {error}"),
+            CHECK_ISSUER,
         );
     }
     for problem in &answer.start_problems {
@@ -355,7 +370,7 @@ mod tests {
     #[test]
     fn each_problem_produces_finding() {
         type Change = fn(&mut Examination);
-        let problems: [(Change, Severity, &str); 13] = [
+        let problems: [(Change, Severity, &str); 15] = [
             (|it| it.answer.ready = false, Severity::Bad, "n2: "),
             (
                 |it| it.answer.last_log_index = MAX_APPLY_LAG + 1,
@@ -397,6 +412,22 @@ mod tests {
                 |it| it.answer.session_repairs = 2,
                 Severity::Warning,
                 "n2: inconsistent device sessions that were repaired since the start: 2",
+            ),
+            (
+                |it| {
+                    it.answer.failing_issuers =
+                        vec![FailingIssuer { name: "corp".into(), error: "refused".into(), has_keys: false }]
+                },
+                Severity::Bad,
+                "n2: cannot fetch the keys of the issuer `corp`, and cannot verify its tokens: refused",
+            ),
+            (
+                |it| {
+                    it.answer.failing_issuers =
+                        vec![FailingIssuer { name: "corp".into(), error: "refused".into(), has_keys: true }]
+                },
+                Severity::Warning,
+                "n2: cannot fetch the keys of the issuer `corp`, and uses its previous keys: refused",
             ),
             (|it| it.ahead_s = -7.0, Severity::Bad, "nodes: clocks are 7.0 s apart"),
             (

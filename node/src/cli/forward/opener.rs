@@ -209,10 +209,20 @@ impl Opener {
 }
 
 fn is_temporary(error: &CallError) -> bool {
-    use Reason::{DeviceBusy, HolderDraining, HolderFenced, Overloaded, QueueFull, RateLimited, StaleRoute};
+    use Reason::{
+        DeviceBusy, HolderDraining, HolderFenced, IssuerUnavailable, Overloaded, QueueFull, RateLimited,
+        StaleRoute,
+    };
     error.outcome == Outcome::NotExecuted
         && matches!(
             error.reason,
-            DeviceBusy | QueueFull | RateLimited | Overloaded | HolderDraining | HolderFenced | StaleRoute
+            DeviceBusy
+                | QueueFull
+                | RateLimited
+                | Overloaded
+                | HolderDraining
+                | HolderFenced
+                | StaleRoute
+                | IssuerUnavailable
         )
 }

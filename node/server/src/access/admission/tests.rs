@@ -80,12 +80,56 @@ async fn key_wait_times_out_and_skips_malformed_tokens() {
     let directory = tempfile::tempdir().unwrap();
     let (control, (_, token)) = (control(directory.path()), issued());
     let begun = tokio::time::Instant::now();
-    assert_eq!(admit(&control, &token).await.err(), Some(AccessDenied::Unauthenticated));
+    assert_eq!(admit(&control, &token).await.err(), Some(AccessDenied::IssuerUnavailable));
     assert_eq!(begun.elapsed(), crate::limits::KEYS_WAIT);
     let refused = admit(&control, "nonsense")
         .now_or_never()
         .expect("malformed token should be refused without waiting for keys");
     assert_eq!(refused.err(), Some(AccessDenied::Unauthenticated));
+}
+
+/// Applies the result of a fetch from `url`.
+fn fetched(control: &AccessControl, url: &str, result: Result<Bytes, &str>) {
+    let result =
+        result.map(|set| Fetched { keys: IssuerKeys { set, ..IssuerKeys::default() }, ..Fetched::default() });
+    control.rules().unwrap().fetched(&Source::KeySet(url.to_owned()), result.map_err(str::to_owned));
+    control.refresh().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn unknown_key_is_invalid_only_while_the_keys_are_current() {
+    let directory = tempfile::tempdir().unwrap();
+    let (control, (keys, token)) = (control(directory.path()), issued());
+    let previous = Bytes::from(String::from_utf8(keys.to_vec()).unwrap().replace("\"new\"", "\"old\""));
+    for (result, denied, has_keys) in [
+        (Err("refused"), AccessDenied::IssuerUnavailable, Some(false)),
+        (Ok(previous.clone()), AccessDenied::Unauthenticated, None),
+        (Err("refused"), AccessDenied::IssuerUnavailable, Some(true)),
+        (Ok(previous), AccessDenied::Unauthenticated, None),
+    ] {
+        fetched(&control, KEYS, result);
+        assert_eq!(admit(&control, &token).await.err(), Some(denied));
+        assert_eq!(control.failing_issuers().pop().map(|issuer| issuer.has_keys), has_keys);
+    }
+    let _waiting: Vec<_> = (0..crate::limits::KEYS_WAITERS).map(|_| admit(&control, &token)).collect();
+    assert_eq!(admit(&control, &token).await.err(), Some(AccessDenied::IssuerUnavailable));
+}
+
+#[tokio::test(start_paused = true)]
+async fn stream_that_loses_its_keys_is_not_reported_as_revoked() {
+    const MOVED: &str = "https://moved.test/keys";
+    let directory = tempfile::tempdir().unwrap();
+    let (control, (keys, token)) = (control(directory.path()), issued());
+    fetched(&control, KEYS, Ok(keys));
+    let identity = admit(&control, &token).await.unwrap().identity;
+    let credential = CredentialRef::Token(&token).keep(&identity);
+    let credential = SessionCredential::new(control.clone(), credential, identity);
+
+    fs::write(directory.path().join("access.toml"), RULES.replace(KEYS, MOVED)).unwrap();
+    control.refresh().unwrap();
+    fetched(&control, MOVED, Err("refused"));
+    assert_eq!(credential.current_identity().denial(), AccessDenied::IssuerUnavailable);
+    assert_eq!(credential.ended().await, CredentialEnd::Unverifiable);
 }
 
 #[tokio::test]
@@ -105,7 +149,9 @@ async fn fetched_keys_are_in_effect_before_waiting_requests_are_checked_again() 
     };
     let routes = axum::Router::new().route("/keys", axum::routing::get(serve_keys));
     tokio::spawn(async move { axum::serve(issuer, routes).await });
-    tokio::spawn(control.keep_fetching(tokio_util::sync::CancellationToken::new()));
+    tokio::spawn(
+        control.keep_fetching(directory.path().to_owned(), tokio_util::sync::CancellationToken::new()),
+    );
     assert_eq!(admitted.await.unwrap().identity.name, "jwt:corp/alice");
 }
 
@@ -120,7 +166,11 @@ async fn keys_of_stored_rules_are_fetched_right_after_startup() {
     let stored = RULES.replace(KEYS, &format!("http://{}/keys", issuer.local_addr().unwrap()));
     let routes = axum::Router::new().route("/keys", axum::routing::get(move || ready(keys.clone())));
     tokio::spawn(async move { axum::serve(issuer, routes).await });
-    tokio::spawn(control.clone().keep_fetching(tokio_util::sync::CancellationToken::new()));
+    tokio::spawn(
+        control
+            .clone()
+            .keep_fetching(directory.path().to_owned(), tokio_util::sync::CancellationToken::new()),
+    );
     // Let the fetcher finish its first round, for the empty rules file.
     tokio::task::yield_now().await;
     control.store(Some(stored.into()));

@@ -145,6 +145,7 @@ fn status_of_call(reason: Reason, outcome: Outcome) -> StatusCode {
         | Reason::DeviceEjected
         | Reason::DeviceLost
         | Reason::NoLeader
+        | Reason::IssuerUnavailable
         | Reason::ShuttingDown => StatusCode::SERVICE_UNAVAILABLE,
         Reason::Deadline | Reason::Cancelled | Reason::DeviceError | Reason::ReplyLost => {
             StatusCode::FAILED_DEPENDENCY

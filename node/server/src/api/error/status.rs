@@ -8,7 +8,7 @@ use rollcall_registry::{
         refusal::{ChangeRefusal, RecordRefusal},
     },
 };
-use rollcall_router::{Failure, Outcome, Reason};
+use rollcall_router::{CredentialEnd, Failure, Outcome, Reason};
 use rollcall_transport::KEY_REVOKED;
 use tonic::{Code, Status, metadata::MetadataValue};
 
@@ -17,7 +17,7 @@ pub use crate::messages::{code, code_name, name_of_end, to_proto};
 use crate::{
     access::AccessDenied,
     calls::{CallError, InvalidField},
-    limits::BACKUP_RETRY_AFTER,
+    limits::{BACKUP_RETRY_AFTER, MIN_KEYS_RETRY},
     messages,
 };
 
@@ -284,6 +284,9 @@ impl From<CallError> for Refusal {
 /// Returns the reason with which a denied request fails.
 pub(crate) fn reason_of_denial(denied: AccessDenied) -> Reason {
     match denied {
+        AccessDenied::IssuerUnavailable
+        | AccessDenied::CredentialEnded(CredentialEnd::Unverifiable)
+        | AccessDenied::DeviceCredentialEnded(CredentialEnd::Unverifiable) => Reason::IssuerUnavailable,
         AccessDenied::Unauthenticated
         | AccessDenied::KeyRevoked
         | AccessDenied::CredentialEnded(_)
@@ -302,6 +305,10 @@ impl From<AccessDenied> for Refusal {
         let (reason, message) = (reason_of_denial(denied), denied.to_string());
         match denied {
             AccessDenied::TooFast(pause) => Self::not_executed(reason, message).retry_after(pause),
+            AccessDenied::IssuerUnavailable
+            | AccessDenied::DeviceCredentialEnded(CredentialEnd::Unverifiable) => {
+                Self::not_executed(reason, message).retry_after(MIN_KEYS_RETRY)
+            }
             // The request may have been executed before the credential expired.
             AccessDenied::CredentialEnded(_) => Self::of_reason(reason, Outcome::Unknown, message),
             AccessDenied::DeviceCredentialEnded(_) => Self::new(kind::DEVICE_CREDENTIAL_ENDED, message),

@@ -119,6 +119,7 @@ impl From<AccessDenied> for Refusal {
         let cause = match denied {
             AccessDenied::Unauthenticated | AccessDenied::KeyRevoked => RefusalCause::Credentials,
             AccessDenied::TooManyConnections => RefusalCause::Overloaded,
+            AccessDenied::IssuerUnavailable => RefusalCause::Unavailable,
             _ => RefusalCause::NotAuthorized,
         };
         cause.because(denied.to_string())

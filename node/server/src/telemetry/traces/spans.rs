@@ -112,6 +112,7 @@ pub(super) fn is_servers_fault(failure: &Failure) -> bool {
         | Reason::Deadline
         | Reason::ReplyLost
         | Reason::NoLeader
+        | Reason::IssuerUnavailable
         | Reason::ShuttingDown
         | Reason::Internal => true,
         Reason::NoDevice

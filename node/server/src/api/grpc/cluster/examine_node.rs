@@ -13,6 +13,7 @@ use tokio::{
 use tracing::subscriber::{NoSubscriber, with_default};
 
 use crate::{
+    access::AccessControl,
     api::error::{Refusal, status::kind},
     config::{self, AccessSource, Settings},
     health::{NextStart, Readiness, examine, stored_mistakes, without_effect},
@@ -31,6 +32,7 @@ pub(super) async fn examine(
     cluster: &Registry,
     router: &Router<Registry>,
     calls: &CallStats,
+    access: &AccessControl,
     settings: &Settings,
     readiness: Readiness,
 ) -> Result<ExamineNodeResponse, Refusal> {
@@ -89,6 +91,7 @@ pub(super) async fn examine(
         disk_error,
         data_lost,
         session_repairs: router.session_audit().repairs,
+        failing_issuers: access.failing_issuers(),
     })
 }
 

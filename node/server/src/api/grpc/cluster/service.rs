@@ -26,7 +26,7 @@ use super::{
     examine_node, rebalance_node, save_snapshot, who_am_i,
 };
 use crate::{
-    access::{SessionCredential, audit},
+    access::{AccessControl, SessionCredential, audit},
     api::{
         error::Refusal,
         grpc::{
@@ -44,6 +44,7 @@ use crate::{
 /// Implements `rollcall.v1.ClusterService`.
 #[derive(Clone)]
 pub struct ClusterApi {
+    pub access: AccessControl,
     pub cluster: Registry,
     pub router: Router<Registry>,
     pub calls: CallStats,
@@ -250,9 +251,15 @@ impl ClusterService for ClusterApi {
         about_node(&request, &request.get_ref().name);
         check_addressed_node(&self.cluster, &request.into_inner().name)?;
         let readiness = self.readiness.borrow().clone();
-        let examined =
-            examine_node::examine(&self.cluster, &self.router, &self.calls, &self.settings, readiness)
-                .await?;
+        let examined = examine_node::examine(
+            &self.cluster,
+            &self.router,
+            &self.calls,
+            &self.access,
+            &self.settings,
+            readiness,
+        )
+        .await?;
         Ok(Response::new(examined))
     }
 

@@ -187,6 +187,13 @@ fn advice_for_refusals(why: &str) -> &'static str {
         }
         "no credentials" => "Give the sender a token or a certificate.",
         "expired" => "Renew the sender's credentials, or correct its clock.",
+        "not valid yet" | "lifetime too long" => "Correct the clock of the token's issuer or of the node.",
+        "unknown issuer" | "wrong audience" => {
+            "Compare the token's `iss` and `aud` with `issuer` and `audience` in the access rules."
+        }
+        "issuer unavailable" => {
+            "The node cannot fetch the keys of an identity provider: see `rollcall doctor`."
+        }
         "revoked" => "Stop the sender, or issue new credentials for it.",
         "no such device key" | "revoked device key" | "bad one-time token" => {
             "Enrol the device with a new token, or stop it."

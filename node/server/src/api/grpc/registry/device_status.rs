@@ -261,6 +261,7 @@ pub(in crate::api::grpc) fn describe_reason(reason: EndReason) -> &'static str {
         EndReason::CredentialEnded(CredentialEnd::Expired) => "the device's credentials expired",
         EndReason::CredentialEnded(CredentialEnd::Revoked) => "the device's credentials were revoked",
         EndReason::CredentialEnded(CredentialEnd::PermissionsChanged) => "the device's permissions changed",
+        EndReason::CredentialEnded(CredentialEnd::Unverifiable) => "the device's token could not be verified",
         EndReason::Deleted => "an administrator deleted the device's record",
         EndReason::NodeStopped => "the node that held the session shut down",
         EndReason::SentAway => "the node disconnected the device to move it to another node",

@@ -79,8 +79,11 @@ impl Devices {
         let admitted = match access::settled(decision).await {
             Ok(admitted) => admitted,
             Err(denied) => {
-                let is_unknown = denied == AccessDenied::Unauthenticated;
-                let status = if is_unknown { StatusCode::UNAUTHORIZED } else { StatusCode::FORBIDDEN };
+                let status = match denied {
+                    AccessDenied::Unauthenticated => StatusCode::UNAUTHORIZED,
+                    AccessDenied::IssuerUnavailable => StatusCode::SERVICE_UNAVAILABLE,
+                    _ => StatusCode::FORBIDDEN,
+                };
                 return (status, format!("{denied}\n")).into_response();
             }
         };
