@@ -442,6 +442,17 @@ tests:
         expr: count by (alertname, instance, listener) (ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"})
         exp_samples: [{labels: '{alertname="RollcallCertExpires",instance="rel-rollcall-0",listener="peers"}', value: 1}]
 
+  - name: an identity provider is down briefly for one node, and for long for another
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_access_issuers_failing{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",keys="none"}', values: '1x20'}
+      - {series: 'rollcall_access_issuers_failing{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",keys="previous"}', values: '0x20'}
+      - {series: 'rollcall_access_issuers_failing{job="rel-rollcall",namespace="ns",instance="rel-rollcall-1",keys="previous"}', values: '0x7 1x2 0x10'}
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (alertname, instance, keys) (ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"})
+        exp_samples: [{labels: '{alertname="RollcallIssuerUnavailable",instance="rel-rollcall-0",keys="none"}', value: 1}]
+
   - name: an upgrade stopped half-way
     interval: 1m
     input_series:

@@ -538,6 +538,7 @@ monitoring:
 ## @param alerts.RollcallAttachRefused [object] Nodes refuse more than `perSecond` device connections per second.
 ## @param alerts.RollcallProtocolErrors [object] Nodes are disconnecting devices that violate the protocol.
 ## @param alerts.RollcallCertExpires [object] A listener's certificate expires within `days`.
+## @param alerts.RollcallIssuerUnavailable [object] A node cannot fetch the keys of a JWT issuer.
 ## @param alerts.RollcallVersionSkew [object] Nodes are running different versions.
 ## @param alerts.RollcallLogLinesDropped [object] A node dropped log lines.
 ## @param alerts.RollcallBackupFailed [object] The latest backup Job failed. Requires `backup.enabled` and kube-state-metrics.
@@ -567,6 +568,7 @@ alerts:
   RollcallAttachRefused: {enabled: true, for: 10m, severity: warning, perSecond: 1}
   RollcallProtocolErrors: {enabled: true, for: 0m, severity: warning}
   RollcallCertExpires: {enabled: true, for: 1h, severity: warning, days: 14}
+  RollcallIssuerUnavailable: {enabled: true, for: 5m, severity: warning}
   RollcallVersionSkew: {enabled: true, for: 1h, severity: warning}
   RollcallLogLinesDropped: {enabled: true, for: 0m, severity: info}
   RollcallBackupFailed: {enabled: true, for: 5m, severity: warning}

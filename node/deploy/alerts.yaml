@@ -247,6 +247,16 @@ groups:
     for: 1h
     labels:
       severity: warning
+  - alert: RollcallIssuerUnavailable
+    annotations:
+      description: 'Keys that the node still has: {{ $labels.keys }}. Tokens that need another key fail
+        with ISSUER_UNAVAILABLE.'
+      runbook: docs/operating/alerts.md#rollcallissuerunavailable
+      summary: '{{ $labels.instance }} cannot fetch the keys of a JWT issuer'
+    expr: max by (instance, keys) (rollcall_access_issuers_failing{job="rollcall"}) > 0
+    for: 5m
+    labels:
+      severity: warning
   - alert: RollcallVersionSkew
     annotations:
       description: The cluster is running {{ $value }} versions, which suggests an unfinished upgrade.

@@ -146,6 +146,11 @@
   expr: min by (instance, listener) (rollcall_certificate_expiry_timestamp_seconds{%own%}) - time() < %days% * 86400
   summary: A certificate of {{ $labels.instance }} expires soon
   description: The certificate of the {{ $labels.listener }} listener expires in {{ $value | humanizeDuration }}. After that, new connections to the listener will fail.
+- alert: RollcallIssuerUnavailable
+  defaults: {enabled: true, for: 5m, severity: warning}
+  expr: max by (instance, keys) (rollcall_access_issuers_failing{%own%}) > 0
+  summary: "{{ $labels.instance }} cannot fetch the keys of a JWT issuer"
+  description: "Keys that the node still has: {{ $labels.keys }}. Tokens that need another key fail with ISSUER_UNAVAILABLE."
 - alert: RollcallVersionSkew
   expr: count(count by (version) (rollcall_build_info{%own%})) > 1
   summary: Nodes are running different versions
