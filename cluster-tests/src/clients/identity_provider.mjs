@@ -17,6 +17,8 @@ const settings = {
   lifetime_s: 3_600,
   // Nodes accept a token for 30 s after its expiry. A late clock shortens the wait for a rejection.
   clock_lag_s: 0,
+  // If set, every refresh fails with this error code.
+  refresh_error: '',
   // Whether a refresh yields an ID token only if it names its scopes.
   needs_scope: false,
   // `down` drops connections, `failing` returns 503, and `slow` holds requests until the mode changes.
@@ -75,6 +77,9 @@ function createProvider() {
     if (context.body?.device_code) context.body.interval = 1;
     const { grant_type: grant, scope } = context.oidc?.params ?? {};
     if (settings.needs_scope && grant === 'refresh_token' && !scope) delete context.body.id_token;
+    if (settings.refresh_error && grant === 'refresh_token') {
+      Object.assign(context, { status: 400, body: { error: settings.refresh_error } });
+    }
   });
   return created;
 }

@@ -4,6 +4,7 @@ import * as oauth from '../vendor/oauth4webapi/index.js';
 
 /** Generous, because abandoning a renewal that the provider then completes loses the refresh token. */
 const TIMEOUT_MS = 20_000;
+const TEMPORARY_ERRORS = ['temporarily_unavailable', 'server_error', 'slow_down'];
 /** The console's own URL, including the path prefix of any proxy. */
 const REDIRECT_URI = new URL('.', document.baseURI).href;
 
@@ -93,9 +94,19 @@ export async function refresh(issuer, refreshToken, additionalParameters) {
     // first, because others refuse a scope that the user has not granted.
     return additionalParameters ? undefined : refresh(issuer, next, { scope: issuer.scopes.join(' ') });
   } catch (error) {
-    if (error instanceof oauth.ResponseBodyError && error.error === 'invalid_grant') return undefined;
+    if (endsSignIn(error)) return undefined;
     throw explain(issuer, error);
   }
+}
+
+/**
+ * Whether a refresh token is of no further use after `error`. Providers use many codes besides
+ * `invalid_grant` for that, such as `interaction_required`, `access_denied` and `invalid_request`.
+ * @param {unknown} error
+ */
+function endsSignIn(error) {
+  if (error instanceof oauth.WWWAuthenticateChallengeError) return error.status === 400 || error.status === 401;
+  return error instanceof oauth.ResponseBodyError && error.status !== 429 && !TEMPORARY_ERRORS.includes(error.error);
 }
 
 /**
@@ -117,11 +128,15 @@ export async function revoke(issuer, refreshToken) {
 /** @param {oauth.TokenEndpointResponse} result a response with an ID token @returns {Tokens} */
 function tokensOf(result) {
   const { exp, iat } = /** @type {oauth.IDToken} */ (oauth.getValidatedIdTokenClaims(result));
+  // Entra ID backdates `iat` by five minutes, so the lifetime starts now, unless the new token has
+  // already expired by the browser's clock, which must then be wrong.
+  const now = Date.now() / 1_000;
+  const start = now < exp ? Math.max(iat, now) : iat;
   return {
     idToken: String(result.id_token),
     refreshToken: result.refresh_token,
     receivedAt: Date.now(),
-    lifetimeMs: (exp - iat) * 1_000,
+    lifetimeMs: (exp - start) * 1_000,
   };
 }
 

@@ -28,7 +28,8 @@ function explainRejection(text = '') {
     return `This JWT expired at ${expiry}. Get a new one from your identity provider.`;
   }
   if (claims) {
-    return `The access rules may not list this JWT’s issuer (${claims.iss}) or audience, or its subject is revoked.`;
+    return `The access rules may not list this JWT’s issuer (${claims.iss}) or audience, or its subject is revoked. `
+      + 'The node’s audit log has the reason.';
   }
   if (text.startsWith('rollcall_enrol_')) {
     return 'This is an enrolment token, with which a device registers its key. Sign in with an access token.';

@@ -253,6 +253,20 @@ async fn sign_in_survives_an_outage_but_not_its_end_at_the_provider() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn every_refresh_error_but_a_temporary_one_ends_the_sign_in() -> anyhow::Result<()> {
+    let Some(fixture) = Fixture::start().await? else { return Ok(()) };
+    for (code, has_ended) in [("temporarily_unavailable", false), ("interaction_required", true)] {
+        fixture.provider.set(json!({"refresh_error": code})).await?;
+        fixture.sign_in().await?;
+        fixture.expire()?;
+        fixture.run("whoami", 0, code).await?;
+        let session: Value = serde_json::from_slice(&fs::read(fixture.file("json")?)?)?;
+        assert_eq!(session["refresh_token"].is_null(), has_ended, "{code}");
+    }
+    fixture.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn token_is_replaced_after_its_key_was_withdrawn() -> anyhow::Result<()> {
     let Some(fixture) = Fixture::start().await? else { return Ok(()) };
     fixture.sign_in().await?;

@@ -9,8 +9,7 @@ use oauth2::{
     StandardDeviceAuthorizationResponse, StandardRevocableToken, StandardTokenResponse, TokenResponse,
     TokenUrl,
     basic::{
-        BasicErrorResponse, BasicErrorResponseType, BasicRevocationErrorResponse,
-        BasicTokenIntrospectionResponse, BasicTokenType,
+        BasicErrorResponse, BasicRevocationErrorResponse, BasicTokenIntrospectionResponse, BasicTokenType,
     },
     url::{Host, Url, form_urlencoded},
 };
@@ -24,6 +23,11 @@ use crate::cli::{
     CliError,
     limits::{LOGIN_POLL, LOGIN_TIMEOUT},
 };
+
+/// The error codes after which a refresh token may still work. Any other code ends the sign-in,
+/// because providers use many besides `invalid_grant`, such as `interaction_required`, `access_denied`
+/// and `invalid_request`.
+const TEMPORARY_ERRORS: [&str; 3] = ["temporarily_unavailable", "server_error", "slow_down"];
 
 /// The field that OpenID Connect adds to a token response.
 #[derive(Debug, Serialize, Deserialize)]
@@ -172,7 +176,7 @@ impl Provider {
                 None => Refreshed::Ended(self.error("does not renew ID tokens")),
             }),
             Err(error @ RequestTokenError::ServerResponse(it))
-                if *it.error() == BasicErrorResponseType::InvalidGrant =>
+                if !TEMPORARY_ERRORS.contains(&it.error().as_ref()) =>
             {
                 Ok(Refreshed::Ended(self.failure(error)))
             }

@@ -35,10 +35,11 @@ pub(super) enum Age {
 
 impl Session {
     pub(super) fn new(provider: Provider, tokens: &Tokens) -> Result<Self, CliError> {
-        let lifetime = lifetime(&tokens.id).ok_or_else(|| {
+        let received_at = SystemTime::now();
+        let lifetime = lifetime(&tokens.id, received_at).ok_or_else(|| {
             refused("the identity provider's ID token is not a JWT with valid `iat` and `exp` claims")
         })?;
-        Ok(Self { provider, refresh_token: tokens.refresh.clone(), received_at: SystemTime::now(), lifetime })
+        Ok(Self { provider, refresh_token: tokens.refresh.clone(), received_at, lifetime })
     }
 
     pub(super) fn age(&self, now: SystemTime) -> Age {
@@ -51,17 +52,32 @@ impl Session {
     }
 }
 
-/// Reads the lifetime of a JWT. Verifying the token is left to the nodes.
-fn lifetime(token: &str) -> Option<Duration> {
+/// Returns the remaining lifetime of a JWT that has arrived at `now`. Verifying the token is left to
+/// the nodes.
+///
+/// `exp - iat` is only an upper bound, because Entra ID backdates `iat` by five minutes. The local clock
+/// shortens it, unless the new token has already expired by that clock, which must then be wrong.
+fn lifetime(token: &str, now: SystemTime) -> Option<Duration> {
     let claims: Value =
         serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?).ok()?;
-    Duration::try_from_secs_f64(claims["exp"].as_f64()? - claims["iat"].as_f64()?).ok()
+    let (issued, expires) = (claims["iat"].as_f64()?, claims["exp"].as_f64()?);
+    let now = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs() as f64;
+    let start = if now < expires { issued.max(now) } else { issued };
+    Duration::try_from_secs_f64(expires - start).ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::cli::login::issuers::Issuer;
+
+    #[test]
+    fn lifetime_excludes_the_time_by_which_a_token_is_backdated() {
+        let token = format!("e30.{}.c2ln", URL_SAFE_NO_PAD.encode(r#"{"iat":1000,"exp":4900}"#));
+        let at = |now| lifetime(&token, SystemTime::UNIX_EPOCH + Duration::from_secs(now)).unwrap().as_secs();
+        assert_eq!(at(1300), 3600);
+        assert_eq!([at(0), at(9000)], [3900, 3900], "a wrong clock should not extend or end the lifetime");
+    }
 
     #[test]
     fn age_does_not_depend_on_the_providers_clock() {

@@ -148,3 +148,20 @@ async fn reload_replaces_a_refresh_token_that_an_interrupted_renewal_has_spent()
     provider.finish()?;
     fixture.finish().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backdated_token_is_renewed_in_time_until_the_provider_requires_interaction() -> anyhow::Result<()> {
+    let Some((fixture, provider)) = start().await? else { return Ok(()) };
+    let tab = &fixture.tab;
+    provider.set(json!({"lifetime_s": 3_900, "clock_lag_s": 300})).await?;
+    sign_in(tab).await?;
+    let lifetime_ms = tab.page.eval(SESSION).await?["lifetimeMs"].as_f64();
+    assert!(lifetime_ms.is_some_and(|ms| (3_000_000.0..=3_600_000.0).contains(&ms)), "{lifetime_ms:?}");
+
+    provider.set(json!({"refresh_error": "interaction_required"})).await?;
+    change_session(tab, "receivedAt: 0, idToken: 'expired'").await?;
+    tab.page.eval(REQUESTS).await?;
+    tab.wait_for_text("Your sign-in has ended").await?;
+    provider.finish()?;
+    fixture.finish().await
+}
