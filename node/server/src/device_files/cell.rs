@@ -40,11 +40,23 @@ pub fn read(cell: &str) -> String {
     parts.map(|part| part.strip_prefix(GUARD).filter(|rest| is_unsafe(rest)).unwrap_or(part)).collect()
 }
 
+/// Returns whether a spreadsheet could evaluate `text`, or a part of it, as a formula. An integer with
+/// a sign, such as a phone number, is only a number.
+pub fn has_formula(text: &str) -> bool {
+    let digits = text.strip_prefix(['+', '-']).unwrap_or_default();
+    let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
+    let is_formula = |part: &str| first_visible(part).is_some_and(|first| FORMULA_STARTS.contains(&first));
+    !is_number && text.split(BOUNDARIES).any(is_formula)
+}
+
 /// Returns whether `text`, up to its first boundary, could be taken for a formula or for a
 /// protected cell.
 fn is_unsafe(text: &str) -> bool {
-    let first = text.chars().find(|c| BOUNDARIES.contains(c) || !(is_padding(*c) || *c == '"'));
-    first.is_some_and(|first| first == GUARD || FORMULA_STARTS.contains(&first))
+    first_visible(text).is_some_and(|first| first == GUARD || FORMULA_STARTS.contains(&first))
+}
+
+fn first_visible(text: &str) -> Option<char> {
+    text.chars().find(|c| BOUNDARIES.contains(c) || !(is_padding(*c) || *c == '"'))
 }
 
 fn has_padding(text: &str) -> bool {

@@ -7,7 +7,9 @@ use std::{
     cell::{Cell, RefCell},
     collections::HashSet,
     fmt::Display,
+    fs::{self, File},
     io,
+    os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -19,6 +21,7 @@ use rollcall_server::limits::{DEVICE_STREAMS, NAME_BYTES};
 use rollcall_transport::{
     Access, AccessFiles, AuthorizedChannel, DevicePassword, read_text, read_text_up_to, token_in,
 };
+use rustix::fs::{FlockOperation, flock};
 use tempfile::NamedTempFile;
 use tonic::{Code, Status};
 
@@ -84,21 +87,18 @@ impl Passwords {
 
     /// Returns the passwords of `ids`, after adding the missing ones to the output file.
     fn saved_passwords(&self, ids: &[String]) -> Result<Vec<DevicePassword>, CliError> {
-        let mut passwords = match read_text_up_to(&self.out, FILE_BYTES) {
-            Ok(text) => {
-                parse_passwords(&text, &self.namespace).map_err(|problem| unusable(&self.out, problem))?
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            Err(error) => return Err(unusable(&self.out, error)),
-        };
+        let unwritable = |error| CliError::Io(format!("cannot write {}: {error}", self.out.display()));
+        let (path, _lock) = lock(&self.out).map_err(unwritable)?;
+        let text = read_text_up_to(&path, FILE_BYTES).map_err(|error| unusable(&self.out, error))?;
+        let mut passwords =
+            parse_passwords(&text, &self.namespace).map_err(|problem| unusable(&self.out, problem))?;
         let known: HashSet<_> = passwords.iter().map(|password| password.device_id.clone()).collect();
         passwords.extend(ids.iter().filter(|id| !known.contains(*id)).map(|id| DevicePassword {
             namespace: self.namespace.clone(),
             device_id: id.clone(),
             secret: rand::random(),
         }));
-        save(&self.out, &passwords)
-            .map_err(|error| CliError::Io(format!("cannot write {}: {error}", self.out.display())))?;
+        save(&path, &passwords).map_err(unwritable)?;
         let wanted: HashSet<_> = ids.iter().map(String::as_str).collect();
         passwords.retain(|password| wanted.contains(password.device_id.as_str()));
         Ok(passwords)
@@ -194,6 +194,13 @@ fn parse_ids(text: &str) -> Result<Vec<String>, String> {
         if id.len() > NAME_BYTES || id.contains(char::is_control) {
             return Err(format!("row {row}: an id has at most {NAME_BYTES} bytes and no control characters"));
         }
+        // The file cannot mark such an ID as text, because devices are flashed with its cells as they are.
+        if cell::has_formula(&id) {
+            return Err(format!(
+                "row {row}: a spreadsheet would run {id} as a formula: choose an id that does not start with \
+                 `=`, `+`, `-` or `@`, or one with only digits after its sign"
+            ));
+        }
         if !seen.insert(id.clone()) {
             return Err(format!("row {row}: {id} is listed twice"));
         }
@@ -205,12 +212,13 @@ fn parse_ids(text: &str) -> Result<Vec<String>, String> {
 /// Parses the output of an earlier run. Anything else is refused, because the file will be replaced.
 fn parse_passwords(text: &str, namespace: &str) -> Result<Vec<DevicePassword>, String> {
     let mut reader = csv::Reader::from_reader(text.as_bytes());
-    if !reader.headers().is_ok_and(|header| header.iter().eq(HEADER)) {
+    if !text.is_empty() && !reader.headers().is_ok_and(|header| header.iter().eq(HEADER)) {
         return Err("it exists, and is not a file of passwords".to_owned());
     }
     let parse = |row: csv::StringRecord| {
         let password = DevicePassword::parse(row.get(1)?)?;
-        (password.namespace == namespace && password.device_id == cell::read(row.get(0)?)).then_some(password)
+        let is_of_device = password.device_id == row.get(0)? || password.device_id == cell::read(row.get(0)?);
+        (password.namespace == namespace && is_of_device).then_some(password)
     };
     let rows = (2..).zip(reader.records()).map(|(line, row)| {
         row.ok().and_then(parse).ok_or_else(|| {
@@ -220,16 +228,88 @@ fn parse_passwords(text: &str, namespace: &str) -> Result<Vec<DevicePassword>, S
     rows.collect()
 }
 
-/// Replaces the file atomically and durably. Only its owner can read a temporary file.
+/// Creates the file if necessary, and locks it against other runs until the returned handle is dropped.
+/// Also returns its path without symbolic links.
+fn lock(path: &Path) -> io::Result<(PathBuf, File)> {
+    loop {
+        let file = File::options().read(true).append(true).create(true).mode(0o600).open(path)?;
+        let locked = file.metadata()?;
+        if !locked.is_file() {
+            return Err(io::Error::other("it is not a regular file"));
+        }
+        flock(&file, FlockOperation::LockExclusive)?;
+        // The run that held the lock may have replaced the file.
+        if File::open(path)?.metadata()?.ino() == locked.ino() {
+            return Ok((fs::canonicalize(path)?, file));
+        }
+    }
+}
+
+/// Replaces the file at the absolute `path` atomically and durably. Only its owner can read a temporary
+/// file.
 fn save(path: &Path, passwords: &[DevicePassword]) -> io::Result<()> {
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let directory = path.parent().unwrap_or(path);
     let mut writer = csv::Writer::from_writer(NamedTempFile::new_in(directory)?);
     writer.write_record(HEADER)?;
     for password in passwords {
-        writer.write_record([cell::write(&password.device_id), password.encode()])?;
+        // `parse_ids` refuses formulas, but a file from version 0.3 may have them.
+        let id = &password.device_id;
+        let id = if cell::has_formula(id) { cell::write(id) } else { id.clone() };
+        writer.write_record([id, password.encode()])?;
     }
     let file = writer.into_inner().map_err(csv::IntoInnerError::into_error)?;
     file.as_file().sync_all()?;
     file.persist(path)?;
-    std::fs::File::open(directory)?.sync_all()
+    File::open(directory)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use super::*;
+
+    fn writing_to(out: PathBuf) -> Passwords {
+        let (ids, enrol_token_file, server) = Default::default();
+        Passwords { ids, enrol_token_file, out, server, ca: None, namespace: "default".to_owned() }
+    }
+
+    fn row(password: &DevicePassword) -> String {
+        format!("{},{}", password.device_id, password.encode())
+    }
+
+    #[test]
+    fn concurrent_runs_keep_all_passwords() {
+        let directory = tempfile::tempdir().unwrap();
+        let command = &writing_to(directory.path().join("passwords.csv"));
+        let mut issued: Vec<_> = thread::scope(|scope| {
+            let run = |number| row(&command.saved_passwords(&[format!("m-{number}")]).unwrap()[0]);
+            let runs: Vec<_> = (0..16).map(|number| scope.spawn(move || run(number))).collect();
+            runs.into_iter().map(|run| run.join().unwrap()).collect()
+        });
+        let text = fs::read_to_string(&command.out).unwrap();
+        let mut saved: Vec<_> = text.lines().skip(1).collect();
+        issued.sort_unstable();
+        saved.sort_unstable();
+        assert_eq!(saved, issued);
+    }
+
+    #[test]
+    fn file_has_exact_ids_and_no_formula() {
+        let directory = tempfile::tempdir().unwrap();
+        let command = writing_to(directory.path().join("passwords.csv"));
+        let [phone, formula] = ["+15555550100", "=1+1"].map(|id| {
+            row(&DevicePassword { namespace: "default".into(), device_id: id.into(), secret: [7; 16] })
+        });
+        fs::write(&command.out, format!("device_id,password\n'{phone}\n'{formula}\n")).unwrap();
+        let ids = parse_ids("+15555550100\n-7\n't Hooft\n").unwrap();
+        command.saved_passwords(&ids).unwrap();
+        let again = command.saved_passwords(&ids).unwrap();
+        let expected =
+            format!("device_id,password\n{phone}\n'{formula}\n{}\n{}\n", row(&again[1]), row(&again[2]));
+        assert_eq!(fs::read_to_string(&command.out).unwrap(), expected);
+        for id in ["=1+1", "+1+A1", "@SUM(A1)", "-", "a|=1", "＝1"] {
+            assert!(parse_ids(id).is_err_and(|problem| problem.contains("formula")), "{id}");
+        }
+    }
 }
