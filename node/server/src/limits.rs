@@ -443,6 +443,11 @@ pub const LISTED_STREAMS: usize = 2_048;
 pub const STREAM_ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The concurrent requests with which they ask it: half of what a device of capacity 1 accepts.
 pub const STREAM_ADMIN_REQUESTS: usize = 16;
+/// How long before its client certificate expires a caller's connection is asked to close. Calls of
+/// up to the default `max_timeout` can then finish.
+pub const CERTIFICATE_MARGIN: Duration = Duration::from_secs(300);
+/// The shortest life of a connection whose certificate is about to expire, which bounds the reconnects.
+pub const MIN_CERTIFICATE_AGE: Duration = Duration::from_secs(1);
 /// How long a connection may stay open beyond its maximum age. It exceeds the longest call or
 /// broadcast.
 pub const RETIRED_GRACE: Duration = Duration::from_secs(70 * 60);

@@ -10,13 +10,16 @@ use rollcall_cluster_tests::{
     cluster::secured_cluster::{SHOP, SecuredCluster, is_refused, refused, rules},
     metric, retry_if_stalled, wait_until,
 };
-use rollcall_proto::api::{
-    InvokeStreamRequest, WatchDevicesRequest, invoke_stream_request::Kind,
-    invoke_stream_response::Result as StreamResult,
+use rollcall_proto::{
+    api::{
+        InvokeStreamRequest, WatchDevicesRequest, invoke_stream_request::Kind,
+        invoke_stream_response::Result as StreamResult,
+    },
+    client::Client,
 };
 use tokio::{
     sync::mpsc,
-    time::{Instant, timeout},
+    time::{Instant, sleep_until, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
@@ -151,7 +154,9 @@ async fn outlive_a_certificate() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let certificates = secured.cluster.certificates()?;
     let (begun, lasts) = (Instant::now(), Duration::from_secs(8));
-    for (file, name) in [("phone-1", "phone-1"), ("phone-2", "phone-2"), ("watcher", "harness")] {
+    for (file, name) in
+        [("phone-1", "phone-1"), ("phone-2", "phone-2"), ("watcher", "harness"), ("service", "harness")]
+    {
         certificates.forge(file, &ForgedCertificate { lasts, ..ForgedCertificate::client(name) })?;
     }
     let forgotten = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
@@ -160,8 +165,13 @@ async fn outlive_a_certificate() -> anyhow::Result<()> {
     caller.call(call("sign", "echo")).await.context("call should succeed while the certificate is valid")?;
     let watch = WatchDevicesRequest { group: "sign".into(), ..Default::default() };
     let mut watch = caller.registry.clone().watch_devices(watch).await?.into_inner();
-    // The device loads this certificate when it is asked to reconnect.
+    let renewing = Client::builder([secured.cluster.nodes[0].api_url()])
+        .access(certificates.access(Some("service"))?)
+        .build()?;
+    renewing.invoke(call("sign", "echo")).await?;
+    // The device and the client load these certificates when they are asked to reconnect.
     certificates.forge("phone-2", &ForgedCertificate::client("phone-2"))?;
+    certificates.forge("service", &ForgedCertificate::client("harness"))?;
     let before = renewed.stats();
     let end = async {
         loop {
@@ -172,14 +182,10 @@ async fn outlive_a_certificate() -> anyhow::Result<()> {
         }
     };
     let ended =
-        timeout(lasts + MAX_OVERRUN, end).await.context("watch should end when the certificate expires")?;
-    refused(&ended, Code::Unauthenticated)?;
-    // Add a second, because certificate expiry has a resolution of one second.
-    let held = begun.elapsed() + Duration::from_secs(1);
-    ensure!(held >= lasts, "watch ended after {held:?}, before the certificate expired");
-    let expired = caller.call(call("sign", "echo")).await.map(drop);
-    assert!(expired.is_err(), "an expired certificate was accepted");
-    refused(&expired, Code::Unauthenticated)?;
+        timeout(lasts + MAX_OVERRUN, end).await.context("watch should end before the certificate expires")?;
+    ensure!(ended.as_ref().is_err_and(|status| status.message().contains("expires soon")), "{ended:?}");
+    sleep_until(begun + lasts + Duration::from_secs(1)).await;
+    ensure!(caller.call(call("sign", "echo")).await.is_err(), "an expired certificate was accepted");
     loses_its_session(&forgotten).await?;
     renewed.attached(SPREAD_TIMEOUT).await?;
     ensure!(
@@ -187,10 +193,10 @@ async fn outlive_a_certificate() -> anyhow::Result<()> {
         "device with a renewed certificate lost its connection: {:?}",
         renewed.stats()
     );
-    secured
-        .answer(SHOP, call("sign", "echo"))
-        .await?
-        .context("device with a renewed certificate should be callable")?;
+    renewing
+        .invoke(call("sign", "echo"))
+        .await
+        .context("call between renewed certificates should succeed")?;
     forgotten.shutdown().await;
     renewed.shutdown().await;
     secured.cluster.finish().await

@@ -203,7 +203,7 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
         keepalive: KEEPALIVE_INTERVAL,
         inline: &[INVOKE, INVOKE_STREAM],
         idle: HTTP1_IDLE_TIMEOUT,
-        max_age,
+        retirement: Some(listener::Retirement { max_age }),
     };
     let port = Port::new(unary_calls.layer(grpc), routes).with_calls(Arc::clone(&by_http));
     let DrainSignals { draining, last_requests, .. } = api.closing;
@@ -242,7 +242,7 @@ pub(super) fn serve_devices(
         keepalive: settings.device_keepalive(),
         inline: &[ATTACH],
         idle: HTTP1_IDLE_TIMEOUT,
-        max_age: None,
+        retirement: None,
     };
     let port = Port::new(grpc, routes);
     tokio::spawn(critical_task(serve(incoming, port, options, stop)))
@@ -284,7 +284,7 @@ pub(super) fn serve_peers(
         keepalive: KEEPALIVE_INTERVAL,
         inline: &[],
         idle: HTTP1_IDLE_TIMEOUT,
-        max_age: None,
+        retirement: None,
     };
     let port = Port::new(grpc, Routes::new());
     tokio::spawn(critical_task(serve(incoming, port, options, stop)))
@@ -304,7 +304,7 @@ pub(super) fn serve_pages(incoming: Incoming, pages: ProbeState, limits: Connect
         keepalive: KEEPALIVE_INTERVAL,
         inline: &[],
         idle,
-        max_age: None,
+        retirement: None,
     };
     tokio::spawn(critical_task(serve(incoming, probes::router(pages), options, CancellationToken::new())))
 }

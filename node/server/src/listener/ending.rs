@@ -2,8 +2,9 @@
 //!
 //! HTTP/2 announces a close with `GOAWAY`. HTTP/1.1 can announce it only in a response, so closing
 //! an idle connection races with the client's next request (RFC 9112, section 9.5). A connection
-//! that has reached its maximum age therefore stays open until its next response. When the node stops,
-//! it waits for that request, or for the client to close the connection (`last_requests`).
+//! that has reached its maximum age therefore stays open until its next response, or until its
+//! client certificate expires. When the node stops, it waits for that request, or for the client to
+//! close the connection (`last_requests`).
 //!
 //! An unsolicited 408 or 503 before the close would do more harm than that race. It hides the close
 //! from the stale-connection check of Apache's HTTP client, whose next request then fails.
@@ -29,6 +30,8 @@ pub(crate) struct CloseSignal {
     pub(crate) stop: CancellationToken,
     /// When the connection reaches its maximum age, if it has one.
     pub(crate) retires_at: Option<Instant>,
+    /// When the client's certificate expires, after which the next request would be refused.
+    pub(crate) expires_at: Option<Instant>,
     pub(crate) last_requests: LastRequests,
 }
 
@@ -44,9 +47,16 @@ impl CloseSignal {
 
     /// Resolves when an idle HTTP/1.1 connection has to close without an announcement.
     pub(crate) async fn overdue(&self) {
-        self.stop.cancelled().await;
-        sleep(HTTP1_ENDING).await;
-        self.last_requests.released().await;
+        let stopped = async {
+            self.stop.cancelled().await;
+            sleep(HTTP1_ENDING).await;
+            self.last_requests.released().await;
+        };
+        let Some(expiry) = self.expires_at else { return stopped.await };
+        tokio::select! {
+            () = sleep_until(expiry) => {}
+            () = stopped => {}
+        }
     }
 
     /// Returns whether the connection should be closing.
@@ -98,6 +108,19 @@ mod tests {
 
     use super::*;
 
+    #[tokio::test(start_paused = true)]
+    async fn idle_connection_closes_when_its_certificate_expires() {
+        let expiry = Instant::now() + Duration::from_secs(60);
+        let ending = CloseSignal {
+            stop: CancellationToken::new(),
+            retires_at: None,
+            expires_at: Some(expiry),
+            last_requests: LastRequests::default(),
+        };
+        tokio::time::timeout(Duration::from_secs(61), ending.overdue()).await.unwrap();
+        assert!(Instant::now() >= expiry);
+    }
+
     async fn sends_close(ending: Option<CloseSignal>) -> bool {
         let response = ready(Ok::<_, Infallible>(Response::new(())));
         let response = LastResponse::new(response, ending, None).await.unwrap();
@@ -111,6 +134,7 @@ mod tests {
             let ending = CloseSignal {
                 stop: CancellationToken::new(),
                 retires_at: Some(age),
+                expires_at: None,
                 last_requests: LastRequests::default(),
             };
             assert!(!sends_close(Some(ending.clone())).await);

@@ -7,10 +7,12 @@ pub(crate) mod ending;
 mod header_timer;
 mod last_requests;
 pub(crate) mod request_body;
-pub(crate) mod serve;
+mod retirement;
+mod serve;
 mod unread_body;
 pub(crate) mod upgraded;
 
 pub(crate) use last_requests::LastRequests;
 pub(crate) use request_body::{BodyError, RequestBody};
+pub(crate) use retirement::Retirement;
 pub(crate) use serve::{FastPath, ServerOptions, serve, serve_with_fast_path};

@@ -22,7 +22,10 @@ use hyper_util::{
     server::conn::auto::Builder,
 };
 use rollcall_transport::{Connection, Incoming, Peer};
-use tokio::{sync::mpsc, time::timeout};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, timeout},
+};
 use tokio_util::sync::CancellationToken;
 use tower::{BoxError, Service, ServiceExt, util::Oneshot};
 
@@ -32,6 +35,7 @@ use super::{
     ending::{CloseSignal, LastResponse},
     header_timer::HeaderTimer,
     last_requests::{CountedConnection, LastRequests},
+    retirement::{Retirement, certificate_left},
     unread_body::TrackedBody,
 };
 use crate::{
@@ -61,8 +65,8 @@ pub(crate) struct ServerOptions {
     pub(crate) inline: &'static [&'static str],
     /// The idle timeout of an HTTP/1.1 connection.
     pub(crate) idle: Duration,
-    /// The age at which a connection is asked to close, with 10% jitter, or `None` for no limit.
-    pub(crate) max_age: Option<Duration>,
+    /// When connections are asked to close, or `None` if only the server's stop ends them.
+    pub(crate) retirement: Option<Retirement>,
 }
 
 /// Serves a new connection without hyper, until a request arrives that only hyper can handle.
@@ -170,9 +174,9 @@ where
     async fn accept(self: &Arc<Self>, incoming: &mut Incoming, open: &mpsc::Sender<Infallible>) {
         while let Some(connection) = incoming.next_connection().await {
             let connection = connection.holding(open.clone());
-            let connection = match self.options.max_age {
-                // Add jitter, so that connections opened together do not close together.
-                Some(age) => connection.retiring(age.mul_f64(rand::random_range(0.9..1.1)), RETIRED_GRACE),
+            let age = self.options.retirement.and_then(|rule| rule.age(certificate_left(connection.peer())));
+            let connection = match age {
+                Some(age) => connection.retiring(age, RETIRED_GRACE),
                 None => connection,
             };
             let counted = self.last_requests.count();
@@ -200,7 +204,9 @@ where
     }
 
     fn ending_of(&self, connection: &Connection) -> CloseSignal {
+        let left = self.options.retirement.and_then(|_| certificate_left(connection.peer()));
         CloseSignal {
+            expires_at: left.and_then(|left| Instant::now().checked_add(left)),
             stop: self.ending.clone(),
             retires_at: connection.peer().retires_at,
             last_requests: self.last_requests.clone(),

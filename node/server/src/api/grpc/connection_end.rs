@@ -31,7 +31,7 @@ pub struct DrainSignals {
 /// Why a stream is about to end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ConnectionEnd {
-    /// The connection has reached `max_connection_age`.
+    /// The connection has reached `max_connection_age`, or its client certificate expires soon.
     Age,
     /// The stream's JWT has reached its `exp`, and its client should have a newer one.
     Token,
@@ -80,7 +80,8 @@ impl ConnectionEnd {
     pub(super) fn message(self) -> &'static str {
         match self {
             Self::Age => {
-                "this connection has reached `max_connection_age`; reopen the stream on a new connection"
+                "this connection has reached `max_connection_age`, or its certificate expires soon; \
+                 reopen the stream on a new connection"
             }
             Self::Token => "this stream's token has expired; reopen the stream with a new token",
             Self::Drain => "this node is shutting down; reopen the stream on another node",

@@ -148,7 +148,7 @@ pub(crate) async fn serve(incoming: Incoming, sekiro: Sekiro) {
         keepalive: KEEPALIVE_INTERVAL,
         inline: &[],
         idle: HTTP1_IDLE_TIMEOUT,
-        max_age: None,
+        retirement: None,
     };
     listener::serve(incoming, routes, options, stop).await;
     closed.recv().await;

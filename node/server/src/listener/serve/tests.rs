@@ -31,7 +31,7 @@ fn options() -> ServerOptions {
         keepalive: LONG,
         inline: &[],
         idle: LONG,
-        max_age: None,
+        retirement: None,
     }
 }
 

@@ -70,7 +70,8 @@ pub(super) struct CallConnection<C> {
 enum Alarm {
     /// The idle timer fired.
     Idle,
-    /// The node is stopping, and the grace period for a final request has passed.
+    /// The node is stopping, and the grace period for a final request has passed, or the client
+    /// certificate has expired.
     Ended,
 }
 

@@ -58,7 +58,12 @@ impl TestClient {
         let connection = incoming.next_connection().await.unwrap();
         let (stop, cancelled) = (CancellationToken::new(), CancellationToken::new());
         let calls = Echo { together: Barrier::new(3), cancelled: cancelled.clone() };
-        let ending = CloseSignal { stop: stop.clone(), retires_at: None, last_requests: Default::default() };
+        let ending = CloseSignal {
+            stop: stop.clone(),
+            retires_at: None,
+            expires_at: None,
+            last_requests: Default::default(),
+        };
         let calls = CallConnection::new(connection, Arc::new(calls), ending, IDLE);
         Self { stream, serving: tokio::spawn(calls.serve()), stop, cancelled }
     }
