@@ -95,7 +95,8 @@ type RegistryServiceClient interface {
 	//
 	// While registration is open, the device may attach again, which creates a new record. An
 	// enrolled device keeps its key and may attach in any registration mode. Fails with `NOT_FOUND`
-	// if there is no record, and with `ABORTED` if the etag does not match.
+	// if there is no record, with `ABORTED` if the etag does not match, and with `FAILED_PRECONDITION`
+	// if the device is disabled, because only its record keeps it out.
 	DeleteDevice(ctx context.Context, in *DeleteDeviceRequest, opts ...grpc.CallOption) (*DeleteDeviceResponse, error)
 	// Stops reporting an offline device as a problem, until it has connected again.
 	//
@@ -451,7 +452,8 @@ type RegistryServiceServer interface {
 	//
 	// While registration is open, the device may attach again, which creates a new record. An
 	// enrolled device keeps its key and may attach in any registration mode. Fails with `NOT_FOUND`
-	// if there is no record, and with `ABORTED` if the etag does not match.
+	// if there is no record, with `ABORTED` if the etag does not match, and with `FAILED_PRECONDITION`
+	// if the device is disabled, because only its record keeps it out.
 	DeleteDevice(context.Context, *DeleteDeviceRequest) (*DeleteDeviceResponse, error)
 	// Stops reporting an offline device as a problem, until it has connected again.
 	//

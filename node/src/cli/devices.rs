@@ -79,6 +79,8 @@ pub enum Devices {
     /// Set or remove single labels of a device, or of all devices that match selectors.
     Label(Label),
     /// Delete the records of devices and end their sessions.
+    ///
+    /// A disabled device is refused, because only its record keeps it out.
     Delete(Switch),
     /// Allow disabled devices to attach and receive calls again.
     Enable(Switch),

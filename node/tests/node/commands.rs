@@ -454,6 +454,8 @@ async fn cli_registers_disables_and_deletes_device() {
     assert!(err(&late).contains("ABORTED ETAG_MISMATCH"), "{}", err(&late));
     let shown = out(&ask(&node, &["devices", "get", "pad"]).await);
     assert!(shown.contains("disabled") && shown.contains("registered by an administrator"), "{shown}");
+    assert!(err(&ask(&node, &["devices", "delete", "pad"]).await).contains("DEVICE_DISABLED"));
+    assert_eq!(code(&ask(&node, &["devices", "enable", "pad"]).await), 0);
     assert_eq!(code(&ask(&node, &["devices", "delete", "pad"]).await), 0);
     assert!(err(&ask(&node, &["devices", "delete", "pad"]).await).contains("NOT_FOUND"));
 

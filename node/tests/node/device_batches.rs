@@ -74,7 +74,15 @@ async fn selectors_change_only_the_matching_devices() {
     assert_eq!(ids(&node, "disable --group sign -l site=1").await, "a");
     assert_eq!(ids(&node, "disable --all").await, "b c");
     assert_eq!(ids(&node, "enable a c").await, "a c");
-    assert_eq!(ids(&node, "delete --health disabled").await, "b");
+    for line in ["delete --health disabled --dry-run", "delete --health disabled"] {
+        let output = devices(&node, line).await;
+        assert!(
+            code(&output) == 1 && out(&output).contains("would let it attach again"),
+            "{line}: {output:?}"
+        );
+    }
+    assert_eq!(ids(&node, "enable --health disabled").await, "b");
+    assert_eq!(ids(&node, "delete -l site=2").await, "b");
     for (line, exit_code, expected) in [
         ("delete --group sing", 1, "did you mean `sign`?"),
         ("delete a absent", 1, "NOT_FOUND"),

@@ -75,6 +75,11 @@ async fn watch_reports_record_creation_updates_and_deletion() {
     assert!(matches!(&ending, Some(Ending::Closed(closed)) if closed.code() == code), "{ending:?}");
 
     let delete = DeleteDeviceRequest { device_id: "pad".into(), ..Default::default() };
+    let refused = client.delete_device(delete.clone()).await.expect_err("disabled device should be kept");
+    assert_eq!(reason(&refused), (Code::FailedPrecondition, "DEVICE_DISABLED".to_owned()));
+    let enable = UpdateDeviceRequest { enabled: true, ..update(&["enabled"]) };
+    client.update_device(enable).await.expect("UpdateDevice should succeed");
+    assert_eq!(kind(&mut changes).await.0, DeviceEventKind::Updated);
     client.delete_device(delete).await.expect("DeleteDevice should succeed");
     assert_eq!(kind(&mut changes).await, (DeviceEventKind::Deleted, Some(false)));
 }

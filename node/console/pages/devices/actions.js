@@ -83,7 +83,8 @@ export const ACTIONS = {
   Delete: {
     done: 'Deleted',
     effect: 'The record is deleted and the session ends. '
-      + 'This does not block a device: if it may attach again, it gets a new record.',
+      + 'This does not block a device: if it may attach again, it gets a new record. '
+      + 'A disabled device cannot be deleted, because only its record keeps it out.',
     isDestructive: true,
     prepare: () => (key) => rpc('DeleteDevice', key),
   },

@@ -8,7 +8,7 @@ use tonic::Status;
 
 use super::{
     Client, Common,
-    batch::{Batch, Change, Mode, with_retries},
+    batch::{Batch, Change, Mode, Request, with_retries},
     filter::{self, Filter},
 };
 use crate::cli::{CliError, Exit, permissions};
@@ -63,8 +63,16 @@ impl Selection {
         if named.is_empty() {
             devices = self.matching(&mut client).await?;
         }
-        let forbidden = if self.dry_run { self.forbidden(&devices).await? } else { HashMap::new() };
+        let mut forbidden = if self.dry_run { self.forbidden(&devices).await? } else { HashMap::new() };
+        let disabled = devices.iter().filter(|device| !device.enabled);
+        let disabled: BTreeSet<_> = disabled.map(|device| device.device_id.clone()).collect();
         let batch: Batch = devices.into_iter().map(plan).collect::<Result<_, _>>()?;
+        for change in &batch.changes {
+            if matches!(change.request, Request::Delete(_)) && disabled.contains(&change.device_id) {
+                let reason = "it is disabled, and deleting its record would let it attach again";
+                forbidden.entry(change.device_id.clone()).or_insert_with(|| reason.to_owned());
+            }
+        }
         Batch { forbidden, ..batch }.run(&client, self.mode(), self.common.form()).await
     }
 

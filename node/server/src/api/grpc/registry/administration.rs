@@ -19,6 +19,7 @@ use rollcall_registry::{
         profile::{Profile, canonical_labels, canonical_names},
     },
 };
+use rollcall_router::Reason;
 
 use crate::{
     api::{
@@ -94,16 +95,29 @@ pub(crate) fn groups_after(request: &UpdateDeviceRequest) -> Groups<'_> {
 /// The key is kept until it is revoked explicitly. If it were deleted too, any caller whose role
 /// permits every device could impersonate this device, and the device would need a new enrolment
 /// token.
+///
+/// A disabled device is refused, because only its record keeps it out. The deletion is conditional on
+/// the etag that was checked, so it cannot undo a concurrent `disable` either.
 pub(crate) async fn delete(
     cluster: &Registry,
     request: DeleteDeviceRequest,
     scope: Scope,
 ) -> Result<(LogIndex, bool), Refusal> {
     validate::device(&request.namespace, &request.device_id)?;
-    let device = DeviceKey::new(&request.namespace, &request.device_id);
-    let delete = DeleteDevice { device: device.clone(), etag: read_etag(&request.etag)? };
+    let DeleteDeviceRequest { namespace, device_id, etag } = &request;
+    let (device, expected) = (DeviceKey::new(namespace, device_id), read_etag(etag)?);
+    catch_up(cluster).await?;
+    let known = cluster.view().device(&device).ok_or_else(|| Refusal::unknown_device(device_id))?;
+    if !known.enabled {
+        let message = format!(
+            "device {device_id} is disabled, and deleting its record would let it attach again: keep the \
+             record, or enable the device first"
+        );
+        return Err(Refusal::not_executed(Reason::DeviceDisabled, message).with("device_id", device_id));
+    }
+    let delete = DeleteDevice { device: device.clone(), etag: expected.or(Some(known.owner.etag())) };
     let deleted = scope.commit(cluster, DeviceChange::Delete(delete)).await;
-    let index = deleted.map_err(|error| Refusal::of_administration(&request.device_id, &error))?;
+    let index = deleted.map_err(|error| Refusal::of_administration(device_id, &error))?;
     Ok((index, cluster.view().enrolment(&device).is_some()))
 }
 
