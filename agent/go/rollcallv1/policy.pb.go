@@ -348,10 +348,11 @@ func (x *CallMatch) GetPercentBy() string {
 
 // Refuses calls with `PERMISSION_DENIED`. Matching calls that are already queued or running end
 // within a second.
+//
+// The rule also keeps copies, fallback calls and calls to other groups away from the group's devices.
 type DenyRule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Also refuses the copies and fallback calls that the policies of other groups send to this
-	// group. Otherwise those calls bypass this group's rules.
+	// Ignored. With version 0.3, only a rule with this field refuses copies and fallback calls.
 	IncludeRedirected bool `protobuf:"varint,1,opt,name=include_redirected,json=includeRedirected,proto3" json:"include_redirected,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -395,7 +396,7 @@ func (x *DenyRule) GetIncludeRedirected() bool {
 }
 
 // Permits calls. If a policy has allow rules, calls that match none of them are refused as by a
-// `DenyRule`. Deny rules take precedence.
+// `DenyRule`. Deny rules take precedence. Only calls that address the group are checked.
 type AllowRule struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -791,7 +792,7 @@ type FallbackRule_Answer struct {
 type FallbackRule_Group struct {
 	// Retries the call in this group of the same namespace. Only applies to calls that name no
 	// device and that are idempotent or were not executed. Of that group's rules, only a `DenyRule`
-	// with `include_redirected` applies.
+	// applies.
 	Group string `protobuf:"bytes,3,opt,name=group,proto3,oneof"`
 }
 
@@ -871,7 +872,7 @@ func (x *StoredAnswer) GetContentType() string {
 type CopyRule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The target group, in the same namespace. Required. Of that group's rules, only a `DenyRule`
-	// with `include_redirected` applies.
+	// applies.
 	Group         string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

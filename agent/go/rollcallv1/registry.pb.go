@@ -4153,8 +4153,8 @@ type GroupPolicy struct {
 	// The policy's version, or empty if no policy is stored. In a request, a non-empty etag makes the
 	// change conditional on the stored policy having that etag.
 	Etag string `protobuf:"bytes,5,opt,name=etag,proto3" json:"etag,omitempty"`
-	// The rules for calls. At most 64. A group inherits the namespace's rules of each kind that its
-	// own policy does not have.
+	// The rules for calls. At most 64. A group inherits the namespace's deny rules, and its rules of
+	// each kind that the group's own policy does not have.
 	Rules []*PolicyRule `protobuf:"bytes,6,rep,name=rules,proto3" json:"rules,omitempty"`
 	// Where the events of the group's devices are delivered. Defaults to the webhook of the
 	// namespace's policy, if any.

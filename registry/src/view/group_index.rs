@@ -15,6 +15,8 @@ use super::device_class::DeviceClass;
 #[derive(Debug, Default)]
 pub(super) struct Group {
     classes: IndexMap<u64, Arc<DeviceClass>>,
+    /// The other groups of these classes, each with the number of classes that belong to it.
+    pub(super) overlaps: BTreeMap<CompactString, u32>,
 }
 
 impl Group {
@@ -29,7 +31,16 @@ impl Group {
     }
 
     fn remove(&mut self, class: &DeviceClass) {
-        self.classes.swap_remove(&class.id);
+        if self.classes.swap_remove(&class.id).is_none() {
+            return;
+        }
+        for name in &class.profile.groups {
+            match self.overlaps.get_mut(name) {
+                Some(1) => drop(self.overlaps.remove(name)),
+                Some(classes) => *classes -= 1,
+                None => {}
+            }
+        }
         if self.classes.capacity() > 64 && self.classes.len() * 8 < self.classes.capacity() {
             self.classes.shrink_to(self.classes.len() * 2);
         }
@@ -71,7 +82,11 @@ impl GroupIndex {
         }
         let groups = self.namespaces.entry(class.namespace.clone()).or_default();
         for name in &class.profile.groups {
-            groups.entry(name.clone()).or_default().classes.insert(class.id, Arc::clone(class));
+            let group = groups.entry(name.clone()).or_default();
+            group.classes.insert(class.id, Arc::clone(class));
+            for other in class.profile.groups.iter().filter(|other| *other != name) {
+                *group.overlaps.entry(other.clone()).or_default() += 1;
+            }
         }
     }
 

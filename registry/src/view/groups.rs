@@ -1,6 +1,10 @@
 //! Group lookups and listings.
 
-use std::{collections::BTreeSet, ops::Bound, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+    sync::Arc,
+};
 
 use compact_str::CompactString;
 
@@ -105,6 +109,26 @@ impl RegistryView {
         let tables = self.tables.load();
         let groups = tables.groups.read();
         groups.group(namespace_or_default(namespace), group).is_some_and(Group::has_devices)
+    }
+
+    /// Returns the entries of `candidates` for the other groups that share a device with `group`, or
+    /// did so recently. The cost depends on the smaller of the two sets of groups.
+    pub fn overlapping_groups<'a, T>(
+        &self,
+        namespace: &str,
+        group: &str,
+        candidates: &'a BTreeMap<CompactString, T>,
+    ) -> Vec<(&'a CompactString, &'a T)> {
+        let tables = self.tables.load();
+        let groups = tables.groups.read();
+        let Some(Group { overlaps, .. }) = groups.group(namespace_or_default(namespace), group) else {
+            return Vec::new();
+        };
+        if overlaps.len() < candidates.len() {
+            overlaps.keys().filter_map(|name| candidates.get_key_value(name)).collect()
+        } else {
+            candidates.iter().filter(|(name, _)| overlaps.contains_key(*name)).collect()
+        }
     }
 
     /// Returns the sorted names of all namespaces that have devices.

@@ -332,6 +332,7 @@ fn template(broadcast: Broadcast) -> Call {
         action: broadcast.action,
         device_id: None,
         among: None,
+        closed_groups: None,
         payload: broadcast.payload,
         headers: broadcast.headers,
         labels: broadcast.labels,

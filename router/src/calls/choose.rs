@@ -101,7 +101,7 @@ impl<R: Registrar> Engine<R> {
         let best = |skip: Skip<'_>| {
             let key = match &call.affinity_key {
                 // A holder must never pick for a limited call. Request IDs spread such calls evenly.
-                key if call.among.is_some() => key.as_deref().unwrap_or(&call.request_id),
+                key if self.is_limited(call) => key.as_deref().unwrap_or(&call.request_id),
                 Some(key) if skip.attempts() < limits::AFFINITY_ATTEMPTS => key,
                 Some(_) | None => return self.best_by_load(call, skip, cache, now),
             };

@@ -47,7 +47,7 @@ impl<R: Registrar> Engine<R> {
             Some(device) => {
                 self.session_of(call, device).map(|session| vec![(session.node, Some(session.epoch))])
             }
-            None if call.among.is_some() => self.members(call).map(|members| {
+            None if self.is_limited(call) => self.members(call).map(|members| {
                 let tried = members.iter().take(SEARCH_ATTEMPTS);
                 tried.map(|member| (member.session.node, Some(member.session.epoch))).collect()
             }),

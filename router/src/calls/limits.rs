@@ -128,6 +128,7 @@ impl<R: Registrar> Engine<R> {
         call.idempotent
             || call.affinity_key.is_some()
             || call.among.is_some()
+            || call.closed_groups.is_some()
             || !call.connect_wait.is_zero()
             || call.deadline <= now
             || call.min_index > LogIndex(0) && call.min_index > self.registry.view().applied_index()

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::{
     attempts::FailedAttempts,
     call_filter::{CallSize, Measure},
+    closed_groups::ClosedGroups,
     device_set::DeviceSet,
     group_query::GroupQuery,
     handler_start::HandlerStart,
@@ -34,6 +35,9 @@ pub struct Call {
     /// Limits the choice of a device if `device_id` is `None`. This node then picks the device
     /// itself, so the limit holds whichever version the device's holder runs.
     pub among: Option<Arc<DeviceSet>>,
+    /// Excludes the devices that also belong to one of these groups. As with `among`, this node then
+    /// picks the device.
+    pub closed_groups: Option<Arc<ClosedGroups>>,
     /// Passed to the device unchanged.
     pub payload: Bytes,
     /// Content type and metadata, passed to the device unchanged.
@@ -91,6 +95,7 @@ impl Call {
             action: action.into(),
             device_id: None,
             among: None,
+            closed_groups: None,
             payload: Bytes::new(),
             headers: Headers::default(),
             labels: Vec::new(),

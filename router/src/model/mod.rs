@@ -5,6 +5,7 @@ pub mod broadcast;
 pub mod call;
 pub(crate) mod call_filter;
 pub(crate) mod call_token;
+pub(crate) mod closed_groups;
 pub(crate) mod delivery;
 pub(crate) mod device_event;
 pub(crate) mod device_set;

@@ -174,7 +174,7 @@ function changeList(changes) {
 }
 
 /**
- * The policy's rules, and those of the namespace whose kind the policy lacks.
+ * The policy's rules, and those of the namespace that are `deny` rules or whose kind the policy lacks.
  * @param {Policy} policy
  * @param {Policy} [parent]
  */
@@ -186,7 +186,8 @@ function ruleTable(policy, parent = {}) {
       isInherited: rules === parent.rules,
     }));
   const own = rowsOf(policy);
-  const rows = [...own, ...rowsOf(parent).filter(({ kind }) => !own.some((row) => row.kind === kind))];
+  const inherited = rowsOf(parent).filter(({ kind }) => kind === 'deny' || !own.some((row) => row.kind === kind));
+  const rows = [...own, ...inherited];
   if (!rows.length) return empty('access', 'No rules', 'Rules limit, deny, steer or sample the calls to a group.');
   return table(rows, ({ rule, isInherited }) => `${isInherited} ${rule.name}`, [
     {

@@ -16,7 +16,7 @@ use super::{
     CallContext, CallError, CallNames, CallReply, CallRequest, CallService, InvalidField,
     admitted_call::{AdmittedCall, EarlyEnd},
     limiter::CallsInFlight,
-    policy::{CallPath, DenyWatch, InFlightCall, Next, RuledCall},
+    policy::{DenyWatch, InFlightCall, Next, RuledCall},
 };
 use crate::{
     access::{AccessDenied, CallScope, Identity},
@@ -172,12 +172,15 @@ impl CallPipeline {
     fn end_denied(&mut self, caller: &Identity) {
         let policies = self.service.policies();
         let denied = self.calls.in_flight().filter_map(|(tag, [namespace, group, action])| {
-            let entry = match self.ruled.get(&tag).and_then(RuledCall::redirected_to) {
-                Some(_) => CallPath::Redirected,
-                None => CallPath::Direct,
+            let device = self.calls.named_device(tag);
+            let call = InFlightCall {
+                caller: &caller.name,
+                address: self.address,
+                namespace,
+                group,
+                action,
+                device,
             };
-            let call =
-                InFlightCall { caller: &caller.name, address: self.address, namespace, group, action, entry };
             Some((tag, policies.denied(call)?))
         });
         let denied: HashMap<u64, Failure> = denied.collect();

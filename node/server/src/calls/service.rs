@@ -160,10 +160,12 @@ impl CallService {
                 Err(EarlyEnd::Answered(reply)) => return Ok(*reply),
                 Err(EarlyEnd::Refused(error)) => return Err(error),
             };
-            let facts = &mut pending.call;
+            let (facts, device) = (&mut pending.call, pending.device_id.as_str());
             let result = match ruled {
-                None => self.inner.policies.unless_denied(routed, InFlightCall::new(context, facts)).await,
-                Some(ruled) => Box::pin(self.follow_rules(routed, ruled, facts, context)).await,
+                None => {
+                    self.inner.policies.unless_denied(routed, InFlightCall::new(context, facts, device)).await
+                }
+                Some(ruled) => Box::pin(self.follow_rules(routed, ruled, facts, device, context)).await,
             };
             pending.has_ended = true;
             let sender = (context.identity, context.address);
@@ -177,11 +179,12 @@ impl CallService {
         routed: BoxFuture<'_, Result<Reply, Failure>>,
         mut ruled: Box<RuledCall>,
         facts: &mut CallMetadata,
+        device: &str,
         context: CallContext<'_>,
     ) -> Result<Reply, Failure> {
         let mut routed = routed;
         let result = loop {
-            let direct = InFlightCall::new(context, facts);
+            let direct = InFlightCall::new(context, facts, device);
             let call = ruled.redirected_to().map_or(direct, |group| direct.redirected_to(group));
             let mut result = self.inner.policies.unless_denied(routed, call).await;
             match ruled.ended(&mut result, Instant::now()) {
@@ -232,9 +235,7 @@ impl CallService {
             self.inner.limiter.refund_group(&facts.namespace, &facts.group);
             return Err(self.refused(&facts, context, error));
         }
-        if broadcast.group.is_empty() {
-            broadcast.gate = Some(self.inner.policies.label_gate(&broadcast, context));
-        }
+        broadcast.gate = Some(self.inner.policies.label_gate(&broadcast, context));
         let request_id = broadcast.request_id.clone();
         let decompress_up_to = broadcast.idempotent.then_some(self.inner.limits.max_payload_bytes);
         let (policies, caller, address) =
@@ -340,6 +341,7 @@ impl CallService {
             let device_id = call.device_id.as_deref().unwrap_or_default();
             self.refused_for(&CallMetadata::of(&call), device_id, context, failure.into())
         })?;
+        self.inner.policies.close_groups(&mut call, context);
         let begun =
             rules.and_then(|rules| self.inner.policies.begin(&rules, &mut call, context, || self.pressure()));
         let mut ruled = None;
@@ -389,6 +391,9 @@ impl CallService {
             let device_id = call.device_id.as_deref().unwrap_or_default();
             return Err(self.refused_for(&CallMetadata::of(&call), device_id, context, failure.into()));
         }
+        if control.operation != Operation::Close {
+            self.inner.policies.close_groups(&mut call, context);
+        }
         if control == stream::PROBE {
             // With a key, this node picks a device of the group. A holder does not learn the action.
             call.affinity_key = call.device_id.is_none().then(|| call.request_id.to_string());
@@ -427,7 +432,7 @@ impl CallService {
         tokio::spawn(async move {
             let CopiedCall { call, place: _until_its_end } = copied;
             let facts = CallMetadata::of(&call);
-            let copy = InFlightCall::of(&caller, address, &facts).redirected_to(&facts.group);
+            let copy = InFlightCall::of(&caller, address, &facts);
             let _ = inner.policies.unless_denied(inner.router.invoke(*call).boxed(), copy).await;
         });
     }

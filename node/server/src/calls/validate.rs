@@ -60,6 +60,7 @@ pub(super) fn to_call(request: CallRequest, arrival: Arrival, limits: &CallLimit
         handler_start: None,
         abandoned_at_device: None,
         among: None,
+        closed_groups: None,
         request_id: request_id(request.request_id),
         idempotent: request.idempotent,
         accept_gzip: request.accept_gzip,

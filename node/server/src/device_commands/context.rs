@@ -95,7 +95,7 @@ impl Context for NodeContext {
     }
 
     fn is_denied(&self, command: &DeviceCommand) -> bool {
-        self.rules.denied_by(command.id, &command.request).is_some()
+        self.rules.denied_by(command).is_some()
     }
 
     fn matches(&self, rule: &str, command: &DeviceCommand) -> bool {

@@ -44,20 +44,59 @@ async fn broadcast_by_label_applies_rules_per_device() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_deny_with_include_redirected_stops_fallback_calls() {
+async fn deny_stops_fallback_calls_but_allow_does_not() {
     let node = TestNode::ready(&[]).await;
     let device = attach(node.devices().await, "phone-1", &["spare"], &[]).await;
     set_rules(&node, "sign", "{ name = 'elsewhere', fallback.group = 'spare' }").await;
-    set_rules(&node, "spare", "{ name = 'closed', deny = {} }").await;
+    set_rules(&node, "spare", "{ name = 'staff', when.callers = ['token:staff'], allow = {} }").await;
     succeeded(&ask(&node, &["invoke", "sign", "echo"]).await);
 
     let deny_later = async {
         device.holds(1).await;
-        set_rules(&node, "spare", "{ name = 'closed', deny.include_redirected = true }").await;
+        set_rules(&node, "spare", "{ name = 'closed', deny = {} }").await;
     };
     let (in_flight, ()) = tokio::join!(ask(&node, &["invoke", "sign", "wait"]), deny_later);
     assert_refused(&in_flight, "`closed`");
     assert_refused(&ask(&node, &["invoke", "sign", "echo"]).await, "NO_DEVICE");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deny_protects_devices_from_calls_to_their_other_groups() {
+    let node = TestNode::ready(&[]).await;
+    let run = async |line: &str| ask(&node, &line.split(' ').collect::<Vec<_>>()).await;
+    let press = attach(node.devices().await, "press", &["hall", "presses"], &[]).await;
+    set_rules(&node, "sign", "{ name = 'elsewhere', fallback.group = 'hall' }").await;
+    let deny_later = async {
+        press.holds(1).await;
+        set_rules(&node, "presses", "{ name = 'repair', when.actions = ['echo', 'wait'], deny = {} }").await;
+    };
+    let (in_flight, ()) = tokio::join!(run("invoke hall wait --device press"), deny_later);
+    assert_refused(&in_flight, "`repair`");
+
+    for (group, device, reason) in [
+        ("hall", " --device press", "PERMISSION_DENIED"),
+        ("hall", "", "NO_DEVICE"),
+        ("sign", "", "NO_DEVICE"),
+    ] {
+        let refused = run(&format!("invoke {group} echo{device}")).await;
+        assert_refused(&refused, reason);
+        assert_refused(&refused, "`repair`");
+        let named = device.trim_start_matches(" --device");
+        let explained = out(&run(&format!("route explain{named} --group {group} --action echo")).await);
+        assert!(explained.contains(reason) && explained.contains("`repair`"), "{explained}");
+    }
+    succeeded(&run("invoke hall slow --device press").await);
+    let sent = succeeded(&run("commands send hall echo --device press -o json").await);
+    assert!(sent.contains(r#""held_by": "repair""#), "{sent}");
+
+    let _lamp = attach(node.devices().await, "lamp", &["hall"], &[]).await;
+    for number in 0..8 {
+        let reply = succeeded(&run(&format!("invoke hall echo --request-id r{number} -o json")).await);
+        assert_eq!(serde_json::from_str::<Value>(&reply).expect("JSON")["device_id"], "lamp");
+    }
+    let results = out(&run("broadcast hall echo").await);
+    assert!(result_of(&results, "lamp").contains("ANSWERED"), "{results}");
+    assert!(result_of(&results, "press").contains("`repair`"), "{results}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

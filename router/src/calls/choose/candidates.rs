@@ -1,7 +1,7 @@
 //! Looks up the candidates for a call in the local registry replica, and orders them.
 //!
 //! The candidates of a call with an affinity key are the group's devices, in an order that every node
-//! derives from the key. The same applies to a call that is limited to a set of devices.
+//! derives from the key. The same applies to a call that is limited to some devices.
 //! Those of any other group call are nodes, ordered by `placement::nodes`, and
 //! the chosen node picks the device.
 
@@ -37,11 +37,23 @@ impl<R: Registrar> Engine<R> {
     /// Looks up the current session of `device` for `call`.
     ///
     /// # Errors
-    /// Fails if the device is not connected, is disabled, or does not match the call's group,
-    /// labels or action.
+    /// Fails if the device is not connected, is disabled, belongs to a closed group, or does not match
+    /// the call's group, labels or action.
     pub(in crate::calls) fn session_of(&self, call: &Call, device: &str) -> Result<SessionView, Failure> {
-        check_route(call, self.registry.view().route(&call.namespace, device))
-            .map_err(|(reason, message)| Failure::not_executed(reason, message).on_device(device))
+        let route = self.registry.view().route(&call.namespace, device);
+        let closed_by = call.closed_groups.as_ref().and_then(|closed| closed.rule_for(&route));
+        let session = check_route(call, route)
+            .map_err(|(reason, message)| Failure::not_executed(reason, message).on_device(device))?;
+        closed_by.map_or(Ok(session), |rule| Err(rule.refuse().on_device(device)))
+    }
+
+    /// Returns whether some devices of the group may be unavailable to `call`, which their holders
+    /// do not know.
+    pub(in crate::calls) fn is_limited(&self, call: &Call) -> bool {
+        call.among.is_some()
+            || call.closed_groups.as_ref().is_some_and(|closed| {
+                !self.registry.view().overlapping_groups(&call.namespace, &call.group, &closed.0).is_empty()
+            })
     }
 
     /// Returns the reachable device with the highest score for `key`. The cost is linear in the size of
@@ -88,6 +100,14 @@ impl<R: Registrar> Engine<R> {
             view.members(&call.namespace, &call.group, &call.action, &labels, &mut members);
             if let Some(among) = &call.among {
                 members.retain(|member| among.contains(&member.device));
+            }
+        }
+        if let Some(closed) = &call.closed_groups {
+            let rule_for = |member: &Member| closed.rule_for(&view.route(&call.namespace, &member.device));
+            let first_rule = members.first().and_then(rule_for);
+            members.retain(|member| rule_for(member).is_none());
+            if let Some(rule) = first_rule.filter(|_| members.is_empty()) {
+                return Err(rule.no_device());
             }
         }
         match call.among {

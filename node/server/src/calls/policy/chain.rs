@@ -4,15 +4,15 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use metrics::Counter;
 use rollcall_proto::api::{self, GroupPolicy, PolicyRule, policy_rule::Kind};
-use rollcall_router::{Failure, Outcome, Reason};
+use rollcall_router::{Call, ClosedGroups, Failure, Outcome, Reason};
 
 use super::{
-    access::{AccessRules, Scope},
+    access::AccessRules,
     breaker::BreakerConfig,
     copy::CopyTo,
     fallback::Fallback,
     limit::Limit,
-    matcher::CallMatcher,
+    matcher::{CallMatcher, CallView},
     priority::Priority,
     sample::Sampling,
     steer::Steering,
@@ -61,12 +61,15 @@ pub(super) struct Chain {
 /// Looks up the current rules of any group, for calls that rules redirect there.
 pub(super) trait ChainSource: Send + Sync {
     fn chain(&self, namespace: &str, group: &str) -> Option<Arc<Chain>>;
+
+    /// Returns the other groups whose `deny` rules keep `call` away from their devices.
+    fn closed_groups(&self, call: &Call, view: &CallView<'_>) -> Option<Arc<ClosedGroups>>;
 }
 
 impl Chain {
-    /// Compiles a group's `own` rules, and inherits the namespace's rules of each kind for which
-    /// the group has no rule. Returns `None` if there are no rules. `counter` creates a rule's
-    /// metric, given the policy that defines the rule.
+    /// Compiles a group's `own` rules, and inherits the namespace's `deny` rules and its rules of each
+    /// kind for which the group has no rule. Returns `None` if there are no rules. `counter` creates
+    /// a rule's metric, given the policy that defines the rule.
     ///
     /// Rules that this version does not support are logged and skipped.
     pub(super) fn read<'a>(
@@ -77,7 +80,7 @@ impl Chain {
         let inherited =
             of_namespace.into_iter().flat_map(|policy| policy.rules.iter().map(move |rule| (policy, rule)));
         let is_missing = |rule: &PolicyRule| !own.rules.iter().any(|it| kind_name(it) == kind_name(rule));
-        let inherited = inherited.filter(|(_, rule)| is_missing(rule));
+        let inherited = inherited.filter(|(_, rule)| is_deny(rule) || is_missing(rule));
         let mut chain = None;
         for (policy, rule) in own.rules.iter().map(|rule| (own, rule)).chain(inherited) {
             if let Err(invalid) = chain.get_or_insert_with(Self::default).add(rule, counter(policy, rule)) {
@@ -99,10 +102,8 @@ impl Chain {
             Head { name: rule.name.as_str().into(), when: when.map_err(|it| it.within("when"))?, acted };
         let at = |invalid: InvalidField| invalid.within(kind_name(rule));
         match &rule.kind {
-            Some(Kind::Deny(api::DenyRule { include_redirected })) => {
-                self.access.denies.push(head.with(Scope { include_redirected: *include_redirected }));
-            }
-            Some(Kind::Allow(api::AllowRule {})) => self.access.allows.push(head.with(Scope::default())),
+            Some(Kind::Deny(_)) => self.access.denies.push(head.with(())),
+            Some(Kind::Allow(_)) => self.access.allows.push(head.with(())),
             Some(Kind::Limit(limit)) => self.limits.push(head.with(Limit::read(limit).map_err(at)?)),
             Some(Kind::Priority(api::PriorityRule { low })) => {
                 self.priorities.push(head.with(if *low { Priority::Low } else { Priority::High }));
@@ -136,6 +137,10 @@ impl Head {
 }
 
 const KINDS: &str = "deny, allow, limit, priority, breaker, steer, fallback, copy, sample";
+
+pub(super) fn is_deny(rule: &PolicyRule) -> bool {
+    matches!(rule.kind, Some(Kind::Deny(_)))
+}
 
 /// Returns the name of the protobuf field that holds the rule's kind.
 pub(super) fn kind_name(rule: &PolicyRule) -> &'static str {
@@ -227,6 +232,16 @@ mod tests {
             assert!(error.starts_with(expected), "{error}");
         }
         assert_eq!(check_rules(&policy([deny("a"), limit("b", 1)])), Ok(()));
+    }
+
+    #[test]
+    fn deny_rules_of_a_group_add_to_those_of_its_namespace() {
+        let (own, namespace) = (policy([deny("mine")]), policy([deny("theirs")]));
+        let chain = Chain::read(&own, Some(&namespace), |_, _| Counter::noop()).unwrap();
+        assert_eq!(
+            chain.access.denies.iter().map(|rule| &*rule.name).collect::<Vec<_>>(),
+            ["mine", "theirs"]
+        );
     }
 
     #[test]

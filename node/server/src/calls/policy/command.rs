@@ -3,9 +3,12 @@
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
-use rollcall_registry::model::{
-    device_command::{DeviceCommand, DeviceCommandRequest, DeviceCommandState},
-    ids::DeviceCommandId,
+use rollcall_registry::{
+    RegistryView,
+    model::{
+        device_command::{DeviceCommand, DeviceCommandRequest, DeviceCommandState},
+        ids::DeviceCommandId,
+    },
 };
 use rollcall_router::{Call, Failure, Headers, Reply};
 use tokio::time::Instant;
@@ -55,6 +58,7 @@ impl AdmittedCommand {
 pub(crate) struct CommandRules {
     table: Arc<PolicyTable>,
     states: Arc<RuleStates>,
+    registry: RegistryView,
 }
 
 impl CommandRules {
@@ -68,10 +72,18 @@ impl CommandRules {
     }
 
     /// Returns the name of the `deny` or `allow` rule that refuses a command, if any.
-    pub(crate) fn denied_by(&self, command: DeviceCommandId, request: &DeviceCommandRequest) -> Option<&str> {
-        let chain = self.chain(request)?;
-        let call = command_call(command, request);
-        let rule = chain.access.refuses(&view_of(&call, &request.sender, sender_address(request)))?;
+    pub(crate) fn denied_by(&self, command: &DeviceCommand) -> Option<&str> {
+        let request = &command.request;
+        if !self.table.has_namespace(&request.namespace) {
+            return None;
+        }
+        let call = command_call(command.id, request);
+        let view = view_of(&call, &request.sender, sender_address(request));
+        let names = (request.namespace.as_str(), request.group.as_str(), command.device.as_str());
+        let own = self.chain(request).and_then(|chain| chain.access.refuses(&view));
+        let rule = own.or_else(|| {
+            self.table.check_other_groups(&self.registry, names, |rules| rules.denied_by(&view))
+        })?;
         Some(&rule.name)
     }
 
@@ -96,7 +108,7 @@ impl CommandRules {
             return None;
         }
         let recorded = || command.held_by.as_deref().filter(|rule| self.throttles(rule, command));
-        self.denied_by(command.id, &command.request).or_else(recorded)
+        self.denied_by(command).or_else(recorded)
     }
 
     /// Admits one attempt of a command. `pressure` returns the node's load in percent.
@@ -124,7 +136,11 @@ impl CommandRules {
 impl Policies {
     /// Returns a snapshot of the current rules for device commands.
     pub(crate) fn command_rules(&self) -> CommandRules {
-        CommandRules { table: Arc::clone(&self.table()), states: Arc::clone(&self.inner.states) }
+        CommandRules {
+            table: Arc::clone(&self.table()),
+            states: Arc::clone(&self.inner.states),
+            registry: self.inner.view.clone(),
+        }
     }
 
     /// Returns the timeout for a command whose sender set none: the default call timeout of its

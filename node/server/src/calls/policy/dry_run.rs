@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use compact_str::CompactString;
+use metrics::Counter;
 use rollcall_registry::model::ids::GroupKey;
-use rollcall_router::{Call, Failure};
+use rollcall_router::{Call, ClosedGroups, Failure};
 use tokio::time::Instant;
 
 use super::{
     Inner, Policies,
     chain::{Chain, ChainSource},
-    ruled_call::{Origin, RuledCall},
+    matcher::CallView,
+    ruled_call::{Origin, RuledCall, view_of},
 };
 use crate::calls::CallContext;
 
@@ -21,11 +23,15 @@ impl ChainSource for Uncounted {
     fn chain(&self, namespace: &str, group: &str) -> Option<Arc<Chain>> {
         self.0.table().get(namespace, group)?.uncounted(&self.0.limits).chain
     }
+
+    fn closed_groups(&self, call: &Call, view: &CallView<'_>) -> Option<Arc<ClosedGroups>> {
+        self.0.table().closed_groups(&self.0.view, call, view, |_| Counter::noop())
+    }
 }
 
 impl Policies {
-    /// Like [`Self::begin`], but the call passes no breaker, is charged to no limit, and is neither
-    /// copied nor sampled.
+    /// Like [`Self::close_groups`] and [`Self::begin`], but the call passes no breaker, is charged to
+    /// no limit, and is neither copied nor sampled.
     pub(in crate::calls) fn dry_run(
         &self,
         call: &mut Call,
@@ -33,6 +39,8 @@ impl Policies {
         pressure: impl Fn() -> u32,
     ) -> Option<(RuledCall, Option<Failure>)> {
         let chains = Arc::new(Uncounted(Arc::clone(&self.inner)));
+        let view = view_of(call, &context.identity.name, Origin::of(context).address);
+        call.closed_groups = chains.closed_groups(call, &view);
         let chain = chains.chain(&call.namespace, &call.group)?;
         let ruled = RuledCall::dry_run(Arc::clone(&self.inner.states), chain, call);
         Some(ruled.evaluate(&chains, call, Origin::of(context), pressure, Instant::now()))

@@ -35,13 +35,14 @@ use std::{
 use metrics::Counter;
 use parking_lot::Mutex;
 use rollcall_proto::peer;
-use rollcall_router::{Call, Failure, Outcome, Reason, Reply, Stage};
+use rollcall_router::{Call, ClosedGroups, Failure, Outcome, Reason, Reply, Stage};
 use rollcall_testkit::{golden, package_path};
 use tokio::time::Instant;
 
 use super::{
     chain::{Chain, ChainSource, check_rules},
     fallback::{MARK, stored_reply},
+    matcher::CallView,
     reports::{self, PeerReports},
     ruled_call::{Next, Origin, RuleStates, RuledCall},
 };
@@ -54,6 +55,10 @@ struct Target(Mutex<Arc<Chain>>);
 impl ChainSource for Target {
     fn chain(&self, _namespace: &str, _group: &str) -> Option<Arc<Chain>> {
         Some(Arc::clone(&self.0.lock()))
+    }
+
+    fn closed_groups(&self, _call: &Call, _view: &CallView<'_>) -> Option<Arc<ClosedGroups>> {
+        None
     }
 }
 

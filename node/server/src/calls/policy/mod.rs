@@ -1,9 +1,10 @@
 //! Group policies: the timeouts and rules with which operators control calls at runtime.
 //!
 //! Policies are stored in the registry. Each node compiles them into a `table` with one `chain` of
-//! rules per group, and rebuilds it when they change. A group inherits each kind of rule from its
-//! namespace's policy unless it has a rule of that kind itself. A group without rules has no chain,
-//! so its calls skip rule evaluation.
+//! rules per group, and rebuilds it when they change. A group inherits the `deny` rules of its
+//! namespace's policy, and each other kind of rule unless it has a rule of that kind itself. A group
+//! without rules has no chain, so its calls skip rule evaluation, except for the `deny` rules of its
+//! devices' `other_groups`.
 //!
 //! `ruled_call` evaluates the rules by kind, and each kind has its own module:
 //!
@@ -18,8 +19,8 @@
 //! 8. `sample` stores the call and its result for inspection.
 //!
 //! A new `deny` rule also cancels matching calls in flight (`under_way`). Device commands are
-//! subject to steps 1 to 4 (`command`), and broadcasts only to step 1 (see `label_gate` for those
-//! without a group). All state is bounded, and `shares` divides it fairly among namespaces.
+//! subject to steps 1 to 4 (`command`), and broadcasts only to step 1 (`label_gate` applies it to
+//! each device). All state is bounded, and `shares` divides it fairly among namespaces.
 
 mod access;
 mod accounts;
@@ -35,6 +36,7 @@ mod label_gate;
 mod limit;
 mod lint;
 mod matcher;
+mod other_groups;
 mod priority;
 mod reports;
 mod ruled_call;
@@ -47,7 +49,10 @@ mod under_way;
 
 use std::{
     collections::HashSet,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 use arc_swap::{ArcSwap, Guard};
@@ -59,13 +64,14 @@ use rollcall_proto::{
     peer,
 };
 use rollcall_registry::{RegistryView, model::policy::GroupPolicies};
-use rollcall_router::{Call, Failure};
+use rollcall_router::{Call, ClosedGroups, Failure};
 use tokio::time::Instant;
 
 use self::{
     chain::{Chain, ChainSource},
+    matcher::CallView,
     reports::PeerReports,
-    ruled_call::{Origin, RuleStates},
+    ruled_call::{Origin, RuleStates, view_of},
     shares::Shares,
     table::PolicyTable,
     under_way::DenyChanges,
@@ -73,7 +79,6 @@ use self::{
 use super::CallContext;
 use crate::{config::CallLimits, limits::RULES_SHOWN, telemetry::metric_names::POLICY_RULES};
 
-pub(super) use access::CallPath;
 pub use chain::check_rules;
 pub(crate) use command::{AdmittedCommand, CommandRules, command_call, command_request_id, sender_address};
 pub use fallback::MARK as FALLBACK_MARK;
@@ -94,6 +99,8 @@ struct Inner {
     view: RegistryView,
     limits: CallLimits,
     table: ArcSwap<PolicyTable>,
+    /// Whether any group in `table` has its own `deny` rule. Otherwise calls skip `other_groups`.
+    has_denying_groups: AtomicBool,
     /// Serializes rebuilds of `table`.
     rebuild_lock: Mutex<()>,
     states: Arc<RuleStates>,
@@ -116,6 +123,7 @@ impl Policies {
             view,
             limits,
             table: ArcSwap::default(),
+            has_denying_groups: AtomicBool::new(false),
             rebuild_lock: Mutex::default(),
             states: Arc::default(),
             reports: PeerReports::default(),
@@ -132,6 +140,15 @@ impl Policies {
 
     fn table(&self) -> Guard<Arc<PolicyTable>> {
         self.inner.table()
+    }
+
+    /// Keeps `call` away from the devices whose other groups deny it. Must follow [`Self::of`], which
+    /// brings the table up to date.
+    pub(super) fn close_groups(&self, call: &mut Call, context: CallContext<'_>) {
+        if self.inner.has_denying_groups.load(Relaxed) {
+            let view = view_of(call, &context.identity.name, Origin::of(context).address);
+            call.closed_groups = self.inner.closed_groups(call, &view);
+        }
     }
 
     /// Evaluates a group's rules for `call`, or returns `None` if there are none. See
@@ -217,6 +234,7 @@ impl Inner {
         };
         let rebuilt = PolicyTable::make(stored, &known, limits, |policy, rule| self.counter(policy, rule));
         states.samples.set_quotas(rebuilt.sample_quotas());
+        self.has_denying_groups.store(!rebuilt.denying.is_empty(), Relaxed);
         table.store(Arc::new(rebuilt));
         table.load()
     }
@@ -239,5 +257,9 @@ impl Inner {
 impl ChainSource for Inner {
     fn chain(&self, namespace: &str, group: &str) -> Option<Arc<Chain>> {
         self.table().get(namespace, group)?.chain.clone()
+    }
+
+    fn closed_groups(&self, call: &Call, view: &CallView<'_>) -> Option<Arc<ClosedGroups>> {
+        self.table().closed_groups(&self.view, call, view, |rule| rule.acted.clone())
     }
 }

@@ -15,7 +15,7 @@ use rollcall_router::{Call, CallMetadata, DeviceSet, Failure, Outcome, Reason, R
 use tokio::time::Instant;
 
 use super::{
-    access::{self, CallPath},
+    access,
     accounts::Accounts,
     breaker::{AdmittedAs, Breaker, TimeAllowed, has_failed},
     chain::{Chain, ChainSource},
@@ -131,15 +131,20 @@ struct Redirect {
 }
 
 impl Redirect {
-    fn is_denied(&self, call: &Call, target: &str) -> bool {
-        denies_redirect(&*self.chains, &call.namespace, target, &view_of(call, &self.caller, self.address))
+    fn admit(&self, mut call: Box<Call>) -> Option<Box<Call>> {
+        let view = view_of(&call, &self.caller, self.address);
+        if is_denied(&*self.chains, &call, &view) {
+            return None;
+        }
+        call.closed_groups = self.chains.closed_groups(&call, &view);
+        Some(call)
     }
 }
 
-/// Returns whether the group `target` denies a call redirected by a `copy` or `fallback` rule.
-fn denies_redirect(chains: &dyn ChainSource, namespace: &str, target: &str, call: &CallView<'_>) -> bool {
-    let Some(chain) = chains.chain(namespace, target) else { return false };
-    chain.access.denied_by(call, CallPath::Redirected).inspect(|rule| rule.acted.increment(1)).is_some()
+/// Returns whether the target group denies a call that a `copy` or `fallback` rule has made.
+fn is_denied(chains: &dyn ChainSource, call: &Call, view: &CallView<'_>) -> bool {
+    let Some(chain) = chains.chain(&call.namespace, &call.group) else { return false };
+    chain.access.denied_by(view).inspect(|rule| rule.acted.increment(1)).is_some()
 }
 
 /// The index of the matching `sample` rule, and the caller details to store with the sample.
@@ -300,11 +305,12 @@ impl RuledCall {
             let scope = CallScope { group: &rule.does.0, device: None, ..CallScope::of(call) };
             if let Ok(among) = caller.permitted_devices(&scope)
                 && let Some(mut call) = rule.does.copy(call)
-                && !denies_redirect(chains, &call.namespace, &call.group, view)
+                && !is_denied(chains, &call, view)
                 && let Some(place) = self.states.copies.try_take(&call.namespace)
             {
                 rule.acted.increment(1);
                 call.among = among;
+                call.closed_groups = chains.closed_groups(&call, view);
                 self.copies.push(CopiedCall { call, place });
             }
         }
@@ -450,12 +456,14 @@ impl RuledCall {
                     return Next::End;
                 }
                 (Source::Group(group), Some(spare))
-                    if may_run_elsewhere(failure, spare.idempotent, spare.deadline, now)
-                        && !self.redirect.as_ref().is_some_and(|it| it.is_denied(spare, group)) =>
+                    if may_run_elsewhere(failure, spare.idempotent, spare.deadline, now) =>
                 {
-                    rule.acted.increment(1);
-                    self.sent_by = Some(at);
-                    return Next::Call(Box::new(Call { group: group.clone(), among, ..Call::clone(spare) }));
+                    let call = Box::new(Call { group: group.clone(), among, ..Call::clone(spare) });
+                    if let Some(call) = self.redirect.as_ref().and_then(|redirect| redirect.admit(call)) {
+                        rule.acted.increment(1);
+                        self.sent_by = Some(at);
+                        return Next::Call(call);
+                    }
                 }
                 (Source::Group(_), _) => {}
             }

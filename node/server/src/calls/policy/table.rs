@@ -1,6 +1,6 @@
 //! The compiled form of all group policies, rebuilt after each change.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use compact_str::CompactString;
 use hashbrown::HashMap;
@@ -12,7 +12,12 @@ use rollcall_registry::model::{
 };
 use rollcall_router::{Broadcast, Call, Failure};
 
-use super::{access, chain::Chain, matcher::CallView, ruled_call::view_of};
+use super::{
+    access,
+    chain::{Chain, is_deny},
+    matcher::CallView,
+    ruled_call::view_of,
+};
 use crate::{calls::CallContext, config::CallLimits};
 
 /// The effective policy of a group: its own policy merged with that of its namespace.
@@ -26,6 +31,8 @@ pub(in crate::calls) struct GroupRules {
     max_timeout: Option<Duration>,
     /// The `sample_bytes` quota. Only set in a namespace's policy.
     sample_bytes: Option<u64>,
+    /// Whether the policy has a `deny` rule that is not inherited.
+    has_own_deny: bool,
     /// `None` if the policy has no rules.
     pub(super) chain: Option<Arc<Chain>>,
 }
@@ -44,6 +51,7 @@ impl GroupRules {
             default_timeout: own.default_timeout.or(of_namespace.default_timeout),
             max_timeout: own.max_timeout.or(of_namespace.max_timeout),
             sample_bytes: message.quotas.and_then(|quotas| quotas.sample_bytes),
+            has_own_deny: message.rules.iter().any(is_deny),
             chain: None,
             own,
             of_namespace,
@@ -102,6 +110,8 @@ pub(super) struct PolicyTable {
     /// The stored policies that the table was built from.
     stored: GroupPolicies,
     namespaces: HashMap<CompactString, Groups>,
+    /// The rules of the groups that have their own `deny` rules, by namespace and group.
+    pub(super) denying: HashMap<CompactString, BTreeMap<CompactString, Arc<Chain>>>,
     /// Incremented by each rebuild that may have changed the `deny` rules, so that calls in flight
     /// are checked against them again.
     pub(super) deny_changes: u64,
@@ -116,6 +126,7 @@ impl PolicyTable {
         counter: impl Fn(&api::GroupPolicy, &PolicyRule) -> Counter,
     ) -> Self {
         let mut namespaces: HashMap<CompactString, Groups> = HashMap::new();
+        let mut denying: HashMap<CompactString, BTreeMap<_, _>> = HashMap::new();
         // A namespace's policy has the empty group name, so it sorts before those of its groups.
         for (key, own) in stored.iter() {
             let groups = namespaces.entry(key.namespace.clone()).or_default();
@@ -126,6 +137,9 @@ impl PolicyTable {
                 let names = (key.namespace.as_str(), key.group.as_str());
                 Arc::new(GroupRules::read(names, own, of_namespace, node, &counter))
             });
+            if let Some(chain) = rules.chain.clone().filter(|_| rules.has_own_deny && !key.group.is_empty()) {
+                denying.entry(key.namespace).or_default().insert(key.group.clone(), chain);
+            }
             groups.insert(key.group, rules);
         }
         // While any `deny` rule exists, treat every change as a change of the `deny` rules. Even
@@ -134,7 +148,7 @@ impl PolicyTable {
             rules.chain.as_ref().is_some_and(|chain| !chain.access.denies.is_empty())
         };
         let has_denies = namespaces.values().flat_map(HashMap::values).any(has_deny);
-        Self { stored, namespaces, deny_changes: before.deny_changes + u64::from(has_denies) }
+        Self { stored, namespaces, denying, deny_changes: before.deny_changes + u64::from(has_denies) }
     }
 
     /// Returns whether the table was built from `stored`.

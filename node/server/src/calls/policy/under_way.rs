@@ -18,7 +18,7 @@ use futures::future::BoxFuture;
 use rollcall_router::{CallMetadata, Failure};
 use tokio::sync::{Notify, futures::OwnedNotified};
 
-use super::{Policies, access::CallPath};
+use super::{Policies, access::AccessRules};
 use crate::calls::CallContext;
 
 /// The attributes of a call in flight that a `deny` rule can test.
@@ -29,13 +29,21 @@ pub(in crate::calls) struct InFlightCall<'a> {
     pub(in crate::calls) namespace: &'a str,
     pub(in crate::calls) group: &'a str,
     pub(in crate::calls) action: &'a str,
-    pub(in crate::calls) entry: CallPath,
+    /// The device that the call names, if any.
+    pub(in crate::calls) device: Option<&'a str>,
 }
 
 impl<'a> InFlightCall<'a> {
-    pub(in crate::calls) fn new(context: CallContext<'a>, metadata: &'a CallMetadata) -> Self {
+    pub(in crate::calls) fn new(
+        context: CallContext<'a>,
+        metadata: &'a CallMetadata,
+        device: &'a str,
+    ) -> Self {
         let (caller, address) = (context.identity.name.as_str(), context.address);
-        Self::of(caller, address, metadata)
+        Self {
+            device: Some(device).filter(|device| !device.is_empty()),
+            ..Self::of(caller, address, metadata)
+        }
     }
 
     pub(in crate::calls) fn of(
@@ -44,12 +52,12 @@ impl<'a> InFlightCall<'a> {
         metadata: &'a CallMetadata,
     ) -> Self {
         let CallMetadata { namespace, group, action, .. } = metadata;
-        Self { caller, address, namespace, group, action, entry: CallPath::Direct }
+        Self { caller, address, namespace, group, action, device: None }
     }
 
     /// Returns the attributes of this call after a rule has redirected it to `group`.
     pub(in crate::calls) fn redirected_to(self, group: &'a str) -> Self {
-        Self { group, entry: CallPath::Redirected, ..self }
+        Self { group, ..self }
     }
 }
 
@@ -73,9 +81,13 @@ impl DenyChanges {
 impl Policies {
     /// Returns the failure for `call` if a current `deny` rule matches it.
     pub(in crate::calls) fn denied(&self, call: InFlightCall<'_>) -> Option<Failure> {
-        let rules = self.of(call.namespace, call.group)?;
-        let address = call.address.map(|address| address.ip());
-        rules.chain.as_ref()?.access.ends(call.caller, address, call.action, call.entry)
+        let InFlightCall { caller, address, namespace, group, action, device } = call;
+        let ends = |rules: &AccessRules| rules.ends(caller, address.map(|address| address.ip()), action);
+        let table = self.table();
+        let chain = table.get(namespace, group).and_then(|rules| rules.chain.as_deref());
+        chain
+            .and_then(|chain| ends(&chain.access))
+            .or_else(|| table.check_other_groups(&self.inner.view, (namespace, group, device?), ends))
     }
 
     /// Waits until a `deny` rule matches `call`.

@@ -226,7 +226,9 @@ impl RouteExplainer {
         explained.steps.extend(admitted.as_ref().err().map(|failure| failed("node", failure)));
         let routed = match call.device_id {
             Some(_) => self.route_to_device(call, device, explained).await,
-            None if call.among.is_some() => self.route_among(call, &mut explained.steps).await,
+            None if call.among.is_some() || call.closed_groups.is_some() => {
+                self.route_among(call, &mut explained.steps).await
+            }
             None => self.route_to_group(call, &mut explained.steps).await,
         };
         admitted.and(routed.map_err(|failure| self.router.final_failure(call, failure)))
@@ -259,11 +261,22 @@ impl RouteExplainer {
         Ok(())
     }
 
-    /// Routes a group call whose caller may use only some devices.
+    /// Routes a group call that may use only some devices.
     async fn route_among(&self, call: &Call, steps: &mut Vec<RouteStep>) -> Result<(), Failure> {
         let candidates =
             self.router.candidates(call).inspect_err(|failure| steps.push(failed("registry", failure)))?;
-        steps.push(step("registry", true, "`invoke_devices` limits the call to some devices of the group"));
+        if call.among.is_some() {
+            steps.push(step(
+                "registry",
+                true,
+                "`invoke_devices` limits the call to some devices of the group",
+            ));
+        }
+        for rule in call.closed_groups.iter().flat_map(|closed| closed.0.values()) {
+            let detail =
+                format!("the rule `{}` of another group excludes the devices of that group", rule.name);
+            steps.push(step("policy", true, detail));
+        }
         let checked = join_all(candidates.iter().map(|candidate| self.check_holder(call, candidate))).await;
         let mut results = Vec::new();
         // Each device refuses for itself only, so the search sees each as a separate node.
