@@ -231,7 +231,9 @@ fn unwritable(folder: &Path, cause: &std::io::Error) -> EnrolError {
 
 /// Sends `request` to each server in turn, with backoff, until one accepts or rejects it.
 async fn redeem(servers: &[String], access: &Access, request: EnrolRequest) -> Result<(), EnrolError> {
-    let parse = |server: &String| url(server).ok_or_else(|| InvalidDevice::Server(server.clone()));
+    let parse = |server: &String| {
+        url(server).ok_or_else(|| InvalidDevice::Server(rollcall_transport::redact_url(server)))
+    };
     let urls = servers.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
     if urls.is_empty() {
         return Err(InvalidDevice::NoServer.into());

@@ -198,7 +198,9 @@ impl SiteBuilder {
                 return Err(InvalidDevice::Twice(device.id.to_string()));
             }
         }
-        let parse = |server: &String| url(server).ok_or_else(|| InvalidDevice::Server(server.clone()));
+        let parse = |server: &String| {
+            url(server).ok_or_else(|| InvalidDevice::Server(rollcall_transport::redact_url(server)))
+        };
         let mut servers = self.servers.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
         match self.order {
             Order::AsGiven => {}

@@ -119,6 +119,7 @@ async fn invalid_file_is_explained_and_exits_with_2() {
             "`group`: invalid value \"doors, gates\": `doors, gates` has several names",
         ),
         ("[action]\nrun = 'exec:'", "the command is empty"),
+        ("[action]\nrun = 'https://me:secret@h/?key=secret'", "unknown handler"),
         ("[label]\nsite = 'a'\nheartbeat = '5m'", "`heartbeat` is an option"),
         ("[label]\nexample.com = 'a'", "contains dots"),
         ("token_file = 'a'\nkey_dir = 'b'", "cannot be used with"),

@@ -211,15 +211,19 @@ async fn non_2xx_status_is_device_error() {
         answer_once("HTTP/1.1 503 Service Unavailable\r\ncontent-length: 4\r\n\r\nbusy").await;
     let (mut connection, _child, _node) = with_action(&url).await;
     connection.call(1, "do", Bytes::from_static(b"hello")).await;
-    assert_eq!(error_of(&mut connection).await, format!("{url}: 503 Service Unavailable: busy"));
+    assert_eq!(
+        error_of(&mut connection).await,
+        format!("{}: 503 Service Unavailable: busy", url.trim_end_matches("/sign"))
+    );
 }
 
 #[tokio::test]
 async fn unreachable_http_server_is_device_error() {
-    let (mut connection, _child, _node) = with_action("http://127.0.0.1:1/x").await;
+    let (mut connection, _child, _node) = with_action("http://me:secret@127.0.0.1:1/secret?key=secret").await;
     connection.call(1, "do", Bytes::new()).await;
     let message = error_of(&mut connection).await;
-    assert!(message.contains("refused"), "{message}");
+    assert!(message.starts_with("http://127.0.0.1:1: ") && message.contains("refused"), "{message}");
+    assert!(!message.contains("secret"), "{message}");
 }
 
 #[tokio::test]
@@ -372,7 +376,7 @@ async fn agent_reaps_zombies_as_pid_1() {
 
 #[tokio::test]
 async fn invalid_arguments_print_error_and_exit_with_2() {
-    let run = |arguments: &'static [&'static str]| async move {
+    let run = async |arguments: &[&str]| {
         let output = Command::new(env!("CARGO_BIN_EXE_rollcall-agent")).args(arguments).output();
         let output = tokio::time::timeout(Duration::from_secs(10), output)
             .await
@@ -390,6 +394,15 @@ async fn invalid_arguments_print_error_and_exit_with_2() {
     let (code, text) =
         run(&["--server", "h", "--device-id", "d", "--group", "g", "--action", "do=echo"]).await;
     assert!(code == Some(2) && text.contains("server \"h\" is not of the form"), "{text}");
+    for (server, action, quoted) in [
+        ("http://me:secret@h:1", "do=echo", "http://***@h:1"),
+        ("http://h:1", "do=https://h/?key=secret", "do=https://h/?***"),
+        ("http://h:1", "do=exec:curl -H 'secret", "do=exec:curl ***"),
+    ] {
+        let (code, text) =
+            run(&["--server", server, "--device-id", "d", "--group", "g", "--action", action]).await;
+        assert!(code == Some(2) && text.contains(quoted) && !text.contains("secret"), "{text}");
+    }
     let (code, text) = run(&["--nonsense"]).await;
     assert!(code == Some(2) && text.contains("--nonsense"), "{text}");
 }

@@ -91,6 +91,7 @@ async def async_token():
         (lambda: Client(None), "the address of a node must be a string"),
         (lambda: Client(f"{URL},{URL}"), "invalid node address"),
         (lambda: Client("http://127.0.0.1:port"), "invalid node address"),
+        (lambda: Client("http://me:secret@h:1/?key=secret"), "address 'http://...h:1/...':"),
         (lambda: Client(f"{URL}/v1/attach"), "an address for devices"),
         (lambda: Client(URL, token=b"secret"), "token must be a string or a function"),
         (lambda: Client(URL, token=""), "the token is empty"),

@@ -162,5 +162,10 @@ fn check(arg: &Arg, value: &str) -> Result<(), String> {
         },
         ToString::to_string,
     );
-    Err(format!("invalid value {value:?}: {cause}"))
+    Err(format!("invalid value {:?}: {cause}", quotable(value)))
+}
+
+/// Returns an option's value for an error, without the secrets that a handler or a URL may contain.
+pub(super) fn quotable(value: &str) -> String {
+    if value.contains([':', '=']) { crate::handlers::redact(value) } else { value.to_owned() }
 }

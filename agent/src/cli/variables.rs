@@ -10,7 +10,9 @@ use std::{
 };
 
 use clap::{
-    Arg, ArgAction, Command, CommandFactory, Error, FromArgMatches, builder::Resettable, error::ErrorKind,
+    Arg, ArgAction, Command, CommandFactory, Error, FromArgMatches,
+    builder::Resettable,
+    error::{ContextKind, ContextValue, ErrorKind},
 };
 
 use super::config_file::{self, CONFIG};
@@ -46,9 +48,17 @@ pub(crate) fn parse<O: CommandFactory + FromArgMatches>(
             let problem = message.trim_start_matches("error: ").split("\n\n").next().unwrap_or_default();
             Error::raw(kind, format!("{problem}\n\nOptions were also read from {}.\n", path.display()))
         }
+        (ErrorKind::ValueValidation, _) => redact(error),
         _ => error,
     })?;
     O::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut O::command()))
+}
+
+/// Removes secrets from the value that `error` quotes.
+fn redact(mut error: Error) -> Error {
+    let value = error.get(ContextKind::InvalidValue).map(ToString::to_string).unwrap_or_default();
+    error.insert(ContextKind::InvalidValue, ContextValue::String(config_file::quotable(&value)));
+    error
 }
 
 /// Returns the value of `--config`. Returns `None` if `given` has an error that the file cannot fix

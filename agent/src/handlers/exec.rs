@@ -52,7 +52,7 @@ impl Exec {
     /// # Errors
     /// Fails if the command is empty or has an unclosed quote.
     pub fn parse(command: &str) -> Result<Self, InvalidHandler> {
-        let invalid = |why: &str| InvalidHandler::Command(format!("{command:?}: {why}"));
+        let invalid = |why: &str| InvalidHandler::Command(format!("{:?}: {why}", super::redact(command)));
         let mut words = program::split(command).map_err(|why| invalid(&why))?.into_iter();
         let program = words.next().ok_or_else(|| invalid("the command is empty"))?;
         let kept_pipes = Arc::new(Semaphore::new(limits::OPEN_PIPES));

@@ -50,7 +50,7 @@ impl Http {
     /// # Errors
     /// Fails if `url` is not of the form `http://HOST[:PORT]/PATH`.
     pub fn parse(url: &str) -> Result<Self, InvalidHandler> {
-        let invalid = || InvalidHandler::Url(url.to_owned());
+        let invalid = || InvalidHandler::Url(super::redact(url));
         let uri: Uri = url.parse().map_err(|_| invalid())?;
         if uri.scheme_str() != Some("http") || uri.host().is_none_or(str::is_empty) {
             return Err(invalid());
@@ -80,7 +80,9 @@ impl Http {
 
 impl Handler for Http {
     async fn handle(&self, call: Call) -> Result<Reply, HandlerError> {
-        let failed = |why: String| HandlerError::new(format!("{}: {why}", self.uri));
+        // The caller receives this error, and any other part of the URL may contain a secret.
+        let server = self.uri.authority().and_then(|authority| authority.as_str().rsplit('@').next());
+        let failed = |why: String| HandlerError::new(format!("http://{}: {why}", server.unwrap_or_default()));
         let request = self.request(&call).map_err(|error| failed(error.to_string()))?;
         let response = self.client.request(request).await.map_err(|error| failed(describe(&error)))?;
         if call.is_streamed() && response.status().is_success() {

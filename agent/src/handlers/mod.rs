@@ -93,5 +93,17 @@ pub(crate) fn parse_allowing_unavailable(text: &str) -> Result<Chosen, InvalidHa
     if let Some(address) = text.strip_prefix("tcp:") {
         return Ok(Chosen { handler: Arc::new(tcp::Tcp::parse(address)?), blocks: false, unavailable: None });
     }
-    Err(InvalidHandler::Unknown(text.to_owned()))
+    Err(InvalidHandler::Unknown(redact(text)))
+}
+
+/// Returns the part of a specification that an error may quote. It omits a command's arguments, and a
+/// URL's user information and query.
+pub(crate) fn redact(text: &str) -> String {
+    match text.trim_start().split_once(char::is_whitespace) {
+        // A password may contain a space.
+        Some((first, _)) if !first.contains("://") => {
+            format!("{} ***", rollcall_transport::redact_url(first))
+        }
+        _ => rollcall_transport::redact_url(text),
+    }
 }

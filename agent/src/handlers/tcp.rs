@@ -44,7 +44,7 @@ impl Tcp {
                 && (is_name(host) || address.parse::<std::net::SocketAddr>().is_ok())
         });
         if !is_valid {
-            return Err(InvalidHandler::Address(format!("tcp:{address}")));
+            return Err(InvalidHandler::Address(format!("tcp:{}", super::redact(address))));
         }
         Ok(Self { address: address.to_owned() })
     }

@@ -60,7 +60,8 @@ fn duration<'de, D: Deserializer<'de>>(source: D) -> Result<Option<Duration>, D:
 /// # Errors
 /// Describes the first problem and where it is in the file.
 pub fn read(text: &str, namespace: &str) -> Result<(Vec<CallKind>, Vec<DeviceGroup>), String> {
-    let mut file: LoadFile = toml::from_str(text).map_err(|error| error.to_string())?;
+    let mut file: LoadFile = toml::from_str(text)
+        .map_err(|error| rollcall_transport::redact_parse_error(text, error.span(), error.message()))?;
     let of_calls = file.calls.iter_mut().map(|calls| &mut calls.namespace);
     let of_devices = file.devices.iter_mut().map(|devices| &mut devices.namespace);
     of_calls.chain(of_devices).filter(|named| named.is_empty()).for_each(|named| namespace.clone_into(named));

@@ -53,9 +53,11 @@ struct PolicyFile {
 /// Returns the first problem, with its location in the file.
 pub fn read(text: &str) -> Result<Vec<GroupPolicy>, String> {
     let file: PolicyFile = if text.trim_start().starts_with('{') {
-        serde_json::from_str(text).map_err(|error| error.to_string())?
+        serde_json::from_str(text)
+            .map_err(|error| rollcall_transport::redact_parse_error(text, None, &error.to_string()))?
     } else {
-        toml::from_str(text).map_err(|error| error.to_string())?
+        toml::from_str(text)
+            .map_err(|error| rollcall_transport::redact_parse_error(text, error.span(), error.message()))?
     };
     let policies = file.policies.into_iter().enumerate();
     policies.map(|(at, policy)| read_policy(policy, &format!("policies[{at}]"))).collect()
@@ -370,7 +372,7 @@ mod tests {
             ),
             ("version = \"2\"", "version = 2", "policies[0].rules[0].steer.labels.version must be a string"),
             ("name = \"closed\"", "deny = {}", "policies[0].rules[1] has `deny` and `fallback`"),
-            ("[[policies]]", "[[policy]]", "TOML parse error"),
+            ("[[policies]]", "[[policy]]", "line 6, column 11: invalid type"),
         ] {
             let error_text = super::read(&FILE.replace(good, bad)).expect_err(bad);
             assert!(error_text.starts_with(expected), "{error_text}");

@@ -17,7 +17,7 @@ use super::{
     contexts::Contexts,
     credentials::CredentialArgs,
     limits::CLIENT_CONNECT,
-    target::{CONTEXT_VARIABLE, Flags, Target},
+    target::{CONTEXT_VARIABLE, Flags, Target, refuse_secrets},
 };
 
 /// Connection flags: the node addresses and the credentials.
@@ -154,6 +154,7 @@ impl Nodes {
 /// # Errors
 /// Fails if the address is invalid or the node is unreachable.
 pub(super) async fn connect(address: &str, access: &Access) -> Result<AuthorizedChannel, CliError> {
+    refuse_secrets(address)?;
     let connector = access.connector().until_stalled(CLIENT_CONNECT);
     let url = connector.url(address);
     let endpoint = Endpoint::from_shared(url)

@@ -88,6 +88,7 @@ impl Target {
                 }
             }
         };
+        context.addr.iter().try_for_each(|address| refuse_secrets(address))?;
         Ok(Self {
             credentials: flags.credentials.resolve(credential_variables, &context)?,
             namespace: environment.variable(NAMESPACE_VARIABLE).map(str::to_owned).or(context.namespace),
@@ -95,6 +96,17 @@ impl Target {
             origin,
         })
     }
+}
+
+/// Checks that `address` has no user information or query. Nodes ignore both, and errors quote addresses.
+pub(super) fn refuse_secrets(address: &str) -> Result<(), CliError> {
+    if !address.contains(['@', '?']) {
+        return Ok(());
+    }
+    Err(CliError::Usage(format!(
+        "the address {} must not have a user, password or query: pass a token with --token-file",
+        rollcall_transport::redact_url(address)
+    )))
 }
 
 /// Trims the addresses and drops the empty ones.

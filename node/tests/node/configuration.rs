@@ -337,6 +337,14 @@ fn password_in_url_is_rejected_and_redacted() {
     assert!(message.contains("otlp_endpoint") && !message.contains("secret"), "{message}");
     let shown = case.layers().expect("configuration sources should load").get(&table::OTLP_ENDPOINT).shown();
     assert_eq!(shown, "https://***@collector:4317");
+    for file in [
+        "otlp_endpoint = 'collector:4317/?key=secret'",
+        "otlp_endpoint = { url = 'https://me:secret@collector' }",
+        "otlp_endpoint = https://me:secret@collector",
+    ] {
+        let message = Case::new().file(file).error();
+        assert!(message.contains("rollcall.toml") && !message.contains("secret"), "{message}");
+    }
 }
 
 #[test]

@@ -106,8 +106,9 @@ async fn failed_and_slow_calls_are_logged_as_json() {
     assert_eq!((&line["target"], &line["action"]), (&"rollcall_access".into(), &"slow".into()), "{line}");
     assert_eq!(line["device"], "phone-1", "{line}");
     assert!(line["elapsed_ms"].as_u64() >= Some(50), "{line}");
-    call(&api, "fail").await.expect_err("call should fail");
+    let error = call(&api, "fail").await.expect_err("call should fail");
     let line = node.line("a call failed").await;
+    assert!(error.message().contains("it broke") && !line.to_string().contains("it broke"), "{line}");
     assert_eq!((&line["reason"], &line["fault"]), (&"DEVICE_ERROR".into(), &"device".into()), "{line}");
 }
 

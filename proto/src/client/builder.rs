@@ -21,7 +21,7 @@ pub enum BuildError {
     /// A node's address is invalid.
     #[error("invalid node address `{address}`: {problem}")]
     Address {
-        /// The address as it was passed to the builder.
+        /// The address as it was passed to the builder, without any password or query.
         address: String,
         /// The parse error.
         problem: tonic::transport::Error,
@@ -102,8 +102,10 @@ impl ClientBuilder {
         for address in &self.nodes {
             let connector = self.access.connector().until_stalled(limits::CONNECT_TIMEOUT);
             let url = connector.url(address);
-            let endpoint = Endpoint::from_shared(url)
-                .map_err(|problem| BuildError::Address { address: address.clone(), problem })?;
+            let endpoint = Endpoint::from_shared(url).map_err(|problem| BuildError::Address {
+                address: rollcall_transport::redact_url(address),
+                problem,
+            })?;
             let endpoint = endpoint
                 .http2_keep_alive_interval(limits::KEEPALIVE_INTERVAL)
                 .keep_alive_timeout(limits::KEEPALIVE_TIMEOUT)

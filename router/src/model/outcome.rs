@@ -208,6 +208,15 @@ impl Failure {
         }
     }
 
+    /// Returns the message for logs and traces. It omits a handler's error, which may quote the payload
+    /// or the device's secrets.
+    pub fn loggable_message(&self) -> &str {
+        match self.reason {
+            Reason::DeviceError => "the handler failed; `rollcall devices status` shows its error",
+            _ => &self.message,
+        }
+    }
+
     /// Returns `true` if the gateway may try another node or device: the call was certainly not
     /// executed, and the cause is specific to its target.
     pub fn retryable(&self) -> bool {

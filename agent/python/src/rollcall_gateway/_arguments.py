@@ -7,6 +7,7 @@ raises `ValueError`.
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 from decimal import Decimal
@@ -141,7 +142,9 @@ def _url(what: str, address: object, schemes: tuple[str, ...]) -> SplitResult:
     if not isinstance(address, str):
         raise _wrong_type(f"the address of a {what}", "a string", address)
     url = text(f"the address of a {what}", address).strip()
-    invalid = ValueError(f"invalid {what} address {url!r}: expected {schemes[0]}://HOST:PORT, or a list of addresses")
+    # With both a `?` and an `@`, either may be part of a secret.
+    shown = re.sub(r"(?s)^(\w+://)?(?:.*[?#].*@.*|.*@)|[?#].*", r"\1...", url)
+    invalid = ValueError(f"invalid {what} address {shown!r}: expected {schemes[0]}://HOST:PORT, or a list of addresses")
     try:
         parts = urlsplit(url)
         # `ValueError` is raised for a non-numeric port and for a host name that is invalid in DNS.

@@ -78,7 +78,7 @@ impl AccessControl {
                 let has_previous = matches!(rules.last_fetch(&remote.source), Some(Ok(_)));
                 let saved = if has_previous { None } else { cache.load(&remote.source).await };
                 let has_keys = has_previous || saved.is_some();
-                let url = remote.source.to_string();
+                let url = rollcall_transport::redact_url(&remote.source.to_string());
                 tracing::warn!(url, problem, has_keys, "failed to fetch a JWT key set");
                 saved.map(|saved| Fetched { failure: Some(problem.clone()), ..saved }).ok_or(problem)
             }

@@ -92,12 +92,17 @@ pub struct Effective {
 }
 
 impl Effective {
-    /// Returns the value for logs and listings, with any user name and password in a URL masked.
+    /// Returns the value for logs and listings, with any user name, password and query in a URL masked.
     pub fn shown(&self) -> String {
-        let url =
-            self.text.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1)));
-        url.map_or_else(|| self.text.clone(), |(scheme, host)| format!("{scheme}://***@{host}"))
+        shown(&self.text)
     }
+}
+
+fn shown(text: &str) -> String {
+    // A path may contain `@` too, but not after a `:`.
+    let is_url =
+        text.contains("://") || text.split_once(':').is_some_and(|(_, rest)| rest.contains(['@', '?']));
+    if is_url { rollcall_transport::redact_url(text) } else { text.to_owned() }
 }
 
 /// The unparsed effective values of all settings.
@@ -200,7 +205,7 @@ impl Layers {
         let table: toml::Table = match toml::from_str(text) {
             Ok(table) => table,
             Err(error) => {
-                let problem = error.to_string().trim_end().to_owned();
+                let problem = rollcall_transport::redact_parse_error(text, error.span(), error.message());
                 return problems.push(ConfigError::NotToml { path: path.to_owned(), problem });
             }
         };
@@ -214,7 +219,7 @@ impl Layers {
                 Ok(text) => self.set(setting, text, source.clone()),
                 Err(bad) => problems.push(ConfigError::Value {
                     key: setting.key,
-                    value: value.to_string(),
+                    value: shown(&value.to_string()),
                     origin: source.clone(),
                     bad,
                 }),

@@ -187,7 +187,7 @@ impl CallStats {
                 outcome = failure.outcome.as_str(),
                 fault = failure.reason.fault().as_str(),
                 node = failure.node.as_deref().unwrap_or_default(),
-                why = %failure.message,
+                why = %failure.loggable_message(),
                 "a call failed"
             ),
             None => tracing::info!(

@@ -109,6 +109,7 @@ impl ContextCommand {
 
 impl Add {
     async fn run(self) -> Result<(), CliError> {
+        self.addr.iter().try_for_each(|address| target::refuse_secrets(address))?;
         let absolute = |given: Option<PathBuf>| given.map(path::absolute).transpose();
         let context = Context {
             addr: target::addresses(self.addr.iter().map(String::as_str)),

@@ -92,3 +92,20 @@ async fn file_larger_than_one_request_is_fully_validated_and_round_trips() {
         "no changes: all policies match the file"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn errors_quote_no_secret_of_a_file_or_an_address() {
+    let node = TestNode::ready(&[]).await;
+    for (text, expected) in [
+        ("[[policies]]\nwebhook.url = https://h/hunter2", "line 2, column 15"),
+        ("[[policies]]\nwebhook.url = 'https://me:hunter2@h/'", "must not contain a user name"),
+        ("[[policies]]\nwebhook = 'https://h/hunter2'", "webhook"),
+    ] {
+        let output = apply(&node, text, &[]).await;
+        assert_refused(&output, expected);
+        assert!(!super::err(&output).contains("hunter2"), "{output:?}");
+    }
+    let address = format!("http://me:hunter2@{}", node.api_addr());
+    let output = crate::commands::run(&["groups", "policies", "--addr", &address]).await;
+    assert_refused(&output, &format!("http://***@{} must not have a user", node.api_addr()));
+}

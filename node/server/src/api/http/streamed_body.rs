@@ -34,7 +34,7 @@ pub(super) fn of(pieces: Pieces) -> Body {
         unfold((pieces, watch::Sender::new(())), |(mut pieces, unsent)| async move {
             let next = pieces.next().await?;
             if let Err(failure) = &next {
-                tracing::debug!(%failure, "aborting a streamed reply");
+                tracing::debug!(reason = %failure.reason, why = failure.loggable_message(), "aborting a streamed reply");
                 let _ = timeout(STREAM_FLUSH_TIMEOUT, unsent.closed()).await;
                 sleep(STREAM_ABORT_DELAY).await;
             }

@@ -58,7 +58,7 @@ impl Exporting {
 pub fn start(settings: &TraceSettings, node: &str) -> Result<(Traces, Exporting), TraceError> {
     let connector = Connector::system();
     let endpoint = Endpoint::from_shared(connector.url(&settings.endpoint))
-        .map_err(|_| TraceError::Endpoint(settings.endpoint.clone()))?
+        .map_err(|_| TraceError::Endpoint(rollcall_transport::redact_url(&settings.endpoint)))?
         .timeout(TRACE_EXPORT_TIMEOUT);
     let channel = endpoint.connect_with_connector_lazy(connector);
     let mut exporter = SpanExporter::builder().with_tonic().with_channel(channel).build()?;

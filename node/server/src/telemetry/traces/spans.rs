@@ -172,7 +172,9 @@ impl SpanHeader<'_> {
             dropped_attributes_count: 0,
             events: SpanEvents::default(),
             links: SpanLinks::default(),
-            status: self.failed.map_or(Status::Unset, |failure| Status::error(failure.message.to_string())),
+            status: self
+                .failed
+                .map_or(Status::Unset, |failure| Status::error(failure.loggable_message().to_owned())),
             instrumentation_scope: InstrumentationScope::builder("rollcall").build(),
         }
     }
@@ -240,6 +242,28 @@ mod tests {
 
     static INVOKE: Method =
         Method { system: "grpc", name: "rollcall.v1.InvokeService/Invoke", status: messages::name_of_end };
+
+    #[test]
+    fn span_omits_the_error_of_a_handler() {
+        let status = |reason| {
+            let failure = Failure::new(reason, Outcome::Executed, "cannot join with hunter2");
+            let context =
+                TraceContext::parse("00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01").unwrap();
+            let header = SpanHeader {
+                name: "call",
+                kind: SpanKind::Server,
+                context,
+                parent: None,
+                failed: Some(&failure),
+            };
+            header.span((std::time::UNIX_EPOCH, Duration::ZERO), Vec::new()).status
+        };
+        assert_eq!(status(Reason::Internal), Status::error("cannot join with hunter2"));
+        assert_eq!(
+            status(Reason::DeviceError),
+            Status::error("the handler failed; `rollcall devices status` shows its error")
+        );
+    }
 
     #[test]
     fn only_server_faults_mark_span_as_error() {
