@@ -83,6 +83,11 @@ pub enum TokenRefusal {
     HasKey,
     #[error("the device's key was revoked after the token was issued; issue a new token")]
     Revoked,
+    #[error(
+        "a device with this id belongs to other groups; use another id, or issue a new token for this \
+         exact id to move the device"
+    )]
+    OtherGroups,
 }
 
 /// The scope and validity period of an enrolment token.
@@ -117,9 +122,18 @@ impl Reuse {
     }
 }
 
+fn matches(pattern: &str, name: &str) -> bool {
+    pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix))
+}
+
 impl EnrolmentToken {
     fn matches_id(&self, id: &str) -> bool {
-        self.device.strip_suffix('*').map_or(self.device == id, |prefix| id.starts_with(prefix))
+        matches(&self.device, id)
+    }
+
+    /// Returns whether a device that enrols with this token may join `group`.
+    pub fn allows_group(&self, group: &str) -> bool {
+        self.groups.iter().any(|pattern| matches(pattern, group))
     }
 
     /// Replacing a key requires a single-use token that names the device exactly and is not older

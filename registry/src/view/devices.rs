@@ -24,6 +24,20 @@ impl RegistryView {
         self.tables.load().read(&key.namespace, &key.device, view_of)
     }
 
+    /// Returns whether a credential for the groups that satisfy `is_allowed` may use the id `key`.
+    ///
+    /// The credential must cover the record's effective groups, or the groups that the device last
+    /// announced, because an assignment must not lock the device out. An id without a record or
+    /// without groups is free.
+    pub fn may_claim(&self, key: &DeviceKey, is_allowed: impl Fn(&str) -> bool) -> bool {
+        let covers = |groups: &[CompactString]| groups.iter().all(|group| is_allowed(group));
+        let check = |row: &Row| {
+            let announced = &row.class.own.groups;
+            covers(&row.class.profile.groups) || (!announced.is_empty() && covers(announced))
+        };
+        self.tables.load().read(&key.namespace, &key.device, check).unwrap_or(true)
+    }
+
     /// Returns the route to a device. Does not allocate.
     pub fn route(&self, namespace: &str, device: &str) -> Route {
         let namespace = namespace_or_default(namespace);

@@ -46,6 +46,13 @@ impl RegistryView {
         self.enrolments().check(token, device, at).map(drop)
     }
 
+    /// Returns whether the groups of `token` cover those of `device`; see [`Self::may_claim`].
+    /// An unknown token passes, because [`Self::check_token`] refuses it.
+    pub fn token_may_claim(&self, token: &TokenDigest, device: &DeviceKey) -> bool {
+        let all = self.enrolments();
+        all.tokens.get(token).is_none_or(|token| self.may_claim(device, |group| token.allows_group(group)))
+    }
+
     /// Returns a counter that increases whenever a device's key is revoked or replaced.
     pub fn revocations(&self) -> u64 {
         self.enrolments().revocations

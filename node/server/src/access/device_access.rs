@@ -1,5 +1,8 @@
 //! Authorizes the devices on a connection. The ID and groups that a device claims are accepted only
-//! if the connection's credential allows them.
+//! if the connection's credential allows them, and also the groups that the ID already belongs to.
+//!
+//! The second check reads the local replica. If it misses a record that is being created, the result
+//! is as if this device had been the first to use the ID.
 
 use std::{collections::HashMap, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -18,6 +21,12 @@ use super::{
     session_credential::SessionCredential,
 };
 use crate::limits::{REAUTH_AGAIN, REAUTH_BEFORE, TOKEN_BYTES};
+
+const INVALID: &str = "the credentials are no longer valid";
+/// Does not reveal whether the device exists.
+const NOT_PERMITTED: &str = "the credentials do not permit this device ID, namespace or set of groups";
+const OTHER_GROUPS: &str = "this device ID belongs to a group that the credentials do not permit: use another \
+    ID, or move the device with `rollcall devices update ID --group GROUP`";
 
 /// Checks the frames that attach a device or change its groups, and handles token renewal.
 pub struct DeviceAccess {
@@ -110,7 +119,20 @@ impl DeviceAccess {
                 let identity = self.credential.current_identity();
                 if !device.is_permitted(&identity, &self.credential) {
                     device.record_refusal(&identity, self.address);
-                    return FrameDecision::Refuse(Box::new(refusal(request.slot, identity.denial())));
+                    return match identity.denial() {
+                        AccessDenied::Unauthenticated => {
+                            refuse(request.slot, CloseCode::Unauthenticated, INVALID)
+                        }
+                        AccessDenied::IssuerUnavailable => {
+                            refuse(request.slot, CloseCode::Unavailable, "the node cannot verify the token")
+                        }
+                        _ => refuse(request.slot, CloseCode::Forbidden, NOT_PERMITTED),
+                    };
+                }
+                if !self.credential.may_claim(&identity, &device.device) {
+                    let what = format!("attach as device {}, which belongs to other groups", device.device);
+                    audit::refused_to(&identity, self.address, &what, "not permitted");
+                    return refuse(request.slot, CloseCode::Forbidden, OTHER_GROUPS);
                 }
                 // Slots beyond the limit need no entry: the router refuses them, and an update for
                 // an unknown slot closes the connection.
@@ -185,16 +207,10 @@ fn groups(profile: Option<&Profile>) -> Box<[Box<str>]> {
     profile.into_iter().flat_map(|profile| &profile.groups).map(|group| group.as_str().into()).collect()
 }
 
-/// Counts and builds the refusal of a device, which does not reveal whether the device exists.
-fn refusal(slot: u32, denied: AccessDenied) -> AttachResponse {
-    let (code, message) = match denied {
-        AccessDenied::Unauthenticated => (CloseCode::Unauthenticated, "the credentials are no longer valid"),
-        AccessDenied::IssuerUnavailable => (CloseCode::Unavailable, "the node cannot verify the token"),
-        _ => {
-            (CloseCode::Forbidden, "the credentials do not permit this device ID, namespace or set of groups")
-        }
-    };
+/// Counts and builds the refusal of a device.
+fn refuse(slot: u32, code: CloseCode, message: &str) -> FrameDecision {
     attach_refused(code);
     let refused = AttachRefused { code: code.into(), message: message.to_owned(), ..Default::default() };
-    AttachResponse { slot, frame: Some(attach_response::Frame::AttachRefused(refused)) }
+    let frame = Some(attach_response::Frame::AttachRefused(refused));
+    FrameDecision::Refuse(Box::new(AttachResponse { slot, frame }))
 }

@@ -174,6 +174,15 @@ impl DeviceKeys {
         own || self.key_of(device).is_none()
     }
 
+    /// Returns whether `identity` may take the ID `device` from the groups that its record has. A
+    /// credential that names the ID exactly, as a device key does, was issued for that device.
+    pub(super) fn may_claim(&self, identity: &Identity, device: &DeviceKey) -> bool {
+        let (namespace, id) = (&device.namespace, &device.device);
+        let is_allowed = |group: &str| identity.may_attach(namespace, id, [group].into_iter());
+        identity.names_device(namespace, id)
+            || self.0.get().is_some_and(|view| view.may_claim(device, is_allowed))
+    }
+
     /// Returns whether the key that signed `proof` is still enrolled.
     pub(super) fn is_still_enrolled(&self, proof: &KeyProof) -> bool {
         self.key_of(&proof.device).is_some_and(|enrolment| enrolment == proof.enrolment)

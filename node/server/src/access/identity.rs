@@ -272,6 +272,18 @@ impl Identity {
         })
     }
 
+    /// Returns whether a rule allows attaching as this device by its exact ID, not by a wildcard.
+    pub(super) fn names_device(&self, namespace: &str, device_id: &str) -> bool {
+        let is_exact = |pattern: &Pattern| {
+            matches!(pattern, Pattern::Exactly(_) | Pattern::OwnName) && pattern.matches(device_id, &self.own)
+        };
+        self.every_rule().any(|rule| {
+            rule.may.contains(&Verb::Attach)
+                && self.is_in(&rule.namespaces, namespace)
+                && rule.devices.iter().any(is_exact)
+        })
+    }
+
     /// Returns whether `other` is the same principal with the same credential, whatever its rules.
     pub(super) fn is_same_principal(&self, other: &Self) -> bool {
         (&self.name, &self.own, self.expires, &self.proof)

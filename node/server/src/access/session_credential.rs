@@ -116,6 +116,11 @@ impl SessionCredential {
         self.control.enrolled().may_be(identity, device)
     }
 
+    /// Returns `false` if `device` belongs to groups that `identity` may not join.
+    pub(super) fn may_claim(&self, identity: &Identity, device: &DeviceKey) -> bool {
+        self.control.enrolled().may_claim(identity, device)
+    }
+
     /// Returns whether this credential would have cluster-wide `administer` under the rules in
     /// `text`. Reads the key files that `text` refers to.
     ///

@@ -53,6 +53,9 @@ use crate::{
 
 /// The prefix of enrolment tokens, which makes a leaked token recognisable.
 const PREFIX: &str = "rollcall_enrol_";
+/// The prefix of a token that may take its device out of other groups, which the issuer was authorized
+/// for. The stored digest covers the prefix, so it cannot be added to another token.
+const MOVING_PREFIX: &str = "rollcall_enrol_move.";
 
 /// Issues an enrolment token. Only its digest is stored.
 pub(crate) async fn invite(
@@ -67,7 +70,10 @@ pub(crate) async fn invite(
     for group in &invitation.groups {
         validate::plain("groups", group, || view.has_group(namespace, group))?;
     }
-    let token = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>()));
+    let moves = !invitation.device.ends_with('*')
+        && !view.may_claim(&DeviceKey::new(namespace, &invitation.device), |it| invitation.allows_group(it));
+    let prefix = if moves { MOVING_PREFIX } else { PREFIX };
+    let token = format!("{prefix}{}", URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>()));
     let digest = digest_of(&token);
     let enrolment = shown(&EnrolmentEntry::Token(digest, invitation.clone().into()));
     let invite = InviteDevice { token: digest, invitation, at };
@@ -213,6 +219,13 @@ pub(crate) async fn redeem(
         catch_up(cluster).await?;
         if is_repeat(cluster.view(), &enrol) {
             return Ok(enrolled(cluster, device));
+        }
+    }
+    if !request.token.starts_with(MOVING_PREFIX) && !cluster.view().token_may_claim(&enrol.token, device) {
+        // The refusal is final for the device, so it must not result from a stale replica.
+        catch_up(cluster).await?;
+        if !cluster.view().token_may_claim(&enrol.token, device) {
+            return Err(refused(TokenRefusal::OtherGroups));
         }
     }
     match Box::pin(cluster.administer(Command::EnrolDevice(enrol.clone()))).await {
