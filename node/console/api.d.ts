@@ -299,6 +299,7 @@ interface Command {
   response?: Payload;
   failure?: Failure;
   held_by?: string;
+  redacted?: boolean;
 }
 
 type CommandState = 'queued' | 'sent' | 'running' | 'succeeded' | 'failed' | 'expired' | 'cancelled';

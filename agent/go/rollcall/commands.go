@@ -72,6 +72,9 @@ type Command struct {
 	CreateTime, SendTime, StartTime, EndTime, ExpireTime time.Time
 	// HeldBy is the policy rule that keeps the command queued, if any.
 	HeldBy string
+	// Redacted means that the contents of Reply and the message of Err are empty, because the
+	// caller may not send this command.
+	Redacted bool
 	// Reply or Err, an [*Error], is the result of the last attempt, if there is one.
 	Reply *Reply
 	Err   error
@@ -282,6 +285,7 @@ func commandOf(c *rollcallv1.Command) *Command {
 		EndTime:     optionalTime(c.GetEndTime()),
 		ExpireTime:  optionalTime(c.GetExpireTime()),
 		HeldBy:      c.GetHeldBy(),
+		Redacted:    c.GetRedacted(),
 		Reply:       reply,
 		Err:         err,
 	}

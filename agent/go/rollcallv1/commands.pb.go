@@ -139,7 +139,11 @@ type Command struct {
 	//	*Command_Failure
 	Result isCommand_Result `protobuf_oneof:"result"`
 	// The name of the policy rule that is delaying a queued command, if any.
-	HeldBy        string `protobuf:"bytes,17,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`
+	HeldBy string `protobuf:"bytes,17,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`
+	// True if the caller lacks the permission `invoke` for this action and device. The payload,
+	// content type and metadata of the command and its reply, and the message of `failure`, are then
+	// empty.
+	Redacted      bool `protobuf:"varint,18,opt,name=redacted,proto3" json:"redacted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -302,6 +306,13 @@ func (x *Command) GetHeldBy() string {
 		return x.HeldBy
 	}
 	return ""
+}
+
+func (x *Command) GetRedacted() bool {
+	if x != nil {
+		return x.Redacted
+	}
+	return false
 }
 
 type isCommand_Result interface {
@@ -1500,7 +1511,7 @@ var File_rollcall_v1_commands_proto protoreflect.FileDescriptor
 
 const file_rollcall_v1_commands_proto_rawDesc = "" +
 	"\n" +
-	"\x1arollcall/v1/commands.proto\x12\vrollcall.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19rollcall/v1/failure.proto\x1a\x18rollcall/v1/invoke.proto\"\xc8\x05\n" +
+	"\x1arollcall/v1/commands.proto\x12\vrollcall.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19rollcall/v1/failure.proto\x1a\x18rollcall/v1/invoke.proto\"\xe4\x05\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"command_id\x18\x01 \x01(\tR\tcommandId\x12\x1c\n" +
@@ -1523,7 +1534,8 @@ const file_rollcall_v1_commands_proto_rawDesc = "" +
 	"expireTime\x129\n" +
 	"\bresponse\x18\x0f \x01(\v2\x1b.rollcall.v1.InvokeResponseH\x00R\bresponse\x120\n" +
 	"\afailure\x18\x10 \x01(\v2\x14.rollcall.v1.FailureH\x00R\afailure\x12\x17\n" +
-	"\aheld_by\x18\x11 \x01(\tR\x06heldByB\b\n" +
+	"\aheld_by\x18\x11 \x01(\tR\x06heldBy\x12\x1a\n" +
+	"\bredacted\x18\x12 \x01(\bR\bredactedB\b\n" +
 	"\x06result\"\x84\x05\n" +
 	"\x12SendCommandRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +

@@ -18,7 +18,8 @@ use super::{
     client,
     commands_connection::Connection,
     commands_format::{
-        answer, as_json, attempts, count_in_words, counts_as_json, counts_by_state, in_words, state, time,
+        REDACTED, answer, as_json, attempts, count_in_words, counts_as_json, counts_by_state, in_words,
+        state, time,
     },
     commands_watch,
     commands_waves::{MaxFailed, Rollout, Waves},
@@ -290,7 +291,9 @@ impl Get {
         let request = GetCommandRequest { command_id: self.command, min_index: 0 };
         let found = client.get_command(request).await?.into_inner();
         let command = found.command.unwrap_or_default();
+        let payload = if command.redacted { REDACTED.to_owned() } else { format::first_line(&found.payload) };
         match form {
+            Format::Json if command.redacted => output::print_json(&as_json(&command))?,
             Format::Json => {
                 let mut value = as_json(&command);
                 value["content_type"] = found.content_type.into();
@@ -306,7 +309,7 @@ impl Get {
                 ("group", command.group.clone()),
                 ("action", command.action.clone()),
                 ("key", command.key.clone()),
-                ("payload", format::first_line(&found.payload)),
+                ("payload", payload),
                 ("attempts", attempts(&command)),
                 ("stored", time(command.create_time)),
                 ("sent", time(command.send_time)),

@@ -8,6 +8,9 @@ use serde_json::{Value, json};
 
 use super::{format, invoke};
 
+/// Stands for the contents of a command that the node has omitted.
+pub(super) const REDACTED: &str = "(hidden: needs the permission `invoke`)";
+
 /// The name of a command's state, without its prefix.
 pub(super) fn state(command: &Command) -> &'static str {
     command.state().as_str_name().trim_start_matches("COMMAND_STATE_")
@@ -26,10 +29,11 @@ pub(super) fn time(at: Option<prost_types::Timestamp>) -> String {
 pub(super) fn answer(command: &Command) -> String {
     match &command.result {
         _ if !command.held_by.is_empty() => format!("held back by rule `{}`", command.held_by),
+        Some(StoredResult::Response(_)) if command.redacted => REDACTED.to_owned(),
         Some(StoredResult::Response(response)) => format::first_line(&response.payload),
         Some(StoredResult::Failure(failure)) => {
             let error = CallError::from(failure.clone());
-            format!("{}: {}", error.reason_name, error.message)
+            format!("{}: {}", error.reason_name, if command.redacted { REDACTED } else { &error.message })
         }
         None => String::new(),
     }
@@ -103,6 +107,7 @@ pub(super) fn as_json(command: &Command) -> Value {
         "expire_time": time(command.expire_time),
         "response": response,
         "failure": failure,
+        "redacted": command.redacted,
     })
 }
 

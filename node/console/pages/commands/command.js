@@ -61,8 +61,10 @@ function details(response) {
         Expires: isOpen(command) && moment(command.expire_time),
       }))}
       ${card({ title: 'Payload and result' },
-        payloadBlock('Payload', response),
-        command.response && payloadBlock('Reply', command.response),
+        command.redacted
+          ? html`<p class="soft">Only users who may send this command can see its payload and result.</p>`
+          : payloadBlock('Payload', response),
+        command.response && !command.redacted && payloadBlock('Reply', command.response),
         failure && callout('bad', failureReason(failure, group), failure.message))}
     </div>`;
 }

@@ -11,13 +11,26 @@ use rollcall_registry::model::{
 use rollcall_router::{Failure, Outcome, Reason};
 
 use crate::{
+    access::{CallScope, Identity},
     api::{error::status, grpc::convert::timestamp},
     calls::policy::CommandRules,
 };
 
-/// Converts a command to its API message, which includes the result but not the payload.
-pub(super) fn command(known: &DeviceCommand, rules: &CommandRules) -> api::Command {
+/// Returns whether `who` may send this command, and therefore cancel it and see its contents.
+pub(super) fn may_send(who: &Identity, command: &DeviceCommand) -> bool {
+    let request = &command.request;
+    who.may_invoke(&CallScope {
+        namespace: &request.namespace,
+        group: &request.group,
+        action: &request.action,
+        device: Some(&command.device),
+    })
+}
+
+/// Converts a command to its API message for `who`, which includes the result but not the payload.
+pub(super) fn command(known: &DeviceCommand, rules: &CommandRules, who: &Identity) -> api::Command {
     let request = &known.request;
+    let redacted = !may_send(who, known);
     // If `attempts` is 0, the last attempt never reached the device, so its times are omitted.
     let sent = known.last_attempt.as_ref().filter(|_| known.attempts > 0);
     api::Command {
@@ -35,8 +48,24 @@ pub(super) fn command(known: &DeviceCommand, rules: &CommandRules) -> api::Comma
         start_time: sent.and_then(|attempt| time(attempt.started_at)),
         end_time: time(known.ended_at),
         expire_time: time(request.expires_at),
-        result: result(known),
+        result: if redacted { result(known).map(redact) } else { result(known) },
+        redacted,
         held_by: rules.held_by(known).unwrap_or_default().to_owned(),
+    }
+}
+
+/// Removes the parts of a result that a handler wrote.
+fn redact(result: KeptResult) -> KeptResult {
+    match result {
+        KeptResult::Response(response) => KeptResult::Response(api::InvokeResponse {
+            payload: Default::default(),
+            content_type: String::new(),
+            metadata: Default::default(),
+            ..response
+        }),
+        KeptResult::Failure(failure) => {
+            KeptResult::Failure(api::Failure { message: String::new(), ..failure })
+        }
     }
 }
 

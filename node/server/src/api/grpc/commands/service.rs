@@ -24,7 +24,7 @@ use tonic::{Request, Response, Status};
 
 use super::{convert, watch};
 use crate::{
-    access::{CallScope, Identity, Verb},
+    access::{CallScope, Identity, StreamCaller, Verb},
     api::{
         error::{Refusal, status},
         grpc::{
@@ -101,7 +101,11 @@ impl CommandApi {
         self.commands.send(asked).await.map_err(refusal)
     }
 
-    async fn page(&self, request: ListCommandsRequest) -> Result<ListCommandsResponse, Refusal> {
+    async fn page(
+        &self,
+        request: ListCommandsRequest,
+        who: &Identity,
+    ) -> Result<ListCommandsResponse, Refusal> {
         let filter = filter(&request.namespace, &request.group, &request.device_id, &request.key)?;
         validate::group(self.cluster.view(), &request.namespace, &request.group)?;
         let mut states = Vec::new();
@@ -128,7 +132,7 @@ impl CommandApi {
         let found = view.device_commands_after(DeviceCommandId(after), &filter, page.limit());
         let found: Vec<_> = found.into_iter().map(|command| (command.id.to_string(), command)).collect();
         let (commands, next_page_token) =
-            page.fill(&found, |(id, _)| id.as_str(), |(_, command)| convert::command(command, &rules));
+            page.fill(&found, |(id, _)| id.as_str(), |(_, command)| convert::command(command, &rules, who));
         let cluster_id = cluster_id(&self.cluster);
         Ok(ListCommandsResponse { commands, next_page_token, index: index.0, cluster_id })
     }
@@ -167,17 +171,6 @@ pub(crate) fn given(name: &str) -> Option<&str> {
 fn may_read(who: &Identity, command: &DeviceCommand) -> bool {
     let request = &command.request;
     who.may(Verb::Read, &request.namespace, Some(&request.group))
-}
-
-/// Returns whether `who` may cancel a command, which requires permission to send it.
-fn may_cancel(who: &Identity, command: &DeviceCommand) -> bool {
-    let request = &command.request;
-    who.may_invoke(&CallScope {
-        namespace: &request.namespace,
-        group: &request.group,
-        action: &request.action,
-        device: Some(&command.device),
-    })
 }
 
 fn asked(
@@ -254,7 +247,7 @@ impl CommandService for CommandApi {
         let asked = asked(request, &who, among, address.map(|address| address.ip()))?;
         let stored = self.store(&asked).await?;
         Ok(Response::new(SendCommandResponse {
-            command: stored.command.map(|command| convert::command(&command, &self.commands.rules())),
+            command: stored.command.map(|command| convert::command(&command, &self.commands.rules(), &who)),
             devices: stored.devices,
             key: stored.key.into(),
             commands: stored.commands,
@@ -272,9 +265,13 @@ impl CommandService for CommandApi {
         let request = request.into_inner();
         fresh(&self.cluster, 0, request.min_index).await?;
         let known = self.find(&request.command_id, |command| may_read(&who, command))?;
+        let command = convert::command(&known, &self.commands.rules(), &who);
+        if command.redacted {
+            return Ok(Response::new(GetCommandResponse { command: Some(command), ..Default::default() }));
+        }
         let metadata = known.request.metadata.iter();
         Ok(Response::new(GetCommandResponse {
-            command: Some(convert::command(&known, &self.commands.rules())),
+            command: Some(command),
             payload: known.request.payload.clone(),
             content_type: known.request.content_type.to_string(),
             metadata: metadata.map(|(key, value)| (key.to_string(), value.to_string())).collect(),
@@ -287,7 +284,8 @@ impl CommandService for CommandApi {
     ) -> Result<Response<ListCommandsResponse>, Status> {
         self.check_overload()?;
         permit(&request, Verb::Read, &request.get_ref().namespace, &request.get_ref().group)?;
-        Ok(Response::new(self.page(request.into_inner()).await?))
+        let who = Identity::of(request.extensions());
+        Ok(Response::new(self.page(request.into_inner(), &who).await?))
     }
 
     async fn cancel_command(
@@ -296,13 +294,13 @@ impl CommandService for CommandApi {
     ) -> Result<Response<CancelCommandResponse>, Status> {
         let who = Identity::of(request.extensions());
         let command_id = &request.into_inner().command_id;
-        let may_cancel = |command: &DeviceCommand| may_cancel(&who, command);
+        let may_cancel = |command: &DeviceCommand| convert::may_send(&who, command);
         catch_up(&self.cluster).await?;
         let known = self.find(command_id, may_cancel)?;
         let cancelled = self.commands.cancel(known.id).await;
         let index = cancelled.map_err(|error| Refusal::of_administration("", &error))?;
         let known = self.find(command_id, may_cancel)?;
-        let command = convert::command(&known, &self.commands.rules());
+        let command = convert::command(&known, &self.commands.rules(), &who);
         let cluster_id = cluster_id(&self.cluster);
         Ok(Response::new(CancelCommandResponse { command: Some(command), index: index.0, cluster_id }))
     }
@@ -348,7 +346,7 @@ impl CommandService for CommandApi {
         let filter = filter(&request.namespace, &request.group, "", &request.key)?;
         validate::group(self.cluster.view(), &request.namespace, &request.group)?;
         catch_up(&self.cluster).await?;
-        let done = self.commands.cancel_all(&filter, |command| may_cancel(&who, command)).await;
+        let done = self.commands.cancel_all(&filter, |command| convert::may_send(&who, command)).await;
         let done = done.map_err(|error| Refusal::of_administration("", &error))?;
         Ok(Response::new(CancelCommandsResponse {
             cancelled: done.cancelled,
@@ -370,7 +368,8 @@ impl CommandService for CommandApi {
         let drained = self.closing.drained.clone();
         let view = self.cluster.view().clone();
         let commands = self.commands.clone();
-        let watch = watch::open(view, commands, request.into_inner(), connection_end, drained)?;
+        let caller = StreamCaller::of(request.extensions());
+        let watch = watch::open(view, commands, caller, request.into_inner(), connection_end, drained)?;
         Ok(Response::new(Box::pin(watch)))
     }
 }

@@ -12,6 +12,7 @@ use tonic::Status;
 
 use super::{convert, service::given};
 use crate::{
+    access::StreamCaller,
     api::{error::Refusal, grpc::connection_end::ConnectionEnd},
     calls::validate,
     device_commands::DeviceCommands,
@@ -31,6 +32,7 @@ type Sender = mpsc::Sender<Result<WatchCommandsResponse, Status>>;
 pub(super) fn open(
     view: RegistryView,
     commands: DeviceCommands,
+    mut caller: StreamCaller,
     request: WatchCommandsRequest,
     connection_end: impl Future<Output = ConnectionEnd> + Send + 'static,
     drained: CancellationToken,
@@ -43,7 +45,7 @@ pub(super) fn open(
     tokio::spawn(async move {
         let why = tokio::select! {
             // `follow` returns only when the client has disconnected.
-            None = follow(&view, &commands, &request, &sender) => return,
+            None = follow(&view, &commands, &mut caller, &request, &sender) => return,
             () = sender.closed() => return,
             () = drained.cancelled() => "this node is shutting down; reopen the watch on another node",
             why = connection_end => why.message(),
@@ -58,6 +60,7 @@ pub(super) fn open(
 async fn follow(
     view: &RegistryView,
     commands: &DeviceCommands,
+    caller: &mut StreamCaller,
     request: &WatchCommandsRequest,
     sender: &Sender,
 ) -> Option<std::convert::Infallible> {
@@ -70,19 +73,19 @@ async fn follow(
     };
     // Subscribe before listing, so that no change is missed.
     let mut changes = commands.changes();
-    send_all(view, commands, &filter, sender).await?;
+    send_all(view, commands, caller, &filter, sender).await?;
     sender.send(Ok(WatchCommandsResponse { command: None })).await.ok()?;
     loop {
         match changes.recv().await {
             Ok(changes) if !changes.all => {
                 let rules = commands.rules();
                 for command in changes.changed.iter().filter(|command| filter.selects(command)) {
-                    let command = Some(convert::command(command, &rules));
+                    let command = Some(convert::command(command, &rules, caller.identity()));
                     sender.send(Ok(WatchCommandsResponse { command })).await.ok()?;
                 }
             }
             // Changes were missed, so send the full listing again.
-            Ok(_) | Err(RecvError::Lagged(_)) => send_all(view, commands, &filter, sender).await?,
+            Ok(_) | Err(RecvError::Lagged(_)) => send_all(view, commands, caller, &filter, sender).await?,
             Err(RecvError::Closed) => return None,
         }
     }
@@ -92,6 +95,7 @@ async fn follow(
 async fn send_all(
     view: &RegistryView,
     commands: &DeviceCommands,
+    caller: &mut StreamCaller,
     filter: &DeviceCommandFilter<'_>,
     sender: &Sender,
 ) -> Option<()> {
@@ -100,7 +104,7 @@ async fn send_all(
     loop {
         let commands = view.device_commands_after(after, filter, COMMANDS_READ);
         for command in &commands {
-            let command = Some(convert::command(command, &rules));
+            let command = Some(convert::command(command, &rules, caller.identity()));
             sender.send(Ok(WatchCommandsResponse { command })).await.ok()?;
         }
         match commands.last() {
