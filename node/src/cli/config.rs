@@ -1,13 +1,17 @@
-//! `rollcall config`: prints the effective settings with their sources, and checks whether a node
-//! would start with them.
+//! `rollcall config`: prints the effective settings with their sources, checks whether a node
+//! would start with them, and prints the webhook secrets that follow from them.
 
 use std::{path::PathBuf, time::SystemTime};
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use rollcall_proto::api::{GetAccessRulesRequest, cluster_service_client::ClusterServiceClient};
 use rollcall_server::{
-    config::{self, AccessSource, Effective, Environment, Layers, SettingFlags, Settings, Source, table},
+    config::{
+        self, AccessSource, Effective, Environment, Layers, SettingFlags, Settings, Source, WebhookSettings,
+        table,
+    },
     health::{NextStart, without_effect},
+    webhook::WebhookTargets,
 };
 use serde_json::{Value, json};
 
@@ -22,6 +26,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "rollcall config print --name n1 --output json",
     "rollcall config check --insecure --bootstrap-expect 1 --data-dir data",
     "echo 'voters = 5' > node.toml && rollcall config check --config node.toml --without-files --output json",
+    "head -c 32 /dev/urandom | base64 > hooks.secret && rollcall config webhook-secret acme --webhook-secret hooks.secret --webhook-allow https://hooks.example.com",
 ];
 
 #[derive(Debug, Subcommand)]
@@ -36,6 +41,11 @@ pub enum Config {
     /// --context or their variables, also warns if rules stored there override the local access
     /// file. Exits with code 2 if the node would not start or is misconfigured.
     Check(Check),
+    /// Print the secret that verifies the webhook requests of a namespace.
+    ///
+    /// Accepts the same flags, environment variables and configuration file as `rollcall serve`, and
+    /// reads the node's secret files. During a rotation, prints one secret per line.
+    WebhookSecret(WebhookSecret),
 }
 
 /// Arguments of `rollcall config print`.
@@ -65,12 +75,42 @@ pub struct Check {
     flags: SettingFlags,
 }
 
+/// Arguments of `rollcall config webhook-secret`.
+#[derive(Debug, Args)]
+pub struct WebhookSecret {
+    /// The namespace whose receivers need the secret
+    #[arg(value_name = "NAMESPACE", value_parser = NonEmptyStringValueParser::new())]
+    for_namespace: String,
+    #[command(flatten)]
+    flags: SettingFlags,
+}
+
 impl Config {
     pub(super) async fn run(self) -> Result<(), CliError> {
         match self {
             Self::Print(print) => print.run(),
             Self::Check(check) => check.run().await,
+            Self::WebhookSecret(secret) => secret.run(),
         }
+    }
+}
+
+impl WebhookSecret {
+    fn run(self) -> Result<(), CliError> {
+        let layers = Layers::gather(&self.flags, &Environment::of_process())?;
+        let targets = WebhookTargets::load(&WebhookSettings::from_layers(&layers)?)
+            .map_err(|error| CliError::Local(Exit::Usage, error.to_string()))?;
+        let secrets = targets.signing_secrets(&self.for_namespace);
+        if secrets.is_empty() {
+            let message = format!(
+                "these settings allow no webhooks in the namespace `{}`: pass the node's file with --config, \
+                 or set `webhook_allow` and `webhook_secret`",
+                self.for_namespace
+            );
+            return Err(CliError::Local(Exit::Usage, message));
+        }
+        secrets.iter().try_for_each(|secret| output::print_line(secret))?;
+        Ok(())
     }
 }
 

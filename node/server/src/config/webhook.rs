@@ -18,13 +18,14 @@ settings! {
 
     Advanced WEBHOOK_SECRET = "webhook_secret", "PATH", Text(""),
         "File with the secret that signs webhook requests: `whsec_` followed by 24 to 64 random bytes in \
-         base64. To rotate it, list the old and new secrets on separate lines. Reloaded when it changes",
+         base64. Each namespace other than `default` has a secret that is derived from it. To rotate it, \
+         list the old and new secrets on separate lines. Reloaded when it changes",
         "You must generate the secret. Required if `webhook_allow` is set";
 
     Advanced WEBHOOK_NAMESPACES = "webhook_namespaces", "PATH", Text(""),
         "TOML file with per-namespace webhook settings: allowed URLs, signing secrets and `Authorization` \
          headers. Reloaded when it changes. Must be the same on all nodes",
-        "Without it, all namespaces share `webhook_allow` and `webhook_secret`";
+        "Without it, all namespaces share `webhook_allow`";
 }
 
 /// The allowed webhook URLs and the files with their secrets. By default, no URL is allowed.
@@ -39,7 +40,11 @@ pub struct WebhookSettings {
 }
 
 impl WebhookSettings {
-    pub(super) fn from_layers(layers: &Layers) -> Result<Self, ConfigError> {
+    /// Parses the webhook settings.
+    ///
+    /// # Errors
+    /// Fails if one of them is invalid.
+    pub fn from_layers(layers: &Layers) -> Result<Self, ConfigError> {
         let file = |text: &str| if text.is_empty() { Ok(None) } else { value::path(text).map(Some) };
         let allowed = layers.parsed(&table::WEBHOOK_ALLOW, addresses)?;
         let secret = layers.parsed(&table::WEBHOOK_SECRET, file)?;

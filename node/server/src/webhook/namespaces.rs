@@ -32,7 +32,7 @@ pub(super) type Namespaces = BTreeMap<String, Namespace>;
 pub(super) struct Namespace {
     /// If `None`, `webhook_allow` applies.
     pub(super) allowed: Option<AllowedAddresses>,
-    /// If `None`, `webhook_secret` applies.
+    /// If `None`, the secrets come from `webhook_secret`.
     pub(super) secrets: Option<Arc<Secrets>>,
     /// Values of the `Authorization` header, by name.
     pub(super) authorization: BTreeMap<String, HeaderValue>,

@@ -3,7 +3,12 @@
 //! The scheme is that of <https://www.standardwebhooks.com>, which has verification libraries for
 //! most languages.
 
-use std::{fmt::Write, io, ops::RangeInclusive, path::PathBuf};
+use std::{
+    fmt::{self, Write},
+    io,
+    ops::RangeInclusive,
+    path::PathBuf,
+};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use ring::hmac;
@@ -33,8 +38,13 @@ pub struct InvalidSecret {
 
 /// The active signing secrets. During a rotation, batches are signed with both the old and the new
 /// one.
-#[derive(Debug)]
-pub(super) struct Secrets(Vec<hmac::Key>);
+pub(super) struct Secrets(Vec<Vec<u8>>);
+
+impl fmt::Debug for Secrets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Secrets").finish_non_exhaustive()
+    }
+}
 
 impl Secrets {
     /// Parses secrets, one per line.
@@ -51,14 +61,27 @@ impl Secrets {
         if !(1..=WEBHOOK_SECRETS).contains(&secrets.len()) {
             return Err("expected one to four secrets, one per line");
         }
-        Ok(Self(secrets.iter().map(|secret| hmac::Key::new(hmac::HMAC_SHA256, secret)).collect()))
+        Ok(Self(secrets))
+    }
+
+    /// Derives the secrets of `namespace`, which reveal neither these secrets nor those of another
+    /// namespace. The input cannot be that of a signature, which starts with a batch ID.
+    pub(super) fn derive(&self, namespace: &str) -> Self {
+        let input = format!("namespace:{namespace}");
+        let derive = |secret: &Vec<u8>| hmac::sign(&key(secret), input.as_bytes()).as_ref().to_vec();
+        Self(self.0.iter().map(derive).collect())
+    }
+
+    /// Returns the secrets in the form that receivers' libraries accept.
+    pub(super) fn encode(&self) -> Vec<String> {
+        self.0.iter().map(|secret| format!("{PREFIX}{}", STANDARD.encode(secret))).collect()
     }
 
     /// Returns the `webhook-signature` header for the batch `id`, sent at the Unix time `time`.
     pub(super) fn sign(&self, id: &str, time: u64, body: &[u8]) -> String {
         let mut header = String::new();
         for secret in &self.0 {
-            let mut signed = hmac::Context::with_key(secret);
+            let mut signed = hmac::Context::with_key(&key(secret));
             signed.update(format!("{id}.{time}.").as_bytes());
             signed.update(body);
             let space = if header.is_empty() { "" } else { " " };
@@ -67,6 +90,10 @@ impl Secrets {
         }
         header
     }
+}
+
+fn key(secret: &[u8]) -> hmac::Key {
+    hmac::Key::new(hmac::HMAC_SHA256, secret)
 }
 
 impl ReloadSource for SecretFile {

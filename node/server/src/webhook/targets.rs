@@ -6,6 +6,7 @@ use std::{sync::Arc, time::Duration};
 use http::HeaderValue;
 use rollcall_proto::api::{GroupPolicy, Webhook};
 use rollcall_proto::names;
+use rollcall_registry::model::ids::DEFAULT_NAMESPACE;
 use rollcall_transport::Reloading;
 use tokio::{
     sync::{Mutex, MutexGuard},
@@ -112,6 +113,20 @@ impl WebhookTargets {
         if has_webhook { Some(self.0.admission.lock().await) } else { None }
     }
 
+    /// Returns the secrets with which the receivers of `namespace` verify requests. Empty if the
+    /// configuration has none for it.
+    pub fn signing_secrets(&self, namespace: &str) -> Vec<String> {
+        self.secrets(namespace).map(|secrets| secrets.encode()).unwrap_or_default()
+    }
+
+    fn secrets(&self, namespace: &str) -> Option<Arc<Secrets>> {
+        let namespaces = self.0.namespaces.as_ref().map(Reloading::current);
+        namespaces.and_then(|all| all.get(namespace)?.secrets.clone()).or_else(|| {
+            let root = self.0.secret.as_ref()?.current();
+            Some(if namespace == DEFAULT_NAMESPACE { root } else { Arc::new(root.derive(namespace)) })
+        })
+    }
+
     /// Resolves a namespace's webhook under the current configuration.
     ///
     /// # Errors
@@ -125,9 +140,7 @@ impl WebhookTargets {
             Some(allowed) => (allowed, "`webhook_namespaces` lists for this namespace"),
             None => (&self.0.allowed, "`webhook_allow` lists"),
         };
-        let secrets = own.and_then(|own| own.secrets.clone());
-        let secrets = secrets.or_else(|| self.0.secret.as_ref().map(Reloading::current));
-        let Some(secrets) = secrets.filter(|_| allowed.allows(&url)) else {
+        let Some(secrets) = self.secrets(namespace).filter(|_| allowed.allows(&url)) else {
             let problem = format!(
                 "does not start with any URL that {setting} on this node: ask the node's operator to add it"
             );
@@ -213,6 +226,22 @@ mod tests {
     }
 
     #[test]
+    fn printed_secret_is_stable_and_verifies_the_requests_of_its_namespace() {
+        let targets = targets();
+        for (namespace, path, secret) in [
+            ("default", "in", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"),
+            ("red", "red", "whsec_BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcH"),
+            ("blue", "in", "whsec_7FetJVlCxU7fyc2bQBiAmu3ZFcEYJJsUByRJ0RWvQ/U="),
+            ("unlisted", "in", "whsec_v5RMyYbmPbfJLic23QhLW4aoY4u9FtXsSiAH4hhbWlI="),
+        ] {
+            assert_eq!(targets.signing_secrets(namespace), [secret]);
+            let target = targets.resolve(namespace, &webhook(&format!("https://hooks.test/{path}"), "", ""));
+            let expected = Secrets::read(secret.as_bytes()).unwrap().sign("id", 0, b"body");
+            assert_eq!(target.unwrap().secrets.sign("id", 0, b"body"), expected, "{namespace}");
+        }
+    }
+
+    #[test]
     fn each_namespace_posts_with_its_own_secrets() {
         let targets = targets();
         let [red, blue, shared] = [("red", "red", "crm"), ("blue", "in", "crm"), ("default", "in", "")].map(
@@ -223,7 +252,7 @@ mod tests {
                 (target.secrets.sign("id", 0, b""), target.authorization)
             },
         );
-        assert!(red.0 != shared.0 && blue.0 == shared.0);
+        assert!(red.0 != shared.0 && blue.0 != shared.0 && blue.0 != red.0);
         let header = |text| Some(HeaderValue::from_static(text));
         assert_eq!([red.1, blue.1, shared.1], [header("Bearer red"), header("Bearer blue"), None]);
     }
