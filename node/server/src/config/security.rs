@@ -89,6 +89,11 @@ settings! {
         "Probes and scrapers need only a few each, and an attacker must not exhaust the file descriptors \
          that devices need";
 
+    Advanced METRICS_ALLOW = "metrics_allow", "NETWORK,...", Text(""),
+        "Comma-separated CIDR ranges that may read /metrics, in addition to loopback, private, link-local \
+         and shared (100.64.0.0/10) addresses. /livez and /readyz are open to all addresses",
+        "Metrics name the groups of all namespaces";
+
     Advanced DEVICE_TRUSTED_PROXIES = "device_trusted_proxies", "NETWORK,...", Text(""),
         "Comma-separated CIDR ranges of the proxies in front of the device listener. Their connections \
          must send a PROXY protocol v2 header, whose client address is then used for limits and logs. The \
@@ -133,6 +138,8 @@ pub struct SecuritySettings {
     pub peer_addresses: AddressLimits,
     /// Per-address limits on the HTTP listener.
     pub http_addresses: AddressLimits,
+    /// The public networks that may read the metrics.
+    pub metrics_allow: Vec<IpNet>,
     pub proxies: Proxies,
     /// The limit on the TLS records of the MQTT listener, if it has one.
     pub mqtt_tls_record_bytes: Option<usize>,
@@ -213,6 +220,7 @@ impl SecuritySettings {
             addresses,
             peer_addresses: uniform_limits(layers, &table::PEER_CONNECTIONS)?,
             http_addresses: uniform_limits(layers, &table::HTTP_CONNECTIONS)?,
+            metrics_allow: layers.parsed(&table::METRICS_ALLOW, networks)?,
             proxies: Proxies {
                 api: layers.parsed(&table::API_TRUSTED_PROXIES, networks)?,
                 device: layers.parsed(&table::DEVICE_TRUSTED_PROXIES, networks)?,

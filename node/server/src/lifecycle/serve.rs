@@ -261,7 +261,8 @@ impl Node {
             stop_background.cancelled().await;
             background.iter().for_each(JoinHandle::abort);
         });
-        let pages = ProbeState { readiness: readiness.clone(), metrics };
+        let metrics_allow = settings.security.metrics_allow.as_slice().into();
+        let pages = ProbeState { readiness: readiness.clone(), metrics, metrics_allow };
         let (closing, close_api) = (close_rest.clone(), DrainSignals::default());
         certificates.clone().keep_fresh(access.clone(), settings.data_dir.clone(), closing.clone())?;
         access.know_devices(cluster.view().clone());
