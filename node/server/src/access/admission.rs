@@ -15,8 +15,9 @@ use super::{
     control::AccessControl,
     credential::CredentialRef,
     identity::{Identity, Verb},
+    listener::Listener,
     methods::{self, Requirement},
-    origins::Origins,
+    origins::{self, Origins},
     recent_refusals,
     request_limiter::RequestRateLimiter,
     rule_set::{ANYONE, CredentialError},
@@ -84,9 +85,10 @@ pub enum AccessDenied {
     /// The identity has reached its connection limit on this node. Another node may accept it.
     #[error("too many connections to this node with these credentials (limited by `identity_connections`)")]
     TooManyConnections,
-    /// A cross-origin browser request has no bearer token, the only credential accepted from it.
+    /// A cross-origin browser request has no token from its page, the only credential accepted from it.
     #[error(
-        "cross-origin request denied: send a bearer token, or add the page's origin to `allowed_origins`"
+        "cross-origin request denied: add the page's origin to `allowed_origins`; other pages need a token \
+         in a WebSocket subprotocol, an MQTT password or `sekiro_token`"
     )]
     ForeignPage,
     /// A plaintext request names an unknown host, which could be DNS rebinding. See [`Origins`].
@@ -164,6 +166,12 @@ impl Admission {
         Self { denied_calls: Some(denied_calls), ..self }
     }
 
+    /// Returns the admission check for the Sekiro listener.
+    #[must_use]
+    pub fn for_sekiro(self) -> Self {
+        Self { control: self.control.on(Listener::Sekiro), ..self }
+    }
+
     /// Returns the access rules.
     pub fn control(&self) -> &AccessControl {
         &self.control
@@ -181,10 +189,11 @@ impl Admission {
 
     /// Checks a request as if it invoked the gRPC `method`, regardless of its URI path.
     pub fn decide_as<B>(&self, request: &Request<B>, method: &str) -> Decision {
+        let distrust = self.control.origins().distrust(request);
         let head = Head {
-            authorization: request.headers().get(AUTHORIZATION),
+            authorization: origins::authorization(request, distrust),
             peer: request.extensions().get::<Peer>(),
-            distrust: self.control.origins().distrust(request),
+            distrust,
             method,
             uri: request.uri(),
             requirement: methods::requirement(method),
@@ -235,7 +244,8 @@ impl Admission {
             let value = HeaderValue::from_bytes(&[b"Bearer ", token.trim_ascii()].concat());
             let mut value = value.unwrap_or(HeaderValue::from_static("Bearer"));
             value.set_sensitive(true);
-            request.headers_mut().insert(AUTHORIZATION, value);
+            request.headers_mut().remove(AUTHORIZATION);
+            origins::present_token(&mut request, value);
         }
         match self.decide_as(&request, "/rollcall.device.v1.DeviceService/Attach") {
             Decision::Admitted(admitted) => Ok(admitted),

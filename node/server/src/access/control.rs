@@ -21,6 +21,7 @@ use super::{
     device_keys::DeviceKeys,
     file::AccessError,
     identity::Identity,
+    listener::Listener,
     origins::Origins,
     rule_files::RuleFiles,
     rule_set::{CredentialError, RuleSet},
@@ -35,6 +36,7 @@ use crate::{
 pub struct AccessControl {
     inner: Arc<Inner>,
     origins: Origins,
+    listener: Listener,
 }
 
 struct Inner {
@@ -45,7 +47,8 @@ struct Inner {
     /// certificate is accepted.
     listeners: Option<Arc<ServerTls>>,
     everybody: Arc<Identity>,
-    cache: RwLock<IdentityCache>,
+    /// The second cache is for the Sekiro listener, on which a credential can have more roles.
+    cache: RwLock<[IdentityCache; 2]>,
     /// Incremented whenever credentials must be verified again.
     version: watch::Sender<u64>,
     /// Notified when a token is signed by an unknown key.
@@ -100,13 +103,23 @@ impl AccessControl {
             fetches: watch::channel(false).0,
             waiters: Arc::new(Semaphore::new(KEYS_WAITERS)),
         };
-        Self { inner: Arc::new(inner), origins: Origins::default() }
+        Self { inner: Arc::new(inner), origins: Origins::default(), listener: Listener::Native }
     }
 
     /// Sets the trusted browser origins. By default, none is trusted.
     #[must_use]
     pub fn with_origins(self, origins: Origins) -> Self {
         Self { origins, ..self }
+    }
+
+    /// Sets the kind of listener whose clients this handle identifies.
+    #[must_use]
+    pub fn on(self, listener: Listener) -> Self {
+        Self { listener, ..self }
+    }
+
+    pub(super) fn listener(&self) -> Listener {
+        self.listener
     }
 
     /// Returns the trusted browser origins.
@@ -164,7 +177,7 @@ impl AccessControl {
         // afterwards.
         let mut cache = self.inner.cache.write();
         self.inner.version.send_modify(|version| *version += 1);
-        *cache = IdentityCache::default();
+        *cache = Default::default();
     }
 
     /// Enables authentication with the enrolled device keys in `view`.
@@ -271,7 +284,7 @@ impl AccessControl {
     /// Returns the identity of the caller with `name`, or why its credentials would be refused.
     /// Returns `None` if access control is disabled or no credential can have that name.
     pub(crate) fn assume(&self, name: &str) -> Option<Result<Identity, String>> {
-        Some(self.rules()?.current().assume(name)?.map_err(|error| error.to_string()))
+        Some(self.rules()?.current().assume(self.listener, name)?.map_err(|error| error.to_string()))
     }
 
     /// Like `identify`, but verifies an uncached credential only if `may_verify` returns true.
@@ -281,7 +294,8 @@ impl AccessControl {
         may_verify: impl FnOnce() -> bool,
     ) -> Result<Arc<Identity>, CredentialError> {
         let Some(rules) = &self.inner.rules else { return Ok(Arc::clone(&self.inner.everybody)) };
-        let found = self.inner.cache.read().find(presented);
+        let slot = usize::from(self.listener == Listener::Sekiro);
+        let found = self.inner.cache.read()[slot].find(presented);
         if let Some(identity) = found {
             return check_expiry(identity);
         }
@@ -295,7 +309,7 @@ impl AccessControl {
         let mut cache = self.inner.cache.write();
         // Devices sign a new token for every connection, so caching those would be useless.
         if *self.inner.version.borrow() == version && identity.proof.is_none() {
-            cache.keep(presented, &identity);
+            cache[slot].keep(presented, &identity);
         }
         drop(cache);
         Ok(identity)
@@ -307,12 +321,14 @@ impl AccessControl {
         {
             return Err(CredentialError::Authority);
         }
-        policy.evaluate(presented, &self.inner.enrolled).map_err(|error| match (error, presented) {
-            (CredentialError::Key, CredentialRef::Token(token)) => {
-                self.inner.key_missed.notify_one();
-                self.explain_unknown_key(policy, token)
+        policy.evaluate_on(self.listener, presented, &self.inner.enrolled).map_err(|error| {
+            match (error, presented) {
+                (CredentialError::Key, CredentialRef::Token(token)) => {
+                    self.inner.key_missed.notify_one();
+                    self.explain_unknown_key(policy, token)
+                }
+                _ => error,
             }
-            _ => error,
         })
     }
 }

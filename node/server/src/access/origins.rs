@@ -3,8 +3,9 @@
 //! There are two attacks to prevent:
 //!
 //! - Cross-site request forgery. Any page can make a browser send requests to private addresses,
-//!   with the user's client certificate attached. A request from an untrusted origin is therefore
-//!   authenticated by its bearer token only.
+//!   with the user's client certificate, or with a cookie that a sign-in proxy turns into an
+//!   `authorization` header. A request from an untrusted origin is therefore authenticated only by
+//!   a token that the page itself has supplied.
 //! - DNS rebinding. A page can point its own host name at a node, so that the browser treats both
 //!   as the same origin. TLS prevents this, because the node's certificate does not cover that
 //!   name. Without TLS, the request's `Host` must be an IP address, `localhost` or a configured
@@ -12,10 +13,47 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use http::{Request, Version, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Version, header};
 use rollcall_transport::Peer;
 
 use super::AccessDenied;
+
+/// States how a request's page relates to its target. Browsers send it only over HTTPS and to
+/// `localhost`, and pages cannot change it.
+pub(crate) const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+
+/// A request extension with the `authorization` value of a token that was in the request's URL, body
+/// or subprotocols. No proxy adds a token there.
+#[derive(Clone)]
+struct PageToken(HeaderValue);
+
+/// Adds a token that the client has sent outside the `authorization` header. That header takes
+/// precedence, unless the request comes from an untrusted page.
+pub(crate) fn present_token<B>(request: &mut Request<B>, authorization: HeaderValue) {
+    if request.headers().contains_key(header::ORIGIN) {
+        request.extensions_mut().insert(PageToken(authorization.clone()));
+    }
+    request.headers_mut().entry(header::AUTHORIZATION).or_insert(authorization);
+}
+
+/// Returns the `authorization` value that may authenticate a request with the given `distrust`.
+pub(super) fn authorization<B>(request: &Request<B>, distrust: Option<AccessDenied>) -> Option<&HeaderValue> {
+    if distrust == Some(AccessDenied::ForeignPage) && may_be_forged(request.headers()) {
+        return request.extensions().get::<PageToken>().map(|token| &token.0);
+    }
+    request.headers().get(header::AUTHORIZATION)
+}
+
+/// Returns whether another site can have sent a request whose `Origin` is not its `Host`. They also
+/// differ for the node's own pages if a proxy changes `Host`.
+fn may_be_forged(headers: &HeaderMap) -> bool {
+    if let Some(site) = headers.get(SEC_FETCH_SITE) {
+        return site != "same-origin";
+    }
+    // Another site can send such a content type only after a CORS preflight, which it fails.
+    let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+    !kind.starts_with("application/") || kind.to_ascii_lowercase().contains("x-www-form-urlencoded")
+}
 
 /// An origin pattern, such as `https://app.example.com`, `https://*.example.com` or
 /// `http://localhost:*`.

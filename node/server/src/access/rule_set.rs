@@ -12,6 +12,7 @@ use super::{
     device_keys::{DeviceKeys, KeyProof, claimed_name},
     identity::{Identity, Rule},
     jwt::{self, Issuer},
+    listener::Listener,
     pattern::Pattern,
 };
 
@@ -151,13 +152,23 @@ impl Principal {
 }
 
 impl RuleSet {
-    /// Authenticates a credential and returns its identity with all applicable rules.
+    /// Authenticates a credential and returns its identity with all rules that apply on `listener`.
+    pub(super) fn evaluate_on(
+        &self,
+        listener: Listener,
+        presented: CredentialRef<'_>,
+        enrolled: &DeviceKeys,
+    ) -> Result<Identity, CredentialError> {
+        self.authorize(listener, self.authenticate(presented, enrolled)?)
+    }
+
+    #[cfg(test)]
     pub(super) fn evaluate(
         &self,
         presented: CredentialRef<'_>,
         enrolled: &DeviceKeys,
     ) -> Result<Identity, CredentialError> {
-        self.authorize(self.authenticate(presented, enrolled)?)
+        self.evaluate_on(Listener::Native, presented, enrolled)
     }
 
     /// Returns the name that a refused credential belongs to, or claims to if it is a device's
@@ -177,7 +188,7 @@ impl RuleSet {
 
     /// Returns the identity that a valid credential with `name` would have, apart from any roles
     /// that a JWT claims for itself. Returns `None` if no credential can have that name.
-    pub(super) fn assume(&self, name: &str) -> Option<Result<Identity, CredentialError>> {
+    pub(super) fn assume(&self, listener: Listener, name: &str) -> Option<Result<Identity, CredentialError>> {
         let own = match name.split_once(':') {
             None if name == ANYONE => "",
             Some(("token", own)) if self.tokens.iter().any(|token| token.name == own) => own,
@@ -188,7 +199,10 @@ impl RuleSet {
                 .find_map(|issuer| rest.strip_prefix(&issuer.entry.name)?.strip_prefix('/'))?,
             None | Some(_) => return None,
         };
-        Some(self.authorize(Principal { name: name.to_owned(), own: own.to_owned(), ..Principal::default() }))
+        Some(self.authorize(
+            listener,
+            Principal { name: name.to_owned(), own: own.to_owned(), ..Principal::default() },
+        ))
     }
 
     /// Explains the configured claims that have no effect for `token`, if it is a valid JWT.
@@ -223,7 +237,7 @@ impl RuleSet {
     }
 
     /// Checks that `principal` is not revoked, and collects the rules of its roles.
-    fn authorize(&self, principal: Principal) -> Result<Identity, CredentialError> {
+    fn authorize(&self, listener: Listener, principal: Principal) -> Result<Identity, CredentialError> {
         let Principal { name, own, display_name, claimed, expires, proof } = principal;
         let is_named = |revoked: &Pattern| !own.is_empty() && revoked.matches(&own, "");
         if self.revoked.iter().any(|revoked| revoked.matches(&name, ""))
@@ -232,7 +246,8 @@ impl RuleSet {
             return Err(CredentialError::Revoked);
         }
         let has_role = |role: &&Role| {
-            role.is_claimed(&claimed) || role.members.iter().any(|member| is_member(member, &name))
+            let mut members = role.members.iter().filter(|member| listener.honours(&role.name, member));
+            role.is_claimed(&claimed) || members.any(|member| is_member(member, &name))
         };
         let of_roles = self.roles.iter().filter(has_role).map(|role| Arc::clone(&role.rules));
         let rules: Vec<_> = of_roles.chain(proof.as_deref().map(KeyProof::rules)).collect();

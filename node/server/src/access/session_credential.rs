@@ -130,7 +130,8 @@ impl SessionCredential {
         let Some(rules) = self.control.rules() else { return Ok(false) };
         let policy = rules.check(text)?;
         let current = self.current.borrow().clone();
-        let identity = policy.evaluate(current.credential.shown(), self.control.enrolled());
+        let identity =
+            policy.evaluate_on(self.control.listener(), current.credential.shown(), self.control.enrolled());
         Ok(identity.is_ok_and(|identity| identity.may_everywhere(Verb::Administer)))
     }
 

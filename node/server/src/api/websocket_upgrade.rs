@@ -11,7 +11,7 @@ use axum::{
     http::{
         HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode,
         header::{
-            AUTHORIZATION, CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL,
+            CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL,
             SEC_WEBSOCKET_VERSION, UPGRADE,
         },
     },
@@ -30,7 +30,7 @@ use tokio_tungstenite::{
 };
 
 use crate::{
-    access::AccessDenied,
+    access::{AccessDenied, present_token},
     limits::{WEBSOCKET_READ_BYTES, WEBSOCKET_WRITE_BYTES},
 };
 
@@ -74,8 +74,8 @@ pub(crate) fn accept_any<B>(request: &Request<B>) -> Result<Accepted, Refused> {
     Ok(Accepted { accept, subprotocol: None })
 }
 
-/// Validates a handshake that must offer `subprotocol`. A token in the subprotocol list is copied
-/// to the `authorization` header, unless that is already set.
+/// Validates a handshake that must offer `subprotocol`. A token in the subprotocol list is passed
+/// to [`present_token`].
 pub(super) fn accept<B>(request: &mut Request<B>, subprotocol: &'static str) -> Result<Accepted, Refused> {
     let accepted = accept_any(request)?;
     let headers = request.headers();
@@ -83,10 +83,8 @@ pub(super) fn accept<B>(request: &mut Request<B>, subprotocol: &'static str) -> 
         return Err(Refused::Subprotocol(subprotocol));
     }
     let shown = names(headers, SEC_WEBSOCKET_PROTOCOL).find_map(|name| name.strip_prefix(TOKEN_PREFIX));
-    if let Some(token) = shown.map(authorization)
-        && !headers.contains_key(AUTHORIZATION)
-    {
-        request.headers_mut().insert(AUTHORIZATION, token);
+    if let Some(token) = shown.map(authorization) {
+        present_token(request, token);
     }
     Ok(Accepted { subprotocol: Some(subprotocol), ..accepted })
 }
@@ -171,6 +169,8 @@ pub(crate) async fn open<S: AsyncRead + AsyncWrite + Unpin>(
 
 #[cfg(test)]
 mod tests {
+    use http::header::AUTHORIZATION;
+
     use super::*;
 
     const SUBPROTOCOL: &str = "rollcall.device.v1";

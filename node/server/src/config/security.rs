@@ -55,10 +55,10 @@ settings! {
 
     Usual ALLOWED_ORIGINS = "allowed_origins", "ORIGIN,...", Text(""),
         "Comma-separated origins of the web pages that may act as callers or devices from a browser, such \
-         as `https://*.example.com` or `http://localhost:*`. Requests from other pages are authenticated \
-         by bearer token only, and the page cannot read the response",
+         as `https://*.example.com` or `http://localhost:*`. Other pages cannot read responses, and are \
+         authenticated only by a token in a WebSocket subprotocol, an MQTT password or `sekiro_token`",
         "Any web page can make a browser send requests from its user's network, with the user's client \
-         certificate";
+         certificate or a sign-in proxy's cookie";
 
     Advanced ADDRESS_CONNECTIONS = "address_connections", "COUNT", Text("20000"),
         "Maximum connections from one client address (an IPv4 address or IPv6 /64) to the API and device \

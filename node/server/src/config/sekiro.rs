@@ -14,6 +14,11 @@ settings! {
          clients, which do not support TLS",
         "Plaintext traffic can be read and modified in transit";
 
+    Advanced SEKIRO_CONFINES_ANYONE = "sekiro_confines_anyone", "true|false", Text("true"),
+        "If `sekiro_addr` is set, the member `anyone` of the access rules applies only on that listener. With \
+         `false`, it applies on all listeners, except in a role named `sekiro`",
+        "A role for Sekiro's scripts must not open the API and device listeners";
+
     Advanced SEKIRO_CAPACITY = "sekiro_capacity", "COUNT,GROUP=COUNT,...", Text("15"),
         "Concurrent calls per device on `sekiro_addr`, optionally followed by overrides for groups, such \
          as `15,frida=1`. A device with capacity 1 receives no other message during a call; use this for \
@@ -30,6 +35,8 @@ settings! {
 pub struct SekiroSettings {
     /// Whether plaintext clients are accepted even though TLS is configured.
     pub plain_text: bool,
+    /// Whether the member `anyone` applies only on this listener, if it is enabled.
+    pub confines_anyone: bool,
     pub capacity: GroupCapacity,
     /// The networks of the trusted proxies.
     pub proxies: Vec<IpNet>,
@@ -46,6 +53,7 @@ impl SekiroSettings {
     pub(super) fn from_layers(layers: &Layers) -> Result<Self, ConfigError> {
         Ok(Self {
             plain_text: layers.parsed(&table::SEKIRO_PLAIN_TEXT, value::truth)?,
+            confines_anyone: layers.parsed(&table::SEKIRO_CONFINES_ANYONE, value::truth)?,
             capacity: layers.parsed(&table::SEKIRO_CAPACITY, GroupCapacity::parse)?,
             proxies: layers.parsed(&table::SEKIRO_TRUSTED_PROXIES, security::networks)?,
         })

@@ -9,7 +9,7 @@ use rollcall_transport::{
 use thiserror::Error;
 
 use crate::{
-    access::{AccessControl, AccessError, Origins},
+    access::{AccessControl, AccessError, Listener, Origins},
     config::{AccessSource, InsecureMode, PeerFiles, SecuritySettings, Settings},
 };
 
@@ -105,7 +105,9 @@ pub fn access(
     let advertised = [Some(&settings.advertise.api), settings.advertise.device.as_ref()];
     let hosts = advertised.into_iter().flatten().map(|address| address.host.clone()).collect();
     let origins = Origins::new(settings.security.allowed_origins.clone(), hosts);
-    rules(settings, listeners).map(|control| control.with_origins(origins))
+    let is_confined = settings.listen.sekiro.is_some() && settings.sekiro.confines_anyone;
+    let listener = if is_confined { Listener::BesideSekiro } else { Listener::Native };
+    rules(settings, listeners).map(|control| control.with_origins(origins).on(listener))
 }
 
 fn rules(settings: &Settings, listeners: Option<Arc<ServerTls>>) -> Result<AccessControl, SecurityError> {

@@ -8,6 +8,7 @@ use super::{
         device_keys::DeviceKeys,
         discovery::IssuerKeys,
         identity::{CallScope, Identity},
+        listener::Listener,
         rule_set::RuleSet,
     },
     *,
@@ -37,11 +38,11 @@ fn stored(text: &str) -> RuleSet {
 }
 
 fn is_revoked(rules: &RuleSet, name: &str) -> bool {
-    rules.assume(name).unwrap().is_err()
+    rules.assume(Listener::Native, name).unwrap().is_err()
 }
 
 fn with_rule(rule: &str) -> Identity {
-    stored(&text("", "'token:shop'", rule)).assume("token:shop").unwrap().unwrap()
+    stored(&text("", "'token:shop'", rule)).assume(Listener::Native, "token:shop").unwrap().unwrap()
 }
 
 fn calls(identity: &Identity, group: &str, device: &str) -> bool {
@@ -173,7 +174,7 @@ fn backslash_confirms_an_unusual_name() {
     let text = text(r"'\certificate:Roe, Jo'", r"'\certificate:Doe, *'", rule);
     let rules = stored(&text).checked().unwrap();
     assert!(is_revoked(&rules, "certificate:Roe, Jo") && !is_revoked(&rules, "certificate:Roe"));
-    let jane = rules.assume("certificate:Doe, Jane").unwrap().unwrap();
+    let jane = rules.assume(Listener::Native, "certificate:Doe, Jane").unwrap().unwrap();
     assert!(
         calls(&jane, "a,b", "{name}") && !calls(&jane, "a", "{name}") && !calls(&jane, "a,b", "Doe, Jane")
     );

@@ -107,6 +107,7 @@ const NOT_FOUND: &str = "unknown path: this port serves /business/invoke, /busin
 /// Serves the listener until the node drains, and then until all of its connections have ended.
 pub(crate) async fn serve(incoming: Incoming, sekiro: Sekiro) {
     let Sekiro { calls, router, view, admission, settings, stop } = sekiro;
+    let admission = admission.for_sekiro();
     let (limits, max_payload_bytes) = (settings.connections, settings.calls.max_payload_bytes);
     // Sekiro clients close a connection after a minute of silence.
     let heartbeat = settings.websocket_heartbeat.min(SEKIRO_HEARTBEAT);

@@ -47,7 +47,11 @@ pub(super) struct AdmittedRequest {
 
 impl Callers {
     /// Handles `/business/invoke`.
-    pub(in crate::api::sekiro) async fn invoke_page(&self, request: Request) -> Response {
+    pub(in crate::api::sekiro) async fn invoke_page(&self, mut request: Request) -> Response {
+        // Browsers add `Origin` to every POST.
+        if request.method() != http::Method::POST {
+            access::add_origin(request.headers_mut());
+        }
         let AdmittedRequest { caller, call, head } = match self.read(request, INVOKE).await {
             Ok(asked) => asked,
             Err(response) => return *response,
@@ -94,7 +98,7 @@ impl Callers {
             parameters.merge(format.parse(&body, UNAUTHENTICATED_MESSAGE_BYTES)?).map_err(Refusal::from)?;
         }
         let mut shown = HttpRequest::from_parts(head, ());
-        access::show_token(shown.headers_mut(), parameters.text(name::TOKEN));
+        access::show_token(&mut shown, parameters.text(name::TOKEN));
         let decision = self.admission.decide_as(&shown, method);
         let admitted = match access::settled(decision).await {
             Ok(admitted) => admitted,

@@ -73,7 +73,7 @@ impl Devices {
                 return (StatusCode::BAD_REQUEST, format!("{reason}\n")).into_response();
             }
         };
-        access::show_token(request.headers_mut(), token);
+        access::show_token(&mut request, token);
         let upgrade = hyper::upgrade::on(&mut request);
         let decision = self.admission.decide_as(&request, ATTACH);
         let admitted = match access::settled(decision).await {
