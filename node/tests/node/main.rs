@@ -9,6 +9,7 @@ mod compression;
 mod config_check;
 mod configuration;
 mod contexts;
+mod credential_scope;
 mod device_batches;
 mod device_files;
 mod documentation;
