@@ -2,14 +2,19 @@
 
 use rollcall_transport::{Clients, IdentityFiles, Protocols, ServerFiles, ServerTls};
 
-use super::directory::{CA, CA_KEY, Directory, PEER_CA};
+use super::directory::{BROWSER_CA, CA, CA_KEY, Directory, PEER_CA};
 use crate::cli::{
     CliError, output,
-    tls::{authority::Authority, leaf},
+    tls::{
+        authority::{Authority, Issued},
+        leaf,
+    },
 };
 
 /// Apple's systems reject server certificates that are valid for more than 825 days.
 const DAYS: u32 = 730;
+
+const SERVER_CA_TITLE: &str = "Rollcall servers";
 
 /// The names of the peer certificate and its key.
 pub(super) const PEER_FILES: [&str; 2] = ["peer.pem", "peer-key.pem"];
@@ -66,15 +71,19 @@ impl Source {
 /// Issues the node's certificates for the comma-separated `hosts`, creating missing CAs.
 pub(super) fn issue(directory: &Directory, source: Source, name: &str, hosts: &str) -> Result<(), CliError> {
     let leaf = leaf::node(&format!("{name}={hosts}")).map_err(CliError::Usage)?;
-    let server = (source == Source::PrivateCa).then(|| ("ca", "Rollcall servers", source.files()));
-    for (ca, title, [certificate, key]) in
-        server.into_iter().chain([("peer-ca", "Rollcall peers", PEER_FILES)])
-    {
-        let issued = Authority::open_or_make(&directory.path, ca, title, DAYS)?.sign(&leaf, DAYS)?;
+    let save = |[certificate, key]: [&str; 2], issued: Issued| {
         directory.write(key, &issued.key)?;
-        directory.write(certificate, &issued.certificate)?;
+        directory.write(certificate, &issued.certificate)
+    };
+    if source == Source::PrivateCa {
+        // Browsers must not trust the CA for the node's name, which may be a top-level domain.
+        let leaf = leaf.clone().without_name();
+        let authority = Authority::open_or_make(&directory.path, "ca", SERVER_CA_TITLE, DAYS)?;
+        save(source.files(), authority.sign(&leaf, DAYS)?)?;
+        directory.write(BROWSER_CA, &authority.restricted_to(&leaf, SERVER_CA_TITLE, DAYS)?)?;
     }
-    Ok(())
+    let authority = Authority::open_or_make(&directory.path, "peer-ca", "Rollcall peers", DAYS)?;
+    save(PEER_FILES, authority.sign(&leaf, DAYS)?)
 }
 
 /// Reissues the certificates for the hosts that the node now advertises.

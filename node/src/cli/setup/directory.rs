@@ -22,6 +22,7 @@ pub(super) const SETTINGS: &str = "rollcall.toml";
 pub(super) const ACCESS: &str = "access.toml";
 pub(super) const ADMIN_TOKEN: &str = "admin.token";
 pub(super) const CA: &str = "ca.pem";
+pub(super) const BROWSER_CA: &str = "browser-ca.pem";
 pub(super) const CA_KEY: &str = "ca-key.pem";
 pub(super) const PEER_CA: &str = "peer-ca.pem";
 pub(super) const PEER_CA_KEY: &str = "peer-ca-key.pem";

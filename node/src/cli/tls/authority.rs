@@ -3,13 +3,17 @@
 use std::{
     fs::{self, OpenOptions},
     io::Write,
+    net::IpAddr,
     os::unix::fs::OpenOptionsExt,
     path::Path,
     time::{Duration, SystemTime},
 };
 
 use anyhow::Context;
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
+use rcgen::{
+    BasicConstraints, CertificateParams, CidrSubnet, DnType, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose, NameConstraints,
+};
 
 use super::leaf::Leaf;
 
@@ -57,6 +61,30 @@ impl Authority {
         let issued = self.sign(leaf, days)?;
         write(&directory.join(format!("{}-key.pem", leaf.name)), issued.key.as_bytes(), 0o600)?;
         write(&directory.join(format!("{}.pem", leaf.name)), issued.certificate.as_bytes(), 0o644)
+    }
+
+    /// Returns another certificate for this CA's key, which vouches only for TLS servers at the hosts
+    /// of `leaf` and their subdomains. `title` and `days` are as for [`Self::open_or_make`].
+    pub(in crate::cli) fn restricted_to(
+        &self,
+        leaf: &Leaf,
+        title: &str,
+        days: u32,
+    ) -> anyhow::Result<String> {
+        let subtree = |host: &String| match host.parse::<IpAddr>() {
+            Ok(address) => GeneralSubtree::IpAddress(CidrSubnet::from_addr_prefix(
+                address,
+                if address.is_ipv4() { 32 } else { 128 },
+            )),
+            Err(_) => GeneralSubtree::DnsName(host.clone()),
+        };
+        let mut params = authority(title, days * 10);
+        let permitted_subtrees = leaf.hosts.iter().map(subtree).collect();
+        params.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        // The default derives from the key, and Firefox rejects two certificates with one serial number.
+        params.serial_number = Some(rand::random::<u64>().into());
+        Ok(params.self_signed(self.issuer.key())?.pem())
     }
 
     /// Generates a key, and issues a certificate for it.

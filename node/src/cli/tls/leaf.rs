@@ -7,7 +7,7 @@ use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyUsagePurpose}
 pub(in crate::cli) struct Leaf {
     /// The common name, which is also the stem of the file names.
     pub(super) name: String,
-    hosts: Vec<String>,
+    pub(super) hosts: Vec<String>,
     usages: Vec<ExtendedKeyUsagePurpose>,
 }
 
@@ -27,6 +27,14 @@ pub(super) fn client(text: &str) -> Result<Leaf, String> {
 }
 
 impl Leaf {
+    /// Removes the host that [`node`] derives from the name.
+    pub(in crate::cli) fn without_name(mut self) -> Self {
+        if self.hosts.first() == Some(&self.name) {
+            self.hosts.remove(0);
+        }
+        self
+    }
+
     pub(super) fn params(&self) -> Result<CertificateParams, rcgen::Error> {
         let mut params = CertificateParams::new(self.hosts.clone())?;
         params.distinguished_name.remove(DnType::CommonName);
