@@ -19,6 +19,7 @@ const PROTOS: &[&str] = &[
     "rollcall/device/v1/device.proto",
     "rollcall/peer/v1/raft.proto",
     "rollcall/peer/v1/membership.proto",
+    "rollcall/peer/v1/invitation.proto",
     "rollcall/peer/v1/link.proto",
     "rollcall/peer/v1/status.proto",
     "rollcall/peer/v1/usage.proto",

@@ -89,7 +89,7 @@ jobs:
 ## @param access.serviceAccounts Let nodes verify [ServiceAccount tokens](docs/kubernetes/service-accounts.md). Mounts the nodes' own token, with which they fetch the API server's public keys. With `networkPolicy.egress.enabled`, also applies `networkPolicy.egress.apiServerRules`.
 ## @param access.open Give every client full access, even with TLS. For trials only.
 ## @param tls.secretName Secret with `tls.crt`, `tls.key` and `ca.crt`, in cert-manager's format. Required unless `tls.certManager` or `insecure` is set.
-## @param tls.peerSecretName Secret in the same format for traffic between nodes, from a CA that issues certificates only to nodes. Defaults to `tls.secretName`.
+## @param tls.peerSecretName Secret in the same format for traffic between nodes. Its CA must issue certificates for the pods' names to nobody else. Defaults to `tls.secretName`.
 ## @param tls.clientCaSecretName Secret with the `ca.crt` that verifies the client certificates of callers and devices. If empty, nodes do not request client certificates.
 ## @param tls.certManager.enabled Use cert-manager to issue both certificates, with the names of the Services and pods, and to create a dedicated CA for traffic between nodes. Requires `insecure: false`.
 ## @param tls.certManager.issuerRef [object] Issuer of the certificate that callers and devices see: `name`, `kind` (`Issuer` or `ClusterIssuer`) and `group`. It must be a private CA, because public CAs do not sign cluster-internal names.

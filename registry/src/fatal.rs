@@ -13,10 +13,10 @@ pub enum FatalReason {
     Storage(String),
     #[error("consensus stopped: {0}")]
     Consensus(String),
-    /// An operator removed this node from the cluster.
+    /// This node was removed from the cluster.
     #[error(
-        "{name} (node {node}) was removed from its cluster. On its next start it archives its old data \
-         and joins as a new node"
+        "{name} (node {node}) was removed from its cluster. On its next start it archives its old data. \
+         If an operator removed it, it then waits for `rollcall nodes admit {name}`"
     )]
     Removed {
         name: String,

@@ -67,7 +67,7 @@ impl Registry {
     /// On error, this node is still a member, or may be.
     pub async fn leave_for_good(&self, timeout: Duration) -> Result<(), MembershipError> {
         let deadline = Instant::now() + timeout;
-        let removal = MembershipChange::Remove(self.inner.directory.name().to_owned());
+        let removal = MembershipChange::Forget(self.inner.directory.name().to_owned());
         loop {
             let error = match self.change_membership(&removal).await {
                 Ok(_) | Err(MembershipError::Refused { refusal: Refusal::UnknownNode, .. }) => break,

@@ -406,6 +406,13 @@ pub const LEADER_TASKS_EVERY: Duration = Duration::from_millis(250);
 pub const ZONE_RETRY: Duration = Duration::from_millis(250);
 /// Interval at which a node without a cluster polls the `join` addresses.
 pub const JOIN_EVERY: Duration = Duration::from_millis(300);
+/// Maximum number of nodes that are recorded as admitted or removed. They fill at most half of the
+/// snapshot record that stores them.
+pub const ADMISSIONS: usize = 1_000;
+/// Maximum length of a name or host in an admission, which is that of a DNS name.
+pub const ADMISSION_NAME_BYTES: usize = 253;
+/// Minimum interval at which a node that has fallen behind asks its peers for the current members.
+pub const MEMBERS_LOOKUP_EVERY: Duration = Duration::from_secs(1);
 /// Timeout for the response from one `join` address.
 pub const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 

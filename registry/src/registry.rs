@@ -151,6 +151,7 @@ pub(crate) struct Inner {
     pub(crate) raft_node: OnceCell<RaftNode>,
     /// Set by [`Registry::start_draining`], which also works before the node has joined a cluster.
     pub(crate) is_stopping: AtomicBool,
+    pub(crate) reported: raft::ReportedMembers,
 }
 
 impl Registry {
@@ -193,6 +194,7 @@ impl Registry {
                 parts: Mutex::new(Some((opened.log, opened.machine))),
                 raft_node: OnceCell::new(),
                 is_stopping: AtomicBool::new(false),
+                reported: raft::ReportedMembers::default(),
             }),
         };
         Ok(registry)
@@ -204,7 +206,8 @@ impl Registry {
     }
 
     /// Founds or joins a cluster, registers this node, and waits until the cluster's feature level
-    /// is at least [`FeatureLevel::OLDEST`]. The peer listener must already be serving.
+    /// is at least [`FeatureLevel::OLDEST`] and not about to rise. The peer listener must already be
+    /// serving.
     ///
     /// # Errors
     /// Transient errors are retried indefinitely, so only permanent ones are returned.
@@ -404,8 +407,8 @@ fn open(config: &RegistryConfig) -> Result<Parts, StartError> {
         Some(RemovedData::Archived(archive)) => {
             tracing::info!(
                 archive = %archive.display(),
-                "this node was removed from the cluster; its old data is archived and it will join as a new \
-                 node through `join`"
+                "this node was removed from the cluster; its old data is archived and it will ask to join \
+                 as a new node through `join`"
             );
         }
         Some(RemovedData::Deleted) => {

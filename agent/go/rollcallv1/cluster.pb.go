@@ -657,7 +657,11 @@ type ListNodesResponse struct {
 	// The registry index that this response reflects.
 	Index uint64 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
 	// The id of the cluster that `index` belongs to.
-	ClusterId     string `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	ClusterId string `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// The hosts that an operator has admitted, and the names of previous members that may return.
+	Admitted []string `protobuf:"bytes,5,rep,name=admitted,proto3" json:"admitted,omitempty"`
+	// The names of the nodes that an operator has removed.
+	Removed       []string `protobuf:"bytes,6,rep,name=removed,proto3" json:"removed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -718,6 +722,20 @@ func (x *ListNodesResponse) GetClusterId() string {
 		return x.ClusterId
 	}
 	return ""
+}
+
+func (x *ListNodesResponse) GetAdmitted() []string {
+	if x != nil {
+		return x.Admitted
+	}
+	return nil
+}
+
+func (x *ListNodesResponse) GetRemoved() []string {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
 }
 
 // The request for `GetActivity`.
@@ -1200,6 +1218,108 @@ func (x *Permission) GetInvokeDevices() []string {
 	return nil
 }
 
+// The request for `AdmitNode`.
+type AdmitNodeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of a removed node, or the host of a new node's peer address. `*.example.com` admits
+	// all hosts in a domain.
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdmitNodeRequest) Reset() {
+	*x = AdmitNodeRequest{}
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdmitNodeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdmitNodeRequest) ProtoMessage() {}
+
+func (x *AdmitNodeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdmitNodeRequest.ProtoReflect.Descriptor instead.
+func (*AdmitNodeRequest) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *AdmitNodeRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// The response to `AdmitNode`.
+type AdmitNodeResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The log index at which the change took effect. Pass it as `min_index` to read the change.
+	Index uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	// The id of the cluster that `index` belongs to.
+	ClusterId     string `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdmitNodeResponse) Reset() {
+	*x = AdmitNodeResponse{}
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdmitNodeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdmitNodeResponse) ProtoMessage() {}
+
+func (x *AdmitNodeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdmitNodeResponse.ProtoReflect.Descriptor instead.
+func (*AdmitNodeResponse) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *AdmitNodeResponse) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *AdmitNodeResponse) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
 // The request for `RemoveNode`.
 type RemoveNodeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1211,7 +1331,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[11]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1223,7 +1343,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[11]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1236,7 +1356,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RemoveNodeRequest) GetName() string {
@@ -1249,7 +1369,7 @@ func (x *RemoveNodeRequest) GetName() string {
 // The response to `RemoveNode`.
 type RemoveNodeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The id of the removed node.
+	// The id of the removed node, or 0 if it was not a member.
 	NodeId uint64 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// The log index at which the change took effect. Pass it as `min_index` to read the change.
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
@@ -1261,7 +1381,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[12]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1273,7 +1393,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[12]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1286,7 +1406,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RemoveNodeResponse) GetNodeId() uint64 {
@@ -1321,7 +1441,7 @@ type PromoteNodeRequest struct {
 
 func (x *PromoteNodeRequest) Reset() {
 	*x = PromoteNodeRequest{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[13]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1333,7 +1453,7 @@ func (x *PromoteNodeRequest) String() string {
 func (*PromoteNodeRequest) ProtoMessage() {}
 
 func (x *PromoteNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[13]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1346,7 +1466,7 @@ func (x *PromoteNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteNodeRequest.ProtoReflect.Descriptor instead.
 func (*PromoteNodeRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PromoteNodeRequest) GetName() string {
@@ -1371,7 +1491,7 @@ type PromoteNodeResponse struct {
 
 func (x *PromoteNodeResponse) Reset() {
 	*x = PromoteNodeResponse{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[14]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1383,7 +1503,7 @@ func (x *PromoteNodeResponse) String() string {
 func (*PromoteNodeResponse) ProtoMessage() {}
 
 func (x *PromoteNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[14]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1396,7 +1516,7 @@ func (x *PromoteNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteNodeResponse.ProtoReflect.Descriptor instead.
 func (*PromoteNodeResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PromoteNodeResponse) GetNodeId() uint64 {
@@ -1431,7 +1551,7 @@ type DemoteNodeRequest struct {
 
 func (x *DemoteNodeRequest) Reset() {
 	*x = DemoteNodeRequest{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[15]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1443,7 +1563,7 @@ func (x *DemoteNodeRequest) String() string {
 func (*DemoteNodeRequest) ProtoMessage() {}
 
 func (x *DemoteNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[15]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1456,7 +1576,7 @@ func (x *DemoteNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteNodeRequest.ProtoReflect.Descriptor instead.
 func (*DemoteNodeRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DemoteNodeRequest) GetName() string {
@@ -1481,7 +1601,7 @@ type DemoteNodeResponse struct {
 
 func (x *DemoteNodeResponse) Reset() {
 	*x = DemoteNodeResponse{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[16]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1493,7 +1613,7 @@ func (x *DemoteNodeResponse) String() string {
 func (*DemoteNodeResponse) ProtoMessage() {}
 
 func (x *DemoteNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[16]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1506,7 +1626,7 @@ func (x *DemoteNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteNodeResponse.ProtoReflect.Descriptor instead.
 func (*DemoteNodeResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DemoteNodeResponse) GetNodeId() uint64 {
@@ -1541,7 +1661,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[17]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1553,7 +1673,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[17]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1566,7 +1686,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -1591,7 +1711,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[18]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1603,7 +1723,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[18]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1616,7 +1736,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TransferLeadershipResponse) GetFrom() string {
@@ -1652,7 +1772,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[19]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1664,7 +1784,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[19]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1677,7 +1797,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SaveSnapshotRequest) GetStale() bool {
@@ -1701,7 +1821,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[20]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1713,7 +1833,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[20]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1726,7 +1846,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SaveSnapshotResponse) GetManifest() *SnapshotManifest {
@@ -1780,7 +1900,7 @@ type SnapshotManifest struct {
 
 func (x *SnapshotManifest) Reset() {
 	*x = SnapshotManifest{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[21]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1792,7 +1912,7 @@ func (x *SnapshotManifest) String() string {
 func (*SnapshotManifest) ProtoMessage() {}
 
 func (x *SnapshotManifest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[21]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1805,7 +1925,7 @@ func (x *SnapshotManifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotManifest.ProtoReflect.Descriptor instead.
 func (*SnapshotManifest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SnapshotManifest) GetFormat() uint32 {
@@ -1920,7 +2040,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[22]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1932,7 +2052,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[22]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1945,7 +2065,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DrainNodeRequest) GetName() string {
@@ -1981,7 +2101,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[23]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1993,7 +2113,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[23]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2006,7 +2126,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DrainNodeResponse) GetPhase() DrainPhase {
@@ -2055,7 +2175,7 @@ type ExamineNodeRequest struct {
 
 func (x *ExamineNodeRequest) Reset() {
 	*x = ExamineNodeRequest{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[24]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2067,7 +2187,7 @@ func (x *ExamineNodeRequest) String() string {
 func (*ExamineNodeRequest) ProtoMessage() {}
 
 func (x *ExamineNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[24]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2080,7 +2200,7 @@ func (x *ExamineNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExamineNodeRequest.ProtoReflect.Descriptor instead.
 func (*ExamineNodeRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ExamineNodeRequest) GetName() string {
@@ -2154,7 +2274,7 @@ type ExamineNodeResponse struct {
 
 func (x *ExamineNodeResponse) Reset() {
 	*x = ExamineNodeResponse{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[25]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2166,7 +2286,7 @@ func (x *ExamineNodeResponse) String() string {
 func (*ExamineNodeResponse) ProtoMessage() {}
 
 func (x *ExamineNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[25]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2179,7 +2299,7 @@ func (x *ExamineNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExamineNodeResponse.ProtoReflect.Descriptor instead.
 func (*ExamineNodeResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ExamineNodeResponse) GetNode() string {
@@ -2372,7 +2492,7 @@ type FailingIssuer struct {
 
 func (x *FailingIssuer) Reset() {
 	*x = FailingIssuer{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[26]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2384,7 +2504,7 @@ func (x *FailingIssuer) String() string {
 func (*FailingIssuer) ProtoMessage() {}
 
 func (x *FailingIssuer) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[26]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2397,7 +2517,7 @@ func (x *FailingIssuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailingIssuer.ProtoReflect.Descriptor instead.
 func (*FailingIssuer) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *FailingIssuer) GetName() string {
@@ -2438,7 +2558,7 @@ type PeerConnection struct {
 
 func (x *PeerConnection) Reset() {
 	*x = PeerConnection{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[27]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2450,7 +2570,7 @@ func (x *PeerConnection) String() string {
 func (*PeerConnection) ProtoMessage() {}
 
 func (x *PeerConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[27]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2463,7 +2583,7 @@ func (x *PeerConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerConnection.ProtoReflect.Descriptor instead.
 func (*PeerConnection) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PeerConnection) GetNode() string {
@@ -2509,7 +2629,7 @@ type NameFound struct {
 
 func (x *NameFound) Reset() {
 	*x = NameFound{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[28]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2521,7 +2641,7 @@ func (x *NameFound) String() string {
 func (*NameFound) ProtoMessage() {}
 
 func (x *NameFound) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[28]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2534,7 +2654,7 @@ func (x *NameFound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameFound.ProtoReflect.Descriptor instead.
 func (*NameFound) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *NameFound) GetName() string {
@@ -2572,7 +2692,7 @@ type SetLogFilterRequest struct {
 
 func (x *SetLogFilterRequest) Reset() {
 	*x = SetLogFilterRequest{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[29]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2584,7 +2704,7 @@ func (x *SetLogFilterRequest) String() string {
 func (*SetLogFilterRequest) ProtoMessage() {}
 
 func (x *SetLogFilterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[29]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2597,7 +2717,7 @@ func (x *SetLogFilterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogFilterRequest.ProtoReflect.Descriptor instead.
 func (*SetLogFilterRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetLogFilterRequest) GetName() string {
@@ -2629,7 +2749,7 @@ type SetLogFilterResponse struct {
 
 func (x *SetLogFilterResponse) Reset() {
 	*x = SetLogFilterResponse{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[30]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2641,7 +2761,7 @@ func (x *SetLogFilterResponse) String() string {
 func (*SetLogFilterResponse) ProtoMessage() {}
 
 func (x *SetLogFilterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[30]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2654,7 +2774,7 @@ func (x *SetLogFilterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogFilterResponse.ProtoReflect.Descriptor instead.
 func (*SetLogFilterResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetLogFilterResponse) GetNode() string {
@@ -2694,7 +2814,7 @@ type RebalanceNodeRequest struct {
 
 func (x *RebalanceNodeRequest) Reset() {
 	*x = RebalanceNodeRequest{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[31]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2706,7 +2826,7 @@ func (x *RebalanceNodeRequest) String() string {
 func (*RebalanceNodeRequest) ProtoMessage() {}
 
 func (x *RebalanceNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[31]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2719,7 +2839,7 @@ func (x *RebalanceNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceNodeRequest.ProtoReflect.Descriptor instead.
 func (*RebalanceNodeRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RebalanceNodeRequest) GetName() string {
@@ -2765,7 +2885,7 @@ type RebalanceNodeResponse struct {
 
 func (x *RebalanceNodeResponse) Reset() {
 	*x = RebalanceNodeResponse{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[32]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2777,7 +2897,7 @@ func (x *RebalanceNodeResponse) String() string {
 func (*RebalanceNodeResponse) ProtoMessage() {}
 
 func (x *RebalanceNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[32]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2790,7 +2910,7 @@ func (x *RebalanceNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceNodeResponse.ProtoReflect.Descriptor instead.
 func (*RebalanceNodeResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RebalanceNodeResponse) GetNode() string {
@@ -2844,7 +2964,7 @@ type GetAccessRulesRequest struct {
 
 func (x *GetAccessRulesRequest) Reset() {
 	*x = GetAccessRulesRequest{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[33]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2856,7 +2976,7 @@ func (x *GetAccessRulesRequest) String() string {
 func (*GetAccessRulesRequest) ProtoMessage() {}
 
 func (x *GetAccessRulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[33]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2869,7 +2989,7 @@ func (x *GetAccessRulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAccessRulesRequest.ProtoReflect.Descriptor instead.
 func (*GetAccessRulesRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 // The response to `GetAccessRules`.
@@ -2890,7 +3010,7 @@ type GetAccessRulesResponse struct {
 
 func (x *GetAccessRulesResponse) Reset() {
 	*x = GetAccessRulesResponse{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[34]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2902,7 +3022,7 @@ func (x *GetAccessRulesResponse) String() string {
 func (*GetAccessRulesResponse) ProtoMessage() {}
 
 func (x *GetAccessRulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[34]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2915,7 +3035,7 @@ func (x *GetAccessRulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAccessRulesResponse.ProtoReflect.Descriptor instead.
 func (*GetAccessRulesResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GetAccessRulesResponse) GetText() string {
@@ -2960,7 +3080,7 @@ type SetAccessRulesRequest struct {
 
 func (x *SetAccessRulesRequest) Reset() {
 	*x = SetAccessRulesRequest{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[35]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2972,7 +3092,7 @@ func (x *SetAccessRulesRequest) String() string {
 func (*SetAccessRulesRequest) ProtoMessage() {}
 
 func (x *SetAccessRulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[35]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2985,7 +3105,7 @@ func (x *SetAccessRulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessRulesRequest.ProtoReflect.Descriptor instead.
 func (*SetAccessRulesRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SetAccessRulesRequest) GetText() string {
@@ -3017,7 +3137,7 @@ type SetAccessRulesResponse struct {
 
 func (x *SetAccessRulesResponse) Reset() {
 	*x = SetAccessRulesResponse{}
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[36]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3029,7 +3149,7 @@ func (x *SetAccessRulesResponse) String() string {
 func (*SetAccessRulesResponse) ProtoMessage() {}
 
 func (x *SetAccessRulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_cluster_proto_msgTypes[36]
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3042,7 +3162,7 @@ func (x *SetAccessRulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessRulesResponse.ProtoReflect.Descriptor instead.
 func (*SetAccessRulesResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetAccessRulesResponse) GetEtag() string {
@@ -3114,13 +3234,15 @@ const file_rollcall_v1_cluster_proto_rawDesc = "" +
 	"\x10ListNodesRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x02 \x01(\tR\tpageToken\"\x99\x01\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\"\xcf\x01\n" +
 	"\x11ListNodesResponse\x12'\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x11.rollcall.v1.NodeR\x05nodes\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x04 \x01(\tR\tclusterId\"2\n" +
+	"cluster_id\x18\x04 \x01(\tR\tclusterId\x12\x1a\n" +
+	"\badmitted\x18\x05 \x03(\tR\badmitted\x12\x18\n" +
+	"\aremoved\x18\x06 \x03(\tR\aremoved\"2\n" +
 	"\x12GetActivityRequest\x12\x1c\n" +
 	"\tintervals\x18\x01 \x01(\rR\tintervals\"\xce\x01\n" +
 	"\x13GetActivityResponse\x125\n" +
@@ -3163,7 +3285,13 @@ const file_rollcall_v1_cluster_proto_rawDesc = "" +
 	"\x06groups\x18\x03 \x03(\tR\x06groups\x12\x18\n" +
 	"\aactions\x18\x04 \x03(\tR\aactions\x12\x18\n" +
 	"\adevices\x18\x05 \x03(\tR\adevices\x12%\n" +
-	"\x0einvoke_devices\x18\x06 \x03(\tR\rinvokeDevices\"'\n" +
+	"\x0einvoke_devices\x18\x06 \x03(\tR\rinvokeDevices\"&\n" +
+	"\x10AdmitNodeRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"H\n" +
+	"\x11AdmitNodeResponse\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x02 \x01(\tR\tclusterId\"'\n" +
 	"\x11RemoveNodeRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"b\n" +
 	"\x12RemoveNodeResponse\x12\x17\n" +
@@ -3319,13 +3447,15 @@ const file_rollcall_v1_cluster_proto_rawDesc = "" +
 	"\x17DRAIN_PHASE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13DRAIN_PHASE_WAITING\x10\x01\x12\x18\n" +
 	"\x14DRAIN_PHASE_DRAINING\x10\x02\x12\x17\n" +
-	"\x13DRAIN_PHASE_DRAINED\x10\x032\xf1\t\n" +
+	"\x13DRAIN_PHASE_DRAINED\x10\x032\xbd\n" +
+	"\n" +
 	"\x0eClusterService\x12M\n" +
 	"\n" +
 	"GetCluster\x12\x1e.rollcall.v1.GetClusterRequest\x1a\x1f.rollcall.v1.GetClusterResponse\x12J\n" +
 	"\tListNodes\x12\x1d.rollcall.v1.ListNodesRequest\x1a\x1e.rollcall.v1.ListNodesResponse\x12P\n" +
 	"\vGetActivity\x12\x1f.rollcall.v1.GetActivityRequest\x1a .rollcall.v1.GetActivityResponse\x12A\n" +
-	"\x06WhoAmI\x12\x1a.rollcall.v1.WhoAmIRequest\x1a\x1b.rollcall.v1.WhoAmIResponse\x12M\n" +
+	"\x06WhoAmI\x12\x1a.rollcall.v1.WhoAmIRequest\x1a\x1b.rollcall.v1.WhoAmIResponse\x12J\n" +
+	"\tAdmitNode\x12\x1d.rollcall.v1.AdmitNodeRequest\x1a\x1e.rollcall.v1.AdmitNodeResponse\x12M\n" +
 	"\n" +
 	"RemoveNode\x12\x1e.rollcall.v1.RemoveNodeRequest\x1a\x1f.rollcall.v1.RemoveNodeResponse\x12P\n" +
 	"\vPromoteNode\x12\x1f.rollcall.v1.PromoteNodeRequest\x1a .rollcall.v1.PromoteNodeResponse\x12M\n" +
@@ -3354,7 +3484,7 @@ func file_rollcall_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_rollcall_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_rollcall_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_rollcall_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_rollcall_v1_cluster_proto_goTypes = []any{
 	(NodeRole)(0),                      // 0: rollcall.v1.NodeRole
 	(NodeState)(0),                     // 1: rollcall.v1.NodeState
@@ -3370,90 +3500,94 @@ var file_rollcall_v1_cluster_proto_goTypes = []any{
 	(*WhoAmIRequest)(nil),              // 11: rollcall.v1.WhoAmIRequest
 	(*WhoAmIResponse)(nil),             // 12: rollcall.v1.WhoAmIResponse
 	(*Permission)(nil),                 // 13: rollcall.v1.Permission
-	(*RemoveNodeRequest)(nil),          // 14: rollcall.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),         // 15: rollcall.v1.RemoveNodeResponse
-	(*PromoteNodeRequest)(nil),         // 16: rollcall.v1.PromoteNodeRequest
-	(*PromoteNodeResponse)(nil),        // 17: rollcall.v1.PromoteNodeResponse
-	(*DemoteNodeRequest)(nil),          // 18: rollcall.v1.DemoteNodeRequest
-	(*DemoteNodeResponse)(nil),         // 19: rollcall.v1.DemoteNodeResponse
-	(*TransferLeadershipRequest)(nil),  // 20: rollcall.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 21: rollcall.v1.TransferLeadershipResponse
-	(*SaveSnapshotRequest)(nil),        // 22: rollcall.v1.SaveSnapshotRequest
-	(*SaveSnapshotResponse)(nil),       // 23: rollcall.v1.SaveSnapshotResponse
-	(*SnapshotManifest)(nil),           // 24: rollcall.v1.SnapshotManifest
-	(*DrainNodeRequest)(nil),           // 25: rollcall.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),          // 26: rollcall.v1.DrainNodeResponse
-	(*ExamineNodeRequest)(nil),         // 27: rollcall.v1.ExamineNodeRequest
-	(*ExamineNodeResponse)(nil),        // 28: rollcall.v1.ExamineNodeResponse
-	(*FailingIssuer)(nil),              // 29: rollcall.v1.FailingIssuer
-	(*PeerConnection)(nil),             // 30: rollcall.v1.PeerConnection
-	(*NameFound)(nil),                  // 31: rollcall.v1.NameFound
-	(*SetLogFilterRequest)(nil),        // 32: rollcall.v1.SetLogFilterRequest
-	(*SetLogFilterResponse)(nil),       // 33: rollcall.v1.SetLogFilterResponse
-	(*RebalanceNodeRequest)(nil),       // 34: rollcall.v1.RebalanceNodeRequest
-	(*RebalanceNodeResponse)(nil),      // 35: rollcall.v1.RebalanceNodeResponse
-	(*GetAccessRulesRequest)(nil),      // 36: rollcall.v1.GetAccessRulesRequest
-	(*GetAccessRulesResponse)(nil),     // 37: rollcall.v1.GetAccessRulesResponse
-	(*SetAccessRulesRequest)(nil),      // 38: rollcall.v1.SetAccessRulesRequest
-	(*SetAccessRulesResponse)(nil),     // 39: rollcall.v1.SetAccessRulesResponse
-	(*timestamppb.Timestamp)(nil),      // 40: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 41: google.protobuf.Duration
+	(*AdmitNodeRequest)(nil),           // 14: rollcall.v1.AdmitNodeRequest
+	(*AdmitNodeResponse)(nil),          // 15: rollcall.v1.AdmitNodeResponse
+	(*RemoveNodeRequest)(nil),          // 16: rollcall.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),         // 17: rollcall.v1.RemoveNodeResponse
+	(*PromoteNodeRequest)(nil),         // 18: rollcall.v1.PromoteNodeRequest
+	(*PromoteNodeResponse)(nil),        // 19: rollcall.v1.PromoteNodeResponse
+	(*DemoteNodeRequest)(nil),          // 20: rollcall.v1.DemoteNodeRequest
+	(*DemoteNodeResponse)(nil),         // 21: rollcall.v1.DemoteNodeResponse
+	(*TransferLeadershipRequest)(nil),  // 22: rollcall.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 23: rollcall.v1.TransferLeadershipResponse
+	(*SaveSnapshotRequest)(nil),        // 24: rollcall.v1.SaveSnapshotRequest
+	(*SaveSnapshotResponse)(nil),       // 25: rollcall.v1.SaveSnapshotResponse
+	(*SnapshotManifest)(nil),           // 26: rollcall.v1.SnapshotManifest
+	(*DrainNodeRequest)(nil),           // 27: rollcall.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),          // 28: rollcall.v1.DrainNodeResponse
+	(*ExamineNodeRequest)(nil),         // 29: rollcall.v1.ExamineNodeRequest
+	(*ExamineNodeResponse)(nil),        // 30: rollcall.v1.ExamineNodeResponse
+	(*FailingIssuer)(nil),              // 31: rollcall.v1.FailingIssuer
+	(*PeerConnection)(nil),             // 32: rollcall.v1.PeerConnection
+	(*NameFound)(nil),                  // 33: rollcall.v1.NameFound
+	(*SetLogFilterRequest)(nil),        // 34: rollcall.v1.SetLogFilterRequest
+	(*SetLogFilterResponse)(nil),       // 35: rollcall.v1.SetLogFilterResponse
+	(*RebalanceNodeRequest)(nil),       // 36: rollcall.v1.RebalanceNodeRequest
+	(*RebalanceNodeResponse)(nil),      // 37: rollcall.v1.RebalanceNodeResponse
+	(*GetAccessRulesRequest)(nil),      // 38: rollcall.v1.GetAccessRulesRequest
+	(*GetAccessRulesResponse)(nil),     // 39: rollcall.v1.GetAccessRulesResponse
+	(*SetAccessRulesRequest)(nil),      // 40: rollcall.v1.SetAccessRulesRequest
+	(*SetAccessRulesResponse)(nil),     // 41: rollcall.v1.SetAccessRulesResponse
+	(*timestamppb.Timestamp)(nil),      // 42: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 43: google.protobuf.Duration
 }
 var file_rollcall_v1_cluster_proto_depIdxs = []int32{
 	0,  // 0: rollcall.v1.Node.role:type_name -> rollcall.v1.NodeRole
 	1,  // 1: rollcall.v1.Node.state:type_name -> rollcall.v1.NodeState
-	40, // 2: rollcall.v1.GetClusterResponse.clock:type_name -> google.protobuf.Timestamp
+	42, // 2: rollcall.v1.GetClusterResponse.clock:type_name -> google.protobuf.Timestamp
 	3,  // 3: rollcall.v1.ListNodesResponse.nodes:type_name -> rollcall.v1.Node
-	41, // 4: rollcall.v1.GetActivityResponse.interval:type_name -> google.protobuf.Duration
-	40, // 5: rollcall.v1.GetActivityResponse.clock:type_name -> google.protobuf.Timestamp
+	43, // 4: rollcall.v1.GetActivityResponse.interval:type_name -> google.protobuf.Duration
+	42, // 5: rollcall.v1.GetActivityResponse.clock:type_name -> google.protobuf.Timestamp
 	10, // 6: rollcall.v1.GetActivityResponse.nodes:type_name -> rollcall.v1.NodeActivity
-	40, // 7: rollcall.v1.WhoAmIResponse.expire_time:type_name -> google.protobuf.Timestamp
+	42, // 7: rollcall.v1.WhoAmIResponse.expire_time:type_name -> google.protobuf.Timestamp
 	13, // 8: rollcall.v1.WhoAmIResponse.rules:type_name -> rollcall.v1.Permission
-	24, // 9: rollcall.v1.SaveSnapshotResponse.manifest:type_name -> rollcall.v1.SnapshotManifest
-	40, // 10: rollcall.v1.SnapshotManifest.created_at:type_name -> google.protobuf.Timestamp
+	26, // 9: rollcall.v1.SaveSnapshotResponse.manifest:type_name -> rollcall.v1.SnapshotManifest
+	42, // 10: rollcall.v1.SnapshotManifest.created_at:type_name -> google.protobuf.Timestamp
 	2,  // 11: rollcall.v1.DrainNodeResponse.phase:type_name -> rollcall.v1.DrainPhase
-	40, // 12: rollcall.v1.ExamineNodeResponse.clock:type_name -> google.protobuf.Timestamp
-	41, // 13: rollcall.v1.ExamineNodeResponse.lease_remaining:type_name -> google.protobuf.Duration
-	41, // 14: rollcall.v1.ExamineNodeResponse.fsync:type_name -> google.protobuf.Duration
-	31, // 15: rollcall.v1.ExamineNodeResponse.names:type_name -> rollcall.v1.NameFound
-	30, // 16: rollcall.v1.ExamineNodeResponse.peers:type_name -> rollcall.v1.PeerConnection
-	41, // 17: rollcall.v1.ExamineNodeResponse.write_pending:type_name -> google.protobuf.Duration
-	29, // 18: rollcall.v1.ExamineNodeResponse.failing_issuers:type_name -> rollcall.v1.FailingIssuer
-	41, // 19: rollcall.v1.PeerConnection.round_trip:type_name -> google.protobuf.Duration
-	41, // 20: rollcall.v1.NameFound.took:type_name -> google.protobuf.Duration
-	41, // 21: rollcall.v1.RebalanceNodeResponse.over:type_name -> google.protobuf.Duration
+	42, // 12: rollcall.v1.ExamineNodeResponse.clock:type_name -> google.protobuf.Timestamp
+	43, // 13: rollcall.v1.ExamineNodeResponse.lease_remaining:type_name -> google.protobuf.Duration
+	43, // 14: rollcall.v1.ExamineNodeResponse.fsync:type_name -> google.protobuf.Duration
+	33, // 15: rollcall.v1.ExamineNodeResponse.names:type_name -> rollcall.v1.NameFound
+	32, // 16: rollcall.v1.ExamineNodeResponse.peers:type_name -> rollcall.v1.PeerConnection
+	43, // 17: rollcall.v1.ExamineNodeResponse.write_pending:type_name -> google.protobuf.Duration
+	31, // 18: rollcall.v1.ExamineNodeResponse.failing_issuers:type_name -> rollcall.v1.FailingIssuer
+	43, // 19: rollcall.v1.PeerConnection.round_trip:type_name -> google.protobuf.Duration
+	43, // 20: rollcall.v1.NameFound.took:type_name -> google.protobuf.Duration
+	43, // 21: rollcall.v1.RebalanceNodeResponse.over:type_name -> google.protobuf.Duration
 	4,  // 22: rollcall.v1.ClusterService.GetCluster:input_type -> rollcall.v1.GetClusterRequest
 	6,  // 23: rollcall.v1.ClusterService.ListNodes:input_type -> rollcall.v1.ListNodesRequest
 	8,  // 24: rollcall.v1.ClusterService.GetActivity:input_type -> rollcall.v1.GetActivityRequest
 	11, // 25: rollcall.v1.ClusterService.WhoAmI:input_type -> rollcall.v1.WhoAmIRequest
-	14, // 26: rollcall.v1.ClusterService.RemoveNode:input_type -> rollcall.v1.RemoveNodeRequest
-	16, // 27: rollcall.v1.ClusterService.PromoteNode:input_type -> rollcall.v1.PromoteNodeRequest
-	18, // 28: rollcall.v1.ClusterService.DemoteNode:input_type -> rollcall.v1.DemoteNodeRequest
-	20, // 29: rollcall.v1.ClusterService.TransferLeadership:input_type -> rollcall.v1.TransferLeadershipRequest
-	22, // 30: rollcall.v1.ClusterService.SaveSnapshot:input_type -> rollcall.v1.SaveSnapshotRequest
-	25, // 31: rollcall.v1.ClusterService.DrainNode:input_type -> rollcall.v1.DrainNodeRequest
-	34, // 32: rollcall.v1.ClusterService.RebalanceNode:input_type -> rollcall.v1.RebalanceNodeRequest
-	27, // 33: rollcall.v1.ClusterService.ExamineNode:input_type -> rollcall.v1.ExamineNodeRequest
-	32, // 34: rollcall.v1.ClusterService.SetLogFilter:input_type -> rollcall.v1.SetLogFilterRequest
-	36, // 35: rollcall.v1.ClusterService.GetAccessRules:input_type -> rollcall.v1.GetAccessRulesRequest
-	38, // 36: rollcall.v1.ClusterService.SetAccessRules:input_type -> rollcall.v1.SetAccessRulesRequest
-	5,  // 37: rollcall.v1.ClusterService.GetCluster:output_type -> rollcall.v1.GetClusterResponse
-	7,  // 38: rollcall.v1.ClusterService.ListNodes:output_type -> rollcall.v1.ListNodesResponse
-	9,  // 39: rollcall.v1.ClusterService.GetActivity:output_type -> rollcall.v1.GetActivityResponse
-	12, // 40: rollcall.v1.ClusterService.WhoAmI:output_type -> rollcall.v1.WhoAmIResponse
-	15, // 41: rollcall.v1.ClusterService.RemoveNode:output_type -> rollcall.v1.RemoveNodeResponse
-	17, // 42: rollcall.v1.ClusterService.PromoteNode:output_type -> rollcall.v1.PromoteNodeResponse
-	19, // 43: rollcall.v1.ClusterService.DemoteNode:output_type -> rollcall.v1.DemoteNodeResponse
-	21, // 44: rollcall.v1.ClusterService.TransferLeadership:output_type -> rollcall.v1.TransferLeadershipResponse
-	23, // 45: rollcall.v1.ClusterService.SaveSnapshot:output_type -> rollcall.v1.SaveSnapshotResponse
-	26, // 46: rollcall.v1.ClusterService.DrainNode:output_type -> rollcall.v1.DrainNodeResponse
-	35, // 47: rollcall.v1.ClusterService.RebalanceNode:output_type -> rollcall.v1.RebalanceNodeResponse
-	28, // 48: rollcall.v1.ClusterService.ExamineNode:output_type -> rollcall.v1.ExamineNodeResponse
-	33, // 49: rollcall.v1.ClusterService.SetLogFilter:output_type -> rollcall.v1.SetLogFilterResponse
-	37, // 50: rollcall.v1.ClusterService.GetAccessRules:output_type -> rollcall.v1.GetAccessRulesResponse
-	39, // 51: rollcall.v1.ClusterService.SetAccessRules:output_type -> rollcall.v1.SetAccessRulesResponse
-	37, // [37:52] is the sub-list for method output_type
-	22, // [22:37] is the sub-list for method input_type
+	14, // 26: rollcall.v1.ClusterService.AdmitNode:input_type -> rollcall.v1.AdmitNodeRequest
+	16, // 27: rollcall.v1.ClusterService.RemoveNode:input_type -> rollcall.v1.RemoveNodeRequest
+	18, // 28: rollcall.v1.ClusterService.PromoteNode:input_type -> rollcall.v1.PromoteNodeRequest
+	20, // 29: rollcall.v1.ClusterService.DemoteNode:input_type -> rollcall.v1.DemoteNodeRequest
+	22, // 30: rollcall.v1.ClusterService.TransferLeadership:input_type -> rollcall.v1.TransferLeadershipRequest
+	24, // 31: rollcall.v1.ClusterService.SaveSnapshot:input_type -> rollcall.v1.SaveSnapshotRequest
+	27, // 32: rollcall.v1.ClusterService.DrainNode:input_type -> rollcall.v1.DrainNodeRequest
+	36, // 33: rollcall.v1.ClusterService.RebalanceNode:input_type -> rollcall.v1.RebalanceNodeRequest
+	29, // 34: rollcall.v1.ClusterService.ExamineNode:input_type -> rollcall.v1.ExamineNodeRequest
+	34, // 35: rollcall.v1.ClusterService.SetLogFilter:input_type -> rollcall.v1.SetLogFilterRequest
+	38, // 36: rollcall.v1.ClusterService.GetAccessRules:input_type -> rollcall.v1.GetAccessRulesRequest
+	40, // 37: rollcall.v1.ClusterService.SetAccessRules:input_type -> rollcall.v1.SetAccessRulesRequest
+	5,  // 38: rollcall.v1.ClusterService.GetCluster:output_type -> rollcall.v1.GetClusterResponse
+	7,  // 39: rollcall.v1.ClusterService.ListNodes:output_type -> rollcall.v1.ListNodesResponse
+	9,  // 40: rollcall.v1.ClusterService.GetActivity:output_type -> rollcall.v1.GetActivityResponse
+	12, // 41: rollcall.v1.ClusterService.WhoAmI:output_type -> rollcall.v1.WhoAmIResponse
+	15, // 42: rollcall.v1.ClusterService.AdmitNode:output_type -> rollcall.v1.AdmitNodeResponse
+	17, // 43: rollcall.v1.ClusterService.RemoveNode:output_type -> rollcall.v1.RemoveNodeResponse
+	19, // 44: rollcall.v1.ClusterService.PromoteNode:output_type -> rollcall.v1.PromoteNodeResponse
+	21, // 45: rollcall.v1.ClusterService.DemoteNode:output_type -> rollcall.v1.DemoteNodeResponse
+	23, // 46: rollcall.v1.ClusterService.TransferLeadership:output_type -> rollcall.v1.TransferLeadershipResponse
+	25, // 47: rollcall.v1.ClusterService.SaveSnapshot:output_type -> rollcall.v1.SaveSnapshotResponse
+	28, // 48: rollcall.v1.ClusterService.DrainNode:output_type -> rollcall.v1.DrainNodeResponse
+	37, // 49: rollcall.v1.ClusterService.RebalanceNode:output_type -> rollcall.v1.RebalanceNodeResponse
+	30, // 50: rollcall.v1.ClusterService.ExamineNode:output_type -> rollcall.v1.ExamineNodeResponse
+	35, // 51: rollcall.v1.ClusterService.SetLogFilter:output_type -> rollcall.v1.SetLogFilterResponse
+	39, // 52: rollcall.v1.ClusterService.GetAccessRules:output_type -> rollcall.v1.GetAccessRulesResponse
+	41, // 53: rollcall.v1.ClusterService.SetAccessRules:output_type -> rollcall.v1.SetAccessRulesResponse
+	38, // [38:54] is the sub-list for method output_type
+	22, // [22:38] is the sub-list for method input_type
 	22, // [22:22] is the sub-list for extension type_name
 	22, // [22:22] is the sub-list for extension extendee
 	0,  // [0:22] is the sub-list for field type_name
@@ -3471,7 +3605,7 @@ func file_rollcall_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rollcall_v1_cluster_proto_rawDesc), len(file_rollcall_v1_cluster_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   37,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -26,6 +26,7 @@ const (
 	ClusterService_ListNodes_FullMethodName          = "/rollcall.v1.ClusterService/ListNodes"
 	ClusterService_GetActivity_FullMethodName        = "/rollcall.v1.ClusterService/GetActivity"
 	ClusterService_WhoAmI_FullMethodName             = "/rollcall.v1.ClusterService/WhoAmI"
+	ClusterService_AdmitNode_FullMethodName          = "/rollcall.v1.ClusterService/AdmitNode"
 	ClusterService_RemoveNode_FullMethodName         = "/rollcall.v1.ClusterService/RemoveNode"
 	ClusterService_PromoteNode_FullMethodName        = "/rollcall.v1.ClusterService/PromoteNode"
 	ClusterService_DemoteNode_FullMethodName         = "/rollcall.v1.ClusterService/DemoteNode"
@@ -59,10 +60,16 @@ type ClusterServiceClient interface {
 	//
 	// Any valid credentials suffice.
 	WhoAmI(ctx context.Context, in *WhoAmIRequest, opts ...grpc.CallOption) (*WhoAmIResponse, error)
+	// Allows a new or removed node to join the cluster.
+	//
+	// A node needs this if an operator has removed it, or if its peer certificate covers neither a
+	// member nor an address in the members' `join` setting.
+	AdmitNode(ctx context.Context, in *AdmitNodeRequest, opts ...grpc.CallOption) (*AdmitNodeResponse, error)
 	// Permanently removes a node from the cluster.
 	//
 	// The node's sessions end, its process stops, and its id is never reused. A leader transfers
-	// leadership first.
+	// leadership first. The node cannot join again until `AdmitNode` is called. For a name in
+	// `ListNodesResponse.admitted`, this withdraws the admission.
 	//
 	// Fails with `FAILED_PRECONDITION` and the `ErrorInfo` reason `LAST_VOTER` or `QUORUM_AT_RISK` if
 	// too few reachable voters would remain, with `ABORTED` and `CHANGE_IN_PROGRESS` during another
@@ -168,6 +175,16 @@ func (c *clusterServiceClient) WhoAmI(ctx context.Context, in *WhoAmIRequest, op
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(WhoAmIResponse)
 	err := c.cc.Invoke(ctx, ClusterService_WhoAmI_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) AdmitNode(ctx context.Context, in *AdmitNodeRequest, opts ...grpc.CallOption) (*AdmitNodeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AdmitNodeResponse)
+	err := c.cc.Invoke(ctx, ClusterService_AdmitNode_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -322,10 +339,16 @@ type ClusterServiceServer interface {
 	//
 	// Any valid credentials suffice.
 	WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIResponse, error)
+	// Allows a new or removed node to join the cluster.
+	//
+	// A node needs this if an operator has removed it, or if its peer certificate covers neither a
+	// member nor an address in the members' `join` setting.
+	AdmitNode(context.Context, *AdmitNodeRequest) (*AdmitNodeResponse, error)
 	// Permanently removes a node from the cluster.
 	//
 	// The node's sessions end, its process stops, and its id is never reused. A leader transfers
-	// leadership first.
+	// leadership first. The node cannot join again until `AdmitNode` is called. For a name in
+	// `ListNodesResponse.admitted`, this withdraws the admission.
 	//
 	// Fails with `FAILED_PRECONDITION` and the `ErrorInfo` reason `LAST_VOTER` or `QUORUM_AT_RISK` if
 	// too few reachable voters would remain, with `ABORTED` and `CHANGE_IN_PROGRESS` during another
@@ -408,6 +431,9 @@ func (UnimplementedClusterServiceServer) GetActivity(context.Context, *GetActivi
 }
 func (UnimplementedClusterServiceServer) WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method WhoAmI not implemented")
+}
+func (UnimplementedClusterServiceServer) AdmitNode(context.Context, *AdmitNodeRequest) (*AdmitNodeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AdmitNode not implemented")
 }
 func (UnimplementedClusterServiceServer) RemoveNode(context.Context, *RemoveNodeRequest) (*RemoveNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveNode not implemented")
@@ -531,6 +557,24 @@ func _ClusterService_WhoAmI_Handler(srv interface{}, ctx context.Context, dec fu
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServiceServer).WhoAmI(ctx, req.(*WhoAmIRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_AdmitNode_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AdmitNodeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).AdmitNode(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_AdmitNode_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).AdmitNode(ctx, req.(*AdmitNodeRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -741,6 +785,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "WhoAmI",
 			Handler:    _ClusterService_WhoAmI_Handler,
+		},
+		{
+			MethodName: "AdmitNode",
+			Handler:    _ClusterService_AdmitNode_Handler,
 		},
 		{
 			MethodName: "RemoveNode",

@@ -59,10 +59,11 @@ pub async fn refuses_its_disk(node: &Node, why: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Removes a stopped node from the cluster, wipes and restarts it, and waits until it is a voter
-/// under a new id.
+/// Removes a stopped node from the cluster, admits, wipes and restarts it, and waits until it is a
+/// voter under a new id.
 pub async fn replace(node: &Node, by: &Node) -> anyhow::Result<()> {
     run_cli(by, &["nodes", "remove", &node.name]).await?;
+    run_cli(by, &["nodes", "admit", &node.name]).await?;
     node.wipe()?;
     node.start()?;
     votes(node, by).await

@@ -140,6 +140,7 @@ async fn join_and_leave(testbed: &mut TestBed, by: &Node) -> anyhow::Result<()> 
 /// under a new id.
 async fn replace_running(node: &Arc<Node>, by: &Node) -> anyhow::Result<()> {
     remove(node, by).await?;
+    run_cli(by, &["nodes", "admit", &node.name]).await?;
     node.start()?;
     votes(node, by).await
 }

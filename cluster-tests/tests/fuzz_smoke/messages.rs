@@ -33,6 +33,7 @@ pub(crate) const PEERS: &[MessageDecoder] = messages!("peer.v1" peer:
     ReportUsageRequest ReportUsageResponse RelayRequest RelayResponse
     SearchDevicesRequest SearchDevicesResponse CheckDeliveryRequest CheckDeliveryResponse
     DescribeCallsRequest DescribeCallsResponse DescribeProblemsRequest DescribeProblemsResponse
+    DepositRequest DepositResponse RedeemRequest RedeemResponse
     ProbeRequest ProbeResponse DescribeStreamsRequest DescribeStreamsResponse
 );
 
@@ -61,6 +62,7 @@ pub(crate) const SERVICES: &[MessageDecoder] = messages!("v1" api:
     SendCommandRequest GetCommandRequest ListCommandsRequest CancelCommandRequest WatchCommandsRequest
     SendCommandResponse GetCommandResponse ListCommandsResponse CancelCommandResponse WatchCommandsResponse
     GetCallStatisticsRequest GetCallStatisticsResponse ListProblemsRequest ListProblemsResponse
+    AdmitNodeRequest AdmitNodeResponse
     DismissDeviceRequest DismissDeviceResponse ExportDevicesRequest ExportDevicesResponse
     PlanDeviceImportRequest PlanDeviceImportResponse
     ListNamespacesRequest ListNamespacesResponse

@@ -720,6 +720,13 @@ pub const DEVICE_FILE_ROWS: usize = 25_000;
 pub const DEVICE_FILE_BYTES: usize = 3_000_000;
 /// The maximum size of the records that a node exports in one response.
 pub const EXPORT_BYTES: usize = 16 * 1024 * 1024;
+/// How often the certificate of an open peer connection is checked. This limits how long a removed
+/// node can use the streams that it had opened.
+pub const PEER_RECHECK: Duration = Duration::from_secs(5);
+/// How long an invitation of `rollcall setup` is valid. It is normally used within seconds.
+pub const INVITATION_LIFETIME: Duration = Duration::from_secs(3_600);
+/// The maximum number of unused invitations per node. A further one cancels the oldest.
+pub const OPEN_INVITATIONS: usize = 64;
 /// How long a node waits for another node to scan its devices or its call statistics.
 pub const PEER_SCAN_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -81,6 +81,8 @@ impl CliError {
             Self::Answer(_) | Self::Call(_) | Self::Backup(_) | Self::Io(_) => Exit::Refused,
             Self::Local(exit, _) => *exit,
             Self::Serve(error) if error.was_serving() => Exit::Fault,
+            // A restart cannot help, and this code keeps systemd from trying.
+            Self::Serve(error) if matches!(**error, ServeError::Nowhere { .. }) => Exit::Usage,
             Self::Serve(_) => Exit::Refused,
         }
     }

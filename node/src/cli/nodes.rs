@@ -1,8 +1,8 @@
-//! `rollcall nodes`: lists, removes, promotes and demotes nodes.
+//! `rollcall nodes`: lists, admits, removes, promotes and demotes nodes.
 
 use clap::{Args, Subcommand};
 use rollcall_proto::api::{
-    DemoteNodeRequest, ListNodesRequest, Node, PromoteNodeRequest, RemoveNodeRequest,
+    AdmitNodeRequest, DemoteNodeRequest, ListNodesRequest, Node, PromoteNodeRequest, RemoveNodeRequest,
     cluster_service_client::ClusterServiceClient,
 };
 use rollcall_transport::AuthorizedChannel;
@@ -19,6 +19,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "rollcall nodes list",
     "rollcall nodes list --watch",
     "rollcall nodes activity --watch",
+    "rollcall nodes admit n4.example.com",
     "rollcall nodes remove n3",
     "rollcall nodes promote n4",
     "rollcall nodes demote n3 --output json",
@@ -44,7 +45,15 @@ pub enum Nodes {
         #[command(flatten)]
         watch: Watch,
     },
-    /// Remove a node from the cluster permanently, ending its sessions and stopping it.
+    /// Allow a new or removed node to join.
+    ///
+    /// NAME is the name of a removed node, or the host of a new node's `advertise_peer_addr`.
+    /// `*.example.com` admits all hosts in a domain.
+    Admit(Named),
+    /// Remove a node from the cluster, ending its sessions and stopping it.
+    ///
+    /// It stays out until you admit it again. For a node that is not a member, this withdraws its
+    /// admission.
     Remove(Named),
     /// Promote a learner to voter.
     Promote(Named),
@@ -63,7 +72,8 @@ pub struct Named {
     output: Output,
 }
 
-/// The result of a membership change. `index` is the log index at which it was committed.
+/// The result of a membership change. `index` is the log index at which it was committed, and
+/// `node_id` is 0 if the node is not a member.
 struct Changed {
     node_id: u64,
     index: u64,
@@ -77,6 +87,7 @@ impl Nodes {
             Self::Activity { nodes, output, watch } => {
                 watch.repeat(async || activity::show(&nodes, output).await).await
             }
+            Self::Admit(named) => named.admit().await,
             Self::Remove(named) => named.remove().await,
             Self::Promote(named) => named.promote().await,
             Self::Demote(named) => named.demote().await,
@@ -85,11 +96,16 @@ impl Nodes {
 }
 
 async fn list(nodes: &client::Nodes, output: Output) -> Result<(), CliError> {
-    let all = all(nodes.connect().await?).await?;
+    let channel = nodes.connect().await?;
+    let all = all(channel.clone()).await?;
     match output.output {
         Format::Json => {
             let nodes: Vec<Value> = all.iter().map(format::node).collect();
-            output::print_json(&json!({ "nodes": nodes }))?;
+            let request = ListNodesRequest { page_size: 1, ..ListNodesRequest::default() };
+            let listed = ClusterServiceClient::new(channel).list_nodes(request).await?.into_inner();
+            output::print_json(
+                &json!({ "nodes": nodes, "admitted": listed.admitted, "removed": listed.removed }),
+            )?;
         }
         Format::Text => {
             // Show the zone column only if a node has a zone. Most clusters have none.
@@ -103,6 +119,12 @@ async fn list(nodes: &client::Nodes, output: Output) -> Result<(), CliError> {
 }
 
 impl Named {
+    async fn admit(self) -> Result<(), CliError> {
+        let request = AdmitNodeRequest { name: self.name.clone() };
+        let answer = self.client().await?.admit_node(request).await?.into_inner();
+        self.print("admitted", &Changed { node_id: 0, index: answer.index, cluster_id: answer.cluster_id })
+    }
+
     async fn remove(self) -> Result<(), CliError> {
         let request = RemoveNodeRequest { name: self.name.clone() };
         let answer = self.client().await?.remove_node(request).await?.into_inner();
@@ -138,6 +160,7 @@ impl Named {
                 "index": index,
                 "cluster_id": cluster_id,
             }))?,
+            Format::Text if *node_id == 0 => output::print_line(&format!("{} {done}", self.name))?,
             Format::Text => output::print_line(&format!("{} (node {node_id}) {done}", self.name))?,
         }
         Ok(())

@@ -2,6 +2,7 @@
 //! running them.
 #![allow(clippy::expect_used, clippy::panic, reason = "tests report failures by panicking")]
 
+mod admission;
 mod backup;
 mod call_socket;
 mod commands;

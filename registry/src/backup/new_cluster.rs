@@ -79,6 +79,13 @@ impl SourceCluster<'_> {
             token_key: rand::random(),
             epoch_base,
             next_node_id: new.node.0 + 1,
+            admissions: self
+                .scan
+                .cluster
+                .iter()
+                .flat_map(|cluster| cluster.admissions.all())
+                .cloned()
+                .collect(),
             founder: NodeRecord {
                 node_id: new.node.0,
                 name: new.name.clone(),

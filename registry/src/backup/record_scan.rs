@@ -7,6 +7,7 @@ use rollcall_proto::storage::{DeviceRecord, snapshot_record::Kind};
 use crate::{
     codec::{CodecError, cluster_from_proto, node_from_proto},
     model::{
+        admission::host_of,
         policy::Setting,
         snapshot::{RestoreError, next_record},
         state::Cluster,
@@ -21,6 +22,8 @@ pub(super) struct RecordScan {
     pub(super) devices: u64,
     /// The number of devices with a session on a node that is up.
     pub(super) sessions: u64,
+    /// The cluster record, with the members added to its admissions, so that they can join a
+    /// restored cluster.
     pub(super) cluster: Option<Cluster>,
     pub(super) highest_node: u64,
     pub(super) highest_epoch: u64,
@@ -60,6 +63,9 @@ impl RecordScan {
             Kind::Node(record) => {
                 let node = node_from_proto(record).map_err(|error| self.damaged(error))?;
                 self.nodes += 1;
+                if let Some(cluster) = &mut self.cluster {
+                    cluster.admissions.record(&node.view.name, host_of(&node.view.addresses.peer), false);
+                }
                 self.highest_node = self.highest_node.max(node.view.id.0);
                 if node.view.up {
                     self.up.insert(node.view.id.0, node.view.incarnation.0);

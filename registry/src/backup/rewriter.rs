@@ -7,7 +7,7 @@ use std::io::{BufRead, Write};
 
 use prost::Message;
 use rollcall_proto::storage::{
-    ClusterRecord, DeviceRecord, NodeRecord, SnapshotRecord, snapshot_record::Kind,
+    Admission, ClusterRecord, DeviceRecord, NodeRecord, SnapshotRecord, snapshot_record::Kind,
 };
 
 use crate::{
@@ -25,6 +25,7 @@ pub(super) struct RecordRewriter {
     pub(super) token_key: [u8; 32],
     pub(super) epoch_base: u64,
     pub(super) next_node_id: u64,
+    pub(super) admissions: Vec<Admission>,
     /// The creation time of the new cluster.
     pub(super) at: UnixMillis,
     /// The only node of the new cluster.
@@ -41,6 +42,7 @@ impl RecordRewriter {
                     token_key: self.token_key.to_vec().into(),
                     epoch_base: self.epoch_base,
                     next_node_id: self.next_node_id,
+                    admissions: self.admissions.clone(),
                     ..cluster
                 };
                 vec![Kind::Cluster(cluster), Kind::Node(self.founder.clone())]

@@ -7,6 +7,7 @@ use rollcall_proto::storage as proto;
 use super::{CodecError, fields::*};
 use crate::{
     model::{
+        admission::Admissions,
         enrolment::Enrolments,
         event::BatchOutcome,
         feature_level::FeatureLevel,
@@ -31,6 +32,7 @@ pub(crate) fn cluster_to_proto(cluster: Option<&Cluster>) -> proto::ClusterRecor
         registration: registration_to_proto(cluster.settings.registration_policy.registration).into(),
         record_ttl_ms: record_ttl_to_proto(cluster.settings.registration_policy.record_ttl),
         revocations: cluster.settings.enrolments.revocations,
+        admissions: cluster.admissions.all().to_vec(),
     })
 }
 
@@ -56,6 +58,7 @@ pub(crate) fn cluster_from_proto(record: &proto::ClusterRecord) -> Result<Option
             enrolments: Arc::new(enrolments),
             ..Settings::default()
         },
+        admissions: Admissions(Arc::new(record.admissions.clone())),
     }))
 }
 

@@ -64,6 +64,7 @@ impl LogCommand for AdmitNode {
     fn apply(&self, state: &mut State, _index: LogIndex) -> Result<Applied, CommandRefusal> {
         let cluster = state.founded()?;
         let (level, next) = (cluster.feature_level, cluster.next_node);
+        let is_removed = cluster.admissions.is_removed(&self.name);
         if self.feature_level < level {
             return Err(CommandRefusal::LevelTooLow { cluster: level, known: self.feature_level });
         }
@@ -78,6 +79,9 @@ impl LogCommand for AdmitNode {
             }
             state.publish_cluster();
             return Ok(Response::Admitted(id).into());
+        }
+        if is_removed {
+            return Err(CommandRefusal::Removed(self.name.to_string()));
         }
         state.founded()?.next_node = NodeId(next.0.saturating_add(1));
         let event = state.add_node(next, &self.name, self.storage, &self.addresses, self.feature_level);

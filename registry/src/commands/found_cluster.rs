@@ -106,6 +106,7 @@ impl LogCommand for FoundCluster {
             next_node: NodeId(last.saturating_add(1)),
             feature_level: FeatureLevel::FIRST,
             settings: Settings { registration_policy, ..Settings::default() },
+            admissions: Default::default(),
         });
         let add = |member: &FoundingMember| {
             state.add_node(member.node, &member.name, member.storage, &member.addresses, FeatureLevel::FIRST)

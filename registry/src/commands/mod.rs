@@ -156,6 +156,8 @@ commands! {
     Batch in batch;
     /// Removes a node permanently.
     RemoveNode in remove_node;
+    /// Allows or forbids a node to join.
+    SetAdmission in set_admission;
     /// Sets whether a node may be promoted to voter automatically.
     SetSuffrage in set_suffrage;
     /// Creates or updates a device's record.

@@ -8,7 +8,9 @@ use super::LogCommand;
 use crate::{
     codec::CodecError,
     model::{
+        admission::host_of,
         event::Event,
+        feature_level::FeatureLevel,
         ids::{LogIndex, NodeId, UnixMillis},
         refusal::CommandRefusal,
         state::{Applied, State},
@@ -22,6 +24,8 @@ pub struct RemoveNode {
     pub node: NodeId,
     /// The proposer's wall-clock time, recorded as the disconnect time of the node's devices.
     pub at: UnixMillis,
+    /// Whether the node may join again only after an operator has admitted it.
+    pub stays_out: bool,
 }
 
 impl fmt::Display for RemoveNode {
@@ -34,16 +38,20 @@ impl LogCommand for RemoveNode {
     type Message = proto::RemoveNode;
 
     fn to_proto(&self) -> proto::RemoveNode {
-        proto::RemoveNode { node_id: self.node.0, at_unix_ms: self.at.0 }
+        proto::RemoveNode { node_id: self.node.0, at_unix_ms: self.at.0, stays_out: self.stays_out }
     }
 
     fn from_proto(message: proto::RemoveNode) -> Result<Self, CodecError> {
-        Ok(Self { node: NodeId(message.node_id), at: UnixMillis(message.at_unix_ms) })
+        Ok(Self { node: NodeId(message.node_id), at: UnixMillis(message.at_unix_ms), stays_out: message.stays_out })
     }
 
     fn apply(&self, state: &mut State, _index: LogIndex) -> Result<Applied, CommandRefusal> {
         let mut events = Vec::from_iter(state.node_mut(self.node)?.end_incarnation(self.at, None));
-        state.nodes.remove(&self.node);
+        if let (Some(node), Some(cluster)) = (state.nodes.remove(&self.node), &mut state.cluster)
+            && cluster.feature_level >= FeatureLevel::V0_4
+        {
+            cluster.admissions.record(&node.view.name, host_of(&node.view.addresses.peer), self.stays_out);
+        }
         events.push(Event::NodeRemoved { node: self.node });
         state.publish_cluster();
         Ok(Applied::with(events))

@@ -13,6 +13,7 @@
 use std::collections::BTreeMap;
 
 use crate::model::{
+    feature_level::FeatureLevel,
     ids::{ClusterId, NodeId, StorageId},
     node::Addresses,
 };
@@ -28,6 +29,8 @@ pub struct PeerDescription {
     pub member_of: Option<(ClusterId, NodeId)>,
     /// The candidate whose proposal the node has consented to. Cleared once the cluster is founded.
     pub consented_to: Option<String>,
+    /// The newest level that the node supports, or 0 if it did not report one.
+    pub feature_level: FeatureLevel,
 }
 
 /// The next action of a bootstrapping node.
@@ -139,6 +142,7 @@ mod tests {
             addresses: Addresses::default(),
             member_of: None,
             consented_to: None,
+            feature_level: FeatureLevel::NEWEST,
         }
     }
 

@@ -11,8 +11,10 @@ use crate::model::ids::{LogIndex, NodeId};
 /// A requested membership change. Nodes are identified by name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MembershipChange {
-    /// Removes the node permanently.
+    /// Removes the node, which cannot join again until an operator admits it.
     Remove(String),
+    /// Removes a node that is leaving, is gone or has lost its disk. It may join again as a new node.
+    Forget(String),
     /// Promotes a learner to voter.
     Promote(String),
     /// Demotes a voter to learner until an operator promotes it again.

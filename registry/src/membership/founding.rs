@@ -5,7 +5,10 @@ use rollcall_proto::storage;
 use crate::{
     codec,
     commands::{FoundCluster, FoundingMember},
-    model::ids::{ClusterId, NodeId, StorageId},
+    model::{
+        feature_level::FeatureLevel,
+        ids::{ClusterId, NodeId, StorageId},
+    },
     raft::MemberId,
 };
 
@@ -16,6 +19,8 @@ pub struct Founding {
     pub candidate: String,
     /// The first command of the new cluster's log.
     pub cluster: FoundCluster,
+    /// The newest level that all founding members support, or 0 if one did not report it.
+    pub feature_level: FeatureLevel,
 }
 
 impl Founding {
@@ -40,6 +45,7 @@ pub fn founding_to_proto(founding: &Founding) -> storage::Founding {
         members: members.collect(),
         token_key: founding.cluster.token_key.to_vec().into(),
         registration: codec::registration_to_proto(founding.cluster.registration).into(),
+        feature_level: founding.feature_level.0,
     }
 }
 
@@ -55,6 +61,7 @@ pub fn founding_from_proto(founding: storage::Founding) -> Option<Founding> {
     });
     Some(Founding {
         candidate: founding.candidate,
+        feature_level: FeatureLevel(founding.feature_level),
         cluster: FoundCluster {
             cluster_id: ClusterId::from_bytes(&founding.cluster_id)?,
             members: members.collect::<Option<_>>()?,

@@ -4,6 +4,7 @@
 //! Except for [`identity_file`], these modules perform no I/O. The `raft` module gathers their
 //! inputs and carries out their decisions.
 
+pub mod admission;
 pub mod bootstrap;
 pub mod change;
 pub mod founding;

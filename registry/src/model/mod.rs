@@ -4,6 +4,7 @@
 //! replicas that apply the same entries reach the same state. [`state::State`] is the root. It is
 //! modified by [`crate::commands`] and read through [`crate::view`].
 
+pub mod admission;
 pub mod device_command;
 pub mod enrolment;
 pub mod event;

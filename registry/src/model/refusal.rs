@@ -71,6 +71,8 @@ pub enum CommandRefusal {
         /// The node that has the name.
         node: NodeId,
     },
+    #[error("an operator removed {0} from the cluster: to let it join, run `rollcall nodes admit {0}`")]
+    Removed(String),
     /// The node was admitted with a different data directory.
     #[error("node {0} joined with a different data directory: if it lost its disk, remove and restart it")]
     StorageMismatch(NodeId),

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use compact_str::CompactString;
 
 use super::{
+    admission::Admissions,
     event::{BatchOutcome, Event},
     feature_level::FeatureLevel,
     ids::{BatchNumber, ClusterId, LogIndex, NodeId, RegistrationCounter, StorageId, UnixMillis},
@@ -59,6 +60,7 @@ pub(crate) struct Cluster {
     pub(crate) next_node: NodeId,
     pub(crate) feature_level: FeatureLevel,
     pub(crate) settings: Settings,
+    pub(crate) admissions: Admissions,
 }
 
 /// A node's record.

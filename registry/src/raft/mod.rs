@@ -33,6 +33,7 @@ pub use log::compaction::LogBounds;
 pub(crate) use log::entry_size::check_change_size;
 pub(crate) use membership::bootstrap::join;
 pub use membership::member_id::MemberId;
+pub(crate) use membership::peer_check::ReportedMembers;
 pub(crate) use membership::removal::RemovalHandler;
 pub(crate) use network::peer_context::peer_routes;
 pub(crate) use node::{RaftNode, status};

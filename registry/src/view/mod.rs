@@ -44,8 +44,10 @@ use std::sync::{Arc, atomic::Ordering};
 
 use arc_swap::ArcSwap;
 use compact_str::CompactString;
+use rollcall_proto::storage;
 
 use crate::model::{
+    admission::Admissions,
     feature_level::FeatureLevel,
     ids::{ClusterId, LogIndex, NodeId},
     policy::RegistrationPolicy,
@@ -106,6 +108,10 @@ impl RegistryView {
         self.cluster(|cluster| cluster.feature_level).unwrap_or_default()
     }
 
+    pub fn admissions(&self) -> Admissions {
+        self.cluster(|cluster| cluster.admissions.clone()).unwrap_or_default()
+    }
+
     pub fn registration_policy(&self) -> RegistrationPolicy {
         self.cluster(|cluster| cluster.settings.registration_policy).unwrap_or_default()
     }
@@ -157,6 +163,16 @@ impl RegistryView {
         let cluster = tables.cluster.load();
         let by_name = cluster.names.values().filter_map(|id| cluster.nodes.get(id));
         by_name.map(|node| Arc::clone(&node.view)).collect()
+    }
+
+    /// Returns the name and peer address of each node, by id.
+    pub(crate) fn peer_addresses(&self) -> impl Iterator<Item = (u64, storage::Member)> {
+        self.nodes().into_iter().map(|node| {
+            (
+                node.id.0,
+                storage::Member { name: node.name.to_string(), peer_addr: node.addresses.peer.clone() },
+            )
+        })
     }
 
     /// Returns the total numbers of devices and valid sessions.

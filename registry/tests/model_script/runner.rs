@@ -4,7 +4,7 @@ use rollcall_registry::{
     commands::{
         AdmitNode, Batch, ChangeDeviceCommands, Command, DeleteDevice, DismissDevice, Expect, FoundCluster,
         FoundingMember, NodeDown, NodeDownReason, NodeDraining, NodeUp, RaiseLevel, RemoveExpired,
-        RemoveNode, SetZone, Sweep,
+        RemoveNode, SetAdmission, SetZone, Sweep,
     },
     model::{
         feature_level::FeatureLevel,
@@ -86,6 +86,11 @@ impl Runner {
             "remove" => self.apply(&Command::RemoveNode(RemoveNode {
                 node: NodeId(line.id(1)),
                 at: UnixMillis(line.number("t", 0)),
+                stays_out: line.number("stays_out", 0_u8) == 1,
+            })),
+            "admission" => self.apply(&Command::SetAdmission(SetAdmission {
+                name: line.word(1).to_owned(),
+                removed: line.number("removed", 0_u8) == 1,
             })),
             "zone" => self.apply(&Command::SetZone(SetZone {
                 node: NodeId(line.id(1)),

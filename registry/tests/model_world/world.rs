@@ -168,7 +168,9 @@ impl World {
                 addresses: Addresses { peer: format!("host-{storage}:7402"), ..Addresses::default() },
                 feature_level: FeatureLevel((*storage).into()),
             }),
-            Step::Remove { node } => Command::RemoveNode(RemoveNode { node: NodeId(*node), at: self.now() }),
+            Step::Remove { node } => {
+                Command::RemoveNode(RemoveNode { node: NodeId(*node), at: self.now(), stays_out: false })
+            }
             Step::Put { device: number, expect, etag, assign, enabled } => {
                 self.put(*number, *expect, Etag(*etag), *assign, *enabled)
             }

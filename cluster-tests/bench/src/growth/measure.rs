@@ -90,6 +90,7 @@ pub(super) async fn measure(size: Size, connected_percent: u64) -> anyhow::Resul
     // If the killed node was the leader, the remaining nodes must first elect a new leader.
     cluster.leader(HEAL_TIMEOUT).await?;
     run_cli(&cluster.nodes[0], &["nodes", "remove", &last.name]).await?;
+    run_cli(&cluster.nodes[0], &["nodes", "admit", &last.name]).await?;
     last.wipe()?;
     let catch_up = start_and_wait(last, size.devices).await?;
 

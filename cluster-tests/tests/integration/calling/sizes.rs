@@ -105,7 +105,7 @@ async fn oversized_raft_entry_is_rejected_without_stopping_nodes() -> anyhow::Re
             storage_id: vec![1; 16].into(),
             addresses: Some(Addresses { peer: "a".repeat(addr_bytes), ..Default::default() }),
             feature_level: FeatureLevel::NEWEST.0,
-            ephemeral: false,
+            ..Default::default()
         };
         match as_member(&leader)?.join(request).await?.into_inner().result {
             Some(join_response::Result::Refused(reason)) => {

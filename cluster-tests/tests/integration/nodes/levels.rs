@@ -41,7 +41,7 @@ async fn feature_level_rises_only_as_far_as_all_members_support() -> anyhow::Res
         storage_id: vec![1; 16].into(),
         addresses: Some(Addresses { peer: "127.0.0.1:1".to_owned(), ..Default::default() }),
         feature_level: OLDEST - 1,
-        ephemeral: false,
+        ..Default::default()
     };
     let joined = as_member(&leader)?.join(older).await?.into_inner().result;
     let cause = format!("the cluster is at feature level {OLDEST}");
@@ -58,5 +58,20 @@ async fn feature_level_rises_only_as_far_as_all_members_support() -> anyhow::Res
         Ok(())
     })
     .await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_cluster_serves_only_at_the_newest_level() -> anyhow::Result<()> {
+    let cluster = ClusterPlan::of(3).start().await?;
+    let mut raises = Vec::new();
+    for node in &cluster.nodes {
+        assert_eq!(node.api()?.cluster().await?.feature_level, NEWEST);
+        let log = node.output()?;
+        raises
+            .extend(log.lines().filter(|line| line.contains("raised the feature level")).map(str::to_owned));
+    }
+    // Nodes would serve after a raise to an older level.
+    ensure!(raises.len() <= 1, "{raises:?}");
     cluster.finish().await
 }

@@ -96,7 +96,7 @@ async fn not_connected(from: &Node, device: &str) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn removed_follower_stops_and_rejoins_as_new_node() -> anyhow::Result<()> {
+async fn removed_follower_stops_and_stays_out_until_admitted() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, removed, other) = cluster.leader_and_two_others().await?;
     let device = DeviceBuilder::new("left-behind", "members").attach(&[removed.device_url()]).await?;
@@ -114,7 +114,11 @@ async fn removed_follower_stops_and_rejoins_as_new_node() -> anyhow::Result<()> 
     ensure!(leader.api()?.cluster().await?.voters == 2, "removed node should no longer count as a voter");
     refused(&other, &["nodes", "remove", &removed.name], "UNKNOWN_NODE").await?;
 
+    // Restart it, as a supervisor would.
     removed.start()?;
+    removed.logged(&format!("to let it join, run `rollcall nodes admit {}`", removed.name)).await?;
+    ensure!(seen(&leader, &removed.name).await.is_err(), "the removed node has joined");
+    succeeds(&other, &["nodes", "admit", &removed.name]).await?;
     cluster.settled(FORM_TIMEOUT).await?;
     let back = seen(&leader, &removed.name).await?;
     ensure!(back.node_id > 3, "node ID {} was reused", back.node_id);
@@ -308,6 +312,7 @@ async fn lose_disks() -> anyhow::Result<()> {
     .await?;
 
     succeeds(&leader, &["nodes", "remove", &lost.name]).await?;
+    succeeds(&leader, &["nodes", "admit", &lost.name]).await?;
     lost.start()?;
     cluster.settled(FORM_TIMEOUT).await?;
     ensure!(seen(&leader, &lost.name).await?.node_id > 5, "node ID was reused");
@@ -388,8 +393,9 @@ async fn restore_old_disks() -> anyhow::Result<()> {
     rolled_back.kill9()?;
     is_refused(&rolled_back, &newest).await?;
 
-    // Follow the runbook: remove the node, then start it with an empty data directory.
+    // Follow the runbook: remove and admit the node, then start it with an empty data directory.
     succeeds(&other, &["nodes", "remove", &rolled_back.name]).await?;
+    succeeds(&other, &["nodes", "admit", &rolled_back.name]).await?;
     rolled_back.wipe()?;
     rolled_back.start()?;
     cluster.settled(FORM_TIMEOUT).await?;

@@ -173,9 +173,7 @@ async fn peer_port(node: &Node, ca: &Path, identity: Option<IdentityFiles>) -> a
 async fn node_certificate_grants_no_api_permissions() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (node, ours) = (&cluster.nodes[0], cluster.certificates()?);
-    // Simulate a removed node whose certificate is still valid.
-    let removed = ours.forge("removed", &ForgedCertificate::node("n9", &["n9"]))?;
-    let port = peer_port(node, &ours.file("ca.pem"), Some(removed)).await?;
+    let port = peer_port(node, &ours.file("ca.pem"), Some(ours.identity("n2"))).await?;
     let mut administration = ClusterServiceClient::new(port);
     administration
         .get_cluster(GetClusterRequest {})

@@ -30,6 +30,8 @@ pub(super) fn requirement(path: &str) -> Requirement {
         "/grpc.health.v1.Health/Check" | "/grpc.health.v1.Health/Watch" => Requirement::Nothing,
         // Authenticated by the enrolment token in the request message.
         "/rollcall.device.v1.DeviceService/Enrol" => Requirement::Nothing,
+        // Authenticated by the invitation's secret in the request message.
+        "/rollcall.peer.v1.InvitationService/Redeem" => Requirement::Nothing,
         // Only reports the caller's own permissions.
         "/rollcall.v1.ClusterService/WhoAmI" => Requirement::Identified,
         "/rollcall.v1.InvokeService/Invoke"

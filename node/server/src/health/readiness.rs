@@ -10,13 +10,10 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use rollcall_registry::{Impairment, Registrar, Registry, RegistryView, view::NodeView};
+use rollcall_registry::{Impairment, Registrar, Registry, view::NodeView};
 use rollcall_router::Router;
 use rollcall_transport::Connector;
-use tokio::{
-    sync::watch,
-    time::{self, Instant},
-};
+use tokio::{sync::watch, time};
 use tokio_util::sync::CancellationToken;
 
 use super::peers;
@@ -24,11 +21,6 @@ use crate::{
     limits::{MAX_APPLY_LAG, MAX_WRITE_TIME, READINESS_INTERVAL},
     telemetry::metric_names,
 };
-
-/// How long a node that has just joined delays its readiness while the cluster's feature level (the
-/// set of formats that it may write) is about to rise. The bound lets a new cluster serve calls
-/// even if one of its initial nodes failed before it registered.
-const LEVEL_WAIT: Duration = Duration::from_secs(5);
 
 /// The node's readiness for calls. Each list holds human-readable reasons.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -93,8 +85,6 @@ pub struct Observation {
     /// A peer has a leader, or has accepted one of this node's devices. Only queried when this node
     /// has no leader.
     pub peer_has_leader: bool,
-    /// The feature level is about to rise. Until then, the cluster refuses the newest features.
-    pub level_pending: bool,
     /// Why the feature level stays too low for this node to serve, if it does.
     pub level_obstacle: Option<String>,
 }
@@ -117,7 +107,6 @@ pub fn next_readiness(before: &Readiness, seen: &Observation) -> Readiness {
     add(seen.joined && !seen.has_quorum, "no leader with a quorum".into());
     add(seen.joined && !seen.lease_held, "the node has no valid lease".into());
     add(seen.apply_lag > MAX_APPLY_LAG, format!("{} log entries are not applied yet", seen.apply_lag));
-    add(seen.level_pending && !before.may_degrade(), "the cluster's feature level is about to rise".into());
     let stuck = seen.writing_for > MAX_WRITE_TIME && !seen.is_another_disk_slow;
     add(stuck, format!("a disk write has been stalled for {} s", seen.writing_for.as_secs()));
     reasons.extend(seen.level_obstacle.clone());
@@ -152,7 +141,6 @@ pub(crate) async fn update_periodically(
 ) {
     let mut ticks = time::interval(READINESS_INTERVAL);
     ticks.set_missed_tick_behavior(time::MissedTickBehavior::Delay);
-    let mut joined_at = None;
     loop {
         tokio::select! {
             _ = ticks.tick() => {}
@@ -163,9 +151,6 @@ pub(crate) async fn update_periodically(
         let may_degrade = readiness.borrow().may_degrade();
         let mut seen = observe(&cluster, &connector, now, may_degrade).await;
         seen.peer_has_leader |= router.is_evacuating();
-        seen.level_pending = now.joined
-            && joined_at.get_or_insert_with(Instant::now).elapsed() < LEVEL_WAIT
-            && level_may_rise(cluster.view());
         let next_state = next_readiness(&readiness.borrow(), &seen);
         update_metrics(&next_state);
         readiness.send_if_modified(|current| {
@@ -197,17 +182,8 @@ async fn observe(
         is_another_disk_slow: status.is_another_disk_slow,
         impairment: status.impairment,
         peer_has_leader: alone && a_peer_has_leader(cluster, connector).await,
-        level_pending: false,
         level_obstacle: cluster.level_obstacle(),
     }
-}
-
-/// Returns whether all registered members support a higher feature level than the cluster's. Any
-/// other members are still starting, and the leader raises the level once they have registered.
-fn level_may_rise(view: &RegistryView) -> bool {
-    let nodes = view.nodes();
-    let registered = nodes.iter().filter(|node| node.incarnation.0 != 0);
-    registered.map(|node| node.feature_level).min().is_some_and(|common| common > view.feature_level())
 }
 
 /// Queries all other nodes concurrently, and returns true as soon as one reports a leader.
@@ -259,13 +235,6 @@ mod tests {
         ] {
             assert!(!next_readiness(&not_ready(), &lacking).is_ready(), "{lacking:?}");
         }
-    }
-
-    #[test]
-    fn pending_feature_level_delays_but_never_revokes_readiness() {
-        let pending = Observation { level_pending: true, ..healthy() };
-        assert!(!next_readiness(&not_ready(), &pending).is_ready());
-        assert_eq!(next_readiness(&Readiness::Ready, &pending), Readiness::Ready);
     }
 
     #[test]

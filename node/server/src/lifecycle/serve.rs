@@ -362,7 +362,7 @@ impl Node {
             let _ = timeout_at(deadline, unsent_replies::delivered(api)).await;
         }
         match ended {
-            // Exit cleanly, because a supervisor must not restart a removed node.
+            // A removal is not a failure. If the node is restarted, it waits to be admitted.
             Err(_) if cluster.was_removed() => Ok(Ended::Removed(cluster.fatal().await.to_string())),
             ended => ended,
         }

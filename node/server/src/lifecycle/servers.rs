@@ -11,7 +11,8 @@ use rollcall_proto::{
         stream_service_server::StreamServiceServer,
     },
     peer::{
-        event_relay_service_server::EventRelayServiceServer, status_service_server::StatusServiceServer,
+        event_relay_service_server::EventRelayServiceServer,
+        invitation_service_server::InvitationServiceServer, status_service_server::StatusServiceServer,
         usage_service_server::UsageServiceServer,
     },
 };
@@ -20,7 +21,7 @@ use rollcall_router::{
     Router, TransportKind,
     limits::{LINK_FRAME_BYTES, UNSENT_BYTES},
 };
-use rollcall_transport::{Incoming, critical_task};
+use rollcall_transport::{Incoming, Peer, critical_task};
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 use tonic::service::{InterceptorLayer, Routes as GrpcRoutes};
@@ -32,10 +33,10 @@ use crate::{
         Port,
         grpc::{
             ATTACH, AccessLayer, ClusterApi, CommandApi, DeadlineLayer, DeviceApi, DiagnosisApi,
-            DrainSignals, EnrolRoute, EventApi, EventRelayApi, HealthApi, INVOKE, INVOKE_STREAM, InvokeApi,
-            InvokeServer, LocalDiagnosis, OtherNodes, ReadTimeoutLayer, RegistryApi, RequestLayer,
-            RouteExplainer, SingleMethod, StatusApi, StreamApi, UnaryCallLayer, UnaryCalls,
-            UnreadResponsesLayer, UsageApi, connect, reflection,
+            DrainSignals, EnrolRoute, EventApi, EventRelayApi, HealthApi, INVOKE, INVOKE_STREAM,
+            InvitationApi, InvokeApi, InvokeServer, LocalDiagnosis, OtherNodes, ReadTimeoutLayer,
+            RegistryApi, RequestLayer, RouteExplainer, SingleMethod, StatusApi, StreamApi, UnaryCallLayer,
+            UnaryCalls, UnreadResponsesLayer, UsageApi, connect, reflection,
         },
         http::CallRoute,
         probes::{self, ProbeState},
@@ -141,6 +142,10 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
                 others: api.others.clone(),
             })
             .max_decoding_message_size(message_bytes),
+        )
+        .add_service(
+            InvitationServiceServer::new(InvitationApi::new(api.cluster.clone()))
+                .max_decoding_message_size(UNAUTHENTICATED_MESSAGE_BYTES),
         )
         .add_service(EventApi::new(api.events, api.cluster.clone(), api.router.clone(), api.closing.clone()))
         .add_service(RegistryServiceServer::new(RegistryApi::new(
@@ -266,11 +271,10 @@ pub(super) fn serve_peers(
     let relay = EventRelayApi { cluster: cluster.clone(), hub: events };
     let relay = EventRelayServiceServer::new(relay).max_decoding_message_size(RELAY_LIST_BYTES);
     let routes = routes.add_service(relay);
-    // Expose only this method. A node's certificate outlives its membership, so it must not grant
-    // administrative access.
+    // Expose only this method. A node's certificate must not grant administrative access.
     let routes = routes.add_service(SingleMethod::new(ClusterServiceServer::new(cluster_api), GET_CLUSTER));
-    let names = PeerNames { view: cluster.view().clone() };
-    let layers = (InterceptorLayer::new(names), ReadTimeoutLayer::new(limits.request_timeout));
+    let names = PeerNames { cluster };
+    let layers = (InterceptorLayer::new(names.clone()), ReadTimeoutLayer::new(limits.request_timeout));
     let grpc = layers.layer(routes.prepare());
     // Streams between nodes run in their own tasks rather than inline. The writer of a link (the
     // stream that forwards calls to another node) yields so that other tasks can add frames to its
@@ -287,7 +291,8 @@ pub(super) fn serve_peers(
         retirement: None,
     };
     let port = Port::new(grpc, Routes::new());
-    tokio::spawn(critical_task(serve(incoming, port, options, stop)))
+    let check = Arc::new(move |peer: &Peer| names.admits(peer));
+    tokio::spawn(critical_task(listener::serve_admitted(incoming, port, options, stop, check)))
 }
 
 /// Spawns the server for health probes and metrics, which runs until it is aborted.

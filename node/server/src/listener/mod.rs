@@ -15,4 +15,4 @@ pub(crate) mod upgraded;
 pub(crate) use last_requests::LastRequests;
 pub(crate) use request_body::{BodyError, RequestBody};
 pub(crate) use retirement::Retirement;
-pub(crate) use serve::{FastPath, ServerOptions, serve, serve_with_fast_path};
+pub(crate) use serve::{FastPath, ServerOptions, serve, serve_admitted, serve_with_fast_path};

@@ -24,6 +24,7 @@ use hyper_util::{
 use rollcall_transport::{Connection, Incoming, Peer};
 use tokio::{
     sync::mpsc,
+    task::JoinHandle,
     time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
@@ -41,7 +42,8 @@ use super::{
 use crate::{
     config::ConnectionLimits,
     limits::{
-        CONNECTION_WINDOW_BYTES, KEEPALIVE_TIMEOUT, LAST_OPENED, LOCAL_RESETS, PENDING_RESETS, RETIRED_GRACE,
+        CONNECTION_WINDOW_BYTES, KEEPALIVE_TIMEOUT, LAST_OPENED, LOCAL_RESETS, PEER_RECHECK, PENDING_RESETS,
+        RETIRED_GRACE,
     },
     when_woken::when_woken,
 };
@@ -106,7 +108,38 @@ pub(crate) async fn serve<S, B>(
     B: Body<Data = Bytes> + Send + 'static,
     B::Error: Into<BoxError>,
 {
-    Server::new(service, None::<Arc<Infallible>>, options, LastRequests::default()).run(incoming, stop).await;
+    Server::new(service, None::<Arc<Infallible>>, options, LastRequests::default(), None)
+        .run(incoming, stop)
+        .await;
+}
+
+/// Returns whether a connection may stay open.
+pub(crate) type PeerCheck = Arc<dyn Fn(&Peer) -> bool + Send + Sync>;
+
+/// Like [`serve`], but closes a connection and its streams when `check` no longer admits its peer.
+pub(crate) async fn serve_admitted<S, B>(
+    incoming: Incoming,
+    service: S,
+    options: ServerOptions,
+    stop: CancellationToken,
+    check: PeerCheck,
+) where
+    S: Service<Request<TrackedBody>, Response = Response<B>, Error = Infallible>,
+    S: Clone + Send + Sync + 'static,
+    S::Future: Send + 'static,
+    B: Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<BoxError>,
+{
+    let server = Server::new(service, None::<Arc<Infallible>>, options, LastRequests::default(), Some(check));
+    server.run(incoming, stop).await;
+}
+
+async fn recheck(mut connection: JoinHandle<()>, peer: Peer, check: PeerCheck) {
+    while timeout(PEER_RECHECK, &mut connection).await.is_err() {
+        if !check(&peer) {
+            return connection.abort();
+        }
+    }
 }
 
 /// Like [`serve`], but offers each connection to `fast_path` first, and counts it in `last_requests`.
@@ -124,7 +157,7 @@ pub(crate) async fn serve_with_fast_path<S, B>(
     B: Body<Data = Bytes> + Send + 'static,
     B::Error: Into<BoxError>,
 {
-    Server::new(service, Some(fast_path), options, last_requests).run(incoming, stop).await;
+    Server::new(service, Some(fast_path), options, last_requests, None).run(incoming, stop).await;
 }
 
 struct Server<S, F> {
@@ -134,6 +167,7 @@ struct Server<S, F> {
     /// Cancelled when the connections should close.
     ending: CancellationToken,
     last_requests: LastRequests,
+    check: Option<PeerCheck>,
 }
 
 impl<S, B, F: FastPath> Server<S, F>
@@ -149,9 +183,10 @@ where
         fast_path: Option<Arc<F>>,
         options: ServerOptions,
         last_requests: LastRequests,
+        check: Option<PeerCheck>,
     ) -> Arc<Self> {
         let ending = CancellationToken::new();
-        Arc::new(Self { service: Arc::new(service), fast_path, options, ending, last_requests })
+        Arc::new(Self { service: Arc::new(service), fast_path, options, ending, last_requests, check })
     }
 
     async fn run(self: Arc<Self>, mut incoming: Incoming, stop: CancellationToken) {
@@ -180,12 +215,16 @@ where
                 None => connection,
             };
             let counted = self.last_requests.count();
-            match &self.fast_path {
+            let checked = self.check.clone().map(|check| (connection.peer().clone(), check));
+            let task = match &self.fast_path {
                 Some(path) => {
                     tokio::spawn(Arc::clone(self).serve_fast(connection, counted, Arc::clone(path)))
                 }
                 None => tokio::spawn(self.serve(connection, counted)),
             };
+            if let Some((peer, check)) = checked {
+                tokio::spawn(recheck(task, peer, check));
+            }
         }
     }
 

@@ -196,7 +196,7 @@ const MQTT_ENDS: [&str; 9] = [
     "sent away",
     "unavailable",
 ];
-const REFUSALS: [&str; 25] = [
+const REFUSALS: [&str; 26] = [
     "malformed",
     "no credentials",
     "expired",
@@ -221,6 +221,7 @@ const REFUSALS: [&str; 25] = [
     "web page",
     "too many connections",
     "another node's certificate",
+    "not admitted",
     "another cluster's node",
 ];
 

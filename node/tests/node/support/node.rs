@@ -211,6 +211,14 @@ impl TestNode {
         self.stop.cancel();
     }
 
+    /// Stops the node, and returns its place for another start.
+    pub async fn stopped(self) -> Place {
+        self.stop();
+        self.task.await.expect("node task should not panic").expect("node should stop cleanly");
+        self.place.unlocked().await;
+        self.place
+    }
+
     /// Waits for the node to stop.
     pub async fn ended(self) -> Result<lifecycle::Ended, ServeError> {
         let ended = tokio::time::timeout(TIMEOUT, self.task).await;

@@ -16,13 +16,13 @@ use tokio::time::MissedTickBehavior;
 
 use super::{command_expiry, gc::GarbageCollector};
 use crate::{
-    commands::Command,
+    commands::{AdmitNode, Command, FoundingMember},
     limits::LEADER_TASKS_EVERY,
     membership::{
         identity_file::IdentityFile, level, promotion::PromotionTracker, reaper::LearnerReaper,
         zones::VoteExchange,
     },
-    model::response::Response,
+    model::{feature_level::FeatureLevel, response::Response},
     raft::{consensus::Consensus, membership::changes::MembershipChanger},
     view::RegistryView,
 };
@@ -64,9 +64,20 @@ async fn found_cluster(consensus: &Consensus, directory: &IdentityFile) {
     let Some(founding) = directory.founding() else {
         return;
     };
-    match consensus.write(Command::FoundCluster(founding.cluster)).await {
+    match consensus.write(Command::FoundCluster(founding.cluster.clone())).await {
         Ok((index, response)) => tracing::info!(%index, %response, "founded the cluster"),
-        Err(error) => tracing::debug!(%error, "failed to found the cluster; will retry"),
+        Err(error) => return tracing::debug!(%error, "failed to found the cluster; will retry"),
+    }
+    let feature_level = founding.feature_level;
+    if feature_level <= FeatureLevel::OLDEST {
+        return;
+    }
+    // Record the founders' level, so that the first raise reaches it before they have all registered.
+    for FoundingMember { name, storage, addresses, .. } in founding.cluster.members {
+        let admit = AdmitNode { name, storage, addresses, feature_level };
+        if let Err(error) = consensus.write(Command::AdmitNode(admit)).await {
+            return tracing::debug!(%error, "failed to record the feature level of a founding member");
+        }
     }
 }
 

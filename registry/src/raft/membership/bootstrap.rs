@@ -4,8 +4,12 @@
 use std::{collections::BTreeMap, future::Future, sync::Arc};
 
 use futures::future::join_all;
-use rollcall_proto::peer::{self, join_response, membership_service_client::MembershipServiceClient};
+use rollcall_proto::{
+    peer::{self, join_response, membership_service_client::MembershipServiceClient},
+    storage,
+};
 use rollcall_transport::Connector;
+use tonic::{Code, Status};
 
 use super::member_id::MemberId;
 use crate::{
@@ -16,6 +20,7 @@ use crate::{
     membership::{
         bootstrap::{BootstrapStep, PeerDescription, next_step},
         founding::{Founding, founding_to_proto},
+        level,
     },
     model::{
         feature_level::FeatureLevel,
@@ -50,14 +55,17 @@ pub(crate) async fn join(registry: &Registry) -> Result<(), StartError> {
         bootstrap.found(&founding, &raft_node.leader.consensus).await;
     }
     bootstrap.wait_registered(member_id).await?;
+    inner.reported.by_id.lock().clear();
     inner.directory.joined(member_id)?;
     wait_for_level(registry).await
 }
 
-/// Waits until the cluster is at a feature level at which this version can serve.
+/// Waits until the cluster is at a feature level at which this version can serve, and the leader
+/// has no reason to raise it.
 async fn wait_for_level(registry: &Registry) -> Result<(), StartError> {
     let mut last_logged = None;
-    while registry.inner.view.feature_level() < FeatureLevel::OLDEST {
+    let view = &registry.inner.view;
+    while view.feature_level() < level::common(&view.nodes()).max(FeatureLevel::OLDEST) {
         let obstacle = registry.level_obstacle();
         if obstacle.is_some() && obstacle != last_logged {
             tracing::warn!(reason = obstacle, "this node cannot serve yet");
@@ -93,13 +101,19 @@ impl Bootstrap {
             if self.context.inner.directory.member_id().is_some() {
                 return Ok(());
             }
-            let answers = self.describe_peers().await;
+            let (answers, denial) = self.describe_peers().await;
             let expect = self.context.inner.config.bootstrap_expect;
             let must_join = expect == 1 && self.context.inner.directory.was_member();
-            match next_step(&self.context.describe(), if must_join { 0 } else { expect }, &answers) {
+            let step = next_step(&self.context.describe(), if must_join { 0 } else { expect }, &answers);
+            let is_denied = denial.is_some();
+            // A peer that refuses this node may have a cluster, so do not found a second one.
+            match denial
+                .filter(|_| !matches!(step, BootstrapStep::Join { .. }))
+                .map_or(step, BootstrapStep::Wait)
+            {
                 BootstrapStep::Join { addresses } => self.try_members(addresses).await?,
                 BootstrapStep::Propose(members) => self.propose(&members)?,
-                BootstrapStep::Wait(_) if must_join => self.log_wait(MUST_JOIN.to_owned()),
+                BootstrapStep::Wait(_) if must_join && !is_denied => self.log_wait(MUST_JOIN.to_owned()),
                 BootstrapStep::Wait(reason) => self.log_wait(reason),
                 BootstrapStep::Stop(reason) => return Err(StartError::Refused(reason)),
             }
@@ -112,7 +126,7 @@ impl Bootstrap {
     /// # Errors
     /// Fails if one does, which means that either the join list or the data directory is wrong.
     async fn check_cluster(&self, member_id: MemberId) -> Result<(), StartError> {
-        for (address, answer) in self.describe_peers().await {
+        for (address, answer) in self.describe_peers().await.0 {
             let other = answer.and_then(|it| it.member_of).map(|(cluster, _)| cluster);
             if let Some(other) = other.filter(|other| *other != member_id.cluster) {
                 return Err(StartError::Refused(format!(
@@ -177,21 +191,25 @@ impl Bootstrap {
         }
     }
 
-    async fn describe_peers(&self) -> Vec<(String, Option<PeerDescription>)> {
+    /// Returns each peer's description, and the reason if one has not admitted this node.
+    async fn describe_peers(&self) -> (Vec<(String, Option<PeerDescription>)>, Option<String>) {
         let config = &self.context.inner.config;
         // A node that founds a cluster alone does not need to list itself in `join`.
         let itself =
             (config.join.is_empty() && config.bootstrap_expect == 1).then_some(&config.advertise.peer);
-        let asked = config
-            .join
-            .iter()
-            .chain(itself)
-            .map(|address| async move { (address.clone(), describe(&config.connector, address).await) });
-        join_all(asked).await
+        let addresses = config.join.iter().chain(itself);
+        let asked = addresses.clone().map(|address| request_description(&config.connector, address));
+        let responses = join_all(asked).await;
+        let mut errors = responses.iter().filter_map(|response| response.as_ref().err());
+        let denial = errors.find(|error| error.code() == Code::PermissionDenied);
+        let denial = denial.map(|error| error.message().to_owned());
+        let answers = responses.into_iter().map(|response| description(response.ok()?));
+        (addresses.cloned().zip(answers).collect(), denial)
     }
 
     /// Creates a proposal and consents to it. [`Self::found`] collects the other members' consent.
     fn propose(&mut self, members: &[PeerDescription]) -> Result<(), StartError> {
+        let feature_level = members.iter().map(|member| member.feature_level).min().unwrap_or_default();
         let members = (1..).zip(members).map(|(id, member)| FoundingMember {
             node: NodeId(id),
             name: member.name.as_str().into(),
@@ -200,6 +218,7 @@ impl Bootstrap {
         });
         let founding = Founding {
             candidate: self.context.inner.directory.name().to_owned(),
+            feature_level,
             cluster: FoundCluster {
                 cluster_id: ClusterId(rng::random()),
                 members: members.collect(),
@@ -230,7 +249,9 @@ impl Bootstrap {
         // retries.
         for _ in 0..3 {
             match self.join_at(&address).await {
-                Ok(Some(join_response::Result::Admitted(admitted))) => return self.admitted(&admitted),
+                Ok(Some(join_response::Result::Admitted(admitted))) => {
+                    return self.admitted(&admitted, address);
+                }
                 Ok(Some(join_response::Result::Refused(reason))) => return Err(StartError::Refused(reason)),
                 Ok(Some(join_response::Result::LeaderAddr(leader))) if !leader.is_empty() => address = leader,
                 Ok(Some(join_response::Result::Wait(reason))) => {
@@ -257,18 +278,21 @@ impl Bootstrap {
             addresses: Some(codec::addresses_to_proto(&self.context.inner.config.advertise)),
             feature_level: self.context.inner.config.max_feature_level.0,
             ephemeral: self.context.inner.config.ephemeral,
+            was_member: self.context.inner.directory.was_member(),
         };
         let connector = &self.context.inner.config.connector;
-        let response =
-            ask(connector, address, |mut client| async move { client.join(request).await }).await?;
-        Ok(response.result)
+        let response = ask(connector, address, |mut client| async move { client.join(request).await }).await;
+        Ok(response.map_err(|error| error.message().to_owned())?.result)
     }
 
-    fn admitted(&self, admitted: &peer::Admitted) -> Result<(), StartError> {
+    fn admitted(&self, admitted: &peer::Admitted, leader_addr: String) -> Result<(), StartError> {
         let cluster = ClusterId::from_bytes(&admitted.cluster_id)
             .ok_or_else(|| StartError::Refused("the cluster sent a malformed join response".to_owned()))?;
         let member_id = MemberId { cluster, node: NodeId(admitted.node_id) };
         tracing::info!(cluster = %member_id.cluster, node = %member_id.node, "admitted to the cluster");
+        // The leader is about to send the log, and may not be in `join`. Its id is not known yet.
+        let leader = storage::Member { name: String::new(), peer_addr: leader_addr };
+        self.context.inner.reported.by_id.lock().insert(0, leader);
         Ok(self.context.inner.directory.joined(member_id)?)
     }
 }
@@ -276,22 +300,33 @@ impl Bootstrap {
 async fn request_consent(connector: &Connector, address: &str, founding: &Founding) -> Result<(), String> {
     let request = peer::ConsentRequest { founding: Some(founding_to_proto(founding)) };
     let asked = ask(connector, address, |mut client| async move { client.consent(request).await });
-    let response = asked.await?;
+    let response = asked.await.map_err(|error| error.message().to_owned())?;
     if response.consented { Ok(()) } else { Err(response.reason) }
 }
 
 /// Sends `Describe` to `address`. Returns `None` if there is no valid response.
 pub(crate) async fn describe(connector: &Connector, address: &str) -> Option<PeerDescription> {
+    description(request_description(connector, address).await.ok()?)
+}
+
+pub(super) async fn request_description(
+    connector: &Connector,
+    address: &str,
+) -> Result<peer::DescribeResponse, Status> {
     let asked =
         ask(connector, address, |mut client| async move { client.describe(peer::DescribeRequest {}).await });
-    let response =
-        asked.await.inspect_err(|error| tracing::debug!(address, error, "failed to query a peer")).ok()?;
+    asked.await.inspect_err(|error| tracing::debug!(error = error.message(), "failed to query a peer"))
+}
+
+/// Returns `None` if the response is malformed.
+fn description(response: peer::DescribeResponse) -> Option<PeerDescription> {
     Some(PeerDescription {
         name: response.name,
         storage: StorageId::from_bytes(&response.storage_id)?,
         addresses: codec::addresses_from_proto(response.addresses),
         member_of: ClusterId::from_bytes(&response.cluster_id).map(|id| (id, NodeId(response.node_id))),
         consented_to: (!response.consented_to.is_empty()).then_some(response.consented_to),
+        feature_level: FeatureLevel(response.feature_level),
     })
 }
 
@@ -301,16 +336,16 @@ async fn ask<T, F>(
     connector: &Connector,
     address: &str,
     request: impl FnOnce(MembershipServiceClient<PeerChannel>) -> F,
-) -> Result<T, String>
+) -> Result<T, Status>
 where
-    F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+    F: Future<Output = Result<tonic::Response<T>, Status>>,
 {
     let asking = async {
         let channel = peer_channel::connect(connector, address).await;
-        let channel = channel.map_err(|error| format!("{address}: {error}"))?;
-        let response = request(MembershipServiceClient::new(channel)).await;
-        response.map(tonic::Response::into_inner).map_err(|status| format!("{address}: {}", status.message()))
+        let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
+        request(MembershipServiceClient::new(channel)).await.map(tonic::Response::into_inner)
     };
     let answered = tokio::time::timeout(JOIN_TIMEOUT, asking).await;
-    answered.unwrap_or_else(|_| Err(format!("{address}: request timed out")))
+    let answered = answered.unwrap_or_else(|_| Err(Status::deadline_exceeded("request timed out")));
+    answered.map_err(|error| Status::new(error.code(), format!("{address}: {}", error.message())))
 }

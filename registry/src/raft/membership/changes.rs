@@ -119,7 +119,10 @@ impl MembershipChanger {
         self.wait_for_voters(change).await;
         let view = self.view()?;
         match change {
-            MembershipChange::Remove(name) => self.remove(&*self.named(name)?, &view).await,
+            MembershipChange::Remove(name) | MembershipChange::Forget(name) => {
+                let stays_out = matches!(change, MembershipChange::Remove(_));
+                self.remove(&*self.named(name)?, stays_out, &view).await
+            }
             MembershipChange::Promote(name) => self.promote(&*self.named(name)?, &view).await,
             MembershipChange::Demote(name) => self.demote(&*self.named(name)?, &view).await,
             MembershipChange::ReleaseVote(name) => self.release_vote(&*self.named(name)?, &view).await,
@@ -166,7 +169,7 @@ impl MembershipChanger {
         let ids: Vec<NodeId> = down.iter().map(|node| node.id).collect();
         let gone = reaper.next(BootInstant::now(), &ids, ttl);
         if let Some(node) = down.iter().find(|node| Some(node.id) == gone) {
-            self.change(MembershipChange::Remove(node.name.to_string())).await?;
+            self.change(MembershipChange::Forget(node.name.to_string())).await?;
         }
         Ok(gone)
     }
@@ -192,7 +195,9 @@ impl MembershipChanger {
         let half_removed = |node: &&Arc<NodeView>| node.incarnation.0 != 0 && !members.contains(&node.id.0);
         for node in nodes.iter().filter(half_removed) {
             tracing::warn!(node = %node.id, name = %node.name, "completing an interrupted node removal");
-            self.consensus.write(Command::RemoveNode(RemoveNode { node: node.id, at: unix_now() })).await?;
+            // If an operator began the removal, its outcome is unknown, and repeating it bars the node.
+            let removal = RemoveNode { node: node.id, at: unix_now(), stays_out: false };
+            self.consensus.write(Command::RemoveNode(removal)).await?;
         }
         Ok(())
     }
@@ -200,6 +205,7 @@ impl MembershipChanger {
     async fn remove(
         &self,
         node: &NodeView,
+        stays_out: bool,
         view: &MembershipView,
     ) -> Result<MembershipChanged, MembershipChangeError> {
         if view.voters.all.contains(&node.id) {
@@ -212,7 +218,7 @@ impl MembershipChanger {
                 .change_members(ChangeMembers::RemoveNodes(BTreeSet::from([node.id.0])), false)
                 .await?;
         }
-        let command = Command::RemoveNode(RemoveNode { node: node.id, at: unix_now() });
+        let command = Command::RemoveNode(RemoveNode { node: node.id, at: unix_now(), stays_out });
         let (index, _) = self.consensus.write(command).await?;
         tracing::info!(node = %node.id, name = %node.name, "removed from the cluster");
         Ok(changed(node.id, index, view))

@@ -6,6 +6,7 @@ pub(super) mod bootstrap;
 pub(super) mod changes;
 pub(super) mod member_id;
 mod members;
+pub(super) mod peer_check;
 pub(super) mod registration;
 pub(super) mod removal;
 pub(super) mod rollback_check;

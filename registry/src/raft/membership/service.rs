@@ -11,11 +11,11 @@ use tonic::{Request, Response, Status};
 use super::{changes::MembershipChangeError, rollback_check, wire};
 use crate::{
     codec,
-    commands::{AdmitNode, Command},
+    commands::{AdmitNode, Command, SetAdmission},
     faults::{self, Failpoint},
     leases::table::LeaseRenewal,
     limits::PROBE_PADDING_BYTES,
-    membership::{change::MembershipChange, founding::founding_from_proto},
+    membership::{admission::is_new_pod, change::MembershipChange, founding::founding_from_proto},
     model::{
         feature_level::FeatureLevel,
         ids::{Incarnation, NodeId, StorageId},
@@ -71,6 +71,8 @@ impl MembershipService for MembershipServer {
             node_id,
             consented_to: me.consented_to.unwrap_or_default(),
             addresses: Some(codec::addresses_to_proto(&me.addresses)),
+            feature_level: me.feature_level.0,
+            members: self.context.inner.view.peer_addresses().collect(),
         }))
     }
 
@@ -101,7 +103,7 @@ impl MembershipService for MembershipServer {
             feature_level: FeatureLevel(request.feature_level),
         };
         let leader = self.context.leader()?;
-        let result = match admit_node(&leader, admit, request.ephemeral).await {
+        let result = match admit_node(&leader, admit, request.ephemeral, request.was_member).await {
             Ok(result) => result,
             Err(MembershipChangeError::Leader(LeaderError::NotLeader(leader))) => {
                 let view = leader.and_then(|leader| self.context.inner.view.node(leader));
@@ -213,7 +215,16 @@ async fn admit_node(
     leader: &LeaderClient,
     admit: AdmitNode,
     is_ephemeral: bool,
+    was_member: bool,
 ) -> Result<join_response::Result, MembershipChangeError> {
+    // `AdmitNode` checks this too, but a waiting node must not add a log entry with each request.
+    if leader.view.admissions().is_removed(&admit.name) && leader.view.node_by_name(&admit.name).is_none() {
+        let name = admit.name.to_string();
+        if !is_new_pod(&admit.addresses.peer, was_member) {
+            return Ok(join_response::Result::Wait(CommandRefusal::Removed(name).to_string()));
+        }
+        leader.consensus.write(Command::SetAdmission(SetAdmission { name, removed: false })).await?;
+    }
     if let Some(wait) = remove_predecessor(leader, &admit, is_ephemeral).await? {
         return Ok(join_response::Result::Wait(wait));
     }
@@ -232,6 +243,9 @@ async fn admit_node(
             consensus.add_learner(node, member).await?;
             let cluster_id = consensus.member_id().cluster.to_bytes().to_vec().into();
             join_response::Result::Admitted(peer::Admitted { cluster_id, node_id: node.0 })
+        }
+        Applied::Refused(removed @ CommandRefusal::Removed(_)) => {
+            join_response::Result::Wait(removed.to_string())
         }
         Applied::Refused(rejection) => join_response::Result::Refused(rejection.to_string()),
         other => join_response::Result::Refused(format!("unexpected response to the join request: {other}")),
@@ -259,7 +273,7 @@ async fn remove_predecessor(
         )));
     }
     tracing::info!(node = %previous.id, name = %previous.name, "replacing a member that has returned with a new data directory");
-    leader.membership.change(MembershipChange::Remove(previous.name.to_string())).await?;
+    leader.membership.change(MembershipChange::Forget(previous.name.to_string())).await?;
     Ok(None)
 }
 

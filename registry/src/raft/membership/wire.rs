@@ -19,8 +19,9 @@ use crate::{
 };
 
 pub(crate) fn change_to_proto(change: &MembershipChange) -> peer::ChangeMembershipRequest {
+    let stays_out = matches!(change, MembershipChange::Remove(_));
     let change = match change.clone() {
-        MembershipChange::Remove(name) => request::Change::Remove(name),
+        MembershipChange::Remove(name) | MembershipChange::Forget(name) => request::Change::Remove(name),
         MembershipChange::Promote(name) => request::Change::Promote(name),
         MembershipChange::Demote(name) => request::Change::Demote(name),
         MembershipChange::ReleaseVote(name) => request::Change::ReleaseVote(name),
@@ -28,14 +29,15 @@ pub(crate) fn change_to_proto(change: &MembershipChange) -> peer::ChangeMembersh
             request::Change::TransferLeadership(to.unwrap_or_default())
         }
     };
-    peer::ChangeMembershipRequest { change: Some(change) }
+    peer::ChangeMembershipRequest { change: Some(change), stays_out }
 }
 
 /// The inverse of [`change_to_proto`]. Returns `None` for a change that this version does not
 /// support.
 pub(crate) fn change_from_proto(request: peer::ChangeMembershipRequest) -> Option<MembershipChange> {
     Some(match request.change? {
-        request::Change::Remove(name) => MembershipChange::Remove(name),
+        request::Change::Remove(name) if request.stays_out => MembershipChange::Remove(name),
+        request::Change::Remove(name) => MembershipChange::Forget(name),
         request::Change::Promote(name) => MembershipChange::Promote(name),
         request::Change::Demote(name) => MembershipChange::Demote(name),
         request::Change::ReleaseVote(name) => MembershipChange::ReleaseVote(name),

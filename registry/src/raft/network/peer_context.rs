@@ -92,6 +92,7 @@ impl PeerContext {
             addresses: self.inner.config.advertise.clone(),
             member_of: member.map(|id| (id.cluster, id.node)),
             consented_to: founding.map(|founding| founding.candidate),
+            feature_level: self.inner.config.max_feature_level,
         }
     }
 

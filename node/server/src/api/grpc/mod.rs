@@ -24,6 +24,7 @@ mod peer;
 pub mod reflection;
 mod registry;
 
+pub use cluster::invitations::InvitationApi;
 pub use cluster::service::ClusterApi;
 pub use commands::service::CommandApi;
 pub use connection_end::DrainSignals;

@@ -44,7 +44,7 @@ async fn http2_connection_closes_while_http1_connections_are_held() {
     let last_requests = LastRequests::default();
     let _held = last_requests.hold();
     let stop = CancellationToken::new();
-    let server = Server::new(service, None::<Arc<Infallible>>, options(), last_requests);
+    let server = Server::new(service, None::<Arc<Infallible>>, options(), last_requests, None);
     let server = tokio::spawn(server.run(incoming, stop.clone()));
 
     let socket = TokioIo::new(TcpStream::connect(address).await.unwrap());

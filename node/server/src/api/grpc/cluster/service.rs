@@ -3,17 +3,18 @@
 use std::sync::Arc;
 
 use rollcall_proto::api::{
-    DemoteNodeRequest, DemoteNodeResponse, DrainNodeRequest, ExamineNodeRequest, ExamineNodeResponse,
-    GetAccessRulesRequest, GetAccessRulesResponse, GetActivityRequest, GetActivityResponse,
-    GetClusterRequest, GetClusterResponse, ListNodesRequest, ListNodesResponse, Node, NodeRole, NodeState,
-    PromoteNodeRequest, PromoteNodeResponse, RebalanceNodeRequest, RebalanceNodeResponse, RemoveNodeRequest,
-    RemoveNodeResponse, SaveSnapshotRequest, SetAccessRulesRequest, SetAccessRulesResponse,
-    SetLogFilterRequest, SetLogFilterResponse, TransferLeadershipRequest, TransferLeadershipResponse,
-    WhoAmIRequest, WhoAmIResponse, cluster_service_server::ClusterService,
+    AdmitNodeRequest, AdmitNodeResponse, DemoteNodeRequest, DemoteNodeResponse, DrainNodeRequest,
+    ExamineNodeRequest, ExamineNodeResponse, GetAccessRulesRequest, GetAccessRulesResponse,
+    GetActivityRequest, GetActivityResponse, GetClusterRequest, GetClusterResponse, ListNodesRequest,
+    ListNodesResponse, Node, NodeRole, NodeState, PromoteNodeRequest, PromoteNodeResponse,
+    RebalanceNodeRequest, RebalanceNodeResponse, RemoveNodeRequest, RemoveNodeResponse, SaveSnapshotRequest,
+    SetAccessRulesRequest, SetAccessRulesResponse, SetLogFilterRequest, SetLogFilterResponse,
+    TransferLeadershipRequest, TransferLeadershipResponse, WhoAmIRequest, WhoAmIResponse,
+    cluster_service_server::ClusterService,
 };
 use rollcall_registry::{
-    ClusterStatus, MembershipChange, Registrar, Registry, clock::wall_clock, model::node::Promotion,
-    view::NodeView,
+    ClusterStatus, MembershipChange, MembershipError, Registrar, Registry, clock::wall_clock,
+    model::node::Promotion, view::NodeView,
 };
 use rollcall_router::Router;
 use tokio::sync::watch;
@@ -21,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
 use super::{
-    access_rules, activity,
+    access_rules, activity, admissions,
     drain_node::{self, Drain, DrainStart},
     examine_node, rebalance_node, save_snapshot, who_am_i,
 };
@@ -140,7 +141,17 @@ impl ClusterService for ClusterApi {
         let status = self.cluster.status();
         let (nodes, next_page_token) =
             page.fill(&nodes, |node| node.name.as_str(), |node| self.show(node, &status));
+        let names = |removed: bool| -> Vec<String> {
+            let admissions = view.admissions();
+            let entries = admissions.all().iter().filter(|entry| entry.removed == removed);
+            entries
+                .filter(|entry| view.node_by_name(&entry.name).is_none())
+                .map(|entry| entry.name.clone())
+                .collect()
+        };
         Ok(Response::new(ListNodesResponse {
+            admitted: names(false),
+            removed: names(true),
             nodes,
             next_page_token,
             index: index.0,
@@ -169,13 +180,32 @@ impl ClusterService for ClusterApi {
         Ok(Response::new(save_snapshot::open(&self.cluster, &request.into_inner()).await?))
     }
 
+    async fn admit_node(
+        &self,
+        request: Request<AdmitNodeRequest>,
+    ) -> Result<Response<AdmitNodeResponse>, Status> {
+        about_node(&request, &request.get_ref().name);
+        let index = admissions::admit(&self.cluster, named(request.into_inner().name)?).await?;
+        Ok(Response::new(AdmitNodeResponse { index: index.0, cluster_id: cluster_id(&self.cluster) }))
+    }
+
     async fn remove_node(
         &self,
         request: Request<RemoveNodeRequest>,
     ) -> Result<Response<RemoveNodeResponse>, Status> {
         about_node(&request, &request.get_ref().name);
         let name = named(request.into_inner().name)?;
-        let (node_id, index) = self.change(MembershipChange::Remove(name)).await?;
+        let (node_id, index) = match self
+            .cluster
+            .change_membership(&MembershipChange::Remove(name.clone()))
+            .await
+        {
+            Ok(changed) => (changed.node.0, changed.index.0),
+            Err(
+                error @ MembershipError::Refused { refusal: rollcall_registry::Refusal::UnknownNode, .. },
+            ) => (0, admissions::withdraw(&self.cluster, name).await?.ok_or_else(|| Refusal::from(error))?.0),
+            Err(error) => return Err(Refusal::from(error).into()),
+        };
         Ok(Response::new(RemoveNodeResponse { node_id, index, cluster_id: cluster_id(&self.cluster) }))
     }
 
