@@ -46,7 +46,8 @@ pub enum Setup {
     Device(device::Device),
     /// Print an invitation to pipe to `rollcall setup join` on a further server.
     ///
-    /// It contains the keys of the CAs and the administrator's token, and does not expire.
+    /// It passes on the keys of the CAs and the administrator's token. It works once, within an hour,
+    /// and only until this node restarts.
     Invite(Directory),
     /// Make this machine a further node, with the invitation on standard input.
     Join(server::Server),

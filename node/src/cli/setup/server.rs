@@ -85,7 +85,7 @@ impl Server {
         self.start().await
     }
 
-    pub(super) async fn join(self, invitation: Invitation) -> Result<(), CliError> {
+    pub(super) async fn join(self, mut invitation: Invitation) -> Result<(), CliError> {
         let directory = &self.directory;
         let source = if invitation.files.contains_key(CA_KEY) { Source::PrivateCa } else { Source::Own };
         if directory.read(PEER_CA)?.is_some_and(|own| Some(&own) != invitation.files.get(PEER_CA)) {
@@ -105,6 +105,7 @@ impl Server {
                 )));
             }
             self.prepare(source)?;
+            invitation.redeem(self.name(), &self.host).await?;
             for (name, text) in &invitation.files {
                 directory.write(name, text)?;
             }
