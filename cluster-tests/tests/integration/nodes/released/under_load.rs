@@ -29,7 +29,7 @@ enum Round {
     /// All nodes are upgraded, and `max_feature_level` on the first one keeps the level.
     PinnedUpgrade,
     Rollback,
-    /// If the current version has a new feature level, the level rises after the last node.
+    /// The feature level rises after the last node.
     Upgrade,
     /// The current version restarts itself, with the released devices and callers.
     Restart,
@@ -42,8 +42,6 @@ struct Run<'a> {
     writes: Writes,
     /// The feature level that the cluster should have.
     level: FeatureLevel,
-    /// Whether the current version has a higher feature level than the release.
-    has_new_level: bool,
     /// The commands for [`SLEEPER`].
     queued: Vec<SentCommand>,
     /// The kinds of failure in [`Round::Baseline`], by caller.
@@ -92,14 +90,14 @@ impl Run<'_> {
         let pin = (round == Round::PinnedUpgrade && node.name == "n1").then_some(pin.as_str());
         let status = node.stop_within(2 * HEAL_TIMEOUT).await?;
         ensure!(status.success(), "the node exited with {status}");
-        if round == Round::Restart && node.name == "n1" && self.has_new_level {
+        if round == Round::Restart && node.name == "n1" {
             check_late_rollback(node).await?;
         }
         node.start_program(&version.rollcall, pin.as_slice())?;
         self.cluster.settled(FORM_TIMEOUT).await?;
 
         if round == Round::Upgrade && node.name == "n3" {
-            self.level = FeatureLevel::NEWEST;
+            self.level = FeatureLevel(11);
         }
         let level = feature_level(node).await?;
         ensure!(level == self.level, "the feature level is {level}, expected {}", self.level);
@@ -184,6 +182,7 @@ async fn upgrade_and_rollback_under_load_lose_nothing() -> anyhow::Result<()> {
     let fleet = Fleet::start(&cluster, &cli).await?;
     let configured = configuration(&cli).await?;
     let level = feature_level(&cluster.nodes[0]).await?;
+    assert_eq!(level, FeatureLevel(10));
     println!("{}, level {level}: {:?} call {:?}", old.origin, fleet.callers, fleet.devices);
     let mut run = Run {
         cluster: &cluster,
@@ -191,7 +190,6 @@ async fn upgrade_and_rollback_under_load_lose_nothing() -> anyhow::Result<()> {
         writes: Writes::start(&cluster, &fleet.devices),
         fleet,
         level,
-        has_new_level: level < FeatureLevel::NEWEST,
         queued: Vec::new(),
         baseline: BTreeSet::new(),
         failures: Vec::new(),
