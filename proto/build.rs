@@ -63,6 +63,8 @@ fn builder() -> tonic_prost_build::Builder {
         ".rollcall.v1.SteerRule",
     ];
     let builder = sorted.iter().fold(boxed.bytes("."), |builder, message| builder.btree_map(message));
+    // The registry's state contains this message, and must implement `Eq`.
+    let builder = builder.message_attribute(".rollcall.storage.v1.StoredToken", "#[derive(Eq)]");
     // These messages are generated in `rollcall-session`, which does not depend on gRPC.
     builder.extern_path(".rollcall.device.v1", "::rollcall_session::messages")
 }

@@ -128,6 +128,9 @@ pub const ENDED_COMMAND_RETENTION: Duration = Duration::from_secs(24 * 3_600);
 /// Maximum size of the stored access rules, enough for about a thousand roles. Every update writes
 /// the whole text to every node's log.
 pub const ACCESS_RULES_BYTES: usize = 64 * 1024;
+/// Maximum number of stored static tokens. Every change makes each node rebuild its access rules.
+/// Devices should enrol instead.
+pub const STORED_TOKENS: usize = 1_000;
 /// Maximum number of group policies. An update copies all policies, which takes a millisecond at
 /// this limit.
 pub const GROUP_POLICIES: usize = 10_000;

@@ -9,8 +9,8 @@ use rollcall_proto::storage as proto;
 use rollcall_registry::{
     codec::{command_from_proto, command_to_proto},
     commands::{
-        Batch, ChangeKind, Command, DeviceCommandChange, Expect, OpenSession, SessionChange, SetAccessRules,
-        SetGroupPolicy, SetZone,
+        Batch, ChangeKind, Command, DeviceCommandChange, Expect, OpenSession, PutToken, SessionChange,
+        SetAccessRules, SetGroupPolicy, SetZone,
     },
     model::{
         device_command::DeviceCommandState,
@@ -187,6 +187,41 @@ fn access_rules_encoding_is_stable() {
     let record = format!("123210090700000000000000{}", ACCESS_RULES.replacen("2a", "12", 1));
     assert!(hex(&snapshot).contains(&record), "{}", hex(&snapshot));
     assert_eq!(restored(&hex(&snapshot)).digest(), state.digest());
+}
+
+#[test]
+fn stored_token_encoding_is_stable() {
+    let token = proto::StoredToken { name: "a".into(), etag: 7, revoked: true, ..Default::default() };
+    let command = Command::PutToken(PutToken { previous: None, token: Arc::new(token) });
+    let record = "0e0a01611107000000000000003001";
+    assert_eq!(hex(&command_to_proto(&command).encode_to_vec()), format!("ca021012{record}"));
+    assert_eq!(log(&format!("ca021012{record}")), std::slice::from_ref(&command));
+
+    let mut state = State::new();
+    apply(&mut state, &log(LOG_WITHOUT_RECORDS));
+    apply(&mut state, &[command]);
+    let mut snapshot = Vec::new();
+    state.snapshot().write(&mut snapshot).unwrap();
+    assert!(hex(&snapshot).contains(&format!("107a{record}")), "{}", hex(&snapshot));
+    assert_eq!(restored(&hex(&snapshot)).view().stored_tokens(), state.view().stored_tokens());
+}
+
+#[test]
+fn full_token_table_evicts_only_revoked_tokens_that_override_nothing() {
+    let put = |name: &str, revoked, overrides| {
+        let token =
+            proto::StoredToken { name: name.into(), etag: 7, revoked, overrides, ..Default::default() };
+        Command::PutToken(PutToken { previous: None, token: Arc::new(token) })
+    };
+    let mut state = State::new();
+    apply(&mut state, &log(LOG_WITHOUT_RECORDS));
+    apply(&mut state, &[put("in-file", true, true), put("unused", true, false)]);
+    let names = (2..rollcall_registry::limits::STORED_TOKENS).map(|number| number.to_string());
+    apply(&mut state, &names.map(|name| put(&name, false, false)).collect::<Vec<_>>());
+    apply(&mut state, &[put("fits", false, false), put("refused", false, false)]);
+    let tokens = state.view().stored_tokens();
+    let are_stored = ["in-file", "unused", "fits", "refused"].map(|name| tokens.contains_key(name));
+    assert_eq!(are_stored, [true, false, true, false]);
 }
 
 #[test]

@@ -2268,8 +2268,10 @@ type ExamineNodeResponse struct {
 	SessionRepairs uint64 `protobuf:"varint,24,opt,name=session_repairs,json=sessionRepairs,proto3" json:"session_repairs,omitempty"`
 	// The JWT issuers whose keys the node failed to fetch at its latest attempt.
 	FailingIssuers []*FailingIssuer `protobuf:"bytes,25,rep,name=failing_issuers,json=failingIssuers,proto3" json:"failing_issuers,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The other nodes whose access rules differ from this node's.
+	NodesWithOtherRules []string `protobuf:"bytes,26,rep,name=nodes_with_other_rules,json=nodesWithOtherRules,proto3" json:"nodes_with_other_rules,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *ExamineNodeResponse) Reset() {
@@ -2473,6 +2475,13 @@ func (x *ExamineNodeResponse) GetSessionRepairs() uint64 {
 func (x *ExamineNodeResponse) GetFailingIssuers() []*FailingIssuer {
 	if x != nil {
 		return x.FailingIssuers
+	}
+	return nil
+}
+
+func (x *ExamineNodeResponse) GetNodesWithOtherRules() []string {
+	if x != nil {
+		return x.NodesWithOtherRules
 	}
 	return nil
 }
@@ -3130,7 +3139,9 @@ type SetAccessRulesResponse struct {
 	// The registry index of the change.
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	// The id of the cluster that `index` belongs to.
-	ClusterId     string `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	ClusterId string `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// The nodes that are down or cut off. Each applies the change when it rejoins the cluster.
+	DownNodes     []string `protobuf:"bytes,4,rep,name=down_nodes,json=downNodes,proto3" json:"down_nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3184,6 +3195,546 @@ func (x *SetAccessRulesResponse) GetClusterId() string {
 		return x.ClusterId
 	}
 	return ""
+}
+
+func (x *SetAccessRulesResponse) GetDownNodes() []string {
+	if x != nil {
+		return x.DownNodes
+	}
+	return nil
+}
+
+// A static token, whose identity is `token:NAME`.
+type Token struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The token's name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// True if the token is stored in the cluster, which overrides the entries of that name in the
+	// access rules.
+	Stored bool `protobuf:"varint,2,opt,name=stored,proto3" json:"stored,omitempty"`
+	// True if the token is revoked.
+	Revoked bool `protobuf:"varint,3,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	// The roles that the token has in the access rules.
+	Roles []string `protobuf:"bytes,4,rep,name=roles,proto3" json:"roles,omitempty"`
+	// The permissions that the token has apart from its roles.
+	Rules []*Permission `protobuf:"bytes,5,rep,name=rules,proto3" json:"rules,omitempty"`
+	// When a stored token was created, rotated or revoked.
+	UpdateTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=update_time,json=updateTime,proto3" json:"update_time,omitempty"`
+	// Set while the secret from before a rotation is still accepted.
+	PreviousExpireTime *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=previous_expire_time,json=previousExpireTime,proto3" json:"previous_expire_time,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *Token) Reset() {
+	*x = Token{}
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Token) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Token) ProtoMessage() {}
+
+func (x *Token) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Token.ProtoReflect.Descriptor instead.
+func (*Token) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *Token) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Token) GetStored() bool {
+	if x != nil {
+		return x.Stored
+	}
+	return false
+}
+
+func (x *Token) GetRevoked() bool {
+	if x != nil {
+		return x.Revoked
+	}
+	return false
+}
+
+func (x *Token) GetRoles() []string {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
+func (x *Token) GetRules() []*Permission {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+func (x *Token) GetUpdateTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.UpdateTime
+	}
+	return nil
+}
+
+func (x *Token) GetPreviousExpireTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.PreviousExpireTime
+	}
+	return nil
+}
+
+// The request for `ListTokens`.
+type ListTokensRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListTokensRequest) Reset() {
+	*x = ListTokensRequest{}
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTokensRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTokensRequest) ProtoMessage() {}
+
+func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
+func (*ListTokensRequest) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{40}
+}
+
+// The response to `ListTokens`.
+type ListTokensResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The tokens, ordered by name.
+	Tokens        []*Token `protobuf:"bytes,1,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListTokensResponse) Reset() {
+	*x = ListTokensResponse{}
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTokensResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTokensResponse) ProtoMessage() {}
+
+func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
+func (*ListTokensResponse) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *ListTokensResponse) GetTokens() []*Token {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
+}
+
+// The request for `CreateToken`.
+type CreateTokenRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The token's name: letters, digits, `-`, `_` and `.`.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The SHA-256 of the secret, 32 bytes.
+	Sha256 []byte `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	// Roles of the access rules to grant.
+	Roles []string `protobuf:"bytes,3,rep,name=roles,proto3" json:"roles,omitempty"`
+	// Permissions to grant. `namespaces` defaults to `default`.
+	Rules         []*Permission `protobuf:"bytes,4,rep,name=rules,proto3" json:"rules,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateTokenRequest) Reset() {
+	*x = CreateTokenRequest{}
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateTokenRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateTokenRequest) ProtoMessage() {}
+
+func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
+func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *CreateTokenRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CreateTokenRequest) GetSha256() []byte {
+	if x != nil {
+		return x.Sha256
+	}
+	return nil
+}
+
+func (x *CreateTokenRequest) GetRoles() []string {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
+func (x *CreateTokenRequest) GetRules() []*Permission {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+// The response to `CreateToken`.
+type CreateTokenResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The token after the change.
+	Token *Token `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// The nodes that are down or cut off. Each applies the change when it rejoins the cluster.
+	DownNodes     []string `protobuf:"bytes,2,rep,name=down_nodes,json=downNodes,proto3" json:"down_nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateTokenResponse) Reset() {
+	*x = CreateTokenResponse{}
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateTokenResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateTokenResponse) ProtoMessage() {}
+
+func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
+func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *CreateTokenResponse) GetToken() *Token {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+func (x *CreateTokenResponse) GetDownNodes() []string {
+	if x != nil {
+		return x.DownNodes
+	}
+	return nil
+}
+
+// The request for `RotateToken`.
+type RotateTokenRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of a stored token, or of one in the access rules. A revoked token becomes valid again.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The SHA-256 of the new secret, 32 bytes.
+	Sha256 []byte `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	// How long the current secret remains valid, at most 30 days. By default it is refused
+	// immediately. A secret from an earlier rotation always is.
+	KeepPrevious  *durationpb.Duration `protobuf:"bytes,3,opt,name=keep_previous,json=keepPrevious,proto3" json:"keep_previous,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotateTokenRequest) Reset() {
+	*x = RotateTokenRequest{}
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotateTokenRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotateTokenRequest) ProtoMessage() {}
+
+func (x *RotateTokenRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotateTokenRequest.ProtoReflect.Descriptor instead.
+func (*RotateTokenRequest) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *RotateTokenRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RotateTokenRequest) GetSha256() []byte {
+	if x != nil {
+		return x.Sha256
+	}
+	return nil
+}
+
+func (x *RotateTokenRequest) GetKeepPrevious() *durationpb.Duration {
+	if x != nil {
+		return x.KeepPrevious
+	}
+	return nil
+}
+
+// The response to `RotateToken`.
+type RotateTokenResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The token after the change.
+	Token *Token `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// The nodes that are down or cut off. Each applies the change when it rejoins the cluster.
+	DownNodes     []string `protobuf:"bytes,2,rep,name=down_nodes,json=downNodes,proto3" json:"down_nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotateTokenResponse) Reset() {
+	*x = RotateTokenResponse{}
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotateTokenResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotateTokenResponse) ProtoMessage() {}
+
+func (x *RotateTokenResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotateTokenResponse.ProtoReflect.Descriptor instead.
+func (*RotateTokenResponse) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *RotateTokenResponse) GetToken() *Token {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+func (x *RotateTokenResponse) GetDownNodes() []string {
+	if x != nil {
+		return x.DownNodes
+	}
+	return nil
+}
+
+// The request for `RevokeToken`.
+type RevokeTokenRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of a stored token, or of one in the access rules.
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevokeTokenRequest) Reset() {
+	*x = RevokeTokenRequest{}
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevokeTokenRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevokeTokenRequest) ProtoMessage() {}
+
+func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
+func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *RevokeTokenRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// The response to `RevokeToken`.
+type RevokeTokenResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The token after the change.
+	Token *Token `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// The nodes that are down or cut off. Each applies the change when it rejoins the cluster.
+	DownNodes     []string `protobuf:"bytes,2,rep,name=down_nodes,json=downNodes,proto3" json:"down_nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevokeTokenResponse) Reset() {
+	*x = RevokeTokenResponse{}
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevokeTokenResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevokeTokenResponse) ProtoMessage() {}
+
+func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_cluster_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
+func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_cluster_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *RevokeTokenResponse) GetToken() *Token {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+func (x *RevokeTokenResponse) GetDownNodes() []string {
+	if x != nil {
+		return x.DownNodes
+	}
+	return nil
 }
 
 var File_rollcall_v1_cluster_proto protoreflect.FileDescriptor
@@ -3353,7 +3904,7 @@ const file_rollcall_v1_cluster_proto_rawDesc = "" +
 	"\x0fcalls_in_flight\x18\x04 \x01(\x04R\rcallsInFlight\x12\x14\n" +
 	"\x05leads\x18\x05 \x01(\bR\x05leads\"(\n" +
 	"\x12ExamineNodeRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xff\a\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xb4\b\n" +
 	"\x13ExamineNodeResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x120\n" +
@@ -3383,7 +3934,8 @@ const file_rollcall_v1_cluster_proto_rawDesc = "" +
 	"disk_error\x18\x16 \x01(\tR\tdiskError\x12\x1b\n" +
 	"\tdata_lost\x18\x17 \x01(\bR\bdataLost\x12'\n" +
 	"\x0fsession_repairs\x18\x18 \x01(\x04R\x0esessionRepairs\x12C\n" +
-	"\x0ffailing_issuers\x18\x19 \x03(\v2\x1a.rollcall.v1.FailingIssuerR\x0efailingIssuers\"T\n" +
+	"\x0ffailing_issuers\x18\x19 \x03(\v2\x1a.rollcall.v1.FailingIssuerR\x0efailingIssuers\x123\n" +
+	"\x16nodes_with_other_rules\x18\x1a \x03(\tR\x13nodesWithOtherRules\"T\n" +
 	"\rFailingIssuer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x19\n" +
@@ -3426,12 +3978,49 @@ const file_rollcall_v1_cluster_proto_rawDesc = "" +
 	"cluster_id\x18\x04 \x01(\tR\tclusterId\"?\n" +
 	"\x15SetAccessRulesRequest\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12\x12\n" +
-	"\x04etag\x18\x02 \x01(\tR\x04etag\"a\n" +
+	"\x04etag\x18\x02 \x01(\tR\x04etag\"\x80\x01\n" +
 	"\x16SetAccessRulesResponse\x12\x12\n" +
 	"\x04etag\x18\x01 \x01(\tR\x04etag\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x03 \x01(\tR\tclusterId*g\n" +
+	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12\x1d\n" +
+	"\n" +
+	"down_nodes\x18\x04 \x03(\tR\tdownNodes\"\x9d\x02\n" +
+	"\x05Token\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06stored\x18\x02 \x01(\bR\x06stored\x12\x18\n" +
+	"\arevoked\x18\x03 \x01(\bR\arevoked\x12\x14\n" +
+	"\x05roles\x18\x04 \x03(\tR\x05roles\x12-\n" +
+	"\x05rules\x18\x05 \x03(\v2\x17.rollcall.v1.PermissionR\x05rules\x12;\n" +
+	"\vupdate_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"updateTime\x12L\n" +
+	"\x14previous_expire_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x12previousExpireTime\"\x13\n" +
+	"\x11ListTokensRequest\"@\n" +
+	"\x12ListTokensResponse\x12*\n" +
+	"\x06tokens\x18\x01 \x03(\v2\x12.rollcall.v1.TokenR\x06tokens\"\x85\x01\n" +
+	"\x12CreateTokenRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x14\n" +
+	"\x05roles\x18\x03 \x03(\tR\x05roles\x12-\n" +
+	"\x05rules\x18\x04 \x03(\v2\x17.rollcall.v1.PermissionR\x05rules\"^\n" +
+	"\x13CreateTokenResponse\x12(\n" +
+	"\x05token\x18\x01 \x01(\v2\x12.rollcall.v1.TokenR\x05token\x12\x1d\n" +
+	"\n" +
+	"down_nodes\x18\x02 \x03(\tR\tdownNodes\"\x80\x01\n" +
+	"\x12RotateTokenRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12>\n" +
+	"\rkeep_previous\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\fkeepPrevious\"^\n" +
+	"\x13RotateTokenResponse\x12(\n" +
+	"\x05token\x18\x01 \x01(\v2\x12.rollcall.v1.TokenR\x05token\x12\x1d\n" +
+	"\n" +
+	"down_nodes\x18\x02 \x03(\tR\tdownNodes\"(\n" +
+	"\x12RevokeTokenRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"^\n" +
+	"\x13RevokeTokenResponse\x12(\n" +
+	"\x05token\x18\x01 \x01(\v2\x12.rollcall.v1.TokenR\x05token\x12\x1d\n" +
+	"\n" +
+	"down_nodes\x18\x02 \x03(\tR\tdownNodes*g\n" +
 	"\bNodeRole\x12\x19\n" +
 	"\x15NODE_ROLE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10NODE_ROLE_LEADER\x10\x01\x12\x13\n" +
@@ -3447,8 +4036,7 @@ const file_rollcall_v1_cluster_proto_rawDesc = "" +
 	"\x17DRAIN_PHASE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13DRAIN_PHASE_WAITING\x10\x01\x12\x18\n" +
 	"\x14DRAIN_PHASE_DRAINING\x10\x02\x12\x17\n" +
-	"\x13DRAIN_PHASE_DRAINED\x10\x032\xbd\n" +
-	"\n" +
+	"\x13DRAIN_PHASE_DRAINED\x10\x032\x82\r\n" +
 	"\x0eClusterService\x12M\n" +
 	"\n" +
 	"GetCluster\x12\x1e.rollcall.v1.GetClusterRequest\x1a\x1f.rollcall.v1.GetClusterResponse\x12J\n" +
@@ -3468,7 +4056,12 @@ const file_rollcall_v1_cluster_proto_rawDesc = "" +
 	"\vExamineNode\x12\x1f.rollcall.v1.ExamineNodeRequest\x1a .rollcall.v1.ExamineNodeResponse\x12S\n" +
 	"\fSetLogFilter\x12 .rollcall.v1.SetLogFilterRequest\x1a!.rollcall.v1.SetLogFilterResponse\x12Y\n" +
 	"\x0eGetAccessRules\x12\".rollcall.v1.GetAccessRulesRequest\x1a#.rollcall.v1.GetAccessRulesResponse\x12Y\n" +
-	"\x0eSetAccessRules\x12\".rollcall.v1.SetAccessRulesRequest\x1a#.rollcall.v1.SetAccessRulesResponseB3\n" +
+	"\x0eSetAccessRules\x12\".rollcall.v1.SetAccessRulesRequest\x1a#.rollcall.v1.SetAccessRulesResponse\x12M\n" +
+	"\n" +
+	"ListTokens\x12\x1e.rollcall.v1.ListTokensRequest\x1a\x1f.rollcall.v1.ListTokensResponse\x12P\n" +
+	"\vCreateToken\x12\x1f.rollcall.v1.CreateTokenRequest\x1a .rollcall.v1.CreateTokenResponse\x12P\n" +
+	"\vRotateToken\x12\x1f.rollcall.v1.RotateTokenRequest\x1a .rollcall.v1.RotateTokenResponse\x12P\n" +
+	"\vRevokeToken\x12\x1f.rollcall.v1.RevokeTokenRequest\x1a .rollcall.v1.RevokeTokenResponseB3\n" +
 	"\vrollcall.v1Z\x16rollcall/v1;rollcallv1\xaa\x02\vRollcall.V1b\x06proto3"
 
 var (
@@ -3484,7 +4077,7 @@ func file_rollcall_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_rollcall_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_rollcall_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_rollcall_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_rollcall_v1_cluster_proto_goTypes = []any{
 	(NodeRole)(0),                      // 0: rollcall.v1.NodeRole
 	(NodeState)(0),                     // 1: rollcall.v1.NodeState
@@ -3528,69 +4121,95 @@ var file_rollcall_v1_cluster_proto_goTypes = []any{
 	(*GetAccessRulesResponse)(nil),     // 39: rollcall.v1.GetAccessRulesResponse
 	(*SetAccessRulesRequest)(nil),      // 40: rollcall.v1.SetAccessRulesRequest
 	(*SetAccessRulesResponse)(nil),     // 41: rollcall.v1.SetAccessRulesResponse
-	(*timestamppb.Timestamp)(nil),      // 42: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 43: google.protobuf.Duration
+	(*Token)(nil),                      // 42: rollcall.v1.Token
+	(*ListTokensRequest)(nil),          // 43: rollcall.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),         // 44: rollcall.v1.ListTokensResponse
+	(*CreateTokenRequest)(nil),         // 45: rollcall.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil),        // 46: rollcall.v1.CreateTokenResponse
+	(*RotateTokenRequest)(nil),         // 47: rollcall.v1.RotateTokenRequest
+	(*RotateTokenResponse)(nil),        // 48: rollcall.v1.RotateTokenResponse
+	(*RevokeTokenRequest)(nil),         // 49: rollcall.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),        // 50: rollcall.v1.RevokeTokenResponse
+	(*timestamppb.Timestamp)(nil),      // 51: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 52: google.protobuf.Duration
 }
 var file_rollcall_v1_cluster_proto_depIdxs = []int32{
 	0,  // 0: rollcall.v1.Node.role:type_name -> rollcall.v1.NodeRole
 	1,  // 1: rollcall.v1.Node.state:type_name -> rollcall.v1.NodeState
-	42, // 2: rollcall.v1.GetClusterResponse.clock:type_name -> google.protobuf.Timestamp
+	51, // 2: rollcall.v1.GetClusterResponse.clock:type_name -> google.protobuf.Timestamp
 	3,  // 3: rollcall.v1.ListNodesResponse.nodes:type_name -> rollcall.v1.Node
-	43, // 4: rollcall.v1.GetActivityResponse.interval:type_name -> google.protobuf.Duration
-	42, // 5: rollcall.v1.GetActivityResponse.clock:type_name -> google.protobuf.Timestamp
+	52, // 4: rollcall.v1.GetActivityResponse.interval:type_name -> google.protobuf.Duration
+	51, // 5: rollcall.v1.GetActivityResponse.clock:type_name -> google.protobuf.Timestamp
 	10, // 6: rollcall.v1.GetActivityResponse.nodes:type_name -> rollcall.v1.NodeActivity
-	42, // 7: rollcall.v1.WhoAmIResponse.expire_time:type_name -> google.protobuf.Timestamp
+	51, // 7: rollcall.v1.WhoAmIResponse.expire_time:type_name -> google.protobuf.Timestamp
 	13, // 8: rollcall.v1.WhoAmIResponse.rules:type_name -> rollcall.v1.Permission
 	26, // 9: rollcall.v1.SaveSnapshotResponse.manifest:type_name -> rollcall.v1.SnapshotManifest
-	42, // 10: rollcall.v1.SnapshotManifest.created_at:type_name -> google.protobuf.Timestamp
+	51, // 10: rollcall.v1.SnapshotManifest.created_at:type_name -> google.protobuf.Timestamp
 	2,  // 11: rollcall.v1.DrainNodeResponse.phase:type_name -> rollcall.v1.DrainPhase
-	42, // 12: rollcall.v1.ExamineNodeResponse.clock:type_name -> google.protobuf.Timestamp
-	43, // 13: rollcall.v1.ExamineNodeResponse.lease_remaining:type_name -> google.protobuf.Duration
-	43, // 14: rollcall.v1.ExamineNodeResponse.fsync:type_name -> google.protobuf.Duration
+	51, // 12: rollcall.v1.ExamineNodeResponse.clock:type_name -> google.protobuf.Timestamp
+	52, // 13: rollcall.v1.ExamineNodeResponse.lease_remaining:type_name -> google.protobuf.Duration
+	52, // 14: rollcall.v1.ExamineNodeResponse.fsync:type_name -> google.protobuf.Duration
 	33, // 15: rollcall.v1.ExamineNodeResponse.names:type_name -> rollcall.v1.NameFound
 	32, // 16: rollcall.v1.ExamineNodeResponse.peers:type_name -> rollcall.v1.PeerConnection
-	43, // 17: rollcall.v1.ExamineNodeResponse.write_pending:type_name -> google.protobuf.Duration
+	52, // 17: rollcall.v1.ExamineNodeResponse.write_pending:type_name -> google.protobuf.Duration
 	31, // 18: rollcall.v1.ExamineNodeResponse.failing_issuers:type_name -> rollcall.v1.FailingIssuer
-	43, // 19: rollcall.v1.PeerConnection.round_trip:type_name -> google.protobuf.Duration
-	43, // 20: rollcall.v1.NameFound.took:type_name -> google.protobuf.Duration
-	43, // 21: rollcall.v1.RebalanceNodeResponse.over:type_name -> google.protobuf.Duration
-	4,  // 22: rollcall.v1.ClusterService.GetCluster:input_type -> rollcall.v1.GetClusterRequest
-	6,  // 23: rollcall.v1.ClusterService.ListNodes:input_type -> rollcall.v1.ListNodesRequest
-	8,  // 24: rollcall.v1.ClusterService.GetActivity:input_type -> rollcall.v1.GetActivityRequest
-	11, // 25: rollcall.v1.ClusterService.WhoAmI:input_type -> rollcall.v1.WhoAmIRequest
-	14, // 26: rollcall.v1.ClusterService.AdmitNode:input_type -> rollcall.v1.AdmitNodeRequest
-	16, // 27: rollcall.v1.ClusterService.RemoveNode:input_type -> rollcall.v1.RemoveNodeRequest
-	18, // 28: rollcall.v1.ClusterService.PromoteNode:input_type -> rollcall.v1.PromoteNodeRequest
-	20, // 29: rollcall.v1.ClusterService.DemoteNode:input_type -> rollcall.v1.DemoteNodeRequest
-	22, // 30: rollcall.v1.ClusterService.TransferLeadership:input_type -> rollcall.v1.TransferLeadershipRequest
-	24, // 31: rollcall.v1.ClusterService.SaveSnapshot:input_type -> rollcall.v1.SaveSnapshotRequest
-	27, // 32: rollcall.v1.ClusterService.DrainNode:input_type -> rollcall.v1.DrainNodeRequest
-	36, // 33: rollcall.v1.ClusterService.RebalanceNode:input_type -> rollcall.v1.RebalanceNodeRequest
-	29, // 34: rollcall.v1.ClusterService.ExamineNode:input_type -> rollcall.v1.ExamineNodeRequest
-	34, // 35: rollcall.v1.ClusterService.SetLogFilter:input_type -> rollcall.v1.SetLogFilterRequest
-	38, // 36: rollcall.v1.ClusterService.GetAccessRules:input_type -> rollcall.v1.GetAccessRulesRequest
-	40, // 37: rollcall.v1.ClusterService.SetAccessRules:input_type -> rollcall.v1.SetAccessRulesRequest
-	5,  // 38: rollcall.v1.ClusterService.GetCluster:output_type -> rollcall.v1.GetClusterResponse
-	7,  // 39: rollcall.v1.ClusterService.ListNodes:output_type -> rollcall.v1.ListNodesResponse
-	9,  // 40: rollcall.v1.ClusterService.GetActivity:output_type -> rollcall.v1.GetActivityResponse
-	12, // 41: rollcall.v1.ClusterService.WhoAmI:output_type -> rollcall.v1.WhoAmIResponse
-	15, // 42: rollcall.v1.ClusterService.AdmitNode:output_type -> rollcall.v1.AdmitNodeResponse
-	17, // 43: rollcall.v1.ClusterService.RemoveNode:output_type -> rollcall.v1.RemoveNodeResponse
-	19, // 44: rollcall.v1.ClusterService.PromoteNode:output_type -> rollcall.v1.PromoteNodeResponse
-	21, // 45: rollcall.v1.ClusterService.DemoteNode:output_type -> rollcall.v1.DemoteNodeResponse
-	23, // 46: rollcall.v1.ClusterService.TransferLeadership:output_type -> rollcall.v1.TransferLeadershipResponse
-	25, // 47: rollcall.v1.ClusterService.SaveSnapshot:output_type -> rollcall.v1.SaveSnapshotResponse
-	28, // 48: rollcall.v1.ClusterService.DrainNode:output_type -> rollcall.v1.DrainNodeResponse
-	37, // 49: rollcall.v1.ClusterService.RebalanceNode:output_type -> rollcall.v1.RebalanceNodeResponse
-	30, // 50: rollcall.v1.ClusterService.ExamineNode:output_type -> rollcall.v1.ExamineNodeResponse
-	35, // 51: rollcall.v1.ClusterService.SetLogFilter:output_type -> rollcall.v1.SetLogFilterResponse
-	39, // 52: rollcall.v1.ClusterService.GetAccessRules:output_type -> rollcall.v1.GetAccessRulesResponse
-	41, // 53: rollcall.v1.ClusterService.SetAccessRules:output_type -> rollcall.v1.SetAccessRulesResponse
-	38, // [38:54] is the sub-list for method output_type
-	22, // [22:38] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	52, // 19: rollcall.v1.PeerConnection.round_trip:type_name -> google.protobuf.Duration
+	52, // 20: rollcall.v1.NameFound.took:type_name -> google.protobuf.Duration
+	52, // 21: rollcall.v1.RebalanceNodeResponse.over:type_name -> google.protobuf.Duration
+	13, // 22: rollcall.v1.Token.rules:type_name -> rollcall.v1.Permission
+	51, // 23: rollcall.v1.Token.update_time:type_name -> google.protobuf.Timestamp
+	51, // 24: rollcall.v1.Token.previous_expire_time:type_name -> google.protobuf.Timestamp
+	42, // 25: rollcall.v1.ListTokensResponse.tokens:type_name -> rollcall.v1.Token
+	13, // 26: rollcall.v1.CreateTokenRequest.rules:type_name -> rollcall.v1.Permission
+	42, // 27: rollcall.v1.CreateTokenResponse.token:type_name -> rollcall.v1.Token
+	52, // 28: rollcall.v1.RotateTokenRequest.keep_previous:type_name -> google.protobuf.Duration
+	42, // 29: rollcall.v1.RotateTokenResponse.token:type_name -> rollcall.v1.Token
+	42, // 30: rollcall.v1.RevokeTokenResponse.token:type_name -> rollcall.v1.Token
+	4,  // 31: rollcall.v1.ClusterService.GetCluster:input_type -> rollcall.v1.GetClusterRequest
+	6,  // 32: rollcall.v1.ClusterService.ListNodes:input_type -> rollcall.v1.ListNodesRequest
+	8,  // 33: rollcall.v1.ClusterService.GetActivity:input_type -> rollcall.v1.GetActivityRequest
+	11, // 34: rollcall.v1.ClusterService.WhoAmI:input_type -> rollcall.v1.WhoAmIRequest
+	14, // 35: rollcall.v1.ClusterService.AdmitNode:input_type -> rollcall.v1.AdmitNodeRequest
+	16, // 36: rollcall.v1.ClusterService.RemoveNode:input_type -> rollcall.v1.RemoveNodeRequest
+	18, // 37: rollcall.v1.ClusterService.PromoteNode:input_type -> rollcall.v1.PromoteNodeRequest
+	20, // 38: rollcall.v1.ClusterService.DemoteNode:input_type -> rollcall.v1.DemoteNodeRequest
+	22, // 39: rollcall.v1.ClusterService.TransferLeadership:input_type -> rollcall.v1.TransferLeadershipRequest
+	24, // 40: rollcall.v1.ClusterService.SaveSnapshot:input_type -> rollcall.v1.SaveSnapshotRequest
+	27, // 41: rollcall.v1.ClusterService.DrainNode:input_type -> rollcall.v1.DrainNodeRequest
+	36, // 42: rollcall.v1.ClusterService.RebalanceNode:input_type -> rollcall.v1.RebalanceNodeRequest
+	29, // 43: rollcall.v1.ClusterService.ExamineNode:input_type -> rollcall.v1.ExamineNodeRequest
+	34, // 44: rollcall.v1.ClusterService.SetLogFilter:input_type -> rollcall.v1.SetLogFilterRequest
+	38, // 45: rollcall.v1.ClusterService.GetAccessRules:input_type -> rollcall.v1.GetAccessRulesRequest
+	40, // 46: rollcall.v1.ClusterService.SetAccessRules:input_type -> rollcall.v1.SetAccessRulesRequest
+	43, // 47: rollcall.v1.ClusterService.ListTokens:input_type -> rollcall.v1.ListTokensRequest
+	45, // 48: rollcall.v1.ClusterService.CreateToken:input_type -> rollcall.v1.CreateTokenRequest
+	47, // 49: rollcall.v1.ClusterService.RotateToken:input_type -> rollcall.v1.RotateTokenRequest
+	49, // 50: rollcall.v1.ClusterService.RevokeToken:input_type -> rollcall.v1.RevokeTokenRequest
+	5,  // 51: rollcall.v1.ClusterService.GetCluster:output_type -> rollcall.v1.GetClusterResponse
+	7,  // 52: rollcall.v1.ClusterService.ListNodes:output_type -> rollcall.v1.ListNodesResponse
+	9,  // 53: rollcall.v1.ClusterService.GetActivity:output_type -> rollcall.v1.GetActivityResponse
+	12, // 54: rollcall.v1.ClusterService.WhoAmI:output_type -> rollcall.v1.WhoAmIResponse
+	15, // 55: rollcall.v1.ClusterService.AdmitNode:output_type -> rollcall.v1.AdmitNodeResponse
+	17, // 56: rollcall.v1.ClusterService.RemoveNode:output_type -> rollcall.v1.RemoveNodeResponse
+	19, // 57: rollcall.v1.ClusterService.PromoteNode:output_type -> rollcall.v1.PromoteNodeResponse
+	21, // 58: rollcall.v1.ClusterService.DemoteNode:output_type -> rollcall.v1.DemoteNodeResponse
+	23, // 59: rollcall.v1.ClusterService.TransferLeadership:output_type -> rollcall.v1.TransferLeadershipResponse
+	25, // 60: rollcall.v1.ClusterService.SaveSnapshot:output_type -> rollcall.v1.SaveSnapshotResponse
+	28, // 61: rollcall.v1.ClusterService.DrainNode:output_type -> rollcall.v1.DrainNodeResponse
+	37, // 62: rollcall.v1.ClusterService.RebalanceNode:output_type -> rollcall.v1.RebalanceNodeResponse
+	30, // 63: rollcall.v1.ClusterService.ExamineNode:output_type -> rollcall.v1.ExamineNodeResponse
+	35, // 64: rollcall.v1.ClusterService.SetLogFilter:output_type -> rollcall.v1.SetLogFilterResponse
+	39, // 65: rollcall.v1.ClusterService.GetAccessRules:output_type -> rollcall.v1.GetAccessRulesResponse
+	41, // 66: rollcall.v1.ClusterService.SetAccessRules:output_type -> rollcall.v1.SetAccessRulesResponse
+	44, // 67: rollcall.v1.ClusterService.ListTokens:output_type -> rollcall.v1.ListTokensResponse
+	46, // 68: rollcall.v1.ClusterService.CreateToken:output_type -> rollcall.v1.CreateTokenResponse
+	48, // 69: rollcall.v1.ClusterService.RotateToken:output_type -> rollcall.v1.RotateTokenResponse
+	50, // 70: rollcall.v1.ClusterService.RevokeToken:output_type -> rollcall.v1.RevokeTokenResponse
+	51, // [51:71] is the sub-list for method output_type
+	31, // [31:51] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_rollcall_v1_cluster_proto_init() }
@@ -3605,7 +4224,7 @@ func file_rollcall_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rollcall_v1_cluster_proto_rawDesc), len(file_rollcall_v1_cluster_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   39,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -38,6 +38,10 @@ const (
 	ClusterService_SetLogFilter_FullMethodName       = "/rollcall.v1.ClusterService/SetLogFilter"
 	ClusterService_GetAccessRules_FullMethodName     = "/rollcall.v1.ClusterService/GetAccessRules"
 	ClusterService_SetAccessRules_FullMethodName     = "/rollcall.v1.ClusterService/SetAccessRules"
+	ClusterService_ListTokens_FullMethodName         = "/rollcall.v1.ClusterService/ListTokens"
+	ClusterService_CreateToken_FullMethodName        = "/rollcall.v1.ClusterService/CreateToken"
+	ClusterService_RotateToken_FullMethodName        = "/rollcall.v1.ClusterService/RotateToken"
+	ClusterService_RevokeToken_FullMethodName        = "/rollcall.v1.ClusterService/RevokeToken"
 )
 
 // ClusterServiceClient is the client API for ClusterService service.
@@ -124,13 +128,25 @@ type ClusterServiceClient interface {
 	GetAccessRules(ctx context.Context, in *GetAccessRulesRequest, opts ...grpc.CallOption) (*GetAccessRulesResponse, error)
 	// Stores access rules in the cluster.
 	//
-	// Every node that has an `access` file uses the stored rules instead of that file. Any node
-	// accepts the request.
+	// Every node that has an `access` file uses the stored rules instead of that file, apart from the
+	// file's `revoked` list. Any node accepts the request, and responds once all running nodes enforce
+	// the rules. If one does not confirm that, the request fails with the reason `NOT_CONFIRMED`.
 	//
 	// Fails with `INVALID_ARGUMENT` if the text is invalid (the message names the line) or would
 	// remove the caller's permission to change the rules, and with `ABORTED` and the reason
 	// `ETAG_MISMATCH` if the etag does not match.
 	SetAccessRules(ctx context.Context, in *SetAccessRulesRequest, opts ...grpc.CallOption) (*SetAccessRulesResponse, error)
+	// Lists the static tokens, both stored ones and those of the access rules.
+	ListTokens(ctx context.Context, in *ListTokensRequest, opts ...grpc.CallOption) (*ListTokensResponse, error)
+	// Stores a static token and its permissions in the cluster.
+	//
+	// The client generates the secret, and sends only its hash. Like the other changes to tokens, this
+	// one is confirmed by all running nodes, as for `SetAccessRules`.
+	CreateToken(ctx context.Context, in *CreateTokenRequest, opts ...grpc.CallOption) (*CreateTokenResponse, error)
+	// Replaces the secret of a static token, which keeps its name and permissions.
+	RotateToken(ctx context.Context, in *RotateTokenRequest, opts ...grpc.CallOption) (*RotateTokenResponse, error)
+	// Revokes all secrets of a static token.
+	RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenResponse, error)
 }
 
 type clusterServiceClient struct {
@@ -319,6 +335,46 @@ func (c *clusterServiceClient) SetAccessRules(ctx context.Context, in *SetAccess
 	return out, nil
 }
 
+func (c *clusterServiceClient) ListTokens(ctx context.Context, in *ListTokensRequest, opts ...grpc.CallOption) (*ListTokensResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListTokensResponse)
+	err := c.cc.Invoke(ctx, ClusterService_ListTokens_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) CreateToken(ctx context.Context, in *CreateTokenRequest, opts ...grpc.CallOption) (*CreateTokenResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CreateTokenResponse)
+	err := c.cc.Invoke(ctx, ClusterService_CreateToken_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) RotateToken(ctx context.Context, in *RotateTokenRequest, opts ...grpc.CallOption) (*RotateTokenResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RotateTokenResponse)
+	err := c.cc.Invoke(ctx, ClusterService_RotateToken_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RevokeTokenResponse)
+	err := c.cc.Invoke(ctx, ClusterService_RevokeToken_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServiceServer is the server API for ClusterService service.
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility.
@@ -403,13 +459,25 @@ type ClusterServiceServer interface {
 	GetAccessRules(context.Context, *GetAccessRulesRequest) (*GetAccessRulesResponse, error)
 	// Stores access rules in the cluster.
 	//
-	// Every node that has an `access` file uses the stored rules instead of that file. Any node
-	// accepts the request.
+	// Every node that has an `access` file uses the stored rules instead of that file, apart from the
+	// file's `revoked` list. Any node accepts the request, and responds once all running nodes enforce
+	// the rules. If one does not confirm that, the request fails with the reason `NOT_CONFIRMED`.
 	//
 	// Fails with `INVALID_ARGUMENT` if the text is invalid (the message names the line) or would
 	// remove the caller's permission to change the rules, and with `ABORTED` and the reason
 	// `ETAG_MISMATCH` if the etag does not match.
 	SetAccessRules(context.Context, *SetAccessRulesRequest) (*SetAccessRulesResponse, error)
+	// Lists the static tokens, both stored ones and those of the access rules.
+	ListTokens(context.Context, *ListTokensRequest) (*ListTokensResponse, error)
+	// Stores a static token and its permissions in the cluster.
+	//
+	// The client generates the secret, and sends only its hash. Like the other changes to tokens, this
+	// one is confirmed by all running nodes, as for `SetAccessRules`.
+	CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenResponse, error)
+	// Replaces the secret of a static token, which keeps its name and permissions.
+	RotateToken(context.Context, *RotateTokenRequest) (*RotateTokenResponse, error)
+	// Revokes all secrets of a static token.
+	RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }
 
@@ -467,6 +535,18 @@ func (UnimplementedClusterServiceServer) GetAccessRules(context.Context, *GetAcc
 }
 func (UnimplementedClusterServiceServer) SetAccessRules(context.Context, *SetAccessRulesRequest) (*SetAccessRulesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetAccessRules not implemented")
+}
+func (UnimplementedClusterServiceServer) ListTokens(context.Context, *ListTokensRequest) (*ListTokensResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListTokens not implemented")
+}
+func (UnimplementedClusterServiceServer) CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CreateToken not implemented")
+}
+func (UnimplementedClusterServiceServer) RotateToken(context.Context, *RotateTokenRequest) (*RotateTokenResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RotateToken not implemented")
+}
+func (UnimplementedClusterServiceServer) RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RevokeToken not implemented")
 }
 func (UnimplementedClusterServiceServer) mustEmbedUnimplementedClusterServiceServer() {}
 func (UnimplementedClusterServiceServer) testEmbeddedByValue()                        {}
@@ -763,6 +843,78 @@ func _ClusterService_SetAccessRules_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_ListTokens_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListTokensRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).ListTokens(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_ListTokens_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).ListTokens(ctx, req.(*ListTokensRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_CreateToken_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CreateTokenRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).CreateToken(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_CreateToken_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).CreateToken(ctx, req.(*CreateTokenRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_RotateToken_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RotateTokenRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).RotateToken(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_RotateToken_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).RotateToken(ctx, req.(*RotateTokenRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_RevokeToken_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RevokeTokenRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).RevokeToken(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_RevokeToken_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).RevokeToken(ctx, req.(*RevokeTokenRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ClusterService_ServiceDesc is the grpc.ServiceDesc for ClusterService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -825,6 +977,22 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetAccessRules",
 			Handler:    _ClusterService_SetAccessRules_Handler,
+		},
+		{
+			MethodName: "ListTokens",
+			Handler:    _ClusterService_ListTokens_Handler,
+		},
+		{
+			MethodName: "CreateToken",
+			Handler:    _ClusterService_CreateToken_Handler,
+		},
+		{
+			MethodName: "RotateToken",
+			Handler:    _ClusterService_RotateToken_Handler,
+		},
+		{
+			MethodName: "RevokeToken",
+			Handler:    _ClusterService_RevokeToken_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -5569,7 +5569,9 @@ type RevokeEnrolmentResponse struct {
 	// The registry index that this response reflects.
 	Index uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	// The id of the cluster that `index` belongs to.
-	ClusterId     string `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	ClusterId string `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// The nodes that are down or cut off. Each applies the change when it rejoins the cluster.
+	DownNodes     []string `protobuf:"bytes,3,rep,name=down_nodes,json=downNodes,proto3" json:"down_nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5616,6 +5618,13 @@ func (x *RevokeEnrolmentResponse) GetClusterId() string {
 		return x.ClusterId
 	}
 	return ""
+}
+
+func (x *RevokeEnrolmentResponse) GetDownNodes() []string {
+	if x != nil {
+		return x.DownNodes
+	}
+	return nil
 }
 
 // The request for `GetNamespaceUsage`. Requires the `read` permission for all groups of the
@@ -6239,11 +6248,13 @@ const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"\x16RevokeEnrolmentRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x1b\n" +
 	"\tdevice_id\x18\x02 \x01(\tR\bdeviceId\x12\x19\n" +
-	"\btoken_id\x18\x03 \x01(\tR\atokenId\"N\n" +
+	"\btoken_id\x18\x03 \x01(\tR\atokenId\"m\n" +
 	"\x17RevokeEnrolmentResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x02 \x01(\tR\tclusterId\"8\n" +
+	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12\x1d\n" +
+	"\n" +
+	"down_nodes\x18\x03 \x03(\tR\tdownNodes\"8\n" +
 	"\x18GetNamespaceUsageRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\"i\n" +
 	"\x19GetNamespaceUsageResponse\x128\n" +

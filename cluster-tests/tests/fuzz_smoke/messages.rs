@@ -34,6 +34,7 @@ pub(crate) const PEERS: &[MessageDecoder] = messages!("peer.v1" peer:
     SearchDevicesRequest SearchDevicesResponse CheckDeliveryRequest CheckDeliveryResponse
     DescribeCallsRequest DescribeCallsResponse DescribeProblemsRequest DescribeProblemsResponse
     DepositRequest DepositResponse RedeemRequest RedeemResponse
+    EnforceAccessRequest EnforceAccessResponse
     ProbeRequest ProbeResponse DescribeStreamsRequest DescribeStreamsResponse
 );
 
@@ -57,6 +58,8 @@ pub(crate) const SERVICES: &[MessageDecoder] = messages!("v1" api:
     ListEnrolmentsResponse RevokeEnrolmentResponse GetDeviceStatusRequest GetDeviceStatusResponse
     GetActivityRequest GetActivityResponse WhoAmIRequest WhoAmIResponse
     ApplyGroupPoliciesResponse ListSampledCallsResponse SubscribeEventsRequest SubscribeEventsResponse
+    ListTokensRequest ListTokensResponse CreateTokenRequest CreateTokenResponse
+    RotateTokenRequest RotateTokenResponse RevokeTokenRequest RevokeTokenResponse
     GetNamespaceUsageRequest GetNamespaceUsageResponse
     CountCommandsRequest CountCommandsResponse CancelCommandsRequest CancelCommandsResponse
     SendCommandRequest GetCommandRequest ListCommandsRequest CancelCommandRequest WatchCommandsRequest

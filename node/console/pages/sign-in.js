@@ -126,7 +126,7 @@ export function signInPage() {
         ${form(notice())}
       </section>
       <div class="help">
-        <p>No token? An administrator creates one with <code>rollcall token make NAME --out NAME.token</code>.</p>
+        <p>No token? An administrator creates one with <code>rollcall token create</code>.</p>
         <p>A client certificate in your browser works too.</p>
       </div>
     </main>`;

@@ -223,6 +223,11 @@ pub const SEKIRO_BYTES_PER_SECOND: u64 = 16 * 1024;
 /// How often a node polls the registry for changed access rules. A poll is a single read from
 /// memory, and changes should apply within a second.
 pub const STORED_RULES_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a change of access waits for the other nodes to confirm it. The lease of a failed node
+/// lapses in this time.
+pub const ENFORCE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest time for which a rotated token's previous secret can remain valid.
+pub const PREVIOUS_SECRET_LONGEST: Duration = Duration::from_secs(30 * 24 * 3_600);
 
 /// The interval of HTTP/2 pings on idle connections, which detect dead peers and refresh NAT state.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);

@@ -30,7 +30,7 @@ pub(super) const EXAMPLES: &[&str] = &[
 pub enum AccessCommand {
     /// Print the stored access rules.
     Get(Common),
-    /// Store access rules in the cluster, immediately overriding every node's local file.
+    /// Store access rules in the cluster, where they override all but `revoked` in the nodes' files.
     ///
     /// Refuses rules that do not mean what they say.
     Set {
@@ -57,9 +57,9 @@ pub enum AccessCommand {
 #[derive(Debug, Args)]
 pub struct Common {
     #[command(flatten)]
-    nodes: client::Nodes,
+    pub(super) nodes: client::Nodes,
     #[command(flatten)]
-    output: Output,
+    pub(super) output: Output,
 }
 
 impl AccessCommand {
@@ -69,6 +69,15 @@ impl AccessCommand {
             Self::Set { file, etag, common } => common.set(read(&file)?, etag).await,
             Self::Clear { etag, common } => common.set(String::new(), etag).await,
         }
+    }
+}
+
+/// Names the nodes that could not confirm a change of access.
+pub(super) fn warn_of_down_nodes(nodes: &[String]) {
+    for node in nodes {
+        output::print_stderr(&format!(
+            "rollcall: warning: {node} is down or cut off, and applies the change when it rejoins the cluster"
+        ));
     }
 }
 
@@ -109,7 +118,8 @@ impl Common {
     async fn set(self, text: String, etag: String) -> Result<(), CliError> {
         let mut client = ClusterServiceClient::new(self.nodes.connect().await?);
         let done = client.set_access_rules(SetAccessRulesRequest { text, etag }).await?.into_inner();
-        let SetAccessRulesResponse { etag, index, cluster_id } = done;
+        let SetAccessRulesResponse { etag, index, cluster_id, down_nodes } = done;
+        warn_of_down_nodes(&down_nodes);
         match self.output.output {
             Format::Json => {
                 output::print_json(&json!({ "etag": etag, "index": index, "cluster_id": cluster_id }))?

@@ -203,6 +203,7 @@ impl Revoke {
             token_id: self.token.clone().unwrap_or_default(),
         };
         let done = self.common.client().await?.revoke_enrolment(request).await?.into_inner();
+        super::access::warn_of_down_nodes(&done.down_nodes);
         match self.common.form() {
             Format::Json => output::print_json(&json!({
                 "device_id": self.device,

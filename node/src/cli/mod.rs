@@ -296,7 +296,7 @@ pub enum Command {
     /// Generate TLS certificates for testing.
     #[command(subcommand)]
     Tls(tls::Tls),
-    /// Generate static access tokens.
+    /// Create, rotate and revoke the tokens of services.
     #[command(subcommand)]
     Token(token::Token),
     /// Print or validate a node's settings.
@@ -425,7 +425,7 @@ impl Cli {
             Command::CanI(command) => return command.run().await,
             Command::Context(command) => command.run().await,
             Command::Tls(command) => command.run(),
-            Command::Token(command) => command.run(),
+            Command::Token(command) => command.run().await,
             Command::Config(command) => command.run().await,
             Command::Completions(command) => command.run(),
         };

@@ -37,16 +37,6 @@ impl Whoami {
 }
 
 fn as_json(caller: &WhoAmIResponse) -> Value {
-    let rules = caller.rules.iter().map(|rule| {
-        json!({
-            "may": rule.may,
-            "namespaces": rule.namespaces,
-            "groups": rule.groups,
-            "actions": rule.actions,
-            "devices": rule.devices,
-            "invoke_devices": rule.invoke_devices,
-        })
-    });
     json!({
         "name": caller.name,
         "display_name": caller.display_name,
@@ -55,10 +45,21 @@ fn as_json(caller: &WhoAmIResponse) -> Value {
         "expire_time": caller.expire_time.map(|at| at.to_string()),
         "open": caller.open,
         "roles": caller.roles,
-        "rules": rules.collect::<Vec<_>>(),
+        "rules": caller.rules.iter().map(rule_json).collect::<Vec<_>>(),
         "methods": caller.methods,
         "node": caller.node,
         "cluster_id": caller.cluster_id,
+    })
+}
+
+pub(super) fn rule_json(rule: &Permission) -> Value {
+    json!({
+        "may": rule.may,
+        "namespaces": rule.namespaces,
+        "groups": rule.groups,
+        "actions": rule.actions,
+        "devices": rule.devices,
+        "invoke_devices": rule.invoke_devices,
     })
 }
 
@@ -77,11 +78,12 @@ fn in_words(caller: &WhoAmIResponse) -> String {
     if caller.rules.is_empty() {
         return format!("{facts}\n\nNo access rule grants this caller any permission.");
     }
-    let header = ["may", "namespaces", "groups", "actions", "devices"];
-    format!("{facts}\n\n{}", output::table(header, caller.rules.iter().map(row)))
+    format!("{facts}\n\n{}", output::table(HEADER, caller.rules.iter().map(row)))
 }
 
-fn row(rule: &Permission) -> [String; 5] {
+pub(super) const HEADER: [&str; 5] = ["may", "namespaces", "groups", "actions", "devices"];
+
+pub(super) fn row(rule: &Permission) -> [String; 5] {
     // Action patterns apply only to `invoke`, and device patterns only to `attach`.
     let only = |verb: &str, patterns: &[String]| {
         if rule.may.iter().any(|may| may == verb) { patterns.join(",") } else { String::new() }

@@ -190,4 +190,6 @@ commands! {
     ChangeDeviceInGroups in change_device_in_groups;
     /// Acknowledges that a device is offline.
     DismissDevice in dismiss_device;
+    /// Creates, rotates or revokes a static token.
+    PutToken in put_token;
 }

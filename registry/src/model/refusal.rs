@@ -7,7 +7,7 @@ use super::{
     feature_level::FeatureLevel,
     ids::{Epoch, Etag, NodeId},
 };
-use crate::limits::{ENROLMENT_TOKENS, ENROLMENTS, GROUP_POLICIES};
+use crate::limits::{ENROLMENT_TOKENS, ENROLMENTS, GROUP_POLICIES, STORED_TOKENS};
 
 /// The reason why a session change was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -109,6 +109,8 @@ pub enum CommandRefusal {
     TooManyEnrolmentTokens,
     #[error("the limit of {ENROLMENTS} enrolled devices is reached: revoke unused keys and tokens")]
     TooManyEnrolments,
+    #[error("the limit of {STORED_TOKENS} stored tokens is reached: revoke unused ones")]
+    TooManyTokens,
     /// The stored record does not meet the command's precondition.
     #[error(transparent)]
     Record(#[from] RecordRefusal),

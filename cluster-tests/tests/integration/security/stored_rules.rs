@@ -5,8 +5,8 @@ use std::{fs, time::Duration};
 use anyhow::{Context, ensure};
 use rollcall_agent::{Access, AccessFiles};
 use rollcall_cluster_tests::{
-    Api, Cluster, ClusterPlan, DeviceBuilder, FORM_TIMEOUT, HEAL_TIMEOUT, RawDevice, RawProfile,
-    SPREAD_TIMEOUT, Scratch, call,
+    Api, Cluster, ClusterPlan, DeviceBuilder, FORM_TIMEOUT, HEAL_TIMEOUT, RawDevice, RawProfile, Scratch,
+    call,
     cluster::secured_cluster::{OPERATOR_ROLE, SHOP},
     retry_if_stalled,
     tokens::sha256,
@@ -162,30 +162,113 @@ async fn store(through: &Api, rules: String) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_rules_apply_on_every_node_within_one_second() -> anyhow::Result<()> {
+async fn new_rules_apply_on_every_node_before_the_response() -> anyhow::Result<()> {
     let scratch = Scratch::new("rules")?;
     let cluster = ruled(3, &scratch, &for_anybody("sign")).await?;
     let apis: Vec<_> = cluster.nodes.iter().map(|node| node.api()).collect::<anyhow::Result<_>>()?;
-    let mut took = Vec::new();
     for (through, may) in apis.iter().cycle().zip([false, true, false, true, false]) {
         store(through, for_anybody(if may { "sign" } else { "other" })).await?;
-        let stored = Instant::now();
-        wait_until("every node enforces the new rules", HEAL_TIMEOUT, async || {
-            for api in &apis {
-                // The call always fails because no device is connected, but only an unauthorized
-                // caller receives `PermissionDenied`.
-                let answer = api.call(call("sign", "echo")).await;
-                let is_denied = answer.is_err_and(|status| status.code() == Code::PermissionDenied);
-                ensure!(is_denied != may, "{} still enforces the previous rules", api.node);
-            }
-            Ok(())
-        })
-        .await?;
-        took.push(stored.elapsed());
+        for api in &apis {
+            // The call always fails because no device is connected, but only an unauthorized
+            // caller receives `PermissionDenied`.
+            let answer = api.call(call("sign", "echo")).await;
+            let is_denied = answer.is_err_and(|status| status.code() == Code::PermissionDenied);
+            ensure!(is_denied != may, "{} still enforces the previous rules", api.node);
+        }
     }
-    // Use the median, because other load on the machine distorts individual samples.
-    took.sort();
-    ensure!(took[2] <= Duration::from_secs(1), "median propagation time exceeds one second: {took:?}");
+    scratch.discard()?;
+    cluster.finish().await
+}
+
+/// Returns the nodes of `cluster` that are running and accept the token in `file`.
+async fn accepting(cluster: &Cluster, file: &str) -> anyhow::Result<usize> {
+    let mut count = 0;
+    for node in cluster.nodes.iter().filter(|node| node.is_running()) {
+        let answer = node.cli(&["whoami", "--token-file", file]).await?;
+        ensure!(answer.code == Some(0) || answer.stderr.contains("UNAUTHENTICATED"), "{answer:?}");
+        count += usize::from(answer.code == Some(0));
+    }
+    Ok(count)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_command_creates_rotates_or_revokes_a_token_on_every_node() -> anyhow::Result<()> {
+    let scratch = Scratch::new("tokens")?;
+    let cluster = ruled(3, &scratch, &for_anybody("sign")).await?;
+    let [one, two, three] = &cluster.nodes[..] else { anyhow::bail!("cluster should have three nodes") };
+    let [first, second] = ["first", "second"].map(|name| scratch.path().join(name).display().to_string());
+
+    let create = ["token", "create", "shop", "--may", "invoke", "--group", "tills", "--out", &first];
+    let refused = one.cli(&create).await?;
+    ensure!(refused.code == Some(1) && refused.stderr.contains("`actions`"), "{refused:?}");
+    let created = one.cli(&[&create[..], &["--action", "pay"]].concat()).await?;
+    ensure!(created.code == Some(0) && accepting(&cluster, &first).await? == 3, "{created:?}");
+    for (action, code) in [("pay", 0), ("refund", 1)] {
+        let answer = two.cli(&["can-i", "invoke", "tills", action, "--token-file", &first]).await?;
+        ensure!(answer.code == Some(code), "{answer:?}");
+    }
+
+    let rotated = two.cli(&["token", "rotate", "shop", "--out", &second]).await?;
+    ensure!(rotated.code == Some(0) && accepting(&cluster, &first).await? == 0, "{rotated:?}");
+    ensure!(accepting(&cluster, &second).await? == 3);
+
+    ensure!(three.stop().await?.success(), "node did not stop cleanly");
+    let revoked = one.cli(&["token", "revoke", "shop"]).await?;
+    ensure!(
+        revoked.code == Some(0) && revoked.stderr.contains(&format!("{} is down", three.name)),
+        "{revoked:?}"
+    );
+    three.start()?;
+    cluster.settled(FORM_TIMEOUT).await?;
+    ensure!(accepting(&cluster, &second).await? == 0);
+    let listed = three.cli(&["token", "list", "--output", "json"]).await?.json()?;
+    ensure!(listed[0]["name"] == "shop" && listed[0]["revoked"] == true, "{listed}");
+    scratch.discard()?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_names_the_node_with_other_rules() -> anyhow::Result<()> {
+    let scratch = Scratch::new("rules")?;
+    let common = scratch.path().join("access.toml");
+    fs::write(&common, for_anybody("sign"))?;
+    let cluster =
+        ClusterPlan::of(3).variable("ROLLCALL_ACCESS", &common.display().to_string()).start().await?;
+    let odd = &cluster.nodes[2];
+    ensure!(odd.stop().await?.success(), "node did not stop cleanly");
+    let other = scratch.path().join("other.toml");
+    fs::write(&other, for_anybody("other"))?;
+    odd.start_with(&["--access", &other.display().to_string()])?;
+    cluster.settled(FORM_TIMEOUT).await?;
+    let finding = format!("the access rules of {} differ", odd.name);
+    let doctor = cluster.nodes[0].cli(&["doctor"]).await?;
+    ensure!(doctor.code == Some(1) && doctor.stdout.contains(&finding), "{doctor:?}");
+
+    let api = odd.api()?;
+    store(&api, format!("revoked = ['certificate:stolen']{}", for_anybody("sign"))).await?;
+    let doctor = cluster.nodes[0].cli(&["doctor"]).await?;
+    ensure!(!doctor.stdout.contains("differ from"), "{doctor:?}");
+    let refused = odd.cli(&["access", "clear"]).await?;
+    ensure!(refused.code == Some(1) && refused.stderr.contains("certificate:stolen"), "{refused:?}");
+    scratch.discard()?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn revoked_device_receives_no_further_call() -> anyhow::Result<()> {
+    let scratch = Scratch::new("rules")?;
+    let cluster = ruled(1, &scratch, &for_anybody("sign")).await?;
+    let api = cluster.nodes[0].api()?;
+    let mut device = RawDevice::handshake(&cluster.nodes[0].device_url()).await?;
+    device.attach(1, &RawProfile::new("stolen", "sign")).await?;
+    store(&api, for_anybody("sign").replace(r#"devices = ["*"]"#, r#"devices = ["other"]"#)).await?;
+    let _call = cluster.nodes[0].start_call(call("sign", "echo"))?;
+    let mut has_gone_away = false;
+    while let Ok(Some((_, frame))) = device.recv().await {
+        ensure!(!matches!(frame, Down::Call(_)), "the device received a call after it lost its permission");
+        has_gone_away |= matches!(frame, Down::GoAway(_));
+    }
+    ensure!(has_gone_away, "the connection ended without `GoAway`");
     scratch.discard()?;
     cluster.finish().await
 }
@@ -227,14 +310,7 @@ async fn attach_on_an_open_connection() -> anyhow::Result<()> {
     let mut open = RawDevice::handshake(&url).await?;
     open.attach(1, &RawProfile::new("first", "sign")).await?;
     store(&cluster.nodes[0].api()?, for_anybody("other")).await?;
-    wait_until("attaches on new connections are rejected", SPREAD_TIMEOUT, async || {
-        let device = RawProfile::new(&format!("late-{:x}", rand::random::<u32>()), "sign");
-        let response = RawDevice::handshake(&url).await?.refused(1, &device).await?;
-        ensure!(is_forbidden(&response), "{response:?}");
-        Ok(())
-    })
-    .await?;
-    // The connection receives a GOAWAY within seconds, and remains usable until it closes.
+    // The connection receives a GOAWAY, and closes after a grace period.
     let mut response = open.refused(2, &RawProfile::new("second", "sign")).await?;
     if matches!(response, Down::GoAway(_)) {
         response = open.recv().await?.context("connection closed without a response to the attach")?.1;

@@ -55,7 +55,7 @@ impl fmt::Display for ClaimPath {
 }
 
 /// The roles and memberships that a token claims.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Claimed {
     /// Each grants the role of the same name.
     pub(super) roles: Vec<String>,

@@ -8,7 +8,7 @@ use std::{collections::HashMap, fmt, path::PathBuf, sync::Arc, time::SystemTime}
 
 use futures::{FutureExt, future::BoxFuture};
 use metrics::counter;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use rollcall_registry::RegistryView;
 use rollcall_transport::{ConnectionBudget, PeerCertificate, Reloaded, ServerTls};
 use tokio::{
@@ -25,6 +25,7 @@ use super::{
     origins::Origins,
     rule_files::RuleFiles,
     rule_set::{CredentialError, RuleSet},
+    stored::StoredAccess,
 };
 use crate::{
     limits::{IDENTITY_CACHE_ENTRIES, KEYS_WAIT, KEYS_WAITERS},
@@ -43,6 +44,8 @@ struct Inner {
     /// `None` if access control is disabled.
     rules: Option<RuleFiles>,
     enrolled: DeviceKeys,
+    /// The [`StoredAccess::key_revocations`] that streams were notified of. The lock serializes reloads.
+    key_revocations: Mutex<u64>,
     /// The listeners' TLS configuration, including the trusted client CAs. If `None`, no
     /// certificate is accepted.
     listeners: Option<Arc<ServerTls>>,
@@ -95,6 +98,7 @@ impl AccessControl {
         let inner = Inner {
             rules,
             enrolled: DeviceKeys::default(),
+            key_revocations: Mutex::default(),
             listeners,
             everybody: Arc::new(Identity::everybody()),
             cache: RwLock::default(),
@@ -132,26 +136,42 @@ impl AccessControl {
         self.inner.rules.is_none()
     }
 
-    /// Sets the rules stored in the cluster, which override the file. `None` reverts to the file.
-    /// Takes effect at the next [`Self::refresh`].
-    pub(crate) fn store(&self, text: Option<Arc<str>>) {
-        if let Some(rules) = &self.inner.rules {
-            rules.store(text);
-        }
-    }
-
-    /// Reloads the rules if their sources have changed, and then clears the identity cache.
-    /// Performs blocking file I/O.
+    /// Applies any changes of the files and of the registry. Performs blocking file I/O.
     ///
     /// # Errors
-    /// Fails if the new rules are unreadable or invalid. The previous rules remain in effect.
+    /// Fails if a file is unreadable or invalid. Its previous contents remain in effect.
     pub fn refresh(&self) -> Result<Reloaded, AccessError> {
+        self.refresh_with(|| self.inner.enrolled.view().map(StoredAccess::of).unwrap_or_default())
+    }
+
+    pub(super) fn refresh_with(
+        &self,
+        stored: impl FnOnce() -> StoredAccess,
+    ) -> Result<Reloaded, AccessError> {
         let Some(rules) = &self.inner.rules else { return Ok(Reloaded::Unchanged) };
-        let reloaded = rules.refresh()?;
-        if reloaded == Reloaded::Changed {
-            self.forget();
+        // Held until the cache is cleared, so that no concurrent call returns before that.
+        let mut key_revocations = self.inner.key_revocations.lock();
+        let stored = stored();
+        if std::mem::replace(&mut *key_revocations, stored.key_revocations) != stored.key_revocations {
+            self.inner.version.send_modify(|version| *version += 1);
         }
-        Ok(reloaded)
+        let before = rules.current();
+        let result = rules.refresh(&stored);
+        if Arc::ptr_eq(&before, &rules.current()) {
+            return result.map(|()| Reloaded::Unchanged);
+        }
+        self.forget();
+        result.map(|()| Reloaded::Changed)
+    }
+
+    /// Returns a digest that is equal on nodes with the same rules.
+    pub(crate) fn digest(&self) -> Vec<u8> {
+        self.rules().map_or_else(|| b"open".to_vec(), RuleFiles::digest)
+    }
+
+    /// Returns the entries of `revoked` that would be lost if the stored rules were removed.
+    pub(crate) fn revoked_only_in(&self, stored: &str) -> Vec<String> {
+        self.rules().map(|rules| rules.revoked_only_in(stored)).unwrap_or_default()
     }
 
     /// Like [`Self::refresh`], but logs and counts the result. Performs blocking file I/O.
@@ -180,14 +200,9 @@ impl AccessControl {
         *cache = Default::default();
     }
 
-    /// Enables authentication with the enrolled device keys in `view`.
+    /// Sets the replica that holds the enrolled device keys, the stored rules and the stored tokens.
     pub fn know_devices(&self, view: RegistryView) {
         self.inner.enrolled.know(view);
-    }
-
-    /// Makes all long-lived streams check their credentials again, without clearing the cache.
-    pub(crate) fn review(&self) {
-        self.inner.version.send_modify(|version| *version += 1);
     }
 
     pub(super) fn enrolled(&self) -> &DeviceKeys {

@@ -36,6 +36,11 @@ impl CredentialExpiry {
         ends.into_iter().any(|end| go_away.message == AccessDenied::DeviceCredentialEnded(end).to_string())
     }
 
+    /// Returns whether the device has lost its permission, and so must receive no more calls.
+    pub fn is_withdrawn(&self) -> bool {
+        matches!(self.0, State::Leaving(_, CredentialEnd::Revoked | CredentialEnd::PermissionsChanged))
+    }
+
     /// Yields a `GoAway` frame when the credential ends and, after the grace period, the error that
     /// terminates the stream. `on_end` is called with the cause before the frame is yielded.
     pub fn poll_next(

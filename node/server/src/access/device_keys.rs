@@ -97,6 +97,10 @@ impl DeviceKeys {
         let _ = self.0.set(view);
     }
 
+    pub(super) fn view(&self) -> Option<&RegistryView> {
+        self.0.get()
+    }
+
     fn key_of(&self, device: &DeviceKey) -> Option<Arc<Enrolment>> {
         self.0.get()?.enrolment(device)
     }

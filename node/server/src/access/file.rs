@@ -6,10 +6,10 @@
 
 use std::{io, path::PathBuf};
 
-use rollcall_proto::names;
+use rollcall_proto::{names, storage::TokenRule};
 use rollcall_registry::model::ids::DEFAULT_NAMESPACE;
 use rollcall_transport::as_utf8;
-use serde::Deserialize;
+use serde::{Deserialize, de::value::StrDeserializer};
 use thiserror::Error;
 
 use super::{
@@ -21,6 +21,7 @@ use super::{
     lint, member_names,
     pattern::Pattern,
     rule_set::{Role, RuleSet, StaticToken},
+    tokens::TokenIndex,
 };
 use crate::limits::RULE_PROBLEMS_SHOWN;
 
@@ -133,6 +134,7 @@ pub(super) fn policy(parsed: RulesFile, keys: &[IssuerKeys]) -> Result<RuleSet, 
         problems,
         revoked,
         revoked_names,
+        stored_tokens: TokenIndex::default(),
         issuers: issuers.map(|(issuer, keys)| Issuer::read(issuer, keys)).collect::<Result<_, _>>()?,
         tokens: parsed.tokens.into_iter().filter_map(token).collect(),
         roles: parsed.roles.into_iter().map(Role::read).collect(),
@@ -226,6 +228,21 @@ impl Rule {
         let is_everywhere = self.namespaces.contains(&Pattern::Any) && self.groups.contains(&Pattern::Any);
         self.may.retain(|verb| *verb == Verb::Invoke || (*verb == Verb::Administer && is_everywhere));
     }
+}
+
+/// Reads a rule of a stored token. Returns its safe meaning, and its problems.
+pub(super) fn token_rule(rule: &TokenRule) -> (Rule, Vec<String>) {
+    let TokenRule { may, namespaces, groups, actions, devices, invoke_devices } = rule.clone();
+    let mut problems = Vec::new();
+    let verb = |name: &String| {
+        let verb = Verb::deserialize(StrDeserializer::<serde::de::value::Error>::new(name));
+        verb.map_err(|error| problems.push(format!("`may`: {error}"))).ok()
+    };
+    let may = may.iter().filter_map(verb).collect();
+    let invoke_devices = Some(invoke_devices).filter(|patterns| !patterns.is_empty());
+    let entry = RuleEntry { may, namespaces, groups, actions, devices, invoke_devices };
+    problems.extend(lint::check_rule(&entry));
+    (Rule::read(entry), problems)
 }
 
 /// Returns whether a list of patterns is given, and selects only some names.

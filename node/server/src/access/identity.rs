@@ -11,7 +11,9 @@ use http::Extensions;
 use rollcall_router::{Call, DeviceSet};
 use serde::Deserialize;
 
-use super::{admission::AccessDenied, device_keys::KeyProof, pattern::Pattern, rule_set::ANYONE};
+use super::{
+    admission::AccessDenied, claims::Claimed, device_keys::KeyProof, pattern::Pattern, rule_set::ANYONE,
+};
 
 /// The name of [`Identity::nobody`]. Every authenticated name has a prefix such as `token:`.
 const NOBODY: &str = "nobody";
@@ -99,6 +101,8 @@ pub struct Identity {
     pub(crate) display_name: Option<Box<str>>,
     /// The part of `name` that the `{name}` pattern expands to.
     pub(super) own: String,
+    /// The roles that the credential itself names.
+    pub(super) claimed: Claimed,
     /// One list of rules per role.
     pub(super) rules: Vec<Arc<[Rule]>>,
     pub(super) expires: Option<SystemTime>,
@@ -124,6 +128,7 @@ impl Identity {
             name: ANYONE.to_owned(),
             display_name: None,
             own: String::new(),
+            claimed: Claimed::default(),
             rules,
             expires: None,
             proof: None,
@@ -137,6 +142,7 @@ impl Identity {
                 name: NOBODY.to_owned(),
                 display_name: None,
                 own: String::new(),
+                claimed: Claimed::default(),
                 rules: Vec::new(),
                 expires: None,
                 proof: None,
@@ -286,8 +292,7 @@ impl Identity {
 
     /// Returns whether `other` is the same principal with the same credential, whatever its rules.
     pub(super) fn is_same_principal(&self, other: &Self) -> bool {
-        (&self.name, &self.own, self.expires, &self.proof)
-            == (&other.name, &other.own, other.expires, &other.proof)
+        (&self.name, &self.own, &self.proof) == (&other.name, &other.own, &other.proof)
     }
 
     /// Returns whether each rule that grants `verb` to `earlier` is contained in a rule of this

@@ -145,7 +145,7 @@ fn check_issuer(issuer: &IssuerEntry) -> Vec<String> {
     findings
 }
 
-fn check_rule(rule: &RuleEntry) -> Vec<String> {
+pub(super) fn check_rule(rule: &RuleEntry) -> Vec<String> {
     let may = |verb: Verb| rule.may.contains(&verb);
     let mut findings = Vec::new();
     if rule.may.is_empty() {

@@ -49,8 +49,10 @@ mod request_limiter;
 mod rule_files;
 mod rule_set;
 mod session_credential;
+mod stored;
 #[cfg(test)]
 mod tests;
+mod tokens;
 mod who_am_i;
 
 pub use admission::{AccessDenied, Admission, Admitted, Decision, DeniedCalls};
@@ -68,4 +70,7 @@ pub(crate) use origins::{SEC_FETCH_SITE, present_token};
 pub(crate) use pattern::check_pattern;
 pub use request_limiter::RequestRateLimiter;
 pub use session_credential::SessionCredential;
+pub(crate) use stored::StoredAccess;
+pub use tokens::check_token_name;
+pub(crate) use tokens::{TokenChange, TokenError};
 pub use who_am_i::{Permission, WhoAmI};

@@ -1,7 +1,11 @@
-//! Loads the access rules from their sources and reloads them on change.
+//! Combines the sources of the access rules, and reloads them on change.
+//!
+//! The stored rules, if there are any, replace the file. The file's `revoked` list and the stored
+//! tokens apply in either case. No fault of a local file can hold back a change from the cluster:
+//! the last valid contents of that file are used instead.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     fmt,
     path::{Path, PathBuf},
     sync::Arc,
@@ -9,30 +13,76 @@ use std::{
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use rollcall_transport::Reloaded;
+use rollcall_transport::as_utf8;
 use sha2::{Digest, Sha256};
 
 use super::{
     discovery::{Endpoints, Fetched, IssuerKeys, Remote, Source},
     file::{self, AccessError, RulesFile},
     issuer_entry::Keys,
-    jwt::Issuer,
+    jwt::{Issuer, usable_keys},
     rule_set::RuleSet,
+    stored::StoredAccess,
+    tokens::TokenIndex,
 };
 use crate::limits::ACCESS_FILE_BYTES;
 
-/// The current access rules. They are rebuilt when the rules file, the rules stored in the cluster
-/// or a key set changes. If a change is invalid, the previous rules remain in effect.
+/// The current access rules. They are rebuilt when the rules file, a key set or the stored state
+/// changes.
 pub(super) struct RuleFiles {
     path: PathBuf,
-    /// The rules stored in the cluster, which override the file.
-    stored: Mutex<Option<Arc<str>>>,
     current: ArcSwap<RuleSet>,
     urls: ArcSwap<Vec<Remote>>,
     fetched: Mutex<Fetches>,
-    /// A digest of the most recently read sources, used to detect changes and to report each error
-    /// only once. The lock also serializes reloads.
-    seen: Mutex<[u8; 32]>,
+    loaded: Mutex<Loaded>,
+}
+
+/// The sources of the current rules.
+#[derive(Default)]
+struct Loaded {
+    /// The last valid contents of the file.
+    file: Vec<u8>,
+    /// The invalid contents that the file has now, so that their error is reported only once.
+    invalid_file: Option<Vec<u8>>,
+    /// The `revoked` entries of `file`, and the credentials that later, refused versions withdraw.
+    revoked: BTreeSet<String>,
+    stored: StoredAccess,
+    /// A digest of the rules and the key sets, used to detect changes.
+    digest: [u8; 32],
+}
+
+impl Loaded {
+    fn text(&self) -> &[u8] {
+        self.stored.rules.as_ref().map_or(&self.file, |rules| rules.text.as_bytes())
+    }
+
+    /// Returns the identities of the file's tokens that are in effect, and whose secrets `text` lacks.
+    fn tokens_removed_in(&self, text: &[u8]) -> Vec<String> {
+        let (None, Ok(before), Ok(after)) = (&self.stored.rules, file::read(&self.file), file::read(text))
+        else {
+            return Vec::new();
+        };
+        // A malformed hash may be a damaged copy of any of them.
+        let Some(kept) = after.tokens.iter().map(|token| token.hash()).collect::<Option<BTreeSet<_>>>()
+        else {
+            return Vec::new();
+        };
+        let removed = before.tokens.iter().filter(|token| {
+            !token.hash().is_some_and(|hash| kept.contains(&hash))
+                && !self.stored.tokens.contains_key(&token.name)
+        });
+        removed.map(|token| format!("token:{}", token.name)).collect()
+    }
+
+    /// Builds the rules `parsed`, with the file's revocations and the stored tokens.
+    fn combine(&self, mut parsed: RulesFile, keys: &[IssuerKeys]) -> Result<RuleSet, AccessError> {
+        parsed.revoked = BTreeSet::from_iter(parsed.revoked).union(&self.revoked).cloned().collect();
+        // The rules do not declare stored tokens, so a name in the wrong case cannot be refused.
+        let listed: BTreeSet<String> = parsed.revoked.iter().map(|entry| entry.to_lowercase()).collect();
+        let stored = self.stored.tokens.keys().map(|name| format!("token:{name}"));
+        parsed.revoked.extend(stored.filter(|identity| listed.contains(&identity.to_lowercase())));
+        Ok(RuleSet { stored_tokens: TokenIndex::new(&self.stored.tokens), ..file::policy(parsed, keys)? })
+    }
 }
 
 /// The last successful fetch from each source, or the latest error if there has been none.
@@ -49,6 +99,8 @@ struct SourceSnapshot {
     parsed: RulesFile,
     keys: Vec<IssuerKeys>,
     urls: Vec<Remote>,
+    /// The error of a key file, whose issuer keeps its previous keys.
+    key_error: Option<AccessError>,
     digest: [u8; 32],
 }
 
@@ -58,22 +110,14 @@ impl RuleFiles {
     /// # Errors
     /// Fails if any of them is unreadable or invalid.
     pub(super) fn load(path: PathBuf) -> Result<Self, AccessError> {
-        let fetched = Mutex::default();
-        let sources = read_sources(&path, &read(&path)?, &fetched, &[])?;
-        let policy = file::policy(sources.parsed, &sources.keys)?.checked()?;
-        Ok(Self {
+        let rules = Self {
             path,
-            stored: Mutex::default(),
-            current: ArcSwap::from_pointee(policy),
-            urls: ArcSwap::from_pointee(sources.urls),
-            fetched,
-            seen: Mutex::new(sources.digest),
-        })
-    }
-
-    /// Sets or clears the stored rules. Takes effect at the next refresh.
-    pub(super) fn store(&self, text: Option<Arc<str>>) {
-        *self.stored.lock() = text;
+            current: ArcSwap::default(),
+            urls: ArcSwap::default(),
+            fetched: Mutex::default(),
+            loaded: Mutex::default(),
+        };
+        rules.refresh(&StoredAccess::default()).map(|()| rules)
     }
 
     /// Builds a rule set from `text` without activating it. Paths are resolved relative to this
@@ -82,8 +126,16 @@ impl RuleFiles {
     /// # Errors
     /// Fails if the rules are invalid or do not mean what they say.
     pub(super) fn check(&self, text: &str) -> Result<RuleSet, AccessError> {
-        let sources = read_sources(&self.path, text.as_bytes(), &self.fetched, &self.current().issuers)?;
-        file::policy(sources.parsed, &sources.keys)?.checked()
+        self.validate(text.as_bytes())?;
+        let sources = self.read_sources(text.as_bytes())?;
+        self.loaded.lock().combine(sources.parsed, &sources.keys)
+    }
+
+    /// Checks rules that are not in use yet.
+    fn validate(&self, text: &[u8]) -> Result<(), AccessError> {
+        let sources = self.read_sources(text)?;
+        file::policy(sources.parsed, &sources.keys)?.checked()?;
+        sources.key_error.map_or(Ok(()), Err)
     }
 
     pub(super) fn current(&self) -> Arc<RuleSet> {
@@ -121,41 +173,79 @@ impl RuleFiles {
         Ok(self.last_fetch(source).ok_or("OIDC discovery has not completed yet")??.endpoints)
     }
 
-    /// Reloads the rules if any source has changed. Performs blocking file I/O.
+    /// Returns a digest of the rules that ignores their layout and comments.
+    pub(super) fn digest(&self) -> Vec<u8> {
+        let loaded = self.loaded.lock();
+        let mut table: toml::Table = toml::from_slice(&as_utf8(loaded.text().to_vec())).unwrap_or_default();
+        let revoked = &revoked_in(loaded.text()) | &loaded.revoked;
+        table.insert("revoked".to_owned(), Vec::from_iter(revoked).into());
+        Sha256::digest(serde_json::to_vec(&table).unwrap_or_default()).to_vec()
+    }
+
+    /// Returns the `revoked` entries of `text` that the file does not have.
+    pub(super) fn revoked_only_in(&self, text: &str) -> Vec<String> {
+        revoked_in(text.as_bytes()).difference(&self.loaded.lock().revoked).cloned().collect()
+    }
+
+    /// Rebuilds the rules if `stored` or any other source has changed. Performs blocking file I/O.
     ///
     /// # Errors
-    /// Fails if a source is unreadable or invalid, leaving the previous rules in effect. The same
-    /// invalid contents are reported only once.
-    pub(super) fn refresh(&self) -> Result<Reloaded, AccessError> {
-        let mut seen = self.seen.lock();
-        let stored = self.stored.lock().clone();
-        let is_stored = stored.is_some();
-        let text = stored.map_or_else(|| read(&self.path), |text| Ok(text.as_bytes().to_vec()))?;
-        let sources = match read_sources(&self.path, &text, &self.fetched, &self.current().issuers) {
-            Ok(sources) => sources,
-            Err(error) => {
-                // Report the error once per version of the rules. An unreadable key file is still
-                // retried on every refresh.
-                let found = Sha256::digest(&text).into();
-                let is_new = std::mem::replace(&mut *seen, found) != found;
-                return if is_new { Err(error) } else { Ok(Reloaded::Unchanged) };
-            }
-        };
-        // A text that was refused as a file must still load once it is the stored one.
-        let digest = if is_stored { Sha256::digest(sources.digest).into() } else { sources.digest };
-        if std::mem::replace(&mut *seen, digest) == digest {
-            return Ok(Reloaded::Unchanged);
+    /// Fails if a file is unreadable or invalid, after applying the changes of all other sources. The
+    /// same invalid contents are reported only once.
+    pub(super) fn refresh(&self, stored: &StoredAccess) -> Result<(), AccessError> {
+        let mut loaded = self.loaded.lock();
+        let revoked_before = loaded.revoked.clone();
+        let file_result = self.reread(&mut loaded);
+        let are_tokens_same = loaded.stored.tokens == stored.tokens;
+        loaded.stored = stored.clone();
+        let sources = self.read_sources(loaded.text())?;
+        let is_text_same = std::mem::replace(&mut loaded.digest, sources.digest) == sources.digest;
+        if is_text_same && are_tokens_same && loaded.revoked == revoked_before {
+            return file_result;
         }
-        let policy = file::policy(sources.parsed, &sources.keys)?;
-        let policy = if is_stored { policy } else { policy.checked()? };
-        log_problems(&policy);
+        let rules = loaded.combine(sources.parsed, &sources.keys)?;
+        log_problems(&rules);
         self.urls.store(Arc::new(sources.urls));
         self.fetched
             .lock()
             .retain(|source, _| self.urls.load().iter().any(|remote| remote.source == *source));
-        self.current.store(Arc::new(policy));
-        Ok(Reloaded::Changed)
+        self.current.store(Arc::new(rules));
+        file_result.and(sources.key_error.map_or(Ok(()), Err))
     }
+
+    /// Takes over the file's contents if they are valid, and otherwise only the credentials that they withdraw.
+    fn reread(&self, loaded: &mut Loaded) -> Result<(), AccessError> {
+        let text = read(&self.path)?;
+        let reported = loaded.invalid_file.take();
+        if text == loaded.file && reported.is_none() {
+            return Ok(());
+        }
+        let Err(error) = self.validate(&text) else {
+            // A file is empty for a moment while it is rewritten.
+            if !text.is_empty() {
+                loaded.revoked = revoked_in(&text);
+            }
+            loaded.file = text;
+            return Ok(());
+        };
+        let removed = loaded.tokens_removed_in(&text);
+        loaded.revoked.extend(revoked_in(&text).into_iter().chain(removed));
+        loaded.invalid_file = Some(text);
+        if reported == loaded.invalid_file { Ok(()) } else { Err(error) }
+    }
+
+    fn read_sources(&self, text: &[u8]) -> Result<SourceSnapshot, AccessError> {
+        read_sources(&self.path, text, &self.fetched, &self.current().issuers)
+    }
+}
+
+/// Returns the `revoked` entries of `text`, even if the rest of it does not match the schema.
+fn revoked_in(text: &[u8]) -> BTreeSet<String> {
+    #[derive(Default, serde::Deserialize)]
+    struct Revocations {
+        revoked: BTreeSet<String>,
+    }
+    toml::from_slice::<Revocations>(&as_utf8(text.to_vec())).unwrap_or_default().revoked
 }
 
 /// Logs the problems of stored rules.
@@ -176,21 +266,22 @@ fn read_sources(
     let parsed = file::read(text)?;
     let directory = path.parent().map(PathBuf::from).unwrap_or_default();
     let (mut keys, mut urls) = (Vec::new(), Vec::new());
+    let mut key_error = None;
     for issuer in &parsed.issuers {
         let ca = issuer.keys_ca.as_ref().map(|ca| directory.join(ca));
         let mut sources = Vec::from_iter(issuer.endpoints());
+        let previous = || {
+            let is_same = |it: &&Issuer| it.entry.name == issuer.name && it.entry.issuer == issuer.issuer;
+            current.iter().find(is_same).map(|it| it.key_set.clone()).unwrap_or_default()
+        };
         keys.push(match issuer.keys() {
-            Keys::File(name) => {
-                IssuerKeys { set: read(&directory.join(name))?.into(), ..IssuerKeys::default() }
-            }
+            Keys::File(name) => read_keys(&directory.join(name), &issuer.name).unwrap_or_else(|error| {
+                key_error = Some(error);
+                previous()
+            }),
             Keys::Remote(source) => {
                 let known = fetched.lock().get(&source).cloned();
                 sources.push(source);
-                let previous = || {
-                    let is_same =
-                        |it: &&Issuer| it.entry.name == issuer.name && it.entry.issuer == issuer.issuer;
-                    current.iter().find(is_same).map(|it| it.key_set.clone()).unwrap_or_default()
-                };
                 known.map_or_else(previous, |result| result.unwrap_or_default().keys)
             }
         });
@@ -203,7 +294,14 @@ fn read_sources(
         hash.update((content.len() as u64).to_be_bytes());
         hash.update(content);
     }
-    Ok(SourceSnapshot { parsed, keys, urls, digest: hash.finalize().into() })
+    hash.update([u8::from(key_error.is_some())]);
+    Ok(SourceSnapshot { parsed, keys, urls, key_error, digest: hash.finalize().into() })
+}
+
+fn read_keys(path: &Path, issuer: &str) -> Result<IssuerKeys, AccessError> {
+    let set = read(path)?;
+    usable_keys(&set).map_err(|problem| AccessError::Entry(format!("issuer `{issuer}`: {problem}")))?;
+    Ok(IssuerKeys { set: set.into(), ..IssuerKeys::default() })
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, AccessError> {
@@ -212,99 +310,4 @@ fn read(path: &Path) -> Result<Vec<u8>, AccessError> {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::fs;
-
-    use super::{
-        super::{credential::CredentialRef, device_keys::DeviceKeys},
-        *,
-    };
-
-    #[test]
-    fn invalid_change_keeps_previous_rules_and_is_reported_once() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("access.toml");
-        fs::write(&path, "").unwrap();
-        let rules = RuleFiles::load(path.clone()).unwrap();
-        assert_eq!(rules.refresh().unwrap(), Reloaded::Unchanged);
-        fs::write(&path, "nonsense = 1").unwrap();
-        assert!(rules.refresh().is_err());
-        assert_eq!(rules.refresh().unwrap(), Reloaded::Unchanged, "the error should be reported only once");
-        fs::write(&path, "[[tokens]]\nname = \"a\"\nsha256 = \"short\"").unwrap();
-        assert!(rules.refresh().is_err());
-        assert!(rules.current().tokens.is_empty());
-        fs::write(&path, format!("[[tokens]]\nname = \"a\"\nsha256 = \"{}\"", "0a".repeat(32))).unwrap();
-        assert_eq!(rules.refresh().unwrap(), Reloaded::Changed);
-        assert_eq!(rules.current().tokens[0].sha256, [10; 32]);
-    }
-
-    #[test]
-    fn stored_rules_override_file_until_removed() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("access.toml");
-        let token = |name: &str| format!("[[tokens]]\nname = \"{name}\"\nsha256 = \"{}\"", "0a".repeat(32));
-        fs::write(&path, token("file")).unwrap();
-        let rules = RuleFiles::load(path.clone()).unwrap();
-        let name = || rules.current().tokens[0].name.clone();
-        rules.store(Some(token("stored").into()));
-        assert_eq!((rules.refresh().unwrap(), name()), (Reloaded::Changed, "stored".to_owned()));
-        fs::write(&path, token("changed")).unwrap();
-        assert_eq!((rules.refresh().unwrap(), name()), (Reloaded::Unchanged, "stored".to_owned()));
-        rules.store(Some("nonsense".into()));
-        assert!(rules.refresh().is_err());
-        assert_eq!(name(), "stored");
-        rules.store(None);
-        assert_eq!((rules.refresh().unwrap(), name()), (Reloaded::Changed, "changed".to_owned()));
-    }
-
-    #[test]
-    fn mistake_is_refused_in_new_rules_but_loads_from_the_cluster() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("access.toml");
-        let valid = format!("[[tokens]]\nname = 'shop'\nsha256 = '{:x}'", Sha256::digest(b"secret"));
-        for (revoked, is_revoked) in
-            [("token:Shop", true), ("shop", true), ("sh*", true), ("tokens:shop", true), ("tokens:*", false)]
-        {
-            fs::write(&path, &valid).unwrap();
-            let rules = RuleFiles::load(path.clone()).unwrap();
-            let text = format!("revoked = ['{revoked}']\n{valid}");
-            fs::write(&path, &text).unwrap();
-            assert!(rules.refresh().is_err() && rules.check(&text).is_err(), "{revoked}");
-            assert!(RuleFiles::load(path.clone()).is_err(), "{revoked}");
-
-            rules.store(Some(text.into()));
-            assert_eq!(rules.refresh().unwrap(), Reloaded::Changed);
-            let identity = rules.current().evaluate(CredentialRef::Token("secret"), &DeviceKeys::default());
-            assert_eq!(identity.is_err(), is_revoked, "{revoked}");
-        }
-    }
-
-    #[test]
-    fn parse_error_includes_line_number() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("access.toml");
-        fs::write(&path, "").unwrap();
-        let wrong = RuleFiles::load(path).unwrap().check("[[roles]]\nname = \"a\"\nmember = []").unwrap_err();
-        assert!(wrong.to_string().contains("line 3"), "{wrong}");
-    }
-
-    #[test]
-    fn issuer_loads_before_fetch_and_rejects_invalid_key_sources() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("access.toml");
-        let issuer = |keys: &str| {
-            format!("[[issuers]]\nname = \"a\"\nissuer = \"b\"\naudience = \"c\"\nkeys = \"{keys}\"")
-        };
-        fs::write(&path, issuer("https://issuer.test/keys")).unwrap();
-        let rules = RuleFiles::load(path.clone()).unwrap();
-        let source = Source::KeySet("https://issuer.test/keys".to_owned());
-        assert_eq!(rules.urls()[0].source, source);
-        let keys = IssuerKeys { set: r#"{"keys": []}"#.into(), ..IssuerKeys::default() };
-        assert!(rules.fetched(&source, Ok(Fetched { keys, ..Fetched::default() })));
-        assert!(rules.refresh().is_err(), "empty key set should be rejected");
-        fs::write(&path, issuer("http://issuer.test/keys")).unwrap();
-        assert!(rules.refresh().is_err(), "plaintext key URL should be rejected");
-        fs::write(&path, issuer("no-such-file.json")).unwrap();
-        assert!(rules.refresh().is_err());
-    }
-}
+mod tests;

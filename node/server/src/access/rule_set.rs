@@ -14,6 +14,7 @@ use super::{
     jwt::{self, Issuer},
     listener::Listener,
     pattern::Pattern,
+    tokens::TokenIndex,
 };
 
 /// Parsed and validated access rules.
@@ -28,6 +29,7 @@ pub(super) struct RuleSet {
     pub(super) revoked_names: Vec<Pattern>,
     pub(super) issuers: Vec<Issuer>,
     pub(super) tokens: Vec<StaticToken>,
+    pub(super) stored_tokens: TokenIndex,
     pub(super) roles: Vec<Role>,
 }
 
@@ -49,6 +51,10 @@ pub(super) struct Role {
 }
 
 impl Role {
+    pub(super) fn has_member(&self, listener: Listener, name: &str) -> bool {
+        self.members.iter().any(|member| listener.honours(&self.name, member) && is_member(member, name))
+    }
+
     fn is_claimed(&self, claimed: &Claimed) -> bool {
         claimed.roles.contains(&self.name)
             || self.claims.iter().any(|pattern| claimed.members.iter().any(|it| pattern.matches(it, "")))
@@ -142,9 +148,15 @@ struct Principal {
     claimed: Claimed,
     expires: Option<SystemTime>,
     proof: Option<Arc<KeyProof>>,
+    /// Whether the credential is a token of the access rules that a stored token overrides.
+    is_overridden: bool,
 }
 
 impl Principal {
+    fn token(name: &str) -> Self {
+        Self { name: format!("token:{name}"), own: name.to_owned(), ..Self::default() }
+    }
+
     fn device(proof: Arc<KeyProof>) -> Self {
         let (name, own) = (format!("device:{}", proof.device), proof.device.device.to_string());
         Self { name, own, expires: proof.until, proof: Some(proof), ..Self::default() }
@@ -191,6 +203,7 @@ impl RuleSet {
     pub(super) fn assume(&self, listener: Listener, name: &str) -> Option<Result<Identity, CredentialError>> {
         let own = match name.split_once(':') {
             None if name == ANYONE => "",
+            Some(("token", own)) if self.stored_tokens.get(own).is_some() => own,
             Some(("token", own)) if self.tokens.iter().any(|token| token.name == own) => own,
             Some(("certificate", own)) => own,
             Some(("jwt", rest)) => self
@@ -203,6 +216,18 @@ impl RuleSet {
             listener,
             Principal { name: name.to_owned(), own: own.to_owned(), ..Principal::default() },
         ))
+    }
+
+    /// Applies these rules to the identity of a JWT or a certificate, without verifying its signature again.
+    pub(super) fn reauthorize(
+        &self,
+        listener: Listener,
+        earlier: &Identity,
+    ) -> Result<Identity, CredentialError> {
+        // Its issuer may have been removed.
+        self.assume(listener, &earlier.name).ok_or(CredentialError::Revoked)??;
+        let Identity { name, own, claimed, .. } = earlier.clone();
+        self.authorize(listener, Principal { name, own, claimed, ..Principal::default() })
     }
 
     /// Explains the configured claims that have no effect for `token`, if it is a valid JWT.
@@ -236,35 +261,44 @@ impl RuleSet {
         })
     }
 
+    /// Returns whether `revoked` lists the identity `name`, whose part after the prefix is `own`.
+    pub(super) fn is_revoked(&self, name: &str, own: &str) -> bool {
+        self.revoked.iter().any(|revoked| revoked.matches(name, ""))
+            || (!own.is_empty() && self.revoked_names.iter().any(|revoked| revoked.matches(own, "")))
+    }
+
     /// Checks that `principal` is not revoked, and collects the rules of its roles.
     fn authorize(&self, listener: Listener, principal: Principal) -> Result<Identity, CredentialError> {
-        let Principal { name, own, display_name, claimed, expires, proof } = principal;
-        let is_named = |revoked: &Pattern| !own.is_empty() && revoked.matches(&own, "");
-        if self.revoked.iter().any(|revoked| revoked.matches(&name, ""))
-            || self.revoked_names.iter().any(is_named)
-        {
+        let Principal { name, own, display_name, claimed, expires, proof, is_overridden } = principal;
+        let stored = name.strip_prefix("token:").and_then(|name| self.stored_tokens.get(name));
+        if is_overridden || stored.is_some_and(|(token, _)| token.revoked) || self.is_revoked(&name, &own) {
             return Err(CredentialError::Revoked);
         }
         let has_role = |role: &&Role| {
-            let mut members = role.members.iter().filter(|member| listener.honours(&role.name, member));
-            role.is_claimed(&claimed) || members.any(|member| is_member(member, &name))
+            role.is_claimed(&claimed)
+                || role.has_member(listener, &name)
+                || stored.is_some_and(|(token, _)| token.roles.contains(&role.name))
         };
         let of_roles = self.roles.iter().filter(has_role).map(|role| Arc::clone(&role.rules));
-        let rules: Vec<_> = of_roles.chain(proof.as_deref().map(KeyProof::rules)).collect();
+        let own_rules = stored.map(|(_, rules)| Arc::clone(rules)).or(proof.as_deref().map(KeyProof::rules));
+        let rules: Vec<_> = of_roles.chain(own_rules).collect();
         if rules.is_empty() && name == ANYONE {
             return Err(CredentialError::Nothing);
         }
-        Ok(Identity { name, display_name, own, rules, expires, proof })
+        Ok(Identity { name, display_name, own, claimed, rules, expires, proof })
     }
 
     fn by_token(&self, token: &str) -> Result<Principal, CredentialError> {
+        if let Some((name, expires)) = self.stored_tokens.find(token) {
+            return Ok(Principal { expires, ..Principal::token(name) });
+        }
         let digest: [u8; 32] = Sha256::digest(token.as_bytes()).into();
         // Compare against every token in constant time to avoid a timing side channel.
         let is_match = |one: &StaticToken| bool::from(one.sha256.ct_eq(&digest));
         let known = self.tokens.iter().fold(None, |known, one| if is_match(one) { Some(one) } else { known });
         if let Some(known) = known {
-            let (name, own) = (format!("token:{}", known.name), known.name.clone());
-            return Ok(Principal { name, own, ..Principal::default() });
+            let is_overridden = self.stored_tokens.get(&known.name).is_some();
+            return Ok(Principal { is_overridden, ..Principal::token(&known.name) });
         }
         let (issuer, claims) = jwt::verify(&self.issuers, token)?;
         Ok(Principal {
@@ -273,7 +307,7 @@ impl RuleSet {
             display_name: issuer.entry.display_name(&claims.all),
             claimed: issuer.entry.claimed(&claims.all),
             expires: Some(claims.expires),
-            proof: None,
+            ..Principal::default()
         })
     }
 }

@@ -2,7 +2,10 @@
 
 use std::{
     fmt,
+    future::poll_fn,
+    pin::pin,
     sync::Arc,
+    task::Poll,
     time::{Duration, SystemTime},
 };
 
@@ -207,14 +210,49 @@ impl SessionCredential {
                         if changed.is_err() {
                             return CredentialEnd::Revoked;
                         }
-                        // Add jitter to spread the CPU load, because a rule change can make every
-                        // stream verify a signature.
-                        tokio::time::sleep(REVIEW_SPREAD.mul_f64(rand::random())).await;
+                        self.await_review(&mut versions, &suffices).await;
                         break;
                     }
                 }
             }
         }
+    }
+
+    /// Waits for a random part of `REVIEW_SPREAD`, because a rule change can make every stream verify
+    /// a signature. Returns immediately if the stream has lost its access.
+    ///
+    /// Further changes do not wake the task, so that a series of revocations does not wake every
+    /// stream each time. They are noticed at the next poll, which precedes any data on the stream.
+    async fn await_review(
+        &self,
+        versions: &mut watch::Receiver<u64>,
+        suffices: impl Fn(&Identity, &Identity) -> bool,
+    ) {
+        let mut spread = pin!(tokio::time::sleep(REVIEW_SPREAD.mul_f64(rand::random())));
+        versions.mark_changed();
+        poll_fn(|cx| {
+            if versions.has_changed().unwrap_or(false) {
+                versions.mark_unchanged();
+                if self.has_lost_access(&suffices) {
+                    return Poll::Ready(());
+                }
+            }
+            spread.as_mut().poll(cx)
+        })
+        .await;
+    }
+
+    /// Checks the credential against the current rules, as far as that needs no signature check.
+    fn has_lost_access(&self, suffices: impl Fn(&Identity, &Identity) -> bool) -> bool {
+        let Checked { credential, identity, .. } = self.current.borrow().clone();
+        let is_signed = matches!(credential, Credential::Certificate(_)) || identity.name.starts_with("jwt:");
+        let now = match self.control.rules() {
+            Some(rules) if is_signed => {
+                rules.current().reauthorize(self.control.listener(), &identity).map(Arc::new)
+            }
+            _ => self.control.identify(credential.shown()),
+        };
+        !now.is_ok_and(|now| now.rules == identity.rules || suffices(&identity, &now))
     }
 
     /// Checks that the credential still has the permissions that it needs, and audits it if it has become
@@ -257,10 +295,11 @@ impl Identity {
 mod tests {
     use std::fs;
 
+    use rollcall_registry::model::{ids::Etag, policy::AccessRules};
     use sha2::{Digest, Sha256};
     use tokio::time::{sleep, timeout};
 
-    use super::*;
+    use super::{super::StoredAccess, *};
 
     /// Returns rules in which each of `secrets` is a token of the same identity.
     fn rules(secrets: &[&str]) -> String {
@@ -271,19 +310,41 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn revocation_ends_the_stream_at_its_next_poll() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("access.toml");
+        for has_earlier_change in [false, true] {
+            fs::write(&path, rules(&["old"])).unwrap();
+            let control = AccessControl::load(path.clone(), None).unwrap();
+            let identity = control.identify(CredentialRef::Token("old")).unwrap();
+            let credential =
+                SessionCredential::new(control.clone(), Credential::Token("old".into()), identity);
+            let mut ended = pin!(credential.ended());
+            assert_eq!(futures::poll!(&mut ended), Poll::Pending);
+            if has_earlier_change {
+                fs::write(&path, rules(&["old"]) + "\n# A harmless change.").unwrap();
+                control.refresh().unwrap();
+                assert_eq!(futures::poll!(&mut ended), Poll::Pending);
+            }
+            fs::write(&path, rules(&["new"])).unwrap();
+            control.refresh().unwrap();
+            assert_eq!(futures::poll!(&mut ended), Poll::Ready(CredentialEnd::Revoked));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn token_that_is_revoked_during_renewal_ends_the_stream() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("access.toml");
         fs::write(&path, rules(&["old"])).unwrap();
         let control = AccessControl::load(path, None).unwrap();
-        control.store(Some(rules(&["old", "new"]).into()));
-        control.refresh().unwrap();
+        let both = Arc::new(AccessRules { etag: Etag(1), text: rules(&["old", "new"]).into() });
+        control.refresh_with(|| StoredAccess { rules: Some(both), ..StoredAccess::default() }).unwrap();
         let identity = control.identify(CredentialRef::Token("old")).unwrap();
         let credential = SessionCredential::new(control.clone(), Credential::Token("old".into()), identity);
         let ended = tokio::spawn(credential.clone().ended());
 
         let renewed = credential.identity_of("new").unwrap();
-        control.store(None);
         control.refresh().unwrap();
         sleep(2 * REVIEW_SPREAD).await;
         assert!(!ended.is_finished(), "the old token should still be valid");

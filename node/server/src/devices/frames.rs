@@ -47,6 +47,9 @@ impl DeviceFrames {
                 Poll::Ready(Some(Ok(())))
             }
             Poll::Ready(Err(denied)) => Poll::Ready(Some(Err(denied))),
+            Poll::Pending if self.access.as_ref().is_some_and(|(_, expiry)| expiry.is_withdrawn()) => {
+                Poll::Pending
+            }
             Poll::Pending => self.frames.poll_frames(cx, write).map(|frames| frames.map(Ok)),
         }
     }

@@ -87,7 +87,7 @@ pub fn ends_soon(end: SystemTime, now: SystemTime) -> Option<Expiry> {
 pub fn without_effect(file: &Path, stored: &str) -> Option<String> {
     let written = rollcall_transport::read_text(file).unwrap_or_default();
     let differs = !stored.is_empty() && written.trim() != stored.trim();
-    let what = "has no effect: it is overridden by different access rules stored in the cluster";
+    let what = "has no effect, apart from `revoked`: it is overridden by different access rules stored in the cluster";
     differs.then(|| format!("the `access` file {} {what}", file.display()))
 }
 

@@ -264,7 +264,7 @@ pub(super) fn serve_peers(
 ) -> Running {
     let cluster = diagnosis.cluster.clone();
     let routes = cluster.peer_routes().add_service(diagnosis.router.link_service());
-    let status = StatusApi { local: diagnosis, streams };
+    let status = StatusApi { local: diagnosis, streams, access: cluster_api.access.clone() };
     let routes = routes.add_service(StatusServiceServer::new(status));
     let usage = UsageApi { cluster: cluster.clone(), policies };
     let routes = routes.add_service(UsageServiceServer::new(usage));

@@ -18,6 +18,8 @@ pub(super) const QUORUM_AT_RISK: &str = "losing one more voter would lose the qu
 pub(super) const CHECK_READINESS: &str =
     "check the node's log, and see RollcallNodeNotReady in docs/operating/alerts.md";
 const CHECK_ISSUER: &str = "see RollcallIssuerUnavailable in docs/operating/alerts.md";
+const UNIFY_RULES: &str = "a credential that was removed from one node's access rules still works on the others: \
+    run `rollcall token revoke` or `rollcall access set`, or give all nodes the same `access` file";
 const RAISE_OPEN_FILES: &str = "raise the limit (ulimit -n, LimitNOFILE=): each connection uses one file";
 
 /// A node and the result of examining it.
@@ -78,7 +80,9 @@ fn is_gone(report: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> bool {
 }
 
 fn is_denied(problem: &str) -> bool {
-    problem.contains(&AccessDenied::NotPermitted.to_string())
+    [AccessDenied::NotPermitted, AccessDenied::Unauthenticated]
+        .iter()
+        .any(|it| problem.contains(&it.to_string()))
 }
 
 fn about_cluster(cluster: &GetClusterResponse, reports: &[NodeReport<'_>]) -> Vec<Finding> {
@@ -130,7 +134,14 @@ fn about_node(report: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> Vec<Findin
             let learner = report.node.role() == NodeRole::Learner;
             let severity = if learner { Severity::Warning } else { Severity::Bad };
             let what = format!("cannot be queried: {}", problem.replace('\n', " "));
-            let todo = if is_denied(problem) {
+            let has_other_rules = |other: &NodeReport<'_>| {
+                other.examined.is_ok_and(|it| it.answer.nodes_with_other_rules.contains(&report.node.name))
+            };
+            let todo = if is_denied(problem) && reports.iter().any(has_other_rules) {
+                UNIFY_RULES
+            } else if problem.contains(&AccessDenied::Unauthenticated.to_string()) {
+                "it refuses your credentials: compare its access rules, key sets and `client_ca` with the other nodes'"
+            } else if is_denied(problem) {
                 "examining a node requires the `administer` permission for the whole cluster"
             } else if problem.contains(&AccessDenied::IssuerUnavailable.to_string()) {
                 CHECK_ISSUER
@@ -290,6 +301,12 @@ fn differences(reports: &[NodeReport<'_>]) -> Vec<Finding> {
             let what = format!("the clock of {} differs from those of most other nodes", node.name);
             add(Severity::Bad, what, "correct that clock; until then, the node uses the time of the others");
         }
+    }
+    let differing = healthy.iter().map(|(node, examined)| (node, &examined.answer.nodes_with_other_rules));
+    // The node that agrees with most others names the exceptions.
+    if let Some((node, others)) = differing.filter(|(_, it)| !it.is_empty()).min_by_key(|(_, it)| it.len()) {
+        let what = format!("the access rules of {} differ from those of {}", others.join(", "), node.name);
+        add(Severity::Bad, what, UNIFY_RULES);
     }
     let mut versions: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     let mut settings: BTreeMap<&str, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();

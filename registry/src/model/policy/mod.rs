@@ -12,9 +12,9 @@ mod group_fields;
 mod quota;
 mod registration;
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-use rollcall_proto::storage::snapshot_record::Kind;
+use rollcall_proto::storage::{StoredToken, snapshot_record::Kind};
 
 use super::{
     enrolment::{Enrolment, EnrolmentToken, Enrolments, Revocation, TokenDigest},
@@ -28,12 +28,16 @@ pub use group_fields::ReplacedFields;
 pub use quota::{FAIR_SHARE_FACTOR, Share};
 pub use registration::{RegistrationMode, RegistrationPolicy};
 
+/// The static tokens that are stored in the cluster, by name. The server interprets their fields.
+pub type StoredTokens = BTreeMap<String, Arc<StoredToken>>;
+
 /// All stored settings. Cheap to clone; a clone is unaffected by later changes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Settings {
     /// Persisted in the cluster record rather than in a record of its own.
     pub(crate) registration_policy: RegistrationPolicy,
     pub(crate) access_rules: Option<Arc<AccessRules>>,
+    pub(crate) tokens: Arc<StoredTokens>,
     pub(crate) groups: GroupPolicies,
     pub(crate) enrolments: Arc<Enrolments>,
 }
@@ -50,13 +54,15 @@ impl Settings {
         let keys = keys.map(|(device, enrolment)| Kind::Enrolment(enrolment.to_record(device)));
         let revoked = self.enrolments.revoked.sorted().into_iter();
         let revoked = revoked.map(|(device, revocation)| Kind::Revocation(revocation.to_record(device)));
-        rules.chain(groups).chain(tokens).chain(keys).chain(revoked)
+        let stored = self.tokens.values().map(|token| Kind::StoredToken(StoredToken::clone(token)));
+        rules.chain(groups).chain(tokens).chain(keys).chain(revoked).chain(stored)
     }
 
     /// Returns the number of records that [`Self::records`] yields.
     pub(crate) fn record_count(&self) -> usize {
         let Enrolments { tokens, devices, revoked, .. } = &*self.enrolments;
-        self.access_rules.iter().len() + self.groups.len() + tokens.len() + devices.len() + revoked.len()
+        let enrolments = tokens.len() + devices.len() + revoked.len();
+        self.access_rules.iter().len() + self.tokens.len() + self.groups.len() + enrolments
     }
 
     /// Adds a setting read from a snapshot.
@@ -66,6 +72,9 @@ impl Settings {
     pub(crate) fn restore(&mut self, setting: Setting) -> Result<(), RecordError> {
         let is_new = match setting {
             Setting::AccessRules(rules) => self.access_rules.replace(Arc::new(rules)).is_none(),
+            Setting::StoredToken(token) => {
+                Arc::make_mut(&mut self.tokens).insert(token.name.clone(), token).is_none()
+            }
             Setting::Group(group, policy) => self.groups.restore(group, policy),
             Setting::Token(digest, token) => {
                 Arc::make_mut(&mut self.enrolments).tokens.insert(digest, token).is_none()
@@ -84,6 +93,7 @@ impl Settings {
 /// A setting that is stored as a separate snapshot record.
 pub(crate) enum Setting {
     AccessRules(AccessRules),
+    StoredToken(Arc<StoredToken>),
     Group(GroupKey, GroupPolicy),
     Token(TokenDigest, EnrolmentToken),
     Key(DeviceKey, Enrolment),
@@ -98,6 +108,7 @@ impl Setting {
     pub(crate) fn from_record(record: Kind) -> Result<Self, RecordError> {
         Ok(match record {
             Kind::AccessRules(record) => Self::AccessRules(AccessRules::from_record(record)?),
+            Kind::StoredToken(token) => Self::StoredToken(Arc::new(token)),
             Kind::GroupPolicy(record) => {
                 let (group, policy) = GroupPolicy::from_record(record)?;
                 Self::Group(group, policy)

@@ -156,14 +156,14 @@ async fn fetched_keys_are_in_effect_before_waiting_requests_are_checked_again() 
 }
 
 #[tokio::test]
-async fn keys_of_stored_rules_are_fetched_right_after_startup() {
+async fn keys_of_new_rules_are_fetched_right_after_startup() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("access.toml");
     fs::write(&path, "").unwrap();
-    let control = AccessControl::load(path, None).unwrap();
+    let control = AccessControl::load(path.clone(), None).unwrap();
     let (keys, token) = issued();
     let issuer = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let stored = RULES.replace(KEYS, &format!("http://{}/keys", issuer.local_addr().unwrap()));
+    let rules = RULES.replace(KEYS, &format!("http://{}/keys", issuer.local_addr().unwrap()));
     let routes = axum::Router::new().route("/keys", axum::routing::get(move || ready(keys.clone())));
     tokio::spawn(async move { axum::serve(issuer, routes).await });
     tokio::spawn(
@@ -173,7 +173,7 @@ async fn keys_of_stored_rules_are_fetched_right_after_startup() {
     );
     // Let the fetcher finish its first round, for the empty rules file.
     tokio::task::yield_now().await;
-    control.store(Some(stored.into()));
+    fs::write(&path, rules).unwrap();
     control.refresh().unwrap();
     assert_eq!(admit(&control, &token).await.unwrap().identity.name, "jwt:corp/alice");
 }

@@ -84,6 +84,14 @@ pub mod kind {
     pub const FEATURE_LEVEL_TOO_LOW: ErrorKind = kind(Code::FailedPrecondition, "FEATURE_LEVEL_TOO_LOW");
     /// The node runs without access control, so stored rules and enrolment would have no effect.
     pub const ACCESS_IS_OPEN: ErrorKind = kind(Code::FailedPrecondition, "ACCESS_IS_OPEN");
+    /// A change of access is stored, but a running node has not confirmed that it enforces it.
+    pub const NOT_CONFIRMED: ErrorKind = kind(Code::Aborted, "NOT_CONFIRMED");
+    /// No static token has the given name.
+    pub const UNKNOWN_TOKEN: ErrorKind = kind(Code::NotFound, "UNKNOWN_TOKEN");
+    /// A static token already has the given name.
+    pub const TOKEN_EXISTS: ErrorKind = kind(Code::AlreadyExists, "TOKEN_EXISTS");
+    /// The limit on stored tokens has been reached.
+    pub const TOO_MANY_TOKENS: ErrorKind = kind(Code::ResourceExhausted, "TOO_MANY_TOKENS");
     /// The limit on device keys or on enrolment tokens has been reached.
     pub const TOO_MANY_ENROLMENTS: ErrorKind = kind(Code::ResourceExhausted, "TOO_MANY_ENROLMENTS");
     /// The device has no key, or the enrolment token does not exist.
@@ -141,7 +149,7 @@ impl Refusal {
     /// Creates the error for storing access rules or enrolling a device on a node without
     /// access control.
     pub fn access_is_open() -> Self {
-        let message = "access control is disabled on this node, so stored access rules and \
+        let message = "access control is disabled on this node, so stored access rules, tokens and \
             device enrolment would have no effect: set `access` in its configuration";
         Self::new(kind::ACCESS_IS_OPEN, message)
     }

@@ -48,6 +48,7 @@ pub(crate) use layers::request::GRPC_ENCODING;
 pub use layers::request::RequestLayer;
 pub use layers::single_method::SingleMethod;
 pub use layers::unread_responses::UnreadResponsesLayer;
+pub use peer::enforcement::Enforcement;
 pub use peer::other_nodes::OtherNodes;
 pub use peer::status_service::StatusApi;
 pub use peer::usage_service::UsageApi;

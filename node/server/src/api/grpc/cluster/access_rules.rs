@@ -18,6 +18,7 @@ use crate::{
     api::{
         error::{Refusal, status::kind},
         grpc::{
+            Enforcement,
             consistency::{catch_up, cluster_id},
             convert,
             registry::administration::{new_etag, read_etag},
@@ -40,14 +41,23 @@ pub(super) fn get(cluster: &Registry) -> GetAccessRulesResponse {
 /// Validates and stores access rules. `credential` is the caller's credential, or `None` if this
 /// node runs without access control.
 pub(super) async fn set(
-    cluster: &Registry,
+    enforcement: &Enforcement,
     credential: Option<SessionCredential>,
     request: SetAccessRulesRequest,
 ) -> Result<SetAccessRulesResponse, Refusal> {
     let expect = read_etag(&request.etag)?;
     check(credential, &request.text).await?;
-    if expect.is_none() {
-        catch_up(cluster).await?;
+    let cluster = &enforcement.cluster;
+    catch_up(cluster).await?;
+    if let Some(stored) = cluster.view().access_rules().filter(|_| request.text.is_empty()) {
+        let lifted = enforcement.access.revoked_only_in(&stored.text);
+        if !lifted.is_empty() {
+            let problem = format!(
+                "is empty, but removing the stored rules would readmit {lifted:?}: add these entries to \
+                 `revoked` in the nodes' files, or first store rules without them"
+            );
+            return Err(InvalidField::new("text", problem).into());
+        }
     }
     let (new_etag, is_stored) = (new_etag(), !request.text.is_empty());
     let expect = match (expect, cluster.view().access_rules()) {
@@ -57,9 +67,10 @@ pub(super) async fn set(
     };
     let set = SetAccessRules { expect, new_etag, text: request.text.into() };
     let done = Box::pin(cluster.administer(Command::SetAccessRules(set))).await;
-    let index = done.map_err(|error| refusal(&error))?.0;
+    let index = done.map_err(|error| refusal(&error))?;
+    let down_nodes = enforcement.confirm(index).await?;
     let etag = if is_stored { convert::etag(new_etag) } else { String::new() };
-    Ok(SetAccessRulesResponse { etag, index, cluster_id: cluster_id(cluster) })
+    Ok(SetAccessRulesResponse { etag, index: index.0, cluster_id: cluster_id(cluster), down_nodes })
 }
 
 /// Checks that `text` is valid and would not lock the caller out of changing the rules again.

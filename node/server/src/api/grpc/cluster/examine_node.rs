@@ -92,6 +92,7 @@ pub(super) async fn examine(
         data_lost,
         session_repairs: router.session_audit().repairs,
         failing_issuers: access.failing_issuers(),
+        nodes_with_other_rules: Vec::new(),
     })
 }
 

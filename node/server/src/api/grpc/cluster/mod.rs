@@ -9,4 +9,5 @@ pub(super) mod invitations;
 mod rebalance_node;
 mod save_snapshot;
 pub(super) mod service;
+mod tokens;
 mod who_am_i;

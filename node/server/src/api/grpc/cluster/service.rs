@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use rollcall_proto::api::{
-    AdmitNodeRequest, AdmitNodeResponse, DemoteNodeRequest, DemoteNodeResponse, DrainNodeRequest,
-    ExamineNodeRequest, ExamineNodeResponse, GetAccessRulesRequest, GetAccessRulesResponse,
-    GetActivityRequest, GetActivityResponse, GetClusterRequest, GetClusterResponse, ListNodesRequest,
-    ListNodesResponse, Node, NodeRole, NodeState, PromoteNodeRequest, PromoteNodeResponse,
-    RebalanceNodeRequest, RebalanceNodeResponse, RemoveNodeRequest, RemoveNodeResponse, SaveSnapshotRequest,
-    SetAccessRulesRequest, SetAccessRulesResponse, SetLogFilterRequest, SetLogFilterResponse,
-    TransferLeadershipRequest, TransferLeadershipResponse, WhoAmIRequest, WhoAmIResponse,
-    cluster_service_server::ClusterService,
+    AdmitNodeRequest, AdmitNodeResponse, CreateTokenRequest, CreateTokenResponse, DemoteNodeRequest,
+    DemoteNodeResponse, DrainNodeRequest, ExamineNodeRequest, ExamineNodeResponse, GetAccessRulesRequest,
+    GetAccessRulesResponse, GetActivityRequest, GetActivityResponse, GetClusterRequest, GetClusterResponse,
+    ListNodesRequest, ListNodesResponse, ListTokensRequest, ListTokensResponse, Node, NodeRole, NodeState,
+    PromoteNodeRequest, PromoteNodeResponse, RebalanceNodeRequest, RebalanceNodeResponse, RemoveNodeRequest,
+    RemoveNodeResponse, RevokeTokenRequest, RevokeTokenResponse, RotateTokenRequest, RotateTokenResponse,
+    SaveSnapshotRequest, SetAccessRulesRequest, SetAccessRulesResponse, SetLogFilterRequest,
+    SetLogFilterResponse, TransferLeadershipRequest, TransferLeadershipResponse, WhoAmIRequest,
+    WhoAmIResponse, cluster_service_server::ClusterService,
 };
 use rollcall_registry::{
     ClusterStatus, MembershipChange, MembershipError, Registrar, Registry, clock::wall_clock,
@@ -24,14 +25,14 @@ use tonic::{Request, Response, Status};
 use super::{
     access_rules, activity, admissions,
     drain_node::{self, Drain, DrainStart},
-    examine_node, rebalance_node, save_snapshot, who_am_i,
+    examine_node, rebalance_node, save_snapshot, tokens, who_am_i,
 };
 use crate::{
-    access::{AccessControl, SessionCredential, audit},
+    access::{AccessControl, SessionCredential, TokenChange, audit},
     api::{
         error::Refusal,
         grpc::{
-            consistency::cluster_id, convert, page::Page, peer::other_nodes::OtherNodes,
+            Enforcement, consistency::cluster_id, convert, page::Page, peer::other_nodes::OtherNodes,
             registry::route_explanation::check_addressed_node,
         },
     },
@@ -59,6 +60,14 @@ pub struct ClusterApi {
 }
 
 impl ClusterApi {
+    pub(crate) fn enforcement(&self) -> Enforcement {
+        Enforcement {
+            cluster: self.cluster.clone(),
+            others: self.others.clone(),
+            access: self.access.clone(),
+        }
+    }
+
     /// Changes the membership, and returns the node's ID and the log index of the change.
     async fn change(&self, change: MembershipChange) -> Result<(u64, u64), Refusal> {
         let changed = self.cluster.change_membership(&change).await?;
@@ -281,16 +290,19 @@ impl ClusterService for ClusterApi {
         about_node(&request, &request.get_ref().name);
         check_addressed_node(&self.cluster, &request.into_inner().name)?;
         let readiness = self.readiness.borrow().clone();
-        let examined = examine_node::examine(
-            &self.cluster,
-            &self.router,
-            &self.calls,
-            &self.access,
-            &self.settings,
-            readiness,
-        )
-        .await?;
-        Ok(Response::new(examined))
+        let enforcement = self.enforcement();
+        let (examined, nodes_with_other_rules) = tokio::join!(
+            examine_node::examine(
+                &self.cluster,
+                &self.router,
+                &self.calls,
+                &self.access,
+                &self.settings,
+                readiness
+            ),
+            enforcement.nodes_with_other_rules(),
+        );
+        Ok(Response::new(ExamineNodeResponse { nodes_with_other_rules, ..examined? }))
     }
 
     async fn set_log_filter(
@@ -328,8 +340,47 @@ impl ClusterService for ClusterApi {
         let bytes = request.get_ref().text.len();
         audit::about(request.extensions(), || format!("rules of {bytes} bytes"));
         let credential = request.extensions().get::<SessionCredential>().cloned();
-        let set = access_rules::set(&self.cluster, credential, request.into_inner()).await?;
+        let set = access_rules::set(&self.enforcement(), credential, request.into_inner()).await?;
         Ok(Response::new(set))
+    }
+
+    async fn list_tokens(
+        &self,
+        _: Request<ListTokensRequest>,
+    ) -> Result<Response<ListTokensResponse>, Status> {
+        Ok(Response::new(ListTokensResponse { tokens: self.access.tokens(wall_clock()) }))
+    }
+
+    async fn create_token(
+        &self,
+        request: Request<CreateTokenRequest>,
+    ) -> Result<Response<CreateTokenResponse>, Status> {
+        let (_, extensions, request) = request.into_parts();
+        let name = request.name.clone();
+        let change = tokens::creation(request)?;
+        let (token, down_nodes) = tokens::change(&self.enforcement(), &extensions, &name, change).await?;
+        Ok(Response::new(CreateTokenResponse { token, down_nodes }))
+    }
+
+    async fn rotate_token(
+        &self,
+        request: Request<RotateTokenRequest>,
+    ) -> Result<Response<RotateTokenResponse>, Status> {
+        let (_, extensions, request) = request.into_parts();
+        let name = request.name.clone();
+        let change = tokens::rotation(request)?;
+        let (token, down_nodes) = tokens::change(&self.enforcement(), &extensions, &name, change).await?;
+        Ok(Response::new(RotateTokenResponse { token, down_nodes }))
+    }
+
+    async fn revoke_token(
+        &self,
+        request: Request<RevokeTokenRequest>,
+    ) -> Result<Response<RevokeTokenResponse>, Status> {
+        let (_, extensions, RevokeTokenRequest { name }) = request.into_parts();
+        let (token, down_nodes) =
+            tokens::change(&self.enforcement(), &extensions, &name, TokenChange::Revoke).await?;
+        Ok(Response::new(RevokeTokenResponse { token, down_nodes }))
     }
 }
 

@@ -5,7 +5,8 @@ use rollcall_proto::peer::{
     CheckDeliveryRequest, CheckDeliveryResponse, DescribeActivityRequest, DescribeActivityResponse,
     DescribeCallsRequest, DescribeCallsResponse, DescribeDeviceRequest, DescribeDeviceResponse,
     DescribeProblemsRequest, DescribeProblemsResponse, DescribeStreamsRequest, DescribeStreamsResponse,
-    SearchDevicesRequest, SearchDevicesResponse, status_service_server::StatusService,
+    EnforceAccessRequest, EnforceAccessResponse, SearchDevicesRequest, SearchDevicesResponse,
+    status_service_server::StatusService,
 };
 use rollcall_registry::{
     Registrar,
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use crate::{
+    access::AccessControl,
     api::grpc::{
         cluster::activity,
         diagnosis::{LocalDiagnosis, problems, statistics},
@@ -30,6 +32,7 @@ use crate::{
 pub struct StatusApi {
     pub local: LocalDiagnosis,
     pub streams: OpenStreams,
+    pub access: AccessControl,
 }
 
 #[tonic::async_trait]
@@ -100,6 +103,17 @@ impl StatusService for StatusApi {
         let statistics =
             statistics::describe(&self.local, request.into_inner().query.unwrap_or_default()).await?;
         Ok(Response::new(DescribeCallsResponse { statistics: Some(statistics) }))
+    }
+
+    async fn enforce_access(
+        &self,
+        request: Request<EnforceAccessRequest>,
+    ) -> Result<Response<EnforceAccessResponse>, Status> {
+        check_cluster(&self.local.cluster, request.metadata())?;
+        let applied = self.local.cluster.wait_applied(LogIndex(request.get_ref().min_index), PEER_QUESTION);
+        applied.await.map_err(|behind| Status::unavailable(behind.to_string()))?;
+        self.access.enforce().await.map_err(|panicked| Status::internal(panicked.to_string()))?;
+        Ok(Response::new(EnforceAccessResponse { rules_digest: self.access.digest().into() }))
     }
 
     async fn describe_problems(

@@ -36,6 +36,7 @@ use crate::{
         audit::{self, Refused},
         check_pattern,
     },
+    api::grpc::Enforcement,
     api::{
         error::{Refusal, status::kind},
         grpc::{
@@ -160,7 +161,7 @@ pub(crate) async fn named(
 
 /// Revokes a key or a token.
 pub(crate) async fn revoke(
-    cluster: &Registry,
+    enforcement: &Enforcement,
     revoke: RevokeEnrolment,
     scope: Scope,
 ) -> Result<RevokeEnrolmentResponse, Refusal> {
@@ -168,8 +169,12 @@ pub(crate) async fn revoke(
         RevokeEnrolment::Token(token) => token.to_string(),
         RevokeEnrolment::Device(device) => device.device.to_string(),
     };
+    let cluster = &enforcement.cluster;
     match scope.commit(cluster, DeviceChange::Revoke(revoke)).await {
-        Ok(index) => Ok(RevokeEnrolmentResponse { index: index.0, cluster_id: cluster_id(cluster) }),
+        Ok(index) => {
+            let down_nodes = enforcement.confirm(index).await?;
+            Ok(RevokeEnrolmentResponse { index: index.0, cluster_id: cluster_id(cluster), down_nodes })
+        }
         Err(AdminError::Record(RecordRefusal::Missing)) => Err(missing(&name)),
         Err(error) => Err(refusal(&name, &error)),
     }

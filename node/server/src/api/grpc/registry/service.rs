@@ -31,6 +31,7 @@ use super::{
 };
 use crate::{
     access::{Identity, SessionCredential, Verb, audit},
+    api::grpc::Enforcement,
     api::{
         error::{Refusal, status},
         grpc::{
@@ -60,6 +61,11 @@ pub struct RegistryApi {
 }
 
 impl RegistryApi {
+    fn enforcement(&self) -> Enforcement {
+        let access = self.routes.access.clone();
+        Enforcement { cluster: self.cluster.clone(), others: self.others.clone(), access }
+    }
+
     /// Creates the service. `webhooks` restricts the webhook destinations in policies, and
     /// `closing` ends watch streams when the node drains.
     pub fn new(
@@ -394,7 +400,7 @@ impl RegistryService for RegistryApi {
                 .await?
         };
         let named = enrolment::named(&self.cluster, asked).await?;
-        Ok(Response::new(enrolment::revoke(&self.cluster, named, scope).await?))
+        Ok(Response::new(enrolment::revoke(&self.enforcement(), named, scope).await?))
     }
 }
 
