@@ -271,7 +271,7 @@ fn errors_name_setting_source_problem_and_allowed_values() {
             Case::new().flag("--max-feature-level=9"),
             "max_feature_level = `9` from --max-feature-level: this version does not run at that feature \
              level: remove the setting from every node, and let the cluster's level rise before you upgrade \
-             (allowed: newest, 10)",
+             (allowed: newest, 10, 11)",
         ),
         (
             Case::new().flag("--log-format=xml"),

@@ -82,6 +82,7 @@ async fn stored_names_are_escaped_in_tables_and_preserved_in_json() {
     assert_eq!(code(&grouped), 0, "{}", err(&grouped));
     let called = err(&ask(&node, &["invoke", HOSTILE, "echo"]).await);
     assert!(called.contains("NO_DEVICE") && !called.contains('\u{1b}'), "{called:?}");
+    assert_eq!(code(&ask(&node, &["devices", "enable", HOSTILE]).await), 0);
     let deleted = out(&ask(&node, &["devices", "delete", HOSTILE]).await);
     assert_eq!(deleted, format!("{shown}: deleted\n"));
 }
