@@ -261,7 +261,11 @@ async fn revoked_device_receives_no_further_call() -> anyhow::Result<()> {
     let api = cluster.nodes[0].api()?;
     let mut device = RawDevice::handshake(&cluster.nodes[0].device_url()).await?;
     device.attach(1, &RawProfile::new("stolen", "sign")).await?;
-    store(&api, for_anybody("sign").replace(r#"devices = ["*"]"#, r#"devices = ["other"]"#)).await?;
+    store(
+        &api,
+        for_anybody("sign").replace(r#"devices = ["*"]"#, r#"devices = ["other"], invoke_devices = ["*"]"#),
+    )
+    .await?;
     let _call = cluster.nodes[0].start_call(call("sign", "echo"))?;
     let mut has_gone_away = false;
     while let Ok(Some((_, frame))) = device.recv().await {
