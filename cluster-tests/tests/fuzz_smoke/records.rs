@@ -87,6 +87,10 @@ fn commands() -> Vec<Kind> {
             new_etag: 7,
             text: "[[roles]]\n".into(),
         }),
+        Kind::PutToken(storage::PutToken {
+            previous_etag: 0,
+            token: Some(storage::StoredToken { name: "shop".into(), etag: 8, ..Default::default() }),
+        }),
         invite(1, "phone-1", 0),
         enrol(1, "phone-1"),
         invite(2, "phone-*", 50),

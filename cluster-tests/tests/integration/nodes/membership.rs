@@ -170,6 +170,7 @@ async fn remove_nodes_while_one_is_down() -> anyhow::Result<()> {
     // When the node restarts, any remaining member can notify it of its removal.
     one.start()?;
     stops_as_removed(&one).await?;
+    succeeds(&two, &["nodes", "admit", &one.name]).await?;
     one.start()?;
     cluster.settled(FORM_TIMEOUT).await?;
     becomes_voter(&leader, &one.name).await?;
