@@ -230,6 +230,7 @@ pub fn describe(node: &str, max_timeout: Duration) {
     CATALOG.iter().for_each(Metric::register);
     gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION"), "node" => node.to_owned()).set(1.0);
     gauge!(MQTT_CONNECTIONS).increment(0.0);
+    gauge!(ISSUERS_FAILING, "keys" => "none").increment(0.0);
     gauge!(MAX_TIMEOUT).set(max_timeout.as_secs_f64());
     gauge!(DEVICES_MISSING, "device_namespace" => "_other", "group" => "_other").increment(0.0);
     counter!(POLICY_RULES, "group" => "_other", "rule" => "_other", "kind" => "").absolute(0);
