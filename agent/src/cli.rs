@@ -49,8 +49,8 @@ Handlers:
   exec:COMMAND      Run COMMAND without a shell (split into words as a shell would), with the
                     payload on standard input, and reply with its standard output. A non-zero exit
                     status is a device error that includes the end of standard error. The process
-                    is killed if the call is cancelled or times out. Background processes may keep
-                    running after it exits.
+                    gets SIGTERM if the call is cancelled or times out, and is killed 10 s later.
+                    Background processes may keep running after it exits.
   http://HOST/PATH  POST the payload to the URL and reply with the response body. A status other
                     than 2xx is a device error.
   tcp:HOST:PORT     Connect each tunnel that `rollcall forward` opens to this address.

@@ -154,6 +154,9 @@ pub const IDEMPOTENT_CALLS: usize = 4_096;
 /// The maximum total size of the stored results of idempotent calls. The oldest are evicted first,
 /// and a retry of such a call is refused with `REPLY_LOST`.
 pub const IDEMPOTENT_BYTES: u64 = 16 * 1024 * 1024;
+/// The maximum number of finished device commands retained for deduplication. The cluster relies on these
+/// records, so there are enough for several rollouts to the devices of a large site.
+pub const COMMANDS_KNOWN: usize = 65_536;
 /// How long an executed device command is retained for deduplication. Matches the cluster's default
 /// retention.
 pub const COMMANDS_KNOWN_FOR: Duration = Duration::from_secs(24 * 3_600);
@@ -175,6 +178,9 @@ pub const STDERR_TAIL_BYTES: usize = 4 * 1024 - 256;
 /// Standard output and standard error count separately. Beyond the limit, writes by such processes
 /// fail.
 pub const OPEN_PIPES: usize = 256;
+/// How long the processes of a cancelled `exec:` call have between SIGTERM and SIGKILL. Docker allows
+/// the same.
+pub const TERMINATION_GRACE: Duration = Duration::from_secs(10);
 /// The number of lines that `--emit-lines` reads ahead.
 pub const LINES_AHEAD: usize = 64;
 /// The number of buffered log lines. Further lines are dropped.

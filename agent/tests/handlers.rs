@@ -118,6 +118,20 @@ async fn cancel_kills_process_and_its_children() {
     }
 }
 
+#[tokio::test]
+async fn cancelled_process_can_clean_up_after_sigterm() {
+    let directory = tempfile::tempdir().expect("failed to create a temporary directory");
+    let state = directory.path().join("state");
+    let script = r#"trap "sleep 0.2; echo undoing; echo undone >$0; exit" TERM; echo begun >$0; while :; do sleep 0.1; done"#;
+    let (connection, _child, _node) =
+        with_action(&format!("exec:sh -c '{script}' {}", state.display())).await;
+    connection.call(1, "do", Bytes::new()).await;
+    let read = || std::fs::read_to_string(&state).unwrap_or_default();
+    until("waiting for the program to start", || read() == "begun\n").await;
+    connection.send(1, Frame::Cancel(wire::Cancel { tag: 1, ..Default::default() })).await;
+    until("waiting for the program to clean up", || read() == "undone\n").await;
+}
+
 /// Returns whether the process is running. A zombie does not count as running.
 fn is_alive(pid: &str) -> bool {
     let status = std::fs::read_to_string(Path::new("/proc").join(pid).join("stat")).unwrap_or_default();

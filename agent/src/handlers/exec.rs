@@ -10,6 +10,7 @@ use std::{
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     process::{ChildStderr, ChildStdin, ChildStdout, Command},
+    runtime::Handle,
     sync::{Notify, Semaphore},
     time::{sleep, timeout},
 };
@@ -32,8 +33,8 @@ use crate::{
 /// `ROLLCALL_METADATA`.
 ///
 /// The call completes when the process exits; any background processes that it started keep
-/// running. If the call is cancelled or its deadline passes first, the whole process group is
-/// killed. A non-zero exit status or more than 16 MiB of output fails the call.
+/// running. If the call is cancelled or its deadline passes first, the whole process group
+/// receives SIGTERM, and is killed 10 s later. A non-zero exit status or more than 16 MiB of output fails the call.
 ///
 /// A caller that asks for a stream receives the output as it is written, without that limit, until
 /// the background processes have closed standard output too.
@@ -41,7 +42,7 @@ use crate::{
 pub struct Exec {
     program: String,
     arguments: Vec<String>,
-    /// Limits the number of pipes kept open for background processes.
+    /// Limits the number of pipes kept open for background processes and for terminating ones.
     kept_pipes: Arc<Semaphore>,
 }
 
@@ -134,7 +135,8 @@ impl Exec {
 impl Handler for Exec {
     async fn handle(&self, call: Call) -> Result<Reply, HandlerError> {
         let failed = |what: &str, error: io::Error| self.failed(what, error);
-        let (mut process, mut stdout, mut stderr) = self.spawn(&call, Group::spawn)?;
+        let mut running = Running { exec: self, parts: None };
+        let (process, stdout, stderr) = running.parts.insert(self.spawn(&call, Group::spawn)?);
         let (mut reply, mut tail) = (Output::Whole(Vec::new()), Output::Tail(Vec::new()));
         let streamed = Notify::new();
         let pass_on = async {
@@ -147,14 +149,14 @@ impl Handler for Exec {
             };
             let read = async {
                 let read = match &call.link {
-                    Some(link) => stream(link, &mut stdout, &streamed).await,
-                    None => reply.read(&mut stdout).await,
+                    Some(link) => stream(link, stdout, &streamed).await,
+                    None => reply.read(&mut *stdout).await,
                 };
                 read.map_err(|error| ("cannot read standard output", error))
             };
             // Standard error only appears in error messages, so a read error can be ignored.
             let quoted = async {
-                let _ = tail.read(&mut stderr).await;
+                let _ = tail.read(&mut *stderr).await;
                 Ok(())
             };
             tokio::try_join!(fed, read, quoted)?;
@@ -173,6 +175,9 @@ impl Handler for Exec {
             ended = ended => ended.map_err(|error| failed("cannot wait for the process", error))?,
             Err((what, error)) = pass_on => return Err(failed(what, error)),
         };
+        let Some((process, mut stdout, stderr)) = running.parts.take() else {
+            return Err(failed("cannot read standard output", ErrorKind::BrokenPipe.into()));
+        };
         drop(process);
         let answered = platform::read_rest(&mut stdout, |part| reply.add(part)).await;
         if let Ok(End::Open) = answered {
@@ -181,6 +186,29 @@ impl Handler for Exec {
         self.check_exit(status, tail, stderr).await?;
         answered.map_err(|error| failed("cannot read standard output", error))?;
         Ok(Reply::from(reply.into_bytes()))
+    }
+}
+
+/// The process of a call. If the call ends first, the process is terminated in the background.
+struct Running<'a> {
+    exec: &'a Exec,
+    parts: Option<(Process, ChildStdout, ChildStderr)>,
+}
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        // Without a runtime or a permit, dropping the process kills it immediately.
+        if let Some((mut process, stdout, stderr)) = self.parts.take()
+            && let Ok(runtime) = Handle::try_current()
+            && let Ok(permit) = Arc::clone(&self.exec.kept_pipes).try_acquire_owned()
+        {
+            self.exec.keep_open(stdout);
+            self.exec.keep_open(stderr);
+            runtime.spawn(async move {
+                process.group.terminate(limits::TERMINATION_GRACE).await;
+                drop((process, permit));
+            });
+        }
     }
 }
 

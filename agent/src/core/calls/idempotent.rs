@@ -182,8 +182,12 @@ impl Default for Executions {
         let (bytes, names, age) =
             (limits::IDEMPOTENT_BYTES, limits::IDEMPOTENT_CALLS, limits::IDEMPOTENT_FOR);
         let calls = Bounds { bytes, names, age, waiters: 1 };
-        let commands =
-            Bounds { bytes: limits::COMMAND_RESULT_BYTES, age: limits::COMMANDS_KNOWN_FOR, ..calls };
+        let commands = Bounds {
+            bytes: limits::COMMAND_RESULT_BYTES,
+            names: limits::COMMANDS_KNOWN,
+            age: limits::COMMANDS_KNOWN_FOR,
+            ..calls
+        };
         Self { calls: IdempotencyTable::new(calls), commands: IdempotencyTable::new(commands) }
     }
 }

@@ -4,15 +4,22 @@ use std::{
     io,
     os::fd::AsFd,
     process::{ExitStatus, Stdio},
+    time::Duration,
 };
 
 use rustix::{
     io::{Errno, ioctl_fionread, read},
-    process::{Pid, Signal, kill_process_group},
+    process::{Pid, Signal, kill_process_group, test_kill_process_group},
 };
-use tokio::process::{Child, ChildStdin, Command};
+use tokio::{
+    process::{Child, ChildStdin, Command},
+    time::{sleep, timeout},
+};
 
 use crate::platform::{End, Pipes};
+
+/// The interval at which a terminated group is checked for remaining processes.
+const EXIT_POLL: Duration = Duration::from_millis(50);
 
 /// A child process whose process group is killed on drop, unless the child has been reaped.
 pub(crate) struct Group(Child);
@@ -38,6 +45,28 @@ impl Group {
         self.0.wait().await
     }
 
+    /// Returns `None` for a reaped child, whose process group id may have been reused.
+    fn id(&self) -> Option<Pid> {
+        self.0.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw)
+    }
+
+    /// Sends SIGTERM to the group, and SIGKILL to the processes that remain after `grace`.
+    pub(crate) async fn terminate(&mut self, grace: Duration) {
+        let Some(group) = self.id().filter(|group| kill_process_group(*group, Signal::TERM).is_ok()) else {
+            return;
+        };
+        let exited = async {
+            let _ = self.wait().await;
+            // The group's id is not reused while any of its processes exists.
+            while test_kill_process_group(group).is_ok() {
+                sleep(EXIT_POLL).await;
+            }
+        };
+        if timeout(grace, exited).await.is_err() {
+            let _ = kill_process_group(group, Signal::KILL);
+        }
+    }
+
     /// Keeps the group from reading the end of `stdin` if the agent crashes or is killed.
     pub(crate) fn guard_input(&self, stdin: &ChildStdin) -> Option<InputGuard> {
         let mut shell = Command::new("/bin/sh");
@@ -54,10 +83,7 @@ impl Group {
 
 impl Drop for Group {
     fn drop(&mut self) {
-        // Skip a reaped child, for which `id()` is `None`: its process group id may have been
-        // reused.
-        let pid = self.0.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
-        if let Some(pid) = pid {
+        if let Some(pid) = self.id() {
             // The group may have exited already.
             let _ = kill_process_group(pid, Signal::KILL);
         }

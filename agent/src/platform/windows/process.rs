@@ -39,6 +39,11 @@ impl Group {
         self.0.inner_mut().wait().await
     }
 
+    /// Does nothing, because Windows has no SIGTERM. Dropping the group kills it.
+    pub(crate) fn terminate(&mut self, _grace: Duration) -> impl Future<Output = ()> + use<> {
+        std::future::ready(())
+    }
+
     /// Returns no guard, because a tunnel's job ends with the agent.
     pub(crate) fn guard_input(&self, _stdin: &ChildStdin) -> Option<Infallible> {
         None
