@@ -175,6 +175,20 @@ impl<R: Registrar> Router<R> {
         self.inner.sessions.table.entries.live(epoch).is_some_and(|live| live.load().intake == Intake::Calls)
     }
 
+    /// Returns whether the agent of the local session `epoch` recognizes a repeated device command, or
+    /// `None` if there is no such session. The device protocol ties this to `Hello.resends`.
+    pub fn remembers_commands(&self, epoch: Epoch) -> Option<bool> {
+        Some(self.inner.sessions.table.entries.live(epoch)?.connection.remembers_commands())
+    }
+
+    /// Stops the [marked](crate::HandlerStart::marked) calls that the device of the local session `epoch`
+    /// has received on earlier connections, through any node. Returns `false` if that session is not
+    /// attached.
+    pub fn cancel_marked(&self, epoch: Epoch, mark: u64) -> bool {
+        let live = self.inner.sessions.table.entries.live(epoch);
+        live.is_some_and(|live| live.connection.cancel_marked(&live, mark))
+    }
+
     /// Records a takeover of `device` from a client at `from` that has proved to be still running. See
     /// [`crate::connection_instance`].
     pub fn confirm_takeover(&self, device: &DeviceKey, from: &str) {

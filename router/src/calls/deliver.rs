@@ -157,8 +157,13 @@ impl<R: Registrar> Engine<R> {
             _ if call.idempotent && target.session.is_none() => (OnLoss::End, target.queueing),
             CallKind::Plain | CallKind::OpensTunnel => (OnLoss::Wait, target.queueing),
         };
+        let token = self.token();
         let terms = DeliveryOptions {
-            token: self.token(),
+            token: call
+                .handler_start
+                .as_ref()
+                .and_then(|start| start.mark)
+                .map_or(token, |mark| token.marked(mark)),
             on_loss,
             deadline: call.deadline,
             queueing,

@@ -17,6 +17,17 @@ pub(crate) struct CallToken {
 
 impl CallToken {
     const BYTES: usize = 24;
+    /// The bits of `call` that a mark replaces. The others distinguish calls with the same mark.
+    const MARK: u64 = (1 << 53) - 1;
+
+    /// See [`crate::HandlerStart::marked`].
+    pub(crate) fn marked(self, mark: u64) -> Self {
+        Self { call: (self.call & !Self::MARK) | (mark & Self::MARK), ..self }
+    }
+
+    pub(crate) fn has_mark(self, mark: u64) -> bool {
+        self.marked(mark) == self
+    }
 
     /// Encodes the token for the device protocol as three big-endian 64-bit integers.
     pub(crate) fn to_array(self) -> [u8; Self::BYTES] {

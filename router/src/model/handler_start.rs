@@ -16,6 +16,8 @@ use tokio::sync::Notify;
 pub struct HandlerStart {
     /// Upper bound on the timeout passed to the device, measured from when the call is sent.
     pub(crate) time_limit: Option<Duration>,
+    /// See [`Self::marked`].
+    pub(crate) mark: Option<u64>,
     pub(crate) sent: Flag,
     pub(crate) started: Flag,
     pub(crate) timed_out: Flag,
@@ -26,6 +28,13 @@ impl HandlerStart {
     /// deadline is later.
     pub fn with_time_limit(time_limit: Duration) -> Self {
         Self { time_limit: Some(time_limit), ..Self::default() }
+    }
+
+    /// Embeds `mark` in the call's token, by which [`crate::Router::cancel_marked`] finds the call
+    /// from any node.
+    #[must_use]
+    pub fn marked(self, mark: u64) -> Self {
+        Self { mark: Some(mark), ..self }
     }
 
     /// Resolves once the device has spare capacity and the transport has taken the call.

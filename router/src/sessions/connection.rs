@@ -415,6 +415,16 @@ impl Connection {
         self.step(|state, _, _| state.request_results(live, epoch, calls));
     }
 
+    /// See [`State::remembers_commands`].
+    pub(crate) fn remembers_commands(&self) -> bool {
+        self.state.lock().remembers_commands()
+    }
+
+    /// See [`State::cancel_marked`].
+    pub(crate) fn cancel_marked(self: &Arc<Self>, live: &LiveSession, mark: u64) -> bool {
+        self.step(|state, _, _| state.cancel_marked(live, mark))
+    }
+
     /// See [`State::shut_down`].
     pub(crate) fn shut_down(self: &Arc<Self>, message: &str) {
         self.step(|state, _, effects| state.shut_down(message.to_owned(), effects));

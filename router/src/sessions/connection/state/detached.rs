@@ -106,6 +106,25 @@ impl State {
         }
     }
 
+    /// See [`crate::Router::remembers_commands`].
+    pub(crate) fn remembers_commands(&self) -> bool {
+        self.resends
+    }
+
+    /// Cancels the calls with `mark` that the device was running when it attached. Returns `false` if
+    /// the session is not attached here.
+    pub(crate) fn cancel_marked(&mut self, live: &LiveSession, mark: u64) -> bool {
+        if self.location(live) != Location::Slot {
+            return false;
+        }
+        let running = live.resume_report.iter().flat_map(|report| report.running());
+        for token in running.filter(|token| token.has_mark(mark)) {
+            let cancel = device::Cancel { tag: 0, token: token.to_bytes() };
+            self.outbox.push_control(frame(live.slot, Frame::Cancel(cancel)));
+        }
+        true
+    }
+
     pub(crate) fn superseded_while_detached(
         &mut self,
         live: &LiveSession,
