@@ -125,6 +125,22 @@ pub const COMMANDS_PER_ENTRY: usize = 2_000;
 /// Retention period of an ended device command, unless it is evicted earlier. Long enough for a
 /// service that was down overnight to collect the results.
 pub const ENDED_COMMAND_RETENTION: Duration = Duration::from_secs(24 * 3_600);
+/// Memory charged for the key of an evicted device command. Must be identical in all versions, and
+/// below [`DEVICE_COMMAND_HEAD_BYTES`], so that an eviction frees memory.
+pub const SPENT_KEY_BYTES: u64 = 192;
+/// How long the handler of a device command may run if its sender sets no timeout: enough for an
+/// install over a slow link, while a handler that hangs does not block its device for the whole day.
+pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// Maximum number of rollouts, at about a kilobyte each. This limit and the next two must be identical
+/// in all versions.
+pub const ROLLOUTS: usize = 4_096;
+/// Maximum number of rollouts in a namespace, which fit in one response.
+pub const ROLLOUTS_OF_NAMESPACE: usize = 256;
+/// How long too many of a rollout's devices may be disconnected before it pauses. Enough to reconnect
+/// after a node failure.
+pub const ROLLOUT_RETURN_GRACE: Duration = Duration::from_secs(30);
+/// The interval between the leader's surveys of a rollout, per device. A survey takes about 1% of it.
+pub const ROLLOUT_SURVEY_EVERY: Duration = Duration::from_micros(50);
 /// Maximum size of the stored access rules, enough for about a thousand roles. Every update writes
 /// the whole text to every node's log.
 pub const ACCESS_RULES_BYTES: usize = 64 * 1024;

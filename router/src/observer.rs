@@ -114,7 +114,10 @@ impl<R: Registrar> ApplyObserver for Observer<R> {
                     // announcer to re-register their sessions.
                     sessions.table.lapsed.notify_one();
                 }
-                Event::LevelRaised { .. } | Event::BatchApplied(_) | Event::DeviceCommands(_) => {}
+                Event::LevelRaised { .. }
+                | Event::BatchApplied(_)
+                | Event::DeviceCommands(_)
+                | Event::Rollout(_) => {}
             }
         }
         if arrived {

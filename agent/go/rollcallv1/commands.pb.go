@@ -39,7 +39,8 @@ const (
 	CommandState_COMMAND_STATE_RUNNING CommandState = 3
 	// The device replied.
 	CommandState_COMMAND_STATE_SUCCEEDED CommandState = 4
-	// The handler failed, or the last attempt got no reply.
+	// The handler failed, or the command may have run and cannot be sent again safely. In the second
+	// case the failure's outcome is `UNKNOWN`, and a late result is still recorded.
 	CommandState_COMMAND_STATE_FAILED CommandState = 5
 	// The command's TTL expired before it finished. A result that is already in transit is still
 	// recorded.
@@ -100,6 +101,143 @@ func (CommandState) EnumDescriptor() ([]byte, []int) {
 	return file_rollcall_v1_commands_proto_rawDescGZIP(), []int{0}
 }
 
+// The state of a rollout. To wait for a rollout, wait until it leaves the first three states.
+type RolloutState int32
+
+const (
+	// Not set.
+	RolloutState_ROLLOUT_STATE_UNSPECIFIED RolloutState = 0
+	// The commands are being stored. If `StartRollout` was interrupted, repeat it.
+	RolloutState_ROLLOUT_STATE_STORING RolloutState = 1
+	// The first wave has not begun, usually because `start_time` is in the future.
+	RolloutState_ROLLOUT_STATE_SCHEDULED RolloutState = 2
+	// A wave is being delivered, is waiting for devices to connect, or is in its `wave_wait`.
+	RolloutState_ROLLOUT_STATE_RUNNING RolloutState = 3
+	// No further device receives the command until `ResumeRollout`. Running handlers finish.
+	RolloutState_ROLLOUT_STATE_PAUSED RolloutState = 4
+	// Every wave has passed, but some devices have no result. Those that are offline receive the
+	// command when they connect, and their failures can still pause the rollout.
+	RolloutState_ROLLOUT_STATE_PASSED RolloutState = 5
+	// Every command has ended, and the failures are within the limit.
+	RolloutState_ROLLOUT_STATE_COMPLETED RolloutState = 6
+	// The commands expired before every wave had passed, or while the rollout was paused.
+	RolloutState_ROLLOUT_STATE_EXPIRED RolloutState = 7
+	// An operator cancelled the rollout. `Rollout.running` counts the handlers that are left to finish.
+	RolloutState_ROLLOUT_STATE_CANCELLED RolloutState = 8
+)
+
+// Enum value maps for RolloutState.
+var (
+	RolloutState_name = map[int32]string{
+		0: "ROLLOUT_STATE_UNSPECIFIED",
+		1: "ROLLOUT_STATE_STORING",
+		2: "ROLLOUT_STATE_SCHEDULED",
+		3: "ROLLOUT_STATE_RUNNING",
+		4: "ROLLOUT_STATE_PAUSED",
+		5: "ROLLOUT_STATE_PASSED",
+		6: "ROLLOUT_STATE_COMPLETED",
+		7: "ROLLOUT_STATE_EXPIRED",
+		8: "ROLLOUT_STATE_CANCELLED",
+	}
+	RolloutState_value = map[string]int32{
+		"ROLLOUT_STATE_UNSPECIFIED": 0,
+		"ROLLOUT_STATE_STORING":     1,
+		"ROLLOUT_STATE_SCHEDULED":   2,
+		"ROLLOUT_STATE_RUNNING":     3,
+		"ROLLOUT_STATE_PAUSED":      4,
+		"ROLLOUT_STATE_PASSED":      5,
+		"ROLLOUT_STATE_COMPLETED":   6,
+		"ROLLOUT_STATE_EXPIRED":     7,
+		"ROLLOUT_STATE_CANCELLED":   8,
+	}
+)
+
+func (x RolloutState) Enum() *RolloutState {
+	p := new(RolloutState)
+	*p = x
+	return p
+}
+
+func (x RolloutState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RolloutState) Descriptor() protoreflect.EnumDescriptor {
+	return file_rollcall_v1_commands_proto_enumTypes[1].Descriptor()
+}
+
+func (RolloutState) Type() protoreflect.EnumType {
+	return &file_rollcall_v1_commands_proto_enumTypes[1]
+}
+
+func (x RolloutState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RolloutState.Descriptor instead.
+func (RolloutState) EnumDescriptor() ([]byte, []int) {
+	return file_rollcall_v1_commands_proto_rawDescGZIP(), []int{1}
+}
+
+// Why a rollout is paused.
+type RolloutPauseReason int32
+
+const (
+	// The rollout is not paused.
+	RolloutPauseReason_ROLLOUT_PAUSE_REASON_UNSPECIFIED RolloutPauseReason = 0
+	// More commands have failed than the limit allows.
+	RolloutPauseReason_ROLLOUT_PAUSE_REASON_TOO_MANY_FAILURES RolloutPauseReason = 1
+	// Devices have disconnected after receiving the command. Together with the failures they exceed
+	// the limit, or they have left a wave without any result.
+	RolloutPauseReason_ROLLOUT_PAUSE_REASON_DEVICES_LOST RolloutPauseReason = 2
+	// The cluster was restored from a backup. Unless the command is idempotent, the unfinished commands
+	// have failed with the outcome `UNKNOWN`.
+	RolloutPauseReason_ROLLOUT_PAUSE_REASON_RESTORED RolloutPauseReason = 3
+)
+
+// Enum value maps for RolloutPauseReason.
+var (
+	RolloutPauseReason_name = map[int32]string{
+		0: "ROLLOUT_PAUSE_REASON_UNSPECIFIED",
+		1: "ROLLOUT_PAUSE_REASON_TOO_MANY_FAILURES",
+		2: "ROLLOUT_PAUSE_REASON_DEVICES_LOST",
+		3: "ROLLOUT_PAUSE_REASON_RESTORED",
+	}
+	RolloutPauseReason_value = map[string]int32{
+		"ROLLOUT_PAUSE_REASON_UNSPECIFIED":       0,
+		"ROLLOUT_PAUSE_REASON_TOO_MANY_FAILURES": 1,
+		"ROLLOUT_PAUSE_REASON_DEVICES_LOST":      2,
+		"ROLLOUT_PAUSE_REASON_RESTORED":          3,
+	}
+)
+
+func (x RolloutPauseReason) Enum() *RolloutPauseReason {
+	p := new(RolloutPauseReason)
+	*p = x
+	return p
+}
+
+func (x RolloutPauseReason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RolloutPauseReason) Descriptor() protoreflect.EnumDescriptor {
+	return file_rollcall_v1_commands_proto_enumTypes[2].Descriptor()
+}
+
+func (RolloutPauseReason) Type() protoreflect.EnumType {
+	return &file_rollcall_v1_commands_proto_enumTypes[2]
+}
+
+func (x RolloutPauseReason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RolloutPauseReason.Descriptor instead.
+func (RolloutPauseReason) EnumDescriptor() ([]byte, []int) {
+	return file_rollcall_v1_commands_proto_rawDescGZIP(), []int{2}
+}
+
 // A command for one device.
 type Command struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -143,9 +281,23 @@ type Command struct {
 	// True if the caller lacks the permission `invoke` for this action and device. The payload,
 	// content type and metadata of the command and its reply, and the message of `failure`, are then
 	// empty.
-	Redacted      bool `protobuf:"varint,18,opt,name=redacted,proto3" json:"redacted,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Redacted bool `protobuf:"varint,18,opt,name=redacted,proto3" json:"redacted,omitempty"`
+	// The identity that sent the command, such as `token:shop`.
+	Sender string `protobuf:"bytes,19,opt,name=sender,proto3" json:"sender,omitempty"`
+	// True if the command has not ended and its sender is revoked, so that it is not delivered.
+	SenderRevoked bool `protobuf:"varint,20,opt,name=sender_revoked,json=senderRevoked,proto3" json:"sender_revoked,omitempty"`
+	// True if the handler may start more than once. See `SendCommandRequest.idempotent`.
+	Idempotent bool `protobuf:"varint,21,opt,name=idempotent,proto3" json:"idempotent,omitempty"`
+	// True if `response` has only the first 64 KiB of the reply, or lacks its oversized metadata. The
+	// metadata entry `rollcall-truncated` then has the original length in bytes.
+	ReplyTruncated bool `protobuf:"varint,22,opt,name=reply_truncated,json=replyTruncated,proto3" json:"reply_truncated,omitempty"`
+	// The id of the rollout that the command belongs to, if any.
+	RolloutId string `protobuf:"bytes,23,opt,name=rollout_id,json=rolloutId,proto3" json:"rollout_id,omitempty"`
+	// True if the command was cancelled without `force` after it had been sent. It ends with the result
+	// of its handler, or as `CANCELLED` if the handler turns out not to have started.
+	CancelRequested bool `protobuf:"varint,24,opt,name=cancel_requested,json=cancelRequested,proto3" json:"cancel_requested,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Command) Reset() {
@@ -315,6 +467,48 @@ func (x *Command) GetRedacted() bool {
 	return false
 }
 
+func (x *Command) GetSender() string {
+	if x != nil {
+		return x.Sender
+	}
+	return ""
+}
+
+func (x *Command) GetSenderRevoked() bool {
+	if x != nil {
+		return x.SenderRevoked
+	}
+	return false
+}
+
+func (x *Command) GetIdempotent() bool {
+	if x != nil {
+		return x.Idempotent
+	}
+	return false
+}
+
+func (x *Command) GetReplyTruncated() bool {
+	if x != nil {
+		return x.ReplyTruncated
+	}
+	return false
+}
+
+func (x *Command) GetRolloutId() string {
+	if x != nil {
+		return x.RolloutId
+	}
+	return ""
+}
+
+func (x *Command) GetCancelRequested() bool {
+	if x != nil {
+		return x.CancelRequested
+	}
+	return false
+}
+
 type isCommand_Result interface {
 	isCommand_Result()
 }
@@ -342,8 +536,8 @@ type SendCommandRequest struct {
 	Group string `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
 	// The action to run on the device. Required. At most 128 bytes.
 	Action string `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
-	// The id of the target device. If empty, a command is stored for each device of the group that
-	// matches `labels`, whether or not it is connected.
+	// The id of the target device. Required unless the request has `all_devices`, `labels` or
+	// `percent`, in which case a command is stored for each matching device, connected or not.
 	DeviceId string `protobuf:"bytes,4,opt,name=device_id,json=deviceId,proto3" json:"device_id,omitempty"`
 	// Passed unchanged to the device's handler. At most 64 KiB.
 	Payload []byte `protobuf:"bytes,5,opt,name=payload,proto3" json:"payload,omitempty"`
@@ -353,23 +547,34 @@ type SendCommandRequest struct {
 	Metadata map[string]string `protobuf:"bytes,7,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// A label selector: a device must have all of these labels.
 	Labels map[string]string `protobuf:"bytes,8,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The idempotency key. While a device has a command with this key, a repeated request returns
-	// that command and stores nothing. A different group, action, payload or content type requires a
-	// different key. If empty, the node generates one. At most 128 bytes.
+	// The idempotency key. A repeated request returns the device's command with this key and stores
+	// nothing, at least until the command's `ttl` has passed. If the command has been evicted, only its
+	// id and state are accurate. A different group, action, payload or content type requires a
+	// different key. If empty, the node generates one, which lasts until the command is evicted. At
+	// most 128 bytes.
 	Key string `protobuf:"bytes,9,opt,name=key,proto3" json:"key,omitempty"`
 	// The time to live, which covers both waiting and running. 1 s to 30 days. Defaults to 1 day.
 	Ttl *durationpb.Duration `protobuf:"bytes,10,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// The maximum number of times the command is sent to the device, 1 to 100. Defaults to 10. Use 1
-	// for at-most-once delivery.
+	// The maximum number of times the command is sent to the device, 1 to 100. Defaults to 10. Unless
+	// the command is `idempotent`, further attempts never start the handler a second time.
 	MaxAttempts uint32 `protobuf:"varint,11,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
 	// The timeout for each attempt, at most 7 days. It applies in full, even beyond the nodes'
 	// `max_timeout` and beyond `ttl`, but a value above the `max_timeout` of the group's policy is
-	// refused. Defaults to the timeout of a call to the group, bounded by `ttl`.
+	// refused. A handler that is still running gets the time of the remaining attempts too. If unset,
+	// a handler may run for one hour.
 	Timeout *durationpb.Duration `protobuf:"bytes,12,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// Selects approximately this percentage of the devices (above 0, up to 100) by a hash of `key`
-	// and the device id. A larger percentage includes the devices of a smaller one, so the next wave
-	// of a rollout is the same request with a larger number.
-	Percent       *float64 `protobuf:"fixed64,13,opt,name=percent,proto3,oneof" json:"percent,omitempty"`
+	// and the device id. A larger percentage includes the devices of a smaller one. To send in waves,
+	// use `StartRollout` instead.
+	Percent *float64 `protobuf:"fixed64,13,opt,name=percent,proto3,oneof" json:"percent,omitempty"`
+	// Addresses every device of the group that matches `labels`. Cannot be combined with `device_id`.
+	AllDevices bool `protobuf:"varint,14,opt,name=all_devices,json=allDevices,proto3" json:"all_devices,omitempty"`
+	// Declares that starting the handler twice is harmless. The command is then sent again after any
+	// attempt without a result, such as when the device restarts or a backup is restored.
+	Idempotent bool `protobuf:"varint,15,opt,name=idempotent,proto3" json:"idempotent,omitempty"`
+	// Lets the command overlap with up to three other concurrent commands of its device. By default, a
+	// command runs alone, after the earlier ones have ended.
+	Concurrent    bool `protobuf:"varint,16,opt,name=concurrent,proto3" json:"concurrent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -493,6 +698,27 @@ func (x *SendCommandRequest) GetPercent() float64 {
 		return *x.Percent
 	}
 	return 0
+}
+
+func (x *SendCommandRequest) GetAllDevices() bool {
+	if x != nil {
+		return x.AllDevices
+	}
+	return false
+}
+
+func (x *SendCommandRequest) GetIdempotent() bool {
+	if x != nil {
+		return x.Idempotent
+	}
+	return false
+}
+
+func (x *SendCommandRequest) GetConcurrent() bool {
+	if x != nil {
+		return x.Concurrent
+	}
+	return false
 }
 
 // The response to `SendCommand`.
@@ -1257,7 +1483,10 @@ type CancelCommandsRequest struct {
 	// Filters by group. Empty matches any group.
 	Group string `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
 	// The key of the commands to cancel. Required.
-	Key           string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	Key string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	// Also stops the handlers that are running. This is implied if the key names a single command
+	// outside a rollout, which is cancelled as by `CancelCommand`.
+	Force         bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1313,6 +1542,13 @@ func (x *CancelCommandsRequest) GetKey() string {
 	return ""
 }
 
+func (x *CancelCommandsRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
 // The response to `CancelCommands`. The commands will not be sent again.
 type CancelCommandsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1324,7 +1560,9 @@ type CancelCommandsResponse struct {
 	// The registry index at which the last command was cancelled.
 	Index uint64 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
 	// The id of the cluster that `index` belongs to.
-	ClusterId     string `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	ClusterId string `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// The number of commands that had been sent, and are left to finish.
+	Running       uint64 `protobuf:"varint,5,opt,name=running,proto3" json:"running,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1385,6 +1623,13 @@ func (x *CancelCommandsResponse) GetClusterId() string {
 		return x.ClusterId
 	}
 	return ""
+}
+
+func (x *CancelCommandsResponse) GetRunning() uint64 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
 }
 
 // The request for `WatchCommands`.
@@ -1507,11 +1752,974 @@ func (x *WatchCommandsResponse) GetCommand() *Command {
 	return nil
 }
 
+// A command that the cluster delivers to a group in waves.
+//
+// The seven counts from `succeeded` to `cancelled` add up to `devices`. To see the individual devices,
+// call `ListCommands` with the rollout's `group` and `key`.
+type Rollout struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The rollout's id. Generated by the cluster and never reused.
+	RolloutId string `protobuf:"bytes,1,opt,name=rollout_id,json=rolloutId,proto3" json:"rollout_id,omitempty"`
+	// The namespace of the group.
+	Namespace string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// The group that the sender named.
+	Group string `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
+	// The action to run.
+	Action string `protobuf:"bytes,4,opt,name=action,proto3" json:"action,omitempty"`
+	// The key that the rollout's commands share.
+	Key string `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
+	// The identity that started the rollout.
+	Sender string `protobuf:"bytes,6,opt,name=sender,proto3" json:"sender,omitempty"`
+	// True if `sender` is revoked, so that its commands are not delivered.
+	SenderRevoked bool `protobuf:"varint,7,opt,name=sender_revoked,json=senderRevoked,proto3" json:"sender_revoked,omitempty"`
+	// The rollout's current state.
+	State RolloutState `protobuf:"varint,8,opt,name=state,proto3,enum=rollcall.v1.RolloutState" json:"state,omitempty"`
+	// Set in the state `PAUSED`.
+	PauseReason RolloutPauseReason `protobuf:"varint,9,opt,name=pause_reason,json=pauseReason,proto3,enum=rollcall.v1.RolloutPauseReason" json:"pause_reason,omitempty"`
+	// A human-readable explanation of the state, such as what the rollout waits for or why it paused.
+	Message string `protobuf:"bytes,10,opt,name=message,proto3" json:"message,omitempty"`
+	// The cumulative percentages of the devices that the waves reach.
+	Waves []float64 `protobuf:"fixed64,11,rep,packed,name=waves,proto3" json:"waves,omitempty"`
+	// The current wave, counted from 1. After the last wave has passed, it remains the last.
+	Wave uint32 `protobuf:"varint,12,opt,name=wave,proto3" json:"wave,omitempty"`
+	// The failure limit. See `StartRolloutRequest`.
+	//
+	// Types that are valid to be assigned to Limit:
+	//
+	//	*Rollout_MaxFailed
+	//	*Rollout_MaxFailedPercent
+	Limit isRollout_Limit `protobuf_oneof:"limit"`
+	// The waiting time between waves.
+	WaveWait *durationpb.Duration `protobuf:"bytes,15,opt,name=wave_wait,json=waveWait,proto3" json:"wave_wait,omitempty"`
+	// When the rollout was stored.
+	CreateTime *timestamppb.Timestamp `protobuf:"bytes,16,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
+	// The requested start of the first wave, if any.
+	StartTime *timestamppb.Timestamp `protobuf:"bytes,17,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
+	// When the current wave's `wave_wait` ends. Set only once the wave has its results.
+	WaitEndTime *timestamppb.Timestamp `protobuf:"bytes,18,opt,name=wait_end_time,json=waitEndTime,proto3" json:"wait_end_time,omitempty"`
+	// When the commands that have not been sent expire.
+	ExpireTime *timestamppb.Timestamp `protobuf:"bytes,19,opt,name=expire_time,json=expireTime,proto3" json:"expire_time,omitempty"`
+	// The number of devices in the rollout.
+	Devices uint64 `protobuf:"varint,20,opt,name=devices,proto3" json:"devices,omitempty"`
+	// The number of devices that have replied.
+	Succeeded uint64 `protobuf:"varint,21,opt,name=succeeded,proto3" json:"succeeded,omitempty"`
+	// The number of devices whose command has failed, including those with the outcome `UNKNOWN`.
+	Failed uint64 `protobuf:"varint,22,opt,name=failed,proto3" json:"failed,omitempty"`
+	// The number of devices that have been sent the command and have no result yet.
+	Running uint64 `protobuf:"varint,23,opt,name=running,proto3" json:"running,omitempty"`
+	// The number of devices that the current wave has yet to reach, because they are offline or busy.
+	Waiting uint64 `protobuf:"varint,24,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// The number of devices that are left for later waves.
+	NotSent uint64 `protobuf:"varint,25,opt,name=not_sent,json=notSent,proto3" json:"not_sent,omitempty"`
+	// The number of devices whose command expired before it was sent.
+	Expired uint64 `protobuf:"varint,26,opt,name=expired,proto3" json:"expired,omitempty"`
+	// The number of devices whose command was cancelled.
+	Cancelled uint64 `protobuf:"varint,27,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
+	// The number of disconnected devices that caused a pause with the reason `DEVICES_LOST`. They are
+	// also counted in `succeeded` or `running`.
+	Lost uint64 `protobuf:"varint,28,opt,name=lost,proto3" json:"lost,omitempty"`
+	// The registry index of the rollout's last change.
+	Revision      uint64 `protobuf:"varint,29,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Rollout) Reset() {
+	*x = Rollout{}
+	mi := &file_rollcall_v1_commands_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Rollout) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Rollout) ProtoMessage() {}
+
+func (x *Rollout) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_commands_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Rollout.ProtoReflect.Descriptor instead.
+func (*Rollout) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_commands_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *Rollout) GetRolloutId() string {
+	if x != nil {
+		return x.RolloutId
+	}
+	return ""
+}
+
+func (x *Rollout) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *Rollout) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *Rollout) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *Rollout) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *Rollout) GetSender() string {
+	if x != nil {
+		return x.Sender
+	}
+	return ""
+}
+
+func (x *Rollout) GetSenderRevoked() bool {
+	if x != nil {
+		return x.SenderRevoked
+	}
+	return false
+}
+
+func (x *Rollout) GetState() RolloutState {
+	if x != nil {
+		return x.State
+	}
+	return RolloutState_ROLLOUT_STATE_UNSPECIFIED
+}
+
+func (x *Rollout) GetPauseReason() RolloutPauseReason {
+	if x != nil {
+		return x.PauseReason
+	}
+	return RolloutPauseReason_ROLLOUT_PAUSE_REASON_UNSPECIFIED
+}
+
+func (x *Rollout) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *Rollout) GetWaves() []float64 {
+	if x != nil {
+		return x.Waves
+	}
+	return nil
+}
+
+func (x *Rollout) GetWave() uint32 {
+	if x != nil {
+		return x.Wave
+	}
+	return 0
+}
+
+func (x *Rollout) GetLimit() isRollout_Limit {
+	if x != nil {
+		return x.Limit
+	}
+	return nil
+}
+
+func (x *Rollout) GetMaxFailed() uint64 {
+	if x != nil {
+		if x, ok := x.Limit.(*Rollout_MaxFailed); ok {
+			return x.MaxFailed
+		}
+	}
+	return 0
+}
+
+func (x *Rollout) GetMaxFailedPercent() float64 {
+	if x != nil {
+		if x, ok := x.Limit.(*Rollout_MaxFailedPercent); ok {
+			return x.MaxFailedPercent
+		}
+	}
+	return 0
+}
+
+func (x *Rollout) GetWaveWait() *durationpb.Duration {
+	if x != nil {
+		return x.WaveWait
+	}
+	return nil
+}
+
+func (x *Rollout) GetCreateTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CreateTime
+	}
+	return nil
+}
+
+func (x *Rollout) GetStartTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StartTime
+	}
+	return nil
+}
+
+func (x *Rollout) GetWaitEndTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.WaitEndTime
+	}
+	return nil
+}
+
+func (x *Rollout) GetExpireTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ExpireTime
+	}
+	return nil
+}
+
+func (x *Rollout) GetDevices() uint64 {
+	if x != nil {
+		return x.Devices
+	}
+	return 0
+}
+
+func (x *Rollout) GetSucceeded() uint64 {
+	if x != nil {
+		return x.Succeeded
+	}
+	return 0
+}
+
+func (x *Rollout) GetFailed() uint64 {
+	if x != nil {
+		return x.Failed
+	}
+	return 0
+}
+
+func (x *Rollout) GetRunning() uint64 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
+}
+
+func (x *Rollout) GetWaiting() uint64 {
+	if x != nil {
+		return x.Waiting
+	}
+	return 0
+}
+
+func (x *Rollout) GetNotSent() uint64 {
+	if x != nil {
+		return x.NotSent
+	}
+	return 0
+}
+
+func (x *Rollout) GetExpired() uint64 {
+	if x != nil {
+		return x.Expired
+	}
+	return 0
+}
+
+func (x *Rollout) GetCancelled() uint64 {
+	if x != nil {
+		return x.Cancelled
+	}
+	return 0
+}
+
+func (x *Rollout) GetLost() uint64 {
+	if x != nil {
+		return x.Lost
+	}
+	return 0
+}
+
+func (x *Rollout) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+type isRollout_Limit interface {
+	isRollout_Limit()
+}
+
+type Rollout_MaxFailed struct {
+	// The number of devices that may fail.
+	MaxFailed uint64 `protobuf:"varint,13,opt,name=max_failed,json=maxFailed,proto3,oneof"`
+}
+
+type Rollout_MaxFailedPercent struct {
+	// The percentage of the devices reached so far that may fail.
+	MaxFailedPercent float64 `protobuf:"fixed64,14,opt,name=max_failed_percent,json=maxFailedPercent,proto3,oneof"`
+}
+
+func (*Rollout_MaxFailed) isRollout_Limit() {}
+
+func (*Rollout_MaxFailedPercent) isRollout_Limit() {}
+
+// The request for `StartRollout`.
+type StartRolloutRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The command and its devices. It needs a `key`, and `all_devices` or `labels`. It cannot have
+	// `device_id` or `percent`. Its `ttl` counts from `start_time`, and defaults to one day plus the
+	// waiting times.
+	Command *SendCommandRequest `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
+	// The cumulative percentages of the devices that the waves reach: at most 32 increasing numbers
+	// above 0 and up to 100. Defaults to a single wave of 100. A wave takes the devices that are
+	// connected first, and passes only once it has that many results. A wave that reaches all devices
+	// does not wait for the offline ones.
+	Waves []float64 `protobuf:"fixed64,2,rep,packed,name=waves,proto3" json:"waves,omitempty"`
+	// The rollout pauses as soon as its failures exceed this limit. Defaults to no failure.
+	//
+	// Types that are valid to be assigned to Limit:
+	//
+	//	*StartRolloutRequest_MaxFailed
+	//	*StartRolloutRequest_MaxFailedPercent
+	Limit isStartRolloutRequest_Limit `protobuf_oneof:"limit"`
+	// How long to wait between a wave's last result and the next wave. The wave's devices that are not
+	// connected after that time count as failures. Defaults to 2 minutes; 0 disables that check.
+	WaveWait *durationpb.Duration `protobuf:"bytes,5,opt,name=wave_wait,json=waveWait,proto3" json:"wave_wait,omitempty"`
+	// When the first wave begins, at most 30 days from now. Defaults to immediately.
+	StartTime     *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StartRolloutRequest) Reset() {
+	*x = StartRolloutRequest{}
+	mi := &file_rollcall_v1_commands_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartRolloutRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartRolloutRequest) ProtoMessage() {}
+
+func (x *StartRolloutRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_commands_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartRolloutRequest.ProtoReflect.Descriptor instead.
+func (*StartRolloutRequest) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_commands_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *StartRolloutRequest) GetCommand() *SendCommandRequest {
+	if x != nil {
+		return x.Command
+	}
+	return nil
+}
+
+func (x *StartRolloutRequest) GetWaves() []float64 {
+	if x != nil {
+		return x.Waves
+	}
+	return nil
+}
+
+func (x *StartRolloutRequest) GetLimit() isStartRolloutRequest_Limit {
+	if x != nil {
+		return x.Limit
+	}
+	return nil
+}
+
+func (x *StartRolloutRequest) GetMaxFailed() uint64 {
+	if x != nil {
+		if x, ok := x.Limit.(*StartRolloutRequest_MaxFailed); ok {
+			return x.MaxFailed
+		}
+	}
+	return 0
+}
+
+func (x *StartRolloutRequest) GetMaxFailedPercent() float64 {
+	if x != nil {
+		if x, ok := x.Limit.(*StartRolloutRequest_MaxFailedPercent); ok {
+			return x.MaxFailedPercent
+		}
+	}
+	return 0
+}
+
+func (x *StartRolloutRequest) GetWaveWait() *durationpb.Duration {
+	if x != nil {
+		return x.WaveWait
+	}
+	return nil
+}
+
+func (x *StartRolloutRequest) GetStartTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StartTime
+	}
+	return nil
+}
+
+type isStartRolloutRequest_Limit interface {
+	isStartRolloutRequest_Limit()
+}
+
+type StartRolloutRequest_MaxFailed struct {
+	// A number of devices.
+	MaxFailed uint64 `protobuf:"varint,3,opt,name=max_failed,json=maxFailed,proto3,oneof"`
+}
+
+type StartRolloutRequest_MaxFailedPercent struct {
+	// A percentage, 0 to 100, of the devices that have been sent the command or were connected and
+	// due to receive it when the wave began.
+	MaxFailedPercent float64 `protobuf:"fixed64,4,opt,name=max_failed_percent,json=maxFailedPercent,proto3,oneof"`
+}
+
+func (*StartRolloutRequest_MaxFailed) isStartRolloutRequest_Limit() {}
+
+func (*StartRolloutRequest_MaxFailedPercent) isStartRolloutRequest_Limit() {}
+
+// The response to `StartRollout`.
+type StartRolloutResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The rollout. Pass its `revision` as `min_index` to read it through another node.
+	Rollout *Rollout `protobuf:"bytes,1,opt,name=rollout,proto3" json:"rollout,omitempty"`
+	// The number of devices that got no command, because too many are already queued for them or a
+	// different command uses the key.
+	Refused       uint64 `protobuf:"varint,2,opt,name=refused,proto3" json:"refused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StartRolloutResponse) Reset() {
+	*x = StartRolloutResponse{}
+	mi := &file_rollcall_v1_commands_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartRolloutResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartRolloutResponse) ProtoMessage() {}
+
+func (x *StartRolloutResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_commands_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartRolloutResponse.ProtoReflect.Descriptor instead.
+func (*StartRolloutResponse) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_commands_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *StartRolloutResponse) GetRollout() *Rollout {
+	if x != nil {
+		return x.Rollout
+	}
+	return nil
+}
+
+func (x *StartRolloutResponse) GetRefused() uint64 {
+	if x != nil {
+		return x.Refused
+	}
+	return 0
+}
+
+// The request for `GetRollout`.
+type GetRolloutRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The id of the rollout. Required.
+	RolloutId string `protobuf:"bytes,1,opt,name=rollout_id,json=rolloutId,proto3" json:"rollout_id,omitempty"`
+	// Waits until the node has applied this registry index. Pass the `revision` of an earlier response
+	// to read your own writes.
+	MinIndex uint64 `protobuf:"varint,2,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"`
+	// Waits up to 5 s for a `revision` above `min_index`. To follow a rollout, repeat the request with
+	// the last `revision`.
+	Wait          bool `protobuf:"varint,3,opt,name=wait,proto3" json:"wait,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetRolloutRequest) Reset() {
+	*x = GetRolloutRequest{}
+	mi := &file_rollcall_v1_commands_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetRolloutRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetRolloutRequest) ProtoMessage() {}
+
+func (x *GetRolloutRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_commands_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetRolloutRequest.ProtoReflect.Descriptor instead.
+func (*GetRolloutRequest) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_commands_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *GetRolloutRequest) GetRolloutId() string {
+	if x != nil {
+		return x.RolloutId
+	}
+	return ""
+}
+
+func (x *GetRolloutRequest) GetMinIndex() uint64 {
+	if x != nil {
+		return x.MinIndex
+	}
+	return 0
+}
+
+func (x *GetRolloutRequest) GetWait() bool {
+	if x != nil {
+		return x.Wait
+	}
+	return false
+}
+
+// The response to `GetRollout`.
+type GetRolloutResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The rollout's current state.
+	Rollout       *Rollout `protobuf:"bytes,1,opt,name=rollout,proto3" json:"rollout,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetRolloutResponse) Reset() {
+	*x = GetRolloutResponse{}
+	mi := &file_rollcall_v1_commands_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetRolloutResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetRolloutResponse) ProtoMessage() {}
+
+func (x *GetRolloutResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_commands_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetRolloutResponse.ProtoReflect.Descriptor instead.
+func (*GetRolloutResponse) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_commands_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *GetRolloutResponse) GetRollout() *Rollout {
+	if x != nil {
+		return x.Rollout
+	}
+	return nil
+}
+
+// The request for `ListRollouts`.
+type ListRolloutsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The namespace. Defaults to `default`.
+	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// Filters by group. Empty matches any group.
+	Group string `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	// Filters by key. Empty matches any key.
+	Key string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	// Waits until the node has applied this registry index.
+	MinIndex      uint64 `protobuf:"varint,4,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRolloutsRequest) Reset() {
+	*x = ListRolloutsRequest{}
+	mi := &file_rollcall_v1_commands_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRolloutsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRolloutsRequest) ProtoMessage() {}
+
+func (x *ListRolloutsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_commands_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRolloutsRequest.ProtoReflect.Descriptor instead.
+func (*ListRolloutsRequest) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_commands_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *ListRolloutsRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *ListRolloutsRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ListRolloutsRequest) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *ListRolloutsRequest) GetMinIndex() uint64 {
+	if x != nil {
+		return x.MinIndex
+	}
+	return 0
+}
+
+// The response to `ListRollouts`.
+type ListRolloutsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The matching rollouts that the caller may read. A namespace has at most 256, so there are no pages.
+	Rollouts      []*Rollout `protobuf:"bytes,1,rep,name=rollouts,proto3" json:"rollouts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRolloutsResponse) Reset() {
+	*x = ListRolloutsResponse{}
+	mi := &file_rollcall_v1_commands_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRolloutsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRolloutsResponse) ProtoMessage() {}
+
+func (x *ListRolloutsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_commands_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRolloutsResponse.ProtoReflect.Descriptor instead.
+func (*ListRolloutsResponse) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_commands_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *ListRolloutsResponse) GetRollouts() []*Rollout {
+	if x != nil {
+		return x.Rollouts
+	}
+	return nil
+}
+
+// The request for `ResumeRollout`.
+type ResumeRolloutRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The id of the rollout. Required.
+	RolloutId string `protobuf:"bytes,1,opt,name=rollout_id,json=rolloutId,proto3" json:"rollout_id,omitempty"`
+	// Replaces each failed command with a new one, which has a new id. This starts the handler again,
+	// also where the outcome was `UNKNOWN`. It works whether or not the rollout is paused.
+	RetryFailed   bool `protobuf:"varint,2,opt,name=retry_failed,json=retryFailed,proto3" json:"retry_failed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeRolloutRequest) Reset() {
+	*x = ResumeRolloutRequest{}
+	mi := &file_rollcall_v1_commands_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeRolloutRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeRolloutRequest) ProtoMessage() {}
+
+func (x *ResumeRolloutRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_commands_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeRolloutRequest.ProtoReflect.Descriptor instead.
+func (*ResumeRolloutRequest) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_commands_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ResumeRolloutRequest) GetRolloutId() string {
+	if x != nil {
+		return x.RolloutId
+	}
+	return ""
+}
+
+func (x *ResumeRolloutRequest) GetRetryFailed() bool {
+	if x != nil {
+		return x.RetryFailed
+	}
+	return false
+}
+
+// The response to `ResumeRollout`.
+type ResumeRolloutResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The rollout after the change.
+	Rollout *Rollout `protobuf:"bytes,1,opt,name=rollout,proto3" json:"rollout,omitempty"`
+	// The number of commands that were replaced. Failed commands that have been evicted are not.
+	Retried       uint64 `protobuf:"varint,2,opt,name=retried,proto3" json:"retried,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeRolloutResponse) Reset() {
+	*x = ResumeRolloutResponse{}
+	mi := &file_rollcall_v1_commands_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeRolloutResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeRolloutResponse) ProtoMessage() {}
+
+func (x *ResumeRolloutResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_commands_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeRolloutResponse.ProtoReflect.Descriptor instead.
+func (*ResumeRolloutResponse) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_commands_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *ResumeRolloutResponse) GetRollout() *Rollout {
+	if x != nil {
+		return x.Rollout
+	}
+	return nil
+}
+
+func (x *ResumeRolloutResponse) GetRetried() uint64 {
+	if x != nil {
+		return x.Retried
+	}
+	return 0
+}
+
+// The request for `CancelRollout`.
+type CancelRolloutRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The id of the rollout. Required.
+	RolloutId string `protobuf:"bytes,1,opt,name=rollout_id,json=rolloutId,proto3" json:"rollout_id,omitempty"`
+	// Also stops the handlers that are running, which can leave their work half done.
+	Force         bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelRolloutRequest) Reset() {
+	*x = CancelRolloutRequest{}
+	mi := &file_rollcall_v1_commands_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelRolloutRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelRolloutRequest) ProtoMessage() {}
+
+func (x *CancelRolloutRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_commands_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelRolloutRequest.ProtoReflect.Descriptor instead.
+func (*CancelRolloutRequest) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_commands_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *CancelRolloutRequest) GetRolloutId() string {
+	if x != nil {
+		return x.RolloutId
+	}
+	return ""
+}
+
+func (x *CancelRolloutRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+// The response to `CancelRollout`.
+type CancelRolloutResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The rollout after the cancellation.
+	Rollout       *Rollout `protobuf:"bytes,1,opt,name=rollout,proto3" json:"rollout,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelRolloutResponse) Reset() {
+	*x = CancelRolloutResponse{}
+	mi := &file_rollcall_v1_commands_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelRolloutResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelRolloutResponse) ProtoMessage() {}
+
+func (x *CancelRolloutResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_commands_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelRolloutResponse.ProtoReflect.Descriptor instead.
+func (*CancelRolloutResponse) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_commands_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *CancelRolloutResponse) GetRollout() *Rollout {
+	if x != nil {
+		return x.Rollout
+	}
+	return nil
+}
+
 var File_rollcall_v1_commands_proto protoreflect.FileDescriptor
 
 const file_rollcall_v1_commands_proto_rawDesc = "" +
 	"\n" +
-	"\x1arollcall/v1/commands.proto\x12\vrollcall.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19rollcall/v1/failure.proto\x1a\x18rollcall/v1/invoke.proto\"\xe4\x05\n" +
+	"\x1arollcall/v1/commands.proto\x12\vrollcall.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19rollcall/v1/failure.proto\x1a\x18rollcall/v1/invoke.proto\"\xb6\a\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"command_id\x18\x01 \x01(\tR\tcommandId\x12\x1c\n" +
@@ -1535,8 +2743,17 @@ const file_rollcall_v1_commands_proto_rawDesc = "" +
 	"\bresponse\x18\x0f \x01(\v2\x1b.rollcall.v1.InvokeResponseH\x00R\bresponse\x120\n" +
 	"\afailure\x18\x10 \x01(\v2\x14.rollcall.v1.FailureH\x00R\afailure\x12\x17\n" +
 	"\aheld_by\x18\x11 \x01(\tR\x06heldBy\x12\x1a\n" +
-	"\bredacted\x18\x12 \x01(\bR\bredactedB\b\n" +
-	"\x06result\"\x84\x05\n" +
+	"\bredacted\x18\x12 \x01(\bR\bredacted\x12\x16\n" +
+	"\x06sender\x18\x13 \x01(\tR\x06sender\x12%\n" +
+	"\x0esender_revoked\x18\x14 \x01(\bR\rsenderRevoked\x12\x1e\n" +
+	"\n" +
+	"idempotent\x18\x15 \x01(\bR\n" +
+	"idempotent\x12'\n" +
+	"\x0freply_truncated\x18\x16 \x01(\bR\x0ereplyTruncated\x12\x1d\n" +
+	"\n" +
+	"rollout_id\x18\x17 \x01(\tR\trolloutId\x12)\n" +
+	"\x10cancel_requested\x18\x18 \x01(\bR\x0fcancelRequestedB\b\n" +
+	"\x06result\"\xe5\x05\n" +
 	"\x12SendCommandRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x16\n" +
@@ -1551,7 +2768,15 @@ const file_rollcall_v1_commands_proto_rawDesc = "" +
 	" \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12!\n" +
 	"\fmax_attempts\x18\v \x01(\rR\vmaxAttempts\x123\n" +
 	"\atimeout\x18\f \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x1d\n" +
-	"\apercent\x18\r \x01(\x01H\x00R\apercent\x88\x01\x01\x1a;\n" +
+	"\apercent\x18\r \x01(\x01H\x00R\apercent\x88\x01\x01\x12\x1f\n" +
+	"\vall_devices\x18\x0e \x01(\bR\n" +
+	"allDevices\x12\x1e\n" +
+	"\n" +
+	"idempotent\x18\x0f \x01(\bR\n" +
+	"idempotent\x12\x1e\n" +
+	"\n" +
+	"concurrent\x18\x10 \x01(\bR\n" +
+	"concurrent\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
@@ -1627,24 +2852,103 @@ const file_rollcall_v1_commands_proto_rawDesc = "" +
 	" \x01(\bR\x10percentSupported\x12\x14\n" +
 	"\x05index\x18\v \x01(\x04R\x05index\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\f \x01(\tR\tclusterId\"]\n" +
+	"cluster_id\x18\f \x01(\tR\tclusterId\"s\n" +
 	"\x15CancelCommandsRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x10\n" +
-	"\x03key\x18\x03 \x01(\tR\x03key\"\x87\x01\n" +
+	"\x03key\x18\x03 \x01(\tR\x03key\x12\x14\n" +
+	"\x05force\x18\x04 \x01(\bR\x05force\"\xa1\x01\n" +
 	"\x16CancelCommandsResponse\x12\x1c\n" +
 	"\tcancelled\x18\x01 \x01(\x04R\tcancelled\x12\x1a\n" +
 	"\bcommands\x18\x02 \x01(\x04R\bcommands\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x04 \x01(\tR\tclusterId\"y\n" +
+	"cluster_id\x18\x04 \x01(\tR\tclusterId\x12\x18\n" +
+	"\arunning\x18\x05 \x01(\x04R\arunning\"y\n" +
 	"\x14WatchCommandsRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1b\n" +
 	"\tdevice_id\x18\x03 \x01(\tR\bdeviceId\x12\x10\n" +
 	"\x03key\x18\x04 \x01(\tR\x03key\"G\n" +
 	"\x15WatchCommandsResponse\x12.\n" +
-	"\acommand\x18\x01 \x01(\v2\x14.rollcall.v1.CommandR\acommand*\xe9\x01\n" +
+	"\acommand\x18\x01 \x01(\v2\x14.rollcall.v1.CommandR\acommand\"\x8c\b\n" +
+	"\aRollout\x12\x1d\n" +
+	"\n" +
+	"rollout_id\x18\x01 \x01(\tR\trolloutId\x12\x1c\n" +
+	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x14\n" +
+	"\x05group\x18\x03 \x01(\tR\x05group\x12\x16\n" +
+	"\x06action\x18\x04 \x01(\tR\x06action\x12\x10\n" +
+	"\x03key\x18\x05 \x01(\tR\x03key\x12\x16\n" +
+	"\x06sender\x18\x06 \x01(\tR\x06sender\x12%\n" +
+	"\x0esender_revoked\x18\a \x01(\bR\rsenderRevoked\x12/\n" +
+	"\x05state\x18\b \x01(\x0e2\x19.rollcall.v1.RolloutStateR\x05state\x12B\n" +
+	"\fpause_reason\x18\t \x01(\x0e2\x1f.rollcall.v1.RolloutPauseReasonR\vpauseReason\x12\x18\n" +
+	"\amessage\x18\n" +
+	" \x01(\tR\amessage\x12\x14\n" +
+	"\x05waves\x18\v \x03(\x01R\x05waves\x12\x12\n" +
+	"\x04wave\x18\f \x01(\rR\x04wave\x12\x1f\n" +
+	"\n" +
+	"max_failed\x18\r \x01(\x04H\x00R\tmaxFailed\x12.\n" +
+	"\x12max_failed_percent\x18\x0e \x01(\x01H\x00R\x10maxFailedPercent\x126\n" +
+	"\twave_wait\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\bwaveWait\x12;\n" +
+	"\vcreate_time\x18\x10 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"createTime\x129\n" +
+	"\n" +
+	"start_time\x18\x11 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x12>\n" +
+	"\rwait_end_time\x18\x12 \x01(\v2\x1a.google.protobuf.TimestampR\vwaitEndTime\x12;\n" +
+	"\vexpire_time\x18\x13 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"expireTime\x12\x18\n" +
+	"\adevices\x18\x14 \x01(\x04R\adevices\x12\x1c\n" +
+	"\tsucceeded\x18\x15 \x01(\x04R\tsucceeded\x12\x16\n" +
+	"\x06failed\x18\x16 \x01(\x04R\x06failed\x12\x18\n" +
+	"\arunning\x18\x17 \x01(\x04R\arunning\x12\x18\n" +
+	"\awaiting\x18\x18 \x01(\x04R\awaiting\x12\x19\n" +
+	"\bnot_sent\x18\x19 \x01(\x04R\anotSent\x12\x18\n" +
+	"\aexpired\x18\x1a \x01(\x04R\aexpired\x12\x1c\n" +
+	"\tcancelled\x18\x1b \x01(\x04R\tcancelled\x12\x12\n" +
+	"\x04lost\x18\x1c \x01(\x04R\x04lost\x12\x1a\n" +
+	"\brevision\x18\x1d \x01(\x04R\brevisionB\a\n" +
+	"\x05limit\"\xb3\x02\n" +
+	"\x13StartRolloutRequest\x129\n" +
+	"\acommand\x18\x01 \x01(\v2\x1f.rollcall.v1.SendCommandRequestR\acommand\x12\x14\n" +
+	"\x05waves\x18\x02 \x03(\x01R\x05waves\x12\x1f\n" +
+	"\n" +
+	"max_failed\x18\x03 \x01(\x04H\x00R\tmaxFailed\x12.\n" +
+	"\x12max_failed_percent\x18\x04 \x01(\x01H\x00R\x10maxFailedPercent\x126\n" +
+	"\twave_wait\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\bwaveWait\x129\n" +
+	"\n" +
+	"start_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTimeB\a\n" +
+	"\x05limit\"`\n" +
+	"\x14StartRolloutResponse\x12.\n" +
+	"\arollout\x18\x01 \x01(\v2\x14.rollcall.v1.RolloutR\arollout\x12\x18\n" +
+	"\arefused\x18\x02 \x01(\x04R\arefused\"c\n" +
+	"\x11GetRolloutRequest\x12\x1d\n" +
+	"\n" +
+	"rollout_id\x18\x01 \x01(\tR\trolloutId\x12\x1b\n" +
+	"\tmin_index\x18\x02 \x01(\x04R\bminIndex\x12\x12\n" +
+	"\x04wait\x18\x03 \x01(\bR\x04wait\"D\n" +
+	"\x12GetRolloutResponse\x12.\n" +
+	"\arollout\x18\x01 \x01(\v2\x14.rollcall.v1.RolloutR\arollout\"x\n" +
+	"\x13ListRolloutsRequest\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\tR\x03key\x12\x1b\n" +
+	"\tmin_index\x18\x04 \x01(\x04R\bminIndex\"H\n" +
+	"\x14ListRolloutsResponse\x120\n" +
+	"\brollouts\x18\x01 \x03(\v2\x14.rollcall.v1.RolloutR\brollouts\"X\n" +
+	"\x14ResumeRolloutRequest\x12\x1d\n" +
+	"\n" +
+	"rollout_id\x18\x01 \x01(\tR\trolloutId\x12!\n" +
+	"\fretry_failed\x18\x02 \x01(\bR\vretryFailed\"a\n" +
+	"\x15ResumeRolloutResponse\x12.\n" +
+	"\arollout\x18\x01 \x01(\v2\x14.rollcall.v1.RolloutR\arollout\x12\x18\n" +
+	"\aretried\x18\x02 \x01(\x04R\aretried\"K\n" +
+	"\x14CancelRolloutRequest\x12\x1d\n" +
+	"\n" +
+	"rollout_id\x18\x01 \x01(\tR\trolloutId\x12\x14\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\"G\n" +
+	"\x15CancelRolloutResponse\x12.\n" +
+	"\arollout\x18\x01 \x01(\v2\x14.rollcall.v1.RolloutR\arollout*\xe9\x01\n" +
 	"\fCommandState\x12\x1d\n" +
 	"\x19COMMAND_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14COMMAND_STATE_QUEUED\x10\x01\x12\x16\n" +
@@ -1653,7 +2957,22 @@ const file_rollcall_v1_commands_proto_rawDesc = "" +
 	"\x17COMMAND_STATE_SUCCEEDED\x10\x04\x12\x18\n" +
 	"\x14COMMAND_STATE_FAILED\x10\x05\x12\x19\n" +
 	"\x15COMMAND_STATE_EXPIRED\x10\x06\x12\x1b\n" +
-	"\x17COMMAND_STATE_CANCELLED\x10\a2\xeb\x04\n" +
+	"\x17COMMAND_STATE_CANCELLED\x10\a*\x89\x02\n" +
+	"\fRolloutState\x12\x1d\n" +
+	"\x19ROLLOUT_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15ROLLOUT_STATE_STORING\x10\x01\x12\x1b\n" +
+	"\x17ROLLOUT_STATE_SCHEDULED\x10\x02\x12\x19\n" +
+	"\x15ROLLOUT_STATE_RUNNING\x10\x03\x12\x18\n" +
+	"\x14ROLLOUT_STATE_PAUSED\x10\x04\x12\x18\n" +
+	"\x14ROLLOUT_STATE_PASSED\x10\x05\x12\x1b\n" +
+	"\x17ROLLOUT_STATE_COMPLETED\x10\x06\x12\x19\n" +
+	"\x15ROLLOUT_STATE_EXPIRED\x10\a\x12\x1b\n" +
+	"\x17ROLLOUT_STATE_CANCELLED\x10\b*\xb0\x01\n" +
+	"\x12RolloutPauseReason\x12$\n" +
+	" ROLLOUT_PAUSE_REASON_UNSPECIFIED\x10\x00\x12*\n" +
+	"&ROLLOUT_PAUSE_REASON_TOO_MANY_FAILURES\x10\x01\x12%\n" +
+	"!ROLLOUT_PAUSE_REASON_DEVICES_LOST\x10\x02\x12!\n" +
+	"\x1dROLLOUT_PAUSE_REASON_RESTORED\x10\x032\x94\b\n" +
 	"\x0eCommandService\x12P\n" +
 	"\vSendCommand\x12\x1f.rollcall.v1.SendCommandRequest\x1a .rollcall.v1.SendCommandResponse\x12M\n" +
 	"\n" +
@@ -1662,7 +2981,13 @@ const file_rollcall_v1_commands_proto_rawDesc = "" +
 	"\rCancelCommand\x12!.rollcall.v1.CancelCommandRequest\x1a\".rollcall.v1.CancelCommandResponse\x12V\n" +
 	"\rCountCommands\x12!.rollcall.v1.CountCommandsRequest\x1a\".rollcall.v1.CountCommandsResponse\x12Y\n" +
 	"\x0eCancelCommands\x12\".rollcall.v1.CancelCommandsRequest\x1a#.rollcall.v1.CancelCommandsResponse\x12X\n" +
-	"\rWatchCommands\x12!.rollcall.v1.WatchCommandsRequest\x1a\".rollcall.v1.WatchCommandsResponse0\x01B3\n" +
+	"\rWatchCommands\x12!.rollcall.v1.WatchCommandsRequest\x1a\".rollcall.v1.WatchCommandsResponse0\x01\x12S\n" +
+	"\fStartRollout\x12 .rollcall.v1.StartRolloutRequest\x1a!.rollcall.v1.StartRolloutResponse\x12M\n" +
+	"\n" +
+	"GetRollout\x12\x1e.rollcall.v1.GetRolloutRequest\x1a\x1f.rollcall.v1.GetRolloutResponse\x12S\n" +
+	"\fListRollouts\x12 .rollcall.v1.ListRolloutsRequest\x1a!.rollcall.v1.ListRolloutsResponse\x12V\n" +
+	"\rResumeRollout\x12!.rollcall.v1.ResumeRolloutRequest\x1a\".rollcall.v1.ResumeRolloutResponse\x12V\n" +
+	"\rCancelRollout\x12!.rollcall.v1.CancelRolloutRequest\x1a\".rollcall.v1.CancelRolloutResponseB3\n" +
 	"\vrollcall.v1Z\x16rollcall/v1;rollcallv1\xaa\x02\vRollcall.V1b\x06proto3"
 
 var (
@@ -1677,72 +3002,110 @@ func file_rollcall_v1_commands_proto_rawDescGZIP() []byte {
 	return file_rollcall_v1_commands_proto_rawDescData
 }
 
-var file_rollcall_v1_commands_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_rollcall_v1_commands_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_rollcall_v1_commands_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_rollcall_v1_commands_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_rollcall_v1_commands_proto_goTypes = []any{
 	(CommandState)(0),              // 0: rollcall.v1.CommandState
-	(*Command)(nil),                // 1: rollcall.v1.Command
-	(*SendCommandRequest)(nil),     // 2: rollcall.v1.SendCommandRequest
-	(*SendCommandResponse)(nil),    // 3: rollcall.v1.SendCommandResponse
-	(*GetCommandRequest)(nil),      // 4: rollcall.v1.GetCommandRequest
-	(*GetCommandResponse)(nil),     // 5: rollcall.v1.GetCommandResponse
-	(*ListCommandsRequest)(nil),    // 6: rollcall.v1.ListCommandsRequest
-	(*ListCommandsResponse)(nil),   // 7: rollcall.v1.ListCommandsResponse
-	(*CancelCommandRequest)(nil),   // 8: rollcall.v1.CancelCommandRequest
-	(*CancelCommandResponse)(nil),  // 9: rollcall.v1.CancelCommandResponse
-	(*CountCommandsRequest)(nil),   // 10: rollcall.v1.CountCommandsRequest
-	(*CountCommandsResponse)(nil),  // 11: rollcall.v1.CountCommandsResponse
-	(*CancelCommandsRequest)(nil),  // 12: rollcall.v1.CancelCommandsRequest
-	(*CancelCommandsResponse)(nil), // 13: rollcall.v1.CancelCommandsResponse
-	(*WatchCommandsRequest)(nil),   // 14: rollcall.v1.WatchCommandsRequest
-	(*WatchCommandsResponse)(nil),  // 15: rollcall.v1.WatchCommandsResponse
-	nil,                            // 16: rollcall.v1.SendCommandRequest.MetadataEntry
-	nil,                            // 17: rollcall.v1.SendCommandRequest.LabelsEntry
-	nil,                            // 18: rollcall.v1.GetCommandResponse.MetadataEntry
-	(*timestamppb.Timestamp)(nil),  // 19: google.protobuf.Timestamp
-	(*InvokeResponse)(nil),         // 20: rollcall.v1.InvokeResponse
-	(*Failure)(nil),                // 21: rollcall.v1.Failure
-	(*durationpb.Duration)(nil),    // 22: google.protobuf.Duration
+	(RolloutState)(0),              // 1: rollcall.v1.RolloutState
+	(RolloutPauseReason)(0),        // 2: rollcall.v1.RolloutPauseReason
+	(*Command)(nil),                // 3: rollcall.v1.Command
+	(*SendCommandRequest)(nil),     // 4: rollcall.v1.SendCommandRequest
+	(*SendCommandResponse)(nil),    // 5: rollcall.v1.SendCommandResponse
+	(*GetCommandRequest)(nil),      // 6: rollcall.v1.GetCommandRequest
+	(*GetCommandResponse)(nil),     // 7: rollcall.v1.GetCommandResponse
+	(*ListCommandsRequest)(nil),    // 8: rollcall.v1.ListCommandsRequest
+	(*ListCommandsResponse)(nil),   // 9: rollcall.v1.ListCommandsResponse
+	(*CancelCommandRequest)(nil),   // 10: rollcall.v1.CancelCommandRequest
+	(*CancelCommandResponse)(nil),  // 11: rollcall.v1.CancelCommandResponse
+	(*CountCommandsRequest)(nil),   // 12: rollcall.v1.CountCommandsRequest
+	(*CountCommandsResponse)(nil),  // 13: rollcall.v1.CountCommandsResponse
+	(*CancelCommandsRequest)(nil),  // 14: rollcall.v1.CancelCommandsRequest
+	(*CancelCommandsResponse)(nil), // 15: rollcall.v1.CancelCommandsResponse
+	(*WatchCommandsRequest)(nil),   // 16: rollcall.v1.WatchCommandsRequest
+	(*WatchCommandsResponse)(nil),  // 17: rollcall.v1.WatchCommandsResponse
+	(*Rollout)(nil),                // 18: rollcall.v1.Rollout
+	(*StartRolloutRequest)(nil),    // 19: rollcall.v1.StartRolloutRequest
+	(*StartRolloutResponse)(nil),   // 20: rollcall.v1.StartRolloutResponse
+	(*GetRolloutRequest)(nil),      // 21: rollcall.v1.GetRolloutRequest
+	(*GetRolloutResponse)(nil),     // 22: rollcall.v1.GetRolloutResponse
+	(*ListRolloutsRequest)(nil),    // 23: rollcall.v1.ListRolloutsRequest
+	(*ListRolloutsResponse)(nil),   // 24: rollcall.v1.ListRolloutsResponse
+	(*ResumeRolloutRequest)(nil),   // 25: rollcall.v1.ResumeRolloutRequest
+	(*ResumeRolloutResponse)(nil),  // 26: rollcall.v1.ResumeRolloutResponse
+	(*CancelRolloutRequest)(nil),   // 27: rollcall.v1.CancelRolloutRequest
+	(*CancelRolloutResponse)(nil),  // 28: rollcall.v1.CancelRolloutResponse
+	nil,                            // 29: rollcall.v1.SendCommandRequest.MetadataEntry
+	nil,                            // 30: rollcall.v1.SendCommandRequest.LabelsEntry
+	nil,                            // 31: rollcall.v1.GetCommandResponse.MetadataEntry
+	(*timestamppb.Timestamp)(nil),  // 32: google.protobuf.Timestamp
+	(*InvokeResponse)(nil),         // 33: rollcall.v1.InvokeResponse
+	(*Failure)(nil),                // 34: rollcall.v1.Failure
+	(*durationpb.Duration)(nil),    // 35: google.protobuf.Duration
 }
 var file_rollcall_v1_commands_proto_depIdxs = []int32{
 	0,  // 0: rollcall.v1.Command.state:type_name -> rollcall.v1.CommandState
-	19, // 1: rollcall.v1.Command.create_time:type_name -> google.protobuf.Timestamp
-	19, // 2: rollcall.v1.Command.send_time:type_name -> google.protobuf.Timestamp
-	19, // 3: rollcall.v1.Command.start_time:type_name -> google.protobuf.Timestamp
-	19, // 4: rollcall.v1.Command.end_time:type_name -> google.protobuf.Timestamp
-	19, // 5: rollcall.v1.Command.expire_time:type_name -> google.protobuf.Timestamp
-	20, // 6: rollcall.v1.Command.response:type_name -> rollcall.v1.InvokeResponse
-	21, // 7: rollcall.v1.Command.failure:type_name -> rollcall.v1.Failure
-	16, // 8: rollcall.v1.SendCommandRequest.metadata:type_name -> rollcall.v1.SendCommandRequest.MetadataEntry
-	17, // 9: rollcall.v1.SendCommandRequest.labels:type_name -> rollcall.v1.SendCommandRequest.LabelsEntry
-	22, // 10: rollcall.v1.SendCommandRequest.ttl:type_name -> google.protobuf.Duration
-	22, // 11: rollcall.v1.SendCommandRequest.timeout:type_name -> google.protobuf.Duration
-	1,  // 12: rollcall.v1.SendCommandResponse.command:type_name -> rollcall.v1.Command
-	1,  // 13: rollcall.v1.GetCommandResponse.command:type_name -> rollcall.v1.Command
-	18, // 14: rollcall.v1.GetCommandResponse.metadata:type_name -> rollcall.v1.GetCommandResponse.MetadataEntry
+	32, // 1: rollcall.v1.Command.create_time:type_name -> google.protobuf.Timestamp
+	32, // 2: rollcall.v1.Command.send_time:type_name -> google.protobuf.Timestamp
+	32, // 3: rollcall.v1.Command.start_time:type_name -> google.protobuf.Timestamp
+	32, // 4: rollcall.v1.Command.end_time:type_name -> google.protobuf.Timestamp
+	32, // 5: rollcall.v1.Command.expire_time:type_name -> google.protobuf.Timestamp
+	33, // 6: rollcall.v1.Command.response:type_name -> rollcall.v1.InvokeResponse
+	34, // 7: rollcall.v1.Command.failure:type_name -> rollcall.v1.Failure
+	29, // 8: rollcall.v1.SendCommandRequest.metadata:type_name -> rollcall.v1.SendCommandRequest.MetadataEntry
+	30, // 9: rollcall.v1.SendCommandRequest.labels:type_name -> rollcall.v1.SendCommandRequest.LabelsEntry
+	35, // 10: rollcall.v1.SendCommandRequest.ttl:type_name -> google.protobuf.Duration
+	35, // 11: rollcall.v1.SendCommandRequest.timeout:type_name -> google.protobuf.Duration
+	3,  // 12: rollcall.v1.SendCommandResponse.command:type_name -> rollcall.v1.Command
+	3,  // 13: rollcall.v1.GetCommandResponse.command:type_name -> rollcall.v1.Command
+	31, // 14: rollcall.v1.GetCommandResponse.metadata:type_name -> rollcall.v1.GetCommandResponse.MetadataEntry
 	0,  // 15: rollcall.v1.ListCommandsRequest.states:type_name -> rollcall.v1.CommandState
-	1,  // 16: rollcall.v1.ListCommandsResponse.commands:type_name -> rollcall.v1.Command
-	1,  // 17: rollcall.v1.CancelCommandResponse.command:type_name -> rollcall.v1.Command
-	1,  // 18: rollcall.v1.WatchCommandsResponse.command:type_name -> rollcall.v1.Command
-	2,  // 19: rollcall.v1.CommandService.SendCommand:input_type -> rollcall.v1.SendCommandRequest
-	4,  // 20: rollcall.v1.CommandService.GetCommand:input_type -> rollcall.v1.GetCommandRequest
-	6,  // 21: rollcall.v1.CommandService.ListCommands:input_type -> rollcall.v1.ListCommandsRequest
-	8,  // 22: rollcall.v1.CommandService.CancelCommand:input_type -> rollcall.v1.CancelCommandRequest
-	10, // 23: rollcall.v1.CommandService.CountCommands:input_type -> rollcall.v1.CountCommandsRequest
-	12, // 24: rollcall.v1.CommandService.CancelCommands:input_type -> rollcall.v1.CancelCommandsRequest
-	14, // 25: rollcall.v1.CommandService.WatchCommands:input_type -> rollcall.v1.WatchCommandsRequest
-	3,  // 26: rollcall.v1.CommandService.SendCommand:output_type -> rollcall.v1.SendCommandResponse
-	5,  // 27: rollcall.v1.CommandService.GetCommand:output_type -> rollcall.v1.GetCommandResponse
-	7,  // 28: rollcall.v1.CommandService.ListCommands:output_type -> rollcall.v1.ListCommandsResponse
-	9,  // 29: rollcall.v1.CommandService.CancelCommand:output_type -> rollcall.v1.CancelCommandResponse
-	11, // 30: rollcall.v1.CommandService.CountCommands:output_type -> rollcall.v1.CountCommandsResponse
-	13, // 31: rollcall.v1.CommandService.CancelCommands:output_type -> rollcall.v1.CancelCommandsResponse
-	15, // 32: rollcall.v1.CommandService.WatchCommands:output_type -> rollcall.v1.WatchCommandsResponse
-	26, // [26:33] is the sub-list for method output_type
-	19, // [19:26] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	3,  // 16: rollcall.v1.ListCommandsResponse.commands:type_name -> rollcall.v1.Command
+	3,  // 17: rollcall.v1.CancelCommandResponse.command:type_name -> rollcall.v1.Command
+	3,  // 18: rollcall.v1.WatchCommandsResponse.command:type_name -> rollcall.v1.Command
+	1,  // 19: rollcall.v1.Rollout.state:type_name -> rollcall.v1.RolloutState
+	2,  // 20: rollcall.v1.Rollout.pause_reason:type_name -> rollcall.v1.RolloutPauseReason
+	35, // 21: rollcall.v1.Rollout.wave_wait:type_name -> google.protobuf.Duration
+	32, // 22: rollcall.v1.Rollout.create_time:type_name -> google.protobuf.Timestamp
+	32, // 23: rollcall.v1.Rollout.start_time:type_name -> google.protobuf.Timestamp
+	32, // 24: rollcall.v1.Rollout.wait_end_time:type_name -> google.protobuf.Timestamp
+	32, // 25: rollcall.v1.Rollout.expire_time:type_name -> google.protobuf.Timestamp
+	4,  // 26: rollcall.v1.StartRolloutRequest.command:type_name -> rollcall.v1.SendCommandRequest
+	35, // 27: rollcall.v1.StartRolloutRequest.wave_wait:type_name -> google.protobuf.Duration
+	32, // 28: rollcall.v1.StartRolloutRequest.start_time:type_name -> google.protobuf.Timestamp
+	18, // 29: rollcall.v1.StartRolloutResponse.rollout:type_name -> rollcall.v1.Rollout
+	18, // 30: rollcall.v1.GetRolloutResponse.rollout:type_name -> rollcall.v1.Rollout
+	18, // 31: rollcall.v1.ListRolloutsResponse.rollouts:type_name -> rollcall.v1.Rollout
+	18, // 32: rollcall.v1.ResumeRolloutResponse.rollout:type_name -> rollcall.v1.Rollout
+	18, // 33: rollcall.v1.CancelRolloutResponse.rollout:type_name -> rollcall.v1.Rollout
+	4,  // 34: rollcall.v1.CommandService.SendCommand:input_type -> rollcall.v1.SendCommandRequest
+	6,  // 35: rollcall.v1.CommandService.GetCommand:input_type -> rollcall.v1.GetCommandRequest
+	8,  // 36: rollcall.v1.CommandService.ListCommands:input_type -> rollcall.v1.ListCommandsRequest
+	10, // 37: rollcall.v1.CommandService.CancelCommand:input_type -> rollcall.v1.CancelCommandRequest
+	12, // 38: rollcall.v1.CommandService.CountCommands:input_type -> rollcall.v1.CountCommandsRequest
+	14, // 39: rollcall.v1.CommandService.CancelCommands:input_type -> rollcall.v1.CancelCommandsRequest
+	16, // 40: rollcall.v1.CommandService.WatchCommands:input_type -> rollcall.v1.WatchCommandsRequest
+	19, // 41: rollcall.v1.CommandService.StartRollout:input_type -> rollcall.v1.StartRolloutRequest
+	21, // 42: rollcall.v1.CommandService.GetRollout:input_type -> rollcall.v1.GetRolloutRequest
+	23, // 43: rollcall.v1.CommandService.ListRollouts:input_type -> rollcall.v1.ListRolloutsRequest
+	25, // 44: rollcall.v1.CommandService.ResumeRollout:input_type -> rollcall.v1.ResumeRolloutRequest
+	27, // 45: rollcall.v1.CommandService.CancelRollout:input_type -> rollcall.v1.CancelRolloutRequest
+	5,  // 46: rollcall.v1.CommandService.SendCommand:output_type -> rollcall.v1.SendCommandResponse
+	7,  // 47: rollcall.v1.CommandService.GetCommand:output_type -> rollcall.v1.GetCommandResponse
+	9,  // 48: rollcall.v1.CommandService.ListCommands:output_type -> rollcall.v1.ListCommandsResponse
+	11, // 49: rollcall.v1.CommandService.CancelCommand:output_type -> rollcall.v1.CancelCommandResponse
+	13, // 50: rollcall.v1.CommandService.CountCommands:output_type -> rollcall.v1.CountCommandsResponse
+	15, // 51: rollcall.v1.CommandService.CancelCommands:output_type -> rollcall.v1.CancelCommandsResponse
+	17, // 52: rollcall.v1.CommandService.WatchCommands:output_type -> rollcall.v1.WatchCommandsResponse
+	20, // 53: rollcall.v1.CommandService.StartRollout:output_type -> rollcall.v1.StartRolloutResponse
+	22, // 54: rollcall.v1.CommandService.GetRollout:output_type -> rollcall.v1.GetRolloutResponse
+	24, // 55: rollcall.v1.CommandService.ListRollouts:output_type -> rollcall.v1.ListRolloutsResponse
+	26, // 56: rollcall.v1.CommandService.ResumeRollout:output_type -> rollcall.v1.ResumeRolloutResponse
+	28, // 57: rollcall.v1.CommandService.CancelRollout:output_type -> rollcall.v1.CancelRolloutResponse
+	46, // [46:58] is the sub-list for method output_type
+	34, // [34:46] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_rollcall_v1_commands_proto_init() }
@@ -1757,13 +3120,21 @@ func file_rollcall_v1_commands_proto_init() {
 		(*Command_Failure)(nil),
 	}
 	file_rollcall_v1_commands_proto_msgTypes[1].OneofWrappers = []any{}
+	file_rollcall_v1_commands_proto_msgTypes[15].OneofWrappers = []any{
+		(*Rollout_MaxFailed)(nil),
+		(*Rollout_MaxFailedPercent)(nil),
+	}
+	file_rollcall_v1_commands_proto_msgTypes[16].OneofWrappers = []any{
+		(*StartRolloutRequest_MaxFailed)(nil),
+		(*StartRolloutRequest_MaxFailedPercent)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rollcall_v1_commands_proto_rawDesc), len(file_rollcall_v1_commands_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   18,
+			NumEnums:      3,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

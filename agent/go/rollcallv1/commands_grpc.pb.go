@@ -28,6 +28,11 @@ const (
 	CommandService_CountCommands_FullMethodName  = "/rollcall.v1.CommandService/CountCommands"
 	CommandService_CancelCommands_FullMethodName = "/rollcall.v1.CommandService/CancelCommands"
 	CommandService_WatchCommands_FullMethodName  = "/rollcall.v1.CommandService/WatchCommands"
+	CommandService_StartRollout_FullMethodName   = "/rollcall.v1.CommandService/StartRollout"
+	CommandService_GetRollout_FullMethodName     = "/rollcall.v1.CommandService/GetRollout"
+	CommandService_ListRollouts_FullMethodName   = "/rollcall.v1.CommandService/ListRollouts"
+	CommandService_ResumeRollout_FullMethodName  = "/rollcall.v1.CommandService/ResumeRollout"
+	CommandService_CancelRollout_FullMethodName  = "/rollcall.v1.CommandService/CancelRollout"
 )
 
 // CommandServiceClient is the client API for CommandService service.
@@ -37,6 +42,8 @@ const (
 // Manages device commands: durable calls that are delivered when their device is connected.
 type CommandServiceClient interface {
 	// Stores a command for one device, or for each device of a group.
+	//
+	// A command starts at most once unless it is `idempotent`.
 	//
 	// The command is on disk on a majority of the nodes before this method returns. Fails with
 	// `NOT_FOUND` if the device is not in the registry, `RESOURCE_EXHAUSTED` if too many commands are
@@ -51,16 +58,45 @@ type CommandServiceClient interface {
 	ListCommands(ctx context.Context, in *ListCommandsRequest, opts ...grpc.CallOption) (*ListCommandsResponse, error)
 	// Cancels a command that has not ended.
 	//
-	// If the command is running, the device receives a cancellation.
+	// If the command is running, its handler is stopped, even if the device has moved to another node.
 	CancelCommand(ctx context.Context, in *CancelCommandRequest, opts ...grpc.CallOption) (*CancelCommandResponse, error)
 	// Counts the commands that match a filter, by state.
 	CountCommands(ctx context.Context, in *CountCommandsRequest, opts ...grpc.CallOption) (*CountCommandsResponse, error)
 	// Cancels all unfinished commands with a given key.
 	//
+	// Also cancels the rollouts with that key. Running handlers finish unless `force` is set.
 	// Commands that the caller has no permission to cancel are skipped. The method is idempotent.
 	CancelCommands(ctx context.Context, in *CancelCommandsRequest, opts ...grpc.CallOption) (*CancelCommandsResponse, error)
 	// Streams the current state of the matching commands, then each change, until the caller cancels.
 	WatchCommands(ctx context.Context, in *WatchCommandsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchCommandsResponse], error)
+	// Starts a rollout, which delivers a command to a group in waves and pauses if too many fail.
+	//
+	// Returns once the rollout and its commands are stored. The cluster then runs it without the
+	// caller. A group has one rollout per key, so repeating the request is safe: it returns that
+	// rollout, adds the devices that match now, and replaces `waves`, the failure limit, `wave_wait`
+	// and `start_time`. It resumes a paused rollout only if a changed limit covers the failures.
+	//
+	// Fails like `SendCommand`, with `NOT_FOUND` if no device matches, and with `FAILED_PRECONDITION`
+	// below feature level 11.
+	StartRollout(ctx context.Context, in *StartRolloutRequest, opts ...grpc.CallOption) (*StartRolloutResponse, error)
+	// Returns a rollout's progress, optionally after waiting for a change.
+	//
+	// Fails with `NOT_FOUND` if the rollout does not exist. It is deleted a day after `expire_time`.
+	GetRollout(ctx context.Context, in *GetRolloutRequest, opts ...grpc.CallOption) (*GetRolloutResponse, error)
+	// Lists the rollouts that match a filter, newest first.
+	ListRollouts(ctx context.Context, in *ListRolloutsRequest, opts ...grpc.CallOption) (*ListRolloutsResponse, error)
+	// Continues a paused rollout, and optionally retries its failed commands.
+	//
+	// The failures and lost devices so far no longer count against the limit. Needs permission to send
+	// the action to the whole group, unless the caller started the rollout. Fails with
+	// `FAILED_PRECONDITION` if the rollout is cancelled or has expired. Do not repeat this request
+	// without reading the rollout first, because it may have paused again.
+	ResumeRollout(ctx context.Context, in *ResumeRolloutRequest, opts ...grpc.CallOption) (*ResumeRolloutResponse, error)
+	// Cancels a rollout permanently, along with its commands that have not been sent.
+	//
+	// Running handlers finish unless `force` is set. Needs the same permission as `ResumeRollout`. The
+	// method is idempotent.
+	CancelRollout(ctx context.Context, in *CancelRolloutRequest, opts ...grpc.CallOption) (*CancelRolloutResponse, error)
 }
 
 type commandServiceClient struct {
@@ -150,6 +186,56 @@ func (c *commandServiceClient) WatchCommands(ctx context.Context, in *WatchComma
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type CommandService_WatchCommandsClient = grpc.ServerStreamingClient[WatchCommandsResponse]
 
+func (c *commandServiceClient) StartRollout(ctx context.Context, in *StartRolloutRequest, opts ...grpc.CallOption) (*StartRolloutResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StartRolloutResponse)
+	err := c.cc.Invoke(ctx, CommandService_StartRollout_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *commandServiceClient) GetRollout(ctx context.Context, in *GetRolloutRequest, opts ...grpc.CallOption) (*GetRolloutResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetRolloutResponse)
+	err := c.cc.Invoke(ctx, CommandService_GetRollout_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *commandServiceClient) ListRollouts(ctx context.Context, in *ListRolloutsRequest, opts ...grpc.CallOption) (*ListRolloutsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListRolloutsResponse)
+	err := c.cc.Invoke(ctx, CommandService_ListRollouts_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *commandServiceClient) ResumeRollout(ctx context.Context, in *ResumeRolloutRequest, opts ...grpc.CallOption) (*ResumeRolloutResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResumeRolloutResponse)
+	err := c.cc.Invoke(ctx, CommandService_ResumeRollout_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *commandServiceClient) CancelRollout(ctx context.Context, in *CancelRolloutRequest, opts ...grpc.CallOption) (*CancelRolloutResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CancelRolloutResponse)
+	err := c.cc.Invoke(ctx, CommandService_CancelRollout_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // CommandServiceServer is the server API for CommandService service.
 // All implementations must embed UnimplementedCommandServiceServer
 // for forward compatibility.
@@ -157,6 +243,8 @@ type CommandService_WatchCommandsClient = grpc.ServerStreamingClient[WatchComman
 // Manages device commands: durable calls that are delivered when their device is connected.
 type CommandServiceServer interface {
 	// Stores a command for one device, or for each device of a group.
+	//
+	// A command starts at most once unless it is `idempotent`.
 	//
 	// The command is on disk on a majority of the nodes before this method returns. Fails with
 	// `NOT_FOUND` if the device is not in the registry, `RESOURCE_EXHAUSTED` if too many commands are
@@ -171,16 +259,45 @@ type CommandServiceServer interface {
 	ListCommands(context.Context, *ListCommandsRequest) (*ListCommandsResponse, error)
 	// Cancels a command that has not ended.
 	//
-	// If the command is running, the device receives a cancellation.
+	// If the command is running, its handler is stopped, even if the device has moved to another node.
 	CancelCommand(context.Context, *CancelCommandRequest) (*CancelCommandResponse, error)
 	// Counts the commands that match a filter, by state.
 	CountCommands(context.Context, *CountCommandsRequest) (*CountCommandsResponse, error)
 	// Cancels all unfinished commands with a given key.
 	//
+	// Also cancels the rollouts with that key. Running handlers finish unless `force` is set.
 	// Commands that the caller has no permission to cancel are skipped. The method is idempotent.
 	CancelCommands(context.Context, *CancelCommandsRequest) (*CancelCommandsResponse, error)
 	// Streams the current state of the matching commands, then each change, until the caller cancels.
 	WatchCommands(*WatchCommandsRequest, grpc.ServerStreamingServer[WatchCommandsResponse]) error
+	// Starts a rollout, which delivers a command to a group in waves and pauses if too many fail.
+	//
+	// Returns once the rollout and its commands are stored. The cluster then runs it without the
+	// caller. A group has one rollout per key, so repeating the request is safe: it returns that
+	// rollout, adds the devices that match now, and replaces `waves`, the failure limit, `wave_wait`
+	// and `start_time`. It resumes a paused rollout only if a changed limit covers the failures.
+	//
+	// Fails like `SendCommand`, with `NOT_FOUND` if no device matches, and with `FAILED_PRECONDITION`
+	// below feature level 11.
+	StartRollout(context.Context, *StartRolloutRequest) (*StartRolloutResponse, error)
+	// Returns a rollout's progress, optionally after waiting for a change.
+	//
+	// Fails with `NOT_FOUND` if the rollout does not exist. It is deleted a day after `expire_time`.
+	GetRollout(context.Context, *GetRolloutRequest) (*GetRolloutResponse, error)
+	// Lists the rollouts that match a filter, newest first.
+	ListRollouts(context.Context, *ListRolloutsRequest) (*ListRolloutsResponse, error)
+	// Continues a paused rollout, and optionally retries its failed commands.
+	//
+	// The failures and lost devices so far no longer count against the limit. Needs permission to send
+	// the action to the whole group, unless the caller started the rollout. Fails with
+	// `FAILED_PRECONDITION` if the rollout is cancelled or has expired. Do not repeat this request
+	// without reading the rollout first, because it may have paused again.
+	ResumeRollout(context.Context, *ResumeRolloutRequest) (*ResumeRolloutResponse, error)
+	// Cancels a rollout permanently, along with its commands that have not been sent.
+	//
+	// Running handlers finish unless `force` is set. Needs the same permission as `ResumeRollout`. The
+	// method is idempotent.
+	CancelRollout(context.Context, *CancelRolloutRequest) (*CancelRolloutResponse, error)
 	mustEmbedUnimplementedCommandServiceServer()
 }
 
@@ -211,6 +328,21 @@ func (UnimplementedCommandServiceServer) CancelCommands(context.Context, *Cancel
 }
 func (UnimplementedCommandServiceServer) WatchCommands(*WatchCommandsRequest, grpc.ServerStreamingServer[WatchCommandsResponse]) error {
 	return status.Error(codes.Unimplemented, "method WatchCommands not implemented")
+}
+func (UnimplementedCommandServiceServer) StartRollout(context.Context, *StartRolloutRequest) (*StartRolloutResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method StartRollout not implemented")
+}
+func (UnimplementedCommandServiceServer) GetRollout(context.Context, *GetRolloutRequest) (*GetRolloutResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetRollout not implemented")
+}
+func (UnimplementedCommandServiceServer) ListRollouts(context.Context, *ListRolloutsRequest) (*ListRolloutsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListRollouts not implemented")
+}
+func (UnimplementedCommandServiceServer) ResumeRollout(context.Context, *ResumeRolloutRequest) (*ResumeRolloutResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResumeRollout not implemented")
+}
+func (UnimplementedCommandServiceServer) CancelRollout(context.Context, *CancelRolloutRequest) (*CancelRolloutResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CancelRollout not implemented")
 }
 func (UnimplementedCommandServiceServer) mustEmbedUnimplementedCommandServiceServer() {}
 func (UnimplementedCommandServiceServer) testEmbeddedByValue()                        {}
@@ -352,6 +484,96 @@ func _CommandService_WatchCommands_Handler(srv interface{}, stream grpc.ServerSt
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type CommandService_WatchCommandsServer = grpc.ServerStreamingServer[WatchCommandsResponse]
 
+func _CommandService_StartRollout_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StartRolloutRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CommandServiceServer).StartRollout(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: CommandService_StartRollout_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CommandServiceServer).StartRollout(ctx, req.(*StartRolloutRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _CommandService_GetRollout_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetRolloutRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CommandServiceServer).GetRollout(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: CommandService_GetRollout_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CommandServiceServer).GetRollout(ctx, req.(*GetRolloutRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _CommandService_ListRollouts_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListRolloutsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CommandServiceServer).ListRollouts(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: CommandService_ListRollouts_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CommandServiceServer).ListRollouts(ctx, req.(*ListRolloutsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _CommandService_ResumeRollout_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResumeRolloutRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CommandServiceServer).ResumeRollout(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: CommandService_ResumeRollout_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CommandServiceServer).ResumeRollout(ctx, req.(*ResumeRolloutRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _CommandService_CancelRollout_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CancelRolloutRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CommandServiceServer).CancelRollout(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: CommandService_CancelRollout_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CommandServiceServer).CancelRollout(ctx, req.(*CancelRolloutRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // CommandService_ServiceDesc is the grpc.ServiceDesc for CommandService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -382,6 +604,26 @@ var CommandService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CancelCommands",
 			Handler:    _CommandService_CancelCommands_Handler,
+		},
+		{
+			MethodName: "StartRollout",
+			Handler:    _CommandService_StartRollout_Handler,
+		},
+		{
+			MethodName: "GetRollout",
+			Handler:    _CommandService_GetRollout_Handler,
+		},
+		{
+			MethodName: "ListRollouts",
+			Handler:    _CommandService_ListRollouts_Handler,
+		},
+		{
+			MethodName: "ResumeRollout",
+			Handler:    _CommandService_ResumeRollout_Handler,
+		},
+		{
+			MethodName: "CancelRollout",
+			Handler:    _CommandService_CancelRollout_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

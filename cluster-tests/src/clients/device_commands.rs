@@ -19,12 +19,14 @@ pub struct CommandClient {
     client: CommandServiceClient<AuthorizedChannel>,
 }
 
-/// Builds a request that sends a command with an empty payload to one device.
+/// Builds a request that sends a command with an empty payload to one device, or to the whole group if
+/// `device_id` is empty.
 pub fn command_to(device_id: &str, group: &str, action: &str) -> SendCommandRequest {
     SendCommandRequest {
         group: group.into(),
         action: action.into(),
         device_id: device_id.into(),
+        all_devices: device_id.is_empty(),
         ..Default::default()
     }
 }

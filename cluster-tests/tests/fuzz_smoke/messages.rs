@@ -62,6 +62,8 @@ pub(crate) const SERVICES: &[MessageDecoder] = messages!("v1" api:
     RotateTokenRequest RotateTokenResponse RevokeTokenRequest RevokeTokenResponse
     GetNamespaceUsageRequest GetNamespaceUsageResponse
     CountCommandsRequest CountCommandsResponse CancelCommandsRequest CancelCommandsResponse
+    StartRolloutRequest GetRolloutRequest ListRolloutsRequest ResumeRolloutRequest CancelRolloutRequest
+    StartRolloutResponse GetRolloutResponse ListRolloutsResponse ResumeRolloutResponse CancelRolloutResponse
     SendCommandRequest GetCommandRequest ListCommandsRequest CancelCommandRequest WatchCommandsRequest
     SendCommandResponse GetCommandResponse ListCommandsResponse CancelCommandResponse WatchCommandsResponse
     GetCallStatisticsRequest GetCallStatisticsResponse ListProblemsRequest ListProblemsResponse

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use prost::Message;
 use rollcall_proto::storage::{self, DeviceName, command::Kind, set_access_rules::Expect};
 use rollcall_registry::{
     codec::{command_from_proto, command_to_proto},
@@ -68,6 +69,7 @@ fn device_commands() -> Kind {
         expire_time_unix_ms: 10_000,
         ..Default::default()
     };
+    let rollout = storage::device_command_change::Kind::CreateRollout(request.clone());
     let store = storage::StoreDeviceCommands {
         request: Some(storage::store_device_commands::Request::NewRequest(request)),
         device_ids: vec!["phone-1".into(), "phone-2".into()],
@@ -75,7 +77,7 @@ fn device_commands() -> Kind {
     let store = storage::device_command_change::Kind::Store(store);
     Kind::ChangeDeviceCommands(storage::ChangeDeviceCommands {
         at_unix_ms: 1_000,
-        changes: vec![storage::DeviceCommandChange { kind: Some(store) }],
+        changes: [store, rollout].map(|kind| storage::DeviceCommandChange { kind: Some(kind) }).into(),
     })
 }
 
@@ -115,5 +117,13 @@ pub(crate) fn snapshot() -> Vec<u8> {
         }
     }
     let _ = state.snapshot().write(&mut written);
+    let spent_key = storage::SpentKeyRecord {
+        digest: vec![7; 16].into(),
+        namespace: "default".into(),
+        state: storage::DeviceCommandState::Succeeded.into(),
+        ..Default::default()
+    };
+    let kind = Some(storage::snapshot_record::Kind::SpentKey(spent_key));
+    written.extend(storage::SnapshotRecord { kind }.encode_length_delimited_to_vec());
     written
 }

@@ -145,6 +145,16 @@ pub const MAX_COMMAND_TTL: Duration = Duration::from_secs(30 * 24 * 3_600);
 pub const COMMAND_ATTEMPTS: u32 = 10;
 /// The maximum number of attempts of a device command.
 pub const MAX_COMMAND_ATTEMPTS: u32 = 100;
+/// For how long at most a repeat of a device command relies on the agent's record of it: half of the day
+/// for which agents keep one.
+pub const COMMAND_REMEMBERED_FOR: Duration = Duration::from_secs(12 * 3_600);
+/// The maximum number of waves of a rollout, which bounds the work for each of its commands.
+pub const ROLLOUT_WAVES: usize = 32;
+/// The default waiting time between waves. With default settings, the session of a WebSocket device
+/// that has lost power lasts up to 82 s, and that of a typical MQTT device 90 s.
+pub const ROLLOUT_WAVE_WAIT: Duration = Duration::from_secs(120);
+/// How long `GetRollout` waits for a change. Short enough not to delay a drain.
+pub const ROLLOUT_CHANGE_WAIT: Duration = Duration::from_secs(5);
 /// The maximum number of device command changes waiting to be proposed. When the queue is full,
 /// updates wait and new commands are refused. One Raft entry holds a few thousand changes.
 pub const COMMAND_CHANGES_QUEUED: usize = 4_096;
@@ -512,6 +522,9 @@ pub const MQTT_RESEND_WAITS: u32 = 3;
 /// For how long after a sign of life an MQTT device receives a device command without a TCP probe. It covers
 /// the commit between two commands.
 pub const MQTT_AWAKE_FOR: Duration = Duration::from_millis(250);
+/// For how long after a packet or its attach an MQTT device is assumed to be still listening, if its TCP
+/// stack responds. It covers a slow commit.
+pub const MQTT_LISTENS_FOR: Duration = Duration::from_secs(1);
 /// How many of a device's latest unanswered commands accept a resent reply on a new MQTT connection.
 /// Commands run one at a time, and each costs a hash of its payload per connection.
 pub const MQTT_RESENT_REPLIES: usize = 8;

@@ -1,5 +1,5 @@
 //! A client connection that reconnects and retries when a node fails. It is used by
-//! `rollcall commands watch` and `rollcall commands send --waves`, which can run for hours.
+//! `rollcall commands watch` and to wait for a rollout, both of which can run for hours.
 
 use std::{error::Error, time::Duration};
 

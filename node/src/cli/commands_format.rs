@@ -1,7 +1,7 @@
 //! Formats device commands as text and JSON.
 
 use rollcall_proto::{
-    api::{Command, CountCommandsResponse, SendCommandResponse, command::Result as StoredResult},
+    api::{Command, CountCommandsResponse, Outcome, SendCommandResponse, command::Result as StoredResult},
     client::CallError,
 };
 use serde_json::{Value, json};
@@ -29,11 +29,20 @@ pub(super) fn time(at: Option<prost_types::Timestamp>) -> String {
 pub(super) fn answer(command: &Command) -> String {
     match &command.result {
         _ if !command.held_by.is_empty() => format!("held back by rule `{}`", command.held_by),
+        _ if command.sender_revoked => format!("held back because {} is revoked", command.sender),
         Some(StoredResult::Response(_)) if command.redacted => REDACTED.to_owned(),
+        Some(StoredResult::Response(response)) if command.reply_truncated => {
+            format!("(truncated) {}", format::first_line(&response.payload))
+        }
         Some(StoredResult::Response(response)) => format::first_line(&response.payload),
         Some(StoredResult::Failure(failure)) => {
             let error = CallError::from(failure.clone());
-            format!("{}: {}", error.reason_name, if command.redacted { REDACTED } else { &error.message })
+            let outcome = if failure.outcome() == Outcome::Unknown { " (outcome UNKNOWN)" } else { "" };
+            format!(
+                "{}{outcome}: {}",
+                error.reason_name,
+                if command.redacted { REDACTED } else { &error.message }
+            )
         }
         None => String::new(),
     }
@@ -97,6 +106,12 @@ pub(super) fn as_json(command: &Command) -> Value {
         "action": command.action,
         "key": command.key,
         "state": state(command),
+        "sender": command.sender,
+        "sender_revoked": command.sender_revoked,
+        "idempotent": command.idempotent,
+        "rollout_id": Some(&command.rollout_id).filter(|id| !id.is_empty()),
+        "cancel_requested": command.cancel_requested,
+        "reply_truncated": command.reply_truncated,
         "held_by": Some(&command.held_by).filter(|rule| !rule.is_empty()),
         "attempts": command.attempts,
         "max_attempts": command.max_attempts,

@@ -22,7 +22,6 @@ mod commands;
 mod commands_connection;
 mod commands_format;
 mod commands_watch;
-mod commands_waves;
 mod completions;
 mod config;
 mod contexts;
@@ -58,6 +57,7 @@ mod progress;
 mod rebalance;
 mod recover;
 mod reopen;
+mod rollouts;
 mod route;
 mod serve;
 mod setup;
@@ -97,6 +97,7 @@ pub static EXAMPLES: LazyLock<Vec<&str>> = LazyLock::new(|| {
         bench::EXAMPLES,
         calls::EXAMPLES,
         commands::EXAMPLES,
+        rollouts::EXAMPLES,
         devices::EXAMPLES,
         devices_edit::EXAMPLES,
         enrol::EXAMPLES,
@@ -195,6 +196,9 @@ pub enum Command {
     /// Send and track device commands, which are stored until the device connects.
     #[command(subcommand)]
     Commands(commands::Commands),
+    /// Show, resume and cancel the rollouts that `commands send --waves` starts.
+    #[command(subcommand)]
+    Rollouts(rollouts::Rollouts),
     /// List, register and manage devices.
     #[command(subcommand)]
     Devices(devices::Devices),
@@ -402,6 +406,7 @@ impl Cli {
             Command::Bench(command) => return Box::pin(command.run()).await,
             Command::Calls(command) => command.run().await,
             Command::Commands(command) => command.run().await,
+            Command::Rollouts(command) => command.run().await,
             Command::Devices(command) => command.run().await,
             Command::Enrol(command) => command.run().await,
             Command::Events(command) => command.run().await,

@@ -89,6 +89,7 @@ impl RecordScan {
                     return Err(self.inconsistent("a device command refers to an unknown request"));
                 }
             }
+            Kind::Rollout(_) | Kind::SpentKey(_) => {}
             setting => drop(Setting::from_record(setting).map_err(|error| error.at(self.records))?),
         }
         Ok(())

@@ -7,12 +7,14 @@ use std::io::{BufRead, Write};
 
 use prost::Message;
 use rollcall_proto::storage::{
-    Admission, ClusterRecord, DeviceRecord, NodeRecord, SnapshotRecord, snapshot_record::Kind,
+    Admission, ClusterRecord, DeviceCommandRecord, DeviceCommandState, DeviceRecord, NodeRecord,
+    SnapshotRecord, snapshot_record::Kind,
 };
 
 use crate::{
     codec::CodecError,
     model::{
+        device_command::rollout::Rollout,
         ids::UnixMillis,
         snapshot::{RestoreError, next_record},
     },
@@ -34,8 +36,9 @@ pub(super) struct RecordRewriter {
 
 impl RecordRewriter {
     /// Returns the records that replace `kind`. Fields not mentioned here are preserved.
-    fn records(&self, kind: Kind) -> Vec<Kind> {
-        match kind {
+    /// `idempotent` collects that property of each device command request.
+    fn records(&self, kind: Kind, idempotent: &mut Vec<bool>) -> Result<Vec<Kind>, CodecError> {
+        Ok(match kind {
             Kind::Cluster(cluster) => {
                 let cluster = ClusterRecord {
                     cluster_id: self.cluster_id.to_vec().into(),
@@ -51,11 +54,33 @@ impl RecordRewriter {
             // The record keeps its epoch, instance and attach number, so that stale attaches are
             // still rejected.
             Kind::Device(device) => vec![Kind::Device(self.without_session(device))],
-            // Device commands are copied unchanged. An attempt in flight has an unknown outcome.
-            // Its command is redelivered, because the node that sent it does not exist in the new
-            // cluster.
+            Kind::DeviceCommandRequest(record) => {
+                let options = record.request.as_ref().and_then(|request| request.options);
+                idempotent.push(options.is_none_or(|options| options.idempotent));
+                vec![Kind::DeviceCommandRequest(record)]
+            }
+            // An idempotent command is redelivered, because the node that sent it does not exist in
+            // the new cluster.
+            Kind::DeviceCommand(command) if idempotent.get(command.request as usize) == Some(&false) => {
+                vec![Kind::DeviceCommand(self.ended(command))]
+            }
+            Kind::Rollout(record) => {
+                let mut rollout = Rollout::from_record(record)?;
+                rollout.restored();
+                vec![Kind::Rollout(rollout.to_record())]
+            }
             other => vec![other],
+        })
+    }
+
+    /// Ends an open command with an unknown outcome. Even a queued one may have run since the backup.
+    fn ended(&self, command: DeviceCommandRecord) -> DeviceCommandRecord {
+        use DeviceCommandState::{Queued, Running, Sent, Unanswered};
+        if !matches!(command.state(), Queued | Sent | Running) {
+            return command;
         }
+        let (state, held_by) = (Unanswered.into(), String::new());
+        DeviceCommandRecord { state, end_time_unix_ms: self.at.0, result: None, held_by, ..command }
     }
 
     /// Removes the device's session and starts its expiry period at `self.at`. Without a timestamp
@@ -76,10 +101,11 @@ impl RecordRewriter {
         output: &mut impl Write,
     ) -> Result<(), RestoreError> {
         let (mut read, mut written, mut number) = (Vec::new(), Vec::new(), 0);
+        let mut idempotent = Vec::new();
         while let Some(record) = next_record(input, &mut read, number)? {
             let kind = record.kind.ok_or(CodecError::UnknownKind("a record"));
-            let kind = kind.map_err(|source| RestoreError::Record { record: number, source })?;
-            for kind in self.records(kind) {
+            let kinds = kind.and_then(|kind| self.records(kind, &mut idempotent));
+            for kind in kinds.map_err(|source| RestoreError::Record { record: number, source })? {
                 written.clear();
                 let record = SnapshotRecord { kind: Some(kind) };
                 record.encode_length_delimited(&mut written).map_err(std::io::Error::other)?;

@@ -28,7 +28,7 @@ use crate::{
 };
 
 pub use batch::{ChangeKind, OpenSession, SessionChange};
-pub use change_device_commands::{DeviceCommandChange, StoredRequest};
+pub use change_device_commands::{DeviceCommandChange, RolloutChange, StoredRequest};
 pub use change_device_in_groups::DeviceChange;
 pub use expect::Expect;
 pub use found_cluster::FoundingMember;

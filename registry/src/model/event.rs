@@ -5,7 +5,7 @@ use std::sync::Arc;
 use compact_str::CompactString;
 
 use super::{
-    device_command::DeviceCommand,
+    device_command::{DeviceCommand, rollout::Rollout},
     feature_level::FeatureLevel,
     ids::{DeviceKey, Epoch, Incarnation, InstanceId, LogIndex, NodeId, UnixMillis},
     profile::Profile,
@@ -84,6 +84,8 @@ pub enum Event {
     BatchApplied(BatchOutcome),
     /// Device commands were created or changed. Contains their new state.
     DeviceCommands(Vec<Arc<DeviceCommand>>),
+    /// A rollout has started or stopped delivering, or has a free slot again.
+    Rollout(Arc<Rollout>),
 }
 
 impl Event {
@@ -102,7 +104,8 @@ impl Event {
             | Self::NodeRemoved { .. }
             | Self::LevelRaised { .. }
             | Self::BatchApplied(_)
-            | Self::DeviceCommands(_) => None,
+            | Self::DeviceCommands(_)
+            | Self::Rollout(_) => None,
         }
     }
 }

@@ -38,6 +38,10 @@ number! {
     Epoch
 }
 number! {
+    /// Identifies a rollout. Built like the ids of its device commands, and below all of them.
+    RolloutId
+}
+number! {
     /// A position in the Raft log. 0 is the position before the first entry.
     LogIndex
 }

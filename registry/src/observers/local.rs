@@ -101,7 +101,8 @@ impl ApplyObserver for LocalObserver {
                 | Event::NodeAdmitted { .. }
                 | Event::NodeRemoved { .. }
                 | Event::BatchApplied(_)
-                | Event::DeviceCommands(_) => {}
+                | Event::DeviceCommands(_)
+                | Event::Rollout(_) => {}
             }
         }
     }

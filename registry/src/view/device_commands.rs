@@ -6,10 +6,13 @@ use compact_str::CompactString;
 
 use super::RegistryView;
 use crate::{
-    commands::DeviceCommandChange,
+    commands::{DeviceCommandChange, RolloutChange},
     model::{
-        device_command::{Attempt, DeviceCommand, DeviceCommandState},
-        ids::{DeviceCommandId, DeviceKey, UnixMillis, namespace_or_default},
+        device_command::{
+            Attempt, DeviceCommand, DeviceCommandRequest, DeviceCommandState, SpentKey,
+            rollout::{Rollout, RolloutSurvey},
+        },
+        ids::{DeviceCommandId, DeviceKey, RolloutId, UnixMillis, namespace_or_default},
         policy::Share,
     },
 };
@@ -31,12 +34,16 @@ pub struct DeviceCommandFilter<'a> {
 impl DeviceCommandFilter<'_> {
     /// Returns whether `command` matches the filter.
     pub fn selects(&self, command: &DeviceCommand) -> bool {
-        let request = &command.request;
+        self.selects_request(&command.request)
+            && self.device.is_none_or(|device| command.device == device)
+            && (self.states.is_empty() || self.states.contains(&command.state))
+    }
+
+    /// Returns whether `request` has the filter's namespace, group and key.
+    pub fn selects_request(&self, request: &DeviceCommandRequest) -> bool {
         request.namespace == namespace_or_default(self.namespace)
             && self.group.is_none_or(|group| request.group == group)
-            && self.device.is_none_or(|device| command.device == device)
             && self.key.is_none_or(|key| request.key == key)
-            && (self.states.is_empty() || self.states.contains(&command.state))
     }
 }
 
@@ -63,11 +70,81 @@ impl RegistryView {
         table.of_device(device).find(|command| command.request.key == key).cloned()
     }
 
+    /// Returns what remains of the device's evicted command with the given key.
+    pub fn spent_command_key(&self, device: &DeviceKey, key: &str) -> Option<Arc<SpentKey>> {
+        self.tables.load().device_commands.read().spent_key(device, key).cloned()
+    }
+
     /// Returns the device's commands that have not ended, in creation order.
     pub fn open_device_commands(&self, device: &DeviceKey) -> Vec<Arc<DeviceCommand>> {
+        self.device_commands_where(device, |command| !command.state.has_ended())
+    }
+
+    /// Returns the device's commands that `is_wanted` accepts, in creation order.
+    pub fn device_commands_where(
+        &self,
+        device: &DeviceKey,
+        is_wanted: impl Fn(&DeviceCommand) -> bool,
+    ) -> Vec<Arc<DeviceCommand>> {
         let tables = self.tables.load();
         let table = tables.device_commands.read();
-        table.of_device(device).filter(|command| !command.state.has_ended()).cloned().collect()
+        table.of_device(device).filter(|command| is_wanted(command)).cloned().collect()
+    }
+
+    /// Returns whether the command's device is connected and takes commands of its group.
+    pub fn can_receive(&self, command: &DeviceCommand) -> bool {
+        self.device(&command.device_key()).is_some_and(|device| {
+            device.enabled && device.session.is_some() && device.profile.belongs_to(&command.request.group)
+        })
+    }
+
+    pub fn rollout(&self, id: RolloutId) -> Option<Arc<Rollout>> {
+        self.tables.load().device_commands.read().rollouts.get(&id).cloned()
+    }
+
+    /// Returns the rollout that the commands of `request` belong to.
+    pub fn rollout_of(&self, request: &DeviceCommandRequest) -> Option<Arc<Rollout>> {
+        self.rollout(request.rollout()?)
+    }
+
+    /// Returns the rollout with the namespace, group and key of `request`.
+    pub fn rollout_named(&self, request: &DeviceCommandRequest) -> Option<Arc<Rollout>> {
+        self.tables.load().device_commands.read().rollout_named(request).cloned()
+    }
+
+    /// Returns all rollouts, oldest first.
+    pub fn rollouts(&self) -> Vec<Arc<Rollout>> {
+        self.tables.load().device_commands.read().rollouts.values().cloned().collect()
+    }
+
+    /// Returns the commands of a rollout that have not been evicted, sorted by id.
+    pub fn rollout_commands(&self, rollout: &Rollout) -> Vec<Arc<DeviceCommand>> {
+        let all = self.tables.load().device_commands.read().all().clone();
+        let first = DeviceCommandId(rollout.id.0);
+        let range = all.range_from(&first).take_while(|(id, _)| id.0 <= rollout.progress.last_command_id);
+        range
+            .map(|(_, command)| command)
+            .filter(|it| it.request.rollout() == Some(rollout.id))
+            .cloned()
+            .collect()
+    }
+
+    /// Counts the devices of a rollout by their connection.
+    pub(crate) fn survey(&self, rollout: &Rollout) -> RolloutSurvey {
+        let mut survey =
+            RolloutSurvey { wave_began: rollout.progress.wave_began, ..RolloutSurvey::default() };
+        for command in self.rollout_commands(rollout) {
+            match command.state {
+                DeviceCommandState::Succeeded if command.last_attempt_id().0 > survey.wave_began => {
+                    let session = self.device(&command.device_key()).and_then(|device| device.session);
+                    survey.gone += u64::from(session.is_none());
+                }
+                state if state.has_ended() => {}
+                _ if command.attempts > 0 => survey.missing += u64::from(!self.can_receive(&command)),
+                _ => survey.reachable += u64::from(self.can_receive(&command)),
+            }
+        }
+        survey
     }
 
     /// Returns up to `limit` devices that have commands, in key order, starting after `after`.
@@ -117,7 +194,7 @@ impl RegistryView {
     }
 
     /// Returns up to `limit` changes that expire the commands overdue at `at` and delete those that
-    /// ended before `ended_before`.
+    /// ended before `ended_before`, along with their keys and rollouts.
     pub(crate) fn overdue_device_commands(
         &self,
         at: UnixMillis,
@@ -132,7 +209,13 @@ impl RegistryView {
         let forgotten = table
             .ended_before(ended_before)
             .map(|command| DeviceCommandChange::Forget { command, ended_before });
-        expired.chain(forgotten).take(limit).collect()
+        let keys = table.has_expired_key(at).then_some(DeviceCommandChange::ForgetKeys);
+        let old = table.rollouts.values().filter(|it| it.open() == 0 && it.request.expires_at < ended_before);
+        let rollouts = old.map(|it| DeviceCommandChange::ChangeRollout {
+            rollout: it.id,
+            change: RolloutChange::Forget(true),
+        });
+        keys.into_iter().chain(expired).chain(forgotten).chain(rollouts).take(limit).collect()
     }
 
     /// Returns whether the node that started `attempt` can still record its end.
@@ -144,7 +227,7 @@ impl RegistryView {
     /// `ttl`. Such a command stays open, so that it can still be cancelled or awaited.
     fn has_time_left(&self, command: &DeviceCommand, at: UnixMillis) -> bool {
         let overdue_by = Duration::from_millis(at.0.saturating_sub(command.request.expires_at.0));
-        command.request.timeout.is_some_and(|timeout| overdue_by < timeout)
+        command.request.granted_timeout().is_some_and(|timeout| overdue_by < timeout)
             && command.pending_attempt().is_some_and(|attempt| self.is_attempt_alive(attempt))
     }
 }

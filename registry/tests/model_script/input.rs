@@ -230,6 +230,7 @@ impl<'a> Line<'a> {
             expires_at: UnixMillis(self.number("until", 0)),
             sender: "".into(),
             sender_address: "".into(),
+            options: None,
         }
     }
 

@@ -81,6 +81,7 @@ pub(crate) fn event(base: u64, event: &Event) -> String {
         Event::NodeRemoved { node } => format!("node {node} removed"),
         Event::LevelRaised { level } => format!("feature level {level}"),
         Event::BatchApplied(outcome) => format!("batch {} of node {} applied", outcome.number, outcome.node),
+        Event::Rollout(rollout) => format!("rollout {}", rollout.id),
         Event::DeviceCommands(commands) => {
             let lines: Vec<String> = commands.iter().map(|command| device_command(base, command)).collect();
             lines.join("\n   ")

@@ -103,6 +103,7 @@ fn command_request(namespace: &str, number: usize, at: UnixMillis) -> DeviceComm
         expires_at: UnixMillis(at.0 + 10),
         sender: "".into(),
         sender_address: "".into(),
+        options: None,
     }
 }
 

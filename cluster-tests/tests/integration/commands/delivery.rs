@@ -82,12 +82,11 @@ async fn short_commands_have_a_start_time() -> anyhow::Result<()> {
 async fn commands_run_in_stored_order() -> anyhow::Result<()> {
     const COMMANDS: usize = 20;
     let cluster = CLUSTER.acquire().await?;
-    // The device runs one command at a time, because half of its capacity is reserved for calls.
-    let device = || DeviceBuilder::new("orderly", GROUP).capacity(2);
+    let device = || DeviceBuilder::new("orderly", GROUP).capacity(16);
     device().attach(&[cluster.nodes[0].device_url()]).await?.shutdown().await;
     let commands = CommandClient::of(&cluster.nodes[0])?;
     for _ in 0..COMMANDS {
-        commands.store(payload(command_to("orderly", GROUP, "sleep"), "5")).await?;
+        commands.store(payload(command_to("orderly", GROUP, "sleep"), "80")).await?;
     }
     let awake = device().attach(&[cluster.nodes[1].device_url()]).await?;
     let done = wait_until("all commands have succeeded", HEAL_TIMEOUT, async || {
@@ -201,12 +200,12 @@ async fn cancelled_command_stops_and_expired_command_never_runs() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn single_attempt_command_is_never_redelivered() -> anyhow::Result<()> {
+async fn command_is_not_redelivered_to_a_restarted_device() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let node = &cluster.nodes[0];
     let (mut lost, _) = RawDevice::attached(&node.device_url(), &RawProfile::new("fragile", GROUP)).await?;
     let commands = CommandClient::of(node)?;
-    let once = SendCommandRequest { max_attempts: 1, ..command_to("fragile", GROUP, "echo") };
+    let once = command_to("fragile", GROUP, "echo");
     // Keep receiving, so that the device responds to the node's pings.
     let given = async {
         loop {
@@ -220,10 +219,9 @@ async fn single_attempt_command_is_never_redelivered() -> anyhow::Result<()> {
     ensure!(call.request_id == format!("command-{id}") && call.idempotent && call.report_start, "{call:?}");
     // The device crashes while it has the command.
     drop(lost);
+    let next = DeviceBuilder::new("fragile", GROUP).attach(&[node.device_url()]).await?;
     let failed = commands.until(&id, CommandState::Failed).await?;
     ensure!(failure(&failed)? == Outcome::Unknown && failed.attempts == 1, "{failed:?}");
-
-    let next = DeviceBuilder::new("fragile", GROUP).attach(&[node.device_url()]).await?;
     let other = commands.store(command_to("fragile", GROUP, "echo")).await?;
     commands.until(&other, CommandState::Succeeded).await?;
     ensure!(next.started() == 1, "expected 1 started command, got {}", next.started());

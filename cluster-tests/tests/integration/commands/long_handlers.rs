@@ -6,8 +6,9 @@ use std::path::Path;
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{
-    Cluster, ClusterPlan, CommandClient, DeviceBuilder, HEAL_TIMEOUT, Process, SPREAD_TIMEOUT, SharedCluster,
-    command_to, not_run, python_for_package, refusal, require_node_js, sleep_for, wait_until,
+    Cluster, ClusterPlan, CommandClient, DeviceBuilder, HEAL_TIMEOUT, Process, Proxy, ProxyMode,
+    SPREAD_TIMEOUT, SharedCluster, command_to, not_run, python_for_package, refusal, require_node_js,
+    sleep_for, wait_until,
 };
 use rollcall_proto::api::{
     Command, CommandState, GroupPolicy, Reason, SendCommandRequest, command::Result as StoredResult,
@@ -207,6 +208,39 @@ async fn handler_running_past_ttl_can_be_cancelled() -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
+    device.shutdown().await;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn handler_can_be_cancelled_after_its_node_has_died() -> anyhow::Result<()> {
+    let cluster = Cluster::start(3).await?;
+    let (leader, holder, _) = cluster.leader_and_two_others().await?;
+    let route = Proxy::to(leader.device_socket())?;
+    route.set(ProxyMode::Reset);
+    let device = DeviceBuilder::new("moved", GROUP).attach(&[holder.device_url(), route.url()]).await?;
+    let commands = CommandClient::of(&leader)?;
+    let running = commands.store(sleep("moved", 600_000, 3_600_000, 10)).await?;
+    commands.until(&running, CommandState::Running).await?;
+    holder.kill9()?;
+    commands.cancel(&running).await?;
+    route.set(ProxyMode::Forward);
+    wait_until("the handler is cancelled", HEAL_TIMEOUT, async || {
+        ensure!((device.started(), device.dropped()) == (1, 1), "handler is still running");
+        Ok(())
+    })
+    .await?;
+    device.shutdown().await;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn default_timeout_of_calls_does_not_limit_a_command() -> anyhow::Result<()> {
+    let cluster = CLUSTER.acquire().await?;
+    let device = DeviceBuilder::new("installer", GROUP).attach(&cluster.device_urls()).await?;
+    let commands = CommandClient::of(&cluster.nodes[0])?;
+    let request = SendCommandRequest { timeout: None, ..sleep("installer", 2_000, 0, 1) };
+    commands.until(&commands.store(request).await?, CommandState::Succeeded).await?;
     device.shutdown().await;
     cluster.finish().await
 }

@@ -72,11 +72,12 @@ async fn command_runs_once_when_device_moves_to_another_node() -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restored_cluster_delivers_commands_queued_in_backup() -> anyhow::Result<()> {
+async fn restored_cluster_delivers_only_the_idempotent_commands_of_its_backup() -> anyhow::Result<()> {
     let old = Cluster::start(1).await?;
     DeviceBuilder::new("patient", GROUP).attach(&old.device_urls()).await?.shutdown().await;
     let before = CommandClient::of(&old.nodes[0])?;
-    let id = before.store(sleep("patient", 1)).await?;
+    let once = before.store(sleep("patient", 1)).await?;
+    let id = before.store(SendCommandRequest { idempotent: true, ..sleep("patient", 1) }).await?;
     let (cli, scratch) = (Cli::new().await?, Scratch::new("commands")?);
     let file = scratch.path().join("registry.backup").display().to_string();
     old.nodes[0].cli(&["snapshot", "save", &file]).await?;
@@ -90,6 +91,7 @@ async fn restored_cluster_delivers_commands_queued_in_backup() -> anyhow::Result
     let commands = CommandClient::of(&founder)?;
     let device = DeviceBuilder::new("patient", GROUP).attach(&new.device_urls()).await?;
     commands.until(&id, CommandState::Succeeded).await?;
+    ensure!(commands.get(&once).await?.state() == CommandState::Failed && device.started() == 1);
     let later = commands.store(sleep("patient", 1)).await?;
     ensure!(
         later.parse::<u64>()? > id.parse::<u64>()?,

@@ -8,7 +8,7 @@ use rollcall_cluster_tests::{
     AgentProcess, Cluster, CommandClient, DeviceBuilder, SPREAD_TIMEOUT, command_to, history::Journal,
     sleep_for, wait_until,
 };
-use rollcall_proto::api::CommandState;
+use rollcall_proto::api::{CommandState, SendCommandRequest};
 
 const GROUP: &str = "order";
 
@@ -45,7 +45,9 @@ async fn command_order_survives_loss_of_device_and_holder() -> anyhow::Result<()
     let mut agent =
         AgentProcess::start(cluster.scratch(), &[holder.device_url()], "lamp", GROUP, &hangs).await?;
     let commands = CommandClient::of(&leader)?;
-    let store = async || commands.store(command_to("lamp", GROUP, "echo")).await;
+    let store = async || {
+        commands.store(SendCommandRequest { idempotent: true, ..command_to("lamp", GROUP, "echo") }).await
+    };
     let first = wait_until("the device is registered", SPREAD_TIMEOUT, store).await?;
     let second = store().await?;
     commands.until(&first, CommandState::Running).await?;

@@ -9,8 +9,7 @@ use std::sync::{
 use anyhow::{Context, ensure};
 use rollcall_agent::{AgentState, Call, Device, HandlerError, Reply, Site, SiteHandle};
 use rollcall_cluster_tests::{
-    Cli, Cluster, ClusterPlan, CommandClient, DeviceBuilder, HEAL_TIMEOUT, Node, SPREAD_TIMEOUT, command_to,
-    wait_until,
+    Cli, Cluster, ClusterPlan, CommandClient, DeviceBuilder, HEAL_TIMEOUT, Node, command_to, wait_until,
 };
 use rollcall_proto::api::CommandState;
 use serde_json::Value;
@@ -72,6 +71,10 @@ async fn counts(node: &Node) -> anyhow::Result<Value> {
     node.cli(&["commands", "list", "--command-key", "v2", "--count", "--output", "json"]).await?.json()
 }
 
+async fn rollout(node: &Node) -> anyhow::Result<Value> {
+    node.cli(&["rollouts", "get", "v2", "--output", "json"]).await?.json()
+}
+
 fn total(counts: &Value) -> u64 {
     counts.as_object().into_iter().flatten().filter_map(|(_, count)| count.as_u64()).sum()
 }
@@ -96,17 +99,17 @@ async fn rollout_stops_after_first_wave_when_all_devices_fail() -> anyhow::Resul
     // Repeating the CLI command does not bypass the failure limit.
     for _ in 0..2 {
         let sent = node.cli(&send).await?;
-        ensure!(sent.code == Some(5) && sent.stderr.contains("wave of 1%"), "{sent:?}");
-        let counts = counts(node).await?;
-        ensure!((1..30).contains(&total(&counts)) && counts["queued"] == 0, "{counts}");
+        ensure!(sent.code == Some(5) && sent.stderr.contains("paused in wave 1 of 3"), "{sent:?}");
+        let rollout = rollout(node).await?;
+        ensure!(rollout["not_sent"] == 990 && rollout["pause_reason"] == "TOO_MANY_FAILURES", "{rollout}");
     }
-    ensure!(fleet.starts.load(SeqCst) < 30, "{:?}", fleet.starts);
+    ensure!(fleet.starts.load(SeqCst) <= 10, "{:?}", fleet.starts);
     fleet.site.shutdown().await;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rollout_resumes_after_cli_and_leader_are_killed() -> anyhow::Result<()> {
+async fn rollout_continues_after_cli_and_leader_are_killed() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, holder, _) = cluster.leader_and_two_others().await?;
     let fleet = Fleet::attach(&holder, 40).await?;
@@ -120,6 +123,8 @@ async fn rollout_resumes_after_cli_and_leader_are_killed() -> anyhow::Result<()>
         "v2",
         "--waves",
         "25,100",
+        "--wave-wait",
+        "1s",
         "--addr",
         &addresses,
     ];
@@ -127,18 +132,17 @@ async fn rollout_resumes_after_cli_and_leader_are_killed() -> anyhow::Result<()>
     let mut first = cli.start("first", &send, cluster.scratch())?;
     fleet.has_started().await?;
     first.kill();
-    let stored = total(&counts(&holder).await?);
-    ensure!((1..20).contains(&stored), "unexpected number of commands in the first wave: {stored}");
-
-    let mut second = cli.start("second", &send, cluster.scratch())?;
-    wait_until("the rollout waits for its first wave", SPREAD_TIMEOUT, async || {
-        ensure!(second.output().contains("wave 25%"), "{}", second.output());
+    ensure!(rollout(&holder).await?["not_sent"] == 30);
+    leader.kill9()?;
+    fleet.may_finish.send_replace(true);
+    wait_until("the rollout completes", 2 * HEAL_TIMEOUT, async || {
+        let rollout = rollout(&holder).await?;
+        ensure!(rollout["state"] == "COMPLETED", "{rollout}");
         Ok(())
     })
     .await?;
-    leader.kill9()?;
-    fleet.may_finish.send_replace(true);
-    ensure!(second.wait(2 * HEAL_TIMEOUT).await?.success(), "{}", second.output());
+    let repeated = cli.run(&send).await?;
+    ensure!(repeated.code == Some(0), "{repeated:?}");
     let counts = counts(&holder).await?;
     ensure!(counts["succeeded"] == 40 && fleet.starts.load(SeqCst) == 40, "{counts}, {:?}", fleet.starts);
     fleet.site.shutdown().await;
@@ -160,14 +164,18 @@ async fn cancelling_key_stops_only_its_rollout() -> anyhow::Result<()> {
     let cancelled =
         node.cli(&["commands", "cancel", "--command-key", "v2", "--output", "json"]).await?.json()?;
     ensure!(rollout.wait(HEAL_TIMEOUT).await?.code() == Some(1), "{}", rollout.output());
-    let counts = counts(node).await?;
-    ensure!(
-        counts["cancelled"] == cancelled["cancelled"] && counts["cancelled"] == total(&counts),
-        "{counts}"
-    );
-    ensure!(total(&counts) < 40 && commands.get(&other).await?.state() == CommandState::Queued, "{counts}");
+    ensure!(commands.get(&other).await?.state() == CommandState::Queued);
+    fleet.may_finish.send_replace(true);
+    wait_until("the running handlers have finished", HEAL_TIMEOUT, async || {
+        let counts = counts(node).await?;
+        let started = fleet.starts.load(SeqCst);
+        ensure!(counts["succeeded"] == started && counts["cancelled"] == 40 - started, "{counts}");
+        ensure!(started <= 20 && total(&counts) == 40 && cancelled["running"] != 0, "{cancelled}");
+        Ok(())
+    })
+    .await?;
     let repeated = node.cli(&send).await?;
-    ensure!(repeated.code == Some(5) && repeated.stderr.contains("needs a new key"), "{repeated:?}");
+    ensure!(repeated.code == Some(1) && repeated.stderr.contains("is cancelled"), "{repeated:?}");
     let mistyped = node.cli(&["commands", "cancel", "--command-key", "v3"]).await?;
     ensure!(mistyped.code == Some(1), "{mistyped:?}");
     fleet.site.shutdown().await;
@@ -180,11 +188,22 @@ async fn rollout_stops_when_wave_expires_on_busy_devices() -> anyhow::Result<()>
     let node = &cluster.nodes[0];
     let fleet = Fleet::attach(node, 20).await?;
     node.cli(&["commands", "send", GROUP, "update", "--timeout", "1h"]).await?;
-    let send =
-        ["commands", "send", GROUP, "update", "--command-key", "v2", "--waves", "50,100", "--ttl", "1s"];
+    let send = [
+        "commands",
+        "send",
+        GROUP,
+        "update",
+        "--command-key",
+        "v2",
+        "--waves",
+        "50,100",
+        "--ttl",
+        "1s",
+        "--wave-wait",
+        "0s",
+    ];
     let sent = node.cli(&send).await?;
-    ensure!(sent.code == Some(5) && sent.stderr.contains("wave of 50%: no command succeeded"), "{sent:?}");
-    ensure!(!sent.stdout.contains(" 0 without a reply"), "{sent:?}");
+    ensure!(sent.code == Some(5) && sent.stderr.contains("expired in wave 1 of 2"), "{sent:?}");
     fleet.may_finish.send_replace(true);
     fleet.site.shutdown().await;
     cluster.finish().await

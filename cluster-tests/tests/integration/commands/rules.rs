@@ -80,12 +80,15 @@ async fn every_node_reports_limit_rule_holding_command() -> anyhow::Result<()> {
     let commands = CommandClient::of(&cluster.nodes[1])?;
     let sleep = |device, millis: &'static str| SendCommandRequest {
         payload: millis.into(),
+        concurrent: true,
         ..command_to(device, GROUP, "sleep")
     };
     let running = commands.store(sleep("limited-1", "60000")).await?;
     commands.until(&running, CommandState::Running).await?;
     let held = commands.store(sleep("limited-2", "1")).await?;
-    let other = commands.store(command_to("limited-2", GROUP, "echo")).await?;
+    let other = commands
+        .store(SendCommandRequest { concurrent: true, ..command_to("limited-2", GROUP, "echo") })
+        .await?;
     commands.until(&other, CommandState::Succeeded).await?;
     wait_until("the held command names the rule", SPREAD_TIMEOUT, async || {
         let command = commands.get(&held).await?;

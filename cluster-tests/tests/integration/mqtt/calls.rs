@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{CommandClient, MqttConnect, MqttDevice, command_to, refusal};
-use rollcall_proto::api::{CommandState, InvokeRequest};
+use rollcall_proto::api::{CommandState, InvokeRequest, SendCommandRequest};
 
 use super::{CLUSTER, request};
 
@@ -67,7 +67,7 @@ async fn blocking_device_echoes_concurrent_large_calls() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn waiting_command_is_delivered_and_keeps_its_id_across_connections() -> anyhow::Result<()> {
+async fn idempotent_command_is_delivered_and_keeps_its_id_across_connections() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let address = cluster.nodes[0].mqtt_socket().await?;
     let connect = MqttConnect::new("commanded", "commanded");
@@ -75,7 +75,9 @@ async fn waiting_command_is_delivered_and_keeps_its_id_across_connections() -> a
     drop(device);
     super::status_shows(&cluster.nodes[0], "commanded", "offline").await?;
     let commands = CommandClient::of(&cluster.nodes[0])?;
-    let command = commands.store(command_to("commanded", "commanded", "reboot")).await?;
+    let command = commands
+        .store(SendCommandRequest { idempotent: true, ..command_to("commanded", "commanded", "reboot") })
+        .await?;
 
     let first = MqttDevice::attach(address, connect).await?.called().await?;
     let mut device = MqttDevice::attach(address, connect).await?;

@@ -23,13 +23,14 @@ async fn attach(link: &Link, node: &Node, name: &str) -> anyhow::Result<MqttDevi
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn command_waits_until_a_device_behind_a_proxy_wakes() -> anyhow::Result<()> {
+async fn idempotent_command_is_repeated_when_a_device_behind_a_proxy_wakes() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let node = &cluster.nodes[0];
     let link = Link::new(LinkProfile::MOBILE);
     let _asleep = attach(&link, node, "sleeper").await?;
     let commands = CommandClient::of(node)?;
-    let command = commands.store(short_command("sleeper", 2)).await?;
+    let command =
+        commands.store(SendCommandRequest { idempotent: true, ..short_command("sleeper", 2) }).await?;
     status_shows(node, "sleeper", "silent").await?;
 
     let timed_out = SystemTime::now();
@@ -49,6 +50,28 @@ async fn command_waits_until_a_device_behind_a_proxy_wakes() -> anyhow::Result<(
     let call = awake.called().await?;
     awake.echo(&call).await?;
     commands.until(&command, CommandState::Succeeded).await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn command_waits_for_a_device_behind_a_proxy_and_is_published_once() -> anyhow::Result<()> {
+    let cluster = CLUSTER.acquire().await?;
+    let node = &cluster.nodes[0];
+    let link = Link::new(LinkProfile::LAN);
+    let connect = MqttConnect { keep_alive: 300, ..MqttConnect::new("napper", "napper") };
+    let _asleep = MqttDevice::attach(link.route(node.mqtt_socket().await?)?, connect).await?;
+    // Longer than a node assumes that a device listens after its last packet.
+    sleep(Duration::from_secs(2)).await;
+    let commands = CommandClient::of(node)?;
+    let command = commands.store(command_to("napper", "napper", "reboot")).await?;
+    // Longer than a TCP probe takes.
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(commands.until(&command, CommandState::Queued).await?.attempts, 0);
+
+    attach(&link, node, "napper").await?.called().await?;
+    let _rebooted = attach(&link, node, "napper").await?;
+    let ended = commands.until(&command, CommandState::Failed).await?;
+    ensure!(ended.attempts == 1 && format!("{:?}", ended.result).contains("Unknown"), "{ended:?}");
     cluster.finish().await
 }
 

@@ -130,6 +130,7 @@ async fn calls_broadcasts_and_commands_reach_only_permitted_devices() -> anyhow:
         group: "kiosks".into(),
         action: "absent".into(),
         device_id: device.into(),
+        all_devices: device.is_empty(),
         ..Default::default()
     };
     assert_eq!(refusal(commands.send_command(command("other")).await)?.reason, "PERMISSION_DENIED");

@@ -302,6 +302,19 @@ impl AccessControl {
         Some(self.rules()?.current().assume(self.listener, name)?.map_err(|error| error.to_string()))
     }
 
+    /// Returns whether the identity `name` has been revoked, or its token or issuer removed.
+    pub(crate) fn has_revoked(&self, name: &str) -> bool {
+        match self.assume(name) {
+            Some(identity) => identity.is_err(),
+            None => !self.is_open() && (name.starts_with("token:") || name.starts_with("jwt:")),
+        }
+    }
+
+    /// Returns a number that changes whenever the result of [`Self::has_revoked`] may.
+    pub(crate) fn version(&self) -> u64 {
+        *self.inner.version.borrow()
+    }
+
     /// Like `identify`, but verifies an uncached credential only if `may_verify` returns true.
     fn identify_if(
         &self,

@@ -41,10 +41,15 @@ pub(super) fn requirement(path: &str) -> Requirement {
         // Rate-limited as ordinary requests, because the resulting calls happen later.
         "/rollcall.v1.CommandService/SendCommand"
         | "/rollcall.v1.CommandService/CancelCommand"
-        | "/rollcall.v1.CommandService/CancelCommands" => Requirement::Storing,
+        | "/rollcall.v1.CommandService/CancelCommands"
+        | "/rollcall.v1.CommandService/StartRollout"
+        | "/rollcall.v1.CommandService/ResumeRollout"
+        | "/rollcall.v1.CommandService/CancelRollout" => Requirement::Storing,
         "/rollcall.v1.CommandService/GetCommand"
         | "/rollcall.v1.CommandService/ListCommands"
         | "/rollcall.v1.CommandService/CountCommands"
+        | "/rollcall.v1.CommandService/GetRollout"
+        | "/rollcall.v1.CommandService/ListRollouts"
         | "/rollcall.v1.RegistryService/GetDevice"
         | "/rollcall.v1.RegistryService/GetDeviceStatus"
         | "/rollcall.v1.RegistryService/ListDevices"

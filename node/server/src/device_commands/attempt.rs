@@ -5,7 +5,7 @@
 //! The timeout starts when the device has a free slot and receives the call. If it expires while
 //! the handler is running, the handler is not stopped. Instead, the registry counts a new attempt,
 //! which keeps waiting for the reply to the same call. The time limit sent to the device therefore
-//! covers all remaining attempts.
+//! covers all remaining attempts. The default timeout is long, and is not extended in this way.
 
 use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
 
@@ -16,8 +16,8 @@ use rollcall_registry::{
     clock::unix_now,
     commands::DeviceCommandChange,
     model::{
-        device_command::{DeviceCommand, DeviceCommandState},
-        ids::{AttemptId, DeviceCommandId, Epoch},
+        device_command::{DeviceCommand, DeviceCommandRequest, DeviceCommandState},
+        ids::{AttemptId, DeviceCommandId, Epoch, UnixMillis},
     },
 };
 use rollcall_router::{Call, CallMetadata, Failure, HandlerStart, Outcome, Reason, Reply, Router, Stage};
@@ -28,7 +28,12 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    change_writer::ChangeWriter, context::is_mine, gates::Gates, request::MAX_TIMEOUT, scheduler::End,
+    change_writer::ChangeWriter,
+    context::is_mine,
+    gates::{Gates, Stake},
+    repeat,
+    request::MAX_TIMEOUT,
+    scheduler::End,
     stored_result,
 };
 use crate::{
@@ -58,8 +63,8 @@ pub(super) struct Controls {
     /// Receives a value when the attempt may be sent, and closes when it is withdrawn.
     pub(super) released: oneshot::Receiver<()>,
     pub(super) cancelled: CancellationToken,
-    /// Cancelled when a new rule denies the command. This ends the attempt only if the command has
-    /// not been sent yet.
+    /// Cancelled when the command must not start any more, for example because a new rule denies it.
+    /// This ends the attempt only if the command has not been sent yet.
     pub(super) denied: CancellationToken,
     pub(super) progress: mpsc::UnboundedSender<(Arc<DeviceCommand>, Progress)>,
 }
@@ -100,11 +105,28 @@ impl Attempts {
             return self.end_lost(command, lost.id).await;
         }
         let session = self.cluster.view().device(&command.device_key()).and_then(|device| device.session);
-        if let Some(session) = session.filter(|session| session.epoch == epoch)
-            && !self.gates.pass(session.instance).await
-        {
+        let Some(session) = session.filter(|session| session.epoch == epoch) else {
+            return End::Retry(NOT_EXECUTED_RETRY);
+        };
+        let is_only_chance = command.attempts == 0 && !command.request.is_idempotent();
+        let stake = if is_only_chance { Stake::OnlyChance } else { Stake::Attempt };
+        if !self.gates.pass(session.instance, stake).await {
             return End::Retry(Duration::ZERO);
         }
+        let Some(remembers) = self.router.remembers_commands(epoch) else {
+            return End::Retry(NOT_EXECUTED_RETRY);
+        };
+        let rollout = self.cluster.view().rollout_of(&command.request);
+        let agent = remembers.then_some(session.instance);
+        let Some(until) = repeat::sendable_until(command, rollout.as_deref(), agent, unix_now()) else {
+            let message = "the command may have run, and sending it again could start it twice: the device has \
+                 restarted, or does not remember it";
+            let failure = Failure::new(Reason::DeviceLost, Outcome::Unknown, message);
+            let change =
+                abandon(command.id, command.last_attempt_id(), failure.on_device(command.device.clone()));
+            self.write_end(command.id, change).await;
+            return End::Retry(Duration::ZERO);
+        };
         let Some(mut attempt) = self.count(command.id, epoch, command.last_attempt_id()).await else {
             let current = self.cluster.view().device_command(command.id);
             let is_open = current.is_some_and(|current| !current.state.has_ended());
@@ -113,14 +135,14 @@ impl Attempts {
         // The receiver is gone only when the node stops.
         let report = |step| drop(progress.send((Arc::clone(command), step)));
         let call = async {
-            if released.await.is_err() || denied.is_cancelled() || command.request.expires_at <= unix_now() {
+            if released.await.is_err() || denied.is_cancelled() || until <= unix_now() {
                 let failure = Failure::not_executed(Reason::Cancelled, "the attempt was withdrawn");
                 return Err(failure.retry_after(Duration::ZERO));
             }
             self.sent.lock().insert(command.id);
             let call = CallMetadata::from(command_call(command.id, &command.request));
             let mut result =
-                self.call(command, epoch, &mut attempt, &denied, || report(Progress::Started)).await;
+                self.call(command, (epoch, until), &mut attempt, &denied, || report(Progress::Started)).await;
             permit.ended(&mut result);
             let caller = Caller { name: &command.request.sender, address: sender_address(&command.request) };
             self.recorder.record(&call, caller, &command.device, result.as_ref());
@@ -134,7 +156,7 @@ impl Attempts {
             }
             result = call => result,
         };
-        let (change, end) = self.outcome(command.id, attempt, result);
+        let (change, end) = self.outcome(command, attempt, result);
         if end == End::Finished {
             report(Progress::Replied);
         }
@@ -153,24 +175,28 @@ impl Attempts {
         is_counted.then_some(Counted { id: attempt.id, number: current.attempts })
     }
 
-    /// Calls the device. Each time that the timeout expires while the handler is still running,
-    /// `attempt` is replaced by the next attempt.
+    /// Calls the device, unless it is still busy at `until`. Each time that the timeout expires while
+    /// the handler is still running, `attempt` is replaced by the next attempt.
     async fn call(
         &self,
         command: &DeviceCommand,
-        epoch: Epoch,
+        (epoch, until): (Epoch, UnixMillis),
         attempt: &mut Counted,
         denied: &CancellationToken,
         on_start: impl Fn(),
     ) -> Result<Reply, Failure> {
         let request = &command.request;
         // Clamp the timeout, because earlier versions stored it without a limit.
-        let granted = request.timeout.map(|timeout| timeout.min(MAX_TIMEOUT));
+        let granted = request.granted_timeout().map(|timeout| timeout.min(MAX_TIMEOUT));
         let timeout = granted.unwrap_or_else(|| self.policies.default_timeout(request, &self.limits));
-        let mut retries_left = request.max_attempts.saturating_sub(attempt.number);
-        let start = Arc::new(HandlerStart::with_time_limit(timeout.saturating_mul(retries_left + 1)));
-        let expiry =
-            Instant::now() + Duration::from_millis(request.expires_at.0.saturating_sub(unix_now().0));
+        let is_extended = request.timeout.is_some() || request.options.is_none();
+        let mut retries_left =
+            if is_extended { request.max_attempts.saturating_sub(attempt.number) } else { 0 };
+        let time_limit = timeout.saturating_mul(retries_left + 1);
+        let start = Arc::new(HandlerStart::with_time_limit(time_limit).marked(command.id.0));
+        let instant =
+            |at: UnixMillis| Instant::now() + Duration::from_millis(at.0.saturating_sub(unix_now().0));
+        let expiry = instant(request.expires_at);
         let call = Box::new(Call {
             device_id: Some(command.device.clone()),
             deadline: expiry + granted.unwrap_or_default(),
@@ -178,8 +204,8 @@ impl Attempts {
             ..command_call(command.id, request)
         });
         let mut result = pin!(self.router.invoke_session(epoch, call));
-        // Until the call is sent, the timer tracks the command's expiry.
-        let mut timer = pin!(sleep_until(expiry));
+        // Until the call is sent, the timer tracks `until`.
+        let mut timer = pin!(sleep_until(instant(until)));
         let mut is_sent = false;
         let mut is_running = false;
         let record_start = |attempt: AttemptId| {
@@ -244,16 +270,26 @@ impl Attempts {
     /// Returns the change that records the end of an attempt, and whether to retry.
     fn outcome(
         &self,
-        command: DeviceCommandId,
+        command: &DeviceCommand,
         attempt: Counted,
         result: Result<Reply, Failure>,
     ) -> (DeviceCommandChange, End) {
+        let (request, command) = (&command.request, command.id);
         let result = match result {
             Ok(reply) => {
                 let cluster = self.cluster.view().cluster_id().map(|id| id.to_string()).unwrap_or_default();
                 stored_result::encode_reply(reply, command, cluster)
             }
-            Err(failure) if is_final(&failure) => stored_result::encode_failure(failure),
+            Err(mut failure) if is_final(&failure) => {
+                if failure.outcome == Outcome::NotExecuted && attempt.number > 1 {
+                    // An earlier attempt may have run.
+                    failure.outcome = Outcome::Unknown;
+                }
+                stored_result::encode_failure(failure)
+            }
+            Err(failure) if was_stopped(&failure) && !self.may_restart(command, request) => {
+                return (abandon(command, attempt.id, failure), End::Retry(Duration::ZERO));
+            }
             Err(failure) => {
                 let backoff = match failure.outcome {
                     Outcome::NotExecuted => failure.retry_after.unwrap_or(NOT_EXECUTED_RETRY),
@@ -265,6 +301,12 @@ impl Attempts {
         (DeviceCommandChange::Finish { command, result }, End::Finished)
     }
 
+    fn may_restart(&self, command: DeviceCommandId, request: &DeviceCommandRequest) -> bool {
+        let view = self.cluster.view();
+        view.device_command(command)
+            .is_some_and(|command| command.may_restart(view.rollout_of(request).as_deref()))
+    }
+
     /// Ends an attempt that this node began but that has no task. Either the task panicked, or the
     /// attempt was committed after the task had stopped waiting. In the second case the command was
     /// never sent, so the attempt does not count.
@@ -272,7 +314,9 @@ impl Attempts {
         let was_sent = self.sent.lock().contains(&command.id);
         let outcome = if was_sent { Outcome::Unknown } else { Outcome::NotExecuted };
         let failure = Failure::new(Reason::Internal, outcome, "the node has lost track of the attempt");
-        self.write_end(command.id, end_attempt(command.id, attempt, failure)).await;
+        let is_last = was_sent && !self.may_restart(command.id, &command.request);
+        let change = if is_last { abandon } else { end_attempt };
+        self.write_end(command.id, change(command.id, attempt, failure)).await;
         End::Retry(COMMAND_RETRY)
     }
 
@@ -291,6 +335,16 @@ fn end_attempt(command: DeviceCommandId, attempt: AttemptId, failure: Failure) -
         not_executed,
         failure: stored_result::encoded(failure),
     }
+}
+
+fn abandon(command: DeviceCommandId, attempt: AttemptId, failure: Failure) -> DeviceCommandChange {
+    DeviceCommandChange::Abandon { command, attempt, failure: stored_result::encoded(failure) }
+}
+
+/// Returns whether the handler may have been stopped, after which the agent would start it again.
+fn was_stopped(failure: &Failure) -> bool {
+    failure.outcome == Outcome::Unknown
+        && matches!(failure.reason, Reason::Deadline | Reason::Cancelled | Reason::Internal)
 }
 
 /// Returns whether a failure ends the command, because the handler ran or a retry cannot succeed.

@@ -6,7 +6,7 @@ use metrics::counter;
 use rollcall_registry::{
     ApplyObserver, Registrar, Registry,
     model::{
-        device_command::{DeviceCommand, DeviceCommandState},
+        device_command::{DeviceCommand, DeviceCommandState, rollout::Rollout},
         event::Event,
         ids::{DeviceKey, LogIndex},
     },
@@ -20,7 +20,9 @@ use crate::{limits::RETAINED_COMMAND_CHANGES, telemetry::metric_names::DEVICE_CO
 pub(crate) struct CommandChanges {
     /// The current state of the commands that were stored or changed.
     pub(crate) changed: Vec<Arc<DeviceCommand>>,
-    /// Devices with unfinished commands that attached to this node or updated their profile here.
+    /// The rollouts that have started or stopped delivering, or have a free slot again.
+    pub(super) rollouts: Vec<Arc<Rollout>>,
+    /// Devices with commands to deliver or stop that attached to this node or updated their profile here.
     pub(super) attached: Vec<DeviceKey>,
     /// A snapshot was installed, so any command may have changed.
     pub(crate) all: bool,
@@ -51,9 +53,10 @@ impl ChangeFeed {
         self.changes.subscribe()
     }
 
-    /// Returns whether `device` has unfinished commands.
+    /// Returns whether `device` has commands to deliver or stop.
     fn has_commands(&self, device: &DeviceKey) -> bool {
-        !self.cluster.view().open_device_commands(device).is_empty()
+        let is_due = |command: &DeviceCommand| !command.state.has_ended() || command.must_be_stopped();
+        !self.cluster.view().device_commands_where(device, is_due).is_empty()
     }
 
     fn publish(&self, changes: CommandChanges) {
@@ -67,7 +70,7 @@ impl ApplyObserver for Observer {
         let Some(feed) = self.0.upgrade() else { return };
         let me = feed.cluster.node();
         let mut changes = CommandChanges::default();
-        let mut any_open = None;
+        let mut any_stored = None;
         for event in events {
             match event {
                 Event::DeviceCommands(commands) => changes.changed.extend(commands.iter().cloned()),
@@ -76,17 +79,22 @@ impl ApplyObserver for Observer {
                 {
                     // Check the global count first: most devices have no commands, and thousands
                     // can attach concurrently.
-                    let has_any = || feed.cluster.view().device_command_counts().open > 0;
-                    if *any_open.get_or_insert_with(has_any) && feed.has_commands(device) {
+                    let has_any = || feed.cluster.view().device_command_counts().bytes > 0;
+                    if *any_stored.get_or_insert_with(has_any) && feed.has_commands(device) {
                         changes.attached.push(device.clone());
                     }
                 }
+                Event::Rollout(rollout) => changes.rollouts.push(Arc::clone(rollout)),
                 Event::NodeDown { .. } => changes.node_lost = true,
                 _ => {}
             }
         }
         changes.changed.iter().for_each(|command| count(command.state));
-        if !changes.changed.is_empty() || !changes.attached.is_empty() || changes.node_lost {
+        if !changes.changed.is_empty()
+            || !changes.attached.is_empty()
+            || !changes.rollouts.is_empty()
+            || changes.node_lost
+        {
             feed.publish(changes);
         }
     }

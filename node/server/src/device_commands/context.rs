@@ -1,8 +1,10 @@
-//! The scheduler's view of this node: the registry, the router's sessions and the policies.
+//! The scheduler's view of this node: the registry, the router's sessions, the policies and the
+//! access rules.
 
 use std::{collections::HashMap, sync::Arc};
 
 use compact_str::CompactString;
+use parking_lot::Mutex;
 use rollcall_registry::{
     Registrar, Registry,
     clock::unix_now,
@@ -18,6 +20,7 @@ use super::{
     scheduler::{Context, Queue, Refusal},
 };
 use crate::{
+    access::AccessControl,
     calls::policy::{AdmittedCommand, CommandRules, Policies},
     limits::COMMAND_RETRY,
 };
@@ -32,6 +35,10 @@ pub(super) struct NodeContext {
     rules: CommandRules,
     /// A cache of quotas, because reading one decodes a policy.
     quotas: HashMap<CompactString, Option<u64>>,
+    access: AccessControl,
+    access_version: u64,
+    /// A cache of which senders are revoked, because finding out evaluates the access rules.
+    revoked: Mutex<HashMap<CompactString, bool>>,
 }
 
 impl NodeContext {
@@ -40,23 +47,33 @@ impl NodeContext {
         router: Router<Registry>,
         policies: Policies,
         gates: Arc<Gates>,
+        access: AccessControl,
     ) -> Self {
-        Self { cluster, router, rules: policies.command_rules(), policies, gates, quotas: HashMap::new() }
+        let (rules, access_version) = (policies.command_rules(), access.version());
+        let (quotas, revoked) = Default::default();
+        Self { cluster, router, policies, gates, rules, quotas, access, access_version, revoked }
     }
 
-    /// Switches to the current policies. Returns whether they have changed.
+    /// Switches to the current policies and access rules. Returns whether they have changed.
     pub(super) fn reload_policies(&mut self) -> bool {
         let rules = self.policies.command_rules();
-        if rules.is_same_as(&self.rules) {
+        let access_version = self.access.version();
+        if rules.is_same_as(&self.rules) && access_version == self.access_version {
             return false;
         }
         self.rules = rules;
-        self.forget_quotas();
+        self.access_version = access_version;
+        self.clear_caches();
         true
     }
 
-    pub(super) fn forget_quotas(&mut self) {
+    pub(super) fn clear_caches(&mut self) {
         self.quotas.clear();
+        self.revoked.get_mut().clear();
+    }
+
+    fn is_revoked(&self, sender: &CompactString) -> bool {
+        *self.revoked.lock().entry(sender.clone()).or_insert_with(|| self.access.has_revoked(sender))
     }
 }
 
@@ -72,10 +89,15 @@ impl Context for NodeContext {
         }
         let now = unix_now();
         let mut commands = view.open_device_commands(device);
-        // Skip groups that the device has left. Each such attempt would be refused, yet still be
-        // written to the log.
+        // Skip the commands whose attempts would be refused, yet still be written to the log. One that
+        // is running through another node stays, so that later commands wait for it.
         commands.retain(|command| {
-            command.request.expires_at > now && known.profile.belongs_to(&command.request.group)
+            let is_released =
+                || view.rollout_of(&command.request).is_none_or(|rollout| rollout.admits(command));
+            command.request.expires_at > now
+                && known.profile.belongs_to(&command.request.group)
+                && is_released()
+                || self.is_elsewhere(command)
         });
         Some(Queue { epoch: session.epoch, capacity: known.profile.capacity, commands })
     }
@@ -95,7 +117,7 @@ impl Context for NodeContext {
     }
 
     fn is_denied(&self, command: &DeviceCommand) -> bool {
-        self.rules.denied_by(command).is_some()
+        self.is_revoked(&command.request.sender) || self.rules.denied_by(command).is_some()
     }
 
     fn matches(&self, rule: &str, command: &DeviceCommand) -> bool {

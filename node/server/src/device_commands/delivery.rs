@@ -1,7 +1,11 @@
 //! The I/O driver of the scheduler. It passes registry changes to the scheduler, and runs the
 //! resulting attempts as tasks.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 
 use compact_str::CompactString;
 use parking_lot::Mutex;
@@ -11,7 +15,7 @@ use rollcall_registry::{
     limits::COMMANDS_PER_ENTRY,
     model::{
         device_command::{DeviceCommand, DeviceCommandState},
-        ids::{DeviceCommandId, DeviceKey, Epoch},
+        ids::{DeviceCommandId, DeviceKey, Epoch, RolloutId},
     },
 };
 use tokio::{
@@ -20,7 +24,7 @@ use tokio::{
         mpsc, oneshot,
     },
     task::{self, JoinError, JoinSet, yield_now},
-    time::{Instant, sleep_until},
+    time::{Instant, sleep, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -32,6 +36,7 @@ use super::{
     scheduler::{Context, Effect, End, Scheduler},
 };
 use crate::{
+    access::AccessControl,
     calls::policy::AdmittedCommand,
     limits::{COMMAND_RETRY, COMMAND_SCAN, COMMAND_SCAN_DEVICES},
 };
@@ -42,6 +47,10 @@ use crate::{
 pub(crate) const COMMANDS_IN_FLIGHT: u64 = 5_120;
 /// How often an idle node checks for changed policies and publishes its usage.
 const TICK: Duration = Duration::from_millis(500);
+
+/// How often, and at what interval, a forced cancellation is offered to a session that is still opening.
+const STOP_TRIES: u32 = 100;
+const STOP_RETRY: Duration = Duration::from_millis(50);
 
 /// The attempts in flight on this node, by namespace, as of the last [`TICK`].
 pub(super) type InFlight = Arc<Mutex<Vec<(CompactString, u64)>>>;
@@ -63,6 +72,12 @@ pub(super) struct Delivery {
     /// The task that is recording a batch of `holds`, if any.
     hold_writer: JoinSet<()>,
     scan: Scan,
+    /// The rollouts whose devices must be woken, from `next_release` on.
+    released: BTreeSet<RolloutId>,
+    next_release: Instant,
+    /// The unsent commands of released rollouts whose devices have yet to be woken, last first. Their
+    /// order is random, unlike that of a scan, so that a wave is a fair sample of the group.
+    to_wake: Vec<Arc<DeviceCommand>>,
     in_flight: InFlight,
     next_tick: Instant,
 }
@@ -84,12 +99,13 @@ struct Scan {
 }
 
 impl Delivery {
-    pub(super) fn new(attempts: Attempts, in_flight: InFlight) -> Self {
+    pub(super) fn new(attempts: Attempts, access: AccessControl, in_flight: InFlight) -> Self {
         let context = NodeContext::new(
             attempts.cluster.clone(),
             attempts.router.clone(),
             attempts.policies.clone(),
             Arc::clone(&attempts.gates),
+            access,
         );
         let (progress_sender, progress) = mpsc::unbounded_channel();
         let now = Instant::now();
@@ -105,6 +121,9 @@ impl Delivery {
             holds: HashMap::new(),
             hold_writer: JoinSet::new(),
             scan: Scan { after: None, is_in_flight: false, next_at: now },
+            released: BTreeSet::new(),
+            next_release: now,
+            to_wake: Vec::new(),
             in_flight,
             next_tick: now,
         }
@@ -134,6 +153,7 @@ impl Delivery {
                 }
                 Some(_) = self.hold_writer.join_next() => {}
                 () = yield_now(), if self.scan.is_in_flight => self.scan_batch(),
+                () = yield_now(), if !self.to_wake.is_empty() => self.wake_batch(),
                 () = sleep_until(wake_at) => {}
                 () = draining.cancelled() => break,
             }
@@ -163,7 +183,15 @@ impl Delivery {
         if !self.scan.is_in_flight && self.scan.next_at <= now {
             self.scan = Scan { after: None, is_in_flight: true, next_at: now + COMMAND_SCAN };
             self.scheduler.forget_idle_lines(now);
-            self.context.forget_quotas();
+            self.context.clear_caches();
+        }
+        if !self.released.is_empty() && self.to_wake.is_empty() && self.next_release <= now {
+            self.next_release = now + TICK;
+            let view = self.attempts.cluster.view();
+            let rollouts = std::mem::take(&mut self.released).into_iter().filter_map(|id| view.rollout(id));
+            let commands = rollouts.flat_map(|rollout| view.rollout_commands(&rollout));
+            self.to_wake = commands.filter(|command| command.state == DeviceCommandState::Queued).collect();
+            self.to_wake.reverse();
         }
         for effect in self.scheduler.poll(&mut self.context, now) {
             self.carry_out(effect);
@@ -184,11 +212,13 @@ impl Delivery {
             self.scan.next_at = now;
         }
         for command in &changes.changed {
+            if command.must_be_stopped() {
+                self.stop_moved(command);
+            }
             match self.running.get(&command.id) {
-                Some(running) if command.state == DeviceCommandState::Cancelled => running.cancelled.cancel(),
                 // No wakeup is needed now: the scheduler re-evaluates the device when the attempt
                 // ends.
-                Some(_) => {}
+                Some(running) => self.stop_if_unwanted(command, running),
                 // The change only recorded another node's attempt or a blocking rule, so the
                 // command cannot have become ready.
                 None if command.pending_attempt().is_some() || command.held_by.is_some() => {}
@@ -196,7 +226,56 @@ impl Delivery {
             }
         }
         for device in &changes.attached {
-            self.scheduler.wake(device, &self.context, now);
+            self.visit(device, now);
+        }
+        let delivering = changes.rollouts.iter().filter(|rollout| rollout.is_delivering());
+        self.released.extend(delivering.map(|rollout| rollout.id));
+        if changes.rollouts.iter().any(|rollout| !rollout.is_delivering()) {
+            self.stop_cancelled();
+        }
+    }
+
+    /// Wakes a device, and stops the handlers of its cancelled commands.
+    fn visit(&mut self, device: &DeviceKey, now: Instant) {
+        self.scheduler.wake(device, &self.context, now);
+        let view = self.attempts.cluster.view();
+        view.device_commands_where(device, DeviceCommand::must_be_stopped)
+            .iter()
+            .for_each(|it| self.stop_moved(it));
+    }
+
+    /// Stops the handler of a cancelled command that the device received on an earlier connection, if
+    /// this node holds the device now.
+    fn stop_moved(&self, command: &DeviceCommand) {
+        let cluster = &self.attempts.cluster;
+        let session = cluster.view().device(&command.device_key()).and_then(|device| device.session);
+        let Some(epoch) = session.filter(|session| session.node == cluster.node()).map(|it| it.epoch) else {
+            return;
+        };
+        let (router, mark) = (&self.attempts.router, command.id.0);
+        if !router.cancel_marked(epoch, mark) {
+            let router = router.clone();
+            tokio::spawn(async move {
+                for _ in 0..STOP_TRIES {
+                    sleep(STOP_RETRY).await;
+                    if router.cancel_marked(epoch, mark) {
+                        break;
+                    }
+                }
+            });
+        }
+    }
+
+    /// Stops the attempt of a cancelled command. If the command was cancelled without force or its
+    /// rollout has stopped, only a first attempt that has not reached the device is withdrawn.
+    fn stop_if_unwanted(&self, command: &DeviceCommand, running: &Running) {
+        let rollout = || self.attempts.cluster.view().rollout_of(&command.request);
+        if command.state == DeviceCommandState::Cancelled {
+            running.cancelled.cancel();
+        } else if (command.state, command.attempts) == (DeviceCommandState::Sent, 1)
+            && (command.is_withdrawn || rollout().is_some_and(|rollout| !rollout.is_delivering()))
+        {
+            running.denied.cancel();
         }
     }
 
@@ -207,13 +286,12 @@ impl Delivery {
         self.stop_cancelled();
     }
 
-    /// Stops the attempts whose commands the registry records as cancelled.
+    /// Applies [`Self::stop_if_unwanted`] to all attempts.
     fn stop_cancelled(&self) {
         let view = self.attempts.cluster.view();
         for (command, running) in &self.running {
-            let known = view.device_command(*command);
-            if known.is_some_and(|known| known.state == DeviceCommandState::Cancelled) {
-                running.cancelled.cancel();
+            if let Some(known) = view.device_command(*command) {
+                self.stop_if_unwanted(&known, running);
             }
         }
     }
@@ -231,8 +309,14 @@ impl Delivery {
         let devices = view.devices_with_commands(self.scan.after.as_ref(), COMMAND_SCAN_DEVICES);
         self.scan.is_in_flight = devices.len() == COMMAND_SCAN_DEVICES;
         let now = Instant::now();
-        devices.iter().for_each(|device| self.scheduler.wake(device, &self.context, now));
+        devices.iter().for_each(|device| self.visit(device, now));
         self.scan.after = devices.into_iter().next_back();
+    }
+
+    fn wake_batch(&mut self) {
+        let now = Instant::now();
+        let batch = self.to_wake.split_off(self.to_wake.len().saturating_sub(COMMAND_SCAN_DEVICES));
+        batch.iter().rev().for_each(|command| self.scheduler.wake(&command.device_key(), &self.context, now));
     }
 
     fn carry_out(&mut self, effect: Effect<AdmittedCommand>) {

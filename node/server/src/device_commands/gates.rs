@@ -30,8 +30,19 @@ pub(super) struct Gates {
     has_unparked: Notify,
 }
 
+/// What it costs a command to be sent to a device that turns out to be asleep.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Stake {
+    /// The command can be sent again.
+    #[default]
+    Attempt,
+    /// The command would end with an unknown outcome.
+    OnlyChance,
+}
+
 #[derive(Default)]
 struct State {
+    stake: Stake,
     /// The latest attempt that has asked. The channel is closed if it has given up.
     attempt: Option<oneshot::Sender<()>>,
     connection: Option<Waker>,
@@ -52,16 +63,17 @@ impl Gates {
     }
 
     /// Returns whether an attempt may be sent to `instance`. Most connections have no gate.
-    pub(super) async fn pass(&self, instance: InstanceId) -> bool {
-        let Some(opened) = self.ask(instance) else { return true };
+    pub(super) async fn pass(&self, instance: InstanceId, stake: Stake) -> bool {
+        let Some(opened) = self.ask(instance, stake) else { return true };
         matches!(timeout(COMMAND_GATE_WAIT, opened).await, Ok(Ok(())))
     }
 
-    fn ask(&self, instance: InstanceId) -> Option<oneshot::Receiver<()>> {
+    fn ask(&self, instance: InstanceId, stake: Stake) -> Option<oneshot::Receiver<()>> {
         let gates = self.by_instance.lock();
         let mut state = gates.get(&instance)?.lock();
         let (open, opened) = oneshot::channel();
         state.attempt = Some(open);
+        state.stake = stake;
         if let Some(connection) = state.connection.take() {
             connection.wake();
         }
@@ -83,11 +95,11 @@ impl Gates {
 }
 
 impl Gate {
-    /// Returns whether a command is waiting, and wakes the task when the next one does.
-    pub(crate) fn has_waiting_command(&self, cx: &Context<'_>) -> bool {
+    /// Returns the stake of the waiting command, if any, and wakes the task when the next one does.
+    pub(crate) fn waiting_command(&self, cx: &Context<'_>) -> Option<Stake> {
         let mut state = self.state.lock();
         state.connection.get_or_insert_with(|| cx.waker().clone()).clone_from(cx.waker());
-        state.attempt.is_some()
+        state.attempt.is_some().then_some(state.stake)
     }
 
     /// Lets the waiting command of `device` pass.

@@ -1,9 +1,9 @@
-//! Device commands: durable calls that the cluster stores and retries until the device replies, the
-//! attempts run out or the command expires.
+//! Device commands: durable calls that the cluster stores until the device replies or the command
+//! expires.
 //!
 //! Commands and their states are replicated in the registry. Any node can accept one: `request`
-//! validates it, `store` commits it, and `rollout` counts and cancels the commands that share a
-//! key.
+//! validates it, `store` commits it, `keyed` counts and cancels the commands that share a key, and
+//! `rollout` controls the rollouts, whose state machine is in the registry.
 //!
 //! The node that a device is attached to delivers its commands:
 //!
@@ -11,6 +11,7 @@
 //! - `scheduler` decides which command is sent next. It does no I/O, and reads the node's state
 //!   through `context`.
 //! - `delivery` drives the scheduler, and runs each `attempt` as a task.
+//! - `repeat` decides whether a command that may have run is sent again.
 //! - `gates` delay an attempt until its device is ready for it.
 //! - `late_results` stores the results that arrive between attempts.
 //! - `change_writer` batches the resulting state changes into Raft entries.
@@ -24,7 +25,9 @@ mod changes;
 mod context;
 mod delivery;
 mod gates;
+mod keyed;
 mod late_results;
+mod repeat;
 mod request;
 mod rollout;
 mod scheduler;
@@ -54,15 +57,19 @@ use self::{
     gates::Gates,
 };
 use crate::{
+    access::AccessControl,
     calls::CallRecorder,
     calls::policy::{CommandRules, Policies},
     config::CallLimits,
 };
 
 pub(crate) use changes::CommandChanges;
-pub(crate) use gates::Gate;
+pub(crate) use gates::{Gate, Stake};
+pub(crate) use keyed::{Cancellation, Handlers};
 pub(crate) use request::CommandRequest;
+pub(crate) use rollout::RolloutRequest;
 pub(crate) use store::{StoreError, StoredCommands};
+pub(crate) use stored_result::TRUNCATED_KEY;
 
 /// This node's handle to the cluster's device commands. Cheap to clone.
 #[derive(Clone)]
@@ -75,6 +82,7 @@ struct Inner {
     writer: ChangeWriter,
     feed: Arc<ChangeFeed>,
     policies: Policies,
+    access: AccessControl,
     in_flight: InFlight,
     gates: Arc<Gates>,
     /// How many connections to this node have waited for a resent reply to each command.
@@ -83,13 +91,14 @@ struct Inner {
 
 impl DeviceCommands {
     /// Starts observing `cluster`. Must be called within a Tokio runtime, before the node joins.
-    pub fn new(cluster: &Registry, policies: Policies) -> Self {
+    pub fn new(cluster: &Registry, policies: Policies, access: AccessControl) -> Self {
         let (writer, feed) = (ChangeWriter::start(cluster.clone()), ChangeFeed::observe(cluster));
         let inner = Inner {
             cluster: cluster.clone(),
             writer,
             feed,
             policies,
+            access,
             in_flight: InFlight::default(),
             gates: Arc::default(),
             resend_waits: Mutex::default(),
@@ -118,7 +127,7 @@ impl DeviceCommands {
             gates: Arc::clone(&self.inner.gates),
             sent: Mutex::default(),
         };
-        let delivery = Delivery::new(attempts, Arc::clone(&self.inner.in_flight));
+        let delivery = Delivery::new(attempts, self.inner.access.clone(), Arc::clone(&self.inner.in_flight));
         tokio::spawn(critical_task(delivery.run(self.inner.feed.subscribe(), draining)))
     }
 
@@ -138,7 +147,12 @@ impl DeviceCommands {
         self.inner.policies.command_rules()
     }
 
-    /// Cancels a command, unless it has already ended.
+    /// Returns whether the commands of `sender` are held back because it has been revoked.
+    pub(crate) fn is_revoked(&self, sender: &str) -> bool {
+        self.inner.access.has_revoked(sender)
+    }
+
+    /// Cancels a command and stops its handler, unless it has already ended.
     ///
     /// # Errors
     /// Fails like [`Registry::administer`].

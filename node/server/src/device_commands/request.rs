@@ -4,8 +4,12 @@ use std::{collections::HashMap, net::IpAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use compact_str::{CompactString, ToCompactString};
-use rollcall_registry::model::{device_command::DeviceCommandRequest, ids::UnixMillis};
+use rollcall_registry::model::{
+    device_command::{DeviceCommandOptions, DeviceCommandRequest},
+    ids::UnixMillis,
+};
 use rollcall_router::{DeviceSet, Headers};
+use sha2::{Digest, Sha256};
 
 use crate::{
     calls::{InvalidField, validate},
@@ -29,8 +33,9 @@ pub(crate) struct CommandRequest {
     pub(crate) group: String,
     /// The action to run. Required.
     pub(crate) action: String,
-    /// The target device. If absent, every device of the group is targeted.
+    /// The target device. Required unless `all_devices`, `labels` or `percent` is set.
     pub(crate) device_id: String,
+    pub(crate) all_devices: bool,
     /// If set, the only devices of the group that the sender may target.
     pub(crate) among: Option<Arc<DeviceSet>>,
     pub(crate) payload: Bytes,
@@ -39,11 +44,15 @@ pub(crate) struct CommandRequest {
     pub(crate) labels: HashMap<String, String>,
     /// The sender's idempotency key. If absent, the node generates one.
     pub(crate) key: String,
+    /// Whether the node generated `key`, which then need not outlive the command.
+    pub(crate) is_key_generated: bool,
+    pub(crate) idempotent: bool,
+    pub(crate) concurrent: bool,
     /// How long the command may be queued and running before it expires. Defaults to one day.
     pub(crate) ttl: Option<Duration>,
     /// The maximum number of attempts (0 means 10).
     pub(crate) max_attempts: u32,
-    /// The timeout of each attempt. Defaults to the timeout of a call.
+    /// The timeout of each attempt. By default, a handler may run for an hour.
     pub(crate) timeout: Option<Duration>,
     /// The name of the sender's identity.
     pub(crate) sender: String,
@@ -81,6 +90,15 @@ impl CommandRequest {
                 "cannot be combined with `device_id`, because it selects among the devices of a group",
             ));
         }
+        if self.all_devices && !self.device_id.is_empty() {
+            return Err(InvalidField::new("all_devices", "cannot be combined with `device_id`"));
+        }
+        if self.device_id.is_empty() && !self.all_devices && self.labels.is_empty() && self.percent.is_none()
+        {
+            let problem =
+                "is empty: name a device, or set `all_devices` to send the command to the whole group";
+            return Err(InvalidField::new("device_id", problem));
+        }
         let ttl = self.ttl.unwrap_or(COMMAND_TTL);
         if !(MIN_COMMAND_TTL..=MAX_COMMAND_TTL).contains(&ttl) {
             return Err(InvalidField::new("ttl", "must be between 1 s and 30 days"));
@@ -114,7 +132,26 @@ impl CommandRequest {
                 .sender_address
                 .map(|address| address.to_compact_string())
                 .unwrap_or_default(),
+            options: Some(DeviceCommandOptions {
+                idempotent: self.idempotent,
+                concurrent: self.concurrent,
+                content_digest: if self.is_key_generated { 0 } else { self.content_digest() },
+                rollout_id: 0,
+            }),
         })
+    }
+
+    /// Hashes the fields in which two requests with one key must agree. The result is stored, so it must
+    /// be identical in all versions. It is never 0.
+    fn content_digest(&self) -> u64 {
+        let mut hash = Sha256::new();
+        let texts = [self.group.as_str(), self.action.as_str(), self.headers.content_type()];
+        for part in texts.map(str::as_bytes).into_iter().chain([&self.payload[..]]) {
+            hash.update((part.len() as u64).to_be_bytes());
+            hash.update(part);
+        }
+        let hash = hash.finalize();
+        u64::from_be_bytes(std::array::from_fn(|at| hash[at])).max(1)
     }
 }
 
@@ -123,7 +160,12 @@ mod tests {
     use super::*;
 
     fn request() -> CommandRequest {
-        CommandRequest { group: "sign".into(), action: "reboot".into(), ..Default::default() }
+        CommandRequest {
+            group: "sign".into(),
+            action: "reboot".into(),
+            all_devices: true,
+            ..Default::default()
+        }
     }
 
     fn problem(request: &CommandRequest) -> String {
@@ -155,6 +197,8 @@ mod tests {
         }
         let one_device = CommandRequest { percent: Some(5.0), device_id: "d".into(), ..request() };
         assert_eq!(problem(&one_device), "percent");
+        assert_eq!(problem(&CommandRequest { all_devices: false, ..request() }), "device_id");
+        assert_eq!(problem(&CommandRequest { device_id: "d".into(), ..request() }), "all_devices");
         assert!(CommandRequest { payload: vec![0; 65_536].into(), ..request() }.check(UnixMillis(1)).is_ok());
     }
 }

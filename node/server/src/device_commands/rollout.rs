@@ -1,153 +1,210 @@
-//! Operations on a rollout, which is the set of commands that share a key: selecting the devices of
-//! a wave (a percentage of the group), counting the commands, and cancelling them.
+//! Starts, resumes and cancels rollouts. The registry runs them; see
+//! [`rollcall_registry::model::device_command::rollout`].
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use rollcall_registry::{
-    AdminError, Registrar, RegistryView,
-    commands::DeviceCommandChange,
+    AdminError, Registrar,
+    clock::unix_now,
+    commands::{DeviceCommandChange, RolloutChange},
     limits::COMMANDS_PER_ENTRY,
     model::{
-        device_command::{DeviceCommand, DeviceCommandState},
-        ids::{DeviceCommandId, LogIndex},
+        device_command::{
+            DeviceCommandRequest, DeviceCommandState,
+            rollout::{MILLION, Rollout, RolloutPlan, RolloutStatus},
+        },
+        ids::{LogIndex, RolloutId, UnixMillis},
     },
-    view::DeviceCommandFilter,
 };
-use sha2::{Digest, Sha256};
 
-use super::{DeviceCommands, change_writer};
+use super::{CommandRequest, DeviceCommands, StoreError, change_writer, keyed::position};
+use crate::{
+    calls::InvalidField,
+    limits::{MAX_COMMAND_TTL, ROLLOUT_WAVE_WAIT, ROLLOUT_WAVES},
+};
 
-/// The maximum number of passes of a cancellation. Later passes find the commands of a request that
-/// was still being stored.
-const CANCEL_PASSES: usize = 4;
-
-/// Command counts by state; see `CountCommandsResponse`.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct CommandCounts {
-    pub(crate) queued: u64,
-    pub(crate) sent: u64,
-    pub(crate) running: u64,
-    pub(crate) succeeded: u64,
-    pub(crate) failed: u64,
-    pub(crate) expired: u64,
-    pub(crate) cancelled: u64,
-    pub(crate) active: u64,
-    pub(crate) unanswered: u64,
+/// The plan of a rollout as its sender gave it; see `StartRolloutRequest`.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct RolloutRequest {
+    pub(crate) waves: Vec<f64>,
+    pub(crate) max_failed: u64,
+    pub(crate) max_failed_percent: f64,
+    pub(crate) wave_wait: Option<Duration>,
+    pub(crate) start_at: Option<UnixMillis>,
 }
 
-/// The result of [`DeviceCommands::cancel_all`].
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Cancellation {
-    /// The commands that were cancelled.
-    pub(crate) cancelled: u64,
-    /// All selected commands, ended ones included.
-    pub(crate) commands: u64,
-    pub(crate) index: LogIndex,
+impl RolloutRequest {
+    /// Validates the plan and its command, and converts both to their stored form.
+    ///
+    /// # Errors
+    /// Returns the first invalid field.
+    pub(crate) fn check(
+        &self,
+        command: &CommandRequest,
+        now: UnixMillis,
+    ) -> Result<(DeviceCommandRequest, RolloutPlan), InvalidField> {
+        let require = |is_valid: bool, field: &'static str, problem: &'static str| {
+            if is_valid { Ok(()) } else { Err(InvalidField::new(field, problem)) }
+        };
+        require(!command.is_key_generated, "key", "is required for a rollout")?;
+        require(command.device_id.is_empty(), "device_id", "cannot be set for a rollout")?;
+        require(command.percent.is_none(), "percent", "cannot be set for a rollout: use `waves`")?;
+        let mut request = command.check(now)?;
+        let waves = if self.waves.is_empty() { &[100.0][..] } else { &self.waves };
+        let is_valid = waves.len() <= ROLLOUT_WAVES
+            && waves.iter().all(|wave| *wave > 0.0 && *wave <= 100.0)
+            && waves.is_sorted_by(|earlier, later| earlier < later);
+        require(is_valid, "waves", "must be at most 32 increasing percentages above 0, such as 1, 10, 100")?;
+        require((0.0..=100.0).contains(&self.max_failed_percent), "max_failed_percent", "must be 0 to 100")?;
+        let start = self.start_at.map_or(now, |at| at.max(now));
+        let delay = Duration::from_millis(start.0 - now.0);
+        require(delay <= MAX_COMMAND_TTL, "start_time", "must be at most 30 days from now")?;
+        let wait = self.wave_wait.unwrap_or(ROLLOUT_WAVE_WAIT);
+        let waits = wait.saturating_mul(waves.iter().filter(|wave| **wave < 100.0).count() as u32);
+        let fits = wait <= MAX_COMMAND_TTL && waits < command.ttl.unwrap_or(MAX_COMMAND_TTL);
+        require(fits, "wave_wait", "leaves no time for the last wave: shorten it, or raise `ttl`")?;
+        request.expires_at.0 +=
+            (delay + if command.ttl.is_none() { waits } else { Duration::ZERO }).as_millis() as u64;
+        let ppm = |percent: f64| (percent / 100.0 * f64::from(MILLION)).round() as u32;
+        let plan = RolloutPlan {
+            waves_ppm: waves.iter().map(|wave| ppm(*wave).max(1)).collect(),
+            max_failed: self.max_failed,
+            max_failed_ppm: ppm(self.max_failed_percent),
+            wait_ms: wait.as_millis() as u64,
+            start_time_unix_ms: self.start_at.unwrap_or_default().0,
+        };
+        Ok((request, plan))
+    }
 }
 
 impl DeviceCommands {
-    /// Counts the commands that a filter selects.
-    pub(crate) fn count(&self, filter: &DeviceCommandFilter<'_>) -> CommandCounts {
-        let view = self.inner.cluster.view();
-        let mut counts = CommandCounts::default();
-        for command in selected(view, filter) {
-            *match command.state {
-                DeviceCommandState::Queued => &mut counts.queued,
-                DeviceCommandState::Sent => &mut counts.sent,
-                DeviceCommandState::Running => &mut counts.running,
-                DeviceCommandState::Succeeded => &mut counts.succeeded,
-                DeviceCommandState::Failed | DeviceCommandState::Unanswered => &mut counts.failed,
-                DeviceCommandState::Expired => &mut counts.expired,
-                DeviceCommandState::Cancelled => &mut counts.cancelled,
-            } += 1;
-            let has_result = !command.state.takes_result() || command.state == DeviceCommandState::Unanswered;
-            let was_missed = command.state == DeviceCommandState::Expired && is_connected(view, &command);
-            if is_active(view, &command) {
-                counts.active += 1;
-            } else if was_missed || command.attempts > 0 && !has_result {
-                counts.unanswered += 1;
-            }
-        }
-        counts
-    }
-
-    /// Cancels the unfinished commands that `filter` selects and `may_cancel` permits, in batches
-    /// of thousands per Raft entry.
+    /// Stores a rollout and its commands, or completes the one with the same key. Also returns the number
+    /// of devices that got no command.
     ///
     /// # Errors
-    /// Fails like [`rollcall_registry::Registry::administer`]. Some commands may have been
-    /// cancelled by then.
-    pub(crate) async fn cancel_all(
+    /// See [`StoreError`].
+    ///
+    /// # Cancel safety
+    /// A new rollout delivers nothing until a request has run to its end.
+    pub(crate) async fn start_rollout(
         &self,
-        filter: &DeviceCommandFilter<'_>,
-        may_cancel: impl Fn(&DeviceCommand) -> bool,
-    ) -> Result<Cancellation, AdminError> {
-        let cluster = &self.inner.cluster;
-        let view = cluster.view();
-        let mut done = Cancellation { cancelled: 0, commands: 0, index: view.applied_index() };
-        for _ in 0..CANCEL_PASSES {
-            let mut commands = selected(view, filter);
-            commands.retain(|command| may_cancel(command));
-            done.commands = commands.len() as u64;
-            commands.retain(|command| !command.state.has_ended());
-            if commands.is_empty() {
-                break;
+        input: &CommandRequest,
+        plan: &RolloutRequest,
+    ) -> Result<(Arc<Rollout>, u64), StoreError> {
+        let view = self.inner.cluster.view();
+        let (mut request, plan) = plan.check(input, unix_now())?;
+        self.admit(&mut request)?;
+        let mut devices = self.matching_devices(&request, input)?;
+        if view.rollout_named(&request).is_none() {
+            if devices.is_empty() {
+                return Err(StoreError::NoDevice(request.group));
             }
-            // Cancel the newest commands first. Cancelling a running command frees a slot, which
-            // would otherwise let the next queued command start.
-            for batch in commands.rchunks(COMMANDS_PER_ENTRY) {
-                let changes = batch.iter().map(|command| DeviceCommandChange::Cancel(command.id)).collect();
-                done.index = change_writer::commit(cluster, changes).await?;
-                let states = batch.iter().filter_map(|command| Some(view.device_command(command.id)?.state));
-                done.cancelled +=
-                    states.filter(|state| *state == DeviceCommandState::Cancelled).count() as u64;
+            if self.lacking(&request, &devices)?.0.is_empty() {
+                return Err(StoreError::KeyOutsideRollout(request.key));
             }
+            let name =
+                DeviceCommandRequest { payload: Bytes::new(), metadata: Vec::new(), ..request.clone() };
+            self.inner.writer.write(DeviceCommandChange::CreateRollout(Box::new(name))).await?;
         }
-        Ok(done)
+        let rollout = view.rollout_named(&request).ok_or(StoreError::TooManyRollouts)?;
+        // A sender that may command only some of the devices must not change another sender's plan.
+        let is_foreign = input.among.is_some() && rollout.request.sender != request.sender;
+        if is_foreign || rollout.request.content_digest() != request.content_digest() {
+            return Err(StoreError::OtherRollout(request.key));
+        }
+        if rollout.status == RolloutStatus::Cancelled || rollout.request.expires_at <= unix_now() {
+            return Ok((rollout, 0));
+        }
+        if UnixMillis(plan.start_time_unix_ms) >= rollout.request.expires_at {
+            return Err(
+                InvalidField::new("start_time", "is after the rollout's expiry: choose another key").into()
+            );
+        }
+        request.expires_at = rollout.request.expires_at;
+        request.options = rollout.request.options;
+        request.options.get_or_insert_default().rollout_id = rollout.id.0;
+        devices.sort_by_cached_key(|device| position(&request.key, device));
+        let refused = if devices.is_empty() { 0 } else { self.store(&request, &devices).await?.refused };
+        self.change_rollout(rollout.id, RolloutChange::Plan(plan)).await?;
+        Ok((view.rollout(rollout.id).unwrap_or(rollout), refused))
     }
-}
 
-fn selected(view: &RegistryView, filter: &DeviceCommandFilter<'_>) -> Vec<Arc<DeviceCommand>> {
-    view.device_commands_after(DeviceCommandId(0), filter, usize::MAX)
-}
-
-/// Returns whether a command is in flight, or is unfinished and could be delivered now.
-fn is_active(view: &RegistryView, command: &DeviceCommand) -> bool {
-    if command.state.has_ended() {
-        return false;
+    /// Commits a change to a rollout.
+    ///
+    /// # Errors
+    /// Fails like [`rollcall_registry::Registry::administer`].
+    pub(crate) async fn change_rollout(
+        &self,
+        rollout: RolloutId,
+        change: RolloutChange,
+    ) -> Result<LogIndex, AdminError> {
+        self.inner.writer.write(DeviceCommandChange::ChangeRollout { rollout, change }).await
     }
-    command.pending_attempt().is_some_and(|attempt| view.is_attempt_alive(attempt))
-        || is_connected(view, command)
-}
 
-/// Returns whether the command's device is connected and takes commands of its group.
-fn is_connected(view: &RegistryView, command: &DeviceCommand) -> bool {
-    view.device(&command.device_key()).is_some_and(|device| {
-        device.enabled && device.session.is_some() && device.profile.belongs_to(&command.request.group)
-    })
-}
-
-/// Returns whether `device` is within the first `percent` of the rollout `key`. The hash must be
-/// stable across versions, because different nodes may store the waves of one rollout.
-pub(super) fn is_in_wave(key: &str, device: &str, percent: f64) -> bool {
-    let digest = Sha256::new().chain_update(key).chain_update([0]).chain_update(device).finalize();
-    let position = u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]);
-    f64::from(position) < percent / 100.0 * 2f64.powi(32)
+    /// Replaces the failed commands of a rollout with new ones, and returns their number.
+    ///
+    /// # Errors
+    /// Fails like [`rollcall_registry::Registry::administer`]. Some may have been replaced by then.
+    pub(crate) async fn retry_failed(&self, rollout: &Rollout) -> Result<u64, AdminError> {
+        let cluster = &self.inner.cluster;
+        let mut failed = cluster.view().rollout_commands(rollout);
+        failed.retain(|command| {
+            matches!(command.state, DeviceCommandState::Failed | DeviceCommandState::Unanswered)
+        });
+        for batch in failed.chunks(COMMANDS_PER_ENTRY) {
+            let changes = batch.iter().map(|command| DeviceCommandChange::Retry(command.id)).collect();
+            change_writer::commit(cluster, changes).await?;
+        }
+        Ok(failed.len() as u64)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const NOW: UnixMillis = UnixMillis(1_000);
+
+    fn command() -> CommandRequest {
+        CommandRequest {
+            group: "g".into(),
+            action: "a".into(),
+            key: "k".into(),
+            all_devices: true,
+            ..Default::default()
+        }
+    }
+
     #[test]
-    fn waves_are_nested_and_differ_per_key() {
-        let wave = |key: &str, percent: f64| -> Vec<u32> {
-            (0..2_000).filter(|number| is_in_wave(key, &format!("kiosk-{number}"), percent)).collect()
+    fn default_ttl_follows_the_start_time_and_the_waits() {
+        let plan = RolloutRequest {
+            waves: vec![0.5, 10.0, 100.0],
+            start_at: Some(UnixMillis(5_000)),
+            ..Default::default()
         };
-        let (small, large) = (wave("v2", 1.0), wave("v2", 10.0));
-        assert!((10..30).contains(&small.len()) && (160..240).contains(&large.len()));
-        assert!(small.iter().all(|number| large.contains(number)));
-        assert_eq!(wave("v2", 100.0).len(), 2_000);
-        assert_ne!(wave("v3", 1.0), small);
+        let (request, plan) = plan.check(&command(), NOW).unwrap();
+        assert_eq!((plan.waves_ppm, plan.wait_ms), (vec![5_000, 100_000, 1_000_000], 120_000));
+        assert_eq!(request.expires_at.0, 5_000 + 86_400_000 + 240_000);
+    }
+
+    #[test]
+    fn invalid_plan_names_the_field() {
+        let field = |plan: RolloutRequest, command| plan.check(&command, NOW).unwrap_err().field.into_owned();
+        let waves = |waves: &[f64]| RolloutRequest { waves: waves.to_vec(), ..Default::default() };
+        for wrong in [&[0.0, 10.0][..], &[10.0, 10.0], &[101.0], &[f64::NAN]] {
+            assert_eq!(field(waves(wrong), command()), "waves");
+        }
+        let brief = CommandRequest { ttl: Some(Duration::from_secs(60)), ..command() };
+        assert_eq!(field(waves(&[1.0, 100.0]), brief), "wave_wait");
+        assert_eq!(field(waves(&[]), CommandRequest { is_key_generated: true, ..command() }), "key");
+        assert_eq!(
+            field(RolloutRequest { max_failed_percent: f64::NAN, ..waves(&[]) }, command()),
+            "max_failed_percent"
+        );
+        assert_eq!(
+            field(RolloutRequest { start_at: Some(UnixMillis(u64::MAX)), ..waves(&[]) }, command()),
+            "start_time"
+        );
     }
 }

@@ -7,15 +7,16 @@ use rollcall_registry::{
     AdminError, Registrar, RegistryView,
     clock::unix_now,
     commands::{DeviceCommandChange, StoredRequest},
-    limits::{COMMANDS_PER_ENTRY, DEVICE_COMMAND_HEAD_BYTES},
+    limits::{COMMAND_TIMEOUT, COMMANDS_PER_ENTRY, DEVICE_COMMAND_HEAD_BYTES},
     model::{
         device_command::{DeviceCommand, DeviceCommandRequest},
+        feature_level::FeatureLevel,
         ids::{DeviceKey, LogIndex},
     },
 };
 use thiserror::Error;
 
-use super::{CommandRequest, DeviceCommands, rollout::is_in_wave};
+use super::{CommandRequest, DeviceCommands, keyed::is_in_wave, request::MAX_TIMEOUT};
 use crate::calls::InvalidField;
 
 /// The result of storing the commands of a request.
@@ -57,7 +58,9 @@ pub(crate) enum StoreError {
     )]
     ShareExceeded { namespace: CompactString, used: u64, limit: u64, needed: u64 },
     /// The device has a command with this key for another group or action.
-    #[error("the device has a command with the key {0} for another group or action: choose another key")]
+    #[error(
+        "the device has a command with the key {0} for another group, action or payload: choose another key"
+    )]
     KeyTaken(CompactString),
     /// A device has a command with this key, group and action, but another payload.
     #[error(
@@ -65,6 +68,17 @@ pub(crate) enum StoreError {
          choose another key"
     )]
     OtherPayload { device: CompactString, key: CompactString },
+    /// No device matches the request for a rollout.
+    #[error("the group `{0}` has no device that matches the request")]
+    NoDevice(CompactString),
+    #[error(
+        "the devices have commands with the key {0} that belong to no rollout of the group: choose another key"
+    )]
+    KeyOutsideRollout(CompactString),
+    #[error("the group has a rollout with the key {0} and another command or sender: choose another key")]
+    OtherRollout(CompactString),
+    #[error("too many rollouts are unfinished in the namespace or in the cluster: cancel some")]
+    TooManyRollouts,
     /// The queue of changes to the log is full.
     #[error("too many commands are being stored: retry later")]
     Busy,
@@ -83,23 +97,80 @@ impl DeviceCommands {
     /// If the future is dropped, some commands may have been stored. A retry with the same key
     /// stores the rest.
     pub(crate) async fn send(&self, input: &CommandRequest) -> Result<StoredCommands, StoreError> {
-        let view = self.inner.cluster.view();
-        let request = input.check(unix_now())?;
-        check_timeout(view, &request)?;
-        if self.inner.writer.is_full() {
-            return Err(StoreError::Busy);
+        let mut request = input.check(unix_now())?;
+        self.admit(&mut request)?;
+        if self.inner.cluster.view().feature_level() < FeatureLevel::V0_4 {
+            drop_options(&mut request);
         }
-        let mut devices = matching_devices(view, &request, input)?;
-        let matched = devices.len();
+        let mut devices = self.matching_devices(&request, input)?;
+        let matched = devices.len() as u64;
         if let Some(percent) = input.percent {
             devices.retain(|device| is_in_wave(&request.key, device, percent));
         }
-        let chosen = devices.len();
+        let stored = self.store(&request, &devices).await?;
+        let command = stored.command.filter(|_| !input.device_id.is_empty());
+        Ok(StoredCommands { command, devices: matched, ..stored })
+    }
 
-        let mut tally = Tally::new(view, &request);
-        devices.retain(|device| tally.add(device) == Key::Unused);
+    /// Applies the group's policy to a request, and refuses it if the node cannot store commands now.
+    pub(super) fn admit(&self, request: &mut DeviceCommandRequest) -> Result<(), StoreError> {
+        limit_timeout(self.inner.cluster.view(), request)?;
+        if self.inner.writer.is_full() { Err(StoreError::Busy) } else { Ok(()) }
+    }
+
+    pub(super) fn matching_devices(
+        &self,
+        request: &DeviceCommandRequest,
+        input: &CommandRequest,
+    ) -> Result<Vec<CompactString>, StoreError> {
+        let view = self.inner.cluster.view();
+        let labels: Vec<(&str, &str)> =
+            input.labels.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
+        if input.device_id.is_empty() {
+            let mut devices = view.group_devices(&request.namespace, &request.group, &labels);
+            if let Some(among) = &input.among {
+                devices.retain(|device| among.contains(device));
+            }
+            return Ok(devices);
+        }
+        let device = DeviceKey::new(&request.namespace, &input.device_id);
+        let matches = view.device(&device).is_some_and(|known| {
+            known.profile.belongs_to(&request.group) && known.profile.carries(labels.iter().copied())
+        });
+        if matches {
+            Ok(vec![device.device])
+        } else {
+            Err(StoreError::UnknownDevice(input.device_id.clone()))
+        }
+    }
+
+    /// Returns the `devices` that have no command with the request's key, and a tally of the others.
+    ///
+    /// # Errors
+    /// Fails if the key is in use with another payload, or if the new commands would not fit.
+    pub(super) fn lacking<'a>(
+        &'a self,
+        request: &'a DeviceCommandRequest,
+        devices: &[CompactString],
+    ) -> Result<(Vec<CompactString>, Tally<'a>), StoreError> {
+        let view = self.inner.cluster.view();
+        let mut tally = Tally::new(view, request);
+        let lacking: Vec<_> =
+            devices.iter().filter(|device| tally.add(device) == Key::Unused).cloned().collect();
         tally.check_payloads()?;
-        check_share(view, &request, devices.len())?;
+        check_share(view, request, lacking.len())?;
+        Ok((lacking, tally))
+    }
+
+    /// Stores the commands that `devices` lack, in that order.
+    pub(super) async fn store(
+        &self,
+        request: &DeviceCommandRequest,
+        devices: &[CompactString],
+    ) -> Result<StoredCommands, StoreError> {
+        let view = self.inner.cluster.view();
+        let chosen = devices.len();
+        let (devices, mut tally) = self.lacking(request, devices)?;
         let mut index = view.applied_index();
         let mut same_as = None;
         for devices in devices.chunks(COMMANDS_PER_ENTRY) {
@@ -116,20 +187,20 @@ impl DeviceCommands {
             }
             // A concurrent request with the same key may have stored a different command first, so
             // refer only to a command whose request is identical.
-            same_as = tally.last.as_ref().filter(|last| *last.request == request).map(|last| last.id);
+            same_as = tally.last.as_ref().filter(|last| *last.request == *request).map(|last| last.id);
         }
 
         if tally.commands == 0 && chosen > 0 {
             tally.check_payloads()?;
             if tally.is_taken {
-                return Err(StoreError::KeyTaken(request.key));
+                return Err(StoreError::KeyTaken(request.key.clone()));
             }
-            check_share(view, &request, devices.len())?;
+            check_share(view, request, devices.len())?;
             return Err(StoreError::Full);
         }
         Ok(StoredCommands {
-            command: tally.last.filter(|_| !input.device_id.is_empty()),
-            devices: matched as u64,
+            command: tally.last,
+            devices: chosen as u64,
             commands: tally.commands as u64,
             refused: (chosen - tally.commands) as u64,
             key: request.key.clone(),
@@ -138,13 +209,25 @@ impl DeviceCommands {
     }
 }
 
-/// Refuses a timeout above the `max_timeout` of the group's policy.
-fn check_timeout(view: &RegistryView, request: &DeviceCommandRequest) -> Result<(), InvalidField> {
-    let Some(timeout) = request.timeout else { return Ok(()) };
+/// Rewrites a request for a cluster below feature level 11, whose nodes repeat any command that has
+/// attempts left. A single attempt with the time of all of them keeps it from starting twice.
+fn drop_options(request: &mut DeviceCommandRequest) {
+    let attempts = if request.is_idempotent() { 1 } else { std::mem::replace(&mut request.max_attempts, 1) };
+    let timeout = request.timeout.map(|timeout| timeout.saturating_mul(attempts).min(MAX_TIMEOUT));
+    request.timeout = timeout.or(Some(COMMAND_TIMEOUT));
+    request.options = None;
+}
+
+/// Refuses a timeout above the `max_timeout` of the group's policy, and lowers the default to it.
+fn limit_timeout(view: &RegistryView, request: &mut DeviceCommandRequest) -> Result<(), InvalidField> {
     let max_of =
         |group: &str| -> Option<Duration> { view.group_policy(&request.namespace, group).max_timeout };
-    match max_of(&request.group).or_else(|| max_of("")) {
-        Some(max) if timeout > max => {
+    match (max_of(&request.group).or_else(|| max_of("")), request.timeout) {
+        (Some(max), None) if max < COMMAND_TIMEOUT => {
+            request.timeout = Some(max);
+            Ok(())
+        }
+        (Some(max), Some(timeout)) if timeout > max => {
             let [timeout, max] = [timeout, max].map(humantime::format_duration);
             let problem = format!(
                 "{timeout} is longer than the `max_timeout` of the group's policy, {max}: use a \
@@ -172,27 +255,6 @@ fn check_share(
     Err(StoreError::ShareExceeded { namespace, used: share.used, limit: share.limit(), needed })
 }
 
-fn matching_devices(
-    view: &RegistryView,
-    request: &DeviceCommandRequest,
-    input: &CommandRequest,
-) -> Result<Vec<CompactString>, StoreError> {
-    let labels: Vec<(&str, &str)> =
-        input.labels.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
-    if input.device_id.is_empty() {
-        let mut devices = view.group_devices(&request.namespace, &request.group, &labels);
-        if let Some(among) = &input.among {
-            devices.retain(|device| among.contains(device));
-        }
-        return Ok(devices);
-    }
-    let device = DeviceKey::new(&request.namespace, &input.device_id);
-    let matches = view.device(&device).is_some_and(|known| {
-        known.profile.belongs_to(&request.group) && known.profile.carries(labels.iter().copied())
-    });
-    if matches { Ok(vec![device.device]) } else { Err(StoreError::UnknownDevice(input.device_id.clone())) }
-}
-
 /// Whether a device already has a command with a request's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Key {
@@ -201,7 +263,7 @@ enum Key {
 }
 
 /// Compares a request with the existing commands that have the same key.
-struct Tally<'a> {
+pub(super) struct Tally<'a> {
     view: &'a RegistryView,
     request: &'a DeviceCommandRequest,
     /// The number of commands from this request, or from an earlier request with the same content.
@@ -223,7 +285,9 @@ impl<'a> Tally<'a> {
     fn add(&mut self, device: &CompactString) -> Key {
         let request = self.request;
         let key = DeviceKey::new(&request.namespace, device);
-        let Some(known) = self.view.device_command_of_key(&key, &request.key) else { return Key::Unused };
+        let Some(known) = self.view.device_command_of_key(&key, &request.key) else {
+            return self.add_evicted(&key);
+        };
         // Commands that were stored together share one request, so its payload needs to be compared
         // only once.
         let is_compared = self.last.as_ref().is_some_and(|last| Arc::ptr_eq(&last.request, &known.request));
@@ -237,6 +301,22 @@ impl<'a> Tally<'a> {
             self.last = Some(known);
         } else {
             self.other_payload.get_or_insert_with(|| device.clone());
+        }
+        Key::Used
+    }
+
+    fn add_evicted(&mut self, device: &DeviceKey) -> Key {
+        let Some(spent) = self.view.spent_command_key(device, &self.request.key) else { return Key::Unused };
+        if Some(spent.content_digest) != self.request.content_digest() {
+            self.is_taken = true;
+            return Key::Used;
+        }
+        self.commands += 1;
+        if self.last.is_none() {
+            let request = DeviceCommandRequest { expires_at: spent.expires_at, ..self.request.clone() };
+            let command = DeviceCommand::new(spent.command, device.device.clone(), Arc::new(request));
+            let ended_at = self.request.created_at;
+            self.last = Some(Arc::new(DeviceCommand { state: spent.state, ended_at, ..command }));
         }
         Key::Used
     }

@@ -320,7 +320,8 @@ impl ApplyObserver for Observer {
                 | Event::Removed { .. }
                 | Event::LevelRaised { .. }
                 | Event::BatchApplied(_)
-                | Event::DeviceCommands(_) => {}
+                | Event::DeviceCommands(_)
+                | Event::Rollout(_) => {}
             }
         }
     }

@@ -202,7 +202,7 @@ impl Node {
             event_followers::start(events.clone(), &cluster, &router, &certificates.connector),
         ];
         let policies = Policies::new(cluster.view().clone(), settings.calls);
-        let commands = DeviceCommands::new(&cluster, policies.clone());
+        let commands = DeviceCommands::new(&cluster, policies.clone(), access.clone());
         let usage = NamespaceUsage {
             view: cluster.view().clone(),
             commands: commands.clone(),

@@ -58,6 +58,16 @@ impl SecuredNode {
         format!("http://{}", self.node.api_addr())
     }
 
+    /// Revokes a token. The node notices the change within seconds.
+    pub fn revoke(&self, name: &str) {
+        let path = self.directory.path().join("access.toml");
+        let rules = fs::read_to_string(&path).expect("failed to read the access rules");
+        let new = path.with_extension("new");
+        fs::write(&new, format!("revoked = ['token:{name}']\n{rules}"))
+            .expect("failed to write the access rules");
+        fs::rename(new, path).expect("failed to replace the access rules");
+    }
+
     pub fn token_file(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }

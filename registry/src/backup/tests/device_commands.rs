@@ -2,15 +2,18 @@
 
 use super::*;
 use crate::{
-    commands::{ChangeDeviceCommands, DeviceCommandChange, StoredRequest},
+    commands::{ChangeDeviceCommands, DeviceCommandChange, RolloutChange, StoredRequest},
     model::{
-        device_command::{DeviceCommandRequest, DeviceCommandState},
+        device_command::{
+            DeviceCommandOptions, DeviceCommandRequest, DeviceCommandState,
+            rollout::{RolloutPlan, RolloutStatus},
+        },
         ids::AttemptId,
     },
 };
 
-fn store() -> DeviceCommandChange {
-    let request = DeviceCommandRequest {
+fn request(options: Option<DeviceCommandOptions>) -> DeviceCommandRequest {
+    DeviceCommandRequest {
         namespace: "default".into(),
         group: "all".into(),
         action: "echo".into(),
@@ -24,7 +27,11 @@ fn store() -> DeviceCommandChange {
         expires_at: UnixMillis(1_000),
         sender: "".into(),
         sender_address: "".into(),
-    };
+        options,
+    }
+}
+
+fn store(request: DeviceCommandRequest) -> DeviceCommandChange {
     let devices = vec![device(1).device, device(2).device];
     DeviceCommandChange::Store { request: StoredRequest::New(Box::new(request)), devices }
 }
@@ -40,7 +47,7 @@ fn apply(state: &mut State, change: DeviceCommandChange) {
 fn restored_cluster_resends_sent_command() {
     let directory = tempfile::tempdir().unwrap();
     let mut old = state(&[vec![1]]);
-    apply(&mut old, store());
+    apply(&mut old, store(request(None)));
     let command = old.view().open_device_commands(&device(1))[0].id;
     let send =
         |state: &State, after| DeviceCommandChange::Send { command, epoch: highest_epoch(state), after };
@@ -81,4 +88,29 @@ fn restored_cluster_resends_sent_command() {
         again.last_attempt_id() > sent.last_attempt_id(),
         "attempt id should not be reused after a restore"
     );
+}
+
+#[test]
+fn restore_pauses_a_rollout_and_ends_its_commands_unless_they_are_idempotent() {
+    for (idempotent, expected, failed) in
+        [(false, DeviceCommandState::Unanswered, 2), (true, DeviceCommandState::Queued, 0)]
+    {
+        let directory = tempfile::tempdir().unwrap();
+        let mut old = state(&[vec![1]]);
+        let options = DeviceCommandOptions { idempotent, ..Default::default() };
+        apply(&mut old, DeviceCommandChange::CreateRollout(Box::new(request(Some(options)))));
+        let rollout = old.view().rollouts()[0].id;
+        apply(&mut old, store(request(Some(DeviceCommandOptions { rollout_id: rollout.0, ..options }))));
+        let change = RolloutChange::Plan(RolloutPlan { waves_ppm: vec![1], ..Default::default() });
+        apply(&mut old, DeviceCommandChange::ChangeRollout { rollout, change });
+
+        restore(&saved(directory.path(), &old), &target(directory.path())).unwrap();
+        let (state, _) = restored_state(&directory.path().join("data"));
+        assert_eq!(state.view().device_command_of_key(&device(1), "k").unwrap().state, expected);
+        let rollout = state.view().rollout(rollout).unwrap();
+        assert_eq!(
+            (rollout.status, rollout.counts.failed, rollout.devices()),
+            (RolloutStatus::Restored, failed, 2)
+        );
+    }
 }

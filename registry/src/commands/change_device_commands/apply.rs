@@ -8,14 +8,17 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use compact_str::CompactString;
 
-use super::{DeviceCommandChange, StoredRequest};
+use super::{DeviceCommandChange, RolloutChange, StoredRequest};
 use crate::{
+    limits::COMMANDS_PER_ENTRY,
     model::{
         device_command::{
             Attempt, DeviceCommand, DeviceCommandResult, DeviceCommandState, DeviceCommandTable, Eviction,
+            rollout::{Rollout, RolloutStatus},
         },
+        event::Event,
         feature_level::FeatureLevel,
-        ids::{AttemptId, DeviceCommandId, DeviceKey, Epoch, LogIndex, NodeId, UnixMillis},
+        ids::{AttemptId, DeviceCommandId, DeviceKey, Epoch, InstanceId, LogIndex, NodeId, RolloutId, UnixMillis},
         state::{Cluster, Node},
     },
     view::{SessionView, row::Row, tables::Tables},
@@ -33,7 +36,9 @@ pub(super) struct Context<'a> {
     position: u32,
     at: UnixMillis,
     /// The commands modified so far, in order.
-    pub(super) changed: Vec<Arc<DeviceCommand>>,
+    changed: Vec<Arc<DeviceCommand>>,
+    /// For each modified rollout, whether it was delivering and had a free slot before the entry.
+    rollouts: BTreeMap<RolloutId, (bool, bool)>,
 }
 
 impl<'a> Context<'a> {
@@ -44,7 +49,27 @@ impl<'a> Context<'a> {
         index: LogIndex,
         at: UnixMillis,
     ) -> Self {
-        Self { rows, nodes, cluster, quotas: BTreeMap::new(), index, position: 0, at, changed: Vec::new() }
+        let (quotas, changed, rollouts) = Default::default();
+        Self { rows, nodes, cluster, quotas, index, position: 0, at, changed, rollouts }
+    }
+
+    pub(super) fn into_events(self, table: &DeviceCommandTable) -> Vec<Event> {
+        let rollouts = self.rollouts.into_iter().filter_map(|(id, (was_delivering, had_free_slot))| {
+            let rollout = table.rollouts.get(&id)?;
+            let is_news = rollout.is_delivering() != was_delivering || rollout.has_free_slot() && !had_free_slot;
+            is_news.then(|| Event::Rollout(Arc::clone(rollout)))
+        });
+        let commands = (!self.changed.is_empty()).then_some(Event::DeviceCommands(self.changed));
+        commands.into_iter().chain(rollouts).collect()
+    }
+
+    fn command_id(&self, position: u32) -> DeviceCommandId {
+        let base = self.cluster.epoch_base.saturating_add(self.cluster.command_id_base);
+        DeviceCommandId::new(base, self.index, position)
+    }
+
+    fn attempt_id(&self) -> AttemptId {
+        AttemptId::new(self.cluster.epoch_base, self.index, self.position)
     }
 
     /// Returns whether each namespace is limited to its share of the command memory, which applies
@@ -68,9 +93,9 @@ impl<'a> Context<'a> {
         match change {
             DeviceCommandChange::Store { request, devices } => self.store(table, request, devices),
             DeviceCommandChange::Send { command, epoch, after } => {
-                let attempt = AttemptId::new(self.cluster.epoch_base, self.index, self.position);
-                self.change(table, *command, |context, command| {
-                    context.send(command, *epoch, *after, attempt)
+                let rollout = table.get(*command).and_then(|it| table.rollout_of(&it.request)).cloned();
+                self.change(table, *command, move |context, command| {
+                    context.send(command, *epoch, *after, rollout.as_deref())
                 });
             }
             DeviceCommandChange::Start { command, attempt } => {
@@ -99,17 +124,36 @@ impl<'a> Context<'a> {
             }
             DeviceCommandChange::Expire(command) => {
                 self.change(table, *command, |context, command| {
-                    !command.state.has_ended()
-                        && command.request.expires_at <= context.at
-                        && context.end(command, DeviceCommandState::Expired)
+                    let may_have_run = command.attempts > 0 && command.request.options.is_some();
+                    let state =
+                        if may_have_run { DeviceCommandState::Unanswered } else { DeviceCommandState::Expired };
+                    !command.state.has_ended() && command.request.expires_at <= context.at && context.end(command, state)
                 });
             }
             DeviceCommandChange::Forget { command, ended_before } => {
-                let is_old = |it: &Arc<DeviceCommand>| it.state.has_ended() && it.ended_at < *ended_before;
-                if table.get(*command).is_some_and(is_old) {
-                    table.remove(*command);
+                match table.get(*command).filter(|it| it.state.has_ended() && it.ended_at < *ended_before) {
+                    Some(old) if old.request.expires_at > self.at => table.evict(*command),
+                    Some(_) => drop(table.remove(*command)),
+                    None => {}
                 }
             }
+            DeviceCommandChange::Withdraw(command) => self.change(table, *command, Self::withdraw),
+            DeviceCommandChange::Abandon { command, attempt, failure } => {
+                self.change(table, *command, |context, command| {
+                    command.result = Some(Box::new(DeviceCommandResult::Failure(failure.clone())));
+                    !command.state.has_ended()
+                        && command.attempts > 0
+                        && command.last_attempt_id() == *attempt
+                        && context.end(command, DeviceCommandState::Unanswered)
+                });
+            }
+            DeviceCommandChange::Retry(command) => self.retry(table, *command),
+            DeviceCommandChange::ForgetKeys => table.forget_keys(self.at, COMMANDS_PER_ENTRY),
+            DeviceCommandChange::CreateRollout(request) => {
+                let id = RolloutId(self.command_id(self.position).0);
+                table.add_rollout(Rollout::new(id, (**request).clone(), self.index));
+            }
+            DeviceCommandChange::ChangeRollout { rollout, change } => self.change_rollout(table, *rollout, change),
         }
         self.position += change.commands() as u32;
     }
@@ -126,10 +170,16 @@ impl<'a> Context<'a> {
             },
         };
         let quota = self.quota(&request.namespace);
-        let id_base = self.cluster.epoch_base.saturating_add(self.cluster.command_id_base);
+        if request.rollout().is_some()
+            && table.rollout_of(&request).is_none_or(|rollout| rollout.status == RolloutStatus::Cancelled)
+        {
+            return;
+        }
         for (position, device) in (self.position..).zip(devices) {
             let key = DeviceKey { namespace: request.namespace.clone(), device: device.clone() };
-            if table.of_device(&key).any(|other| other.request.key == request.key) {
+            if table.of_device(&key).any(|other| other.request.key == request.key)
+                || table.spent_key(&key, &request.key).is_some()
+            {
                 continue;
             }
             if self.enforces_shares()
@@ -137,9 +187,49 @@ impl<'a> Context<'a> {
             {
                 return;
             }
-            let id = DeviceCommandId::new(id_base, self.index, position);
-            let command = DeviceCommand::new(id, device.clone(), Arc::clone(&request));
-            self.changed.extend(table.add(command, self.eviction()));
+            let command = DeviceCommand::new(self.command_id(position), device.clone(), Arc::clone(&request));
+            if let Some(command) = table.add(command, self.eviction()) {
+                self.record(table, None, command);
+            }
+        }
+    }
+
+    fn retry(&mut self, table: &mut DeviceCommandTable, id: DeviceCommandId) {
+        let Some(old) = table.get(id).cloned() else { return };
+        let is_live = table.rollout_of(&old.request).is_some_and(|it| it.status != RolloutStatus::Cancelled);
+        if is_live && matches!(old.state, DeviceCommandState::Failed | DeviceCommandState::Unanswered) {
+            let new = DeviceCommand::new(self.command_id(self.position), old.device.clone(), Arc::clone(&old.request));
+            table.remove(id);
+            // A restore also fails the commands of later waves, which must still wait for theirs.
+            let new = table.put(DeviceCommand { is_retry: old.attempts > 0, ..new }, self.eviction());
+            self.record(table, Some(&old), new);
+        }
+    }
+
+    /// Reports a stored change of a command to its rollout and to the observers.
+    fn record(&mut self, table: &mut DeviceCommandTable, old: Option<&DeviceCommand>, new: Arc<DeviceCommand>) {
+        if let Some(rollout) = new.request.rollout().and_then(|id| self.rollout_mut(table, id)) {
+            rollout.count(old, &new);
+        }
+        self.changed.push(new);
+    }
+
+    fn rollout_mut<'t>(&mut self, table: &'t mut DeviceCommandTable, id: RolloutId) -> Option<&'t mut Rollout> {
+        let rollout = Arc::make_mut(table.rollouts.get_mut(&id)?);
+        self.rollouts.entry(id).or_insert_with(|| (rollout.is_delivering(), rollout.has_free_slot()));
+        rollout.revision = self.index;
+        Some(rollout)
+    }
+
+    fn change_rollout(&mut self, table: &mut DeviceCommandTable, id: RolloutId, change: &RolloutChange) {
+        let Some(rollout) = self.rollout_mut(table, id) else { return };
+        match change {
+            RolloutChange::Plan(plan) => rollout.set_plan(plan),
+            RolloutChange::Observe(survey) => rollout.observe(survey, self.at, self.attempt_id()),
+            RolloutChange::Resume(pause) => rollout.resume(*pause),
+            RolloutChange::Cancel(_) => rollout.status = RolloutStatus::Cancelled,
+            RolloutChange::Forget(_) if rollout.open() == 0 => drop(table.rollouts.remove(&id)),
+            RolloutChange::Forget(_) => {}
         }
     }
 
@@ -151,34 +241,53 @@ impl<'a> Context<'a> {
         id: DeviceCommandId,
         change: impl FnOnce(&Self, &mut DeviceCommand) -> bool,
     ) {
-        let Some(command) = table.get(id) else { return };
-        let mut command = DeviceCommand::clone(command);
+        let Some(old) = table.get(id).cloned() else { return };
+        let mut command = DeviceCommand::clone(&old);
         if change(self, &mut command) {
-            self.changed.push(table.put(command, self.eviction()));
+            let new = table.put(command, self.eviction());
+            self.record(table, Some(&old), new);
         }
     }
 
-    fn send(&self, command: &mut DeviceCommand, epoch: Epoch, after: AttemptId, attempt: AttemptId) -> bool {
+    fn send(&self, command: &mut DeviceCommand, epoch: Epoch, after: AttemptId, rollout: Option<&Rollout>) -> bool {
         let is_due = command.state == DeviceCommandState::Queued || self.is_orphaned(command);
         if command.last_attempt_id() != after || !is_due || command.request.expires_at <= self.at {
             return false;
         }
+        if rollout.is_some_and(|rollout| !rollout.admits(command)) {
+            return false;
+        }
         let namespace = &command.request.namespace;
         let session = self.rows.read(namespace, &command.device, Row::valid_session).flatten();
-        let Some(SessionView { node, incarnation, .. }) = session.filter(|it| it.epoch == epoch) else {
+        let Some(SessionView { node, incarnation, instance, .. }) = session.filter(|it| it.epoch == epoch) else {
             return false;
         };
-        if command.attempts >= command.request.max_attempts {
+        let earlier = command.last_attempt.as_deref().copied().filter(|_| command.attempts > 0);
+        let would_restart = earlier.is_some_and(|earlier| earlier.instance != instance);
+        if command.attempts >= command.request.max_attempts || would_restart && !command.may_restart(rollout) {
             return self.end(command, DeviceCommandState::Unanswered);
         }
+        let (instance, first_sent_at, started_at) = match earlier.filter(|_| !would_restart) {
+            _ if command.request.options.is_none() => (InstanceId(0), UnixMillis(0), UnixMillis(0)),
+            Some(earlier) => (instance, earlier.first_sent_at, earlier.started_at),
+            None => (instance, self.at, UnixMillis(0)),
+        };
         command.state = DeviceCommandState::Sent;
         command.attempts += 1;
         command.result = None;
         command.held_by = None;
-        let (sent_at, started_at) = (self.at, UnixMillis(0));
+        let (id, sent_at) = (self.attempt_id(), self.at);
         command.last_attempt =
-            Some(Box::new(Attempt { id: attempt, epoch, node, incarnation, sent_at, started_at }));
+            Some(Box::new(Attempt { id, epoch, node, incarnation, sent_at, started_at, instance, first_sent_at }));
         true
+    }
+
+    fn withdraw(&self, command: &mut DeviceCommand) -> bool {
+        if command.state.has_ended() || command.is_withdrawn {
+            return false;
+        }
+        command.is_withdrawn = command.attempts > 0;
+        command.is_withdrawn || self.end(command, DeviceCommandState::Cancelled)
     }
 
     /// Returns whether the node that sent the open attempt has gone down, so that its result will
@@ -216,6 +325,9 @@ impl<'a> Context<'a> {
         if not_executed {
             command.attempts = command.attempts.saturating_sub(1);
             command.state = DeviceCommandState::Queued;
+            if command.is_withdrawn && command.attempts == 0 {
+                self.end(command, DeviceCommandState::Cancelled);
+            }
             return true;
         }
         command.result = Some(Box::new(DeviceCommandResult::Failure(failure.clone())));

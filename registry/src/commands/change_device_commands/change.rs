@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use compact_str::CompactString;
+pub use rollcall_proto::storage::change_rollout::Kind as RolloutChange;
 use rollcall_proto::storage::{self as proto, device_command_change::Kind, store_device_commands::Request};
 
 use crate::{
     codec::CodecError,
     model::{
         device_command::{DeviceCommandRequest, DeviceCommandResult},
-        ids::{AttemptId, DeviceCommandId, Epoch, UnixMillis},
+        ids::{AttemptId, DeviceCommandId, Epoch, RolloutId, UnixMillis},
     },
 };
 
@@ -58,7 +59,7 @@ pub enum DeviceCommandChange {
         /// The name of the rule.
         rule: Arc<str>,
     },
-    /// Cancels a command that has not ended.
+    /// Cancels a command that has not ended, and thereby stops its handler.
     Cancel(DeviceCommandId),
     /// Ends a command whose expiry time has passed.
     Expire(DeviceCommandId),
@@ -68,6 +69,24 @@ pub enum DeviceCommandChange {
         /// Precondition: the command ended before this time.
         ended_before: UnixMillis,
     },
+    /// Cancels a command that has not been sent. One that has is left to finish, but never starts again.
+    Withdraw(DeviceCommandId),
+    /// Ends a command that may have run, and cannot be sent again safely.
+    Abandon {
+        command: DeviceCommandId,
+        /// Precondition: the command's most recent attempt.
+        attempt: AttemptId,
+        /// The cause, as an encoded API `Failure` message.
+        failure: Bytes,
+    },
+    /// Replaces a rollout's failed command with a new one. Its new id keeps the agent from returning
+    /// the stored failure.
+    Retry(DeviceCommandId),
+    /// Deletes a batch of the expired keys of evicted commands.
+    ForgetKeys,
+    /// Creates a rollout for a request without a payload, unless its group has one with its key.
+    CreateRollout(Box<DeviceCommandRequest>),
+    ChangeRollout { rollout: RolloutId, change: RolloutChange },
 }
 
 /// The request shared by all device commands that one [`DeviceCommandChange::Store`] creates.
@@ -96,7 +115,9 @@ impl DeviceCommandChange {
                 let devices = devices.iter().map(|device| device.len() + 4).sum::<usize>();
                 devices + if let StoredRequest::New(request) = request { request.bytes() as usize } else { 0 }
             }
-            Self::EndAttempt { failure, .. } => failure.len(),
+            Self::EndAttempt { failure, .. } | Self::Abandon { failure, .. } => failure.len(),
+            Self::CreateRollout(request) => request.bytes() as usize,
+            Self::ChangeRollout { change, .. } => change.encoded_len(),
             Self::Finish { result, .. } => result.bytes() as usize,
             Self::Hold { rule, .. } => rule.len(),
             _ => 0,
@@ -139,6 +160,18 @@ impl DeviceCommandChange {
                 command_id: command.0,
                 ended_before_unix_ms: ended_before.0,
             }),
+            Self::Withdraw(command) => Kind::Withdraw(command.0),
+            Self::Abandon { command, attempt, failure } => Kind::Abandon(proto::AbandonDeviceCommand {
+                command_id: command.0,
+                attempt: attempt.0,
+                failure: failure.clone(),
+            }),
+            Self::Retry(command) => Kind::Retry(command.0),
+            Self::ForgetKeys => Kind::ForgetKeys(proto::ForgetSpentKeys {}),
+            Self::CreateRollout(request) => Kind::CreateRollout(request.to_proto()),
+            Self::ChangeRollout { rollout, change } => {
+                Kind::ChangeRollout(proto::ChangeRollout { rollout_id: rollout.0, kind: Some(change.clone()) })
+            }
         };
         proto::DeviceCommandChange { kind: Some(kind) }
     }
@@ -179,7 +212,38 @@ impl DeviceCommandChange {
                 command: DeviceCommandId(forget.command_id),
                 ended_before: UnixMillis(forget.ended_before_unix_ms),
             },
+            Kind::Withdraw(command) => Self::Withdraw(DeviceCommandId(command)),
+            Kind::Abandon(end) => Self::Abandon {
+                command: DeviceCommandId(end.command_id),
+                attempt: AttemptId(end.attempt),
+                failure: Bytes::copy_from_slice(&end.failure),
+            },
+            Kind::Retry(command) => Self::Retry(DeviceCommandId(command)),
+            Kind::ForgetKeys(_) => Self::ForgetKeys,
+            Kind::CreateRollout(request) => Self::CreateRollout(Box::new(DeviceCommandRequest::from_proto(request))),
+            Kind::ChangeRollout(change) => Self::ChangeRollout {
+                rollout: RolloutId(change.rollout_id),
+                change: change.kind.ok_or(CodecError::UnknownKind("a change of a rollout"))?,
+            },
         })
+    }
+}
+
+/// Returns whether a change needs feature level 11.
+pub(super) fn is_of_v0_4(message: &proto::DeviceCommandChange) -> bool {
+    match &message.kind {
+        Some(Kind::Store(store)) => {
+            matches!(&store.request, Some(Request::NewRequest(request)) if request.options.is_some())
+        }
+        Some(
+            Kind::Withdraw(_)
+            | Kind::Abandon(_)
+            | Kind::Retry(_)
+            | Kind::ForgetKeys(_)
+            | Kind::CreateRollout(_)
+            | Kind::ChangeRollout(_),
+        ) => true,
+        _ => false,
     }
 }
 

@@ -3,6 +3,8 @@
 
 mod apply;
 mod change;
+#[cfg(test)]
+mod tests;
 
 use std::{fmt, sync::Arc};
 
@@ -13,14 +15,14 @@ use crate::{
     codec::CodecError,
     limits::{EPOCH_POSITION_BITS, LOG_ENTRY_BYTES},
     model::{
-        event::Event,
+        feature_level::FeatureLevel,
         ids::{LogIndex, UnixMillis},
         refusal::CommandRefusal,
         state::{Applied, State},
     },
 };
 
-pub use change::{DeviceCommandChange, StoredRequest};
+pub use change::{DeviceCommandChange, RolloutChange, StoredRequest};
 
 /// Device command changes collected by one node. Idempotent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,9 +73,11 @@ impl LogCommand for ChangeDeviceCommands {
         for change in &self.changes {
             context.apply(&mut table, change);
         }
-        let changed = context.changed;
-        let events = if changed.is_empty() { Vec::new() } else { vec![Event::DeviceCommands(changed)] };
-        Ok(Applied::with(events))
+        Ok(Applied::with(context.into_events(&table)))
+    }
+
+    fn level_of(message: &proto::ChangeDeviceCommands) -> FeatureLevel {
+        if message.changes.iter().any(change::is_of_v0_4) { FeatureLevel::V0_4 } else { Self::LEVEL }
     }
 }
 
@@ -81,22 +85,5 @@ impl ChangeDeviceCommands {
     /// Returns the maximum number of commands that this entry affects.
     fn commands(&self) -> usize {
         self.changes.iter().map(DeviceCommandChange::commands).sum()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use prost::Message;
-
-    use super::*;
-    use crate::model::ids::DeviceCommandId;
-
-    #[test]
-    fn decoded_entry_has_no_spare_capacity() -> anyhow::Result<()> {
-        let changes = vec![DeviceCommandChange::Cancel(DeviceCommandId(1))];
-        let bytes = ChangeDeviceCommands { at: UnixMillis(1), changes }.to_proto().encode_to_vec();
-        let decoded = ChangeDeviceCommands::from_proto(proto::ChangeDeviceCommands::decode(&bytes[..])?)?;
-        assert_eq!(decoded.changes.capacity(), 1);
-        Ok(())
     }
 }

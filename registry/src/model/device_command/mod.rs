@@ -6,10 +6,15 @@
 //! mean that the command has ended. The transitions are implemented by
 //! [`crate::commands::ChangeDeviceCommands`].
 //!
+//! A command that is not idempotent is repeated only to the agent process that may have received it,
+//! which recognizes the repeat. Otherwise it ends as `Unanswered`.
+//!
 //! `table` stores and indexes the commands, `usage` accounts for their memory, and `record` encodes
-//! them.
+//! them. `spent_keys` remembers the keys of evicted commands, and `rollout` releases commands in waves.
 
 mod record;
+pub mod rollout;
+mod spent_keys;
 mod table;
 mod usage;
 
@@ -18,9 +23,15 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use compact_str::CompactString;
 
+pub use rollcall_proto::storage::DeviceCommandOptions;
+pub use spent_keys::SpentKey;
 pub(crate) use table::{DeviceCommandTable, Eviction};
 
-use super::ids::{AttemptId, DeviceCommandId, DeviceKey, Epoch, Incarnation, NodeId, UnixMillis};
+use self::rollout::Rollout;
+use super::ids::{
+    AttemptId, DeviceCommandId, DeviceKey, Epoch, Incarnation, InstanceId, NodeId, RolloutId, UnixMillis,
+};
+use crate::limits::COMMAND_TIMEOUT;
 
 /// The action, payload and options of one or more commands. Commands sent to many devices share one
 /// request.
@@ -39,7 +50,7 @@ pub struct DeviceCommandRequest {
     pub content_type: CompactString,
     /// Passed to the device unchanged. Sorted by key.
     pub metadata: Vec<(CompactString, CompactString)>,
-    /// The timeout of each attempt, in whole milliseconds. `None` defers to the group policy.
+    /// The timeout of each attempt, in whole milliseconds. See [`Self::granted_timeout`].
     pub timeout: Option<Duration>,
     pub max_attempts: u32,
     pub created_at: UnixMillis,
@@ -48,9 +59,36 @@ pub struct DeviceCommandRequest {
     pub sender: CompactString,
     /// The sender's IP address, for rules that match addresses. Empty if unknown.
     pub sender_address: CompactString,
+    /// `None` if the request was stored below feature level 11.
+    pub options: Option<DeviceCommandOptions>,
 }
 
 impl DeviceCommandRequest {
+    /// Returns whether the handler may start more than once.
+    pub fn is_idempotent(&self) -> bool {
+        self.options.is_none_or(|options| options.idempotent)
+    }
+
+    /// Returns whether the command may overlap with other concurrent commands of its device.
+    pub fn is_concurrent(&self) -> bool {
+        self.options.is_none_or(|options| options.concurrent)
+    }
+
+    /// Returns the digest by which a repeat is recognized after the command has been evicted, if any.
+    pub fn content_digest(&self) -> Option<u64> {
+        self.options.map(|options| options.content_digest).filter(|digest| *digest != 0)
+    }
+
+    pub fn rollout(&self) -> Option<RolloutId> {
+        self.options.map(|options| RolloutId(options.rollout_id)).filter(|id| id.0 != 0)
+    }
+
+    /// Returns the timeout of each attempt, which may outlast the expiry. `None` means the timeout of a
+    /// call to the group, bounded by the expiry.
+    pub fn granted_timeout(&self) -> Option<Duration> {
+        self.timeout.or(self.options.map(|_| COMMAND_TIMEOUT))
+    }
+
     /// Estimates the request's size in memory and in the log. The result determines which commands
     /// are accepted, so the formula must be identical in all versions.
     pub fn bytes(&self) -> u64 {
@@ -76,7 +114,7 @@ pub enum DeviceCommandState {
     Succeeded,
     /// The handler failed, or the failure is not retryable.
     Failed,
-    /// The last permitted attempt ended without a reply.
+    /// The command may have run, has no reply, and must not be sent again.
     Unanswered,
     /// The expiry time passed.
     Expired,
@@ -108,6 +146,10 @@ pub struct Attempt {
     pub sent_at: UnixMillis,
     /// When the device started the handler, or 0 if it has not.
     pub started_at: UnixMillis,
+    /// The agent process that held the session, or 0 if the request has no options.
+    pub instance: InstanceId,
+    /// When the first attempt that may have run was sent, or 0 if the request has no options.
+    pub first_sent_at: UnixMillis,
 }
 
 /// The result of a command, as an encoded API message. Opaque to the registry.
@@ -146,15 +188,15 @@ pub struct DeviceCommand {
     /// The group policy rule that most recently delayed the command's delivery. Set only while the
     /// command is queued.
     pub held_by: Option<Arc<str>>,
+    /// Whether the command was cancelled after it had been sent, without stopping its handler.
+    pub is_withdrawn: bool,
+    /// Whether the command replaces a failed one, and has its slot in the rollout's waves.
+    pub is_retry: bool,
 }
 
 impl DeviceCommand {
     /// Creates a queued command.
-    pub(crate) fn new(
-        id: DeviceCommandId,
-        device: CompactString,
-        request: Arc<DeviceCommandRequest>,
-    ) -> Self {
+    pub fn new(id: DeviceCommandId, device: CompactString, request: Arc<DeviceCommandRequest>) -> Self {
         Self {
             id,
             device,
@@ -165,7 +207,20 @@ impl DeviceCommand {
             ended_at: UnixMillis(0),
             result: None,
             held_by: None,
+            is_withdrawn: false,
+            is_retry: false,
         }
+    }
+
+    /// Returns whether the handler may start again although an earlier attempt may have run. `rollout`
+    /// is the command's rollout, if any.
+    pub fn may_restart(&self, rollout: Option<&Rollout>) -> bool {
+        self.request.is_idempotent() && !self.is_withdrawn && rollout.is_none_or(Rollout::is_delivering)
+    }
+
+    /// Returns whether the command was cancelled by force while its handler may have been running.
+    pub fn must_be_stopped(&self) -> bool {
+        self.state == DeviceCommandState::Cancelled && self.attempts > 0
     }
 
     pub fn device_key(&self) -> DeviceKey {

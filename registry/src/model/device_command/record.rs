@@ -5,10 +5,15 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use rollcall_proto::storage::{self as proto, device_command_result::Kind};
 
-use super::{Attempt, DeviceCommand, DeviceCommandRequest, DeviceCommandResult, DeviceCommandState};
+use super::{
+    Attempt, DeviceCommand, DeviceCommandRequest, DeviceCommandResult, DeviceCommandState,
+    rollout::{Rollout, RolloutStatus},
+};
 use crate::{
     codec::{CodecError, labels_from_proto, labels_to_proto},
-    model::ids::{AttemptId, DeviceCommandId, Epoch, Incarnation, NodeId, UnixMillis},
+    model::ids::{
+        AttemptId, DeviceCommandId, Epoch, Incarnation, InstanceId, LogIndex, NodeId, RolloutId, UnixMillis,
+    },
 };
 
 impl DeviceCommandRequest {
@@ -30,6 +35,7 @@ impl DeviceCommandRequest {
             expire_time_unix_ms: self.expires_at.0,
             sender: self.sender.to_string(),
             sender_address: self.sender_address.to_string(),
+            options: self.options,
         }
     }
 
@@ -48,6 +54,7 @@ impl DeviceCommandRequest {
             expires_at: UnixMillis(message.expire_time_unix_ms),
             sender: message.sender.into(),
             sender_address: message.sender_address.into(),
+            options: message.options,
         }
     }
 }
@@ -88,6 +95,8 @@ impl DeviceCommand {
             end_time_unix_ms: self.ended_at.0,
             result: self.result.as_ref().map(|result| result.to_proto()),
             held_by: self.held_by.as_deref().unwrap_or_default().to_owned(),
+            withdrawn: self.is_withdrawn,
+            retry: self.is_retry,
         }
     }
 
@@ -109,6 +118,8 @@ impl DeviceCommand {
             ended_at: UnixMillis(record.end_time_unix_ms),
             result: record.result.map(DeviceCommandResult::from_proto).transpose()?.map(Box::new),
             held_by: Some(record.held_by).filter(|rule| !rule.is_empty()).map(Arc::from),
+            is_withdrawn: record.withdrawn,
+            is_retry: record.retry,
         })
     }
 }
@@ -122,6 +133,8 @@ impl Attempt {
             incarnation: self.incarnation.0,
             send_time_unix_ms: self.sent_at.0,
             start_time_unix_ms: self.started_at.0,
+            instance: self.instance.0,
+            first_send_time_unix_ms: self.first_sent_at.0,
         }
     }
 
@@ -133,12 +146,14 @@ impl Attempt {
             incarnation: Incarnation(message.incarnation),
             sent_at: UnixMillis(message.send_time_unix_ms),
             started_at: UnixMillis(message.start_time_unix_ms),
+            instance: InstanceId(message.instance),
+            first_sent_at: UnixMillis(message.first_send_time_unix_ms),
         }
     }
 }
 
 impl DeviceCommandState {
-    fn to_proto(self) -> proto::DeviceCommandState {
+    pub(super) fn to_proto(self) -> proto::DeviceCommandState {
         match self {
             Self::Queued => proto::DeviceCommandState::Queued,
             Self::Sent => proto::DeviceCommandState::Sent,
@@ -151,7 +166,7 @@ impl DeviceCommandState {
         }
     }
 
-    fn from_proto(state: i32) -> Result<Self, CodecError> {
+    pub(super) fn from_proto(state: i32) -> Result<Self, CodecError> {
         Ok(match proto::DeviceCommandState::try_from(state) {
             Ok(proto::DeviceCommandState::Queued) => Self::Queued,
             Ok(proto::DeviceCommandState::Sent) => Self::Sent,
@@ -164,6 +179,34 @@ impl DeviceCommandState {
             Ok(proto::DeviceCommandState::Unspecified) | Err(_) => {
                 return Err(CodecError::UnknownKind("a state of a command"));
             }
+        })
+    }
+}
+
+impl Rollout {
+    pub(crate) fn to_record(&self) -> proto::RolloutRecord {
+        proto::RolloutRecord {
+            rollout_id: self.id.0,
+            request: Some(self.request.to_proto()),
+            plan: Some(self.plan.clone()),
+            status: self.status.into(),
+            counts: Some(self.counts),
+            progress: Some(self.progress),
+            revision: self.revision.0,
+        }
+    }
+
+    pub(crate) fn from_record(record: proto::RolloutRecord) -> Result<Self, CodecError> {
+        let request = record.request.ok_or(CodecError::Missing("the request of a rollout"))?;
+        let status = RolloutStatus::try_from(record.status);
+        Ok(Self {
+            id: RolloutId(record.rollout_id),
+            request: DeviceCommandRequest::from_proto(request),
+            plan: record.plan.unwrap_or_default(),
+            status: status.map_err(|_| CodecError::UnknownKind("a status of a rollout"))?,
+            counts: record.counts.unwrap_or_default(),
+            progress: record.progress.unwrap_or_default(),
+            revision: LogIndex(record.revision),
         })
     }
 }

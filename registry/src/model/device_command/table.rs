@@ -1,7 +1,8 @@
 //! The table of device commands and its indexes.
 //!
 //! The table's memory is bounded. Ended commands are evicted to make room for new ones; commands
-//! that have not ended, called *open* commands, are never evicted.
+//! that have not ended, called *open* commands, are never evicted. An evicted command leaves its
+//! key behind, which counts as open until it expires.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,27 +14,37 @@ use compact_str::CompactString;
 use hashbrown::HashMap;
 
 use super::{
-    DeviceCommand, DeviceCommandRequest,
+    DeviceCommand, DeviceCommandRequest, SpentKey,
+    rollout::Rollout,
     usage::{Footprint, Usage},
 };
 use crate::{
-    limits::{COMMANDS_OF_DEVICE, DEVICE_COMMAND_BYTES, DEVICE_COMMAND_HEAD_BYTES},
+    limits::{
+        COMMANDS_OF_DEVICE, DEVICE_COMMAND_BYTES, DEVICE_COMMAND_HEAD_BYTES, ROLLOUTS, ROLLOUTS_OF_NAMESPACE,
+        SPENT_KEY_BYTES,
+    },
     model::{
-        ids::{DeviceCommandId, DeviceKey, UnixMillis},
+        ids::{DeviceCommandId, DeviceKey, RolloutId, UnixMillis},
         policy::Share,
         sharded_map::ShardedMap,
     },
 };
 
-/// All device commands. Snapshots contain only `all`; the other fields are derived from it.
+const SPENT_KEY: Footprint = Footprint { open: SPENT_KEY_BYTES, ended: 0 };
+
+/// All device commands. Snapshots contain only the first three fields; the others are derived.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct DeviceCommandTable {
     all: ShardedMap<DeviceCommandId, DeviceCommand>,
+    pub(crate) rollouts: BTreeMap<RolloutId, Arc<Rollout>>,
+    spent_keys: ShardedMap<[u8; 16], SpentKey>,
+    /// The digests of `spent_keys`, by expiry time.
+    key_expiry: BTreeSet<(UnixMillis, [u8; 16])>,
     /// Each device's commands, sorted by id and therefore by creation order.
     by_device: BTreeMap<DeviceKey, Vec<DeviceCommandId>>,
     /// Commands that have not ended, by expiry time.
     open: BTreeSet<(UnixMillis, DeviceCommandId)>,
-    /// Commands that have ended, by end time.
+    /// Commands that have ended, by the start of their retention period.
     ended: BTreeSet<(UnixMillis, DeviceCommandId)>,
     /// The number of commands that share each request, keyed by the request's memory address. The
     /// `Arc`'s reference count cannot be used: readers hold clones, so the count would differ
@@ -135,6 +146,72 @@ impl DeviceCommandTable {
         self.by_device.get(device).into_iter().flatten().filter_map(|id| self.all.get(id))
     }
 
+    /// Returns the copy-on-write map of the keys of evicted commands.
+    pub(crate) fn spent_keys(&self) -> &ShardedMap<[u8; 16], SpentKey> {
+        &self.spent_keys
+    }
+
+    /// Returns what remains of the device's evicted command with `key`.
+    pub(crate) fn spent_key(&self, device: &DeviceKey, key: &str) -> Option<&Arc<SpentKey>> {
+        self.key_expiry.first()?;
+        self.spent_keys.get(&SpentKey::digest_of(device, key))
+    }
+
+    pub(crate) fn add_spent_key(&mut self, key: SpentKey) {
+        if self.spent_keys.get(&key.digest).is_none() {
+            self.usage.replace(&key.namespace, Footprint::default(), SPENT_KEY, |_| ());
+            self.key_expiry.insert((key.expires_at, key.digest));
+            self.spent_keys.insert(key.digest, key);
+        }
+    }
+
+    pub(crate) fn has_expired_key(&self, at: UnixMillis) -> bool {
+        self.key_expiry.first().is_some_and(|(expires_at, _)| *expires_at <= at)
+    }
+
+    /// Deletes up to `limit` keys that have expired by `at`.
+    pub(crate) fn forget_keys(&mut self, at: UnixMillis, limit: usize) {
+        for _ in 0..limit {
+            if self.has_expired_key(at)
+                && let Some((_, digest)) = self.key_expiry.pop_first()
+                && let Some(key) = self.spent_keys.remove(&digest)
+            {
+                self.usage.replace(&key.namespace, SPENT_KEY, Footprint::default(), |_| ());
+            }
+        }
+    }
+
+    pub(crate) fn rollout_of(&self, request: &DeviceCommandRequest) -> Option<&Arc<Rollout>> {
+        self.rollouts.get(&request.rollout()?)
+    }
+
+    /// Returns the rollout with the namespace, group and key of `request`.
+    pub(crate) fn rollout_named(&self, request: &DeviceCommandRequest) -> Option<&Arc<Rollout>> {
+        self.rollouts.values().find(|rollout| {
+            let own = &rollout.request;
+            (&own.key, &own.group, &own.namespace) == (&request.key, &request.group, &request.namespace)
+        })
+    }
+
+    /// Adds a rollout unless its name is taken. At a limit, it replaces the oldest rollout without open
+    /// commands, or is dropped if there is none.
+    pub(crate) fn add_rollout(&mut self, rollout: Rollout) {
+        if self.rollout_named(&rollout.request).is_some() {
+            return;
+        }
+        let is_sibling = |other: &&Arc<Rollout>| other.request.namespace == rollout.request.namespace;
+        let is_namespace_full = self.rollouts.values().filter(is_sibling).count() >= ROLLOUTS_OF_NAMESPACE;
+        if is_namespace_full || self.rollouts.len() >= ROLLOUTS {
+            let mut candidates =
+                self.rollouts.values().filter(|other| !is_namespace_full || is_sibling(other));
+            let Some(oldest) = candidates.find(|other| other.open() == 0).map(|other| other.id) else {
+                return;
+            };
+            self.rollouts.remove(&oldest);
+        }
+        self.rollouts.insert(rollout.id, Arc::new(rollout));
+    }
+
     /// Returns the devices that have commands (including ended ones) in key order, starting at
     /// `from`.
     pub(crate) fn devices_from(&self, from: Bound<&DeviceKey>) -> impl Iterator<Item = &DeviceKey> {
@@ -157,10 +234,10 @@ impl DeviceCommandTable {
         let device = command.device_key();
         if self.by_device.get(&device).map_or(0, Vec::len) >= COMMANDS_OF_DEVICE {
             let ended = self.of_device(&device).find(|other| other.state.has_ended())?.id;
-            self.remove(ended);
+            self.evict(ended);
         }
         while self.bytes() + self.bytes_of_new(&command) > DEVICE_COMMAND_BYTES {
-            self.remove(self.next_to_evict(eviction, command.id)?);
+            self.evict(self.next_to_evict(eviction, command.id)?);
         }
         Some(self.put(command, eviction))
     }
@@ -173,7 +250,7 @@ impl DeviceCommandTable {
         while self.bytes() > DEVICE_COMMAND_BYTES
             && let Some(evicted) = self.next_to_evict(eviction, id)
         {
-            self.remove(evicted);
+            self.evict(evicted);
         }
         command
     }
@@ -197,6 +274,15 @@ impl DeviceCommandTable {
         command
     }
 
+    /// Removes a command, but remembers its key.
+    pub(crate) fn evict(&mut self, id: DeviceCommandId) {
+        let key = self.get(id).and_then(|command| SpentKey::of(command));
+        self.remove(id);
+        if let Some(key) = key {
+            self.add_spent_key(key);
+        }
+    }
+
     /// Removes a command. Returns `false` if it does not exist.
     pub(crate) fn remove(&mut self, id: DeviceCommandId) -> bool {
         let Some(command) = self.all.remove(&id) else { return false };
@@ -214,7 +300,8 @@ impl DeviceCommandTable {
     /// Returns a copy with all indexes rebuilt, for
     /// [`crate::model::invariants::device_commands_are_indexed`].
     pub(crate) fn reindexed(&self) -> Self {
-        let mut table = Self::default();
+        let mut table = Self { rollouts: self.rollouts.clone(), ..Self::default() };
+        self.spent_keys.iter().for_each(|(_, key)| table.add_spent_key(SpentKey::clone(key)));
         for (_, command) in self.all.sorted() {
             table.insert(DeviceCommand::clone(command));
         }
@@ -237,7 +324,7 @@ impl DeviceCommandTable {
         let new = sharers.footprint(request_bytes, Some(command));
         self.usage.replace(&command.request.namespace, old, new, |ended| {
             if command.state.has_ended() {
-                ended.insert((time, command.id));
+                ended.insert((command.ended_at, command.id));
             }
         });
     }
@@ -255,7 +342,7 @@ impl DeviceCommandTable {
             self.shared.remove(&address);
         }
         self.usage.replace(&command.request.namespace, old, new, |ended| {
-            ended.remove(&(time, command.id));
+            ended.remove(&(command.ended_at, command.id));
         });
     }
 
@@ -263,7 +350,10 @@ impl DeviceCommandTable {
         &mut self,
         command: &DeviceCommand,
     ) -> (&mut BTreeSet<(UnixMillis, DeviceCommandId)>, UnixMillis) {
-        if command.state.has_ended() {
+        if command.state.has_ended() && command.request.rollout().is_some() {
+            // The rollout may still retry the command, or check its device.
+            (&mut self.ended, command.ended_at.max(command.request.expires_at))
+        } else if command.state.has_ended() {
             (&mut self.ended, command.ended_at)
         } else {
             (&mut self.open, command.request.expires_at)
@@ -302,6 +392,7 @@ mod tests {
             expires_at: UnixMillis(100),
             sender: "".into(),
             sender_address: "".into(),
+            options: None,
         })
     }
 

@@ -50,7 +50,8 @@ impl EpochHistory {
             | Event::NodeRemoved { .. }
             | Event::LevelRaised { .. }
             | Event::BatchApplied(_)
-            | Event::DeviceCommands(_) => Ok(()),
+            | Event::DeviceCommands(_)
+            | Event::Rollout(_) => Ok(()),
         }
     }
 }

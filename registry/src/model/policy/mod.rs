@@ -130,7 +130,9 @@ impl Setting {
             | Kind::Profile(_)
             | Kind::Device(_)
             | Kind::DeviceCommandRequest(_)
-            | Kind::DeviceCommand(_) => {
+            | Kind::DeviceCommand(_)
+            | Kind::Rollout(_)
+            | Kind::SpentKey(_) => {
                 return Err(RecordError::Inconsistent("expected a setting"));
             }
         })

@@ -14,7 +14,9 @@
 //! 3. the nodes, by id;
 //! 4. the devices, by namespace and id, with each profile directly before the first device that
 //!    uses it;
-//! 5. the device commands, by id, with each request directly before the first command that uses it.
+//! 5. the device commands, by id, with each request directly before the first command that uses it;
+//! 6. the rollouts, by id;
+//! 7. the keys of evicted commands, by digest.
 //!
 //! Equal states therefore produce identical bytes, regardless of their history.
 
@@ -28,7 +30,7 @@ pub use restore::RestoreError;
 pub(crate) use restore::{RecordError, next as next_record};
 
 use super::{
-    device_command::DeviceCommand,
+    device_command::{DeviceCommand, SpentKey, rollout::Rollout},
     ids::{DeviceCommandId, LogIndex},
     sharded_map::ShardedMap,
     state::{Cluster, Node, State},
@@ -43,6 +45,8 @@ pub struct SnapshotView {
     nodes: Vec<Node>,
     chunks: Vec<Arc<Chunk>>,
     device_commands: ShardedMap<DeviceCommandId, DeviceCommand>,
+    rollouts: Vec<Arc<Rollout>>,
+    spent_keys: ShardedMap<[u8; 16], SpentKey>,
     applied: LogIndex,
 }
 
@@ -50,11 +54,14 @@ impl State {
     /// Takes a snapshot of the current state. Performs no I/O and takes less than a millisecond per
     /// million rows.
     pub fn snapshot(&self) -> SnapshotView {
+        let commands = self.writer.tables().device_commands.read();
         SnapshotView {
             cluster: self.cluster.clone(),
             nodes: self.nodes.values().cloned().collect(),
             chunks: self.writer.tables().chunks(),
-            device_commands: self.writer.tables().device_commands.read().all().clone(),
+            device_commands: commands.all().clone(),
+            rollouts: commands.rollouts.values().cloned().collect(),
+            spent_keys: commands.spent_keys().clone(),
             applied: self.applied_index(),
         }
     }
@@ -90,7 +97,8 @@ impl SnapshotView {
         let settings = self.cluster.as_ref().map_or(0, |cluster| cluster.settings.record_count());
         let requests: HashSet<_> =
             self.device_commands.iter().map(|(_, command)| Arc::as_ptr(&command.request)).collect();
-        let commands = requests.len() + self.device_commands.len();
+        let commands =
+            requests.len() + self.device_commands.len() + self.rollouts.len() + self.spent_keys.len();
         1 + settings as u64 + self.nodes.len() as u64 + profiles.len() as u64 + rows + commands as u64
     }
 

@@ -16,7 +16,7 @@ use crate::{
     },
     limits::SNAPSHOT_RECORD_BYTES,
     model::{
-        device_command::{DeviceCommand, DeviceCommandRequest},
+        device_command::{DeviceCommand, DeviceCommandRequest, SpentKey, rollout::Rollout},
         ids::{DeviceCommandId, DeviceKey, Incarnation, NodeId, UnixMillis},
         policy::Setting,
         profile::Profile,
@@ -160,6 +160,18 @@ impl Restorer {
             Kind::Device(record) => self.add_device(record)?,
             Kind::DeviceCommandRequest(record) => self.add_command_request(record)?,
             Kind::DeviceCommand(record) => self.add_command(record)?,
+            Kind::Rollout(record) => {
+                let rollout = Arc::new(Rollout::from_record(record)?);
+                self.state.writer.tables().device_commands.write().rollouts.insert(rollout.id, rollout);
+            }
+            Kind::SpentKey(record) => {
+                self.state
+                    .writer
+                    .tables()
+                    .device_commands
+                    .write()
+                    .add_spent_key(SpentKey::from_record(record)?);
+            }
             setting => {
                 let cluster = self.state.cluster.as_mut();
                 let missing = RecordError::Inconsistent("found a setting, but the cluster is not founded");

@@ -70,7 +70,8 @@ impl SnapshotView {
             }
             records.put(Kind::DeviceCommand(command.to_record(number)))?;
         }
-        Ok(())
+        self.rollouts.iter().try_for_each(|rollout| records.put(Kind::Rollout(rollout.to_record())))?;
+        self.spent_keys.sorted().iter().try_for_each(|(_, key)| records.put(Kind::SpentKey(key.to_record())))
     }
 
     /// Returns the rows sorted by namespace and id, which is the same order on every replica.

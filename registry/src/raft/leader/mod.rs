@@ -4,5 +4,6 @@
 pub(super) mod client;
 mod command_expiry;
 mod gc;
+mod rollouts;
 mod rpc;
 pub(super) mod tasks;

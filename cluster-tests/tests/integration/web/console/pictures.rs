@@ -106,7 +106,11 @@ async fn configure(tab: &Tab) -> anyhow::Result<()> {
         tab.api("RegistryService/CreateDevice", device).await?;
     }
     for (group, key) in [("scanners", "firmware-2.4.1"), ("boards", "layout-winter")] {
-        tab.api("CommandService/SendCommand", json!({"group": group, "action": "echo", "key": key})).await?;
+        tab.api(
+            "CommandService/SendCommand",
+            json!({"group": group, "action": "echo", "key": key, "all_devices": true}),
+        )
+        .await?;
     }
     Ok(())
 }

@@ -98,6 +98,10 @@ pub mod kind {
     pub const NOT_ENROLLED: ErrorKind = kind(Code::NotFound, "NOT_ENROLLED");
     /// The device command does not exist or has been deleted.
     pub const UNKNOWN_COMMAND: ErrorKind = kind(Code::NotFound, "UNKNOWN_COMMAND");
+    /// The rollout does not exist or has been deleted.
+    pub const UNKNOWN_ROLLOUT: ErrorKind = kind(Code::NotFound, "UNKNOWN_ROLLOUT");
+    /// The rollout is cancelled or has expired, so it cannot continue.
+    pub const ROLLOUT_ENDED: ErrorKind = kind(Code::FailedPrecondition, "ROLLOUT_ENDED");
     /// The limit on pending device commands has been reached, for the device or for the cluster.
     pub const TOO_MANY_COMMANDS: ErrorKind = kind(Code::ResourceExhausted, "TOO_MANY_COMMANDS");
     /// The data directory is not writable.

@@ -37,7 +37,7 @@ use super::{
     tcp_probe::TcpProbe,
 };
 use crate::{
-    device_commands::Gate,
+    device_commands::{Gate, Stake},
     devices::{DeviceFrames, DeviceReader, FrameSource},
     limits::{MQTT_BATCH_BYTES, MQTT_CLOSE_TIMEOUT, MQTT_RECONNECT_WAIT, MQTT_REFUSAL_DELAY},
     telemetry::metric_names::MQTT_CONNECTIONS,
@@ -204,13 +204,16 @@ impl Device {
 
     /// Opens the gate for a waiting device command once the client is ready for it.
     fn admit_command(&mut self, cx: &mut Context<'_>) {
-        if !self.gate.has_waiting_command(cx) {
-            return;
-        }
+        let Some(stake) = self.gate.waiting_command(cx) else { return };
         let now = Instant::now();
         match self.session.readiness(now) {
             Readiness::Ready => {}
             Readiness::Later => return,
+            Readiness::Unknown
+                if stake == Stake::OnlyChance && self.probe.is_none() && self.session.may_have_left(now) =>
+            {
+                return;
+            }
             Readiness::Unknown => {
                 let Poll::Ready(probed) = self.poll_probe(cx) else { return };
                 if let Err(error) = probed {

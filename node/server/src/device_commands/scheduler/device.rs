@@ -43,6 +43,7 @@ struct Attempt {
     epoch: Epoch,
     phase: Phase,
     has_started: bool,
+    is_concurrent: bool,
 }
 
 /// The delivery state of one device.
@@ -102,12 +103,14 @@ impl Device {
     ) -> impl Iterator<Item = &'q Arc<DeviceCommand>> {
         // Use at most half of the device's capacity, and leave the rest for ordinary calls.
         let has_slot = self.may_begin() && self.attempts.len() < (queue.capacity as usize / 2).max(1);
+        let has_slot = has_slot && self.attempts.iter().all(|attempt| attempt.is_concurrent);
         let commands = if has_slot { queue.commands.as_slice() } else { &[] };
         commands
             .iter()
             .filter(|command| self.attempts.iter().all(|attempt| attempt.command != command.id))
             .take_while(|command| !context.is_elsewhere(command))
             .filter(|command| !context.is_denied(command))
+            .take_while(|command| self.attempts.is_empty() || command.request.is_concurrent())
             // A retry would only use up an attempt while the last one still waits in the connection.
             .take_while(|command| !(was_sent_to(command, queue.epoch) && context.is_asleep(queue.epoch)))
             .take_while(|command| self.backoffs.iter().all(|(id, _)| *id != command.id))
@@ -121,9 +124,15 @@ impl Device {
         now + self.session_poll
     }
 
-    pub(super) fn begin(&mut self, command: DeviceCommandId) {
+    pub(super) fn begin(&mut self, command: &DeviceCommand) {
         self.session_poll = Duration::ZERO;
-        self.attempts.push(Attempt { command, epoch: self.epoch, phase: Phase::Waiting, has_started: false });
+        self.attempts.push(Attempt {
+            command: command.id,
+            epoch: self.epoch,
+            phase: Phase::Waiting,
+            has_started: false,
+            is_concurrent: command.request.is_concurrent(),
+        });
     }
 
     pub(super) fn started(&mut self, command: DeviceCommandId, now: Instant) {

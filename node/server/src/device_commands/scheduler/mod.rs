@@ -8,11 +8,11 @@
 //!
 //! 1. **Line.** A device that has a command to send waits in the line of that command's group.
 //!    Lines move at a fixed pace (`lines`), and only while the group has a free slot (`slots`).
-//! 2. **Turn.** The scheduler walks the queue from its head. It skips a command that a rule holds
-//!    back, and every later command that the same rule matches. It stops at a command that another
-//!    node has in flight or that is waiting for a retry, because nothing may overtake those.
+//! 2. **Turn.** The scheduler walks the queue from its head. It skips a command that is denied.
+//!    It also skips a concurrent command that a rule throttles, and every later command that the same
+//!    rule matches. Nothing overtakes any other command.
 //! 3. **Attempt.** The first admitted command gets [`Effect::Begin`], and its attempt is counted in
-//!    the registry. Several attempts of a device may be counted concurrently.
+//!    the registry. Only the attempts of concurrent commands overlap.
 //! 4. **Release.** Attempts are sent to the device in order (`device`), each once the previous one
 //!    has replied or is known to be running. If one fails, those behind it are withdrawn.
 //!
@@ -59,8 +59,8 @@ pub(super) trait Context {
     /// Returns whether the session seems to have slept through its last call. The owner's periodic scan
     /// notices when that changes.
     fn is_asleep(&self, epoch: Epoch) -> bool;
-    /// Returns whether a `deny` or `allow` rule refuses the command. The result changes only when
-    /// the policies do.
+    /// Returns whether a `deny` or `allow` rule refuses the command, or its sender is revoked. The
+    /// result changes only when the policies or the access rules do.
     fn is_denied(&self, command: &DeviceCommand) -> bool;
     /// Returns whether the `limit`, `breaker` or `priority` rule named `rule` matches the command.
     fn matches(&self, rule: &str, command: &DeviceCommand) -> bool;
@@ -274,7 +274,13 @@ impl Scheduler {
             return;
         }
         let mut refused: Vec<(GroupKey, Arc<str>)> = Vec::new();
+        let mut is_ordered = false;
         for command in candidates {
+            // A throttled command is overtaken only if it and the later command are concurrent.
+            is_ordered |= !command.request.is_concurrent();
+            if is_ordered && !refused.is_empty() {
+                break;
+            }
             let group = group_of(command);
             // Preserve order: the rule that just refused an earlier command might admit this one by
             // now.
@@ -305,7 +311,7 @@ impl Scheduler {
                     return self.ready.push(&group, key.clone(), now);
                 }
                 Ok(permit) => {
-                    device.begin(command.id);
+                    device.begin(command);
                     self.slots.take(&group);
                     self.ready.charge(&group, now);
                     effects.push(Effect::Begin { command: Arc::clone(command), epoch: queue.epoch, permit });

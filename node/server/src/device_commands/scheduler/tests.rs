@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use proptest::prelude::*;
 use rollcall_registry::model::{
-    device_command::{DeviceCommandRequest, DeviceCommandState},
+    device_command::{DeviceCommandOptions, DeviceCommandRequest, DeviceCommandState},
     ids::UnixMillis,
 };
 
@@ -101,6 +101,8 @@ struct Simulation {
     /// Commands whose handlers have started in any attempt.
     started: BTreeSet<DeviceCommandId>,
     held: BTreeSet<DeviceCommandId>,
+    /// The options of the commands that are stored from now on.
+    options: Option<DeviceCommandOptions>,
 }
 
 impl Simulation {
@@ -113,6 +115,7 @@ impl Simulation {
             attempts: Vec::new(),
             started: BTreeSet::new(),
             held: BTreeSet::new(),
+            options: None,
         }
     }
 
@@ -143,6 +146,7 @@ impl Simulation {
             expires_at: UnixMillis(u64::MAX),
             sender: "".into(),
             sender_address: "".into(),
+            options: self.options,
         };
         self.world.open.entry(device.clone()).or_default().push(Arc::new(DeviceCommand {
             id: DeviceCommandId(self.last_id),
@@ -154,6 +158,8 @@ impl Simulation {
             ended_at: UnixMillis(0),
             result: None,
             held_by: None,
+            is_withdrawn: false,
+            is_retry: false,
         }));
         self.wake(device);
         DeviceCommandId(self.last_id)
@@ -223,6 +229,8 @@ impl Simulation {
         }
         let of_device = self.attempts.iter().filter(|(other, _)| other.device_key() == device).count() as u32;
         assert!(of_device < (self.world.sessions[&device].1 / 2).clamp(1, 4));
+        let mut others = self.attempts.iter().filter(|(other, _)| other.device_key() == device);
+        assert!(others.all(|(other, _)| other.request.is_concurrent() && command.request.is_concurrent()));
         self.attempts.push((command, Stage::Counted));
     }
 
@@ -321,6 +329,7 @@ enum Step {
         device: u8,
         group: &'static str,
         action: &'static str,
+        concurrent: bool,
     },
     /// The device moves here from another node. If `is_elsewhere` is set, that node still has the
     /// device's first command in flight.
@@ -344,7 +353,8 @@ fn step() -> impl Strategy<Value = Step> {
     let group = prop::sample::select(&["a", "b"][..]);
     let action = prop::sample::select(&[FREE, FREE, LIMITED, DENIED][..]);
     prop_oneof![
-        12 => (0..2u8, group, action).prop_map(|(device, group, action)| Step::Store { device, group, action }),
+        12 => (0..2u8, group, action, prop::bool::weighted(0.8))
+            .prop_map(|(device, group, action, concurrent)| Step::Store { device, group, action, concurrent }),
         1 => (0..2u8, 1..12u32, any::<bool>(), any::<bool>()).prop_map(
             |(device, capacity, is_elsewhere, is_connected)| Step::Attach { device, capacity, is_elsewhere, is_connected }
         ),
@@ -366,7 +376,10 @@ impl Simulation {
     fn apply(&mut self, step: &Step) {
         let attempts = self.attempts.len();
         match *step {
-            Step::Store { device: number, group, action } => drop(self.store(&device(number), group, action)),
+            Step::Store { device: number, group, action, concurrent } => {
+                self.options = Some(DeviceCommandOptions { concurrent, ..Default::default() });
+                self.store(&device(number), group, action);
+            }
             Step::Attach { device: number, capacity, is_elsewhere, is_connected } => {
                 let device = device(number);
                 let is_idle = self.attempts.iter().all(|(command, _)| command.device_key() != device);
@@ -448,6 +461,19 @@ fn throttled_command_is_overtaken_only_by_unthrottled_ones() {
     simulation.attach(&device(1), 1);
     assert_eq!(simulation.stage(free), Some(Stage::Released));
     assert_eq!(simulation.held, BTreeSet::from([first, second]));
+}
+
+#[test]
+fn command_is_neither_overtaken_nor_overlapped_by_default() {
+    let mut simulation = Simulation::new(100);
+    simulation.options = Some(DeviceCommandOptions::default());
+    let [first, second, ..] =
+        [LIMITED, FREE, FREE, FREE].map(|action| simulation.store(&device(1), "a", action));
+    simulation.world.refusals = 1;
+    simulation.attach(&device(1), 16);
+    assert_eq!([first, second].map(|command| simulation.stage(command)), [None, None]);
+    simulation.finish();
+    assert!(simulation.open_actions().is_empty());
 }
 
 #[test]

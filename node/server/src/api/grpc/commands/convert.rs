@@ -14,6 +14,7 @@ use crate::{
     access::{CallScope, Identity},
     api::{error::status, grpc::convert::timestamp},
     calls::policy::CommandRules,
+    device_commands::{DeviceCommands, TRUNCATED_KEY},
 };
 
 /// Returns whether `who` may send this command, and therefore cancel it and see its contents.
@@ -28,7 +29,15 @@ pub(super) fn may_send(who: &Identity, command: &DeviceCommand) -> bool {
 }
 
 /// Converts a command to its API message for `who`, which includes the result but not the payload.
-pub(super) fn command(known: &DeviceCommand, rules: &CommandRules, who: &Identity) -> api::Command {
+pub(super) fn command(
+    known: &DeviceCommand,
+    rules: &CommandRules,
+    commands: &DeviceCommands,
+    who: &Identity,
+) -> api::Command {
+    let result = result(known);
+    let reply_truncated =
+        matches!(&result, Some(KeptResult::Response(reply)) if reply.metadata.contains_key(TRUNCATED_KEY));
     let request = &known.request;
     let redacted = !may_send(who, known);
     // If `attempts` is 0, the last attempt never reached the device, so its times are omitted.
@@ -48,8 +57,14 @@ pub(super) fn command(known: &DeviceCommand, rules: &CommandRules, who: &Identit
         start_time: sent.and_then(|attempt| time(attempt.started_at)),
         end_time: time(known.ended_at),
         expire_time: time(request.expires_at),
-        result: if redacted { result(known).map(redact) } else { result(known) },
+        result: if redacted { result.map(redact) } else { result },
         redacted,
+        reply_truncated,
+        sender: request.sender.to_string(),
+        sender_revoked: !known.state.has_ended() && commands.is_revoked(&request.sender),
+        idempotent: request.is_idempotent(),
+        rollout_id: request.rollout().map(|id| id.to_string()).unwrap_or_default(),
+        cancel_requested: known.is_withdrawn,
         held_by: rules.held_by(known).unwrap_or_default().to_owned(),
     }
 }
@@ -69,7 +84,7 @@ fn redact(result: KeptResult) -> KeptResult {
     }
 }
 
-fn time(at: UnixMillis) -> Option<prost_types::Timestamp> {
+pub(super) fn time(at: UnixMillis) -> Option<prost_types::Timestamp> {
     timestamp(Duration::from_millis(at.0))
 }
 
@@ -83,7 +98,8 @@ fn result(known: &DeviceCommand) -> Option<KeptResult> {
             api::Failure::decode(message.clone()).ok().map(KeptResult::Failure)
         }
         None if known.state == DeviceCommandState::Unanswered => {
-            let message = "the node that sent the command to the device was lost before it stored a result";
+            let message = "the command may have run, but no result was stored: its node or device was lost, or the \
+                 cluster was restored from a backup";
             let failure = Failure::new(Reason::HolderUnreachable, Outcome::Unknown, message);
             Some(KeptResult::Failure(status::to_proto(failure.on_device(known.device.clone()))))
         }

@@ -1,5 +1,6 @@
-//! `rollcall.v1.CommandService`: device commands.
+//! `rollcall.v1.CommandService`: device commands and rollouts.
 
 mod convert;
+mod rollouts;
 pub(super) mod service;
 mod watch;

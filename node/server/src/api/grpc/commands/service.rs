@@ -1,14 +1,17 @@
 //! The request handlers of `rollcall.v1.CommandService`.
 
-use std::{net::IpAddr, pin::Pin, sync::Arc};
+use std::{pin::Pin, sync::Arc};
 
 use futures::Stream;
 use rollcall_proto::{
     api::{
         CancelCommandRequest, CancelCommandResponse, CancelCommandsRequest, CancelCommandsResponse,
-        CommandState, CountCommandsRequest, CountCommandsResponse, GetCommandRequest, GetCommandResponse,
-        ListCommandsRequest, ListCommandsResponse, SendCommandRequest, SendCommandResponse,
-        WatchCommandsRequest, WatchCommandsResponse, command_service_server::CommandService,
+        CancelRolloutRequest, CancelRolloutResponse, CommandState, CountCommandsRequest,
+        CountCommandsResponse, GetCommandRequest, GetCommandResponse, GetRolloutRequest, GetRolloutResponse,
+        ListCommandsRequest, ListCommandsResponse, ListRolloutsRequest, ListRolloutsResponse,
+        ResumeRolloutRequest, ResumeRolloutResponse, SendCommandRequest, SendCommandResponse,
+        StartRolloutRequest, StartRolloutResponse, WatchCommandsRequest, WatchCommandsResponse,
+        command_service_server::CommandService,
     },
     duration::from_proto,
 };
@@ -18,9 +21,9 @@ use rollcall_registry::{
     model::{device_command::DeviceCommand, ids::DeviceCommandId},
     view::DeviceCommandFilter,
 };
-use rollcall_router::{DeviceSet, Reason, Router};
+use rollcall_router::{Reason, Router};
 use rollcall_transport::Peer;
-use tonic::{Request, Response, Status};
+use tonic::{Extensions, Request, Response, Status};
 
 use super::{convert, watch};
 use crate::{
@@ -35,16 +38,16 @@ use crate::{
         },
     },
     calls::{InvalidField, validate},
-    device_commands::{CommandRequest, DeviceCommands, StoreError, StoredCommands},
+    device_commands::{CommandRequest, DeviceCommands, Handlers, StoreError, StoredCommands},
     limits::IN_FLIGHT_RETRY_AFTER,
 };
 
 /// Implements `rollcall.v1.CommandService`.
 #[derive(Clone)]
 pub struct CommandApi {
-    cluster: Registry,
+    pub(super) cluster: Registry,
     router: Router<Registry>,
-    commands: DeviceCommands,
+    pub(super) commands: DeviceCommands,
     closing: DrainSignals,
 }
 
@@ -131,8 +134,11 @@ impl CommandApi {
         let view = self.cluster.view();
         let found = view.device_commands_after(DeviceCommandId(after), &filter, page.limit());
         let found: Vec<_> = found.into_iter().map(|command| (command.id.to_string(), command)).collect();
-        let (commands, next_page_token) =
-            page.fill(&found, |(id, _)| id.as_str(), |(_, command)| convert::command(command, &rules, who));
+        let (commands, next_page_token) = page.fill(
+            &found,
+            |(id, _)| id.as_str(),
+            |(_, command)| convert::command(command, &rules, &self.commands, who),
+        );
         let cluster_id = cluster_id(&self.cluster);
         Ok(ListCommandsResponse { commands, next_page_token, index: index.0, cluster_id })
     }
@@ -142,7 +148,7 @@ impl CommandApi {
 ///
 /// # Errors
 /// Fails if a field is too long.
-fn filter<'a>(
+pub(super) fn filter<'a>(
     namespace: &'a str,
     group: &'a str,
     device_id: &'a str,
@@ -173,16 +179,29 @@ fn may_read(who: &Identity, command: &DeviceCommand) -> bool {
     who.may(Verb::Read, &request.namespace, Some(&request.group))
 }
 
-fn asked(
-    request: SendCommandRequest,
-    who: &Identity,
-    among: Option<Arc<DeviceSet>>,
-    address: Option<IpAddr>,
-) -> Result<CommandRequest, InvalidField> {
-    let duration = |field, given: Option<prost_types::Duration>| {
-        let negative = || InvalidField::new(field, "must not be negative");
-        given.map(|given| from_proto(given).ok_or_else(negative)).transpose()
+pub(super) fn duration(
+    field: &'static str,
+    given: Option<prost_types::Duration>,
+) -> Result<Option<std::time::Duration>, InvalidField> {
+    let negative = || InvalidField::new(field, "must not be negative");
+    given.map(|given| from_proto(given).ok_or_else(negative)).transpose()
+}
+
+/// Authorizes a request to send commands, and converts it.
+pub(super) fn asked(request: SendCommandRequest, extensions: &Extensions) -> Result<CommandRequest, Status> {
+    let who = Identity::of(extensions);
+    // The audit log must not receive an unbounded name.
+    validate::name("device_id", &request.device_id)?;
+    let scope = CallScope {
+        namespace: validate::namespace(&request.namespace),
+        group: &request.group,
+        action: &request.action,
+        device: given(&request.device_id),
     };
+    let Ok(among) = who.permitted_devices(&scope) else {
+        return Err(authorization::refuse(extensions, &who, &scope.to_string()));
+    };
+    let address = extensions.get::<Peer>().and_then(|peer| peer.address).map(|address| address.ip());
     Ok(CommandRequest {
         ttl: duration("ttl", request.ttl)?,
         timeout: duration("timeout", request.timeout)?,
@@ -194,6 +213,10 @@ fn asked(
         payload: request.payload,
         headers: rollcall_router::Headers::new(request.content_type, request.metadata),
         labels: request.labels,
+        all_devices: request.all_devices,
+        idempotent: request.idempotent,
+        concurrent: request.concurrent,
+        is_key_generated: request.key.is_empty(),
         key: validate::request_id(request.key).into(),
         max_attempts: request.max_attempts,
         sender: who.name.clone(),
@@ -210,12 +233,14 @@ impl From<StoreError> for Refusal {
             StoreError::UnknownDevice(device) => {
                 Self::new(status::kind::UNKNOWN_DEVICE, message).with("device_id", device)
             }
-            StoreError::Full | StoreError::ShareExceeded { .. } => {
+            StoreError::NoDevice(_) => Self::new(status::kind::UNKNOWN_DEVICE, message),
+            StoreError::Full | StoreError::ShareExceeded { .. } | StoreError::TooManyRollouts => {
                 Self::new(status::kind::TOO_MANY_COMMANDS, message).with("outcome", "NOT_EXECUTED")
             }
-            StoreError::KeyTaken(_) | StoreError::OtherPayload { .. } => {
-                Self::not_executed(Reason::RequestIdConflict, message)
-            }
+            StoreError::KeyTaken(_)
+            | StoreError::KeyOutsideRollout(_)
+            | StoreError::OtherRollout(_)
+            | StoreError::OtherPayload { .. } => Self::not_executed(Reason::RequestIdConflict, message),
             StoreError::Busy => {
                 Self::not_executed(Reason::Overloaded, message).retry_after(IN_FLIGHT_RETRY_AFTER)
             }
@@ -231,23 +256,12 @@ impl CommandService for CommandApi {
         request: Request<SendCommandRequest>,
     ) -> Result<Response<SendCommandResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
-        let who = Identity::of(&extensions);
-        // The audit log must not receive an unbounded name.
-        validate::name("device_id", &request.device_id)?;
-        let scope = CallScope {
-            namespace: validate::namespace(&request.namespace),
-            group: &request.group,
-            action: &request.action,
-            device: given(&request.device_id),
-        };
-        let Ok(among) = who.permitted_devices(&scope) else {
-            return Err(authorization::refuse(&extensions, &who, &scope.to_string()));
-        };
-        let address = extensions.get::<Peer>().and_then(|peer| peer.address);
-        let asked = asked(request, &who, among, address.map(|address| address.ip()))?;
+        let asked = asked(request, &extensions)?;
         let stored = self.store(&asked).await?;
         Ok(Response::new(SendCommandResponse {
-            command: stored.command.map(|command| convert::command(&command, &self.commands.rules(), &who)),
+            command: stored.command.map(|command| {
+                convert::command(&command, &self.commands.rules(), &self.commands, &Identity::of(&extensions))
+            }),
             devices: stored.devices,
             key: stored.key.into(),
             commands: stored.commands,
@@ -265,7 +279,7 @@ impl CommandService for CommandApi {
         let request = request.into_inner();
         fresh(&self.cluster, 0, request.min_index).await?;
         let known = self.find(&request.command_id, |command| may_read(&who, command))?;
-        let command = convert::command(&known, &self.commands.rules(), &who);
+        let command = convert::command(&known, &self.commands.rules(), &self.commands, &who);
         if command.redacted {
             return Ok(Response::new(GetCommandResponse { command: Some(command), ..Default::default() }));
         }
@@ -300,7 +314,7 @@ impl CommandService for CommandApi {
         let cancelled = self.commands.cancel(known.id).await;
         let index = cancelled.map_err(|error| Refusal::of_administration("", &error))?;
         let known = self.find(command_id, may_cancel)?;
-        let command = convert::command(&known, &self.commands.rules(), &who);
+        let command = convert::command(&known, &self.commands.rules(), &self.commands, &who);
         let cluster_id = cluster_id(&self.cluster);
         Ok(Response::new(CancelCommandResponse { command: Some(command), index: index.0, cluster_id }))
     }
@@ -346,14 +360,52 @@ impl CommandService for CommandApi {
         let filter = filter(&request.namespace, &request.group, "", &request.key)?;
         validate::group(self.cluster.view(), &request.namespace, &request.group)?;
         catch_up(&self.cluster).await?;
-        let done = self.commands.cancel_all(&filter, |command| convert::may_send(&who, command)).await;
-        let done = done.map_err(|error| Refusal::of_administration("", &error))?;
+        let first_two = self.cluster.view().device_commands_after(DeviceCommandId(0), &filter, 2);
+        let is_single = matches!(&first_two[..], [only] if only.request.rollout().is_none());
+        let handlers = if request.force || is_single { Handlers::Stop } else { Handlers::Finish };
+        let done = self.cancel_key(&who, &filter, handlers).await?;
         Ok(Response::new(CancelCommandsResponse {
             cancelled: done.cancelled,
             commands: done.commands,
+            running: done.running,
             index: done.index.0,
             cluster_id: cluster_id(&self.cluster),
         }))
+    }
+
+    async fn start_rollout(
+        &self,
+        request: Request<StartRolloutRequest>,
+    ) -> Result<Response<StartRolloutResponse>, Status> {
+        Box::pin(self.start(request)).await.map(Response::new)
+    }
+
+    async fn get_rollout(
+        &self,
+        request: Request<GetRolloutRequest>,
+    ) -> Result<Response<GetRolloutResponse>, Status> {
+        Ok(Response::new(self.get(&Identity::of(request.extensions()), request.get_ref()).await?))
+    }
+
+    async fn list_rollouts(
+        &self,
+        request: Request<ListRolloutsRequest>,
+    ) -> Result<Response<ListRolloutsResponse>, Status> {
+        Ok(Response::new(self.list(&Identity::of(request.extensions()), request.get_ref()).await?))
+    }
+
+    async fn resume_rollout(
+        &self,
+        request: Request<ResumeRolloutRequest>,
+    ) -> Result<Response<ResumeRolloutResponse>, Status> {
+        Ok(Response::new(self.resume(&Identity::of(request.extensions()), request.get_ref()).await?))
+    }
+
+    async fn cancel_rollout(
+        &self,
+        request: Request<CancelRolloutRequest>,
+    ) -> Result<Response<CancelRolloutResponse>, Status> {
+        Ok(Response::new(self.cancel(&Identity::of(request.extensions()), request.get_ref()).await?))
     }
 
     type WatchCommandsStream = Pin<Box<dyn Stream<Item = Result<WatchCommandsResponse, Status>> + Send>>;

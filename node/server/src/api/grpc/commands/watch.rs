@@ -80,7 +80,7 @@ async fn follow(
             Ok(changes) if !changes.all => {
                 let rules = commands.rules();
                 for command in changes.changed.iter().filter(|command| filter.selects(command)) {
-                    let command = Some(convert::command(command, &rules, caller.identity()));
+                    let command = Some(convert::command(command, &rules, commands, caller.identity()));
                     sender.send(Ok(WatchCommandsResponse { command })).await.ok()?;
                 }
             }
@@ -102,13 +102,13 @@ async fn send_all(
     let rules = commands.rules();
     let mut after = DeviceCommandId(0);
     loop {
-        let commands = view.device_commands_after(after, filter, COMMANDS_READ);
-        for command in &commands {
-            let command = Some(convert::command(command, &rules, caller.identity()));
+        let page = view.device_commands_after(after, filter, COMMANDS_READ);
+        for command in &page {
+            let command = Some(convert::command(command, &rules, commands, caller.identity()));
             sender.send(Ok(WatchCommandsResponse { command })).await.ok()?;
         }
-        match commands.last() {
-            Some(last) if commands.len() == COMMANDS_READ => after = last.id,
+        match page.last() {
+            Some(last) if page.len() == COMMANDS_READ => after = last.id,
             Some(_) | None => return Some(()),
         }
     }

@@ -159,7 +159,8 @@ fn change(cluster: &Registry, filter: &Filter, item: WatchItem) -> Option<WatchD
         | Event::NodeRemoved { .. }
         | Event::LevelRaised { .. }
         | Event::BatchApplied(_)
-        | Event::DeviceCommands(_) => {
+        | Event::DeviceCommands(_)
+        | Event::Rollout(_) => {
             return None;
         }
     };

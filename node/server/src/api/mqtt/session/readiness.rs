@@ -8,7 +8,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::Session;
-use crate::limits::{MQTT_AWAKE_FOR, MQTT_MAX_RESEND_WAIT, MQTT_RESEND_WAIT, MQTT_RESENDS_LIMIT};
+use crate::limits::{
+    MQTT_AWAKE_FOR, MQTT_LISTENS_FOR, MQTT_MAX_RESEND_WAIT, MQTT_RESEND_WAIT, MQTT_RESENDS_LIMIT,
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::api::mqtt) enum Readiness {
@@ -35,6 +37,13 @@ impl Session {
         } else {
             Readiness::Unknown
         }
+    }
+
+    /// Returns whether the client may have gone to sleep for good on this connection, while a proxy or
+    /// its modem still responds to TCP probes. Such a client sends all its packets soon after connecting.
+    pub(in crate::api::mqtt) fn may_have_left(&self, now: Instant) -> bool {
+        self.last_received.saturating_duration_since(self.since) < self.options.keep_alive / 2
+            && now > self.last_received.max(self.since) + MQTT_LISTENS_FOR
     }
 
     /// Records that the client's network stack has responded. This affects neither its keep-alive timeout nor
