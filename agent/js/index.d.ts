@@ -357,12 +357,15 @@ export interface Commands {
   get(id: string, options?: { minIndex?: string; signal?: AbortSignal }): Promise<StoredCommand>;
   /** Yields the matching commands, oldest first. */
   list(filter?: CommandFilter & { states?: readonly CommandState[]; minIndex?: string }): AsyncGenerator<Command, void, void>;
-  /** Cancels a command that has not ended, and returns it. */
+  /** Cancels a command that has not ended, stops its handler, and returns it. */
   cancel(id: string, options?: { signal?: AbortSignal }): Promise<Command>;
   /** Counts the matching commands by state, without listing them. */
   count(filter?: CommandFilter & { minIndex?: string }): Promise<CommandCounts>;
-  /** Cancels all commands with a key that have not ended, optionally only those of one group. */
-  cancelAll(key: string, options?: { group?: string; signal?: AbortSignal }): Promise<CancelledCommands>;
+  /**
+   * Cancels all commands with a key that have not ended, optionally only those of one group. Running
+   * handlers finish, unless `force` is set or the key has a single command.
+   */
+  cancelAll(key: string, options?: { group?: string; force?: boolean; signal?: AbortSignal }): Promise<CancelledCommands>;
   /**
    * Yields the matching commands, then each change to them, until the loop is left. After a
    * reconnect, it starts again with all matching commands.
@@ -371,8 +374,10 @@ export interface Commands {
 }
 
 export interface CommandOptions {
-  /** The target device. By default, every device of the group gets a command, connected or not. */
+  /** The target device. Required unless `allDevices` or `labels` is given. */
   device?: string;
+  /** Stores a command for every device of the group, connected or not. */
+  allDevices?: boolean;
   /** Selects only devices that have all of these labels. */
   labels?: TextsInput;
   /**
@@ -382,9 +387,13 @@ export interface CommandOptions {
   key?: string;
   /** Total time for waiting and running, in milliseconds. Defaults to one day. */
   ttl?: number;
-  /** Maximum number of deliveries. Defaults to 10; use 1 for at-most-once delivery. */
+  /** Lets the handler start again after an unknown outcome. By default, it starts at most once. */
+  idempotent?: boolean;
+  /** Lets the command overlap with the device's other concurrent commands. */
+  concurrent?: boolean;
+  /** Maximum number of deliveries. Defaults to 10. */
   maxAttempts?: number;
-  /** Timeout for each delivery, in milliseconds. */
+  /** Timeout for each delivery, in milliseconds. By default, the handler may run for an hour. */
   timeout?: number;
   /** Key-value pairs that the handler receives unchanged. */
   metadata?: TextsInput;

@@ -300,6 +300,9 @@ interface Command {
   failure?: Failure;
   held_by?: string;
   redacted?: boolean;
+  sender?: string;
+  sender_revoked?: boolean;
+  reply_truncated?: boolean;
 }
 
 type CommandState = 'queued' | 'sent' | 'running' | 'succeeded' | 'failed' | 'expired' | 'cancelled';

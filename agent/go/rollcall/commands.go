@@ -17,9 +17,10 @@ import (
 type CommandRequest struct {
 	Namespace     string
 	Group, Action string
-	// DeviceID selects one device. If it is empty, every device of the group that has Labels receives
-	// a command.
+	// DeviceID selects one device. It is required unless AllDevices or Labels is set, in which case
+	// every device of the group that has Labels receives a command.
 	DeviceID    string
+	AllDevices  bool
 	Labels      map[string]string
 	Payload     []byte
 	ContentType string
@@ -29,9 +30,13 @@ type CommandRequest struct {
 	Key string
 	// TTL covers both waiting and running. The default is one day.
 	TTL time.Duration
-	// MaxAttempts limits the deliveries. The default is 10; use 1 for at most once.
+	// Idempotent lets the handler start again after an unknown outcome. By default, it starts at most once.
+	Idempotent bool
+	// Concurrent lets the command overlap with the device's other concurrent commands.
+	Concurrent bool
+	// MaxAttempts limits the deliveries. The default is 10.
 	MaxAttempts uint32
-	// AttemptTimeout limits each delivery. It defaults to the timeout of a call to the group.
+	// AttemptTimeout limits each delivery. By default, the handler may run for an hour.
 	AttemptTimeout time.Duration
 }
 
@@ -127,6 +132,9 @@ func (c *Client) SendCommand(ctx context.Context, request CommandRequest) (*Sent
 		Group:       request.Group,
 		Action:      request.Action,
 		DeviceId:    request.DeviceID,
+		AllDevices:  request.AllDevices,
+		Idempotent:  request.Idempotent,
+		Concurrent:  request.Concurrent,
 		Labels:      request.Labels,
 		Payload:     request.Payload,
 		ContentType: request.ContentType,
@@ -164,7 +172,7 @@ func (c *Client) WaitCommand(ctx context.Context, id string) (*Command, error) {
 	return command, err
 }
 
-// CancelCommand cancels a command unless it has ended, and returns it.
+// CancelCommand cancels a command unless it has ended, stops its handler, and returns it.
 func (c *Client) CancelCommand(ctx context.Context, id string) (*Command, error) {
 	cancelled, err := c.commands().CancelCommand(ctx, &rollcallv1.CancelCommandRequest{CommandId: id})
 	c.commandIndex.raise(cancelled.GetIndex())
@@ -172,7 +180,7 @@ func (c *Client) CancelCommand(ctx context.Context, id string) (*Command, error)
 }
 
 // CancelCommands cancels the matching commands that have not ended, and returns their number. The
-// filter must have a Key and no DeviceID.
+// filter must have a Key and no DeviceID. Running handlers finish, unless the key has a single command.
 func (c *Client) CancelCommands(ctx context.Context, filter CommandFilter) (uint64, error) {
 	if filter.DeviceID != "" {
 		return 0, invalidArgument("CancelCommands cannot filter by DeviceID: use ListCommands and CancelCommand")

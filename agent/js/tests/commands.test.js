@@ -30,7 +30,7 @@ test('send() retries with the same command key', async (t) => {
     return answer(response, { command: stored, key: 'k', commands: '1', index: '7', cluster_id: 'c' });
   });
   const client = new Client(url, { namespace: 'blue', token: 'secret' });
-  const sent = await client.commands.send('boards', 'update', { version: 7 }, { device: 'board-1', ttl: 90_000, maxAttempts: 3, timeout: 1_500, metadata: { by: 'shop' } });
+  const sent = await client.commands.send('boards', 'update', { version: 7 }, { device: 'board-1', ttl: 90_000, idempotent: true, maxAttempts: 3, timeout: 1_500, metadata: { by: 'shop' } });
   assert.equal(requests.length, 2);
   const [first, second] = requests.map(({ bytes }) => JSON.parse(bytes));
   const { key, ...message } = second;
@@ -38,7 +38,7 @@ test('send() retries with the same command key', async (t) => {
   assert.deepEqual(first, second);
   assert.deepEqual(message, {
     namespace: 'blue', group: 'boards', action: 'update', device_id: 'board-1', payload: base64('{"version":7}'), content_type: 'application/json',
-    metadata: { by: 'shop' }, ttl: '90s', max_attempts: 3, timeout: '1.5s',
+    metadata: { by: 'shop' }, ttl: '90s', idempotent: true, max_attempts: 3, timeout: '1.5s',
   });
   const [{ path, headers }] = requests;
   assert.deepEqual([path, headers['content-type'], headers.authorization], ['/rollcall.v1.CommandService/SendCommand', 'application/json', 'Bearer secret']);

@@ -95,6 +95,7 @@ def bodies(node: HttpNode) -> list[object]:
 def test_send_retries_with_same_command_key(do) -> None:
     stored = message({"command": STORED, "key": "k", "commands": "1", "index": "7", "cluster_id": "c"})
     options = {"device": "board-1", "ttl": 90, "max_attempts": 3, "timeout": 1.5, "metadata": {"by": "shop"}}
+    options |= {"idempotent": True, "concurrent": False}
     with http_node(sequence(UNAVAILABLE, stored)) as node:
         sent = do(node.url, lambda client: client.commands.send("boards", "update", {"version": 7}, **options))
     first, second = bodies(node)
@@ -110,6 +111,7 @@ def test_send_retries_with_same_command_key(do) -> None:
         "labels": {},
         "ttl": "90s",
         "max_attempts": 3,
+        "idempotent": True,
         "timeout": "1.5s",
     }
     request = node.requests[0]

@@ -1,7 +1,7 @@
 // Device commands: calls that the cluster stores and delivers until the device replies.
 /** @import { Command, CommandCounts, CommandFilter, CommandOptions, StoredCommand } from '../../index.js' */
 /** @import { Nodes } from './nodes.js' */
-import { count, deviceOf, isAbsent, labelsOf, listOf, metadataOf, name, optional, optionsOf, signalOf, text } from '../arguments.js';
+import { count, deviceOf, flag, isAbsent, labelsOf, listOf, metadataOf, name, optional, optionsOf, signalOf, text } from '../arguments.js';
 import { toBase64 } from '../bytes.js';
 import { toPayload } from '../payload.js';
 import { randomId } from './call.js';
@@ -9,7 +9,7 @@ import { fromErrorBody } from './call_error.js';
 import { duration, methodRequest, valueOf } from './methods.js';
 import { Subscription } from './subscription.js';
 
-const SEND_OPTIONS = ['device', 'labels', 'key', 'ttl', 'maxAttempts', 'timeout', 'metadata', 'signal'];
+const SEND_OPTIONS = ['device', 'allDevices', 'labels', 'key', 'ttl', 'idempotent', 'concurrent', 'maxAttempts', 'timeout', 'metadata', 'signal'];
 const FILTER_OPTIONS = ['group', 'device', 'key', 'signal'];
 const COUNTS = ['queued', 'sent', 'running', 'succeeded', 'failed', 'expired', 'cancelled', 'active', 'unanswered'];
 
@@ -42,6 +42,9 @@ export class Commands {
       group: name('group', group),
       action: name('action', action),
       device_id: deviceOf(given),
+      all_devices: optional(flag, 'allDevices', given.allDevices),
+      idempotent: optional(flag, 'idempotent', given.idempotent),
+      concurrent: optional(flag, 'concurrent', given.concurrent),
       metadata: metadataOf(given.metadata),
       labels: labelsOf(given.labels),
       key,
@@ -110,14 +113,16 @@ export class Commands {
 
   /**
    * @param {string} key
-   * @param {{ group?: string, signal?: AbortSignal }} [options]
+   * @param {{ group?: string, force?: boolean, signal?: AbortSignal }} [options]
    */
   async cancelAll(key, options) {
     // An ignored filter such as `device` would cancel more commands than the caller intends.
     const unsupported = ['device', 'deviceId', 'labels', 'states'].find((option) => option in Object(options));
     if (unsupported) throw new TypeError(`commands.cancelAll() cannot filter by ${unsupported}; use list() and cancel()`);
-    const { group, signal } = optionsOf('commands.cancelAll()', options, ['group', 'signal']);
-    const request = { namespace: this.#namespace, group: optional(name, 'group', group), key: name('key', key) };
+    const { group, force, signal } = optionsOf('commands.cancelAll()', options, ['group', 'force', 'signal']);
+    const request = {
+      namespace: this.#namespace, group: optional(name, 'group', group), key: name('key', key), force: optional(flag, 'force', force),
+    };
     const { cancelled = 0, commands = 0, index = '0' } = await this.#ask('CancelCommands', request, signalOf(signal));
     return { cancelled: Number(cancelled), count: Number(commands), index };
   }

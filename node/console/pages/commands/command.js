@@ -51,6 +51,7 @@ function details(response) {
         Device: html`<a href=${deviceHref(command.device_id)}>${command.device_id}</a>`,
         Group: tag(group, groupHref(group)),
         Action: command.action,
+        Sender: command.sender && `${command.sender}${command.sender_revoked ? ' (revoked)' : ''}`,
         Key: tag(command.key, link(['commands'], { group, key: command.key })),
         'Held by': rule && tag(`rule ${rule}`, policyHref(group, { rule })),
         Attempts: `${command.attempts ?? 0} of ${command.max_attempts}`,
@@ -64,7 +65,8 @@ function details(response) {
         command.redacted
           ? html`<p class="soft">Only users who may send this command can see its payload and result.</p>`
           : payloadBlock('Payload', response),
-        command.response && !command.redacted && payloadBlock('Reply', command.response),
+        command.response && !command.redacted
+          && payloadBlock(command.reply_truncated ? 'Reply (truncated)' : 'Reply', command.response),
         failure && callout('bad', failureReason(failure, group), failure.message))}
     </div>`;
 }

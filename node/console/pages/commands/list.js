@@ -39,15 +39,15 @@ export function commandsPage(signal) {
   const suggestions = groupSuggestions(signal, 'invoke');
   const refresh = () => Promise.all([counts, list, rollouts].map((polled) => polled.refresh()));
 
-  const cancel = (key = '') => openDialog({
+  const cancel = (key = '', group = param('group')) => openDialog({
     title: `Cancel the rollout ${key}?`,
     body: () => html`
-      <p>Queued commands are never sent, and running handlers are stopped.</p>
-      <p>This applies to all devices${param('group') && ` of ${param('group')}`}, and cannot be undone.</p>`,
+      <p>Queued commands are never sent. Running handlers finish, unless the key has a single command.</p>
+      <p>This applies to all devices${group && ` of ${group}`}, and cannot be undone.</p>`,
     action: 'Cancel commands',
     isDestructive: true,
     async submit() {
-      const { cancelled } = await rpc('CancelCommands', { ...scope(), key });
+      const { cancelled } = await rpc('CancelCommands', { ...scope(), group, key });
       await refresh();
       return `Cancelled ${plural(cancelled, 'command')}`;
     },
@@ -111,7 +111,7 @@ function rolloutBadge(counts) {
   return counts.failed || counts.expired ? badge('bad', 'Ended with failures') : badge('good', 'Succeeded');
 }
 
-/** @param {import('./rollouts.js').Rollout[]} rollouts @param {(key: string) => void} cancel */
+/** @param {import('./rollouts.js').Rollout[]} rollouts @param {(key: string, group: string) => void} cancel */
 function rolloutTable(rollouts, cancel) {
   const rows = rollouts.map(({ first, counts = {} }) => ({
     ...first,
@@ -143,7 +143,7 @@ function rolloutTable(rollouts, cancel) {
       class: 'number wide',
       cell: ({ key, counts, group, action }) =>
         totals(counts).open > 0 && may('invoke', [group], action)
-          && html`<button class="small" onClick=${() => cancel(key)}>Cancel</button>`,
+          && html`<button class="small" onClick=${() => cancel(key, group)}>Cancel</button>`,
     },
   ]);
 }

@@ -80,7 +80,7 @@ async function send() {
     key: form.key,
     ...(form.device
       ? { device_id: form.device }
-      : { labels: parseLabels(form.labels), percent: percent < 100 ? percent : undefined }),
+      : { all_devices: true, labels: parseLabels(form.labels), percent: percent < 100 ? percent : undefined }),
     action: form.action,
     payload: toBase64(form.payload),
     content_type: form.type === 'JSON' ? 'application/json' : 'text/plain',
