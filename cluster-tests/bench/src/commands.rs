@@ -14,6 +14,7 @@ use rollcall_cluster_tests::{Cluster, ClusterPlan, SPREAD_TIMEOUT, command_to};
 use rollcall_proto::api::{SendCommandRequest, command_service_client::CommandServiceClient};
 use tonic::transport::Channel;
 
+use self::rollout::Method;
 use crate::{
     limits::{COMMAND_CONNECTIONS, OUTSTANDING, PAYLOAD_BYTES, ROUNDS, SAMPLE, SLOTS},
     load::{self, Caller},
@@ -34,14 +35,23 @@ pub(crate) struct Options {
     /// Number of interleaved measurement rounds.
     #[arg(long, default_value_t = ROUNDS)]
     rounds: usize,
-    /// Measure a rollout instead: deliver one to this many connected devices, and cancel another.
+    /// Measure a rollout and a plain group send instead: deliver each to this many connected devices,
+    /// and cancel each while they are offline.
     #[arg(long, value_name = "DEVICES", conflicts_with = "rounds", value_parser = clap::value_parser!(u64).range(1..))]
     rollout: Option<u64>,
+    /// Skip the rollout, for nodes of version 0.3.0. `ROLLCALL_BINARIES=DIRECTORY` selects their binaries.
+    #[arg(long, requires = "rollout")]
+    group_send_only: bool,
 }
 
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     if let Some(devices) = options.rollout {
-        return Box::pin(rollout::run(&options.report, devices)).await;
+        let methods: &[Method] = if options.group_send_only {
+            &[Method::GroupSend]
+        } else {
+            &[Method::Rollout, Method::GroupSend]
+        };
+        return Box::pin(rollout::run(&options.report, devices, methods)).await;
     }
     let figures = vec![Figure::new(STORED, "commands/s").beside(PUTS), Figure::new(PUTS, "puts/s")];
     let mut report = options.report.begin("Device commands", figures)?;
