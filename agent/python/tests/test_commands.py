@@ -153,7 +153,7 @@ def test_permanent_error_is_raised_without_retry(do) -> None:
     page = Answer(200, b"<h1>Welcome</h1>\n", {"content-type": "text/html"})
     with http_node(sequence(refused, refused, page)) as node:
         with pytest.raises(NotExecuted, match="NO_DEVICE: nobody knows it"):
-            do(node.url, lambda client: client.commands.send("g", "a"))
+            do(node.url, lambda client: client.commands.send("g", "a", device="d"))
         with pytest.raises(NotExecuted, match="NO_DEVICE"):
             do(node.url, lambda client: client.events(), 1)
         with pytest.raises(NotExecuted, match="not from a Rollcall node"):

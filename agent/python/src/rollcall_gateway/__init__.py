@@ -1,7 +1,7 @@
 """Device and caller library for Rollcall, a device gateway.
 
 A `Device` connects to a cluster and serves actions. A `Client` (blocking) or an `AsyncClient`
-(asyncio) calls those actions, sends device commands and subscribes to device events.
+(asyncio) calls those actions, sends device commands, runs rollouts and subscribes to device events.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from ._caller.call import Answer
 from ._caller.commands import CancelledCommands, Command, CommandCounts, SentCommands
 from ._caller.events import DeviceEvent
+from ._caller.rollouts import ResumedRollout, Rollout, StartedRollout
 from ._version import __version__
 from .async_client import AsyncClient
 from .async_reply_stream import AsyncReplyStream
@@ -48,7 +49,10 @@ __all__ = [
     "PerhapsExecuted",
     "Reply",
     "ReplyStream",
+    "ResumedRollout",
+    "Rollout",
     "SentCommands",
+    "StartedRollout",
     "Stream",
     "__version__",
 ]

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Iterable, Mapping
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
 from numbers import Integral, Real
@@ -119,6 +119,24 @@ def seconds(argument: str, value: object) -> float:
 def optional_seconds(argument: str, value: object) -> float | None:
     """Like `seconds`, but allows `None`."""
     return None if value is None else seconds(argument, value)
+
+
+def percentage(argument: str, value: object) -> float:
+    """Returns a number from 0 to 100."""
+    if not isinstance(value, (Real, Decimal)) or isinstance(value, bool):
+        raise _wrong_type(argument, "a number", value)
+    if not 0 <= float(value) <= 100:
+        raise ValueError(f"{argument} must be from 0 to 100, not {value}")
+    return float(value)
+
+
+def timestamp(argument: str, value: object) -> str:
+    """Formats a `datetime` in UTC. Rejects one without a time zone, which would depend on the machine's."""
+    if not isinstance(value, datetime):
+        raise _wrong_type(argument, "a datetime", value)
+    if value.utcoffset() is None:
+        raise ValueError(f"{argument} must have a time zone; for local time, call astimezone()")
+    return value.astimezone(timezone.utc).isoformat().replace("+00:00", "Z")
 
 
 def flag(argument: str, value: object) -> bool:

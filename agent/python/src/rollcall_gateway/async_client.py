@@ -25,6 +25,7 @@ from ._caller.http1 import BadResponse, Response, ResponseReader
 from ._caller.multiplexer import HandshakeDelay, Multiplexer
 from ._caller.reply_reader import ReplyReader
 from ._caller.request import Request
+from ._caller.rollouts import ResumedRollout, Rollout, Rollouts, StartedRollout
 from ._caller.streams import ItemSteps
 from ._credentials import AsyncTokenSource, File
 from ._exceptions import reason
@@ -92,6 +93,22 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent], 
     ]:
         """The API for device commands, which the cluster stores until the device replies."""
         return Commands(self._attempts, self._send, self._stream, has_renewable_token=self._token.is_renewable)
+
+    @property
+    def rollouts(
+        self,
+    ) -> Rollouts[
+        Coroutine[Any, Any, StartedRollout],
+        Coroutine[Any, Any, Rollout],
+        Coroutine[Any, Any, list[Rollout]],
+        AsyncStream[Rollout],
+        Coroutine[Any, Any, ResumedRollout],
+    ]:
+        """The API for rollouts, which deliver a device command to a group in waves."""
+        perform = partial(self._perform, result=None)
+        return Rollouts(
+            self._attempts, perform, self._stream, self._revision, has_renewable_token=self._token.is_renewable
+        )
 
     async def close(self) -> None:
         """Closes streamed replies, idle connections, and each WebSocket after its last call.

@@ -22,6 +22,7 @@ from ._caller.events import DeviceEvent
 from ._caller.http1 import BadResponse, Response, ResponseReader
 from ._caller.reply_reader import ReplyReader
 from ._caller.request import Request
+from ._caller.rollouts import ResumedRollout, Rollout, Rollouts, StartedRollout
 from ._caller.streams import ItemSteps
 from ._credentials import File, Tls, TokenSource
 from ._exceptions import reason
@@ -72,6 +73,13 @@ class Client(Caller[Answer, Stream[DeviceEvent], ReplyStream]):
     def commands(self) -> Commands[SentCommands, Command, Stream[Command], CommandCounts, CancelledCommands]:
         """The API for device commands, which the cluster stores until the device replies."""
         return Commands(self._attempts, self._send, self._stream, has_renewable_token=self._token.is_renewable)
+
+    @property
+    def rollouts(self) -> Rollouts[StartedRollout, Rollout, list[Rollout], Stream[Rollout], ResumedRollout]:
+        """The API for rollouts, which deliver a device command to a group in waves."""
+        return Rollouts(
+            self._attempts, self._perform, self._stream, self._revision, has_renewable_token=self._token.is_renewable
+        )
 
     def close(self) -> None:
         """Closes streamed replies and idle connections. Calls in progress and subscriptions are not affected."""

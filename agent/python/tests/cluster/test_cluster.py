@@ -9,6 +9,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, redirect_stdout, suppress
 from dataclasses import replace
+from datetime import datetime, timedelta, timezone
 from io import StringIO
 from pathlib import Path
 
@@ -364,7 +365,8 @@ def test_device_events_reach_subscribers_on_other_nodes() -> None:
 def test_documented_command_and_event_examples_run() -> None:
     page = (Path(__file__).parents[4] / "docs/calling/python.md").read_text()
     blocks = re.findall(r"^```python\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
-    command, subscriber = (next(block for block in blocks if name in block) for name in ("commands.send", ".events("))
+    names = ("commands.send", "rollouts.start", ".events(")
+    command, rollout, subscriber = (next(block for block in blocks if name in block) for name in names)
 
     def output_of(block: str) -> str:
         """Runs a code block and returns its output, stopping after the first printed event."""
@@ -393,6 +395,7 @@ def test_documented_command_and_event_examples_run() -> None:
                     await client.call("boards", "temperature", {}, device="board-1", connect_wait=TIMEOUT)
             output = await asyncio.to_thread(output_of, command)
             assert output.endswith("SUCCEEDED {'celsius': 21.5, 'room': 7}\n")
+            assert await asyncio.to_thread(output_of, rollout) == "COMPLETED 1 0\n"
             emitting = asyncio.create_task(emits(board, "door", {"open": True}))
             assert await asyncio.to_thread(output_of, subscriber) == "door board-1 {'open': True}"
             emitting.cancel()
@@ -489,5 +492,79 @@ def test_documented_stream_examples_run() -> None:
             async with AsyncClient(*API) as client, client.stream_reply("boards", "ticks") as reply:
                 assert reply.content_type == "text/event-stream"
                 assert [line async for line in reply.lines() if line] == ["data: 0", "data: 1", "data: 2"]
+
+    run(scenario)
+
+
+@asynccontextmanager
+async def fleet(group: str, install: Callable[[], None]) -> AsyncIterator[None]:
+    """Serves four devices, of which the last three have the label `site`."""
+    devices = [Device(f"{group}-{number}", group=group, labels={"site": "a"} if number else {}) for number in range(4)]
+    for device in devices:
+        device.action("install")(install)
+    async with served(*((device, DEVICES[0]) for device in devices)):
+        yield
+
+
+def test_rollout_pauses_at_a_failure_and_is_resumed_and_retried() -> None:
+    runs = []
+
+    def install() -> None:
+        runs.append(1)
+        if len(runs) <= 2:
+            raise OSError("disk full")
+
+    async def scenario() -> None:
+        async with fleet("waves", install), AsyncClient(*API) as client:
+            rollouts = client.rollouts
+            started = await rollouts.start(
+                "waves", "install", key="v1", all_devices=True, waves=[25, 50, 100], wave_wait=0
+            )
+            first, its_id = started.rollout, started.rollout.rollout_id
+            assert (first.devices, first.waves, first.wave_wait, first.max_failed) == (4, (25, 50, 100), 0, 0)
+            paused = await rollouts.wait(its_id)
+            assert (paused.state, paused.pause_reason) == ("PAUSED", "TOO_MANY_FAILURES")
+            assert (paused.failed, paused.not_sent, len(runs)) == (1, 3, 1)
+            assert (await rollouts.get(its_id), await rollouts.list(group="waves", key="v1")) == (paused, [paused])
+            failed = await anext(client.commands.list(group="waves", states=["FAILED"], min_index=paused.revision))
+            assert (failed.rollout_id, failed.sender, failed.idempotent) == (its_id, paused.sender, False)
+
+            assert (await rollouts.resume(its_id)).retried == 0
+            assert ((await rollouts.wait(its_id)).failed, len(runs)) == (2, 2)
+            assert (await rollouts.resume(its_id, retry_failed=True)).retried == 2
+            last = [change async for change in rollouts.watch(its_id)][-1]
+            assert (last.state, last.succeeded, last.failed, last.pause_reason) == ("COMPLETED", 4, 0, None)
+            assert len(runs) == 6
+
+    run(scenario)
+
+
+def test_scheduled_rollout_is_followed_over_a_cut_connection_until_it_is_cancelled() -> None:
+    def operate(proxy_url: str, cut: Callable[[], object]) -> None:
+        with Client(*API) as client, Client(proxy_url) as follower:
+            rollouts, night = client.rollouts, datetime.now(timezone(timedelta(hours=8))) + timedelta(hours=1)
+            night = night.replace(microsecond=0)
+            options = {"labels": {"site": "a"}, "max_failed_percent": 2.5, "start_time": night}
+            rollout = rollouts.start("night", "install", key="v1", **options).rollout
+            assert (rollout.state, rollout.devices, rollout.start_time) == ("SCHEDULED", 3, night)
+            assert (rollout.max_failed, rollout.max_failed_percent, rollout.wave_wait) == (None, 2.5, 120)
+            with pytest.raises(NotExecuted, match="NO_DEVICE"):
+                rollouts.start("night", "install", key="v2", labels={"site": ""})
+            with pytest.raises(TimeoutError):
+                rollouts.wait(rollout.rollout_id, timeout=0.3)
+            changes = follower.rollouts.watch(rollout.rollout_id, min_index=rollout.revision)
+            assert next(changes).state == "SCHEDULED"
+            cut()
+            assert rollouts.cancel(rollout.rollout_id).cancelled == 3
+            assert list(changes)[-1].state == "CANCELLED"
+            with pytest.raises(NotExecuted, match="ROLLOUT_ENDED"):
+                rollouts.resume(rollout.rollout_id)
+            with pytest.raises(NotExecuted, match="UNKNOWN_ROLLOUT"):
+                rollouts.wait("999999")
+
+    async def scenario() -> None:
+        loop = asyncio.get_running_loop()
+        async with fleet("night", lambda: None), Proxy(API[0]) as proxy:
+            await asyncio.to_thread(operate, proxy.url, lambda: loop.call_soon_threadsafe(proxy.cut))
 
     run(scenario)

@@ -136,8 +136,8 @@ class Nodes:
             left = deadline - time.monotonic()
             # Divide the remaining time among the untried nodes, so that one cannot use it all.
             connect_timeout = max(left / max(untried, 1), limits.CONNECT_MIN)
-            # Any node can serve a stream, so give up early on one that hangs.
-            timeout = min(left, limits.BEGIN_TIMEOUT) if request.is_endless else left
+            # Any node can serve a stream or a long poll, so give up early on one that hangs.
+            timeout = min(left, limits.BEGIN_TIMEOUT) if request.is_persistent else left
             response = yield Exchange(request, node, connect_timeout, timeout)
             try:
                 answer = _decoded(request, response)
@@ -186,11 +186,11 @@ class Nodes:
 
     def _pause(self, error: CallError, request: Request[T], attempts: int) -> float | None:
         """Returns the delay before the next attempt in seconds, or None if the request must not be retried."""
-        has_hung = request.is_endless and error.reason == DEADLINE
+        has_hung = request.is_persistent and error.reason == DEADLINE
         if not has_hung and not may_retry(error, idempotent=request.is_idempotent):
             self._budget.earn()
             return None
-        if not request.is_endless and (not self._budget.charge() or attempts >= limits.ATTEMPTS):
+        if not request.is_persistent and (not self._budget.charge() or attempts >= limits.ATTEMPTS):
             return None
         if error.retry_after is not None:
             return error.retry_after

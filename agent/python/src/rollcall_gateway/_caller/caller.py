@@ -21,6 +21,7 @@ from .events import DeviceEvent, EventReader, subscription
 from .http1 import encode_request
 from .reply_reader import ReplyReader
 from .request import Request
+from .rollouts import LatestRevision
 from .streams import ItemSteps, follow
 
 T = TypeVar("T")
@@ -71,6 +72,7 @@ class Caller(ABC, Generic[T, E, R]):
     ) -> None:
         self._nodes = [_node(url) for url in arguments.urls("node", nodes, ("https", "http"))]
         self._attempts = Nodes(len(self._nodes))
+        self._revision = LatestRevision()
         self._token = Token(token, token_file)
         self._tls = Tls(ca, cert, key)
         self._accepts_gzip = arguments.flag("compression", compression)

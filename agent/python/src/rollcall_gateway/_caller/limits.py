@@ -11,7 +11,7 @@ CONNECT_TIMEOUT = 3.0
 #: network.
 CONNECT_MIN = 0.5
 
-#: Timeout for the first message of a stream, after which another node is tried.
+#: Timeout for the first message of a stream or for a long poll, after which another node is tried.
 BEGIN_TIMEOUT = 10.0
 #: A stream that lasted this long is reopened without backoff.
 STABLE_STREAM = 5.0
@@ -19,6 +19,11 @@ STABLE_STREAM = 5.0
 KEEPALIVE_INTERVAL = 20
 #: Unanswered keepalive probes after which the connection is considered dead.
 KEEPALIVE_PROBES = 3
+#: How long following a rollout survives without a response. It covers a restart of all nodes.
+ROLLOUT_OUTAGE = 300.0
+#: How long reads wait for the latest rollout revision that the client has seen. It is finite because a
+#: cluster that is restored from a backup has lower revisions.
+REVISION_LIFETIME = 30.0
 
 #: Maximum attempts per call, including the first.
 ATTEMPTS = 4

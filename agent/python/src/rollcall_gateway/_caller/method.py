@@ -82,9 +82,13 @@ class StreamRequest(Request[list[Message]]):
 
 def request_of(message: Message, timeout: float) -> dict[str, Any]:
     """Returns the `Request` fields that all methods share. Omits message fields that are None."""
-    fields = {name: value for name, value in message.items() if value is not None}
-    headers = [("content-type", JSON)]
-    return {"headers": headers, "body": json.dumps(fields).encode(), "timeout": timeout, "is_idempotent": True}
+    body = json.dumps(without_unset(message)).encode()
+    return {"headers": [("content-type", JSON)], "body": body, "timeout": timeout, "is_idempotent": True}
+
+
+def without_unset(message: Message) -> Message:
+    """Returns the fields of `message` that are not None."""
+    return {name: value for name, value in message.items() if value is not None}
 
 
 def duration(seconds: float | None) -> str | None:

@@ -25,8 +25,13 @@ class Request(ABC, Generic[T]):
 
     @property
     def is_endless(self) -> bool:
-        """True for streaming requests, which are retried until the timeout without a limit on attempts."""
+        """True for streaming requests."""
         return False
+
+    @property
+    def is_persistent(self) -> bool:
+        """True if the request is retried until the timeout, without a limit on attempts or a retry budget."""
+        return self.is_endless
 
     @abstractmethod
     def target(self, left: float) -> str:

@@ -19,6 +19,7 @@ from .attempts import BACKOFF, Broken, Exchange, Nodes, Pause, Steps, may_retry,
 from .failure import of_json
 from .http1 import Response
 from .method import Message, MethodRequest, StreamRequest
+from .request import Request
 
 T = TypeVar("T")
 
@@ -69,7 +70,7 @@ def follow(
         # Limit the attempts on the first open, where rejected credentials indicate a configuration
         # error that should be reported quickly.
         attempts = 1 if not has_renewable_token else math.inf if failures else limits.ATTEMPTS
-        messages = yield from _open(nodes, request, attempts)
+        messages = yield from run_unattended(nodes, request, attempts)
         begun_at = time.monotonic()
         yield Begun()
         try:
@@ -93,8 +94,8 @@ def follow(
         failures += 1
 
 
-def _open(nodes: Nodes, request: StreamRequest, attempts: float) -> Steps[list[Message]]:
-    """Opens a stream. While the token is missing or refused, tries up to `attempts` times within the timeout."""
+def run_unattended(nodes: Nodes, request: Request[T], attempts: float) -> Steps[T]:
+    """Opens a stream or polls. While the token is missing or refused, tries up to `attempts` times in the timeout."""
     deadline = time.monotonic() + request.timeout
     failures = 0
     while True:
@@ -107,7 +108,8 @@ def _open(nodes: Nodes, request: StreamRequest, attempts: float) -> Steps[list[M
             is_late = time.monotonic() + pause + limits.CONNECT_MIN >= deadline
             if error.code != "unauthenticated" or failures >= attempts or is_late:
                 raise
-            log.warning("failed to open a stream: %s; retrying in %.1f s", error, pause)
+            task = "open a stream" if request.is_endless else "poll"
+            log.warning("failed to %s: %s; retrying in %.1f s", task, error, pause)
         yield Pause(pause)
 
 
