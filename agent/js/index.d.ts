@@ -322,6 +322,8 @@ export class Client {
   streamReply(group: string, action: string, value?: unknown, options?: StreamOptions): Promise<StreamedReply>;
   /** The API for device commands. */
   readonly commands: Commands;
+  /** The API for rollouts, which deliver a device command to a group in waves. */
+  readonly rollouts: Rollouts;
   /**
    * Subscribes to device events. The subscription starts with the first iteration or with
    * `ready()`, reconnects automatically, and ends when the loop is left.
@@ -363,7 +365,8 @@ export interface Commands {
   count(filter?: CommandFilter & { minIndex?: string }): Promise<CommandCounts>;
   /**
    * Cancels all commands with a key that have not ended, optionally only those of one group. Running
-   * handlers finish, unless `force` is set or the key has a single command.
+   * handlers finish, unless `force` is set or the key has a single command. Also cancels the rollouts
+   * with that key.
    */
   cancelAll(key: string, options?: { group?: string; force?: boolean; signal?: AbortSignal }): Promise<CancelledCommands>;
   /**
@@ -378,7 +381,7 @@ export interface CommandOptions {
   device?: string;
   /** Stores a command for every device of the group, connected or not. */
   allDevices?: boolean;
-  /** Selects only devices that have all of these labels. */
+  /** Selects only devices that have all of these labels. Must not be empty. */
   labels?: TextsInput;
   /**
    * An idempotency key. A device that already has a command with this key does not get a second
@@ -435,6 +438,25 @@ export interface Command<Value = any> {
   readonly answer?: Answer<Value>;
   /** The failure, if there is one. */
   readonly error?: CallError;
+  /** The identity that sent the command, such as `token:shop`. */
+  readonly sender: string;
+  /** True if the command is not delivered because its sender is revoked. */
+  readonly senderRevoked: boolean;
+  /** True if the handler may start more than once. */
+  readonly idempotent: boolean;
+  /** True if `answer` has only the first 64 KiB of the reply, or lacks its oversized metadata. */
+  readonly replyTruncated: boolean;
+  /** The rollout that the command belongs to, if any. */
+  readonly rolloutId?: string;
+  /** True if the command was cancelled without `force` after it had been sent, and is left to finish. */
+  readonly cancelRequested: boolean;
+  /** The policy rule that keeps the command queued, if any. */
+  readonly heldBy?: string;
+  /**
+   * True if the payloads, the metadata and the error's message are empty, because the caller may not
+   * send this command.
+   */
+  readonly redacted: boolean;
 }
 
 /** A command together with the handler's input. */
@@ -490,8 +512,162 @@ export interface CancelledCommands {
   readonly cancelled: number;
   /** The number of commands with the key that the caller may cancel, including ended ones. */
   readonly count: number;
+  /** The number of commands that had been sent, and are left to finish. */
+  readonly running: number;
   /** The registry index of the last cancellation. Can be passed as `minIndex`. */
   readonly index: string;
+}
+
+/**
+ * Rollouts: device commands that the cluster delivers to a group in waves. Failed requests reject with
+ * a {@link CallError}. A client's reads include its own changes, whichever node they reach.
+ */
+export interface Rollouts {
+  /**
+   * Stores a rollout, which the cluster then runs without this client. It is safe to repeat.
+   *
+   * @param value The handler's argument, encoded as for a call. At most 64 KiB.
+   */
+  start(group: string, action: string, value: unknown, options: RolloutOptions): Promise<StartedRollout>;
+  /** Returns a rollout's progress. */
+  get(id: string, options?: RolloutReadOptions): Promise<Rollout>;
+  /** Returns the matching rollouts, newest first. */
+  list(filter?: RolloutReadOptions & { group?: string; key?: string }): Promise<Rollout[]>;
+  /**
+   * Resolves once the rollout has passed, paused or ended, or its sender is revoked. Check its
+   * `state`, because a pause is not an error. `signal` ends only the wait, not the rollout.
+   *
+   * The wait survives restarts of the nodes. It rejects if no node has responded for five minutes, or
+   * at first for the client's `timeout`.
+   */
+  wait(id: string, options?: RolloutReadOptions): Promise<Rollout>;
+  /**
+   * Yields the rollout and its changes, and ends with the result of {@link Rollouts.wait}. Changes in
+   * quick succession are merged.
+   */
+  watch(id: string, options?: RolloutReadOptions): AsyncGenerator<Rollout, void, void>;
+  /**
+   * Continues a paused rollout, and accepts its failures so far. After an error whose outcome is not
+   * `NOT_EXECUTED`, read the rollout before you repeat this, because it may have paused again.
+   *
+   * @param options `retryFailed` also runs the failed commands again, including those whose outcome
+   *   is unknown.
+   */
+  resume(id: string, options?: { retryFailed?: boolean; signal?: AbortSignal }): Promise<ResumedRollout>;
+  /**
+   * Cancels a rollout permanently.
+   *
+   * @param options `force` also stops the running handlers, which can leave their work half done.
+   */
+  cancel(id: string, options?: { force?: boolean; signal?: AbortSignal }): Promise<Rollout>;
+}
+
+/** The options of {@link Rollouts.start}. Either `allDevices` or `labels` is required. */
+export interface RolloutOptions extends Omit<CommandOptions, 'device'> {
+  /**
+   * The rollout's name in its group. Starting it again adds the devices that match now, and replaces
+   * the waves, the failure limit, `waveWait` and `startTime`.
+   */
+  key: string;
+  /** Increasing cumulative percentages of the devices, such as `[1, 10, 100]`. Defaults to one wave. */
+  waves?: readonly number[];
+  /** The rollout pauses if more devices fail or disappear. Defaults to 0. */
+  maxFailed?: number;
+  /** Replaces `maxFailed` with a percentage of the devices reached so far. */
+  maxFailedPercent?: number;
+  /**
+   * The time between waves in milliseconds, after which a wave's devices must still be connected.
+   * Defaults to two minutes; 0 disables that check.
+   */
+  waveWait?: number;
+  /** When the first wave begins. Defaults to immediately. */
+  startTime?: Date;
+  /**
+   * Total time for waiting and running, in milliseconds from `startTime`. Defaults to one day plus
+   * the waiting times.
+   */
+  ttl?: number;
+}
+
+export interface RolloutReadOptions {
+  /**
+   * Waits until the node has applied this registry index. Pass a `revision` to read a change that
+   * another client has just made.
+   */
+  minIndex?: string;
+  signal?: AbortSignal;
+}
+
+/** `PASSED` means that every wave has passed, but some devices have no result yet. */
+export type RolloutState = 'STORING' | 'SCHEDULED' | 'RUNNING' | 'PAUSED' | 'PASSED' | 'COMPLETED' | 'EXPIRED' | 'CANCELLED';
+
+/** A snapshot of a rollout. To see its devices, pass `group` and `key` to {@link Commands.list}. */
+export interface Rollout {
+  readonly id: string;
+  readonly group: string;
+  readonly action: string;
+  /** The key that the rollout's commands share. */
+  readonly key: string;
+  /** The identity that started the rollout. */
+  readonly sender: string;
+  /** True if no command is delivered because `sender` is revoked. */
+  readonly senderRevoked: boolean;
+  readonly state: RolloutState;
+  /** False once the rollout has passed, paused or ended, or its sender is revoked. */
+  readonly isInProgress: boolean;
+  /** Set in the state `PAUSED`. */
+  readonly pauseReason?: 'TOO_MANY_FAILURES' | 'DEVICES_LOST' | 'RESTORED';
+  /** A human-readable explanation of the state. */
+  readonly message: string;
+  /** The cumulative percentages of the devices that the waves reach. */
+  readonly waves: readonly number[];
+  /** The current wave, counted from 1. */
+  readonly wave: number;
+  /** The failure limit, unless it is `maxFailedPercent`. */
+  readonly maxFailed?: number;
+  readonly maxFailedPercent?: number;
+  /** The time between waves, in milliseconds. */
+  readonly waveWait: number;
+  readonly createTime: Date;
+  /** The requested start of the first wave, if any. */
+  readonly startTime?: Date;
+  /** When the current wave's `waveWait` ends. Set once the wave has its results. */
+  readonly waitEndTime?: Date;
+  /** When the commands that have not been sent expire. */
+  readonly expireTime: Date;
+  /** The number of devices, which is the sum of the next seven counts. */
+  readonly devices: number;
+  readonly succeeded: number;
+  /** Includes the commands whose outcome is unknown. */
+  readonly failed: number;
+  readonly running: number;
+  /** The devices of the current wave that are offline or busy. */
+  readonly waiting: number;
+  /** The devices that are left for later waves. */
+  readonly notSent: number;
+  readonly expired: number;
+  readonly cancelled: number;
+  /** The disconnected devices that caused a pause. They also count as `succeeded` or `running`. */
+  readonly lost: number;
+  /** The registry index of the last change. Can be passed as `minIndex`. */
+  readonly revision: string;
+}
+
+/** The result of {@link Rollouts.start}. */
+export interface StartedRollout {
+  readonly rollout: Rollout;
+  /**
+   * The number of devices that got no command, because their queue is full or a different command
+   * has the same key.
+   */
+  readonly refused: number;
+}
+
+/** The result of {@link Rollouts.resume}. */
+export interface ResumedRollout {
+  readonly rollout: Rollout;
+  /** The number of failed commands that were replaced with new ones. */
+  readonly retried: number;
 }
 
 export interface EventOptions {

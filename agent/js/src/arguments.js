@@ -160,6 +160,27 @@ export function count(what, value) {
  * @param {string} what
  * @param {unknown} value
  */
+export function percentage(what, value) {
+  const checked = number(what, value);
+  if (checked < 0 || checked > 100) throw wrongType(what, 'a number from 0 to 100', checked);
+  return checked;
+}
+
+/**
+ * A valid `Date`, formatted in UTC.
+ * @param {string} what
+ * @param {any} value
+ * @returns {string}
+ */
+export function timestamp(what, value) {
+  if (typeOf(value) !== 'Date' || Number.isNaN(value.getTime())) throw wrongType(what, 'a valid Date', value);
+  return value.toISOString();
+}
+
+/**
+ * @param {string} what
+ * @param {unknown} value
+ */
 export function flag(what, value) {
   if (typeof value !== 'boolean' && value !== 0 && value !== 1) throw wrongType(what, 'true or false', value);
   return !!value;

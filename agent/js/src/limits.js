@@ -217,10 +217,17 @@ export const ATTEMPTS = 4;
 export const REAUTHENTICATIONS = 7;
 /** Interval between probes of an unresponsive node. Other requests prefer other nodes. */
 export const REDIAL_INTERVAL = 1_000;
-/** Timeout for the first message of a stream, after which another node is tried. */
+/** Timeout for the first message of a stream or for a long poll, after which another node is tried. */
 export const BEGIN_TIMEOUT = 10_000;
 /** A subscription that lasted this long is reopened without backoff. */
 export const STABLE_SUBSCRIPTION = 5_000;
+/** How long following a rollout survives without a response. It covers a restart of all nodes. */
+export const ROLLOUT_OUTAGE = 300_000;
+/**
+ * How long reads wait for the latest rollout revision that the client has seen. It is finite because
+ * a cluster that is restored from a backup has lower revisions.
+ */
+export const REVISION_LIFETIME = 30_000;
 /** Idle time before the first TCP keepalive probe on a subscription. */
 export const KEEPALIVE_INTERVAL = 20_000;
 /** Size of the retry budget. Retries stop when half of the tokens are used. */

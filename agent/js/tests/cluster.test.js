@@ -348,11 +348,62 @@ test('an endless reply is too large for a plain call, and is cut when its device
   await assert.rejects(collect(reply), { reason: 'DEVICE_LOST', outcome: 'EXECUTED' });
 });
 
+/** Attaches the devices `GROUP-1` to `GROUP-4`, and returns a client that uses all nodes in turn. */
+async function attachFleet(t, group, install) {
+  for (const number of [1, 2, 3]) await attach(t, ports[number % ports.length], { id: `${group}-${number}`, group, labels: { site: 'a' }, actions: { install } });
+  await attach(t, ports[0], { id: `${group}-4`, group, actions: { install } });
+  return new Client(apis);
+}
+
+test('a rollout pauses at a failure, and is resumed and retried', { skip }, async (t) => {
+  let runs = 0;
+  const { rollouts, commands } = await attachFleet(t, 'js-waves', () => {
+    runs += 1;
+    if (runs <= 2) throw new Error('disk full');
+  });
+  const options = { key: 'v1', allDevices: true, waves: [25, 50, 100], waveWait: 0 };
+  const { rollout: { id, devices, waves, waveWait, maxFailed }, refused } = await rollouts.start('js-waves', 'install', 1, options);
+  assert.deepEqual([devices, waves, waveWait, maxFailed, refused], [4, [25, 50, 100], 0, 0, 0]);
+  const paused = await rollouts.wait(id);
+  assert.deepEqual([paused.state, paused.pauseReason, paused.failed, paused.notSent, runs], ['PAUSED', 'TOO_MANY_FAILURES', 1, 3, 1]);
+  assert.deepEqual([await rollouts.get(id), await rollouts.list({ group: 'js-waves', key: 'v1' })], [paused, [paused]]);
+  const [failed] = await collect(commands.list({ group: 'js-waves', states: ['FAILED'], minIndex: paused.revision }));
+  assert.deepEqual([failed.rolloutId, failed.sender, failed.idempotent], [id, paused.sender, false]);
+
+  assert.equal((await rollouts.resume(id)).retried, 0);
+  assert.deepEqual([(await rollouts.wait(id)).failed, runs], [2, 2]);
+  assert.equal((await rollouts.resume(id, { retryFailed: true })).retried, 2);
+  const last = (await collect(rollouts.watch(id))).at(-1);
+  assert.deepEqual([last.state, last.succeeded, last.failed, last.pauseReason, runs], ['COMPLETED', 4, 0, undefined, 6]);
+});
+
+test('a scheduled rollout is followed over a cut connection until it is cancelled', { skip }, async (t) => {
+  const { rollouts } = await attachFleet(t, 'js-night', () => {});
+  const startTime = new Date(Date.now() + 3_600_000);
+  const options = { key: 'v1', labels: { site: 'a' }, maxFailedPercent: 2.5, startTime };
+  const { rollout } = await rollouts.start('js-night', 'install', 1, options);
+  assert.deepEqual(
+    [rollout.state, rollout.devices, rollout.maxFailed, rollout.maxFailedPercent, rollout.waveWait, rollout.startTime],
+    ['SCHEDULED', 3, undefined, 2.5, 120_000, startTime],
+  );
+  await assert.rejects(rollouts.start('js-night', 'install', 1, { key: 'v2', labels: { site: '' } }), { reason: 'NO_DEVICE' });
+  await assert.rejects(rollouts.wait(rollout.id, { signal: AbortSignal.timeout(300) }), { reason: 'CANCELLED' });
+  const proxy = await startProxy(t, apis[0]);
+  const changes = new Client(proxy.url).rollouts.watch(rollout.id, { minIndex: rollout.revision });
+  assert.equal((await changes.next()).value.state, 'SCHEDULED');
+  const rest = collect(changes);
+  proxy.cut();
+  assert.equal((await rollouts.cancel(rollout.id)).cancelled, 3);
+  assert.equal((await rest).at(-1).state, 'CANCELLED');
+  await assert.rejects(rollouts.resume(rollout.id), { reason: 'ROLLOUT_ENDED' });
+  await assert.rejects(rollouts.wait('999999'), { reason: 'UNKNOWN_ROLLOUT' });
+});
+
 test("the JavaScript examples in the documentation work", { skip }, async (t) => {
   const page = (section) => readFileSync(new URL(`../../../docs/${section}/javascript.md`, import.meta.url), 'utf8');
   // cluster_enrolment.test.js runs the examples that enrol.
   const manual = page('devices').replace(/^## Enrolment$.*?(?=^## )/ms, '') + page('calling');
-  const [device, generator, caller, reader, command, subscriber] = [...manual.matchAll(/^```js\n(.*?)^```/gms)].map(([, code]) =>
+  const [device, generator, caller, reader, command, rollout, subscriber] = [...manual.matchAll(/^```js\n(.*?)^```/gms)].map(([, code]) =>
     code.replaceAll('ws://127.0.0.1:7401', ports[0]).replaceAll('http://127.0.0.1:7400', apis.at(-1)),
   );
   assert.ok(
@@ -377,6 +428,7 @@ test("the JavaScript examples in the documentation work", { skip }, async (t) =>
   assert.equal(await outputOf(caller), '3 board-1\n');
   assert.equal(await outputOf(reader), 'printer-1 1\nprinter-1 2\nprinter-1 3\n');
   assert.match(await outputOf(command), /SUCCEEDED 3\n$/);
+  assert.equal(await outputOf(rollout), 'COMPLETED 1 0\n');
   const board = await attach(t, ports[0], { id: 'board-2', group: 'boards', actions: {} });
   const emitting = setInterval(() => void board.emit('door', 'open'), 100);
   t.after(() => clearInterval(emitting));

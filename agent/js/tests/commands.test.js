@@ -77,7 +77,7 @@ test('list() follows page tokens', async (t) => {
 test('a permanent error is reported without a retry', async (t) => {
   const { url, requests } = await serve(t, (response) => fail(response, 404, { code: 'not_found', reason: 'NO_DEVICE', message: 'nobody knows it' }));
   const client = new Client(url);
-  await assert.rejects(client.commands.send('g', 'a'), { reason: 'NO_DEVICE', outcome: 'NOT_EXECUTED', message: 'NO_DEVICE: nobody knows it (NOT_EXECUTED)' });
+  await assert.rejects(client.commands.send('g', 'a', 1, { device: 'd' }), { reason: 'NO_DEVICE', outcome: 'NOT_EXECUTED', message: 'NO_DEVICE: nobody knows it (NOT_EXECUTED)' });
   await assert.rejects(client.events().ready(), { reason: 'NO_DEVICE' });
   assert.equal(requests.length, 2);
   const website = await serve(t, (response) => response.writeHead(200).end('<h1>Welcome</h1>\n'));
@@ -154,11 +154,11 @@ test('a subscription fails on abort or when no node is available', async (t) => 
 });
 
 test('count() and cancelAll() send their filters and convert the counts', async (t) => {
-  const { url, requests } = await serve(t, (response, _, number) => answer(response, number === 1 ? { queued: '2', active: '1', index: '7' } : { cancelled: '2', commands: '3', index: '8' }));
+  const { url, requests } = await serve(t, (response, _, number) => answer(response, number === 1 ? { queued: '2', active: '1', index: '7' } : { cancelled: '2', commands: '3', running: '1', index: '8' }));
   const { commands } = new Client(url, { namespace: 'blue' });
   const none = { sent: 0, running: 0, succeeded: 0, failed: 0, expired: 0, cancelled: 0, unanswered: 0 };
   assert.deepEqual(await commands.count({ key: 'k', device: 'board-1', minIndex: '7' }), { ...none, queued: 2, active: 1, index: '7' });
-  assert.deepEqual(await commands.cancelAll('k', { group: 'boards' }), { cancelled: 2, count: 3, index: '8' });
+  assert.deepEqual(await commands.cancelAll('k', { group: 'boards' }), { cancelled: 2, count: 3, running: 1, index: '8' });
   await assert.rejects(commands.cancelAll(''), TypeError);
   await assert.rejects(commands.cancelAll('k', { device: 'board-1' }), /cannot filter by device/);
   assert.deepEqual(requests.map(({ path, bytes }) => [path.split('/')[2], JSON.parse(bytes)]), [

@@ -1,4 +1,4 @@
-// The client for calls, device commands and events. index.d.ts documents its API.
+// The client for calls, device commands, rollouts and events. index.d.ts documents its API.
 /** @import { Addresses, Answer, CallOptions, ClientOptions, EventOptions, StreamOptions } from '../../index.js' */
 /** @import { ClientPlatform } from '../platform.js' */
 import { flag, number, optional, optionsOf, signalOf, text } from '../arguments.js';
@@ -9,6 +9,7 @@ import { Commands } from './commands.js';
 import { Events } from './events.js';
 import { Nodes } from './nodes.js';
 import { ReplyReader } from './reply_reader.js';
+import { Rollouts } from './rollouts.js';
 import { StreamedReply } from './streamed_reply.js';
 import { webPlatform } from './web_platform.js';
 
@@ -34,6 +35,7 @@ export class Client {
     this.#nodes = new Nodes(urls, given, compression, platform);
     this.#defaults = { namespace: optional(text, 'namespace', given.namespace), acceptGzip: compression && !!platform.gunzip };
     this.commands = new Commands(this.#nodes, this.#defaults.namespace);
+    this.rollouts = new Rollouts(this.#nodes, this.#defaults.namespace);
   }
 
   /**

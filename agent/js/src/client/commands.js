@@ -9,7 +9,8 @@ import { fromErrorBody } from './call_error.js';
 import { duration, methodRequest, valueOf } from './methods.js';
 import { Subscription } from './subscription.js';
 
-const SEND_OPTIONS = ['device', 'allDevices', 'labels', 'key', 'ttl', 'idempotent', 'concurrent', 'maxAttempts', 'timeout', 'metadata', 'signal'];
+/** The options that `commands.send()` and `rollouts.start()` share. */
+export const COMMAND_OPTIONS = ['allDevices', 'labels', 'key', 'ttl', 'idempotent', 'concurrent', 'maxAttempts', 'timeout', 'metadata', 'signal'];
 const FILTER_OPTIONS = ['group', 'device', 'key', 'signal'];
 const COUNTS = ['queued', 'sent', 'running', 'succeeded', 'failed', 'expired', 'cancelled', 'active', 'unanswered'];
 
@@ -33,27 +34,11 @@ export class Commands {
    * @param {CommandOptions} [options]
    */
   async send(group, action, value, options) {
-    const given = optionsOf('commands.send()', options, SEND_OPTIONS);
+    const given = optionsOf('commands.send()', options, ['device', ...COMMAND_OPTIONS]);
     const signal = signalOf(given.signal);
     // Always send a key, so that a retry cannot store the command twice.
     const key = optional(text, 'key', given.key) || randomId();
-    const request = {
-      namespace: this.#namespace,
-      group: name('group', group),
-      action: name('action', action),
-      device_id: deviceOf(given),
-      all_devices: optional(flag, 'allDevices', given.allDevices),
-      idempotent: optional(flag, 'idempotent', given.idempotent),
-      concurrent: optional(flag, 'concurrent', given.concurrent),
-      metadata: metadataOf(given.metadata),
-      labels: labelsOf(given.labels),
-      key,
-      ttl: duration(optional(count, 'ttl', given.ttl)),
-      max_attempts: optional(count, 'maxAttempts', given.maxAttempts),
-      timeout: duration(optional(count, 'timeout', given.timeout)),
-    };
-    const { payload, contentType } = await toPayload(value);
-    const answer = await this.#ask('SendCommand', { ...request, payload: toBase64(payload), content_type: contentType }, signal);
+    const answer = await this.#ask('SendCommand', await sendRequest(this.#namespace, group, action, value, { ...given, key }), signal);
     const { command, commands = 0, refused = 0, index } = answer;
     return { command: command && commandOf(command), key, count: Number(commands), refused: Number(refused), index };
   }
@@ -123,8 +108,8 @@ export class Commands {
     const request = {
       namespace: this.#namespace, group: optional(name, 'group', group), key: name('key', key), force: optional(flag, 'force', force),
     };
-    const { cancelled = 0, commands = 0, index = '0' } = await this.#ask('CancelCommands', request, signalOf(signal));
-    return { cancelled: Number(cancelled), count: Number(commands), index };
+    const { cancelled = 0, commands = 0, running = 0, index = '0' } = await this.#ask('CancelCommands', request, signalOf(signal));
+    return { cancelled: Number(cancelled), count: Number(commands), running: Number(running), index };
   }
 
   /**
@@ -152,6 +137,40 @@ export class Commands {
   }
 }
 
+/**
+ * Validates a command, and returns it as a `SendCommandRequest`.
+ * @param {string | undefined} namespace
+ * @param {string} group
+ * @param {string} action
+ * @param {unknown} value
+ * @param {CommandOptions} given
+ */
+export async function sendRequest(namespace, group, action, value, given) {
+  const request = {
+    namespace,
+    group: name('group', group),
+    action: name('action', action),
+    device_id: deviceOf(given),
+    all_devices: optional(flag, 'allDevices', given.allDevices),
+    idempotent: optional(flag, 'idempotent', given.idempotent),
+    concurrent: optional(flag, 'concurrent', given.concurrent),
+    metadata: metadataOf(given.metadata),
+    labels: labelsOf(given.labels),
+    key: name('key', given.key),
+    ttl: duration(optional(count, 'ttl', given.ttl)),
+    max_attempts: optional(count, 'maxAttempts', given.maxAttempts),
+    timeout: duration(optional(count, 'timeout', given.timeout)),
+  };
+  // Nodes of 0.3.0 would send a command without a target to the whole group.
+  if (!request.device_id && !Object.keys(request.labels ?? {}).length) {
+    if (request.labels) throw new TypeError('labels must not be empty; to address the whole group, set only allDevices');
+    if (!request.all_devices) throw new TypeError('no device is selected; to address the whole group, set allDevices');
+  }
+  if (request.device_id && request.all_devices) throw new TypeError('allDevices cannot be combined with device');
+  const { payload, contentType } = await toPayload(value);
+  return { ...request, payload: toBase64(payload), content_type: contentType };
+}
+
 const STATE = 'COMMAND_STATE_';
 
 /** @param {unknown} minIndex */
@@ -171,9 +190,9 @@ async function* commandsOf(changes) {
  * @param {any} command the command as protobuf JSON
  * @returns {Command}
  */
-function commandOf({ command_id: id, group, device_id: deviceId, action, key, state, attempts = 0, max_attempts: maxAttempts, response, failure, ...times }) {
+function commandOf({ command_id: id, group, device_id: deviceId, action, key, state, attempts = 0, max_attempts: maxAttempts, response, failure, ...more }) {
   const [createTime, sendTime, startTime, endTime, expireTime] = ['create', 'send', 'start', 'end', 'expire'].map((step) => {
-    const time = times[`${step}_time`];
+    const time = more[`${step}_time`];
     return time && new Date(time);
   });
   const answer = response && answerOf(response);
@@ -181,6 +200,8 @@ function commandOf({ command_id: id, group, device_id: deviceId, action, key, st
   return {
     id, group, deviceId, action, key, state: state.replace(STATE, ''), attempts, maxAttempts,
     createTime, sendTime, startTime, endTime, expireTime, answer, error,
+    sender: more.sender ?? '', senderRevoked: !!more.sender_revoked, idempotent: !!more.idempotent, replyTruncated: !!more.reply_truncated,
+    rolloutId: more.rollout_id, cancelRequested: !!more.cancel_requested, heldBy: more.held_by, redacted: !!more.redacted,
   };
 }
 

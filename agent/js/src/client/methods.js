@@ -7,7 +7,7 @@ import { fromErrorResponse } from './call_error.js';
 const encoder = new TextEncoder();
 
 /**
- * Builds the request for a unary method. All methods that this package uses are safe to retry.
+ * Builds the request for a unary method that is safe to retry.
  * @param {string} method the service and method name, such as `CommandService/GetCommand`
  * @param {object} message
  * @returns {Request<any>}

@@ -2,8 +2,8 @@
 //
 // Requests rotate over the nodes. If a node is unreachable, the next one is tried immediately.
 // Other retries use exponential backoff, and are limited by `ATTEMPTS`, the deadline and a retry
-// budget. Subscriptions are limited by the deadline only. retry.js decides which failures are safe
-// to retry.
+// budget. Subscriptions and polls are limited by the deadline only. retry.js decides which failures
+// are safe to retry.
 //
 // Each attempt of a call uses a WebSocket stream to the node if possible, and otherwise HTTP. If a
 // stream fails and the call is known not to have run, the call is resent without counting as a
@@ -41,8 +41,9 @@ import { Streams } from './streams.js';
  * @property {Uint8Array<ArrayBuffer>} body
  * @property {(ms: number) => void} [limit] sets the timeout that is sent to the node
  * @property {boolean} isIdempotent it may be retried when its outcome is unknown
- * @property {boolean} [isStreaming] the response is a stream; it is retried until the deadline
- * @property {boolean} [isReopened] it continues a subscription that was open before
+ * @property {boolean} [isStreaming] the response is a stream
+ * @property {boolean} [isPersistent] it is retried until the deadline, outside the retry budget
+ * @property {boolean} [isReopened] it continues a subscription or a series of polls
  * @property {(response: Response, url: string) => Promise<T>} read decodes the response, or throws
  *   a `CallError`
  */
@@ -147,7 +148,7 @@ export class Nodes {
    * @param {Limits} limits
    */
   async #send(request, { timeout = this.#timeout, signal }) {
-    const isStreaming = 'isStreaming' in request && request.isStreaming;
+    const isPersistent = 'isPersistent' in request && request.isPersistent;
     const deadline = performance.now() + Math.min(timeout, DURATION_MAX - ANSWER_TIMEOUT);
     /** @type {CallError | undefined} */
     let uncertain;
@@ -157,8 +158,8 @@ export class Nodes {
     for (let attempt = 0; ; ) {
       const node = this.#next(previous);
       previous = node;
-      // Any node can serve a subscription, so give up early on a node that hangs.
-      const until = isStreaming ? Math.min(deadline, performance.now() + BEGIN_TIMEOUT) : deadline;
+      // Any node can serve a subscription or a poll, so give up early on a node that hangs.
+      const until = isPersistent ? Math.min(deadline, performance.now() + BEGIN_TIMEOUT) : deadline;
       const result = await this.#attempt(node, request, until, signal);
       if (result === AGAIN) continue;
       if (!(result instanceof CallError)) {
@@ -170,13 +171,13 @@ export class Nodes {
       if (result.isUnreachable && untried > 0) continue;
       const wait = result.retryAfter ?? pause(CALL, attempt);
       attempt += 1;
-      const hasHung = isStreaming && result.reason === 'DEADLINE';
+      const hasHung = isPersistent && result.reason === 'DEADLINE';
       if (!hasHung && !mayRetry(result, request.isIdempotent) && !this.#mayReauthenticate(request, result, attempt)) {
         this.#budget.succeeded();
         throw finalError(result, uncertain);
       }
       const isInTime = performance.now() + wait < deadline;
-      const isAllowed = isStreaming || (this.#budget.failed() && attempt < ATTEMPTS);
+      const isAllowed = isPersistent || (this.#budget.failed() && attempt < ATTEMPTS);
       if (!isAllowed || !isInTime) throw finalError(result, uncertain);
       if (result.outcome !== 'NOT_EXECUTED') uncertain = result;
       await sleep(wait, signal);
@@ -312,15 +313,15 @@ export class Nodes {
   }
 
   /**
-   * True if a subscription that failed for lack of a valid token should be tried with another one.
+   * True if a subscription or poll that failed for lack of a valid token should be tried again.
    * @param {Request<unknown> | CallRequest} request
    * @param {CallError} error
    * @param {number} attempts the number of attempts made so far
    */
   #mayReauthenticate(request, error, attempts) {
     if ('call' in request) return false;
-    const { isStreaming, isReopened } = request;
-    if (!isStreaming || error.reason !== 'UNAUTHENTICATED' || typeof this.#options.token !== 'function') return false;
+    const { isPersistent, isReopened } = request;
+    if (!isPersistent || error.reason !== 'UNAUTHENTICATED' || typeof this.#options.token !== 'function') return false;
     // Only errors from a node have a `code`. An error without one came from the token function.
     if (error.code) return !!isReopened && attempts < REAUTHENTICATIONS;
     return isReopened || attempts < ATTEMPTS;

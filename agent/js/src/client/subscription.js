@@ -124,6 +124,7 @@ export class Subscription {
       ...methodRequest(this.#method, this.#message),
       limit: undefined,
       isStreaming: true,
+      isPersistent: true,
       isReopened: this.#wasOpen,
       read: async (response, url) => {
         if (!response.ok) throw await fromErrorResponse(response, url);
