@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -18,6 +19,9 @@ func (c *Client) API() grpc.ClientConnInterface { return api{client: c} }
 type api struct {
 	client     *Client
 	idempotent bool
+	// compound marks a request that makes several changes. If one finds no leader, the earlier ones have
+	// still been made.
+	compound bool
 }
 
 func (a api) Invoke(ctx context.Context, method string, in, out any, options ...grpc.CallOption) error {
@@ -27,7 +31,11 @@ func (a api) Invoke(ctx context.Context, method string, in, out any, options ...
 	}
 	t := terms{deadlineFor(ctx, 0, a.client.config.Timeout), a.idempotent, size, size >= bulkBytes}
 	if err := a.client.retry(ctx, t, func(conn *conn, token string) *Error {
-		return conn.unary(ctx, token, t.deadline, method, in, out, options...)
+		err := conn.unary(ctx, token, t.deadline, method, in, out, options...)
+		if a.compound && err != nil && err.Code == codes.Unavailable && !err.resend {
+			return err.with(Unknown)
+		}
+		return err
 	}); err != nil {
 		return err
 	}

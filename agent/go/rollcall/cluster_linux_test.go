@@ -27,6 +27,8 @@ func TestWithOneNode(t *testing.T) {
 		"credentials":    testCredentials,
 		"broadcast":      testBroadcast,
 		"commands":       testCommands,
+		"rollouts":       testRollouts,
+		"forced cancel":  testForcedCancel,
 		"events":         testEvents,
 		"API":            testAPI,
 		"stream":         testStream,

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"iter"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -18,7 +19,8 @@ type CommandRequest struct {
 	Namespace     string
 	Group, Action string
 	// DeviceID selects one device. It is required unless AllDevices or Labels is set, in which case
-	// every device of the group that has Labels receives a command.
+	// every device of the group that has Labels receives a command. Labels must then be nil or have an
+	// entry.
 	DeviceID    string
 	AllDevices  bool
 	Labels      map[string]string
@@ -80,6 +82,18 @@ type Command struct {
 	// Redacted means that the contents of Reply and the message of Err are empty, because the
 	// caller may not send this command.
 	Redacted bool
+	// Sender is the identity that sent the command. While it is revoked, the command is not delivered.
+	Sender        string
+	SenderRevoked bool
+	// Idempotent means that the handler may start more than once.
+	Idempotent bool
+	// RolloutID is the rollout that the command belongs to, if any.
+	RolloutID string
+	// CancelRequested means that the command was cancelled without [Force] after it had been sent, and
+	// is left to finish.
+	CancelRequested bool
+	// ReplyTruncated means that Reply has only the first 64 KiB, or lacks its oversized metadata.
+	ReplyTruncated bool
 	// Reply or Err, an [*Error], is the result of the last attempt, if there is one.
 	Reply *Reply
 	Err   error
@@ -94,7 +108,7 @@ type CommandFilter struct {
 	Namespace, Group, DeviceID, Key string
 }
 
-// commands returns the gRPC client. All of its methods are idempotent, because commands have keys.
+// commands returns the gRPC client for the methods that are idempotent, which are all but ResumeRollout.
 func (c *Client) commands() rollcallv1.CommandServiceClient {
 	return rollcallv1.NewCommandServiceClient(api{client: c, idempotent: true})
 }
@@ -127,7 +141,32 @@ func (i *commandIndex) get() uint64 {
 // SendCommand stores a command for one device or for each device of a group. When it returns, the
 // commands are on the disks of a majority of the nodes, and this client's reads include them.
 func (c *Client) SendCommand(ctx context.Context, request CommandRequest) (*SentCommands, error) {
-	sent, err := c.commands().SendCommand(ctx, &rollcallv1.SendCommandRequest{
+	request.Key = cmp.Or(request.Key, rand.Text())
+	message, err := c.commandMessage(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	sent, err := c.commands().SendCommand(ctx, message)
+	if err != nil {
+		return nil, err
+	}
+	c.commandIndex.raise(sent.GetIndex())
+	return &SentCommands{commandOf(sent.GetCommand()), sent.GetKey(), sent.GetCommands(), sent.GetRefused()}, nil
+}
+
+// commandMessage checks the target itself, because nodes of 0.3.0 would send a command without one to
+// the whole group.
+func (c *Client) commandMessage(ctx context.Context, request CommandRequest) (*rollcallv1.SendCommandRequest, error) {
+	isUnselected := request.DeviceID == "" && len(request.Labels) == 0
+	switch {
+	case isUnselected && request.Labels != nil:
+		return nil, invalidArgument("Labels is empty: to address the whole group, set only AllDevices")
+	case isUnselected && !request.AllDevices:
+		return nil, invalidArgument("no device is selected: to address the whole group, set AllDevices")
+	case request.DeviceID != "" && request.AllDevices:
+		return nil, invalidArgument("AllDevices cannot be combined with DeviceID")
+	}
+	return &rollcallv1.SendCommandRequest{
 		Namespace:   c.namespace(request.Namespace),
 		Group:       request.Group,
 		Action:      request.Action,
@@ -139,16 +178,11 @@ func (c *Client) SendCommand(ctx context.Context, request CommandRequest) (*Sent
 		Payload:     request.Payload,
 		ContentType: request.ContentType,
 		Metadata:    c.traced(ctx, request.Metadata),
-		Key:         cmp.Or(request.Key, rand.Text()),
+		Key:         request.Key,
 		Ttl:         optionalDuration(request.TTL),
 		MaxAttempts: request.MaxAttempts,
 		Timeout:     optionalDuration(request.AttemptTimeout),
-	})
-	if err != nil {
-		return nil, err
-	}
-	c.commandIndex.raise(sent.GetIndex())
-	return &SentCommands{commandOf(sent.GetCommand()), sent.GetKey(), sent.GetCommands(), sent.GetRefused()}, nil
+	}, nil
 }
 
 // GetCommand returns a command and its result.
@@ -179,14 +213,21 @@ func (c *Client) CancelCommand(ctx context.Context, id string) (*Command, error)
 	return commandOf(cancelled.GetCommand()), err
 }
 
-// CancelCommands cancels the matching commands that have not ended, and returns their number. The
-// filter must have a Key and no DeviceID. Running handlers finish, unless the key has a single command.
-func (c *Client) CancelCommands(ctx context.Context, filter CommandFilter) (uint64, error) {
+// A CancelOption changes [Client.CancelCommands] or [Client.CancelRollout].
+type CancelOption int
+
+// Force also stops the handlers that are running, which can leave their work half done.
+const Force CancelOption = 1
+
+// CancelCommands cancels the matching commands that have not ended and their rollouts, and returns the
+// number of commands. The filter must have a Key and no DeviceID. Running handlers finish, unless you
+// pass [Force] or the key has a single command.
+func (c *Client) CancelCommands(ctx context.Context, filter CommandFilter, options ...CancelOption) (uint64, error) {
 	if filter.DeviceID != "" {
 		return 0, invalidArgument("CancelCommands cannot filter by DeviceID: use ListCommands and CancelCommand")
 	}
 	cancelled, err := c.commands().CancelCommands(ctx, &rollcallv1.CancelCommandsRequest{
-		Namespace: c.namespace(filter.Namespace), Group: filter.Group, Key: filter.Key,
+		Namespace: c.namespace(filter.Namespace), Group: filter.Group, Key: filter.Key, Force: slices.Contains(options, Force),
 	})
 	c.commandIndex.raise(cancelled.GetIndex())
 	return cancelled.GetCancelled(), err
@@ -296,5 +337,12 @@ func commandOf(c *rollcallv1.Command) *Command {
 		Redacted:    c.GetRedacted(),
 		Reply:       reply,
 		Err:         err,
+
+		Sender:          c.GetSender(),
+		SenderRevoked:   c.GetSenderRevoked(),
+		Idempotent:      c.GetIdempotent(),
+		RolloutID:       c.GetRolloutId(),
+		CancelRequested: c.GetCancelRequested(),
+		ReplyTruncated:  c.GetReplyTruncated(),
 	}
 }

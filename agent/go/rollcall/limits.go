@@ -28,6 +28,11 @@ const (
 
 	// commandIndexLifetime is finite because a cluster that is restored from a backup has lower indexes.
 	commandIndexLifetime = 30 * time.Second
+	// pollTimeout is twice the time for which a node holds a long poll. Another node is tried after it.
+	pollTimeout = 10 * time.Second
+	// rolloutOutage is how long following a rollout survives without a response. It covers a restart of
+	// all nodes.
+	rolloutOutage = 5 * time.Minute
 
 	tokenRereadInterval = time.Second
 	// tokenMargin allows for clock skew when a token's expiry is compared with a call's deadline.

@@ -20,6 +20,7 @@ import (
 type mockNode struct {
 	rollcallv1.UnimplementedInvokeServiceServer
 	rollcallv1.UnimplementedEventServiceServer
+	rollcallv1.UnimplementedCommandServiceServer
 	// failures has the results of the first calls. Later calls succeed.
 	failures []*Error
 	// streamEnd, if set, ends an InvokeStream when it receives a call.
@@ -45,6 +46,7 @@ func (n *mockNode) start(t *testing.T) string {
 	n.server = grpc.NewServer()
 	rollcallv1.RegisterInvokeServiceServer(n.server, n)
 	rollcallv1.RegisterEventServiceServer(n.server, n)
+	rollcallv1.RegisterCommandServiceServer(n.server, n)
 	go n.server.Serve(listener)
 	t.Cleanup(n.server.Stop)
 	return "http://" + listener.Addr().String()
@@ -119,6 +121,25 @@ func (n *mockNode) InvokeStream(stream rollcallv1.InvokeService_InvokeStreamServ
 
 func (n *mockNode) SubscribeEvents(_ *rollcallv1.SubscribeEventsRequest, stream rollcallv1.EventService_SubscribeEventsServer) error {
 	return n.subscribe(stream)
+}
+
+func (n *mockNode) ResumeRollout(ctx context.Context, _ *rollcallv1.ResumeRolloutRequest) (*rollcallv1.ResumeRolloutResponse, error) {
+	if e := n.handle(ctx, nil, false); e != nil {
+		return nil, statusOf(e)
+	}
+	return &rollcallv1.ResumeRolloutResponse{}, nil
+}
+
+// GetRollout records its request as a call with the same MinIndex. The rollout passes at revision 9.
+func (n *mockNode) GetRollout(ctx context.Context, request *rollcallv1.GetRolloutRequest) (*rollcallv1.GetRolloutResponse, error) {
+	if e := n.handle(ctx, &rollcallv1.InvokeRequest{MinIndex: request.GetMinIndex()}, false); e != nil {
+		return nil, statusOf(e)
+	}
+	rollout := &rollcallv1.Rollout{State: rollcallv1.RolloutState_ROLLOUT_STATE_RUNNING, Revision: 7}
+	if len(n.received()) > len(n.failures) {
+		rollout = &rollcallv1.Rollout{State: rollcallv1.RolloutState_ROLLOUT_STATE_PASSED, Revision: 9}
+	}
+	return &rollcallv1.GetRolloutResponse{Rollout: rollout}, nil
 }
 
 var (

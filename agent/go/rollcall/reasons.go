@@ -3,7 +3,7 @@ package rollcall
 // A Reason is the machine-readable cause of an [Error]. Nodes may report others than those below.
 type Reason string
 
-// The reasons for which calls and device commands fail. docs/reference/errors.md explains them.
+// The reasons for which calls, device commands and rollouts fail. docs/reference/errors.md explains them.
 const (
 	ReasonNoDevice          Reason = "NO_DEVICE"
 	ReasonNotConnected      Reason = "NOT_CONNECTED"
@@ -35,4 +35,6 @@ const (
 	ReasonIssuerUnavailable Reason = "ISSUER_UNAVAILABLE"
 	ReasonUnknownCommand    Reason = "UNKNOWN_COMMAND"
 	ReasonTooManyCommands   Reason = "TOO_MANY_COMMANDS"
+	ReasonUnknownRollout    Reason = "UNKNOWN_ROLLOUT"
+	ReasonRolloutEnded      Reason = "ROLLOUT_ENDED"
 )
