@@ -10,7 +10,10 @@ export const ROOT = new URL('..', document.baseURI).href;
 /** The services of the methods that are not in `RegistryService`. @type {Record<string, Method[]>} */
 const SERVICES = {
   Cluster: ['ExamineNode', 'GetActivity', 'GetCluster', 'ListNodes', 'WhoAmI'],
-  Command: ['CancelCommand', 'CancelCommands', 'CountCommands', 'GetCommand', 'ListCommands', 'SendCommand'],
+  Command: [
+    'CancelCommand', 'CancelCommands', 'CountCommands', 'GetCommand', 'ListCommands', 'SendCommand',
+    'CancelRollout', 'GetRollout', 'ListRollouts', 'ResumeRollout', 'StartRollout',
+  ],
   Diagnosis: ['GetCallStatistics', 'ListNamespaces', 'ListProblems'],
   Event: ['SubscribeEvents'],
   Stream: ['StreamReply'],
@@ -31,6 +34,16 @@ export class ApiError extends Error {
     super(failure.message ?? `the node returned HTTP ${status}`);
     this.failure = failure;
     this.status = status;
+  }
+
+  /**
+   * Whether the request certainly changed nothing. A timeout or a server error proves nothing, even
+   * with the outcome `NOT_EXECUTED`, which may refer only to the last of several writes.
+   * @returns {boolean}
+   */
+  get isRefusal() {
+    const isClientError = this.status >= 400 && this.status < 499 && this.status !== 408;
+    return this instanceof RenewalError || (isClientError && (this.failure.outcome ?? 'NOT_EXECUTED') === 'NOT_EXECUTED');
   }
 }
 

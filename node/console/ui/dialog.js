@@ -1,5 +1,6 @@
 // The modal dialog for confirmations and short forms. A failure is shown in the dialog, so that the
 // user can correct the input.
+import { ApiError } from '../core/api.js';
 import { capitalize } from '../core/format.js';
 import { html, redraw } from '../core/view.js';
 import { callout } from './layout.js';
@@ -41,7 +42,8 @@ async function submit(event) {
     // `submit` may have opened another dialog.
     if (current === opened) current = undefined;
   } catch (error) {
-    Object.assign(opened, { isBusy: false, error: /** @type {Error} */ (error).message });
+    const doubt = error instanceof ApiError && !error.isRefusal ? '. The request may still have taken effect.' : '';
+    Object.assign(opened, { isBusy: false, error: /** @type {Error} */ (error).message + doubt });
   }
   redraw();
 }
@@ -64,7 +66,7 @@ export function dialog() {
         ${body()}
         ${error && callout('bad', capitalize(error))}
         <footer class="actions">
-          <button type="button" onClick=${close}>${dismissal}</button>
+          <button type="button" autofocus=${dismissal === 'Back'} onClick=${close}>${dismissal}</button>
           ${action && html`<button class=${isDestructive ? 'danger' : 'primary'} disabled=${isBusy}>${action}</button>`}
         </footer>
       </form>

@@ -45,6 +45,7 @@ export function policyTab(signal, group) {
   let preview;
   let error = '';
   let isBusy = false;
+  let isInDoubt = false;
 
   const ownDraft = () => (draft?.key === draftKey ? draft : undefined);
   const text = () => ownDraft()?.text ?? writePolicy({ ...stored.value?.policy, ...key });
@@ -60,6 +61,7 @@ export function policyTab(signal, group) {
   /** @param {() => Promise<void>} work */
   async function attempt(work) {
     isBusy = true;
+    isInDoubt = false;
     error = await work().then(() => '', (failure) => failure.message);
     if (error) preview = undefined;
     isBusy = false;
@@ -88,7 +90,10 @@ export function policyTab(signal, group) {
     // Only the previewed changes are sent, each on condition that its policy is still as previewed.
     await request(changes.flatMap(({ before }) => policies
       .filter((policy) => policy.group === (before.group ?? '') && policy.namespace === (before.namespace || 'default'))
-      .map((policy) => ({ ...policy, etag: before.etag ?? NO_POLICY }))));
+      .map((policy) => ({ ...policy, etag: before.etag ?? NO_POLICY })))).catch((failure) => {
+      isInDoubt = !failure.isRefusal;
+      throw failure;
+    });
     await stored.refresh();
     edit(undefined);
     showToast(
@@ -109,7 +114,11 @@ export function policyTab(signal, group) {
       )} spellcheck=${false} autocapitalize="off"
         readonly=${!isEditable} value=${text()} onInput=${(/** @type {FieldEvent} */ event) =>
           edit(event.currentTarget.value)} />
-      ${error && callout('bad', 'Nothing was changed', html`<code class="lines">${error}</code>`)}
+      ${error && callout(
+        'bad',
+        isInDoubt ? 'The policy may have been saved: preview it again' : 'Nothing was changed',
+        html`<code class="lines">${error}</code>`,
+      )}
       ${isEditable && html`
         <div class="examples">
           <span class="soft">Add a rule:</span>
